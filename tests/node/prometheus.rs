@@ -234,6 +234,9 @@ fn many_series_are_read_quickly_and_with_little_memory() {
                         assert_eq!(response.unwrap().status as usize, status);
                     }
                 }
+                // An exchange is counted after its response was sent, but before the next request of the connection is
+                // read. This request has no route, so it adds no series.
+                assert_eq!(client.request("GET", "/", &[], b"", WAIT_MAX).unwrap().status, 404);
             });
         }
     });
