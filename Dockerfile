@@ -6,6 +6,7 @@
 FROM rust:1-bookworm AS build
 WORKDIR /src
 COPY Cargo.toml Cargo.lock rustfmt.toml ./
+COPY .cargo .cargo
 COPY proto proto
 COPY bench bench
 COPY migrations migrations

@@ -232,7 +232,6 @@ impl Node {
                 }
             });
         } else if opened.loaded {
-            self.publisher.iter_mut().for_each(Publisher::publish_blocking);
             self.start_publisher();
         }
         if let Some(poll) = opened.poll_interval {
@@ -253,8 +252,11 @@ impl Node {
         }
     }
 
+    /// Publishes the first snapshot, and starts the task that publishes later ones. The first build runs on this thread
+    /// with normal priority, because the proxy is still closed and has no requests to protect.
     fn start_publisher(&mut self) {
-        if let Some(publisher) = self.publisher.take() {
+        if let Some(mut publisher) = self.publisher.take() {
+            publisher.publish_blocking();
             let stop = self.stop.clone();
             self.tasks.spawn(async move { stop.run_until_cancelled(publisher.run()).await });
         }

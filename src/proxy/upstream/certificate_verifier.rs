@@ -20,6 +20,7 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 use crate::entity::service::TlsSans;
 
 /// Trusted certificates. Each can sign certificates of upstreams or be one itself.
+#[derive(Clone)]
 pub(super) struct TrustedCertificates {
     authorities: RootCertStore,
     /// SHA-256 of each certificate. A server may present one of them as its own.

@@ -8,7 +8,7 @@
 use std::cell::RefCell;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
@@ -31,6 +31,13 @@ const DEFAULT_DEPTH: u32 = 1;
 /// Maximum number of cached configurations. At the limit, all are dropped and created again on use.
 const CONFIGS_MAX: usize = 1_024;
 
+/// The CA certificates of the system. Read once for all threads, because there are hundreds of files.
+static SYSTEM_CERTIFICATES: LazyLock<Arc<TrustedCertificates>> = LazyLock::new(|| {
+    let mut trusted = TrustedCertificates::none();
+    trusted.add(rustls_native_certs::load_native_certs().certs);
+    Arc::new(trusted)
+});
+
 /// The TLS client configurations of one worker, created on first use. Each keeps session tickets, so that later
 /// handshakes are shorter.
 pub(super) struct TlsClientConfigs {
@@ -46,15 +53,14 @@ impl TlsClientConfigs {
     /// Reads the system's CA certificates and the PEM files `bundles`. An unreadable file in `bundles` is an error;
     /// invalid CA certificates of the system are skipped. `defaults` apply to services without settings of their own.
     pub(super) fn new(bundles: &[PathBuf], defaults: &UpstreamTlsDefaults) -> io::Result<Self> {
-        let mut trusted = TrustedCertificates::none();
-        trusted.add(rustls_native_certs::load_native_certs().certs);
+        let mut trusted = Arc::clone(&SYSTEM_CERTIFICATES);
         for bundle in bundles {
-            trusted.add(read_certificates(bundle)?);
+            Arc::make_mut(&mut trusted).add(read_certificates(bundle)?);
         }
         Ok(Self {
             provider: Arc::new(rustls::crypto::aws_lc_rs::default_provider()),
             defaults: defaults.clone(),
-            trusted: Arc::new(trusted),
+            trusted,
             created: RefCell::default(),
         })
     }
