@@ -38,6 +38,13 @@ const YIELD_POINTS_PER_CHECK: u32 = 4;
 /// the CPU.
 const TIME_SLICE_MIN: Duration = Duration::from_micros(150);
 
+/// Time after a due yield beyond which the thread is assumed to have been idle, so that its work has just begun.
+const IDLE_MIN: Duration = Duration::from_millis(20);
+
+/// Time for which new work runs before its first yield. A small change completes within it; on a busy machine, a yield
+/// would delay the change by many milliseconds.
+const FIRST_TIME_SLICE: Duration = Duration::from_millis(1);
+
 thread_local! {
     /// Number of yield points since the last check of the clock.
     static YIELD_POINTS: Cell<u32> = const { Cell::new(0) };
@@ -88,13 +95,14 @@ pub fn yield_point() {
 
 /// Yields the CPU if `TIME_SLICE_MIN` has passed since the last yield. If other threads then ran for longer, this
 /// thread runs as long before it yields again: it gets half of the CPU, so that a configuration change completes in
-/// time also under full load.
+/// time also under full load. After an idle period, the first yield comes only after `FIRST_TIME_SLICE`.
 pub fn yield_if_due() {
     let now = Instant::now();
-    if NEXT_YIELD.get().is_some_and(|due| now < due) {
-        return;
+    match NEXT_YIELD.get() {
+        Some(due) if now < due => return,
+        Some(due) if now < due + IDLE_MIN => std::thread::yield_now(),
+        Some(_) | None => return NEXT_YIELD.set(Some(now + FIRST_TIME_SLICE)),
     }
-    std::thread::yield_now();
     let resumed = Instant::now();
     NEXT_YIELD.set(Some(resumed + TIME_SLICE_MIN.max(resumed - now)));
 }
@@ -166,6 +174,16 @@ mod tests {
         let (begun, before) = (Instant::now(), thread_cpu_time());
         while thread_cpu_time() == before {
             assert!(begun.elapsed() < Duration::from_secs(60), "the CPU time of this thread does not grow");
+        }
+    }
+
+    #[test]
+    fn new_work_gets_a_longer_time_slice() {
+        for last_due in [None, Some(Instant::now() - IDLE_MIN)] {
+            let start = Instant::now();
+            NEXT_YIELD.set(last_due);
+            yield_if_due();
+            assert!(NEXT_YIELD.get().unwrap() >= start + FIRST_TIME_SLICE);
         }
     }
 }

@@ -34,15 +34,18 @@ const JOBS_MAX: usize = 64;
 pub struct EmbeddedStore {
     jobs: mpsc::Sender<Job>,
     /// Held by the open transaction, until its commit is on disk.
-    write_lock: Arc<Mutex<()>>,
+    write_lock: Arc<Mutex<LastCommit>>,
 }
+
+/// Revision of the file after the last commit. `None` before the first commit and after a failed one.
+type LastCommit = Option<Revision>;
 
 /// A job for the thread, with the channel for its result. The job is executed even if the caller does not wait any
 /// more.
 enum Job {
     Load(oneshot::Sender<Result<StoreContents, StoreError>>),
     Since(Revision, oneshot::Sender<Result<StoreUpdates, StoreError>>),
-    Commit(CommitChanges, OwnedMutexGuard<()>, oneshot::Sender<Result<Revision, StoreError>>),
+    Commit(CommitChanges, OwnedMutexGuard<LastCommit>, oneshot::Sender<Result<Revision, StoreError>>),
 }
 
 /// The changes of a commit.
@@ -58,7 +61,7 @@ struct EmbeddedTransaction {
     /// What was committed after the revision that the caller knows. `None` once `updates` has returned it.
     updates: Option<StoreUpdates>,
     jobs: mpsc::Sender<Job>,
-    write_lock: OwnedMutexGuard<()>,
+    write_lock: OwnedMutexGuard<LastCommit>,
 }
 
 impl EmbeddedStore {
@@ -102,7 +105,11 @@ impl Store for EmbeddedStore {
     fn begin(&self, seen: Revision) -> BoxFuture<'_, Result<Box<dyn Transaction>, StoreError>> {
         Box::pin(async move {
             let write_lock = self.write_lock.clone().lock_owned().await;
-            let updates = Some(self.since(seen).await?);
+            let updates = Some(if *write_lock == Some(seen) {
+                StoreUpdates::Changes { changes: Vec::new(), revision: seen }
+            } else {
+                self.since(seen).await?
+            });
             Ok(Box::new(EmbeddedTransaction { updates, jobs: self.jobs.clone(), write_lock }) as Box<dyn Transaction>)
         })
     }
@@ -150,7 +157,7 @@ fn run_jobs<F: Fn() -> Result<Database, redb::Error>>(mut file: DatabaseFile<F>,
         match job {
             Job::Load(reply) => drop(reply.send(file.run(disk::load))),
             Job::Since(seen, reply) => drop(reply.send(file.run(|database| disk::since(database, seen)))),
-            Job::Commit(changes, write_lock, reply) => {
+            Job::Commit(changes, mut write_lock, reply) => {
                 let committed = file.run(|database| match changes {
                     CommitChanges::Unstamped(changes) => disk::commit(database, changes),
                     CommitChanges::Stamped(commit) => disk::merge(database, &commit),
@@ -160,6 +167,7 @@ fn run_jobs<F: Fn() -> Result<Database, redb::Error>>(mut file: DatabaseFile<F>,
                     StoreError::Unavailable(reason) => StoreError::Unknown(reason),
                     other => other,
                 });
+                *write_lock = committed.as_ref().ok().copied();
                 drop(write_lock);
                 drop(reply.send(committed));
             }
@@ -247,6 +255,7 @@ mod tests {
         assert!(matches!(&refused, Err(StoreError::Unknown(reason)) if is_named(reason)), "{refused:?}");
         let refused = store.load().await.map(|_| ());
         assert!(matches!(&refused, Err(StoreError::Unavailable(reason)) if is_named(reason)), "{refused:?}");
+        assert!(store.begin(first).await.is_err(), "after a failed commit, the file has to be read again");
         full.store(false, Ordering::SeqCst);
         let contents = store.load().await.unwrap();
         assert_eq!((contents.revision, contents.entities.len()), (first, 1));

@@ -5,6 +5,7 @@
 //! read is kept. Rejected: a log of changes in the file. Peers get changes from memory or the complete configuration,
 //! and no other process reads the file.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -163,10 +164,18 @@ fn advance(writing: &WriteTransaction, commit: &MergeCommit) -> Result<Revision,
     }
     let next = commit.vector.revision();
     let mut counts = writing.open_table(COUNTS)?;
-    // Retired origins are not part of the vector any more.
-    counts.retain(|origin, _| commit.vector.counts.contains_key(origin))?;
-    for (origin, count) in &commit.vector.counts {
-        counts.insert(origin.as_str(), count)?;
+    let mut changed: BTreeMap<&str, u64> =
+        commit.vector.counts.iter().map(|(origin, count)| (&**origin, *count)).collect();
+    counts.retain(|origin, stored| {
+        let count = changed.get(origin).copied();
+        if count == Some(stored) {
+            changed.remove(origin);
+        }
+        // Retired origins are not part of the vector any more.
+        count.is_some()
+    })?;
+    for (origin, count) in changed {
+        counts.insert(origin, count)?;
     }
     let mut revisions = writing.open_table(REVISION)?;
     revisions.insert("number", next.number)?;
