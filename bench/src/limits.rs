@@ -28,6 +28,10 @@ use crate::limits::scenario::{Disturbance, RequiredAccuracy, Scenario, ScenarioR
 use crate::limits::table::{QUICK, scenarios};
 use crate::limits::traffic::Distribution;
 
+/// With the system's allocator, allocations took a quarter of the time for 1,000 nodes.
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+
 const SECTION_TITLE: &str = "## Accuracy of shared rate limits";
 const TABLE_HEAD: &str = "\
 | scenario | nodes | load | mean overshoot | worst overshoot | limit used | bytes/s per node | required | met |

@@ -12,6 +12,7 @@
 //! of a poll are bounded, and that no node polls in an endless loop. Tests additionally check accuracy, and that all
 //! nodes converge to the same counts.
 
+pub mod event_queue;
 pub mod network;
 pub mod oracle;
 pub mod process;

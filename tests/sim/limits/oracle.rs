@@ -88,6 +88,10 @@ impl LimitsOracle {
         self.mirrors = Some(HashMap::new());
     }
 
+    pub fn has_mirrors(&self) -> bool {
+        self.mirrors.is_some()
+    }
+
     /// Records a decision, and checks the usage that the node reports with it.
     pub fn decided(&mut self, decision: &Decision) {
         let Decision { actor, key, window, true_window, admitted, usage, .. } = *decision;

@@ -161,6 +161,9 @@ impl Scenario {
             // Slightly beyond the end of the window, for nodes with slow clocks.
             let rest_ms = (end_us + 5_000).saturating_sub(world.now_us) / 1_000;
             trace::run(&mut world, rest_ms);
+            if began.elapsed().as_secs() >= 60 {
+                eprintln!("{}: {} of {windows} windows after {:.0?}", self.name, window + 1, began.elapsed());
+            }
         }
         let mut result = self.measure(&world);
         result.real_s = began.elapsed().as_secs_f64();

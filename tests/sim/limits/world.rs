@@ -5,8 +5,7 @@
 //! network. The synchronization of counts receives the same events as from real connections: connected, disconnected,
 //! round-trip times.
 
-use std::cmp::Ordering;
-use std::collections::{BTreeSet, BinaryHeap, HashMap};
+use std::collections::{BTreeSet, HashMap};
 use std::rc::Rc;
 
 use tidegate::cluster::core::tally::{PartitionPolicy, TallyInput, TallyOutput};
@@ -15,6 +14,7 @@ use tidegate::counter::{Consistency, Limit, Period, Window};
 use tidegate_proto::codec::Decoded;
 use tidegate_proto::frame::{Counts, Frame, Leave, VERSION};
 
+use crate::limits::event_queue::EventQueue;
 use crate::limits::network::{Delays, Delivery, IDLE_US, Network, Transport};
 use crate::limits::oracle::{Actor, CounterWindow, Decision, LimitsOracle};
 use crate::limits::process::{Node, Process, START_MS};
@@ -109,13 +109,6 @@ enum Event {
     },
 }
 
-struct ScheduledEvent {
-    at_us: u64,
-    /// Number of the event. Events at the same time are processed in this order.
-    sequence: u64,
-    event: Event,
-}
-
 pub struct LimitsWorld {
     pub now_us: u64,
     pub random: Random,
@@ -125,8 +118,7 @@ pub struct LimitsWorld {
     pub oracle: LimitsOracle,
     pub frames_sent: u64,
     options: LimitsWorldOptions,
-    queue: BinaryHeap<ScheduledEvent>,
-    sequence: u64,
+    queue: EventQueue<Event>,
     /// Indices in `keys`, by key of the counter.
     key_indices: HashMap<u64, u16>,
     node_indices: HashMap<String, usize>,
@@ -147,8 +139,7 @@ impl LimitsWorld {
             keys: Vec::new(),
             oracle: LimitsOracle::default(),
             frames_sent: 0,
-            queue: BinaryHeap::new(),
-            sequence: 0,
+            queue: EventQueue::default(),
             key_indices: HashMap::new(),
             node_indices: (0..count).map(|index| (Node::new(index).name, index)).collect(),
             second: 0,
@@ -182,8 +173,7 @@ impl LimitsWorld {
 
     pub fn run_ms(&mut self, ms: u64) {
         let until_us = self.now_us + ms * 1_000;
-        while self.queue.peek().is_some_and(|due| due.at_us <= until_us) {
-            let Some(ScheduledEvent { at_us, event, .. }) = self.queue.pop() else { break };
+        while let Some((at_us, event)) = self.queue.pop(until_us) {
             self.now_us = at_us;
             self.reset_poll_counts();
             self.step(event);
@@ -310,12 +300,7 @@ impl LimitsWorld {
     }
 
     fn schedule_after(&mut self, delay_us: u64, event: Event) {
-        self.schedule_at(self.now_us + delay_us, event);
-    }
-
-    fn schedule_at(&mut self, at_us: u64, event: Event) {
-        self.sequence += 1;
-        self.queue.push(ScheduledEvent { at_us, sequence: self.sequence, event });
+        self.queue.push(self.now_us + delay_us, event);
     }
 
     fn is_running(&self, node: u16, run: u16) -> bool {
@@ -358,7 +343,7 @@ impl LimitsWorld {
         let key = &mut self.keys[key_index];
         if let Some((at_us, node)) = key.traffic.next(&mut self.random) {
             key.next_request_node = node;
-            self.schedule_at(at_us.max(self.now_us), Event::Request(key_index as u16));
+            self.queue.push(at_us.max(self.now_us), Event::Request(key_index as u16));
         }
     }
 
@@ -550,7 +535,7 @@ impl LimitsWorld {
         if due_us < process.due_us || process.due_us < self.now_us {
             process.due_us = due_us;
             let (node, run) = (process.actor.node, process.actor.run);
-            self.schedule_at(due_us, Event::Poll { node, run });
+            self.queue.push(due_us, Event::Poll { node, run });
         }
     }
 
@@ -601,7 +586,7 @@ impl LimitsWorld {
             Delivery::Arrives(times) => {
                 for at_us in times.into_iter().flatten() {
                     let (from, to) = (from as u16, to as u16);
-                    self.schedule_at(at_us, Event::Arrive { from, to, connection, sent: sent.clone() });
+                    self.queue.push(at_us, Event::Arrive { from, to, connection, sent: sent.clone() });
                 }
             }
             Delivery::Held => {}
@@ -616,19 +601,30 @@ impl LimitsWorld {
         if self.nodes[to].process.is_none() || self.network.open_connection(to, from) != Some(connection) {
             return;
         }
-        let peer = self.nodes[from].name.clone();
         match &sent.frame {
             Frame::Counts(counts) => {
-                let receiver = self.process(to).actor;
-                self.visit_slots(sent.sender, counts, |oracle, actor, counter_window, count| {
-                    oracle.received(receiver, actor, counter_window, count);
-                });
-                self.on_tally_input(to, TallyInput::Counts { peer, counts: counts.clone() });
+                if self.oracle.has_mirrors() {
+                    let receiver = self.process(to).actor;
+                    self.visit_slots(sent.sender, counts, |oracle, actor, counter_window, count| {
+                        oracle.received(receiver, actor, counter_window, count);
+                    });
+                }
+                // `receive_counts` borrows the frame. `TallyInput::Counts` would need a copy for each receiver.
+                let [sender, receiver] = self.nodes.get_disjoint_mut([from, to]).expect("no node sends to itself");
+                let now_ms = receiver.cluster_ms(self.now_us);
+                receiver.process.as_mut().expect("the node is running").tally.receive_counts(
+                    &sender.name,
+                    counts,
+                    now_ms,
+                );
+                self.schedule_poll(to);
             }
-            Frame::CountsPull(_) => self.on_tally_input(to, TallyInput::CountsPull { peer }),
+            Frame::CountsPull(_) => {
+                self.on_tally_input(to, TallyInput::CountsPull { peer: self.nodes[from].name.clone() })
+            }
             Frame::Leave(_) => {
                 self.close(to, from);
-                self.on_tally_input(to, TallyInput::Departed { peer });
+                self.on_tally_input(to, TallyInput::Departed { peer: self.nodes[from].name.clone() });
             }
             other => panic!("unexpected frame {other:?}"),
         }
@@ -669,26 +665,5 @@ impl LimitsWorld {
             self.second = second;
             self.nodes.iter_mut().filter_map(|node| node.process.as_mut()).for_each(|process| process.polls = 0);
         }
-    }
-}
-
-impl PartialEq for ScheduledEvent {
-    fn eq(&self, other: &Self) -> bool {
-        self.cmp(other) == Ordering::Equal
-    }
-}
-
-impl Eq for ScheduledEvent {}
-
-impl PartialOrd for ScheduledEvent {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-/// Reversed, because `BinaryHeap` returns the greatest element first.
-impl Ord for ScheduledEvent {
-    fn cmp(&self, other: &Self) -> Ordering {
-        (other.at_us, other.sequence).cmp(&(self.at_us, self.sequence))
     }
 }

@@ -261,8 +261,7 @@ impl Tally {
             if !needs_relay || counter.slots.len() < 2 || counter.used_fraction() < RELAY_FRACTION {
                 continue;
             }
-            // The function returns the other home nodes only.
-            if home_nodes(key, &self.me.node_id, &self.sources).len() == HOMES {
+            if !is_home_node(key, &self.me.node_id, &self.sources) {
                 continue;
             }
             let window = counter.window.number;
@@ -339,8 +338,8 @@ impl Tally {
         self.stats.entries_sent += slots * peers.len() as u64;
         self.budget.spend((FRAME_LEN + slots * SLOT_LEN) * peers.len() as u64);
         let parts = if urgent { vec![counts] } else { counts.split(STREAM_LEN_MAX) };
-        for counts in parts {
-            outputs.push(TallyOutput::Send { peers: peers.clone(), frame: Frame::Counts(counts), urgent });
+        for (peers, counts) in std::iter::repeat_n(peers, parts.len()).zip(parts) {
+            outputs.push(TallyOutput::Send { peers, frame: Frame::Counts(counts), urgent });
         }
     }
 
@@ -352,11 +351,13 @@ impl Tally {
         if is_small_cluster && (has_peer_slots || !self.budget.is_economizing(now_ms)) {
             return Recipients::All;
         }
-        let mut some: Vec<SourceIndex> = home_nodes(key, &self.me.node_id, &self.sources);
-        if let Some(counter) = counter {
-            some.extend(counter.slots.iter().map(|slot| slot.source));
+        let counting = counter.into_iter().flat_map(|counter| &counter.slots).map(|slot| slot.source);
+        let is_connected = |index: &SourceIndex| self.sources.source(*index).is_some_and(|source| source.connected);
+        let mut some: Vec<SourceIndex> = counting.filter(is_connected).collect();
+        if some.len() == self.sources.connected_count() {
+            return Recipients::All;
         }
-        some.retain(|index| self.sources.source(*index).is_some_and(|source| source.connected));
+        some.extend(home_nodes(key, &self.me.node_id, &self.sources));
         some.sort_unstable();
         some.dedup();
         Recipients::Some(some)
@@ -389,19 +390,26 @@ fn own_slot(key: u64, counter: &SharedCounter) -> Slot {
 /// Returns the home nodes of a key by rendezvous hashing: of all connected nodes and this one, those with the greatest
 /// hash of key and node id. This node is not part of the result.
 fn home_nodes(key: u64, me: &str, sources: &CountSources) -> Vec<SourceIndex> {
-    let weight = |name: &str| {
-        let mut hash = key ^ 0x9e37_79b9_7f4a_7c15;
-        for byte in name.bytes() {
-            hash = (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3);
-        }
-        hash ^= hash >> 32;
-        hash.wrapping_mul(0xd6e8_feb8_6659_fd93)
-    };
-    let mut greatest: Vec<(u64, Option<SourceIndex>)> = vec![(weight(me), None)];
+    let mut greatest: Vec<(u64, Option<SourceIndex>)> = vec![(home_weight(key, me), None)];
     for (index, source) in sources.connected_sources() {
-        greatest.push((weight(&source.node_id), Some(index)));
+        greatest.push((home_weight(key, &source.node_id), Some(index)));
         greatest.sort_unstable_by(|a, b| b.cmp(a));
         greatest.truncate(HOMES);
     }
     greatest.into_iter().filter_map(|(_, index)| index).collect()
+}
+
+/// Whether the node `me` is one of the home nodes of a key. Usually decided after a few peers.
+fn is_home_node(key: u64, me: &str, sources: &CountSources) -> bool {
+    let own = home_weight(key, me);
+    sources.connected_sources().filter(|(_, source)| home_weight(key, &source.node_id) >= own).nth(HOMES - 1).is_none()
+}
+
+fn home_weight(key: u64, node_id: &str) -> u64 {
+    let mut hash = key ^ 0x9e37_79b9_7f4a_7c15;
+    for byte in node_id.bytes() {
+        hash = (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3);
+    }
+    hash ^= hash >> 32;
+    hash.wrapping_mul(0xd6e8_feb8_6659_fd93)
 }

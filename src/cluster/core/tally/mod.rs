@@ -216,7 +216,7 @@ impl Tally {
             }
             TallyInput::Departed { peer } => self.sources.depart(&peer, now_ms),
             TallyInput::Rtt { peer, rtt_ms } => self.sources.set_one_way(&peer, rtt_ms.div_ceil(2)),
-            TallyInput::Counts { peer, counts } => self.receive_counts(&peer, counts, now_ms),
+            TallyInput::Counts { peer, counts } => self.receive_counts(&peer, &counts, now_ms),
             TallyInput::CountsPull { peer } => self.slot_replies.request(peer),
             TallyInput::Congested { peer } => {
                 self.full_sync_peers.insert(peer);
@@ -371,7 +371,7 @@ impl Tally {
     }
 
     /// Reads the own counts of `keys`, updates their forecasts, and publishes the result to the request path.
-    fn update_counters(&mut self, keys: BTreeSet<u64>, now_ms: u64) {
+    fn update_counters(&mut self, keys: impl IntoIterator<Item = u64>, now_ms: u64) {
         for key in keys {
             let conditions = self.conditions(now_ms);
             let Some(counter) = self.shared.get_mut(&key) else {

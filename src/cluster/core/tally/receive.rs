@@ -1,8 +1,6 @@
 //! Merges the counts that peers send into the shared counters. A slot is the number of hits that one process admitted
 //! for one counter in one window.
 
-use std::collections::BTreeSet;
-
 use tidegate_proto::demand;
 use tidegate_proto::frame::{Counts, SlotGroup};
 
@@ -13,14 +11,14 @@ use crate::counter::{Period, Window};
 
 impl Tally {
     /// Merges a `Counts` frame from a connected peer, and publishes the result to the request path.
-    pub fn receive_counts(&mut self, peer: &str, counts: Counts, now_ms: u64) {
+    pub fn receive_counts(&mut self, peer: &str, counts: &Counts, now_ms: u64) {
         let Some((index, source)) = self.sources.peer(peer).filter(|(_, source)| source.connected) else { return };
-        self.forwarding.add(peer, source.incarnation, &counts);
+        self.forwarding.add(peer, source.incarnation, counts);
         // The peer's clock may be wrong, so its time is limited to what the network delay allows.
         let one_way_ms = source.one_way_ms;
         let earliest_ms = now_ms.saturating_sub(one_way_ms.saturating_mul(2).saturating_add(AGE_MAX_MS));
         let at_ms = counts.time_ms.clamp(earliest_ms, now_ms.saturating_sub(one_way_ms / 2).max(earliest_ms));
-        let mut changed = BTreeSet::new();
+        let mut changed = Vec::new();
         for group in &counts.groups {
             self.merge_group(index, group, at_ms, now_ms, &mut changed);
         }
@@ -33,28 +31,23 @@ impl Tally {
             }
         }
         // With a peer's complete counts this process knows enough of the windows that began before its start.
-        if counts.complete_periods != 0 {
-            self.guard_until_ms = self.guard_until_ms.min(now_ms);
+        if counts.complete_periods != 0 && now_ms < self.guard_until_ms {
+            self.guard_until_ms = now_ms;
+            self.update_parameters();
         }
-        let can_wait = |key: &u64| {
+        let can_wait = |key: &mut u64| {
             self.shared.get(key).is_some_and(|counter| {
                 counter.slots.len() > SLOTS_UPDATED_AT_ONCE && now_ms < counter.updated_ms + URGENT_INTERVAL_MS
             })
         };
-        let (waiting, due): (BTreeSet<u64>, _) = changed.into_iter().partition(can_wait);
-        self.outdated.extend(waiting);
-        self.update_counters(due, now_ms);
+        changed.sort_unstable();
+        changed.dedup();
+        self.outdated.extend(changed.extract_if(.., can_wait));
+        self.update_counters(changed, now_ms);
     }
 
     /// Merges one group of slots, and adds the keys of its counters to `changed`.
-    fn merge_group(
-        &mut self,
-        peer: SourceIndex,
-        group: &SlotGroup,
-        at_ms: u64,
-        now_ms: u64,
-        changed: &mut BTreeSet<u64>,
-    ) {
+    fn merge_group(&mut self, peer: SourceIndex, group: &SlotGroup, at_ms: u64, now_ms: u64, changed: &mut Vec<u64>) {
         let Some(period) = Period::ALL.get(usize::from(group.period)).copied() else { return };
         let window = Window { period, number: group.window };
         let current = Window::at(period, now_ms / 1_000);
@@ -92,7 +85,7 @@ impl Tally {
             {
                 source.slots += 1;
             }
-            changed.insert(slot.key);
+            changed.push(slot.key);
         }
     }
 }

@@ -33,7 +33,7 @@ pub struct SharedCounter {
     /// Hits that the limit admits per window; 0: unknown.
     pub limit: u64,
     pub own: OwnCounts,
-    /// Counts of the peers, one per process.
+    /// Counts of the peers, one per process, sorted by `PeerSlot::source`.
     pub slots: Vec<PeerSlot>,
     pub forecast: Forecast,
     /// Time of the last update of `forecast`.
@@ -129,14 +129,17 @@ impl SharedCounter {
     /// Merges a slot that a peer process reported, directly or through another peer.
     pub fn merge_slot(&mut self, source: SourceIndex, window: u32, report: SlotReport, now_ms: u64) -> SlotChange {
         self.touched_ms = self.touched_ms.max(now_ms);
-        if let Some(slot) = self.slots.iter_mut().find(|slot| slot.source == source) {
-            return slot.merge(window, report);
+        // If every process has a slot, the index of a process is also the position of its slot.
+        let guess =
+            Some(usize::from(source)).filter(|at| self.slots.get(*at).is_some_and(|slot| slot.source == source));
+        match guess.map_or_else(|| self.slots.binary_search_by_key(&source, |slot| slot.source), Ok) {
+            Ok(at) => self.slots[at].merge(window, report),
+            Err(_) if self.slots.len() >= SLOTS_MAX => SlotChange::Unchanged,
+            Err(at) => {
+                self.slots.insert(at, PeerSlot::new(source, window, report));
+                SlotChange::New
+            }
         }
-        if self.slots.len() >= SLOTS_MAX {
-            return SlotChange::Unchanged;
-        }
-        self.slots.push(PeerSlot::new(source, window, report));
-        SlotChange::New
     }
 
     pub fn update_forecast(&mut self, sources: &CountSources, conditions: &Conditions) {

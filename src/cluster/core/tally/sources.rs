@@ -4,8 +4,9 @@
 //! node id and incarnation. After a restart, the slots of the previous process stay valid until their windows
 //! end.
 
-use std::collections::HashMap;
 use std::sync::Arc;
+
+use foldhash::HashMap;
 
 /// Maximum number of processes; slots of further ones are dropped.
 const SOURCES_MAX: usize = 4_096;
