@@ -102,7 +102,7 @@ pub struct Hello {
 /// Liveness signal with a summary of the sender's configuration and clock.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Heartbeat {
-    /// Increases by one with each heartbeat on a connection.
+    /// Greater than in all earlier heartbeats of the sending process, on any connection.
     pub sequence: u64,
     /// Revision of the sender's configuration.
     pub revision: Revision,

@@ -37,7 +37,7 @@ use crate::cluster::driver::announced_vector::AnnouncedVector;
 use crate::cluster::driver::cluster_task::{ClusterTask, ClusterTaskInputs};
 use crate::cluster::driver::config_transfer::ConfigTransfers;
 use crate::cluster::driver::handle::{ClusterHandle, ClusterState, ShutdownSenders};
-use crate::cluster::driver::limit_sync::{CLOCK_SAMPLES_MAX, LimitSync};
+use crate::cluster::driver::limit_sync::LimitSync;
 use crate::cluster::driver::peer_positions::PeerPositions;
 use crate::cluster::driver::storage_queue::StorageQueue;
 use crate::cluster::driver::target_health::HealthExchange;
@@ -53,8 +53,7 @@ use crate::snapshot::live::LiveSnapshot;
 const EVENTS_MAX: usize = 1024;
 /// Maximum number of events that wait for `LimitSyncTask`. Smaller, because counts are soon outdated.
 const LIMIT_EVENTS_MAX: usize = 128;
-/// Maximum number of membership reports that wait for `ClusterTask`. Further reports are dropped; later ones repeat
-/// them.
+/// Maximum number of membership reports that wait for `ClusterTask`. At the bound, the next report waits.
 const HINTS_MAX: usize = 4;
 
 /// Options of the cluster layer.
@@ -114,6 +113,7 @@ pub async fn start(
     let state = ClusterState {
         members: Members::new(&me, vector.clone()),
         positions: PeerPositions::new(&me.node_id, me.store == "postgres"),
+        clock: ClockSync::default(),
     };
     let limit_sync = {
         let me = tally::TallyIdentity { node_id: me.node_id.clone(), incarnation: me.incarnation };
@@ -129,10 +129,9 @@ pub async fn start(
     let (storage_queue, stored) = StorageQueue::start(storage.clone());
     let (transfer_sender, transfers) = mpsc::channel(1);
     let (seed_address_sender, seed_addresses) = mpsc::channel(1);
-    let (clock_sample_sender, clock_samples) = mpsc::channel(CLOCK_SAMPLES_MAX);
     tokio::spawn({
         let task = limit_sync_task::LimitSyncTask::new(handle.clone(), strict);
-        task.run(limit_sync_task::LimitSyncInputs { events: limit_events, clock_samples, drain }, stop.clone())
+        task.run(limit_sync_task::LimitSyncInputs { events: limit_events, drain }, stop.clone())
     });
     let task = ClusterTask {
         store: me.store,
@@ -144,15 +143,13 @@ pub async fn start(
         membership,
         seeds: Seeds::new(seeds, BTreeSet::from([advertise, listen])),
         transfers: ConfigTransfers::new(transfer_sender),
-        clock_samples: clock_sample_sender,
         seed_addresses: seed_address_sender,
         draining,
         announced: AnnouncedVector::new(live.clone(), vector),
         connected: BTreeSet::new(),
         last_tick: Duration::ZERO,
         next_tick: Duration::ZERO,
-        next_measurement: Duration::ZERO,
-        clock: ClockSync::default(),
+        next_heartbeat: Duration::ZERO,
         health_exchange: HealthExchange::new(live, probe_sharing),
         contested_origin: None,
         next_future_log: Duration::ZERO,

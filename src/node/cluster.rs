@@ -46,8 +46,8 @@ const INFREQUENT_POLL: Duration = Duration::from_secs(30);
 const POLL_SPREAD_MS: u128 = 10_000;
 /// Interval at which a node checks whether it is one of the frequent pollers.
 const POLLER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Interval at which a node checks whether it has adopted another id of the cluster.
-const CLUSTER_ID_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Pause after a failed attempt to store the id of the cluster.
+const CLUSTER_ID_RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// Interval at which a node without a mesh removes expired counters, and number of counters checked each time.
 const EXPIRE_INTERVAL: Duration = Duration::from_millis(100);
 const EXPIRE_COUNTERS_MAX: usize = 1 << 13;
@@ -136,16 +136,14 @@ pub fn wait_for_configuration(
 
 /// Stores the id of the cluster whenever the node has adopted another one.
 async fn keep_cluster_id(cluster: Arc<dyn Cluster>, prefix: PathBuf, mut stored: String) {
-    let mut ticks = tokio::time::interval(CLUSTER_ID_CHECK_INTERVAL);
     loop {
-        ticks.tick().await;
-        let current = cluster.view().cluster_id;
-        if current == stored {
-            continue;
-        }
+        let current = cluster.next_cluster_id(&stored).await;
         match identity::store_cluster_id(&prefix, &current) {
             Ok(()) => stored = current,
-            Err(error) => tracing::warn!(%error, "cannot store the id of the cluster: trying again"),
+            Err(error) => {
+                tracing::warn!(%error, "cannot store the id of the cluster: trying again");
+                tokio::time::sleep(CLUSTER_ID_RETRY_PAUSE).await;
+            }
         }
     }
 }
@@ -180,20 +178,28 @@ fn strict_options(settings: &Settings, ledger: &Arc<Ledger>) -> strict::StrictOp
     strict::StrictOptions { file: settings.node.prefix.join("strict.json"), config }
 }
 
-/// Sends the configuration of strict limits to `sender` whenever the entities change, until the receiver is dropped.
+/// Sends the configuration of strict limits to `sender` whenever plugins or weights change, until the receiver is
+/// dropped.
 async fn publish_strict_settings(ledger: Arc<Ledger>, sender: watch::Sender<strict::StrictConfig>) {
     let mut revisions = ledger.revisions();
     // For each plugin entity, whether its limits are strict. Only changed entities are evaluated again, without holding
     // the lock.
     let mut plugins = CompileCache::<bool>::default();
+    let mut sent_digests = None;
     loop {
-        let all = |kind| ledger.read(|catalog| catalog.all(kind).cloned().collect::<Vec<_>>());
-        let weights = all(Kind::STRICT_WEIGHTS).into_iter();
-        let assignment =
-            ShareAssignment::latest(weights.filter_map(|entity| serde_json::from_str(&entity.text()).ok()));
-        plugins.refresh_all(all(Kind::PLUGINS), |plugin, _| (Some(rate_limiting::is_strict(plugin)), None));
-        let in_use = assignment.is_some() || plugins.compiled().any(|is_strict| *is_strict);
-        sender.send_replace(Some((assignment, in_use)));
+        let kinds = [Kind::PLUGINS, Kind::STRICT_WEIGHTS];
+        let changed = ledger.read(|catalog| {
+            let digests = kinds.map(|kind| catalog.digest(kind));
+            let all = |kind| catalog.all(kind).cloned().collect::<Vec<_>>();
+            (sent_digests.replace(digests) != Some(digests)).then(|| kinds.map(all))
+        });
+        if let Some([entities, weights]) = changed {
+            let assignment =
+                ShareAssignment::latest(weights.iter().filter_map(|entity| serde_json::from_str(&entity.text()).ok()));
+            plugins.refresh_all(entities, |plugin, _| (Some(rate_limiting::is_strict(plugin)), None));
+            let in_use = assignment.is_some() || plugins.compiled().any(|is_strict| *is_strict);
+            sender.send_replace(Some((assignment, in_use)));
+        }
         tokio::select! {
             () = sender.closed() => return,
             changed = revisions.changed() => if changed.is_err() { return },

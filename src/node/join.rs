@@ -47,7 +47,9 @@ fn may_serve(view: &ClusterView, seeds: &BTreeSet<SocketAddr>, listen: SocketAdd
     let Some((me, others)) = view.nodes.split_first() else { return true };
     let peers: Vec<&Member> = others.iter().filter(|member| member.state == MemberState::Alive).collect();
     if !view.vector.counts.is_empty() {
-        return peers.iter().any(|peer| peer.digest == me.digest) || peers.is_empty() && timed_out;
+        // During a series of writes, the heartbeats of all peers may be outdated on arrival and never match.
+        let is_ahead = others.iter().all(|member| member.revision < me.revision);
+        return peers.iter().any(|peer| peer.digest == me.digest) || timed_out && (peers.is_empty() || is_ahead);
     }
     let has_address = |member: &Member, address: &SocketAddr| member.address.parse() == Ok(*address);
     let is_found = |seed: &SocketAddr| {
@@ -74,7 +76,7 @@ mod tests {
             state: MemberState::Alive,
             incarnation: 1,
             version: String::new(),
-            revision: Revision::default(),
+            revision: Revision::new(1, digest),
             digest,
             rtt_ms: None,
             since_last_heard_ms: 0,
@@ -85,7 +87,7 @@ mod tests {
     }
 
     /// Returns the decision of a node with the seeds 1 (itself), 2 and 3. `digests` are its own and those of the peers
-    /// 2 and following; a node without transactions has the digest 0.
+    /// 2 and following; each is also the number of transactions of that node.
     fn decide(digests: &[u64], timed_out: bool) -> bool {
         let nodes: Vec<_> = (1..).zip(digests).map(|(port, digest)| member(port, *digest)).collect();
         let mut vector = VersionVector::default();
@@ -103,6 +105,8 @@ mod tests {
         assert!(!decide(&[5, 7], false) && !decide(&[5, 7], true), "it has received a part");
         assert!(decide(&[7, 7], false));
         assert!(decide(&[7, 7, 8], false), "a peer may have newer transactions");
+        assert!(decide(&[9, 7, 8], true), "it has received transactions since the last heartbeats");
+        assert!(!decide(&[5, 3], false) && !decide(&[5, 3, 7], true), "the peer that is behind may be new as well");
     }
 
     #[test]

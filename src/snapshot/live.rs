@@ -21,6 +21,8 @@ pub struct LiveSnapshot {
     previous: Mutex<Vec<Arc<Snapshot>>>,
     /// The revision of the current snapshot, and the CPU time that building it took.
     published: watch::Sender<(Revision, Duration)>,
+    /// Notified when a snapshot with other upstreams or targets is published.
+    upstreams_changed: watch::Sender<()>,
 }
 
 /// Maximum time that `LiveSnapshot::wait_for` waits.
@@ -52,8 +54,11 @@ impl LiveSnapshot {
     /// Makes `snapshot` the current one, and drops previous ones that no request uses any more. `build_cpu_time` is the
     /// CPU time that building it took.
     pub fn publish(&self, snapshot: Arc<Snapshot>, build_cpu_time: Duration) {
-        let revision = snapshot.revision;
+        let (revision, upstreams) = (snapshot.revision, Arc::clone(&snapshot.upstreams));
         let replaced = self.current_snapshot.swap(Some(snapshot));
+        if !replaced.as_ref().is_some_and(|replaced| Arc::ptr_eq(&replaced.upstreams, &upstreams)) {
+            self.upstreams_changed.send_replace(());
+        }
         let mut previous = self.previous.lock().unwrap_or_else(PoisonError::into_inner);
         previous.retain(|old| Arc::strong_count(old) > 1);
         previous.extend(replaced);
@@ -64,6 +69,11 @@ impl LiveSnapshot {
     /// Returns a channel that changes with each published snapshot.
     pub fn publications(&self) -> watch::Receiver<(Revision, Duration)> {
         self.published.subscribe()
+    }
+
+    /// Returns a channel that changes with each published snapshot that has other upstreams or targets.
+    pub fn upstream_changes(&self) -> watch::Receiver<()> {
+        self.upstreams_changed.subscribe()
     }
 
     /// Waits until the current snapshot has `revision` or a later one, for at most `WAIT_MAX`. Returns at once if there

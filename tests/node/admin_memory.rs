@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::process::Node;
 use crate::scenario::client::Client;
+use crate::time_limits::scaled;
 
 /// Length of each body in bytes.
 const LEN: usize = 1_000_000;
@@ -131,7 +132,8 @@ fn check(node: &Node, line: &str, bodies: &[(&'static str, String)]) {
         let before = memory_mb(node, "VmRSS");
         let headers = [("Content-Type".to_owned(), (*media).to_owned())];
         let mut client = Client::new(node.admin, false);
-        let response = client.request(method, path, &headers, body.as_bytes(), Duration::from_secs(120)).unwrap();
+        let response =
+            client.request(method, path, &headers, body.as_bytes(), scaled(Duration::from_secs(120))).unwrap();
         let taken = memory_mb(node, "VmHWM") - before;
         let name = format!("{line} with {media} {}", body[..60].escape_debug());
         println!("{taken:5.1} MB, status {}: {name}", response.status);

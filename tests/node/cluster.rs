@@ -9,12 +9,13 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::fleet::{Fleet, PortForwarder, node_name, time_limit};
+use crate::fleet::{Fleet, PortForwarder, idle_time_limit, node_name, time_limit};
 use crate::postgres::{Database, Server};
 use crate::process::{Node, settings_of};
 use crate::relay::Link;
 use crate::scenario::client::Client;
 use crate::signal::Signal;
+use crate::time_limits::slowdown_of_process;
 
 /// Maximum time for each wait.
 const WAIT_MAX: Duration = Duration::from_secs(60);
@@ -258,7 +259,7 @@ fn a_node_that_leaves_is_marked_left_within_a_second() {
 }
 
 /// Whether `node` sees `other` as alive, but receives nothing from it.
-fn is_reached_indirectly(fleet: &Fleet, node: usize, other: usize) -> bool {
+pub fn is_reached_indirectly(fleet: &Fleet, node: usize, other: usize) -> bool {
     let view = fleet.cluster_view(node);
     let mut members = view["nodes"].as_array().map(Vec::as_slice).unwrap_or_default().iter();
     let expected = [("node_id", node_name(other)), ("state", "alive".to_owned()), ("reachable", "indirect".to_owned())];
@@ -291,6 +292,18 @@ fn two_nodes_without_a_connection_know_each_other_through_a_third() {
     let took =
         fleet.until("the departure is not detected", |fleet| (0..2).all(|node| fleet.member_state(node, 2) == "left"));
     println!("its departure was known everywhere after {took:?}");
+    assert!(took <= time_limit(2_000));
+}
+
+#[test]
+fn a_departure_right_after_a_cut_reaches_all_members() {
+    let fleet = Fleet::start(5, no_extra_settings);
+    fleet.relay.set_all(Link::delayed(50));
+    fleet.relay.cut(0, 4);
+    assert_eq!(fleet.admin(4, "POST", "/cluster/leave", json!({ "node_id": node_name(4) })).status, 202);
+    let took =
+        fleet.until("the departure is not detected", |fleet| (0..4).all(|node| fleet.member_state(node, 4) == "left"));
+    println!("five nodes, one link cut: a departure was known everywhere after {took:?}");
     assert!(took <= time_limit(2_000));
 }
 
@@ -375,7 +388,8 @@ fn a_joining_node_fetches_100_000_entities_from_a_peer() {
         "joined {} entities without the database: ready after {ready:?} (from the database: {loaded:?})",
         2 * half
     );
-    assert!(ready <= time_limit(3_000));
+    let limit = idle_time_limit(3_000) * slowdown_of_process(fleet.nodes[1].pid());
+    assert!(ready <= limit, "ready after {ready:?}, limit {limit:?}\n{}", fleet.nodes[1].log());
 }
 
 #[test]

@@ -57,11 +57,15 @@ impl Fleet {
 
     /// Creates and starts `count` nodes, and waits until they have formed one cluster with the same revision.
     pub fn start(count: usize, extra_settings: impl Fn(usize) -> Vec<(String, String)>) -> Self {
-        let mut fleet = Self::new(count, extra_settings);
-        fleet.nodes.iter_mut().for_each(Node::start);
-        fleet.until("the nodes do not form one cluster", |fleet| fleet.is_converged(count));
-        fleet.nodes.iter_mut().for_each(|node| _ = node.wait_ready(WAIT_MAX));
-        fleet
+        Self::new(count, extra_settings).started()
+    }
+
+    /// Starts all nodes, and waits until they have formed one cluster with the same revision.
+    pub fn started(mut self) -> Self {
+        self.nodes.iter_mut().for_each(Node::start);
+        self.until("the nodes do not form one cluster", |fleet| fleet.is_converged(fleet.nodes.len()));
+        self.nodes.iter_mut().for_each(|node| _ = node.wait_ready(WAIT_MAX));
+        self
     }
 
     /// Returns the response to `GET /cluster` on a node's status listener, or null if the node does not respond.
@@ -196,6 +200,11 @@ pub fn node_name(node: usize) -> String {
 /// Returns the time limit for a measured time: `release_ms` for a release build on an idle machine, more for a debug
 /// build or a busy machine.
 pub fn time_limit(release_ms: u64) -> Duration {
+    scaled(idle_time_limit(release_ms))
+}
+
+/// Returns the time limit on an idle machine: `release_ms` for a release build, more for a debug build.
+pub fn idle_time_limit(release_ms: u64) -> Duration {
     let factor = if cfg!(debug_assertions) { 6 } else { 1 };
-    scaled(Duration::from_millis(release_ms * factor))
+    Duration::from_millis(release_ms * factor)
 }

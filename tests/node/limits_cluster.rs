@@ -6,12 +6,13 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use serde_json::{Value, json};
 
 use crate::backend::Backend;
-use crate::fleet::{Fleet, time_limit};
+use crate::cluster::is_reached_indirectly;
+use crate::fleet::{Fleet, node_name, time_limit};
 use crate::process::OnDrop;
 use crate::relay::Link;
 use crate::scenario::client::Client;
@@ -39,6 +40,11 @@ pub struct RequestCounts {
 pub fn start_limited_fleet(count: usize, backend: &Backend, config: Value) -> Fleet {
     let fleet = Fleet::start(count, |_| vec![("nginx_worker_processes".to_owned(), "1".to_owned())]);
     fleet.relay.set_all(Link::delayed(ONE_WAY_DELAY_MS));
+    with_limit(fleet, backend, config)
+}
+
+/// Adds a route to `backend` with this configuration of the rate-limiting plugin.
+fn with_limit(fleet: Fleet, backend: &Backend, config: Value) -> Fleet {
     let add = |target: &str, body: Value| {
         let response = fleet.admin(0, "POST", &format!("{target}?wait=all&timeout_ms=20000"), body);
         assert_eq!(response.status, 201, "{}", response.text());
@@ -73,6 +79,11 @@ pub fn next_window(length: Duration) -> Duration {
 /// Sends `per_s` requests per second to each node until `until` (Unix time). The nodes receive their requests at evenly
 /// spaced times.
 fn send_load(fleet: &Fleet, per_s: f64, until: Duration) -> Vec<RequestCounts> {
+    send_load_to(fleet, &Vec::from_iter(0..fleet.nodes.len()), "all", per_s, until)
+}
+
+/// Like [`send_load`], for some of the nodes and with this value of `X-Who`.
+fn send_load_to(fleet: &Fleet, nodes: &[usize], who: &str, per_s: f64, until: Duration) -> Vec<RequestCounts> {
     let pause = Duration::from_secs_f64(1.0 / per_s);
     thread::scope(|scope| {
         let one = |node: usize| {
@@ -82,13 +93,13 @@ fn send_load(fleet: &Fleet, per_s: f64, until: Duration) -> Vec<RequestCounts> {
                     (RequestCounts::default(), unix_time() + pause.mul_f64(node as f64 / NODES as f64));
                 while due < until {
                     thread::sleep(due.saturating_sub(unix_time()));
-                    send_request(&mut client, "all", &mut counts);
+                    send_request(&mut client, who, &mut counts);
                     due += pause;
                 }
                 counts
             }
         };
-        let threads: Vec<_> = (0..fleet.nodes.len()).map(|node| scope.spawn(one(node))).collect();
+        let threads: Vec<_> = nodes.iter().map(|node| scope.spawn(one(*node))).collect();
         threads.into_iter().map(|thread| thread.join().unwrap()).collect()
     })
 }
@@ -150,15 +161,88 @@ fn five_nodes_admit_600_per_minute_of_ten_times_as_many_requests() {
 #[ignore = "takes more than a minute"]
 fn a_limit_holds_between_two_nodes_without_a_connection() {
     let backend = Backend::responding_ok();
-    let fleet = start_limited_fleet(3, &backend, limit_by_header("minute", 600));
+    let fleet = start_limited_fleet(NODES, &backend, limit_by_header("minute", 600));
     fleet.relay.cut(0, 2);
-    thread::sleep(Duration::from_secs(10));
-    let start = next_window(Duration::from_secs(60));
-    let results = send_load(&fleet, 20.0, start + Duration::from_secs(58));
+    let are_indirect = |fleet: &Fleet| is_reached_indirectly(fleet, 0, 2) && is_reached_indirectly(fleet, 2, 0);
+    fleet.until("the cut is not detected", are_indirect);
+    let end = next_window(Duration::from_secs(60)) + Duration::from_secs(58);
+    let results = thread::scope(|scope| {
+        let load = scope.spawn(|| send_load_to(&fleet, &[0, 2], "all", 50.0, end));
+        while !load.is_finished() {
+            assert!(are_indirect(&fleet), "{}\n{}", fleet.cluster_view(0), fleet.cluster_view(2));
+            thread::sleep(Duration::from_millis(100));
+        }
+        load.join().unwrap()
+    });
     let RequestCounts { admitted, refused, lost } = sum(&results);
-    println!("minute=600, one of three connections cut: {admitted} of {} admitted", admitted + refused);
+    println!("minute=600 at both ends of a cut link: {admitted} of {} admitted", admitted + refused);
     assert_eq!(lost, 0);
     assert!((594..=606).contains(&admitted), "{results:?}");
+
+    let (start, other) = (Instant::now(), &fleet.nodes[2]);
+    let plugin = json!({ "name": "request-termination", "config": { "status_code": 418 } });
+    assert_eq!(fleet.admin(0, "POST", "/plugins", plugin).status, 201);
+    fleet.until("the change does not arrive", |_| other.get(other.proxy, "/").unwrap().status == 418);
+    println!("a write at one end was in effect at the other after {:?}", start.elapsed());
+    assert!(start.elapsed() <= time_limit(400));
+}
+
+/// Starts three nodes with a round trip of 100 ms and a limit per hour, in a window that lasts for another minute.
+fn start_hourly_fleet(backend: &Backend, limit: u64) -> Fleet {
+    let fleet = Fleet::new(3, |_| Vec::new());
+    // Set before the start, because QUIC's estimate of the round trip follows a change only after many packets.
+    fleet.relay.set_all(Link::delayed(50));
+    let fleet = with_limit(fleet.started(), backend, limit_by_header("hour", limit));
+    if unix_time().as_secs() % 3_600 >= 3_540 {
+        next_window(Duration::from_secs(3_600));
+    }
+    fleet
+}
+
+#[test]
+#[cfg_attr(debug_assertions, ignore = "needs a release build")]
+fn a_rush_on_three_nodes_hardly_exceeds_an_unused_limit() {
+    let backend = Backend::responding_ok();
+    let fleet = start_hourly_fleet(&backend, 100);
+    let rush = |run: usize| {
+        let end = next_window(Duration::from_secs(2)) + Duration::from_millis(502);
+        sum(&send_load_to(&fleet, &[0, 1, 2], &format!("rush-{run}"), 200.0, end)).admitted
+    };
+    let admitted: Vec<u64> = (0..10).map(rush).collect();
+    println!("hour=100, 300 requests within 0.5 s at three nodes: admitted {admitted:?}");
+    assert!((970..=1_040).contains(&admitted.iter().sum::<u64>()) && admitted.iter().all(|count| *count <= 108));
+}
+
+#[test]
+fn a_node_that_stops_reports_every_admitted_request() {
+    let backend = Backend::responding_ok();
+    let mut fleet = start_hourly_fleet(&backend, 1_000_000);
+    let (mut client, mut counts) = (Client::new(fleet.nodes[2].proxy, false), RequestCounts::default());
+    (0..50).for_each(|_| send_request(&mut client, "all", &mut counts));
+    assert_eq!(fleet.admin(2, "POST", "/cluster/leave", json!({ "node_id": node_name(2) })).status, 202);
+    while counts.lost == 0 {
+        send_request(&mut client, "all", &mut counts);
+    }
+    assert_eq!(fleet.nodes[2].wait_for_exit(WAIT_MAX), Some(0));
+    fleet.until("requests are missing", |fleet| (0..2).all(|node| highest_usage(fleet, node) == counts.admitted));
+    println!("both peers of a stopped node count all its {} requests", counts.admitted);
+}
+
+#[test]
+fn the_remaining_requests_are_right_on_other_nodes_within_a_second() {
+    let backend = Backend::responding_ok();
+    let fleet = start_hourly_fleet(&backend, 100);
+    let (mut client, mut counts) = (Client::new(fleet.nodes[0].proxy, false), RequestCounts::default());
+    let mut slowest = Duration::ZERO;
+    for requests in [SETUP_REQUESTS_MAX + 1, 3, 3, 3] {
+        (0..requests).for_each(|_| send_request(&mut client, "all", &mut counts));
+        slowest = slowest.max(fleet.until("counts do not arrive", |fleet| highest_usage(fleet, 1) == counts.admitted));
+    }
+    let headers = [("X-Who".to_owned(), "all".to_owned())];
+    let response = Client::new(fleet.nodes[1].proxy, false).request("GET", "/", &headers, b"", WAIT_MAX).unwrap();
+    assert_eq!(response.header("ratelimit-remaining"), Some(&*(99 - counts.admitted).to_string()));
+    println!("hour=100: 3 % of the limit were counted on another node after at most {slowest:?}");
+    assert!(slowest <= time_limit(1_000));
 }
 
 /// Ignored in debug builds: five of them cannot serve 2,000 requests per second on a small machine.

@@ -14,7 +14,7 @@ use crate::backend::BackendGroup;
 use crate::fleet::Fleet;
 use crate::process::{Node, OnDrop, other_program};
 use crate::scenario::client::Client;
-use crate::time_limits::in_time;
+use crate::time_limits::{in_time, scheduler_times};
 
 /// Maximum time for each wait.
 const WAIT_MAX: Duration = Duration::from_secs(60);
@@ -85,6 +85,24 @@ fn no_request_fails_when_a_target_dies_and_it_is_not_tried_again_after_the_thres
     node.stop(WAIT_MAX);
 }
 
+#[test]
+fn a_target_recovers_if_only_unhealthy_targets_are_probed() {
+    let backend = BackendGroup::start(1, b"ok");
+    let mut node = Node::started([("nginx_worker_processes", "1")]);
+    // The passive check counts the backend's status as a failure, and the active check as a success.
+    let checks = json!({
+        "passive": {"healthy": {"http_statuses": [204]}, "unhealthy": {"http_statuses": [200], "http_failures": 1}},
+        "active": {"healthy": {"successes": 1}, "unhealthy": {"interval": 1}},
+    });
+    node.admin_ok("POST", "/upstreams", &json!({"name": "app", "healthchecks": checks}));
+    node.admin_ok("POST", "/upstreams/app/targets", &json!({"target": backend.addresses[0].to_string()}));
+    node.admin_ok("POST", "/services", &json!({"name": "s", "host": "app"}));
+    node.admin_ok("POST", "/services/s/routes", &json!({"paths": ["/"]}));
+    for (status, complaint) in [(503, "the target stays healthy"), (200, "the target stays unhealthy")] {
+        node.wait_for(complaint, WAIT_MAX, |node| node.get(node.proxy, "/").is_ok_and(|reply| reply.status == status));
+    }
+}
+
 /// Number of nodes and targets, and the time between two checks of a target.
 struct ProbeSize {
     nodes: usize,
@@ -106,20 +124,11 @@ const CORE_SHARE_MAX: f64 = 0.03;
 
 /// Returns the CPU time that each node uses per second of the given time.
 fn cpu_shares(fleet: &Fleet, time: Duration) -> Vec<f64> {
-    let spent = || fleet.nodes.iter().map(|node| cpu_time(node.pid()).as_secs_f64()).collect::<Vec<_>>();
+    let spent = || fleet.nodes.iter().map(|node| scheduler_times(node.pid()).0.as_secs_f64()).collect::<Vec<_>>();
     let (before, start) = (spent(), Instant::now());
     thread::sleep(time);
     let seconds = start.elapsed().as_secs_f64();
     spent().iter().zip(before).map(|(now, before)| (now - before) / seconds).collect()
-}
-
-/// Returns the CPU time that a process has used.
-fn cpu_time(pid: u32) -> Duration {
-    let threads = std::fs::read_dir(format!("/proc/{pid}/task")).expect("the process runs").flatten();
-    let spent_ns = |thread: std::fs::DirEntry| -> Option<u64> {
-        std::fs::read_to_string(thread.path().join("schedstat")).ok()?.split(' ').next()?.parse().ok()
-    };
-    Duration::from_nanos(threads.filter_map(spent_ns).sum())
 }
 
 #[test]

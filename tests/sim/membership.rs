@@ -221,7 +221,7 @@ fn all_members_learn_that_a_node_has_left_despite_a_cut() {
     seeds(5, |seed| {
         let mut world = connected_cluster(5, seed, false);
         world.faults.cuts.extend([(0, 4), (4, 0)]);
-        let pause_ms = world.random.between(5_000, 20_000);
+        let pause_ms = if seed % 2 == 0 { 0 } else { world.random.between(0, 20_000) };
         world.run_ms(pause_ms);
         world.leave(4);
         let has_left = |world: &World| (0..4).all(|viewer| world.state_of(viewer, 4) == Some(MemberState::Left));

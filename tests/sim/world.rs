@@ -524,7 +524,7 @@ impl World {
         let Some(process) = node.process.as_mut() else { return };
         process.members.on(MemberEvent::LocalState { vector, draining: false }, now_ms);
         let beats = process.members.due_heartbeats(now_ms, unix_ms);
-        let wake_ms = process.replica.wake_ms();
+        let wake_ms = process.replica.wake_ms().min(process.members.wake_ms());
         if wake_ms < now_ms + TICK_US / 1_000 {
             let at_us = (wake_ms * 1_000).max(now_us + 2_000);
             if process.next_event_us.is_none_or(|set_us| at_us < set_us) {
@@ -768,6 +768,7 @@ impl World {
             }
             Frame::Spans(spans) => {
                 self.on_member_event(me, MemberEvent::Frame { node_id: peer.clone() });
+                self.on_member_event(me, MemberEvent::transactions(&peer, &spans));
                 self.on_spans(me, peer, spans);
             }
             Frame::Pull(_) if self.silent_nodes.contains(&me) => {}

@@ -9,12 +9,8 @@ use crate::interrupt;
 use crate::node::{FleetNode, NodeView};
 use crate::relay::{Link, Relay};
 
-/// Shortest pause between two rounds of queries.
-const PAUSE_MIN: Duration = Duration::from_millis(20);
-/// Ratio of the pause after a round of queries to the time for the round. So the queries usually need at most a tenth of a core.
-const PAUSE_RATIO: u32 = 9;
-/// Longest pause. While the nodes start, a round takes long because it waits for them.
-const PAUSE_MAX: Duration = Duration::from_millis(500);
+/// Pause between two rounds of queries.
+const PAUSE: Duration = Duration::from_millis(50);
 
 /// The nodes, and the simulated network between them. Node 0 is the seed of all nodes.
 pub struct Fleet {
@@ -51,10 +47,12 @@ impl Fleet {
         self.nodes.iter().map(FleetNode::cpu_s).sum()
     }
 
-    /// Waits until every running node sees all nodes as alive, with the same configuration. Returns the time taken.
+    /// Waits until every running node is connected to all others, and all have the same configuration. Returns the time taken.
     pub fn until_complete(&self, limit: Duration) -> BenchResult<Duration> {
-        let is_complete = |view: &NodeView| view.alive.len() == self.nodes.len() && view.is_converged;
-        self.until_all("see all nodes alive and equal", limit, is_complete)
+        let is_complete = |view: &NodeView| {
+            view.alive.len() == self.nodes.len() && view.connected + 1 == self.nodes.len() && view.is_converged
+        };
+        self.until_all("see all nodes connected and equal", limit, is_complete)
     }
 
     /// Waits until the view of every running node satisfies `condition`. Returns the time taken. The error after `limit`
@@ -67,26 +65,27 @@ impl Fleet {
     ) -> BenchResult<Duration> {
         let start = Instant::now();
         let running = || self.nodes.iter().filter(|node| node.pid().is_some()).collect::<Vec<_>>();
+        let is_ready = |node: &FleetNode| node.view().is_ok_and(|view| condition(&view));
         let mut waiting = running();
         loop {
-            let round = Instant::now();
-            waiting.retain(|node| !node.view().is_ok_and(|view| condition(&view)));
+            // A round ends at the first node that is not ready, because the queries take CPU time from the nodes.
+            while waiting.pop_if(|node| is_ready(node)).is_some() {}
             let taken = start.elapsed();
             if waiting.is_empty() {
                 // Nodes that were ready in earlier rounds may have lost others since.
                 waiting = running();
-                waiting.retain(|node| !node.view().is_ok_and(|view| condition(&view)));
+                waiting.retain(|node| !is_ready(node));
                 if waiting.is_empty() {
                     return Ok(taken);
                 }
             }
             if taken > limit {
-                let ready = running().len() - waiting.len();
+                let ready = running().into_iter().filter(|node| is_ready(node)).count();
                 return Err(
                     format!("after {taken:.0?}, only {ready} of {} nodes {description}", running().len()).into()
                 );
             }
-            interrupt::sleep((round.elapsed() * PAUSE_RATIO).clamp(PAUSE_MIN, PAUSE_MAX))?;
+            interrupt::sleep(PAUSE)?;
         }
     }
 }

@@ -20,11 +20,15 @@ const SETTLE_TIME: Duration = Duration::from_secs(10);
 const IDLE_TIME: Duration = Duration::from_secs(30);
 /// Number of measured configuration changes.
 const WRITES: usize = 100;
+/// Pause after a change, in which the nodes that are not observed apply it, and its confirmations arrive.
+const WRITE_PAUSE: Duration = Duration::from_millis(200);
 /// Number of nodes that are observed per change. With more of them, the requests of the observers would use most of the
 /// CPU time.
 const OBSERVERS: usize = 4;
 /// Interval at which an observer sends requests.
 const OBSERVER_INTERVAL: Duration = Duration::from_millis(2);
+/// Number of nodes that get a write while all links are cut.
+const CUT_WRITERS: usize = 3;
 /// Maximum time for a change to reach all nodes.
 const WRITE_MAX: Duration = Duration::from_secs(20);
 
@@ -45,7 +49,7 @@ pub fn form(fleet: &mut Fleet, cpu_share: Option<f64>) -> BenchResult<()> {
 pub fn idle(fleet: &Fleet) -> BenchResult<()> {
     interrupt::sleep(SETTLE_TIME)?;
     let read =
-        || (Instant::now(), fleet.cpu_s(), cpu::spent_us(std::process::id()) / 1e6, fleet.relay.forwarded_in_total());
+        || (Instant::now(), fleet.cpu_s(), cpu::ticks_us(std::process::id()) / 1e6, fleet.relay.forwarded_in_total());
     let (start, cpu_before, own_before, (packets_before, bytes_before)) = read();
     interrupt::sleep(IDLE_TIME)?;
     let (end, cpu_after, own_after, (packets_after, bytes_after)) = read();
@@ -71,17 +75,23 @@ pub fn writes(fleet: &Fleet) -> BenchResult<()> {
     writer.admin("POST", "/services?wait=all", &json!({"name": "fleet", "url": "http://127.0.0.1:1"}))?;
     let termination = json!({"name": "request-termination", "config": {"status_code": 200}});
     writer.admin("POST", "/services/fleet/plugins?wait=all", &termination)?;
+    write_series(fleet, "write to effect", WRITE_PAUSE)?;
+    write_series(fleet, "the same without pauses", Duration::ZERO)
+}
+
+/// Adds `WRITES` routes at random nodes, with `pause` after each, and prints the times until they were in use.
+fn write_series(fleet: &Fleet, label: &str, pause: Duration) -> BenchResult<()> {
     let mut times = Vec::new();
     for write in 0..WRITES {
         let mut order = random::order(fleet.nodes.len());
         let shift = write % order.len();
         order.rotate_left(shift);
-        times.extend(write_time(fleet, &format!("/write-{write}/"), order[0], &order[1..])?);
-        interrupt::sleep(Duration::ZERO)?;
+        times.extend(write_time(fleet, &format!("/write-{}-{write}/", pause.as_millis()), order[0], &order[1..])?);
+        interrupt::sleep(pause)?;
     }
     times.sort();
     let ms = |share: f64| times[((times.len() - 1) as f64 * share).round() as usize].as_secs_f64() * 1e3;
-    print("write to effect", &format!("p50 {:.0} ms, p99 {:.0} ms, max {:.0} ms", ms(0.5), ms(0.99), ms(1.0)));
+    print(label, &format!("p50 {:.0} ms, p99 {:.0} ms, max {:.0} ms", ms(0.5), ms(0.99), ms(1.0)));
     Ok(())
 }
 
@@ -121,9 +131,13 @@ fn observe(node: &FleetNode, path: &str, ready: &Barrier) -> BenchResult<Instant
     Err(format!("{} does not use the route {path}", node.name).into())
 }
 
-/// Cuts all links for a while. Measures the time from the end of the cut until each node sees all others again.
+/// Cuts all links for a while, and writes on some nodes meanwhile. Measures the time from the end of the cut until
+/// all nodes are connected again and have the same configuration.
 pub fn cut(fleet: &Fleet, duration: Duration) -> BenchResult<()> {
     (0..fleet.nodes.len()).for_each(|from| (0..fleet.nodes.len()).for_each(|to| fleet.relay.cut_one_way(from, to)));
+    for node in fleet.nodes.iter().take(CUT_WRITERS) {
+        node.admin("POST", "/consumers", &json!({"username": node.name}))?;
+    }
     interrupt::sleep(duration)?;
     let cpu_before = fleet.cpu_s();
     fleet.relay.heal();

@@ -36,6 +36,8 @@ pub struct FleetNode {
 pub struct NodeView {
     /// Names of the alive nodes, including the node itself.
     pub alive: Vec<String>,
+    /// Number of peers with a working connection.
+    pub connected: usize,
     /// Whether all alive nodes have applied the same changes.
     pub is_converged: bool,
 }
@@ -45,8 +47,8 @@ impl FleetNode {
     pub fn new(number: usize, logs: Option<&Path>) -> BenchResult<Self> {
         let ip = IpAddr::from([127, 0, 1, u8::try_from(number + 1)?]);
         // Bound at the same time, so that no two ports are equal.
-        let listeners = [(); 3].map(|()| TcpListener::bind((ip, 0)));
-        let [admin, proxy, status] = listeners.map(|listener| listener.and_then(|listener| listener.local_addr()));
+        let listeners = [TcpListener::bind((ip, 0))?, TcpListener::bind((ip, 0))?, TcpListener::bind((ip, 0))?];
+        let [admin, proxy, status] = listeners.each_ref().map(TcpListener::local_addr);
         let (name, folder) = (format!("node-{number}"), tempfile::tempdir()?);
         let log = logs.unwrap_or(folder.path()).join(format!("{name}.log"));
         let cluster = UdpSocket::bind((ip, 0))?.local_addr()?;
@@ -130,6 +132,11 @@ impl NodeView {
         let nodes = document["nodes"].as_array().map(Vec::as_slice).unwrap_or_default();
         let alive = nodes.iter().filter(|node| node["state"] == "alive");
         let alive = alive.filter_map(|node| Some(node["node_id"].as_str()?.to_owned())).collect();
-        Self { alive, is_converged: document["converged"] == true }
+        let is_connected = |node: &&Value| node["reachable"] == "direct" && node["node_id"] != document["self"];
+        Self {
+            alive,
+            connected: nodes.iter().filter(is_connected).count(),
+            is_converged: document["converged"] == true,
+        }
     }
 }

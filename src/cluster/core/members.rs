@@ -5,11 +5,15 @@
 //! identified by node id and incarnation; information about an older incarnation never replaces that of a newer one.
 //!
 //! Memory is bounded: dead nodes and nodes that left are removed after a while, and gossip does not bring them back.
-//! Rejected: a phi-accrual failure detector. With a heartbeat per second over a connection that retransmits, a fixed
+//! Rejected: a phi-accrual failure detector. With regular heartbeats over a connection that retransmits, a fixed
 //! time limit detects failures as well and is easier to explain.
 
+mod connection;
+mod events;
+mod jitter;
 mod peer_table;
 mod reports;
+mod schedule;
 
 #[cfg(test)]
 mod tests;
@@ -17,81 +21,36 @@ mod tests;
 use tidegate_proto::VersionVector;
 use tidegate_proto::frame::{Heartbeat, Hello, extension};
 
+pub use crate::cluster::core::members::events::MemberEvent;
 pub use crate::cluster::core::members::peer_table::{DEAD_MS, PEERS_MAX, SUSPECT_MS};
-pub use crate::cluster::core::members::reports::unheard;
 
 use crate::cluster::core::cluster_id::{CLUSTER_ID, is_replaced_by};
-use crate::cluster::core::members::peer_table::{KnownPeer, PeerConnection, PeerTable};
+use crate::cluster::core::members::peer_table::{KnownPeer, PeerTable, UNHEARD_MS};
 use crate::cluster::core::members::reports::{
-    PEER_REPORTS, PeerReport, UNHEARD, encode_names, encode_reports, peer_reports,
+    PEER_REPORTS, PeerReport, UNHEARD, encode_names, encode_reports, peer_reports, unheard,
 };
+use crate::cluster::core::members::schedule::{HeartbeatKind, HeartbeatSchedule, round_interval_ms};
 use crate::cluster::core::rights::{PROMISE, Promise};
 use crate::cluster::core::view::{ClusterView, Member, MemberState};
 
 /// Extension number in `Heartbeat::extensions`, without content. With it, a node asks one of its nearest peers to
 /// forward new transactions to it, in case their writer's own message was lost on a long path.
 pub const RELAY_REQUEST: u16 = 0;
+/// Extension number in `Heartbeat::extensions`, without content. It requests a heartbeat from the receiver.
+const ANSWER_REQUEST: u16 = 6;
 
 /// Number of peers, the nearest ones, that are asked to forward new transactions.
 const RELAYS: usize = 2;
-/// Time in ms between two heartbeats to a peer in a small cluster.
-const HEARTBEAT_INTERVAL_MS: u64 = 2_000;
-/// Addition to `HEARTBEAT_INTERVAL_MS` for each peer, because a node sends as many heartbeats as it has peers.
-const HEARTBEAT_PER_PEER_MS: u64 = 10;
-/// Maximum time in ms between two heartbeats to a peer. The next one arrives before a node asks others about the peer.
-const HEARTBEAT_INTERVAL_MAX_MS: u64 = 3_000;
-/// Time in ms after a heartbeat from which the next heartbeat of the peer is answered at once. The answer also carries
-/// QUIC's acknowledgement, which otherwise takes a packet of its own, and the heartbeats of both nodes stay together.
-const ANSWER_INTERVAL_MS: u64 = HEARTBEAT_INTERVAL_MS / 2;
-/// Maximum number of peers that a node hears nothing from for which it asks the others at once and more often. More of
-/// them mean that the cluster is still forming, is overloaded, or has lost a part of the network. Extra heartbeats to
-/// all peers about each of them would then grow with the square of the number of nodes, and keep the cluster from
-/// recovering. The usual heartbeats ask as well.
-const URGENT_UNHEARD_MAX: usize = 3;
-/// Minimum time in ms between two heartbeats after changes of this node's state, so that fast changes share a
-/// heartbeat.
-const UPDATE_INTERVAL_MS: u64 = 20;
-
-/// Event that changes what is known about members. `now_ms` is monotonic time.
-#[derive(Clone, Debug)]
-pub enum MemberEvent {
-    /// A connection is open, and the peer sent its `Hello`.
-    Connected(Hello),
-    Disconnected {
-        node_id: String,
-    },
-    Heartbeat {
-        node_id: String,
-        heartbeat: Heartbeat,
-    },
-    /// A frame of any kind was received.
-    Frame {
-        node_id: String,
-    },
-    /// The peer announced that it leaves the cluster.
-    Left {
-        node_id: String,
-    },
-    /// The membership protocol reported this node.
-    Discovered {
-        node_id: String,
-        address: String,
-        region: String,
-        incarnation: u64,
-        version: String,
-    },
-    Rtt {
-        node_id: String,
-        rtt_ms: f64,
-    },
-    /// Promise about strict limits, to be sent in every heartbeat from now on.
-    Promise(Promise),
-    /// Current state of this node itself.
-    LocalState {
-        vector: VersionVector,
-        draining: bool,
-    },
-}
+/// Number of random peers that a probe asks in addition to the relays, which may be affected by the same cut.
+const RANDOM_PROBES: usize = 3;
+/// Minimum age in ms of both connections over which counts are forwarded. After a partition, all pairs of nodes connect
+/// within this time, and forwarding would send each count up to three times.
+const FORWARDING_AGE_MIN_MS: u64 = 2_000;
+/// Time in ms by which the round of a peer may be late, before this node sends a heartbeat without a request.
+const LATE_ROUND_MS: u64 = 1_000;
+/// Earlier versions of tidegate do not send `ANSWER_REQUEST`. So this node also answers any heartbeat of a peer with a
+/// smaller node id, if it has sent no heartbeat to that peer for this many ms.
+const IMPLICIT_REQUEST_MS: u64 = 500;
 
 /// Measurement of a peer's clock: how far it is ahead of this node's clock, and the round trip of the measurement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -111,11 +70,17 @@ pub struct Members {
     draining: bool,
     /// Promise of this node about strict limits; `None` before the first.
     promise: Option<Promise>,
-    /// Whether this node's state changed after heartbeats were last generated.
-    changed: bool,
     /// Peers that this node hears nothing from, at the last check.
     unheard: Vec<String>,
+    /// Peers that sent `Leave` within `UNHEARD_MS`. Heartbeats report them without a request.
+    departed: Vec<String>,
+    /// The nearest peers, which are asked to forward transactions and counts.
+    relays: Vec<String>,
+    /// Sequence number of the last heartbeat to any peer. It does not restart with a new connection: after two nodes
+    /// have dialled each other, a peer reads both connections, and would ignore the repeated numbers.
+    sequence: u64,
     peers: PeerTable,
+    schedule: HeartbeatSchedule,
 }
 
 impl Members {
@@ -128,24 +93,25 @@ impl Members {
             digest,
             draining: false,
             promise: None,
-            changed: false,
             unheard: Vec::new(),
+            departed: Vec::new(),
+            relays: Vec::new(),
+            sequence: 0,
             peers: PeerTable::new(&me.node_id, seed),
+            schedule: HeartbeatSchedule::default(),
         }
     }
 
     pub fn on(&mut self, event: MemberEvent, now_ms: u64) {
         match event {
             MemberEvent::Connected(hello) => self.connected(hello, now_ms),
-            MemberEvent::Disconnected { node_id } => self.disconnected(&node_id, now_ms),
+            MemberEvent::Disconnected { node_id } => self.peers.disconnected(&node_id, now_ms),
             MemberEvent::Heartbeat { node_id, heartbeat } => self.heartbeat_received(&node_id, &heartbeat, now_ms),
             MemberEvent::Frame { node_id } => self.frame_received(&node_id, now_ms),
-            MemberEvent::Left { node_id } => {
-                if let Some(peer) = self.peers.peer_mut(&node_id) {
-                    peer.left_ms = Some(now_ms);
-                }
-                self.report_soon(&node_id);
+            MemberEvent::Transactions { node_id, vector, are_forwarded } => {
+                self.transactions_received(&node_id, vector, are_forwarded)
             }
+            MemberEvent::Left { node_id } => self.left(node_id, now_ms),
             MemberEvent::Discovered { node_id, address, region, incarnation, version } => {
                 if node_id != self.me.node_id {
                     let extensions = Vec::new();
@@ -159,8 +125,11 @@ impl Members {
                     peer.rtt_ms = (rtt_ms.is_finite() && rtt_ms >= 0.0).then_some(rtt_ms);
                 }
             }
-            MemberEvent::Promise(promise) => (self.promise, self.changed) = (Some(promise), true),
-            MemberEvent::LocalState { vector, draining } => self.set_local_state(vector, draining),
+            MemberEvent::Promise(promise) => {
+                self.promise = Some(promise);
+                self.notify_all();
+            }
+            MemberEvent::LocalState { vector, draining } => self.set_local_state(vector, draining, now_ms),
         }
     }
 
@@ -185,58 +154,41 @@ impl Members {
         self.peers.due_to_dial(max, now_ms)
     }
 
-    /// Finds the peers that this node hears nothing from. If there is a new one, and few in total, all heartbeats become
-    /// due, because they ask the other members about it. Has to be called several times per second.
+    /// Reacts to peers that have become silent. Has to be called at least twice per second.
     pub fn check_peers(&mut self, now_ms: u64) {
-        let unheard = self.peers.unheard(now_ms);
-        self.changed |= has_urgent(&unheard, &self.unheard);
-        self.unheard = unheard;
+        let quiet_max_ms = round_interval_ms(self.peers.len()) + LATE_ROUND_MS;
+        for peer in self.peers.iter_mut() {
+            peer.check_departure(now_ms);
+            if peer.connection.as_ref().is_some_and(|connection| connection.is_quiet_for(quiet_max_ms, now_ms)) {
+                self.schedule.push(peer, HeartbeatKind::Notification);
+            }
+        }
+        let relays = self.relays.iter().filter_map(|node_id| self.peers.peer(node_id));
+        if relays.filter(|relay| relay.is_heard(now_ms)).count() < RELAYS {
+            self.choose_relays(now_ms);
+        }
+        let left_ms = |node_id: &String| self.peers.peer(node_id)?.left_ms;
+        self.departed.retain(|node_id| left_ms(node_id).is_some_and(|left_ms| now_ms <= left_ms + UNHEARD_MS));
+        self.probe(now_ms);
     }
 
-    /// Returns the heartbeats to send now, as (peer, heartbeat): one to every connected peer per interval, and earlier
-    /// ones after a change of this node's state.
+    /// Returns the time at which `due_heartbeats` has to be called next. Any event may make it earlier.
+    pub fn wake_ms(&self) -> u64 {
+        self.schedule.wake_ms()
+    }
+
+    /// Returns the heartbeats to send now, as (peer, heartbeat). Cheap enough to call after every event.
     pub fn due_heartbeats(&mut self, now_ms: u64, unix_ms: u64) -> Vec<(String, Heartbeat)> {
-        let (changed, revision, digest, draining) =
-            (std::mem::take(&mut self.changed), self.vector.revision(), self.digest, self.draining);
-        // While this node relies on reports about a peer, it asks for them more often.
-        let relies_on_reports = (1..=URGENT_UNHEARD_MAX).contains(&self.unheard.len());
-        let usual_ms = HEARTBEAT_INTERVAL_MS + HEARTBEAT_PER_PEER_MS * self.peers.len() as u64;
-        let interval_ms = if relies_on_reports { ANSWER_INTERVAL_MS } else { usual_ms.min(HEARTBEAT_INTERVAL_MAX_MS) };
-        let is_due = |connection: &PeerConnection| connection.is_due(changed, interval_ms, now_ms);
-        if !self.peers.iter().any(|peer| peer.connection.as_ref().is_some_and(is_due)) {
-            self.changed = changed && self.peers.iter().any(|peer| peer.connection.is_some());
-            return Vec::new();
+        if self.schedule.take_round(self.peers.len(), now_ms) {
+            self.start_round(now_ms);
         }
-        let (relays, reports) = (self.nearest_peers(now_ms), self.peers.reports(now_ms));
-        let (unheard, promise) = (&self.unheard, self.promise);
-        let mut heartbeats = Vec::new();
-        for peer in self.peers.iter_mut() {
-            let node_id = peer.hello.node_id.clone();
-            let Some(connection) = peer.connection.as_mut() else { continue };
-            connection.has_update |= changed;
-            if !connection.is_due(false, interval_ms, now_ms) {
-                continue;
-            }
-            let mut heartbeat = connection.next_heartbeat(now_ms, unix_ms);
-            (heartbeat.revision, heartbeat.digest, heartbeat.draining) = (revision, digest, draining);
-            if relays.contains(&node_id) {
-                heartbeat.extensions.push((RELAY_REQUEST, Vec::new()));
-            }
-            heartbeat.extensions.extend(promise.map(|promise| (PROMISE, promise.to_bytes())));
-            if is_replaced_by(&peer.hello.cluster_id, &self.me.cluster_id) {
-                peer.hello.cluster_id.clone_from(&self.me.cluster_id);
-                heartbeat.extensions.push((CLUSTER_ID, self.me.cluster_id.clone().into_bytes()));
-            }
-            if !unheard.is_empty() {
-                heartbeat.extensions.push((UNHEARD, encode_names(unheard)));
-            }
-            let wanted: Vec<&PeerReport> = connection.unheard.iter().filter_map(|name| reports.get(name)).collect();
-            if !wanted.is_empty() {
-                heartbeat.extensions.push((PEER_REPORTS, encode_reports(&wanted)));
-            }
-            heartbeats.push((node_id, heartbeat));
+        if self.schedule.take_announcement(now_ms) {
+            let outdated = self.peers.iter().filter(|peer| peer.connection.as_ref().is_some_and(|to| to.is_outdated));
+            outdated.for_each(|peer| self.schedule.push(peer, HeartbeatKind::Notification));
         }
-        heartbeats
+        let due = self.schedule.take_due(now_ms).into_iter();
+        due.filter_map(|(peer, kind)| self.heartbeat_to(&peer, kind, now_ms, unix_ms).map(|beat| (peer, beat)))
+            .collect()
     }
 
     /// Measures the difference between the peer's clock and this node's with a heartbeat of the peer. `None` if the
@@ -264,76 +216,228 @@ impl Members {
         self.peers.len()
     }
 
-    fn connected(&mut self, hello: Hello, now_ms: u64) {
-        if hello.node_id != self.me.node_id {
-            self.adopt_cluster_id(&hello.cluster_id);
-            self.peers.connected(hello, now_ms);
-        }
+    pub fn cluster_id(&self) -> &str {
+        &self.me.cluster_id
     }
 
-    fn disconnected(&mut self, node_id: &str, now_ms: u64) {
-        self.peers.disconnected(node_id, now_ms);
+    /// Returns the number of alive peers.
+    pub fn alive_count(&self, now_ms: u64) -> usize {
+        self.peers.iter().filter(|peer| peer.state(now_ms) == MemberState::Alive).count()
     }
 
-    /// Returns the reports in a heartbeat about peers that this node asked about. Others are ignored, so a member cannot
-    /// invent nodes.
+    /// Returns the ids of the alive peers in this node's region that do not shut down.
+    pub fn serving_in_region(&self, now_ms: u64) -> Vec<String> {
+        let near = self.peers.iter().filter(|peer| peer.hello.region == self.me.region);
+        let serving = near.filter(|peer| peer.state(now_ms) == MemberState::Alive && !peer.draining);
+        serving.map(|peer| peer.hello.node_id.clone()).collect()
+    }
+
+    /// Whether all peers that have not left run the same version of the program as this node.
+    pub fn has_one_version(&self) -> bool {
+        self.peers.iter().all(|peer| peer.left_ms.is_some() || peer.hello.version == self.me.version)
+    }
+
+    /// Returns the reports in a heartbeat about peers that this node asked about, and about departures of known peers.
+    /// Others are ignored, so a member cannot invent nodes.
     pub fn reports_in(&self, heartbeat: &Heartbeat) -> Vec<PeerReport> {
+        let is_departure =
+            |report: &PeerReport| report.heard_ms.is_none() && self.peers.peer(&report.node_id).is_some();
         let mut reports = peer_reports(&heartbeat.extensions);
-        reports.retain(|report| self.unheard.contains(&report.node_id));
+        reports.retain(|report| self.unheard.contains(&report.node_id) || is_departure(report));
         reports
     }
 
-    /// Makes heartbeats due to the peers that hear nothing from `node_id`, because there is something new to report.
-    fn report_soon(&mut self, node_id: &str) {
-        for connection in self.peers.iter_mut().filter_map(|peer| peer.connection.as_mut()) {
-            connection.has_update |= connection.unheard.iter().any(|name| name == node_id);
+    /// Returns the nodes whose counts this node has to forward to `node_id`, according to a heartbeat from that peer. A
+    /// peer asks only its relays, so that it receives the counts once or twice.
+    pub fn to_forward(&self, node_id: &str, heartbeat: &Heartbeat, now_ms: u64) -> Vec<String> {
+        let is_established = |node_id: &str| {
+            let peer = self.peers.peer(node_id).filter(|peer| peer.is_heard(now_ms));
+            let connection = peer.and_then(|peer| peer.connection.as_ref());
+            connection.is_some_and(|connection| now_ms >= connection.opened_ms + FORWARDING_AGE_MIN_MS)
+        };
+        if extension(&heartbeat.extensions, RELAY_REQUEST).is_none() || !is_established(node_id) {
+            return Vec::new();
+        }
+        unheard(&heartbeat.extensions).into_iter().filter(|node_id| is_established(node_id)).collect()
+    }
+
+    /// Queues the regular heartbeats. Of two nodes, the one with the smaller id sends a request.
+    fn start_round(&mut self, now_ms: u64) {
+        self.choose_relays(now_ms);
+        for peer in self.peers.iter().filter(|peer| self.me.node_id < peer.hello.node_id) {
+            self.schedule.push(peer, HeartbeatKind::Request);
+        }
+    }
+
+    /// Updates the relays, and queues a heartbeat to each new one.
+    fn choose_relays(&mut self, now_ms: u64) {
+        let nearest = self.peers.nearest(RELAYS, &self.relays, now_ms);
+        for peer in nearest.iter().filter(|id| !self.relays.contains(id)).filter_map(|id| self.peers.peer(id)) {
+            self.schedule.push(peer, HeartbeatKind::Notification);
+        }
+        self.relays = nearest;
+    }
+
+    /// Finds the peers that this node receives nothing from, and asks a few other members about them.
+    fn probe(&mut self, now_ms: u64) {
+        let before = std::mem::replace(&mut self.unheard, self.peers.unheard(now_ms));
+        let is_new = self.unheard.iter().any(|node_id| !before.contains(node_id));
+        if !self.unheard.is_empty() && self.schedule.take_probe(is_new, now_ms) {
+            let random = self.peers.sample(RANDOM_PROBES, &self.relays, now_ms);
+            for peer in self.relays.iter().chain(&random).filter_map(|node_id| self.peers.peer(node_id)) {
+                self.schedule.push(peer, HeartbeatKind::Request);
+            }
+        }
+    }
+
+    /// Returns the next heartbeat to a peer; `None` if the connection has ended.
+    fn heartbeat_to(&mut self, node_id: &str, kind: HeartbeatKind, now_ms: u64, unix_ms: u64) -> Option<Heartbeat> {
+        let asked = &self.peers.peer(node_id)?.connection.as_ref()?.unheard;
+        let subjects = asked.iter().chain(self.departed.iter().filter(|departed| !asked.contains(departed)));
+        let reports: Vec<PeerReport> =
+            subjects.filter_map(|subject| self.peers.peer(subject)?.report(now_ms)).collect();
+        let peer = self.peers.peer_mut(node_id)?;
+        let lacks_id = is_replaced_by(&peer.hello.cluster_id, &self.me.cluster_id);
+        if lacks_id {
+            peer.hello.cluster_id.clone_from(&self.me.cluster_id);
+        }
+        let extensions = [
+            self.relays.iter().any(|relay| relay == node_id).then(|| (RELAY_REQUEST, Vec::new())),
+            self.promise.map(|promise| (PROMISE, promise.to_bytes())),
+            lacks_id.then(|| (CLUSTER_ID, self.me.cluster_id.clone().into_bytes())),
+            (!self.unheard.is_empty()).then(|| (UNHEARD, encode_names(&self.unheard))),
+            (!reports.is_empty()).then(|| (PEER_REPORTS, encode_reports(&reports))),
+            (kind == HeartbeatKind::Request).then(|| (ANSWER_REQUEST, Vec::new())),
+        ];
+        self.sequence += 1;
+        Some(Heartbeat {
+            revision: self.vector.revision(),
+            digest: self.digest,
+            draining: self.draining,
+            extensions: extensions.into_iter().flatten().collect(),
+            ..peer.connection.as_mut()?.next_heartbeat(self.sequence, now_ms, unix_ms)
+        })
+    }
+
+    fn connected(&mut self, hello: Hello, now_ms: u64) {
+        let node_id = hello.node_id.clone();
+        if node_id == self.me.node_id {
+            return;
+        }
+        self.adopt_cluster_id(&hello.cluster_id, now_ms);
+        self.peers.connected(hello, now_ms);
+        if let Some(peer) = self.peers.peer(&node_id) {
+            self.schedule.push(peer, HeartbeatKind::Notification);
+        }
+    }
+
+    fn left(&mut self, node_id: String, now_ms: u64) {
+        let Some(peer) = self.peers.peer_mut(&node_id).filter(|peer| !peer.has_sent_leave) else { return };
+        (peer.left_ms, peer.has_sent_leave) = (Some(now_ms), true);
+        self.report_about(&node_id);
+        if !self.departed.contains(&node_id) {
+            self.departed.push(node_id);
+        }
+        self.announce(now_ms);
+    }
+
+    fn frame_received(&mut self, node_id: &str, now_ms: u64) {
+        if let Some(peer) = self.peers.peer_mut(node_id) {
+            peer.frame_received(now_ms);
         }
     }
 
     /// Ignores heartbeats over the connection of a process that was replaced by a newer incarnation.
     fn heartbeat_received(&mut self, node_id: &str, heartbeat: &Heartbeat, now_ms: u64) {
+        self.frame_received(node_id, now_ms);
         let Some(peer) = self.peers.peer_mut(node_id).filter(|peer| peer.is_current()) else { return };
         let Some(connection) = peer.connection.as_mut() else { return };
         if heartbeat.sequence <= connection.received_sequence {
             return;
         }
-        connection.is_answer_due = connection.last_heartbeat_ms.is_none_or(|last| now_ms >= last + ANSWER_INTERVAL_MS);
+        let has_changed = connection.received_sequence > 0 && peer.digest != heartbeat.digest;
         connection.heartbeat_received(heartbeat, now_ms);
-        let measured = connection.round_trip(heartbeat, now_ms);
-        let before = std::mem::replace(&mut connection.unheard, unheard(&heartbeat.extensions));
-        connection.has_update |= has_urgent(&connection.unheard, &before);
-        peer.rtt_ms = peer.rtt_ms.or(measured);
-        let has_new_digest = peer.digest != heartbeat.digest;
+        connection.unheard = unheard(&heartbeat.extensions);
+        peer.rtt_ms = peer.rtt_ms.or_else(|| connection.round_trip(heartbeat, now_ms));
         (peer.revision, peer.digest, peer.draining) = (heartbeat.revision, heartbeat.digest, heartbeat.draining);
-        peer.last_frame_ms = Some(now_ms);
-        if has_new_digest {
-            self.report_soon(node_id);
+        let is_implicit_request = *node_id < *self.me.node_id && connection.is_quiet_for(IMPLICIT_REQUEST_MS, now_ms);
+        if is_implicit_request || extension(&heartbeat.extensions, ANSWER_REQUEST).is_some() {
+            self.schedule.push(peer, HeartbeatKind::Notification);
+        }
+        if has_changed {
+            self.report_about(node_id);
         }
         for report in self.reports_in(heartbeat) {
-            self.peers.reported(&report, now_ms);
+            if let Some(peer) = self.peers.reported(&report, now_ms) {
+                self.schedule.push(peer, HeartbeatKind::Request);
+            }
         }
         if let Some(id) = extension(&heartbeat.extensions, CLUSTER_ID).and_then(|id| std::str::from_utf8(id).ok()) {
-            self.adopt_cluster_id(id);
+            self.adopt_cluster_id(id, now_ms);
         }
     }
 
-    fn adopt_cluster_id(&mut self, id: &str) {
+    /// Arranges that a peer that sent transactions receives a heartbeat as soon as this node uses them. A peer that
+    /// only forwarded transactions which this node already uses gets no heartbeat.
+    fn transactions_received(&mut self, node_id: &str, vector: VersionVector, are_forwarded: bool) {
+        let Some(peer) = self.peers.peer_mut(node_id) else { return };
+        let Some(connection) = &mut peer.connection else { return };
+        if !self.vector.covers(&vector) {
+            connection.awaited = Some(vector);
+        } else if connection.is_outdated && !are_forwarded {
+            self.schedule.push(peer, HeartbeatKind::Notification);
+        }
+    }
+
+    fn adopt_cluster_id(&mut self, id: &str, now_ms: u64) {
         if is_replaced_by(&self.me.cluster_id, id) {
             id.clone_into(&mut self.me.cluster_id);
-            self.changed = true;
+            self.announce(now_ms);
         }
     }
 
-    fn frame_received(&mut self, node_id: &str, now_ms: u64) {
-        if let Some(peer) = self.peers.peer_mut(node_id).filter(|peer| peer.is_current()) {
-            peer.last_frame_ms = Some(now_ms);
+    fn set_local_state(&mut self, vector: VersionVector, draining: bool, now_ms: u64) {
+        if std::mem::replace(&mut self.draining, draining) != draining {
+            self.notify_all();
+        }
+        if vector == self.vector {
+            return;
+        }
+        (self.digest, self.vector) = (vector.digest(), vector);
+        if self.departed.is_empty() {
+            // During a series of writes, the rounds are enough: an announcement would be outdated on arrival.
+            self.schedule.cancel_announcement();
+        }
+        self.announce(now_ms);
+        for peer in self.peers.iter_mut() {
+            if let Some(connection) = peer.connection.as_mut().filter(|connection| connection.awaited.is_some()) {
+                connection.awaited.take_if(|awaited| self.vector.covers(awaited));
+                self.schedule.push(peer, HeartbeatKind::Notification);
+            }
         }
     }
 
-    fn set_local_state(&mut self, vector: VersionVector, draining: bool) {
-        if vector != self.vector || draining != self.draining {
-            self.digest = vector.digest();
-            (self.vector, self.draining, self.changed) = (vector, draining, true);
+    /// Queues a heartbeat to every peer. For rare changes, such as the start of a drain.
+    fn notify_all(&mut self) {
+        self.peers.iter().for_each(|peer| self.schedule.push(peer, HeartbeatKind::Notification));
+    }
+
+    /// Schedules a delayed heartbeat to every peer. For changes that happen on all nodes at the same time.
+    fn announce(&mut self, now_ms: u64) {
+        let mut connected = 0;
+        for connection in self.peers.iter_mut().filter_map(|peer| peer.connection.as_mut()) {
+            connection.is_outdated = true;
+            connected += 1;
+        }
+        self.schedule.plan_announcement(connected, now_ms);
+    }
+
+    /// Queues heartbeats to the peers that receive nothing from `node_id`, because there is something new to report.
+    fn report_about(&mut self, node_id: &str) {
+        for peer in self.peers.iter() {
+            if peer.connection.as_ref().is_some_and(|connection| connection.unheard.iter().any(|id| id == node_id)) {
+                self.schedule.push(peer, HeartbeatKind::Notification);
+            }
         }
     }
 
@@ -350,31 +454,4 @@ impl Members {
         let has_one_writer = self.vector.counts.keys().all(String::is_empty);
         node.digest == self.digest || has_one_writer && node.revision >= self.vector.revision()
     }
-
-    /// Returns the alive peers with the shortest round trips, at most `RELAYS`.
-    fn nearest_peers(&self, now_ms: u64) -> Vec<String> {
-        let mut near: Vec<&KnownPeer> = self.peers.iter().filter(|peer| peer.connection.is_some()).collect();
-        near.retain(|peer| peer.state(now_ms) == MemberState::Alive && peer.rtt_ms.is_some());
-        let rtt_ms = |peer: &KnownPeer| peer.rtt_ms.unwrap_or(f64::MAX);
-        near.sort_by(|a, b| rtt_ms(a).total_cmp(&rtt_ms(b)));
-        near.into_iter().take(RELAYS).map(|peer| peer.hello.node_id.clone()).collect()
-    }
-}
-
-impl PeerConnection {
-    /// `interval_ms`: time between two heartbeats without a reason for an earlier one.
-    fn is_due(&self, changed: bool, interval_ms: u64, now_ms: u64) -> bool {
-        let interval_ms = match (changed || self.has_update, self.is_answer_due) {
-            (true, _) => UPDATE_INTERVAL_MS,
-            (false, true) => ANSWER_INTERVAL_MS,
-            (false, false) => interval_ms,
-        };
-        self.last_heartbeat_ms.is_none_or(|last| now_ms >= last + interval_ms)
-    }
-}
-
-/// Whether a node has to ask about a new peer at once. `unheard` and `before`: the peers that it hears nothing from, now
-/// and at the last check.
-fn has_urgent(unheard: &[String], before: &[String]) -> bool {
-    unheard.len() <= URGENT_UNHEARD_MAX && unheard.iter().any(|name| !before.contains(name))
 }

@@ -23,7 +23,7 @@ mod recent_spans;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use tidegate_proto::VersionVector;
 use tidegate_proto::frame::{
@@ -49,7 +49,7 @@ const PULL_DELAY_MS: u64 = 25;
 const PULL_TIMEOUT_MS: u64 = 2_000;
 /// Time in ms after which fetching a complete configuration has failed. The caller detects stalled transfers earlier.
 const FETCH_TIMEOUT_MS: u64 = 60_000;
-/// Maximum size in bytes of a pushed span. Peers pull larger ones after the next heartbeat.
+/// Maximum size in bytes of a pushed span. For a larger span, peers receive only the version vector and pull the span.
 const PUSH_LEN_MAX: usize = 1 << 20;
 /// Maximum size in bytes of a relayed span.
 const RELAY_LEN_MAX: usize = 64 << 10;
@@ -60,6 +60,8 @@ const SPAN_LEN_MAX: usize = FRAME_LEN_MAX - (1 << 20);
 const BUSY_RETRY_MS: u32 = 500;
 /// Number of useless answers in a row after which a peer is disconnected.
 const USELESS_ANSWERS_MAX: u32 = 3;
+/// Number of this node's earlier version vectors whose digests are kept.
+const EARLIER_DIGESTS_MAX: usize = 64;
 
 /// Replication state of this node.
 #[derive(Debug)]
@@ -70,6 +72,8 @@ pub struct Replica {
     unconfirmed: UnconfirmedSpans,
     /// The version vector, with its digest, that the storage will have after all unconfirmed spans.
     expected: (VersionVector, u64),
+    /// Digests of the last confirmed version vectors. A peer with one of them has nothing that this node lacks.
+    earlier_digests: VecDeque<u64>,
     /// Spans that wait for their predecessors.
     out_of_order: OutOfOrderSpans,
     /// Spans that were applied recently, to answer pulls.
@@ -83,6 +87,8 @@ pub struct Replica {
     fetch: Option<PendingFetch>,
     /// Time since which a peer is known to be ahead of this node.
     behind_since_ms: Option<u64>,
+    /// Time at which `Tick` is due.
+    wake_ms: u64,
 }
 
 /// A pull that has not been answered yet.
@@ -109,6 +115,7 @@ impl Replica {
         Self {
             vector,
             unconfirmed: UnconfirmedSpans::default(),
+            earlier_digests: VecDeque::from([expected.1]),
             expected,
             out_of_order: OutOfOrderSpans::default(),
             recent: RecentSpans::default(),
@@ -117,12 +124,16 @@ impl Replica {
             pull_number: 0,
             fetch: None,
             behind_since_ms: None,
+            wake_ms: u64::MAX,
         }
     }
 
     /// Applies an event, and returns the resulting actions.
     pub fn on(&mut self, input: ReplicaInput, now_ms: u64) -> Vec<ReplicaOutput> {
         let mut out = Vec::new();
+        // Most events are heartbeats of peers with the same configuration. They need no pass over all peers.
+        let stays_idle = self.wake_ms == u64::MAX
+            && matches!(&input, ReplicaInput::Heartbeat { heartbeat, .. } if heartbeat.digest == self.expected.1);
         match input {
             ReplicaInput::Connected { peer } => self.connected(peer),
             ReplicaInput::Disconnected { peer } => self.disconnected(&peer),
@@ -136,12 +147,24 @@ impl Replica {
             ReplicaInput::FetchFailed { peer } => self.fetch_failed(&peer, now_ms),
             ReplicaInput::Tick => {}
         }
-        self.advance(now_ms, &mut out);
+        if !stays_idle {
+            self.advance(now_ms, &mut out);
+            self.wake_ms = self.next_timeout_ms(now_ms);
+        }
         out
     }
 
     /// Returns the time at which `Tick` is due; `u64::MAX` if nothing is scheduled.
     pub fn wake_ms(&self) -> u64 {
+        self.wake_ms
+    }
+
+    /// Returns the transactions that the storage has confirmed.
+    pub fn vector(&self) -> &VersionVector {
+        &self.vector
+    }
+
+    fn next_timeout_ms(&self, now_ms: u64) -> u64 {
         let unconfirmed = self.unconfirmed.expires_ms();
         let out_of_order = self.out_of_order.expires_ms();
         let fetch = self.fetch.as_ref().map(|fetch| fetch.started_ms + FETCH_TIMEOUT_MS);
@@ -153,13 +176,9 @@ impl Replica {
             }
             (timeout, _) => timeout,
         };
-        let difference = self.peers.values().filter_map(ReplicaPeer::difference_due_ms).min();
+        let difference =
+            self.peers.values().filter_map(ReplicaPeer::difference_due_ms).filter(|due_ms| *due_ms > now_ms).min();
         [unconfirmed, out_of_order, request, difference].into_iter().flatten().min().unwrap_or(u64::MAX)
-    }
-
-    /// Returns the transactions that the storage has confirmed.
-    pub fn vector(&self) -> &VersionVector {
-        &self.vector
     }
 
     fn connected(&mut self, peer: String) {
@@ -198,8 +217,11 @@ impl Replica {
         let digest_before = self.expected.1;
         let mut to_apply = Vec::new();
         for span in spans.spans {
-            match self.sender_of_contradiction(&name, &span) {
-                Some(sender) => out.push(ReplicaOutput::Forward { span, sender }),
+            match self.forgery_of(&name, &span) {
+                Some((sender, forged)) => {
+                    let span = Span { changes: [forged.changes, span.changes].concat(), ..span };
+                    out.push(ReplicaOutput::Forward { span, sender });
+                }
                 None => self.accept_span(&name, span, now_ms, &mut to_apply),
             }
         }
@@ -230,15 +252,15 @@ impl Replica {
     }
 
     /// Detects a span that another peer forged. If `from` is the writer of `span`, but this node has received a
-    /// different span with the same transaction numbers from another peer, returns that peer. If `from` is not the
-    /// writer, returns `None`, because either span could be the forged one.
-    fn sender_of_contradiction(&mut self, from: &str, span: &Span) -> Option<String> {
+    /// different span with the same transaction numbers from another peer, returns that peer and its span. If `from`
+    /// is not the writer, returns `None`, because either span could be the forged one.
+    fn forgery_of(&mut self, from: &str, span: &Span) -> Option<(String, Span)> {
         let is_known = span.epoch == self.expected.0.epoch && span.upto <= self.expected.0.count(&span.origin);
         if !is_known || !is_origin_of(&span.origin, from) {
             return None;
         }
-        let sender = self.unconfirmed.sender_of_contradiction(span).map(str::to_owned);
-        sender.or_else(|| self.recent.replace_contradiction(from, span)).filter(|sender| sender != from)
+        let known = self.unconfirmed.contradiction(span).or_else(|| self.recent.replace_contradiction(from, span));
+        known.filter(|(sender, _)| sender != from)
     }
 
     /// Adds a span to `to_apply`, and waiting spans that follow it. Drops a span that was applied before, and keeps one
@@ -332,10 +354,8 @@ impl Replica {
             self.vector.advance(&span.origin, span.upto);
             self.update_expected();
         }
-        if span.size() <= PUSH_LEN_MAX {
-            let peers: Vec<String> = self.peers.keys().cloned().collect();
-            out.extend(peers.iter().map(|peer| self.spans_frame(peer, vec![span.clone()], Extensions::new())));
-        }
+        let pushed = if span.size() <= PUSH_LEN_MAX { std::slice::from_ref(&span) } else { &[] };
+        out.extend(self.peers.keys().map(|peer| self.spans_frame(peer, pushed.to_vec(), Extensions::new())));
         self.add_recent(String::new(), span);
     }
 
@@ -345,6 +365,9 @@ impl Replica {
             self.recent = RecentSpans::default();
             self.out_of_order = OutOfOrderSpans::default();
             self.unconfirmed = UnconfirmedSpans::default();
+        }
+        if !vector.covers(&self.vector) {
+            self.earlier_digests.clear();
         }
         let was_expected = self.expected.0.covers(&vector);
         self.vector = vector;
@@ -431,10 +454,17 @@ impl Replica {
     fn peers_ahead(&self, now_ms: u64) -> impl Iterator<Item = (&String, &ReplicaPeer)> {
         let (vector, digest) = &self.expected;
         let own = (vector, vector.revision(), *digest);
-        self.peers.iter().filter(move |(_, peer)| peer.is_ahead(own, now_ms))
+        self.peers
+            .iter()
+            .filter(move |(_, peer)| !self.earlier_digests.contains(&peer.digest()) && peer.is_ahead(own, now_ms))
     }
 
     fn update_expected(&mut self) {
+        let confirmed = self.vector.digest();
+        if self.earlier_digests.front() != Some(&confirmed) {
+            self.earlier_digests.truncate(EARLIER_DIGESTS_MAX - 1);
+            self.earlier_digests.push_front(confirmed);
+        }
         let mut vector = self.vector.clone();
         self.unconfirmed.iter().for_each(|span| vector.advance(&span.origin, span.upto));
         let digest = vector.digest();

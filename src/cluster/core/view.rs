@@ -267,6 +267,11 @@ pub type PeerAnswer = (String, BoxStream<'static, Vec<u8>>);
 /// implements it as well (`SingleNodeCluster`).
 pub trait Cluster: Send + Sync {
     fn view(&self) -> ClusterView;
+    /// Waits until the id of the cluster differs from `known`, and returns it. By default, the id never changes.
+    fn next_cluster_id<'a>(&'a self, known: &'a str) -> futures_util::future::BoxFuture<'a, String> {
+        let id = self.view().cluster_id;
+        Box::pin(async move { if id == known { std::future::pending().await } else { id } })
+    }
     fn stats(&self) -> ClusterStats;
     /// Returns the counters that have used the largest part of their limit, at most `max`.
     fn top_counters(&self, max: usize) -> Vec<CounterUsage>;

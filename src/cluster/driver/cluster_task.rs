@@ -7,6 +7,7 @@ mod peer_claims;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -16,13 +17,11 @@ use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{broadcast, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::core::clock_sync::ClockSync;
-use crate::cluster::core::members::{ClockSample, MemberEvent, RELAY_REQUEST, unheard};
+use crate::cluster::core::members::MemberEvent;
 use crate::cluster::core::plausibility::remove_future_records;
 use crate::cluster::core::replica::{Replica, ReplicaInput, ReplicaOutput};
 use crate::cluster::core::replica_storage::ReplicaStorage;
 use crate::cluster::core::rights::{PROMISE, Promise};
-use crate::cluster::core::view::Cluster;
 use crate::cluster::driver::announced_vector::AnnouncedVector;
 use crate::cluster::driver::config_transfer::{ConfigTransfers, TransferOutcome, TransferReport};
 use crate::cluster::driver::handle::ClusterHandle;
@@ -30,7 +29,7 @@ use crate::cluster::driver::storage_queue::{StorageJob, StorageQueue, StorageRes
 use crate::cluster::driver::target_health::HealthExchange;
 use crate::cluster::driver::unix_time::unix_ms;
 use crate::cluster::membership::Membership;
-use crate::cluster::membership::seeds::{Seeds, look_up, peers_alive};
+use crate::cluster::membership::seeds::{Seeds, look_up};
 use crate::cluster::transport::{Mesh, MeshEvent};
 
 /// Maximum time between two ticks, which check for failed members and due connection attempts.
@@ -39,10 +38,10 @@ const TICK_INTERVAL: Duration = Duration::from_millis(100);
 const IDLE_TICK_INTERVAL: Duration = Duration::from_millis(500);
 /// Minimum time between two ticks that `Replica` requests.
 const TICK_INTERVAL_MIN: Duration = Duration::from_millis(2);
-/// Maximum time from a change of the local configuration or the connections to the next tick.
-const CHANGE_DELAY: Duration = Duration::from_millis(20);
-/// Interval at which round-trip times are read from the connections.
-const RTT_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum time from the discovery of an address or a new connection to the next tick, which may dial further peers.
+const DIAL_DELAY: Duration = Duration::from_millis(20);
+/// Maximum number of waiting events of the transport that are processed before other inputs and timers.
+const EVENTS_PER_TURN: usize = 64;
 
 /// Receivers of all events that `ClusterTask` processes, except for local transactions.
 pub struct ClusterTaskInputs {
@@ -75,8 +74,6 @@ pub struct ClusterTask {
     pub transfers: ConfigTransfers,
     /// Sender for the tasks that resolve the seeds.
     pub seed_addresses: mpsc::Sender<Vec<SocketAddr>>,
-    /// Clock offsets for `LimitSyncTask`, each with the node id of the peer.
-    pub clock_samples: mpsc::Sender<(String, ClockSample)>,
     /// Cancelled when this node shuts down and takes no new traffic.
     pub draining: CancellationToken,
     /// Version vector in the last heartbeats.
@@ -87,10 +84,8 @@ pub struct ClusterTask {
     pub last_tick: Duration,
     /// Time by which the next tick is due, since the start of the node.
     pub next_tick: Duration,
-    /// Time of the next measurement of round-trip times, since the start of the node.
-    pub next_measurement: Duration,
-    /// Clocks of the peers.
-    pub clock: ClockSync,
+    /// Time at which the next heartbeat is due, since the start of the node.
+    pub next_heartbeat: Duration,
     pub health_exchange: HealthExchange,
     /// The origin of this process for which a peer had transactions that this process did not write.
     pub contested_origin: Option<String>,
@@ -102,8 +97,8 @@ impl ClusterTask {
     /// Runs until the node leaves the cluster.
     pub async fn run(mut self, mut inputs: ClusterTaskInputs) {
         let (mut spans_closed, mut drains, draining) = (false, false, self.draining.clone());
+        let (mut events, mut timer) = (Vec::new(), pin!(tokio::time::sleep(Duration::ZERO)));
         loop {
-            let wait = self.time_until_tick();
             tokio::select! {
                 // Results come first, because they free queues that other events need.
                 biased;
@@ -115,7 +110,11 @@ impl ClusterTask {
                     Err(RecvError::Lagged(_)) => self.report_position(),
                     Err(RecvError::Closed) => spans_closed = true,
                 },
-                Some(event) = inputs.events.recv() => self.on_event(event),
+                // The next heartbeats announce the configuration that is in use now.
+                Ok(()) = self.announced.published.changed() => self.update_local_state(),
+                1.. = inputs.events.recv_many(&mut events, EVENTS_PER_TURN) => {
+                    events.drain(..).for_each(|event| self.on_event(event));
+                }
                 Some(hints) = inputs.hints.recv() => {
                     hints.into_iter().for_each(|hint| self.update_members(hint));
                     self.shorten_tick();
@@ -124,24 +123,28 @@ impl ClusterTask {
                     self.seeds.set_addresses(addresses);
                     self.tick_soon();
                 }
-                () = draining.cancelled(), if !drains => drains = true,
-                // The next heartbeats announce the configuration that is in use now.
-                Ok(()) = self.announced.published.changed() => {}
-                () = tokio::time::sleep(wait) => {}
+                () = draining.cancelled(), if !drains => {
+                    drains = true;
+                    self.update_local_state();
+                }
+                () = &mut timer => {}
             }
             // Checked after every event, not only after the sleep: otherwise a flood of frames would delay the tick.
-            if self.time_until_tick().is_zero() {
+            if self.tick_due() <= self.handle.now() {
                 self.tick();
             }
             self.send_heartbeats();
+            let deadline = self.handle.instant(self.tick_due().min(self.next_heartbeat)).into();
+            if timer.deadline() != deadline {
+                timer.as_mut().reset(deadline);
+            }
         }
     }
 
-    /// Returns the time until the next tick is due.
-    fn time_until_tick(&self) -> Duration {
+    /// Returns the time of the next tick, since the start of the node.
+    fn tick_due(&self) -> Duration {
         let wake = Duration::from_millis(self.replica.wake_ms());
-        let at = self.next_tick.min(wake.max(self.last_tick + TICK_INTERVAL_MIN));
-        at.saturating_sub(self.handle.now())
+        self.next_tick.min(wake.max(self.last_tick + TICK_INTERVAL_MIN))
     }
 
     fn on_event(&mut self, event: MeshEvent) {
@@ -223,17 +226,16 @@ impl ClusterTask {
     }
 
     fn on_heartbeat(&mut self, peer: String, heartbeat: Heartbeat) {
-        self.report_clock_sample(&peer, &heartbeat);
+        self.measure_rtt(&peer);
+        self.measure_clock(&peer, &heartbeat);
         if let Some(promise) = extension(&heartbeat.extensions, PROMISE).and_then(Promise::from_bytes) {
             self.handle.limit_sync.on_promise(&peer, promise);
         }
-        // A peer asks only its nearest peers to forward, so that it receives the counts of others once or twice.
-        let wants_relay = extension(&heartbeat.extensions, RELAY_REQUEST).is_some();
-        let unheard = if wants_relay { unheard(&heartbeat.extensions) } else { Vec::new() };
+        let unheard = self.handle.with_state(|state| state.members.to_forward(&peer, &heartbeat, self.handle.now_ms()));
         self.handle.limit_sync.on_unheard(&peer, unheard);
         self.handle.with_state(|state| {
             state.positions.on_heartbeat(&peer, &heartbeat);
-            for report in state.members.reports_in(&heartbeat) {
+            for report in state.members.reports_in(&heartbeat).iter().filter(|report| report.heard_ms.is_some()) {
                 state.positions.record_peer(&report.node_id, report.revision, report.digest);
             }
         });
@@ -242,14 +244,20 @@ impl ClusterTask {
         self.handle.notify_changed();
     }
 
-    /// Sends the clock offset that results from a heartbeat to `LimitSyncTask`.
-    fn report_clock_sample(&mut self, peer: &str, heartbeat: &Heartbeat) {
-        let (now_ms, unix_ms) = (self.handle.now_ms(), unix_ms());
-        let sample = self.handle.with_state(|state| state.members.clock_sample(peer, heartbeat, now_ms, unix_ms));
-        if let Some(sample) = sample {
-            self.clock.on_sample(peer, sample.offset_ms, sample.rtt_ms, unix_ms);
-            let _ = self.clock_samples.try_send((peer.to_owned(), sample));
+    fn measure_rtt(&mut self, peer: &str) {
+        if let Some(rtt) = self.mesh().rtt(peer) {
+            self.update_members(MemberEvent::Rtt { node_id: peer.to_owned(), rtt_ms: rtt.as_secs_f64() * 1e3 });
         }
+    }
+
+    /// Records the offset of the peer's clock that results from its heartbeat.
+    fn measure_clock(&self, peer: &str, heartbeat: &Heartbeat) {
+        let (now_ms, unix_ms) = (self.handle.now_ms(), unix_ms());
+        self.handle.with_state(|state| {
+            if let Some(sample) = state.members.clock_sample(peer, heartbeat, now_ms, unix_ms) {
+                state.clock.on_sample(peer, sample.offset_ms, sample.rtt_ms, unix_ms);
+            }
+        });
     }
 
     fn update_members(&mut self, event: MemberEvent) {
@@ -342,6 +350,7 @@ impl ClusterTask {
             self.report_position();
         }
         self.step_replica(ReplicaInput::Tick);
+        self.update_local_state();
         self.update_storage_peers();
         self.transfers.expire_partial(now);
         self.handle.with_state(|state| state.members.check_peers(as_millis(now)));
@@ -349,11 +358,9 @@ impl ClusterTask {
         self.dial_seeds(now);
         self.health_exchange.repeat(&self.handle.mesh, &self.connected, now);
         self.health_exchange.send_failures(&self.handle.mesh);
-        if now >= self.next_measurement {
-            self.next_measurement = now + RTT_INTERVAL;
-            self.measure_rtts();
-            self.health_exchange.update_peers(&self.handle.view());
-        }
+        let in_region = self.handle.with_state(|state| state.members.serving_in_region(as_millis(now)));
+        self.health_exchange.set_peers(&self.mesh().hello().node_id, in_region);
+        self.handle.publish_cluster_id();
         // A member may have failed since the last tick without any event.
         self.handle.notify_changed();
     }
@@ -368,7 +375,7 @@ impl ClusterTask {
     }
 
     fn dial_seeds(&mut self, now: Duration) {
-        let alive = peers_alive(&self.handle.view());
+        let alive = self.handle.with_state(|state| state.members.alive_count(as_millis(now)));
         if let Some(names) = self.seeds.due_to_look_up(alive, now) {
             let found = self.seed_addresses.clone();
             tokio::spawn(async move { found.send(look_up(names).await).await });
@@ -378,18 +385,12 @@ impl ClusterTask {
         }
     }
 
-    fn measure_rtts(&mut self) {
-        let rtts = self.connected.iter().filter_map(|peer| Some((peer.clone(), self.handle.mesh.rtt(peer)?)));
-        for (node_id, rtt) in rtts.collect::<Vec<_>>() {
-            self.update_members(MemberEvent::Rtt { node_id, rtt_ms: rtt.as_secs_f64() * 1e3 });
-        }
-    }
-
     /// Processes a transaction that this node committed or read from its store. An empty span announces that the
     /// version vector of the storage changed in another way.
     fn on_local_span(&mut self, span: &Span) {
         if span.after < span.upto {
             self.step_replica(ReplicaInput::LocalSpan { span: span.clone() });
+            self.update_local_state();
         } else {
             self.report_position();
         }
@@ -405,6 +406,7 @@ impl ClusterTask {
             }
         }
         self.step_replica(ReplicaInput::Applied { vector });
+        self.update_local_state();
     }
 
     /// Schedules the next tick within `TICK_INTERVAL`, unless all members are connected.
@@ -414,31 +416,33 @@ impl ClusterTask {
         }
     }
 
-    /// Schedules the next tick soon. Heartbeats after a change keep a minimum interval, so some become due only then.
+    /// Schedules the next tick within `DIAL_DELAY`.
     fn tick_soon(&mut self) {
-        self.next_tick = self.next_tick.min(self.handle.now() + CHANGE_DELAY);
+        self.next_tick = self.next_tick.min(self.handle.now() + DIAL_DELAY);
     }
 
-    /// Sends the heartbeats that are due, and updates the state that they report: the configuration that requests use.
-    fn send_heartbeats(&mut self) {
-        let (applied, draining) = (self.storage.vector(), self.draining.is_cancelled());
-        let (now_ms, epoch) = (self.handle.now_ms(), self.announced.vector().epoch);
-        if self.announced.update(&applied) {
-            self.tick_soon();
-            if epoch > 0 && self.announced.vector().epoch > epoch {
-                self.handle.stats.epochs_adopted.fetch_add(1, Ordering::Relaxed);
-            }
+    /// Updates the state that heartbeats report: the configuration that requests use, and whether the node drains.
+    fn update_local_state(&mut self) {
+        let (applied, epoch) = (self.storage.vector(), self.announced.vector().epoch);
+        if self.announced.update(&applied) && epoch > 0 && self.announced.vector().epoch > epoch {
+            self.handle.stats.epochs_adopted.fetch_add(1, Ordering::Relaxed);
         }
-        let vector = self.announced.vector();
-        let heartbeats = self.handle.with_state(|state| {
-            state.positions.record_own(applied.digest(), &applied);
-            state.members.on(MemberEvent::LocalState { vector: vector.clone(), draining }, now_ms);
+        self.handle.with_state(|state| state.positions.record_own(applied.digest(), &applied));
+        let (vector, draining) = (self.announced.vector().clone(), self.draining.is_cancelled());
+        self.update_members(MemberEvent::LocalState { vector, draining });
+    }
+
+    /// Sends the heartbeats that are due.
+    fn send_heartbeats(&mut self) {
+        let now_ms = self.handle.now_ms();
+        let (heartbeats, wake_ms) = self.handle.with_state(|state| {
             let mut heartbeats = state.members.due_heartbeats(now_ms, unix_ms());
-            heartbeats
-                .iter_mut()
-                .for_each(|(peer, heartbeat)| state.positions.add_acknowledgement(peer, vector, heartbeat));
-            heartbeats
+            for (peer, heartbeat) in &mut heartbeats {
+                state.positions.add_acknowledgement(peer, self.announced.vector(), heartbeat);
+            }
+            (heartbeats, state.members.wake_ms())
         });
+        self.next_heartbeat = Duration::from_millis(wake_ms);
         for (peer, heartbeat) in heartbeats {
             self.mesh().send(&peer, &Frame::Heartbeat(heartbeat));
         }

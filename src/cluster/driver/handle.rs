@@ -13,6 +13,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use uuid::Uuid;
 
 use crate::balancer::manual_health::ManualHealth;
+use crate::cluster::core::clock_sync::ClockSync;
 use crate::cluster::core::members::Members;
 use crate::cluster::core::view::{Cluster, ClusterStats, ClusterView, CounterUsage, MemberState, PeerAnswer};
 use crate::cluster::driver::limit_sync::LimitSync;
@@ -25,6 +26,8 @@ pub struct ClusterHandle {
     state: Mutex<ClusterState>,
     /// Notified after each change of `state`, for calls that wait in `wait_until_applied`.
     changed: watch::Sender<()>,
+    /// Copy of the cluster's id in a channel, so that tasks can wait for a change. Updated at each tick.
+    cluster_id: watch::Sender<String>,
     pub mesh: Mesh,
     pub stats: ClusterTaskStats,
     started: Instant,
@@ -44,6 +47,8 @@ pub struct ShutdownSenders {
 pub struct ClusterState {
     pub members: Members,
     pub positions: PeerPositions,
+    /// Clocks of the peers.
+    pub clock: ClockSync,
 }
 
 /// Statistics of `ClusterTask`.
@@ -62,8 +67,9 @@ pub struct ClusterTaskStats {
 impl ClusterHandle {
     pub fn new(state: ClusterState, mesh: Mesh, limit_sync: Arc<LimitSync>, shutdown: ShutdownSenders) -> Self {
         let (changed, _) = watch::channel(());
+        let cluster_id = watch::Sender::new(state.members.cluster_id().to_owned());
         let (state, stats, started) = (Mutex::new(state), ClusterTaskStats::default(), Instant::now());
-        Self { state, changed, mesh, stats, started, limit_sync, shutdown }
+        Self { state, changed, cluster_id, mesh, stats, started, limit_sync, shutdown }
     }
 
     pub fn with_state<T>(&self, f: impl FnOnce(&mut ClusterState) -> T) -> T {
@@ -74,9 +80,22 @@ impl ClusterHandle {
         self.changed.send_replace(());
     }
 
+    /// Sends the cluster's id to the tasks that wait in `next_cluster_id`, if the id has changed.
+    pub fn publish_cluster_id(&self) {
+        let id = self.with_state(|state| state.members.cluster_id().to_owned());
+        if *self.cluster_id.borrow() != id {
+            self.cluster_id.send_replace(id);
+        }
+    }
+
     /// Returns the time since the start.
     pub fn now(&self) -> Duration {
         self.started.elapsed()
+    }
+
+    /// Returns the instant that is `elapsed` after the start.
+    pub fn instant(&self, elapsed: Duration) -> Instant {
+        self.started + elapsed
     }
 
     pub fn now_ms(&self) -> u64 {
@@ -99,6 +118,14 @@ impl Cluster for ClusterHandle {
     fn view(&self) -> ClusterView {
         let now_ms = self.now_ms();
         self.with_state(|state| state.members.view(now_ms))
+    }
+
+    fn next_cluster_id<'a>(&'a self, known: &'a str) -> BoxFuture<'a, String> {
+        Box::pin(async move {
+            // Cannot fail, because `self` holds the sender.
+            let _ = self.cluster_id.subscribe().wait_for(|id| id != known).await;
+            self.cluster_id.borrow().clone()
+        })
     }
 
     fn stats(&self) -> ClusterStats {

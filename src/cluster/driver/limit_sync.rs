@@ -17,10 +17,6 @@ use crate::cluster::driver::strict;
 use crate::cluster::driver::unix_time::unix_ms;
 use crate::counter::Counters;
 
-/// Maximum number of clock samples that wait for `LimitSyncTask`. Further samples are dropped; every heartbeat gives
-/// one.
-pub const CLOCK_SAMPLES_MAX: usize = 64;
-
 /// Shared state of the exchange of counts (`tally`) and of the strict limits (`rights`).
 pub struct LimitSync {
     tally: Mutex<Tally>,

@@ -15,8 +15,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::core::clock_sync::ClockSync;
-use crate::cluster::core::members::{ClockSample, MemberEvent};
+use crate::cluster::core::members::MemberEvent;
 use crate::cluster::core::rights;
 use crate::cluster::core::tally::{TallyInput, TallyOutput};
 use crate::cluster::core::view::{Cluster, MemberState};
@@ -28,14 +27,14 @@ use crate::cluster::transport::{Mesh, MeshEvent};
 
 /// Interval at which the clock correction, the round-trip times and the list of peers are updated.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval at which round-trip times are updated while no counts are exchanged.
+const IDLE_RTT_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum number of waiting events that are processed together before the state machines are polled.
 const EVENTS_PER_TURN: usize = 64;
 
 /// Receivers of the events that `LimitSyncTask` processes.
 pub struct LimitSyncInputs {
     pub events: mpsc::Receiver<MeshEvent>,
-    /// Clock offsets from heartbeats, each with the node id of the peer.
-    pub clock_samples: mpsc::Receiver<(String, ClockSample)>,
     /// Request to send all counts before shutdown; confirmed over the enclosed channel.
     pub drain: mpsc::Receiver<oneshot::Sender<()>>,
 }
@@ -44,7 +43,6 @@ pub struct LimitSyncInputs {
 pub struct LimitSyncTask {
     limit_sync: Arc<LimitSync>,
     handle: Arc<ClusterHandle>,
-    clock: ClockSync,
     /// Peers by node id, with whether a connection is open. Disconnected peers are removed when they are dead or have
     /// left.
     peers: BTreeMap<String, bool>,
@@ -59,18 +57,18 @@ pub struct LimitSyncTask {
     /// Whether the task was woken since the last poll.
     woken: bool,
     next_measurement: Instant,
+    /// Time of the last update of all round-trip times.
+    rtts_updated: Instant,
 }
 
 impl LimitSyncTask {
     pub fn new(handle: Arc<ClusterHandle>, strict: strict::StrictOptions) -> Self {
         let (limit_sync, now) = (handle.limit_sync.clone(), Instant::now());
-        let clock = ClockSync::default();
         let persist_results = mpsc::channel(1);
         let peers = BTreeMap::new();
         Self {
             limit_sync,
             handle,
-            clock,
             peers,
             strict,
             in_use: false,
@@ -79,6 +77,7 @@ impl LimitSyncTask {
             last_poll: now,
             woken: false,
             next_measurement: now,
+            rtts_updated: now,
         }
     }
 
@@ -98,7 +97,6 @@ impl LimitSyncTask {
                         self.on_event(event);
                     }
                 }
-                Some((peer, sample)) = inputs.clock_samples.recv() => self.on_clock_sample(&peer, sample),
                 () = wake.notified() => self.woken = true,
                 Ok(()) = self.strict.config.changed() => {
                     let config = self.strict.config.borrow_and_update().clone();
@@ -230,23 +228,21 @@ impl LimitSyncTask {
         }
     }
 
-    fn on_clock_sample(&mut self, peer: &str, sample: ClockSample) {
-        self.clock.on_sample(peer, sample.offset_ms, sample.rtt_ms, unix_ms());
-    }
-
     /// Updates the clock correction, the round-trip times and the list of peers.
     fn measure(&mut self) {
         self.next_measurement = Instant::now() + MEASURE_INTERVAL;
-        let offset_ms = self.clock.offset_ms(unix_ms());
+        let (offset_ms, skewed) =
+            self.handle.with_state(|state| (state.clock.offset_ms(unix_ms()), state.clock.is_skewed(self.skewed)));
         self.limit_sync.offset_ms.store(offset_ms, Ordering::Relaxed);
         self.limit_sync.counters.set_offset_ms(offset_ms);
-        let skewed = self.clock.is_skewed(self.skewed);
         if std::mem::replace(&mut self.skewed, skewed) != skewed {
             self.step_rights(rights::RightsInput::Skewed(skewed));
             self.poll();
         }
-        let connected = self.peers.iter().filter(|(_, connected)| **connected).map(|(peer, _)| peer.clone());
-        connected.collect::<Vec<_>>().iter().for_each(|peer| self.report_rtt(peer));
+        if self.in_use || self.tally_wake_ms() != u64::MAX || self.rtts_updated.elapsed() >= IDLE_RTT_INTERVAL {
+            self.rtts_updated = Instant::now();
+            self.peers.iter().filter(|(_, connected)| **connected).for_each(|(peer, _)| self.report_rtt(peer));
+        }
         self.remove_departed_peers();
     }
 

@@ -1,9 +1,10 @@
 //! Transactions that each peer is known to use for requests. A write that waits for all nodes completes when all peers
 //! use it.
 //!
-//! The information comes from heartbeats. A heartbeat has only a digest of the version vector, which tells whether two nodes are equal, but not which one is ahead. While several nodes write, two
-//! nodes may stay different for a long time although each has applied the writes of the other. Therefore a heartbeat
-//! also acknowledges how many transactions of its receiver the sender has applied (`ACKNOWLEDGED`).
+//! The information comes from heartbeats. A heartbeat has only a digest of the version vector, which tells whether two
+//! nodes are equal, but not which one is ahead. While several nodes write, two nodes may stay different for a long time
+//! although each has applied the writes of the other. Therefore a heartbeat also acknowledges how many transactions of
+//! its receiver the sender has applied (`ACKNOWLEDGED`).
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -28,8 +29,8 @@ pub struct PeerPositions {
     single_origin: bool,
     /// Last version vectors of this node with their digests, the newest at the end.
     own_vectors: VecDeque<(u64, VersionVector)>,
-    /// Version vector of each peer, by node id, as far as known.
-    peers: BTreeMap<String, VersionVector>,
+    /// Version vector of each peer, by node id, as far as known, and the last digest of the peer that was recognised.
+    peers: BTreeMap<String, (VersionVector, u64)>,
     /// Epoch and number of this node's transactions that each peer acknowledged.
     acknowledged: BTreeMap<String, (u64, u64)>,
 }
@@ -67,10 +68,14 @@ impl PeerPositions {
     /// Records the revision and the digest of the version vector of `peer`, which the peer itself or another member
     /// reported.
     pub fn record_peer(&mut self, peer: &str, revision: Revision, digest: u64) {
+        if !self.single_origin && self.peers.get(peer).is_some_and(|(_, last)| *last == digest) {
+            return;
+        }
         let own = || self.own_vectors.iter().rev().find(|(own, _)| *own == digest).map(|(_, vector)| vector.clone());
         let vector = if self.single_origin { Some(VersionVector::of_database(revision)) } else { own() };
         let Some(vector) = vector else { return };
-        let known = self.peers.entry(peer.to_owned()).or_default();
+        let (known, last) = self.peers.entry(peer.to_owned()).or_default();
+        *last = digest;
         if known.epoch != vector.epoch {
             *known = vector;
             return;
@@ -89,7 +94,7 @@ impl PeerPositions {
     pub fn covers(&self, peer: &str, vector: &VersionVector) -> bool {
         let written = count_written_by(&self.me, vector);
         let acknowledged = self.acknowledged.get(peer).copied().unwrap_or_default();
-        self.peers.get(peer).is_some_and(|known| known.covers(vector))
+        self.peers.get(peer).is_some_and(|(known, _)| known.covers(vector))
             || written > 0 && acknowledged >= (vector.epoch, written)
     }
 

@@ -17,7 +17,6 @@ use uuid::Uuid;
 use crate::balancer::manual_health::ManualHealth;
 use crate::balancer::probe_sharing::ProbeSharing;
 use crate::cluster::core::plausibility::AHEAD_MAX_MS;
-use crate::cluster::core::view::{ClusterView, Member, MemberState};
 use crate::cluster::transport::Mesh;
 use crate::snapshot::live::LiveSnapshot;
 
@@ -77,14 +76,9 @@ impl HealthExchange {
         }
     }
 
-    /// Updates the peers with which this node shares the checks: the alive ones in its region.
-    pub fn update_peers(&self, view: &ClusterView) {
-        let Some(me) = view.nodes.first() else { return };
-        let is_near = |node: &&Member| {
-            node.region == me.region && node.node_id != me.node_id && node.state == MemberState::Alive && !node.draining
-        };
-        let peers = view.nodes.iter().filter(is_near).map(|node| node.node_id.clone()).collect();
-        self.probe_sharing.set_nodes(&me.node_id, peers);
+    /// Sets the peers with which the node `me` shares the checks.
+    pub fn set_peers(&self, me: &str, peers: Vec<String>) {
+        self.probe_sharing.set_nodes(me, peers);
     }
 
     /// Requests an early check of each address for which a peer reports a failed check.

@@ -13,11 +13,13 @@ mod socket;
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::time::Duration;
 
 use chitchat::{Chitchat, ChitchatConfig, ChitchatHandle, ChitchatId, FailureDetectorConfig, NodeState};
 use tidegate_proto::frame::Hello;
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::cluster::core::members::MemberEvent;
@@ -25,20 +27,18 @@ use crate::cluster::membership::socket::{AddressBook, MeshTransport, ReceivedEnv
 use crate::cluster::transport::Mesh;
 
 /// Interval between two rounds of gossip with three random peers while the members do not change.
-const GOSSIP_INTERVAL: Duration = Duration::from_secs(3);
-/// Time after the discovery of a node for which there is an additional exchange at every `REPORT_INTERVAL`, so that all
-/// nodes learn of it soon.
-const SPREAD_TIME: Duration = Duration::from_secs(5);
+const GOSSIP_INTERVAL: Duration = Duration::from_secs(10);
+/// Time from the discovery of a node to an additional exchange of gossip, so that all nodes learn of it soon. Further
+/// exchanges follow at doubling intervals, until these reach `REPORT_INTERVAL`.
+const SPREAD_INTERVAL: Duration = Duration::from_millis(250);
+/// Maximum time between two reports of the nodes with new gossip heartbeats.
+const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// Time for which failed nodes are remembered. Otherwise a node that was disconnected for a while could reintroduce
 /// them.
 const DEAD_NODE_RETENTION: Duration = Duration::from_secs(15 * 60);
 /// Number of peers with which a node exchanges gossip as soon as they are connected. Later peers know little that these
 /// do not.
 const FIRST_PEERS: usize = 3;
-/// Interval at which the nodes with new gossip heartbeats are reported during `SPREAD_TIME`.
-const REPORT_INTERVAL: Duration = Duration::from_millis(250);
-/// The same interval at other times.
-const IDLE_REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// Delay before a failed protocol is restarted.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
 /// Maximum number of restarts with a generation number of their own, per incarnation of the node. Later restarts share
@@ -68,16 +68,13 @@ struct Supervisor {
     hints: mpsc::Sender<Vec<MemberEvent>>,
     /// Last reported gossip heartbeat of each node.
     reported: HashMap<ChitchatId, u64>,
-    /// End of the additional exchanges after the last discovery of a node.
-    spread_until: Instant,
     stop: CancellationToken,
 }
 
 impl Membership {
     /// Starts the protocol on the current runtime; it runs until `stop` is cancelled.
     ///
-    /// `address` is the address of this node that peers dial. Discovered nodes are sent to `hints`. If the channel is
-    /// full, they are dropped; running nodes are reported again later.
+    /// `address` is the address of this node that peers dial. Discovered nodes are sent to `hints`.
     pub fn start(
         me: Hello,
         address: SocketAddr,
@@ -96,7 +93,6 @@ impl Membership {
             new_peers,
             hints,
             reported: HashMap::new(),
-            spread_until: Instant::now() + SPREAD_TIME,
             stop,
         };
         tokio::spawn(supervisor.run());
@@ -154,21 +150,27 @@ impl Supervisor {
         }
         let ended = node.0.termination_watcher();
         tokio::pin!(ended);
+        let discovered = Arc::new(Notify::new());
+        let notify = discovered.clone();
+        let _listener = node.0.chitchat().lock().await.subscribe_event("version", move |_| notify.notify_one());
         let mut rounds = 0;
-        let mut next_report = tokio::time::Instant::now();
+        let (mut interval, mut next_report) = (SPREAD_INTERVAL, Instant::now());
         loop {
             tokio::select! {
                 end = &mut ended => return end.err().map_or_else(|| "protocol ended without an error".to_owned(), |error| error.to_string()),
                 Some(address) = self.new_peers.recv() => {
                     let _ = node.0.gossip(address);
                 }
+                () = discovered.notified() => {
+                    self.report(&node.0).await;
+                    interval = SPREAD_INTERVAL;
+                    next_report = next_report.min(Instant::now() + interval);
+                }
                 () = tokio::time::sleep_until(next_report) => {
-                    let events = node.0.with_chitchat(|state| self.active_nodes(state)).await;
-                    if !events.is_empty() {
-                        let _ = self.hints.try_send(events);
-                    }
-                    let is_spreading = Instant::now() < self.spread_until;
-                    next_report += if is_spreading { REPORT_INTERVAL } else { IDLE_REPORT_INTERVAL };
+                    self.report(&node.0).await;
+                    let is_spreading = interval < REPORT_INTERVAL;
+                    interval = (interval * 2).min(REPORT_INTERVAL);
+                    next_report = Instant::now() + interval;
                     rounds += 1;
                     if is_spreading && let Some(address) = self.addresses.nth(rounds) {
                         let _ = node.0.gossip(address);
@@ -178,19 +180,29 @@ impl Supervisor {
         }
     }
 
+    /// Sends the active nodes to `hints`.
+    async fn report(&mut self, protocol: &ChitchatHandle) {
+        let events = protocol.with_chitchat(|state| self.active_nodes(state)).await;
+        if !events.is_empty() {
+            // Fails only while the node stops.
+            let _ = self.hints.send(events).await;
+        }
+    }
+
     /// Returns the nodes whose gossip heartbeat increased since the last call. Nodes that the protocol only remembers
     /// are left out; otherwise failed nodes would be dialled for ever.
     fn active_nodes(&mut self, state: &Chitchat) -> Vec<MemberEvent> {
         let nodes = state.node_states();
         self.reported.retain(|id, _| nodes.contains_key(id));
-        if nodes.keys().any(|id| !self.reported.contains_key(id) && *id.node_id != *self.me.node_id) {
-            self.spread_until = Instant::now() + SPREAD_TIME;
-        }
         let mut events = Vec::new();
         for (id, node) in nodes {
             let heartbeat = u64::from(node.heartbeat());
-            if *id.node_id != *self.me.node_id && self.reported.insert(id.clone(), heartbeat) != Some(heartbeat) {
-                events.extend(discovery(id, node));
+            if *id.node_id != *self.me.node_id
+                && self.reported.get(id) != Some(&heartbeat)
+                && let Some(event) = discovery(id, node)
+            {
+                self.reported.insert(id.clone(), heartbeat);
+                events.push(event);
             }
         }
         events

@@ -10,8 +10,6 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::cluster::core::view::{ClusterView, MemberState};
-
 /// Interval between two DNS lookups while fewer than `PEERS_SUFFICIENT` peers are alive.
 const FEW_PEERS_LOOKUP_INTERVAL: Duration = Duration::from_secs(5);
 /// Interval between two DNS lookups, and between two attempts to dial the seeds, while enough peers are alive.
@@ -117,11 +115,6 @@ pub async fn look_up(names: Vec<String>) -> Vec<SocketAddr> {
         }
     });
     futures_util::future::join_all(each).await.concat()
-}
-
-/// Returns the number of alive nodes other than this one.
-pub fn peers_alive(view: &ClusterView) -> usize {
-    view.nodes.iter().filter(|member| member.node_id != view.me && member.state == MemberState::Alive).count()
 }
 
 #[cfg(test)]

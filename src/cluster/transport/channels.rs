@@ -5,8 +5,8 @@
 //! datagram makes up for a lost one, and retransmission is unnecessary.
 
 use bytes::Bytes;
-use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use quinn::SendStream;
 use tidegate_proto::close::CloseReason;
 use tidegate_proto::frame::Frame;
@@ -91,12 +91,14 @@ pub fn queue_encoded(mesh: &MeshState, link: &PeerLink, kind: FrameKind, bytes: 
 /// Sends the queued frames. Returns when the queues are finished and the peer has acknowledged all frames, or when the
 /// connection breaks.
 pub async fn write(mesh: &MeshState, link: &PeerLink, control: SendStream) {
-    tokio::join!(
-        write_control(mesh, link, control),
-        write_spans(mesh, link),
-        write_gossip(mesh, link),
-        write_counts(mesh, link),
-    );
+    // Unlike `join!`, this polls only the writer that was woken.
+    let writers = FuturesUnordered::from_iter([
+        write_control(mesh, link, control).boxed(),
+        write_spans(mesh, link).boxed(),
+        write_gossip(mesh, link).boxed(),
+        write_counts(mesh, link).boxed(),
+    ]);
+    writers.collect().await
 }
 
 async fn write_control(mesh: &MeshState, link: &PeerLink, mut stream: SendStream) {

@@ -3,14 +3,18 @@
 //! Many nodes that start together on a slow machine never form a cluster if they begin all handshakes at once, give up
 //! the slow ones, and begin again. The following rules bound that work:
 //!
-//! 1. The work in progress is bounded. A node runs a few handshakes as the dialer (`PendingDials`) and a few as the
-//!    acceptor (`HANDSHAKE_TURNS`). Others wait in order.
+//! 1. The work in progress is bounded. A node runs a few handshakes as the dialer (`DialWindow`), fewer if they are
+//!    slow, and a few as the acceptor (`HANDSHAKE_TURNS`). Others wait in order.
 //! 2. Finished work is kept. Only one of two nodes dials, unless it fails to for a while (`PeerTable`), and at most one
 //!    handshake per address continues after the first answer of the peer.
 //! 3. Slow is not unreachable. Only attempts without any answer are given up early.
 //!    After the answer, only silence ends a handshake.
 //! 4. Patience grows under load. While many attempts get no answer, a node starts fewer of them and waits longer for
 //!    each (`PendingDials`), because an answer that comes too late has cost both nodes a handshake.
+//!
+//! So the cluster converges: the work per second is bounded, stalled handshakes end after a time limit, and every
+//! finished handshake lowers the number of missing connections. Missing connections cause only a constant number of
+//! additional heartbeats (`Members::check_peers`).
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -54,7 +58,7 @@ pub fn dial(mesh: &Arc<MeshState>, address: SocketAddr) {
             () = connect(&mesh, address, started) => {}
             () = mesh.stop.cancelled() => {}
         }
-        mesh.dials().end(address, started);
+        mesh.dials().end(address, started, Instant::now());
     });
 }
 

@@ -12,26 +12,30 @@ use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use crate::cluster::transport::dial_window::{self, DialWindow};
+
 /// Minimum time between two attempts to connect to the same address.
 const DIAL_INTERVAL_MIN: Duration = Duration::from_millis(450);
 /// Maximum number of simultaneous attempts per address.
 const DIALS_PER_ADDRESS_MAX: usize = 3;
 /// Maximum number of addresses with running attempts. Further addresses are not dialled.
 const ADDRESSES_MAX: usize = 256;
-/// Number of handshakes that a node runs at the same time as the dialer. Enough for 30 connections per second at a round
-/// trip of 100 ms. Few, because simultaneous handshakes slow each other down.
-const HANDSHAKES_MAX: usize = 16;
-/// Minimum of that limit. Unanswered attempts lower the limit only if they go to more addresses than this.
-const UNANSWERED_HANDSHAKES_MAX: usize = 4;
+/// Maximum number of addresses with running attempts at which missing answers do not count as a sign of overload.
+const FEW_ADDRESSES_MAX: usize = 4;
+/// Number of unanswered attempts by which the slowdown grows by one.
+const UNANSWERED_PER_STEP: u32 = 4;
+/// Maximum factor by which the times of an attempt grow, and the number of simultaneous attempts shrinks.
+const SLOWDOWN_MAX: u32 = 4;
 /// Maximum time for the first answer to an attempt, while most attempts are answered.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// The running attempts.
+#[derive(Default)]
 pub struct PendingDials {
     by_address: HashMap<SocketAddr, Vec<Attempt>>,
-    /// Current limit of simultaneous handshakes as the dialer. Each answered attempt raises it by one, and each
-    /// unanswered one lowers it by one.
-    handshakes_max: usize,
+    window: DialWindow,
+    /// Number of recent attempts without an answer. Each answer halves it.
+    unanswered: u32,
 }
 
 #[derive(Clone, Copy)]
@@ -48,19 +52,13 @@ impl Attempt {
     }
 }
 
-impl Default for PendingDials {
-    fn default() -> Self {
-        Self { by_address: HashMap::new(), handshakes_max: HANDSHAKES_MAX }
-    }
-}
-
 impl PendingDials {
     /// Returns the number of attempts that should start now. Attempts without an answer count only at first, so that
     /// unreachable peers do not delay the connections to others.
     pub fn vacancies(&self, now: Instant) -> usize {
         let interval = self.interval();
         let active = self.by_address.values().flatten().filter(|attempt| attempt.is_active(interval, now)).count();
-        self.handshakes_max.saturating_sub(active)
+        self.window.size(now).min(dial_window::MAX / self.slowdown() as usize).saturating_sub(active)
     }
 
     /// Registers an attempt that starts now. Returns `false` if a limit forbids it.
@@ -87,9 +85,9 @@ impl PendingDials {
         DIAL_INTERVAL_MIN * self.slowdown()
     }
 
-    /// Returns 1 while attempts are answered, and up to 4 while many are not.
+    /// Returns 1 while attempts are answered, and up to `SLOWDOWN_MAX` while many are not.
     fn slowdown(&self) -> u32 {
-        u32::try_from(HANDSHAKES_MAX / self.handshakes_max).unwrap_or(1)
+        1 + self.unanswered / UNANSWERED_PER_STEP
     }
 
     /// Records the answer to the attempt that started at `started`. Returns `false` if another attempt was answered
@@ -101,16 +99,18 @@ impl PendingDials {
         }
         let Some(attempt) = pending.iter_mut().find(|attempt| attempt.started == started) else { return false };
         attempt.answered = true;
-        self.handshakes_max = (self.handshakes_max + 1).min(HANDSHAKES_MAX);
+        self.unanswered /= 2;
         true
     }
 
     /// Removes the attempt that started at `started`.
-    pub fn end(&mut self, address: SocketAddr, started: Instant) {
-        let is_many = self.by_address.len() > UNANSWERED_HANDSHAKES_MAX;
+    pub fn end(&mut self, address: SocketAddr, started: Instant, now: Instant) {
+        let is_many = self.by_address.len() > FEW_ADDRESSES_MAX;
         let Some(pending) = self.by_address.get_mut(&address) else { return };
-        if is_many && !pending.iter().any(|attempt| attempt.answered) {
-            self.handshakes_max = (self.handshakes_max - 1).max(UNANSWERED_HANDSHAKES_MAX);
+        match pending.iter().find(|attempt| attempt.answered) {
+            Some(attempt) if attempt.started == started => self.window.record(started, now),
+            None if is_many => self.unanswered = (self.unanswered + 1).min((SLOWDOWN_MAX - 1) * UNANSWERED_PER_STEP),
+            Some(_) | None => {}
         }
         pending.retain(|attempt| attempt.started != started);
         if pending.is_empty() {
@@ -140,10 +140,10 @@ mod tests {
         assert!(begin(&mut dials, 500));
         assert!(begin(&mut dials, 1000));
         assert!(!begin(&mut dials, 1500), "three attempts are running");
-        dials.end(address(1), at(start, 0));
+        dials.end(address(1), at(start, 0), start);
         assert!(begin(&mut dials, 1500));
         for ms in [500, 1000, 1500] {
-            dials.end(address(1), at(start, ms));
+            dials.end(address(1), at(start, ms), start);
         }
         assert!(dials.by_address.is_empty());
     }
@@ -161,19 +161,20 @@ mod tests {
         assert!(dials.begin(address(1), start) && dials.begin(address(1), at(start, 500)));
         assert!(dials.answered(address(1), at(start, 500)));
         assert!(!dials.answered(address(1), start));
-        dials.end(address(1), start);
+        dials.end(address(1), start, start);
         assert!(!dials.begin(address(1), at(start, 10_000)), "the peer is slow, not unreachable");
-        dials.end(address(1), at(start, 500));
+        dials.end(address(1), at(start, 500), start);
         assert!(dials.begin(address(1), at(start, 10_000)));
     }
 
     #[test]
     fn unreachable_peers_do_not_delay_connections_to_others() {
         let (start, mut dials) = (Instant::now(), PendingDials::default());
-        assert!((0..HANDSHAKES_MAX as u16).all(|port| dials.begin(address(port), start)));
+        let window = dials.vacancies(start);
+        assert!((0..window as u16).all(|port| dials.begin(address(port), start)));
         assert!(dials.answered(address(3), start));
         assert_eq!(dials.vacancies(at(start, 100)), 0);
-        assert_eq!(dials.vacancies(at(start, 500)), HANDSHAKES_MAX - 1);
+        assert_eq!(dials.vacancies(at(start, 500)), window - 1);
     }
 
     #[test]
@@ -184,12 +185,11 @@ mod tests {
                 assert!(dials.begin(address(port), start));
                 assert_eq!(are_answered, are_answered && dials.answered(address(port), start));
             }
-            (0..peers).for_each(|port| dials.end(address(port), start));
+            (0..peers).for_each(|port| dials.end(address(port), start, start));
             (dials.vacancies(start), dials.answer_timeout())
         };
-        let usual = (HANDSHAKES_MAX, ANSWER_TIMEOUT);
-        assert_eq!(attempt(4, false), usual, "few unreachable peers");
-        assert_eq!(attempt(50, false), (UNANSWERED_HANDSHAKES_MAX, ANSWER_TIMEOUT * 4));
-        assert_eq!(attempt(50, true), usual);
+        assert_eq!(attempt(4, false), (6, ANSWER_TIMEOUT), "few unreachable peers");
+        assert_eq!(attempt(50, false), (4, ANSWER_TIMEOUT * 4));
+        assert_eq!(attempt(50, true), (16, ANSWER_TIMEOUT));
     }
 }

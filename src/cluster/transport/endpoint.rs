@@ -13,7 +13,7 @@ use std::time::Duration;
 use aws_lc_rs::hmac;
 use quinn::crypto::rustls::QuicClientConfig;
 use quinn::crypto::rustls::QuicServerConfig;
-use quinn::{Endpoint, EndpointConfig, IdleTimeout, MtuDiscoveryConfig, TokioRuntime, TransportConfig, VarInt};
+use quinn::{Endpoint, EndpointConfig, IdleTimeout, MtuDiscoveryConfig, TransportConfig, VarInt};
 use quinn_proto::HashedConnectionIdGenerator;
 use rustls::client::Resumption;
 use socket2::{Domain, Protocol, Socket, Type};
@@ -23,13 +23,14 @@ use crate::cluster::transport::answer::ObservedClientConfig;
 use crate::cluster::transport::derivation::RootKey;
 use crate::cluster::transport::identity::Credentials;
 use crate::cluster::transport::identity::crypto_provider;
+use crate::cluster::transport::runtime::QuicRuntime;
 use crate::cluster::transport::verify::PeerVerifier;
 
 /// Time without received packets after which a connection is closed.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(8);
-/// Time without packets after which the dialer sends a keep-alive packet; several of them fit into `IDLE_TIMEOUT`.
-/// Heartbeats are more frequent, so that usually none is sent.
-pub const KEEP_ALIVE_INTERVAL: Duration = Duration::from_millis(2500);
+/// Time without packets after which the dialer sends a keep-alive packet. QUIC repeats a lost one several times
+/// before `IDLE_TIMEOUT`. Heartbeats are at most 3 s apart, so that usually none is sent.
+pub const KEEP_ALIVE_INTERVAL: Duration = Duration::from_millis(3500);
 /// Maximum time for the TLS handshake, and again for the exchange of `Hello` frames. Long, because nodes that start
 /// together on a slow machine need several seconds, and the work of a handshake that is given up is lost. Silent peers
 /// are detected earlier, by the idle timeout.
@@ -105,7 +106,7 @@ pub fn bind(listen: SocketAddr, configs: &QuicConfigs, endpoint_key: &str) -> io
     socket.set_nonblocking(true)?;
     socket.bind(&listen.into())?;
     let config = endpoint_config(endpoint_key);
-    Endpoint::new(config, Some(configs.server.clone()), socket.into(), Arc::new(TokioRuntime))
+    Endpoint::new(config, Some(configs.server.clone()), socket.into(), Arc::new(QuicRuntime))
 }
 
 /// Returns the configuration with the keys for stateless resets and connection ids. Both keys stay the same after a
@@ -158,7 +159,8 @@ fn server(verifier: Arc<PeerVerifier>, segmentation_offload: bool) -> io::Result
 
 fn transport(segmentation_offload: bool) -> TransportConfig {
     let mut discovery = MtuDiscoveryConfig::default();
-    discovery.upper_bound(MTU_MAX);
+    // One probe of the maximum. A binary search would take more packets than the handshake.
+    discovery.upper_bound(MTU_MAX).minimum_change(MTU_MAX - MTU_MIN);
     let mut config = TransportConfig::default();
     config
         .max_idle_timeout(Some(IdleTimeout::from(VarInt::from_u32(IDLE_TIMEOUT.as_millis() as u32))))
@@ -182,8 +184,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn several_keep_alives_fit_into_the_idle_timeout() {
-        assert!(KEEP_ALIVE_INTERVAL * 3 < IDLE_TIMEOUT);
+    fn two_keep_alives_fit_into_the_idle_timeout() {
+        assert!(KEEP_ALIVE_INTERVAL * 2 < IDLE_TIMEOUT);
     }
 
     #[test]

@@ -8,6 +8,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use quinn::{ReadExactError, ReadToEndError, RecvStream};
 use tidegate_proto::close::CloseReason;
 use tidegate_proto::frame::{FRAME_LEN_MAX, Frame};
@@ -54,14 +56,18 @@ pub async fn read(mesh: &Arc<MeshState>, link: &Arc<PeerLink>, control: RecvStre
     };
     let ((spans, spans_streams), (counts, counts_streams)) =
         (mpsc::channel(WAITING_STREAMS_MAX), mpsc::channel(WAITING_STREAMS_MAX));
-    tokio::join!(
-        async { finish(read_control(mesh, link, control).await) },
-        async { finish(sort_streams(link, spans, counts).await) },
-        async { finish(read_streams(mesh, link, spans_streams, FRAME_LEN_MAX).await) },
-        async { finish(read_streams(mesh, link, counts_streams, FrameKind::Counts.len_max()).await) },
-        async { finish(read_datagrams(mesh, link).await) },
-        async { finish(accept_transfers(mesh, link).await) },
-    );
+    // Unlike `join!`, this polls only the reader that was woken.
+    let mut readers = FuturesUnordered::from_iter([
+        read_control(mesh, link, control).boxed(),
+        sort_streams(link, spans, counts).boxed(),
+        read_streams(mesh, link, spans_streams, FRAME_LEN_MAX).boxed(),
+        read_streams(mesh, link, counts_streams, FrameKind::Counts.len_max()).boxed(),
+        read_datagrams(mesh, link).boxed(),
+        accept_transfers(mesh, link).boxed(),
+    ]);
+    while let Some(error) = readers.next().await {
+        finish(error);
+    }
 }
 
 async fn read_control(mesh: &MeshState, link: &PeerLink, mut stream: RecvStream) -> FramingError {

@@ -102,7 +102,7 @@ pub fn start(
 impl TargetMonitor {
     /// Resolves names and starts probes when they are due. Returns when no further configuration can be published.
     async fn run(self: Rc<Self>) {
-        let mut publications = self.live.publications();
+        let mut changes = self.live.upstream_changes();
         let (mut updates_due, mut has_updates) = (Instant::now(), false);
         loop {
             let now = Instant::now();
@@ -116,7 +116,7 @@ impl TargetMonitor {
             let next = [next_probe, has_updates.then_some(updates_due)].into_iter().flatten().min();
             let wait = next.map_or(IDLE_INTERVAL, |next| next.saturating_duration_since(now)).max(PASS_INTERVAL_MIN);
             tokio::select! {
-                changed = publications.changed() => match changed {
+                changed = changes.changed() => match changed {
                     Ok(()) => updates_due = Instant::now(),
                     Err(_) => return,
                 },
@@ -227,11 +227,13 @@ impl TargetMonitor {
     }
 }
 
-/// Whether an upstream has a state that changes with time.
+/// Whether an upstream has a state that changes with time, or probes that begin only when the health of a target
+/// changes. Such a change does not wake this thread.
 fn needs_updates(group: &UpstreamGroup) -> bool {
     let settings = &group.settings;
     settings.pool.locality.is_some()
         || settings.probes.is_shared
+        || settings.probes.interval(true).is_some() != settings.probes.interval(false).is_some()
         || settings.failures_max.is_some()
         || !group.pool.names().is_empty()
 }

@@ -110,7 +110,15 @@ impl MergeState {
     /// other node's transaction.
     pub fn forwarded_write(&self, span: DecodedSpan, unix_ms: u64) -> MergeStep {
         let mut winners = BTreeMap::new();
-        span.changes.into_iter().for_each(|change| self.add_if_winner(&mut winners, change));
+        for stamped in span.changes {
+            let (kind, id) = (stamped.change.kind, stamped.change.id);
+            if self.registers.stamp_of(kind.name, id.as_bytes()).as_ref() == Some(&stamped.stamp) {
+                // This node has stored the change, but peers may not have received it.
+                winners.entry((kind, id)).or_insert(stamped);
+            } else {
+                self.add_if_winner(&mut winners, stamped);
+            }
+        }
         let changes = winners.into_values().map(|stamped| (stamped.change, stamped.stamp.time)).collect();
         self.own_step(self.writer.clone(), changes, self.clock.clone(), unix_ms)
     }

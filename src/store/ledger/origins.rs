@@ -55,8 +55,8 @@ impl Ledger {
     /// stored version of their entity. Needed if this node has already received other changes under the number of the
     /// other node's transaction.
     pub async fn forward_span(&self, span: Span) -> Result<VersionVector, StoreError> {
-        let (now_ms, count) = (self.peers.cluster_ms(), span.changes.len());
-        let decoded = run_sized(count, move || spans::decode(span, None)).await?;
+        let (now_ms, count, plugins) = (self.peers.cluster_ms(), span.changes.len(), self.document_check());
+        let decoded = run_sized(count, move || spans::decode(span, plugins.as_ref())).await?;
         self.merge_changes(|merge, _| Some(merge.forwarded_write(decoded, now_ms))).await
     }
 

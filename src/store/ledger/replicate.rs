@@ -119,7 +119,7 @@ impl Ledger {
 
     /// Returns the plugins with which documents of peers are validated. `None` while the cluster has several versions
     /// of tidegate, because a newer version may allow more.
-    fn document_check(&self) -> Option<Plugins> {
+    pub(super) fn document_check(&self) -> Option<Plugins> {
         self.peers.has_one_version().then(bundled::declarations)
     }
 

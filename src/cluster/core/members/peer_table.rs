@@ -1,10 +1,12 @@
 //! Table of all known peers: their state, when to connect to them, and when to remove them.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 
 use tidegate_proto::Revision;
-use tidegate_proto::frame::{Heartbeat, Hello, extension};
+use tidegate_proto::frame::{Hello, extension};
 
+use crate::cluster::core::members::connection::PeerConnection;
+use crate::cluster::core::members::jitter::Jitter;
 use crate::cluster::core::members::reports::{PeerReport, names_that_fit};
 use crate::cluster::core::view::{HOSTNAME, Member, MemberState, Reachability};
 
@@ -13,9 +15,14 @@ pub const SUSPECT_MS: u64 = 5_000;
 /// Time in ms without a frame after which a peer is considered dead.
 pub const DEAD_MS: u64 = 8_000;
 /// Time in ms without a frame after which this node asks other members about a peer.
-const UNHEARD_MS: u64 = 4_000;
+pub const UNHEARD_MS: u64 = 4_000;
 /// Time in ms without any sign of life after which this node no longer asks about a peer.
 const UNHEARD_UNTIL_MS: u64 = 10_000;
+/// Number of peers without a connection up to which this node asks about them even while it opens connections.
+const FEW_MISSING_MAX: u64 = 3;
+/// Time in ms in which a directly reachable peer has to send a frame after another member reported its departure.
+/// Otherwise the peer counts as left. Longer than two round trips.
+const REFUTATION_MS: u64 = 700;
 /// Maximum number of peers. A further one replaces a dead peer or one that left; without any, it is ignored.
 pub const PEERS_MAX: usize = 1_000;
 
@@ -35,6 +42,9 @@ const DIAL_JITTER_MS: u64 = 200;
 /// Upper bound in ms of that maximum, for each peer without a connection. So a node that has lost all peers starts 40
 /// attempts per second at most, however many they are.
 const DIAL_JITTER_PER_PEER_MS: u64 = 50;
+/// Number of attempts to connect to a peer that have priority over later attempts, so that many dead peers do not delay
+/// the connection to a new one.
+const PRIORITY_DIALS: u32 = 3;
 /// Range in ms of the random time between two attempts to connect to a peer that sent nothing for `SLOW_DIAL_AFTER_MS`.
 const SLOW_DIAL_INTERVAL_MS: (u64, u64) = (2_000, 5_000);
 /// Time in ms without a frame after which connection attempts become less frequent.
@@ -45,8 +55,8 @@ const PASSIVE_MS: u64 = 1_000;
 /// Addition to `PASSIVE_MS` for each peer without a connection: the other node has to dial as many.
 const PASSIVE_PER_PEER_MS: u64 = 50;
 
-/// Number of sent heartbeats per connection that are remembered to measure the round trip from their echo.
-const SENT_HEARTBEATS_MAX: usize = 4;
+/// Factor for the round trips of the peers that were nearest before, so that jitter does not change the choice.
+const NEAREST_HYSTERESIS: f64 = 0.8;
 
 /// State of a peer.
 #[derive(Debug)]
@@ -63,6 +73,10 @@ pub struct KnownPeer {
     gossip_ms: (u64, u64),
     /// Time at which this node learned that the peer has left the cluster.
     pub left_ms: Option<u64>,
+    /// Whether the peer itself sent `Leave`. Otherwise a frame from the peer clears `left_ms`.
+    pub has_sent_leave: bool,
+    /// Time at which a reported departure takes effect, unless a frame from the peer arrives before.
+    refute_by_ms: Option<u64>,
     /// Open connection; possibly to an earlier incarnation than that in `hello`.
     pub connection: Option<PeerConnection>,
     /// Revision, digest of the version vector, and `draining` in the last heartbeat.
@@ -77,29 +91,6 @@ pub struct KnownPeer {
     failed_dials: u32,
 }
 
-/// Heartbeat state of a connection.
-#[derive(Debug, Default)]
-pub struct PeerConnection {
-    /// Incarnation of the process at the other end.
-    incarnation: u64,
-    /// Sequence number of the last sent heartbeat.
-    sequence: u64,
-    /// Time of the last sent heartbeat.
-    pub last_heartbeat_ms: Option<u64>,
-    /// Whether this node's state changed since the last sent heartbeat.
-    pub has_update: bool,
-    /// Whether a received heartbeat has to be answered at once.
-    pub is_answer_due: bool,
-    /// (Unix time, monotonic time) of recently sent heartbeats, in ms.
-    sent: VecDeque<(u64, u64)>,
-    /// Sequence number of the last received heartbeat.
-    pub received_sequence: u64,
-    /// Last received heartbeat: (the peer's Unix time, monotonic time of arrival), in ms.
-    last_received: (u64, u64),
-    /// Node ids that the peer hears nothing from, as in its last heartbeat.
-    pub unheard: Vec<String>,
-}
-
 /// All known peers by node id.
 #[derive(Debug)]
 pub struct PeerTable {
@@ -109,17 +100,21 @@ pub struct PeerTable {
     /// Removed processes by node id: the incarnation of the process, and the time until which gossip about that
     /// incarnation is ignored.
     removed: BTreeMap<String, (u64, u64)>,
+    /// Time of the last new connection.
+    connected_ms: u64,
     jitter: Jitter,
 }
-
-/// Random number generator (splitmix64) with a seed, so that intervals differ between nodes and tests are reproducible.
-#[derive(Debug)]
-struct Jitter(u64);
 
 impl PeerTable {
     /// Creates an empty table for the node `me`. `seed` determines the random part of all times.
     pub fn new(me: &str, seed: u64) -> Self {
-        Self { me: me.to_owned(), peers: BTreeMap::new(), removed: BTreeMap::new(), jitter: Jitter(seed) }
+        Self {
+            me: me.to_owned(),
+            peers: BTreeMap::new(),
+            removed: BTreeMap::new(),
+            connected_ms: 0,
+            jitter: Jitter(seed),
+        }
     }
 
     pub fn peer(&self, node_id: &str) -> Option<&KnownPeer> {
@@ -147,13 +142,15 @@ impl PeerTable {
     pub fn connected(&mut self, hello: Hello, now_ms: u64) {
         let incarnation = hello.incarnation;
         self.removed.remove(&hello.node_id);
+        self.connected_ms = now_ms;
         let Some(peer) = self.find_or_insert(hello.clone(), now_ms) else { return };
         if peer.hello.incarnation == incarnation {
             // The peer's own description is more complete than that from gossip.
             peer.hello = hello;
             peer.failed_dials = 0;
-            peer.connection = Some(PeerConnection { incarnation, ..PeerConnection::default() });
-            (peer.last_frame_ms, peer.left_ms) = (Some(now_ms), None);
+            peer.connection = Some(PeerConnection::new(incarnation, now_ms));
+            peer.has_sent_leave = false;
+            peer.frame_received(now_ms);
         }
     }
 
@@ -182,10 +179,14 @@ impl PeerTable {
     /// Returns the peers that this node hears nothing from, but that may run: as many as a heartbeat can name, those with
     /// the latest sign of life.
     pub fn unheard(&self, now_ms: u64) -> Vec<String> {
+        // While many connections are being opened, questions about the missing ones would only slow that down.
+        let is_connecting = now_ms <= self.connected_ms + UNHEARD_MS && self.missing_count() > FEW_MISSING_MAX;
         let mut unheard: Vec<(u64, &str)> = Vec::new();
         for peer in self.peers.values().filter(|peer| peer.left_ms.is_none() && !peer.is_heard(now_ms)) {
             let (since_ms, last_ms) = peer.gossip_ms;
-            if now_ms.saturating_sub(since_ms) <= UNHEARD_MS {
+            if now_ms.saturating_sub(since_ms) <= UNHEARD_MS
+                || is_connecting && peer.state(now_ms) != MemberState::Alive
+            {
                 // There is time to connect first.
                 continue;
             }
@@ -199,37 +200,65 @@ impl PeerTable {
         unheard.into_iter().take(named).map(|(_, node_id)| node_id.to_owned()).collect()
     }
 
-    /// Returns what this node can report about the peers that others hear nothing from, by node id.
-    pub fn reports(&self, now_ms: u64) -> BTreeMap<String, PeerReport> {
-        let connections = self.peers.values().filter_map(|peer| peer.connection.as_ref());
-        let wanted = connections.flat_map(|connection| &connection.unheard);
-        wanted.filter_map(|node_id| Some((node_id.clone(), self.peers.get(node_id)?.report(now_ms)?))).collect()
+    /// Returns the ids of the directly reachable peers with the shortest round trips, at most `max`. `before` is the
+    /// previous result.
+    pub fn nearest(&self, max: usize, before: &[String], now_ms: u64) -> Vec<String> {
+        let factor = |peer: &KnownPeer| if before.contains(&peer.hello.node_id) { NEAREST_HYSTERESIS } else { 1.0 };
+        let heard = self.peers.values().filter(|peer| peer.is_heard(now_ms));
+        let mut near: Vec<_> =
+            heard.filter_map(|peer| Some((peer.rtt_ms? * factor(peer), &peer.hello.node_id))).collect();
+        near.sort_by(|a, b| a.0.total_cmp(&b.0));
+        near.into_iter().take(max).map(|(_, node_id)| node_id.clone()).collect()
     }
 
-    /// Applies what another member reported about a peer that this node hears nothing from.
-    pub fn reported(&mut self, report: &PeerReport, now_ms: u64) {
-        let Some(peer) = self.peers.get_mut(&report.node_id) else { return };
-        if peer.hello.incarnation != report.incarnation || peer.is_heard(now_ms) {
-            return;
+    /// Returns the ids of randomly chosen, directly reachable peers that are not in `excluded`, at most `max`.
+    pub fn sample(&mut self, max: usize, excluded: &[String], now_ms: u64) -> Vec<String> {
+        let heard = self.peers.iter().filter(|(node_id, peer)| peer.is_heard(now_ms) && !excluded.contains(node_id));
+        let mut ids: Vec<&String> = heard.map(|(node_id, _)| node_id).collect();
+        let draw = || {
+            let last = ids.len().checked_sub(1)? as u64;
+            Some(ids.swap_remove(self.jitter.within((0, last)) as usize).clone())
+        };
+        std::iter::from_fn(draw).take(max).collect()
+    }
+
+    /// Applies what another member reported about a known peer. Returns the peer if it has to be asked for a heartbeat,
+    /// because it is directly reachable although the member reported its departure.
+    pub fn reported(&mut self, report: &PeerReport, now_ms: u64) -> Option<&KnownPeer> {
+        let peer = self.peers.get_mut(&report.node_id)?;
+        if peer.hello.incarnation != report.incarnation || peer.left_ms.is_some() {
+            return None;
         }
-        match report.heard_ms {
-            Some(age_ms) => {
-                let at_ms = now_ms.saturating_sub(u64::from(age_ms));
-                peer.reported_ms = peer.reported_ms.max(Some(at_ms));
-                (peer.revision, peer.digest) = (report.revision, report.digest);
+        match (report.heard_ms, peer.is_heard(now_ms)) {
+            (None, true) if peer.refute_by_ms.is_none() => {
+                peer.refute_by_ms = Some(now_ms + REFUTATION_MS);
+                return Some(peer);
             }
-            None => peer.left_ms = peer.left_ms.or(Some(now_ms)),
+            (_, true) => {}
+            (None, false) => peer.left_ms = Some(now_ms),
+            (Some(age_ms), false) => {
+                let at_ms = Some(now_ms.saturating_sub(u64::from(age_ms)));
+                // Members receive a change of the peer at different times, so a later report may be outdated.
+                if at_ms > peer.reported_ms || report.revision > peer.revision {
+                    (peer.revision, peer.digest) = (report.revision, report.digest);
+                }
+                peer.reported_ms = peer.reported_ms.max(at_ms);
+            }
         }
+        None
     }
 
     /// Returns the addresses of the disconnected peers to dial now, at most `max`, those first that have been due for
     /// longest. Leaves out addresses at which another peer is connected, because addresses are reused.
     pub fn due_to_dial(&mut self, max: usize, now_ms: u64) -> Vec<String> {
+        if max == 0 || !self.peers.values().any(|peer| peer.is_due_to_dial(now_ms)) {
+            return Vec::new();
+        }
         let missing = self.missing_count();
         let connected = self.peers.values().filter(|peer| peer.is_connected());
         let mut taken: BTreeSet<String> = connected.map(|peer| peer.hello.address.clone()).collect();
         let mut due: Vec<&mut KnownPeer> = self.peers.values_mut().filter(|peer| peer.is_due_to_dial(now_ms)).collect();
-        due.sort_by_key(|peer| peer.next_dial_ms);
+        due.sort_by_key(|peer| (peer.failed_dials >= PRIORITY_DIALS, peer.next_dial_ms));
         let mut addresses = Vec::new();
         for peer in due {
             if addresses.len() == max {
@@ -322,6 +351,8 @@ impl KnownPeer {
             reported_ms: None,
             gossip_ms: (now_ms, now_ms),
             left_ms: None,
+            has_sent_leave: false,
+            refute_by_ms: None,
             connection: None,
             revision: Revision::default(),
             digest: 0,
@@ -337,6 +368,20 @@ impl KnownPeer {
         self.is_connected() && self.left_ms.is_none()
     }
 
+    /// Records a frame from the peer, unless it comes from an earlier incarnation or follows the peer's `Leave`.
+    pub fn frame_received(&mut self, now_ms: u64) {
+        if self.is_connected() && !self.has_sent_leave {
+            (self.last_frame_ms, self.left_ms, self.refute_by_ms) = (Some(now_ms), None, None);
+        }
+    }
+
+    /// Marks the peer as left if it has not refuted its reported departure in time.
+    pub fn check_departure(&mut self, now_ms: u64) {
+        if self.refute_by_ms.take_if(|by_ms| *by_ms <= now_ms).is_some() {
+            self.left_ms.get_or_insert(now_ms);
+        }
+    }
+
     pub fn state(&self, now_ms: u64) -> MemberState {
         match (self.left_ms, self.since_last_heard_ms(now_ms)) {
             (Some(_), _) => MemberState::Left,
@@ -347,7 +392,7 @@ impl KnownPeer {
     }
 
     /// Returns what this node can report to other members: that the peer has left, or that it was heard recently.
-    fn report(&self, now_ms: u64) -> Option<PeerReport> {
+    pub fn report(&self, now_ms: u64) -> Option<PeerReport> {
         let age_ms = now_ms.saturating_sub(self.last_frame_ms.unwrap_or(0));
         if self.left_ms.is_none() && (self.last_frame_ms.is_none() || age_ms > DEAD_MS) {
             return None;
@@ -417,8 +462,8 @@ impl KnownPeer {
     }
 
     /// Whether frames from the peer arrive regularly.
-    fn is_heard(&self, now_ms: u64) -> bool {
-        self.is_connected() && self.since_last_frame_ms(now_ms) <= UNHEARD_MS
+    pub fn is_heard(&self, now_ms: u64) -> bool {
+        self.is_current() && self.since_last_frame_ms(now_ms) <= UNHEARD_MS
     }
 
     /// Returns the time at which this node or another member last received a frame.
@@ -438,49 +483,4 @@ impl KnownPeer {
 
 fn hostname(hello: &Hello) -> String {
     extension(&hello.extensions, HOSTNAME).map(|name| String::from_utf8_lossy(name).into_owned()).unwrap_or_default()
-}
-
-impl PeerConnection {
-    /// Returns the next heartbeat. The caller fills in revision, digest and `draining`.
-    pub fn next_heartbeat(&mut self, now_ms: u64, unix_ms: u64) -> Heartbeat {
-        self.sequence += 1;
-        (self.last_heartbeat_ms, self.has_update, self.is_answer_due) = (Some(now_ms), false, false);
-        if self.sent.len() == SENT_HEARTBEATS_MAX {
-            self.sent.pop_front();
-        }
-        self.sent.push_back((unix_ms, now_ms));
-        let (echo_ms, last_frame_ms) = self.last_received;
-        let age = if echo_ms == 0 { 0 } else { now_ms.saturating_sub(last_frame_ms) };
-        Heartbeat {
-            sequence: self.sequence,
-            revision: Revision::default(),
-            digest: 0,
-            time_ms: unix_ms,
-            echo_ms,
-            echo_age_ms: u32::try_from(age).unwrap_or(u32::MAX),
-            draining: false,
-            extensions: Vec::new(),
-        }
-    }
-
-    pub fn heartbeat_received(&mut self, heartbeat: &Heartbeat, now_ms: u64) {
-        (self.received_sequence, self.last_received) = (heartbeat.sequence, (heartbeat.time_ms, now_ms));
-    }
-
-    /// Returns the round-trip time in ms if the heartbeat echoes one of this node's. It is measured in monotonic time,
-    /// so steps of the wall clock do not matter.
-    pub fn round_trip(&self, heartbeat: &Heartbeat, now_ms: u64) -> Option<f64> {
-        let (_, sent) = self.sent.iter().rev().find(|(unix_ms, _)| *unix_ms == heartbeat.echo_ms)?;
-        Some(now_ms.saturating_sub(sent + u64::from(heartbeat.echo_age_ms)) as f64)
-    }
-}
-
-impl Jitter {
-    /// Returns a random number in the range.
-    fn within(&mut self, (least, most): (u64, u64)) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        least + (mixed ^ (mixed >> 31)) % (most - least + 1)
-    }
 }

@@ -3,6 +3,7 @@
 //! A cut network path between two nodes must not make them consider each other dead. Therefore each heartbeat names the
 //! peers that its sender hears nothing from. In its next heartbeat to that sender, every receiver reports when it last
 //! heard from those peers, or that they have left the cluster. While all paths work, heartbeats contain neither.
+//! A departure is also reported without a request for some seconds, because a path may have been cut just before it.
 //!
 //! Rejected: the heartbeats of the membership protocol (gossip) as evidence. They arrive several rounds late, so a
 //! failed node would seem to be alive for that time.
@@ -61,7 +62,7 @@ pub fn unheard(extensions: &Extensions) -> Vec<String> {
 
 /// Encodes the first reports that fit into a heartbeat. Each has the node id as in `encode_names`, then age, incarnation,
 /// revision and digest as little-endian integers.
-pub fn encode_reports(reports: &[&PeerReport]) -> Vec<u8> {
+pub fn encode_reports(reports: &[PeerReport]) -> Vec<u8> {
     let mut bytes = Vec::new();
     let fitting = names_that_fit(reports.iter().map(|report| report.node_id.as_str()));
     for report in reports.iter().take(fitting) {
@@ -129,7 +130,7 @@ mod tests {
         let reports = vec![report("fra-1", Some(70)), report("syd-2", None)];
         let extensions = vec![
             (UNHEARD, encode_names(&["fra-1".to_owned(), "syd-2".to_owned()])),
-            (PEER_REPORTS, encode_reports(&reports.iter().collect::<Vec<_>>())),
+            (PEER_REPORTS, encode_reports(&reports)),
         ];
         assert_eq!(unheard(&extensions), ["fra-1", "syd-2"]);
         assert_eq!(peer_reports(&extensions), reports);
@@ -163,7 +164,8 @@ mod tests {
                     (2, vec![2; 24]),
                     (3, vec![3; 36]),
                     (UNHEARD, encode_names(named)),
-                    (PEER_REPORTS, encode_reports(&reports.iter().collect::<Vec<_>>())),
+                    (PEER_REPORTS, encode_reports(&reports)),
+                    (6, Vec::new()),
                 ],
             };
             assert_eq!(peer_reports(&heartbeat.extensions).len(), named.len());

@@ -1,6 +1,6 @@
 #![allow(clippy::unwrap_used)]
 
-use tidegate_proto::frame::extension;
+use tidegate_proto::frame::{Spans, extension};
 
 use super::*;
 
@@ -164,58 +164,139 @@ fn connection_attempts_become_rarer_when_many_peers_are_missing() {
     let later = dial_times(&mut members, 30_000..60_000).len() / 30;
     assert!(first >= addresses && (20..=45).contains(&later), "{first} at first, {later} per second later");
     assert_eq!(members.due_to_dial(3, 70_000).len(), 3);
+    members.on(discovered("new", 1), 70_000);
+    assert_eq!(members.due_to_dial(1, 71_000), [hello("new", 1).address], "a new peer comes before unreachable ones");
 }
 
-#[test]
-fn heartbeats_are_due_at_an_interval_and_at_once_after_a_change() {
+/// Returns the node `me`, connected to `peer-0`, `peer-1` and so on, after its first heartbeats.
+fn with_peers(count: usize) -> Members {
     let mut members = members();
-    members.on(MemberEvent::Connected(hello("a", 1)), 0);
-    let mut at = Vec::new();
-    for now_ms in 0..6_000 {
-        if now_ms == 2_500 {
-            let vector = VersionVector::of_database(tidegate_proto::Revision::new(1, 1));
-            members.on(MemberEvent::LocalState { vector, draining: false }, now_ms);
-        }
-        let due = members.due_heartbeats(now_ms, 1_000_000 + now_ms);
-        at.extend(due.iter().map(|(_, heartbeat)| (now_ms, heartbeat.revision.number)));
+    for number in 0..count {
+        members.on(MemberEvent::Connected(hello(&format!("peer-{number}"), 1)), 0);
+        members.on(MemberEvent::Rtt { node_id: format!("peer-{number}"), rtt_ms: 10.0 }, 0);
     }
-    assert_eq!(at, [(0, 0), (2_010, 0), (2_500, 1), (4_510, 1)]);
+    assert_eq!(members.due_heartbeats(0, 1).len(), count);
+    members
+}
+
+/// Returns the times in a period at which heartbeats are sent, each with their number.
+fn heartbeat_times(members: &mut Members, period: std::ops::Range<u64>) -> Vec<(u64, usize)> {
+    let mut sent_at = |now_ms| if members.wake_ms() <= now_ms { members.due_heartbeats(now_ms, 1).len() } else { 0 };
+    period.map(|now_ms| (now_ms, sent_at(now_ms))).filter(|(_, sent)| *sent > 0).collect()
+}
+
+fn vector(number: u64) -> VersionVector {
+    VersionVector::of_database(tidegate_proto::Revision::new(1, number))
 }
 
 #[test]
-fn silent_peers_cause_additional_heartbeats_only_if_they_are_few() {
+fn one_timer_sends_the_heartbeats_to_all_peers() {
+    assert_eq!(heartbeat_times(&mut with_peers(4), 0..5_000), [(2_000, 4), (4_000, 4)]);
+    assert_eq!(heartbeat_times(&mut with_peers(99), 0..7_000), [(3_000, 99), (6_000, 99)]);
+}
+
+#[test]
+fn a_change_is_confirmed_to_its_writer_at_once_and_announced_when_changes_pause() {
+    let mut members = with_peers(34);
+    for (number, now_ms) in [(1, 100), (2, 600)] {
+        let frame = Spans { spans: Vec::new(), vector: vector(number), extensions: Vec::new() };
+        members.on(MemberEvent::transactions("peer-7", &frame), now_ms);
+        assert!(members.due_heartbeats(now_ms, 1).is_empty(), "the change is not in use yet");
+        members.on(MemberEvent::LocalState { vector: vector(number), draining: false }, now_ms);
+        let sent = members.due_heartbeats(now_ms, 1);
+        assert_eq!((sent.len(), &*sent[0].0, sent[0].1.revision.number), (1, "peer-7", number));
+    }
+    assert_eq!(heartbeat_times(&mut members, 600..3_000), [(600 + 34 * 40, 33)]);
+}
+
+#[test]
+fn a_change_that_arrived_by_another_path_first_is_confirmed_only_to_its_writer() {
+    let mut members = with_peers(34);
+    members.on(MemberEvent::LocalState { vector: vector(1), draining: false }, 100);
+    for (are_forwarded, expected) in [(true, 0), (false, 1)] {
+        members.on(MemberEvent::Transactions { node_id: "peer-7".into(), vector: vector(1), are_forwarded }, 110);
+        assert_eq!(members.due_heartbeats(110, 1).len(), expected);
+    }
+}
+
+#[test]
+fn draining_is_sent_to_all_peers_at_once() {
+    let mut members = with_peers(34);
+    members.on(MemberEvent::LocalState { vector: VersionVector::default(), draining: true }, 100);
+    assert_eq!(heartbeat_times(&mut members, 100..3_000), [(100, 34)]);
+}
+
+#[test]
+fn silent_peers_cause_a_constant_number_of_additional_heartbeats() {
     let heartbeats = |silent: usize| {
-        let mut members = members();
-        let names: Vec<String> = (0..10).map(|number| format!("peer-{number}")).collect();
-        names.iter().for_each(|name| members.on(MemberEvent::Connected(hello(name, 1)), 0));
-        let mut sent = 0;
+        let (mut members, mut sent) = (with_peers(99), 0);
         for now_ms in (0..8_000).step_by(100) {
-            for name in &names[silent..] {
-                members.on(MemberEvent::Frame { node_id: name.clone() }, now_ms);
-            }
+            (silent..99)
+                .for_each(|number| members.on(MemberEvent::Frame { node_id: format!("peer-{number}") }, now_ms));
             members.check_peers(now_ms);
-            sent += members.due_heartbeats(now_ms, 1_000_000 + now_ms).len();
+            sent += members.due_heartbeats(now_ms, 1).len();
         }
         sent
     };
-    assert_eq!(heartbeats(0), 40, "four per peer");
-    assert_eq!(heartbeats(1), 60, "more often while one is silent");
-    assert_eq!(heartbeats(8), 40);
+    let (rounds, probes) = (2 * 99, 4 * (RELAYS + RANDOM_PROBES));
+    assert_eq!([0, 1, 80].map(heartbeats), [rounds, rounds + probes, rounds + probes]);
 }
 
 #[test]
-fn the_heartbeat_of_a_peer_is_answered_once_per_interval() {
+fn many_missing_peers_are_asked_about_only_after_connections_have_stopped_opening() {
+    let mut members = members();
+    (0..10).for_each(|number| members.on(discovered(&format!("peer-{number}"), 1), 0));
+    members.on(MemberEvent::Connected(hello("peer-0", 1)), 3_000);
+    receive_heartbeat(&mut members, "peer-0", 1, 6_000);
+    assert_eq!([7_000, 7_001].map(|now_ms| members.peers.unheard(now_ms).len()), [0, 9]);
+}
+
+#[test]
+fn counts_are_forwarded_only_between_established_connections() {
+    let mut members = with_peers(2);
+    members.on(MemberEvent::Connected(hello("new", 1)), 2_000);
+    let names = encode_names(&["peer-1", "new", "unknown"].map(str::to_owned));
+    let request = Heartbeat { extensions: vec![(RELAY_REQUEST, Vec::new()), (UNHEARD, names)], ..heartbeat(1) };
+    assert_eq!(members.to_forward("peer-0", &request, 3_000), ["peer-1"]);
+    assert!(members.to_forward("new", &request, 3_000).is_empty());
+    assert_eq!(members.to_forward("peer-0", &request, 4_000), ["peer-1", "new"]);
+}
+
+#[test]
+fn the_node_with_the_greater_id_answers_and_takes_over_without_requests() {
     let mut members = members();
     members.on(MemberEvent::Connected(hello("a", 1)), 0);
     let mut at = Vec::new();
-    for now_ms in 0..5_000 {
-        // The peer's heartbeats arrive in the second half of the interval, and its answers soon after.
-        if matches!(now_ms, 1_500 | 3_000 | 3_100) {
-            receive_heartbeat(&mut members, "a", now_ms, now_ms);
+    for now_ms in 0..9_000 {
+        if matches!(now_ms, 1_500 | 3_500) {
+            let heartbeat = Heartbeat { extensions: vec![(ANSWER_REQUEST, Vec::new())], ..heartbeat(now_ms) };
+            members.on(MemberEvent::Heartbeat { node_id: "a".into(), heartbeat }, now_ms);
         }
-        at.extend(members.due_heartbeats(now_ms, 1_000_000 + now_ms).iter().map(|_| now_ms));
+        members.check_peers(now_ms);
+        for (_, heartbeat) in members.due_heartbeats(now_ms, 1) {
+            assert_eq!(extension(&heartbeat.extensions, ANSWER_REQUEST), None, "answers would never end");
+            at.push(now_ms);
+        }
     }
-    assert_eq!(at, [0, 1_500, 3_000]);
+    assert_eq!(at, [0, 1_500, 3_500, 6_500]);
+}
+
+#[test]
+fn a_departure_is_reported_without_a_request_and_applies_unless_the_peer_answers() {
+    let mut reporter = with_peers(2);
+    reporter.on(MemberEvent::Left { node_id: "peer-1".into() }, 100);
+    let (_, heartbeat) = reporter.due_heartbeats(200, 1).remove(0);
+    for (answers, expected) in [(true, MemberState::Alive), (false, MemberState::Left)] {
+        let mut receiver = with_peers(2);
+        receiver.on(MemberEvent::Heartbeat { node_id: "peer-0".into(), heartbeat: heartbeat.clone() }, 200);
+        assert_eq!(state(&receiver, "peer-1", 200), Some((MemberState::Alive, 1)));
+        assert_eq!(receiver.due_heartbeats(200, 1)[0].0, "peer-1");
+        if answers {
+            receive_heartbeat(&mut receiver, "peer-1", 1, 300);
+        }
+        receiver.check_peers(1_000);
+        assert_eq!(state(&receiver, "peer-1", 1_000), Some((expected, 1)));
+    }
 }
 
 #[test]
@@ -317,7 +398,7 @@ fn members_report_about_peers_that_others_hear_nothing_from() {
                     digest: 0,
                 }];
                 if extension(&heartbeat.extensions, PEER_REPORTS).is_none() {
-                    heartbeat.extensions.push((PEER_REPORTS, encode_reports(&invented.each_ref())));
+                    heartbeat.extensions.push((PEER_REPORTS, encode_reports(&invented)));
                 }
                 nodes[to].on(MemberEvent::Heartbeat { node_id: peer.into(), heartbeat }, now_ms);
             }
@@ -330,4 +411,18 @@ fn members_report_about_peers_that_others_hear_nothing_from() {
         nodes[0].on(MemberEvent::Heartbeat { node_id: "b".into(), heartbeat }, 20_050);
     }
     assert_eq!(state(&nodes[0], "c", 20_050), Some((MemberState::Left, 1)));
+}
+
+#[test]
+fn heartbeats_are_applied_after_only_the_sender_has_replaced_its_connection() {
+    let (mut sender, mut receiver) = (Members::new(&hello("a", 1), VersionVector::default()), members());
+    receiver.on(MemberEvent::Connected(hello("a", 1)), 0);
+    for (now_ms, draining) in [(0, false), (30, true)] {
+        sender.on(MemberEvent::Connected(hello("me", 1)), now_ms);
+        sender.on(MemberEvent::LocalState { vector: VersionVector::default(), draining }, now_ms);
+        for (_, heartbeat) in sender.due_heartbeats(now_ms, now_ms) {
+            receiver.on(MemberEvent::Heartbeat { node_id: "a".into(), heartbeat }, now_ms);
+        }
+        assert_eq!(receiver.view(now_ms).nodes[1].draining, draining);
+    }
 }

@@ -64,9 +64,9 @@ pub enum ReplicaOutput {
     Fetch {
         peer: String,
     },
-    /// `sender` forged a transaction in the name of another node, and this node has accepted it. The real transaction,
-    /// `span`, has the same number and can no longer be applied. Let the storage write its changes as a new transaction
-    /// of this node.
+    /// `sender` forged a transaction in the name of another node, and this node has accepted it. The real transaction
+    /// has the same number and can no longer be applied. Peers have either of them, so `span` contains the changes of
+    /// both. Let the storage write these changes as a new transaction of this node.
     Forward {
         span: Span,
         sender: String,

@@ -69,6 +69,11 @@ impl ReplicaPeer {
         true
     }
 
+    /// Returns the digest of the newest version vector that the peer reported.
+    pub fn digest(&self) -> u64 {
+        self.digest
+    }
+
     /// Applies the version vector that a frame of the peer contained, unless a newer one is known.
     pub fn set_vector(&mut self, vector: &VersionVector) {
         let revision = vector.revision();

@@ -58,9 +58,10 @@ impl UnconfirmedSpans {
         applied.into_iter().map(|(from, span, _)| (from, span)).collect()
     }
 
-    /// Returns the peer that sent a span with the same transactions as `span`, but with other changes.
-    pub fn sender_of_contradiction(&self, span: &Span) -> Option<&str> {
-        self.spans.iter().find(|(_, other, _)| is_contradiction(other, span)).map(|(from, ..)| from.as_str())
+    /// Returns a span that has the same transactions as `span` but other changes, with its sender.
+    pub fn contradiction(&self, span: &Span) -> Option<(String, Span)> {
+        let (from, other, _) = self.spans.iter().find(|(_, other, _)| is_contradiction(other, span))?;
+        Some((from.clone(), other.clone()))
     }
 
     /// Removes all spans if the oldest one has expired, because later spans depend on it. Returns whether it had.

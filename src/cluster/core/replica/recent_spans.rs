@@ -44,16 +44,15 @@ impl RecentSpans {
         self.spans.iter().rev().any(|(_, other)| covers(other))
     }
 
-    /// Returns the peer that sent a span which contradicts `span` (`is_contradiction`), and replaces that span if it
+    /// Returns a span which contradicts `span` (`is_contradiction`) with its sender, and replaces that span if it
     /// has the same numbers. `from` is the sender of `span`.
-    pub fn replace_contradiction(&mut self, from: &str, span: &Span) -> Option<String> {
+    pub fn replace_contradiction(&mut self, from: &str, span: &Span) -> Option<(String, Span)> {
         let (sender, known) = self.spans.iter_mut().rev().find(|(_, other)| is_contradiction(other, span))?;
         if (known.after, known.upto) != (span.after, span.upto) {
-            return Some(sender.clone());
+            return Some((sender.clone(), known.clone()));
         }
         self.len = self.len - known.size() + span.size();
-        *known = span.clone();
-        Some(std::mem::replace(sender, from.to_owned()))
+        Some((std::mem::replace(sender, from.to_owned()), std::mem::replace(known, span.clone())))
     }
 
     /// Returns the spans that lead from one version vector to another, divided into frames, at most `FRAMES_MAX`.

@@ -200,14 +200,15 @@ fn a_writer_corrects_transactions_that_another_member_sent_in_its_name() {
     let mut replica = replica(&[], &["liar", "w"]);
     let at = |count| vector(&[("w.1", count)]);
     let forged = Span { changes: span("x", 7, 9).changes, ..span("w.1", 0, 2) };
-    push(&mut replica, "liar", vec![forged], at(2), Extensions::new(), 0);
+    push(&mut replica, "liar", vec![forged.clone()], at(2), Extensions::new(), 0);
     // The real transactions arrive before and after the storage has applied the forged ones.
     for (number, applied) in [(1, false), (2, true)] {
         if applied {
             replica.on(ReplicaInput::Applied { vector: at(2) }, 1);
         }
         let real = span("w.1", number - 1, number);
-        let forward = ReplicaOutput::Forward { span: real.clone(), sender: "liar".into() };
+        let both = Span { changes: [&forged.changes[..], &real.changes].concat(), ..real.clone() };
+        let forward = ReplicaOutput::Forward { span: both, sender: "liar".into() };
         assert_eq!(push(&mut replica, "w", vec![real], at(number), Extensions::new(), 2), [forward]);
     }
     assert_eq!(push(&mut replica, "w", vec![span("w.1", 2, 3)], at(3), Extensions::new(), 2).len(), 1);
@@ -252,4 +253,27 @@ fn spans_without_predecessors_use_bounded_memory() {
     assert!(replica.out_of_order.len() <= 1_000);
     replica.on(ReplicaInput::Tick, 20_000);
     assert_eq!(replica.out_of_order.len(), 0);
+}
+
+#[test]
+fn a_peer_with_an_earlier_vector_of_this_node_is_not_pulled_from() {
+    let mut replica = replica(&[("a", 1)], &["b"]);
+    replica.on(ReplicaInput::LocalSpan { span: span("a", 1, 2) }, 0);
+    report(&mut replica, "b", 1, &vector(&[("a", 1)]), 10);
+    for now_ms in [2_000, 3_000] {
+        assert!(pulled(&replica.on(ReplicaInput::Tick, now_ms)).is_empty());
+    }
+    assert_eq!(replica.wake_ms(), u64::MAX);
+}
+
+#[test]
+fn a_span_that_is_too_large_to_push_is_pulled_without_a_heartbeat() {
+    let (mut writer, mut receiver) = (replica(&[], &["b"]), replica(&[], &["a"]));
+    let mut span = span("a", 0, 1);
+    span.changes[0].text = Some("x".repeat(PUSH_LEN_MAX));
+    let sent = writer.on(ReplicaInput::LocalSpan { span }, 0).pop();
+    let Some(ReplicaOutput::Send { frame: Frame::Spans(spans), .. }) = sent else { panic!("nothing was sent") };
+    assert!(spans.spans.is_empty());
+    receiver.on(ReplicaInput::Spans { peer: "a".into(), spans }, 0);
+    assert_eq!(pulled(&receiver.on(ReplicaInput::Tick, PULL_DELAY_MS)), ["a"]);
 }

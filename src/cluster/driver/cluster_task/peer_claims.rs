@@ -6,9 +6,9 @@ use std::time::Duration;
 use tidegate_proto::VersionVector;
 use tidegate_proto::frame::Spans;
 
+use crate::cluster::core::members::MemberEvent;
 use crate::cluster::core::plausibility::{RETRY_MS, remove_future_spans};
 use crate::cluster::core::replica::ReplicaInput;
-use crate::cluster::core::view::{Cluster, MemberState};
 use crate::cluster::driver::cluster_task::ClusterTask;
 use crate::cluster::driver::storage_queue::StorageJob;
 use crate::cluster::driver::unix_time::unix_ms;
@@ -45,6 +45,7 @@ impl ClusterTask {
             // Without the number of the pull, the rest of the frame does not count as a useless answer.
             spans.extensions.clear();
         }
+        self.update_members(MemberEvent::transactions(&peer, &spans));
         self.step_replica(ReplicaInput::Spans { peer: peer.clone(), spans });
         if let Some(ahead_ms) = ahead_ms {
             self.report_future_changes(&peer, ahead_ms);
@@ -68,14 +69,13 @@ impl ClusterTask {
 
     /// Returns the current Unix time in ms according to the median of all members' clocks.
     pub(super) fn cluster_ms(&self) -> u64 {
-        unix_ms().saturating_add_signed(self.clock.skew_ms())
+        unix_ms().saturating_add_signed(self.handle.with_state(|state| state.clock.skew_ms()))
     }
 
     /// Reports the cluster's clock and the versions of the members to the storage.
     pub(super) fn update_storage_peers(&self) {
-        let view = self.handle.view();
-        let mut members = view.nodes.iter().filter(|member| member.state != MemberState::Left);
-        let has_one_version = members.all(|member| member.version == crate::VERSION);
-        self.storage.update_peers(self.clock.skew_ms(), has_one_version);
+        let (skew_ms, has_one_version) =
+            self.handle.with_state(|state| (state.clock.skew_ms(), state.members.has_one_version()));
+        self.storage.update_peers(skew_ms, has_one_version);
     }
 }

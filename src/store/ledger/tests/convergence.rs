@@ -402,8 +402,16 @@ async fn transactions_in_the_name_of_another_node_suppress_none_of_its_writes() 
     assert_eq!(nodes.nodes[0].ledger.compare_origins("n1", &nodes.nodes[1].ledger.vector()), None);
 
     // A node that received another transaction with the same number writes the real one itself.
-    nodes.nodes[2].ledger.forward_span(real).await.unwrap();
+    nodes.nodes[2].ledger.forward_span(real.clone()).await.unwrap();
     assert_eq!(nodes.nodes[2].ledger.entities().0.len(), 1);
+
+    // It also writes the changes that it has stored under that number, because its peers may lack them.
+    let others = Nodes::new().await;
+    let ledger = &others.nodes[1].ledger;
+    ledger.apply_spans(vec![real.clone()]).await.unwrap();
+    let mut written = ledger.spans();
+    ledger.forward_span(real.clone()).await.unwrap();
+    assert_eq!(written.try_recv().unwrap().changes, real.changes);
 }
 
 #[tokio::test]
