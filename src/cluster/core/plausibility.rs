@@ -10,9 +10,9 @@
 //! faith. Such transactions are left out. They are pulled again later, and accepted once the clock has reached them.
 
 use tidegate_proto::VersionVector;
-use tidegate_proto::frame::{EntityRecord, Heartbeat, Span};
+use tidegate_proto::frame::{EntityRecord, Heartbeat, Span, Spans};
 
-use crate::cluster::core::hybrid_clock::{timestamp_at, unix_ms_of};
+use crate::cluster::core::hybrid_clock::{TIMESTAMP_MAX, timestamp_at, unix_ms_of};
 use crate::cluster::core::retired_origins;
 
 /// Maximum number of transactions of one origin (writer): 1,000 per second for 34 years. Also the maximum epoch.
@@ -46,6 +46,17 @@ pub fn span_violation(span: &Span) -> Option<&'static str> {
         return Some("empty or reversed span");
     }
     (span.upto - span.after > span.changes.len() as u64).then_some("span with more transactions than changes")
+}
+
+/// Returns the rule that a `Spans` frame violates; `None` if it is valid.
+pub fn spans_violation(spans: &Spans) -> Option<&'static str> {
+    let is_applied = |span: &Span| span.epoch == spans.vector.epoch && span.upto <= spans.vector.count(&span.origin);
+    let violation = vector_violation(&spans.vector).or_else(|| spans.spans.iter().find_map(span_violation));
+    if violation.is_none() && !spans.spans.iter().all(is_applied) {
+        return Some("span beyond the sender's version vector");
+    }
+    let times = || spans.spans.iter().flat_map(|span| &span.changes).map(|change| change.time);
+    violation.or_else(|| times().any(|time| time > TIMESTAMP_MAX).then_some("timestamp out of range"))
 }
 
 /// Removes the spans with timestamps ahead of the cluster's clock. Returns the time in ms by which the removed changes

@@ -27,13 +27,12 @@ use std::collections::{BTreeMap, VecDeque};
 
 use tidegate_proto::VersionVector;
 use tidegate_proto::frame::{
-    Busy, Extensions, FRAME_LEN_MAX, Frame, FullSyncRequired, Heartbeat, Pull, Span, Spans, extension,
+    Busy, EntityChange, Extensions, FRAME_LEN_MAX, Frame, FullSyncRequired, Heartbeat, Pull, Span, Spans, extension,
 };
 
 pub use crate::cluster::core::replica::events::{ReplicaInput, ReplicaOutput};
 
-use crate::cluster::core::hybrid_clock::TIMESTAMP_MAX;
-use crate::cluster::core::plausibility::{heartbeat_violation, span_violation, vector_violation};
+use crate::cluster::core::plausibility::{heartbeat_violation, spans_violation, vector_violation};
 use crate::cluster::core::replica::peer::ReplicaPeer;
 use crate::cluster::core::replica::pending::{OutOfOrderSpans, UnconfirmedSpans};
 use crate::cluster::core::replica::recent_spans::RecentSpans;
@@ -78,6 +77,9 @@ pub struct Replica {
     out_of_order: OutOfOrderSpans,
     /// Spans that were applied recently, to answer pulls.
     recent: RecentSpans,
+    /// For each origin, the last transaction of a forged span whose changes were forwarded. Forwarding them only once
+    /// keeps a member from causing many large writes with small spans.
+    forwarded: VersionVector,
     peers: BTreeMap<String, ReplicaPeer>,
     /// The pull without an answer; there is at most one.
     pull: Option<PendingPull>,
@@ -119,6 +121,7 @@ impl Replica {
             expected,
             out_of_order: OutOfOrderSpans::default(),
             recent: RecentSpans::default(),
+            forwarded: VersionVector::default(),
             peers: BTreeMap::new(),
             pull: None,
             pull_number: 0,
@@ -200,15 +203,15 @@ impl Replica {
         if let Some(reason) = heartbeat_violation(heartbeat) {
             return self.disconnect(name, reason, out);
         }
-        let own = (self.expected.0.revision(), self.expected.1);
+        let is_own = |digest| digest == self.expected.1 || self.earlier_digests.contains(&digest);
         let Some(peer) = self.peers.get_mut(&name) else { return };
-        if !peer.heartbeat(heartbeat, own, now_ms) {
+        if !peer.heartbeat(heartbeat, self.expected.0.revision(), is_own, now_ms) {
             self.disconnect(name, "revision decreased", out);
         }
     }
 
     fn receive_spans(&mut self, name: String, spans: Spans, now_ms: u64, out: &mut Vec<ReplicaOutput>) {
-        if let Some(reason) = protocol_violation(&spans) {
+        if let Some(reason) = spans_violation(&spans) {
             return self.disconnect(name, reason, out);
         }
         let Some(peer) = self.peers.get_mut(&name) else { return };
@@ -218,9 +221,10 @@ impl Replica {
         let mut to_apply = Vec::new();
         for span in spans.spans {
             match self.forgery_of(&name, &span) {
-                Some((sender, forged)) => {
-                    let span = Span { changes: [forged.changes, span.changes].concat(), ..span };
-                    out.push(ReplicaOutput::Forward { span, sender });
+                Some((sender, mut changes)) => {
+                    self.recent.replace(&name, &span);
+                    changes.extend(span.changes);
+                    out.push(ReplicaOutput::Forward { span: Span { changes, ..span }, sender });
                 }
                 None => self.accept_span(&name, span, now_ms, &mut to_apply),
             }
@@ -252,15 +256,19 @@ impl Replica {
     }
 
     /// Detects a span that another peer forged. If `from` is the writer of `span`, but this node has received a
-    /// different span with the same transaction numbers from another peer, returns that peer and its span. If `from`
-    /// is not the writer, returns `None`, because either span could be the forged one.
-    fn forgery_of(&mut self, from: &str, span: &Span) -> Option<(String, Span)> {
+    /// different span with the same transaction numbers from another peer, returns that peer and the forged changes
+    /// that have not been forwarded yet. If `from` is not the writer, returns `None`, because either span could be the
+    /// forged one.
+    fn forgery_of(&mut self, from: &str, span: &Span) -> Option<(String, Vec<EntityChange>)> {
         let is_known = span.epoch == self.expected.0.epoch && span.upto <= self.expected.0.count(&span.origin);
         if !is_known || !is_origin_of(&span.origin, from) {
             return None;
         }
-        let known = self.unconfirmed.contradiction(span).or_else(|| self.recent.replace_contradiction(from, span));
-        known.filter(|(sender, _)| sender != from)
+        let known = self.unconfirmed.contradiction(span).or_else(|| self.recent.contradiction(span));
+        let (sender, forged) = known.filter(|(sender, _)| *sender != from)?;
+        let is_new = forged.upto > self.forwarded.count(&forged.origin);
+        self.forwarded.advance(&forged.origin, forged.upto);
+        Some((sender.to_owned(), if is_new { forged.changes.clone() } else { Vec::new() }))
     }
 
     /// Adds a span to `to_apply`, and waiting spans that follow it. Drops a span that was applied before, and keeps one
@@ -345,18 +353,20 @@ impl Replica {
     }
 
     /// Pushes a span to all peers, unless it was received from a peer before: several nodes may read the same
-    /// transaction from the database.
+    /// transaction from the database. Of a span that is empty or too large, peers receive only the version vector.
     fn push_local(&mut self, span: Span, out: &mut Vec<ReplicaOutput>) {
-        if span.epoch != self.vector.epoch || span.after >= span.upto || self.recent.contains(&span) {
+        if span.epoch != self.vector.epoch || self.recent.contains(&span) {
             return;
         }
-        if span.after <= self.vector.count(&span.origin) {
-            self.vector.advance(&span.origin, span.upto);
-            self.update_expected();
-        }
-        let pushed = if span.size() <= PUSH_LEN_MAX { std::slice::from_ref(&span) } else { &[] };
+        // The storage applies the transactions of an origin in order, so it also has those whose spans were lost.
+        self.vector.advance(&span.origin, span.upto);
+        self.update_expected();
+        let has_changes = span.after < span.upto;
+        let pushed = if has_changes && span.size() <= PUSH_LEN_MAX { std::slice::from_ref(&span) } else { &[] };
         out.extend(self.peers.keys().map(|peer| self.spans_frame(peer, pushed.to_vec(), Extensions::new())));
-        self.add_recent(String::new(), span);
+        if has_changes {
+            self.add_recent(String::new(), span);
+        }
     }
 
     /// Sets the version vector to that of the storage, even if it decreased.
@@ -377,6 +387,7 @@ impl Replica {
         }
         self.update_expected();
         self.out_of_order.remove_applied(&self.expected.0);
+        self.forwarded.counts.retain(|origin, upto| *upto <= self.expected.0.count(origin));
         // Transactions that no span contained can only come from the fetched configuration.
         let fetched = self.fetch.take_if(|fetch| !was_expected || self.vector.covers(&fetch.target));
         if let Some(PendingFetch { peer, target, .. }) = fetched {
@@ -480,15 +491,4 @@ impl Replica {
         self.disconnected(&peer);
         out.push(ReplicaOutput::Disconnect { peer, reason });
     }
-}
-
-/// Returns the rule that a `Spans` frame violates; `None` if it is valid.
-fn protocol_violation(spans: &Spans) -> Option<&'static str> {
-    let is_applied = |span: &Span| span.epoch == spans.vector.epoch && span.upto <= spans.vector.count(&span.origin);
-    let violation = vector_violation(&spans.vector).or_else(|| spans.spans.iter().find_map(span_violation));
-    if violation.is_none() && !spans.spans.iter().all(is_applied) {
-        return Some("span beyond the sender's version vector");
-    }
-    let times = || spans.spans.iter().flat_map(|span| &span.changes).map(|change| change.time);
-    violation.or_else(|| times().any(|time| time > TIMESTAMP_MAX).then_some("timestamp out of range"))
 }

@@ -294,7 +294,9 @@ impl ClusterTask {
                     origin = span.origin,
                     "a peer sent a transaction in the name of another node"
                 );
-                self.storage_queue.push(StorageJob::Forward(span));
+                if !self.storage_queue.push(StorageJob::Forward(span)) {
+                    tracing::error!("too many changes wait for the store: the real transaction is dropped");
+                }
             }
             ReplicaOutput::Disconnect { peer, reason } => {
                 tracing::warn!(peer, reason, "closing connection: peer violated the protocol");
@@ -388,8 +390,8 @@ impl ClusterTask {
     /// Processes a transaction that this node committed or read from its store. An empty span announces that the
     /// version vector of the storage changed in another way.
     fn on_local_span(&mut self, span: &Span) {
+        self.step_replica(ReplicaInput::LocalSpan { span: span.clone() });
         if span.after < span.upto {
-            self.step_replica(ReplicaInput::LocalSpan { span: span.clone() });
             self.update_local_state();
         } else {
             self.report_position();
@@ -401,9 +403,7 @@ impl ClusterTask {
     fn report_position(&mut self) {
         let vector = self.storage.vector();
         while let Ok(span) = self.spans.try_recv() {
-            if span.after < span.upto {
-                self.step_replica(ReplicaInput::LocalSpan { span: (*span).clone() });
-            }
+            self.step_replica(ReplicaInput::LocalSpan { span: (*span).clone() });
         }
         self.step_replica(ReplicaInput::Applied { vector });
         self.update_local_state();

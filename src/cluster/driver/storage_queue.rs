@@ -27,6 +27,18 @@ pub enum StorageJob {
     Forward(Span),
 }
 
+impl StorageJob {
+    /// Returns the number of spans in the job, and their size in bytes.
+    fn size(&self) -> (usize, usize) {
+        let spans = match self {
+            Self::Apply(spans) => spans.as_slice(),
+            Self::Forward(span) => std::slice::from_ref(span),
+            Self::Adopt(..) | Self::RenewOrigin(_) => &[],
+        };
+        (spans.len(), spans.iter().map(Span::size).sum())
+    }
+}
+
 /// Result of one write.
 pub struct StorageResult {
     /// Version vector of the storage after the write, or the error of the store.
@@ -57,17 +69,13 @@ impl StorageQueue {
 
     /// Adds a job. Returns `false` if the queue is full and the job was dropped.
     pub fn push(&mut self, job: StorageJob) -> bool {
-        if let StorageJob::Apply(spans) = &job {
-            let len: usize = spans.iter().map(Span::size).sum();
-            if self.busy
-                && (self.waiting_spans + spans.len() > WAITING_SPANS_MAX
-                    || self.waiting_bytes + len > WAITING_BYTES_MAX)
-            {
-                return false;
-            }
-            self.waiting_spans += spans.len();
-            self.waiting_bytes += len;
+        let (spans, bytes) = job.size();
+        let is_full = self.waiting_spans + spans > WAITING_SPANS_MAX || self.waiting_bytes + bytes > WAITING_BYTES_MAX;
+        if self.busy && is_full {
+            return false;
         }
+        self.waiting_spans += spans;
+        self.waiting_bytes += bytes;
         self.waiting.push_back(job);
         self.start_next();
         true
@@ -90,9 +98,10 @@ impl StorageQueue {
                 spans.append(more);
                 self.waiting.pop_front();
             }
-            self.waiting_spans -= spans.len();
-            self.waiting_bytes -= spans.iter().map(Span::size).sum::<usize>();
         }
+        let (spans, bytes) = job.size();
+        self.waiting_spans -= spans;
+        self.waiting_bytes -= bytes;
         // The worker has finished the previous job, so the channel has room for this one.
         self.busy = self.worker.try_send(job).is_ok();
     }
@@ -117,5 +126,23 @@ async fn work(
         if results.send(result).await.is_err() {
             return;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn spans_of_all_jobs_count_towards_the_bound() {
+        let (worker, _jobs) = mpsc::channel(2);
+        let mut queue =
+            StorageQueue { waiting: VecDeque::new(), waiting_spans: 0, waiting_bytes: 0, busy: true, worker };
+        let span = || Span { epoch: 1, origin: "a".into(), after: 0, upto: 1, changes: Vec::new() };
+        assert!((0..WAITING_SPANS_MAX).all(|_| queue.push(StorageJob::Forward(span()))));
+        assert!(!queue.push(StorageJob::Forward(span())) && !queue.push(StorageJob::Apply(vec![span()])));
+        assert!(queue.push(StorageJob::RenewOrigin("a".into())));
+        queue.on_result();
+        assert!(queue.push(StorageJob::Apply(vec![span()])));
     }
 }

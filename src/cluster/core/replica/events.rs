@@ -32,7 +32,8 @@ pub enum ReplicaInput {
         peer: String,
         retry_after_ms: u32,
     },
-    /// The storage applied a span that no peer sent: a write of this node, or a change read from the database.
+    /// The storage applied a span that no peer sent: a write of this node, or a change read from the database. A span
+    /// with `after == upto` stands for transactions up to that number whose changes are not available as a span.
     LocalSpan {
         span: Span,
     },
@@ -65,8 +66,8 @@ pub enum ReplicaOutput {
         peer: String,
     },
     /// `sender` forged a transaction in the name of another node, and this node has accepted it. The real transaction
-    /// has the same number and can no longer be applied. Peers have either of them, so `span` contains the changes of
-    /// both. Let the storage write these changes as a new transaction of this node.
+    /// has the same number and can no longer be applied. Peers have either of them, so `span` contains the real changes
+    /// and, the first time, the forged ones. Let the storage write these changes as a new transaction of this node.
     Forward {
         span: Span,
         sender: String,

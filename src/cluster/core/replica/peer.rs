@@ -48,9 +48,16 @@ pub struct ReplicaPeer {
 }
 
 impl ReplicaPeer {
-    /// Applies a heartbeat. `own`: revision and digest of this node. Returns `false` if the peer's revision decreased,
-    /// which violates the protocol.
-    pub fn heartbeat(&mut self, heartbeat: &Heartbeat, own: (Revision, u64), now_ms: u64) -> bool {
+    /// Applies a heartbeat. `own` is the revision of this node, and `is_own` tells whether a digest is that of its
+    /// present or an earlier version vector. Returns `false` if the peer's revision decreased, which violates the
+    /// protocol.
+    pub fn heartbeat(
+        &mut self,
+        heartbeat: &Heartbeat,
+        own: Revision,
+        is_own: impl Fn(u64) -> bool,
+        now_ms: u64,
+    ) -> bool {
         if heartbeat.sequence <= self.heartbeat_sequence {
             return true;
         }
@@ -64,7 +71,7 @@ impl ReplicaPeer {
         if heartbeat.revision >= self.revision && heartbeat.digest != self.digest {
             (self.revision, self.digest, self.vector) = (heartbeat.revision, heartbeat.digest, None);
         }
-        let differs = self.digest != own.1 && self.revision < own.0 && self.vector.is_none();
+        let differs = self.revision < own && self.vector.is_none() && !is_own(self.digest);
         self.differs_since_ms = if differs { self.differs_since_ms.or(Some(now_ms)) } else { None };
         true
     }

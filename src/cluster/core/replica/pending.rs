@@ -59,9 +59,9 @@ impl UnconfirmedSpans {
     }
 
     /// Returns a span that has the same transactions as `span` but other changes, with its sender.
-    pub fn contradiction(&self, span: &Span) -> Option<(String, Span)> {
+    pub fn contradiction(&self, span: &Span) -> Option<(&str, &Span)> {
         let (from, other, _) = self.spans.iter().find(|(_, other, _)| is_contradiction(other, span))?;
-        Some((from.clone(), other.clone()))
+        Some((from, other))
     }
 
     /// Removes all spans if the oldest one has expired, because later spans depend on it. Returns whether it had.

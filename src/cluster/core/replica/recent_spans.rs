@@ -44,15 +44,19 @@ impl RecentSpans {
         self.spans.iter().rev().any(|(_, other)| covers(other))
     }
 
-    /// Returns a span which contradicts `span` (`is_contradiction`) with its sender, and replaces that span if it
-    /// has the same numbers. `from` is the sender of `span`.
-    pub fn replace_contradiction(&mut self, from: &str, span: &Span) -> Option<(String, Span)> {
-        let (sender, known) = self.spans.iter_mut().rev().find(|(_, other)| is_contradiction(other, span))?;
-        if (known.after, known.upto) != (span.after, span.upto) {
-            return Some((sender.clone(), known.clone()));
+    /// Returns a span that contradicts `span` (`is_contradiction`), with its sender.
+    pub fn contradiction(&self, span: &Span) -> Option<(&str, &Span)> {
+        let (sender, known) = self.spans.iter().rev().find(|(_, other)| is_contradiction(other, span))?;
+        Some((sender, known))
+    }
+
+    /// Replaces the span that has the same origin and numbers as `span`, if there is one. `from` is the sender of `span`.
+    pub fn replace(&mut self, from: &str, span: &Span) {
+        let is_same = |other: &Span| (&other.origin, other.after, other.upto) == (&span.origin, span.after, span.upto);
+        if let Some(entry) = self.spans.iter_mut().rev().find(|(_, other)| is_same(other)) {
+            self.len = self.len - entry.1.size() + span.size();
+            *entry = (from.to_owned(), span.clone());
         }
-        self.len = self.len - known.size() + span.size();
-        Some((std::mem::replace(sender, from.to_owned()), std::mem::replace(known, span.clone())))
     }
 
     /// Returns the spans that lead from one version vector to another, divided into frames, at most `FRAMES_MAX`.

@@ -207,7 +207,9 @@ fn a_writer_corrects_transactions_that_another_member_sent_in_its_name() {
             replica.on(ReplicaInput::Applied { vector: at(2) }, 1);
         }
         let real = span("w.1", number - 1, number);
-        let both = Span { changes: [&forged.changes[..], &real.changes].concat(), ..real.clone() };
+        // The forged changes are written only once, however many spans contradict them.
+        let forged = if number == 1 { &forged.changes[..] } else { &[] };
+        let both = Span { changes: [forged, &real.changes].concat(), ..real.clone() };
         let forward = ReplicaOutput::Forward { span: both, sender: "liar".into() };
         assert_eq!(push(&mut replica, "w", vec![real], at(number), Extensions::new(), 2), [forward]);
     }
@@ -260,20 +262,35 @@ fn a_peer_with_an_earlier_vector_of_this_node_is_not_pulled_from() {
     let mut replica = replica(&[("a", 1)], &["b"]);
     replica.on(ReplicaInput::LocalSpan { span: span("a", 1, 2) }, 0);
     report(&mut replica, "b", 1, &vector(&[("a", 1)]), 10);
+    for number in 2..2 * EARLIER_DIGESTS_MAX as u64 {
+        replica.on(ReplicaInput::LocalSpan { span: span("a", number, number + 1) }, 20);
+    }
     for now_ms in [2_000, 3_000] {
         assert!(pulled(&replica.on(ReplicaInput::Tick, now_ms)).is_empty());
     }
     assert_eq!(replica.wake_ms(), u64::MAX);
 }
 
-#[test]
-fn a_span_that_is_too_large_to_push_is_pulled_without_a_heartbeat() {
-    let (mut writer, mut receiver) = (replica(&[], &["b"]), replica(&[], &["a"]));
-    let mut span = span("a", 0, 1);
-    span.changes[0].text = Some("x".repeat(PUSH_LEN_MAX));
-    let sent = writer.on(ReplicaInput::LocalSpan { span }, 0).pop();
+/// Returns the frame that a node without transactions pushes for a local span.
+fn pushed(span: Span) -> Spans {
+    let sent = replica(&[], &["b"]).on(ReplicaInput::LocalSpan { span }, 0).pop();
     let Some(ReplicaOutput::Send { frame: Frame::Spans(spans), .. }) = sent else { panic!("nothing was sent") };
-    assert!(spans.spans.is_empty());
-    receiver.on(ReplicaInput::Spans { peer: "a".into(), spans }, 0);
-    assert_eq!(pulled(&receiver.on(ReplicaInput::Tick, PULL_DELAY_MS)), ["a"]);
+    spans
+}
+
+#[test]
+fn a_transaction_that_is_too_large_to_push_is_pulled_without_a_heartbeat() {
+    let mut large = span("a", 0, 1);
+    large.changes[0].text = Some("x".repeat(PUSH_LEN_MAX));
+    for spans in [large, span("a", 1, 1)].map(pushed) {
+        assert!(spans.spans.is_empty());
+        let mut receiver = replica(&[], &["a"]);
+        receiver.on(ReplicaInput::Spans { peer: "a".into(), spans }, 0);
+        assert_eq!(pulled(&receiver.on(ReplicaInput::Tick, PULL_DELAY_MS)), ["a"]);
+    }
+}
+
+#[test]
+fn a_push_is_valid_after_earlier_local_spans_were_lost() {
+    assert_eq!(spans_violation(&pushed(span("a", 5, 6))), None);
 }
