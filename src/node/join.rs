@@ -9,6 +9,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use tidegate_proto::Revision;
+
 use crate::cluster::core::view::{Cluster, ClusterView, Member, MemberState};
 use crate::cluster::membership::seeds::look_up;
 
@@ -47,9 +49,12 @@ fn may_serve(view: &ClusterView, seeds: &BTreeSet<SocketAddr>, listen: SocketAdd
     let Some((me, others)) = view.nodes.split_first() else { return true };
     let peers: Vec<&Member> = others.iter().filter(|member| member.state == MemberState::Alive).collect();
     if !view.vector.counts.is_empty() {
+        // One equal peer is not enough, because it may be new as well. A peer has the default revision until its first
+        // heartbeat.
+        let has_caught_up =
+            peers.iter().all(|peer| peer.revision != Revision::default() && peer.revision <= me.revision);
         // During a series of writes, the heartbeats of all peers may be outdated on arrival and never match.
-        let is_ahead = others.iter().all(|member| member.revision < me.revision);
-        return peers.iter().any(|peer| peer.digest == me.digest) || timed_out && (peers.is_empty() || is_ahead);
+        return has_caught_up && (timed_out || peers.iter().any(|peer| peer.digest == me.digest));
     }
     let has_address = |member: &Member, address: &SocketAddr| member.address.parse() == Ok(*address);
     let is_found = |seed: &SocketAddr| {
@@ -61,7 +66,7 @@ fn may_serve(view: &ClusterView, seeds: &BTreeSet<SocketAddr>, listen: SocketAdd
 
 #[cfg(test)]
 mod tests {
-    use tidegate_proto::{Revision, VersionVector};
+    use tidegate_proto::VersionVector;
 
     use super::*;
     use crate::cluster::core::view::Reachability;
@@ -104,7 +109,8 @@ mod tests {
         assert!(!decide(&[0, 7], false) && !decide(&[0, 7], true), "it has received nothing");
         assert!(!decide(&[5, 7], false) && !decide(&[5, 7], true), "it has received a part");
         assert!(decide(&[7, 7], false));
-        assert!(decide(&[7, 7, 8], false), "a peer may have newer transactions");
+        assert!(decide(&[7, 7, 6], false), "a peer may be behind");
+        assert!(!decide(&[1, 1, 7], false) && !decide(&[1, 1, 7], true), "another new node has received the same part");
         assert!(decide(&[9, 7, 8], true), "it has received transactions since the last heartbeats");
         assert!(!decide(&[5, 3], false) && !decide(&[5, 3, 7], true), "the peer that is behind may be new as well");
     }

@@ -87,14 +87,16 @@ impl Publisher {
         self.published.subscribe()
     }
 
-    /// Builds and publishes a snapshot on the calling thread. At the start this should be the thread that loaded the
+    /// Builds and publishes the first snapshot on the calling thread. This should be the thread that loaded the
     /// configuration, so that the snapshot reuses the memory freed while loading. On another thread, a node with 10,000
     /// routes takes 20 % more memory, because the allocator keeps free memory per thread.
-    pub fn publish_blocking(&mut self) {
-        let (ledger, builder, position) = self.take_builder();
-        match catch_unwind(AssertUnwindSafe(|| FinishedBuild::build(&ledger, builder, position))) {
-            Ok(built) => self.publish_built(built),
-            Err(_) => tracing::error!("cannot build the configuration: the build panicked"),
+    ///
+    /// Changes that arrive during the build are published as well before this returns: a node without a snapshot
+    /// confirms changes to their writers at once, so they have to be in effect when the proxy opens.
+    pub fn publish_first(&mut self) {
+        self.publish_blocking();
+        if self.published.borrow().is_some_and(|published| published != self.ledger.vector().revision()) {
+            self.publish_blocking();
         }
     }
 
@@ -109,6 +111,14 @@ impl Publisher {
             if revisions.changed().await.is_err() {
                 return;
             }
+        }
+    }
+
+    fn publish_blocking(&mut self) {
+        let (ledger, builder, position) = self.take_builder();
+        match catch_unwind(AssertUnwindSafe(|| FinishedBuild::build(&ledger, builder, position))) {
+            Ok(built) => self.publish_built(built),
+            Err(_) => tracing::error!("cannot build the configuration: the build panicked"),
         }
     }
 

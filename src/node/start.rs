@@ -256,7 +256,7 @@ impl Node {
     /// with normal priority, because the proxy is still closed and has no requests to protect.
     fn start_publisher(&mut self) {
         if let Some(mut publisher) = self.publisher.take() {
-            publisher.publish_blocking();
+            publisher.publish_first();
             let stop = self.stop.clone();
             self.tasks.spawn(async move { stop.run_until_cancelled(publisher.run()).await });
         }

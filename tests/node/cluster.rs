@@ -3,6 +3,7 @@
 //! Time limits are those of a release build on an idle machine; `fleet::time_limit` extends them for debug builds and
 //! busy machines. All measured times are printed.
 
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -11,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::fleet::{Fleet, PortForwarder, idle_time_limit, node_name, time_limit};
 use crate::postgres::{Database, Server};
-use crate::process::{Node, settings_of};
+use crate::process::{Node, OnDrop, settings_of};
 use crate::relay::Link;
 use crate::scenario::client::Client;
 use crate::signal::Signal;
@@ -97,7 +98,7 @@ fn percentile(sorted: &[Duration], percent: usize) -> Duration {
 
 #[test]
 fn a_write_reaches_all_nodes_after_one_network_delay() {
-    let fleet = Fleet::start(5, no_extra_settings);
+    let fleet = Fleet::start_delayed(5, 75);
     add_service(&fleet);
     let rounds = [("no loss", 0.0, 110, 200), ("1 % loss", 0.01, 110, 350)];
     for (round, (network, loss, p50_ms, p99_ms)) in rounds.into_iter().enumerate() {
@@ -323,6 +324,42 @@ fn a_joining_node_never_responds_404_for_a_configured_route() {
             responses += 1;
         }
         responses == 20
+    });
+}
+
+#[test]
+fn a_node_that_joins_during_writes_serves_every_confirmed_route() {
+    const ROUTES: usize = 300;
+    let mut fleet = Fleet::new(2, no_extra_settings);
+    fleet.nodes[0].start();
+    fleet.nodes[0].wait_ready(WAIT_MAX);
+    add_service(&fleet);
+    // Many routes that are slow to compile, so that writes arrive while the new node builds its first snapshot.
+    let route = |number: usize| json!({ "paths": [format!("~/{number}/([a-z]{{1,20}}/){{0,5}}$")] });
+    let write = |number| json!({ "method": "POST", "path": "/services/s/routes", "body": route(number) });
+    let batch = fleet.admin(0, "POST", "/batch", (0..=ROUTES).map(write).collect());
+    assert_eq!(batch.status, 200, "{}", batch.text());
+    let (confirmed, is_done) = (AtomicUsize::new(ROUTES), AtomicBool::new(false));
+    fleet.nodes[1].start();
+    thread::scope(|scope| {
+        let _done = OnDrop(|| is_done.store(true, Ordering::SeqCst));
+        scope.spawn(|| {
+            for number in (ROUTES + 1..).take_while(|_| !is_done.load(Ordering::SeqCst)) {
+                let target = "/services/s/routes?wait=all&timeout_ms=50000";
+                let added = fleet.admin(0, "POST", target, route(number));
+                assert_eq!(added.status, 201, "{}", added.text());
+                confirmed.store(number, Ordering::SeqCst);
+            }
+        });
+        let mut responses = 0;
+        fleet.until("the joining node does not serve", |fleet| {
+            let path = format!("/{}/", confirmed.load(Ordering::SeqCst));
+            if let Ok(response) = fleet.nodes[1].get(fleet.nodes[1].proxy, &path) {
+                assert_eq!(response.status, 502, "the route {path} was confirmed before this request");
+                responses += 1;
+            }
+            responses == 20
+        });
     });
 }
 

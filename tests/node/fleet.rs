@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 use crate::process::{Node, free_addresses};
-use crate::relay::Relay;
+use crate::relay::{Link, Relay};
 use crate::scenario::client::{Client, Response};
 use crate::time_limits::{in_time, scaled};
 
@@ -60,8 +60,15 @@ impl Fleet {
         Self::new(count, extra_settings).started()
     }
 
-    /// Starts all nodes, and waits until they have formed one cluster with the same revision.
-    pub fn started(mut self) -> Self {
+    /// Like [`Fleet::start`], with a delay of `one_way_ms` on all links. It is set before the start, because QUIC's
+    /// estimate of the round trip follows a change only after many packets.
+    pub fn start_delayed(count: usize, one_way_ms: u64) -> Self {
+        let fleet = Self::new(count, |_| Vec::new());
+        fleet.relay.set_all(Link::delayed(one_way_ms));
+        fleet.started()
+    }
+
+    fn started(mut self) -> Self {
         self.nodes.iter_mut().for_each(Node::start);
         self.until("the nodes do not form one cluster", |fleet| fleet.is_converged(fleet.nodes.len()));
         self.nodes.iter_mut().for_each(|node| _ = node.wait_ready(WAIT_MAX));

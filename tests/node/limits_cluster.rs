@@ -189,10 +189,7 @@ fn a_limit_holds_between_two_nodes_without_a_connection() {
 
 /// Starts three nodes with a round trip of 100 ms and a limit per hour, in a window that lasts for another minute.
 fn start_hourly_fleet(backend: &Backend, limit: u64) -> Fleet {
-    let fleet = Fleet::new(3, |_| Vec::new());
-    // Set before the start, because QUIC's estimate of the round trip follows a change only after many packets.
-    fleet.relay.set_all(Link::delayed(50));
-    let fleet = with_limit(fleet.started(), backend, limit_by_header("hour", limit));
+    let fleet = with_limit(Fleet::start_delayed(3, 50), backend, limit_by_header("hour", limit));
     if unix_time().as_secs() % 3_600 >= 3_540 {
         next_window(Duration::from_secs(3_600));
     }
