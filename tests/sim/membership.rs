@@ -231,3 +231,23 @@ fn all_members_learn_that_a_node_has_left_despite_a_cut() {
         assert!(has_left(&world));
     });
 }
+
+#[test]
+fn a_node_that_was_isolated_learns_which_members_have_left_meanwhile() {
+    seeds(5, |seed| {
+        let mut world = connected_cluster(16, seed, false);
+        world.partition(&[&[0], &Vec::from_iter(1..16)]);
+        world.run_ms(20_000);
+        // More departures than one heartbeat can report.
+        for node in 3..16 {
+            world.leave(node);
+            world.run_ms(500);
+            world.crash(node);
+        }
+        world.run_ms(60_000);
+        assert_eq!(world.state_of(0, 15), Some(MemberState::Dead));
+        world.heal();
+        let have_left = |world: &World| (3..16).all(|node| world.state_of(0, node) == Some(MemberState::Left));
+        world.run_until_ms(30_000, "all departures known", have_left);
+    });
+}

@@ -11,6 +11,7 @@
 mod connection;
 mod events;
 mod jitter;
+mod known_peer;
 mod peer_table;
 mod reports;
 mod schedule;
@@ -22,10 +23,12 @@ use tidegate_proto::VersionVector;
 use tidegate_proto::frame::{Heartbeat, Hello, extension};
 
 pub use crate::cluster::core::members::events::MemberEvent;
-pub use crate::cluster::core::members::peer_table::{DEAD_MS, PEERS_MAX, SUSPECT_MS};
+pub use crate::cluster::core::members::known_peer::{DEAD_MS, SUSPECT_MS};
+pub use crate::cluster::core::members::peer_table::PEERS_MAX;
 
 use crate::cluster::core::cluster_id::{CLUSTER_ID, is_replaced_by};
-use crate::cluster::core::members::peer_table::{KnownPeer, PeerTable, UNHEARD_MS};
+use crate::cluster::core::members::known_peer::{KnownPeer, UNHEARD_MS};
+use crate::cluster::core::members::peer_table::PeerTable;
 use crate::cluster::core::members::reports::{
     PEER_REPORTS, PeerReport, UNHEARD, encode_names, encode_reports, peer_reports, unheard,
 };
@@ -117,7 +120,7 @@ impl Members {
                     let extensions = Vec::new();
                     let me = self.me.clone();
                     let hello = Hello { node_id, address, region, incarnation, version, extensions, ..me };
-                    self.peers.discovered(hello, now_ms);
+                    self.discovered(hello, now_ms);
                 }
             }
             MemberEvent::Rtt { node_id, rtt_ms } => {
@@ -267,6 +270,20 @@ impl Members {
         for peer in self.peers.iter().filter(|peer| self.me.node_id < peer.hello.node_id) {
             self.schedule.push(peer, HeartbeatKind::Request);
         }
+        self.gossip_departures(now_ms);
+    }
+
+    /// Reports some of the nodes that have left to one random peer.
+    fn gossip_departures(&mut self, now_ms: u64) {
+        let departures = self.peers.sample_departed();
+        if !departures.is_empty()
+            && let Some(receiver) = self.peers.sample(1, &[], now_ms).pop()
+            && let Some(peer) = self.peers.peer_mut(&receiver)
+            && let Some(connection) = &mut peer.connection
+        {
+            connection.departures = departures;
+            self.schedule.push(peer, HeartbeatKind::Notification);
+        }
     }
 
     /// Updates the relays, and queues a heartbeat to each new one.
@@ -292,10 +309,13 @@ impl Members {
 
     /// Returns the next heartbeat to a peer; `None` if the connection has ended.
     fn heartbeat_to(&mut self, node_id: &str, kind: HeartbeatKind, now_ms: u64, unix_ms: u64) -> Option<Heartbeat> {
-        let asked = &self.peers.peer(node_id)?.connection.as_ref()?.unheard;
-        let subjects = asked.iter().chain(self.departed.iter().filter(|departed| !asked.contains(departed)));
-        let reports: Vec<PeerReport> =
-            subjects.filter_map(|subject| self.peers.peer(subject)?.report(now_ms)).collect();
+        let connection = self.peers.peer(node_id)?.connection.as_ref()?;
+        let mut reports = Vec::<PeerReport>::new();
+        for subject in connection.unheard.iter().chain(&self.departed).chain(&connection.departures) {
+            if reports.iter().all(|report| report.node_id != *subject) {
+                reports.extend(self.peers.peer(subject).and_then(|subject| subject.report(now_ms)));
+            }
+        }
         let peer = self.peers.peer_mut(node_id)?;
         let lacks_id = is_replaced_by(&peer.hello.cluster_id, &self.me.cluster_id);
         if lacks_id {
@@ -327,6 +347,16 @@ impl Members {
         self.adopt_cluster_id(&hello.cluster_id, now_ms);
         self.peers.connected(hello, now_ms);
         if let Some(peer) = self.peers.peer(&node_id) {
+            self.schedule.push(peer, HeartbeatKind::Notification);
+        }
+    }
+
+    /// Adds a node that gossip reported. If the node has restarted, sends a heartbeat over the connection to its earlier
+    /// process: the new process answers with a stateless reset, which ends that connection and allows a new one.
+    fn discovered(&mut self, hello: Hello, now_ms: u64) {
+        let node_id = hello.node_id.clone();
+        self.peers.discovered(hello, now_ms);
+        if let Some(peer) = self.peers.peer(&node_id).filter(|peer| peer.has_stale_connection()) {
             self.schedule.push(peer, HeartbeatKind::Notification);
         }
     }

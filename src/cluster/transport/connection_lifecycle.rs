@@ -4,9 +4,10 @@
 //! the slow ones, and begin again. The following rules bound that work:
 //!
 //! 1. The work in progress is bounded. A node runs a few handshakes as the dialer (`DialWindow`), fewer if they are
-//!    slow, and a few as the acceptor (`HANDSHAKE_TURNS`). Others wait in order.
-//! 2. Finished work is kept. Only one of two nodes dials, unless it fails to for a while (`PeerTable`), and at most one
-//!    handshake per address continues after the first answer of the peer.
+//!    slow, and a fixed number as the acceptor (`HANDSHAKE_TURNS`). Others wait in order.
+//! 2. Finished work is kept. Of two nodes that discover each other, the one with the smaller id dials first
+//!    (`PeerTable`). After a lost connection both dial, but not while a handshake of the other one runs. At most one
+//!    attempt per address continues after the first answer of the peer.
 //! 3. Slow is not unreachable. Only attempts without any answer are given up early.
 //!    After the answer, only silence ends a handshake.
 //! 4. Patience grows under load. While many attempts get no answer, a node starts fewer of them and waits longer for
@@ -90,7 +91,10 @@ fn accept_incoming(mesh: &Arc<MeshState>, incoming: Incoming) {
     };
     let mesh = mesh.clone();
     mesh.tasks.clone().spawn(async move {
+        let address = incoming.remote_address();
+        mesh.dials().begin_accept(address);
         let result = accept_in_turn(&mesh, incoming).await;
+        mesh.dials().end_accept(address);
         drop(place);
         match result {
             Ok((link, send, recv)) => run_connection(mesh, link, send, recv).await,

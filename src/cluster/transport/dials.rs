@@ -8,7 +8,7 @@
 //! The nodes of an overloaded cluster answer late, and each abandoned attempt has cost CPU time on both nodes. So while
 //! many attempts get no answer, a node starts fewer of them and waits longer for each.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
@@ -33,6 +33,8 @@ const ANSWER_TIMEOUT: Duration = Duration::from_millis(1500);
 #[derive(Default)]
 pub struct PendingDials {
     by_address: HashMap<SocketAddr, Vec<Attempt>>,
+    /// Addresses from which an incoming handshake runs. They are not dialled, because only one connection is kept.
+    accepting: HashSet<SocketAddr>,
     window: DialWindow,
     /// Number of recent attempts without an answer. Each answer halves it.
     unanswered: u32,
@@ -63,7 +65,8 @@ impl PendingDials {
 
     /// Registers an attempt that starts now. Returns `false` if a limit forbids it.
     pub fn begin(&mut self, address: SocketAddr, now: Instant) -> bool {
-        if !self.by_address.contains_key(&address) && self.by_address.len() >= ADDRESSES_MAX {
+        let is_full = !self.by_address.contains_key(&address) && self.by_address.len() >= ADDRESSES_MAX;
+        if is_full || self.accepting.contains(&address) {
             return false;
         }
         let interval = self.interval();
@@ -73,6 +76,16 @@ impl PendingDials {
         }
         pending.push(Attempt { started: now, answered: false });
         true
+    }
+
+    /// Records the start of an incoming handshake from `address`. The caller bounds their number.
+    pub fn begin_accept(&mut self, address: SocketAddr) {
+        self.accepting.insert(address);
+    }
+
+    /// Records the end of an incoming handshake from `address`.
+    pub fn end_accept(&mut self, address: SocketAddr) {
+        self.accepting.remove(&address);
     }
 
     /// Returns the maximum time for the first answer to an attempt that starts now.
@@ -165,6 +178,15 @@ mod tests {
         assert!(!dials.begin(address(1), at(start, 10_000)), "the peer is slow, not unreachable");
         dials.end(address(1), at(start, 500), start);
         assert!(dials.begin(address(1), at(start, 10_000)));
+    }
+
+    #[test]
+    fn a_peer_is_not_dialled_while_it_connects_to_this_node() {
+        let (now, mut dials) = (Instant::now(), PendingDials::default());
+        dials.begin_accept(address(1));
+        assert!(!dials.begin(address(1), now) && dials.begin(address(2), now));
+        dials.end_accept(address(1));
+        assert!(dials.begin(address(1), now));
     }
 
     #[test]

@@ -28,6 +28,8 @@ pub struct PeerConnection {
     pub awaited: Option<VersionVector>,
     /// Node ids that the peer receives nothing from, as in its last heartbeat.
     pub unheard: Vec<String>,
+    /// Ids of nodes that have left, to be reported in the next heartbeat.
+    pub departures: Vec<String>,
 }
 
 impl PeerConnection {
@@ -48,6 +50,7 @@ impl PeerConnection {
     /// Returns the next heartbeat. The caller fills in revision, digest and `draining`.
     pub fn next_heartbeat(&mut self, sequence: u64, now_ms: u64, unix_ms: u64) -> Heartbeat {
         self.is_outdated = false;
+        self.departures.clear();
         if self.sent.len() == SENT_HEARTBEATS_MAX {
             self.sent.pop_front();
         }

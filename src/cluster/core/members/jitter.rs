@@ -12,4 +12,12 @@ impl Jitter {
         let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         least + (mixed ^ (mixed >> 31)) % (most - least + 1)
     }
+
+    /// Returns the items in random order.
+    pub fn shuffled<T>(&mut self, mut items: Vec<T>) -> impl Iterator<Item = T> {
+        std::iter::from_fn(move || {
+            let last = items.len().checked_sub(1)? as u64;
+            Some(items.swap_remove(self.within((0, last)) as usize))
+        })
+    }
 }

@@ -1,28 +1,17 @@
-//! Table of all known peers: their state, when to connect to them, and when to remove them.
+//! Table of all known peers: when to connect to them, when to ask other members about them, and when to remove them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidegate_proto::Revision;
-use tidegate_proto::frame::{Hello, extension};
+use tidegate_proto::frame::Hello;
 
 use crate::cluster::core::members::connection::PeerConnection;
 use crate::cluster::core::members::jitter::Jitter;
-use crate::cluster::core::members::reports::{PeerReport, names_that_fit};
-use crate::cluster::core::view::{HOSTNAME, Member, MemberState, Reachability};
+use crate::cluster::core::members::known_peer::{KnownPeer, UNHEARD_MS, UNHEARD_UNTIL_MS};
+use crate::cluster::core::members::reports::{PeerReport, UNHEARD_MAX, names_that_fit};
+use crate::cluster::core::view::MemberState;
 
-/// Time in ms without a frame after which a peer is suspect.
-pub const SUSPECT_MS: u64 = 5_000;
-/// Time in ms without a frame after which a peer is considered dead.
-pub const DEAD_MS: u64 = 8_000;
-/// Time in ms without a frame after which this node asks other members about a peer.
-pub const UNHEARD_MS: u64 = 4_000;
-/// Time in ms without any sign of life after which this node no longer asks about a peer.
-const UNHEARD_UNTIL_MS: u64 = 10_000;
 /// Number of peers without a connection up to which this node asks about them even while it opens connections.
 const FEW_MISSING_MAX: u64 = 3;
-/// Time in ms in which a directly reachable peer has to send a frame after another member reported its departure.
-/// Otherwise the peer counts as left. Longer than two round trips.
-const REFUTATION_MS: u64 = 700;
 /// Maximum number of peers. A further one replaces a dead peer or one that left; without any, it is ignored.
 pub const PEERS_MAX: usize = 1_000;
 
@@ -45,7 +34,8 @@ const DIAL_JITTER_PER_PEER_MS: u64 = 50;
 /// Number of attempts to connect to a peer that have priority over later attempts, so that many dead peers do not delay
 /// the connection to a new one.
 const PRIORITY_DIALS: u32 = 3;
-/// Range in ms of the random time between two attempts to connect to a peer that sent nothing for `SLOW_DIAL_AFTER_MS`.
+/// Range in ms of the random time between two attempts to connect to a peer that sent nothing for
+/// `SLOW_DIAL_AFTER_MS`, or whose departure another member reported.
 const SLOW_DIAL_INTERVAL_MS: (u64, u64) = (2_000, 5_000);
 /// Time in ms without a frame after which connection attempts become less frequent.
 const SLOW_DIAL_AFTER_MS: u64 = 600_000;
@@ -57,39 +47,6 @@ const PASSIVE_PER_PEER_MS: u64 = 50;
 
 /// Factor for the round trips of the peers that were nearest before, so that jitter does not change the choice.
 const NEAREST_HYSTERESIS: f64 = 0.8;
-
-/// State of a peer.
-#[derive(Debug)]
-pub struct KnownPeer {
-    /// Description of the newest known incarnation, from the peer itself or from gossip.
-    pub hello: Hello,
-    /// Time at which this incarnation became known.
-    pub known_since_ms: u64,
-    /// Time of the last received frame.
-    pub last_frame_ms: Option<u64>,
-    /// Time at which another member last received a frame, as far as reported.
-    reported_ms: Option<u64>,
-    /// Period in which gossip has shown without a long interruption that the peer runs, in ms.
-    gossip_ms: (u64, u64),
-    /// Time at which this node learned that the peer has left the cluster.
-    pub left_ms: Option<u64>,
-    /// Whether the peer itself sent `Leave`. Otherwise a frame from the peer clears `left_ms`.
-    pub has_sent_leave: bool,
-    /// Time at which a reported departure takes effect, unless a frame from the peer arrives before.
-    refute_by_ms: Option<u64>,
-    /// Open connection; possibly to an earlier incarnation than that in `hello`.
-    pub connection: Option<PeerConnection>,
-    /// Revision, digest of the version vector, and `draining` in the last heartbeat.
-    pub revision: Revision,
-    pub digest: u64,
-    pub draining: bool,
-    /// Round-trip time; `None` before the first measurement.
-    pub rtt_ms: Option<f64>,
-    /// Earliest time of the next connection attempt.
-    next_dial_ms: u64,
-    /// Number of connection attempts since the last connection.
-    failed_dials: u32,
-}
 
 /// All known peers by node id.
 #[derive(Debug)]
@@ -148,16 +105,22 @@ impl PeerTable {
             // The peer's own description is more complete than that from gossip.
             peer.hello = hello;
             peer.failed_dials = 0;
-            peer.connection = Some(PeerConnection::new(incarnation, now_ms));
+            // A write may still wait for the confirmation of transactions that arrived over the replaced connection.
+            let awaited = peer.connection.take().and_then(|replaced| replaced.awaited);
+            peer.connection.insert(PeerConnection::new(incarnation, now_ms)).awaited = awaited;
             peer.has_sent_leave = false;
             peer.frame_received(now_ms);
         }
     }
 
     pub fn disconnected(&mut self, node_id: &str, now_ms: u64) {
-        let pause_ms = DIAL_PAUSE_MS + self.jitter.within((0, DIAL_JITTER_MS));
-        if let Some(peer) = self.peers.get_mut(node_id) {
-            (peer.connection, peer.next_dial_ms) = (None, now_ms + pause_ms);
+        let Some(peer) = self.peers.get_mut(node_id) else { return };
+        let has_restarted = peer.has_stale_connection();
+        peer.connection = None;
+        if has_restarted {
+            self.plan_first_dial(node_id, now_ms);
+        } else {
+            peer.next_dial_ms = now_ms + DIAL_PAUSE_MS + self.jitter.within((0, DIAL_JITTER_MS));
         }
     }
 
@@ -214,38 +177,20 @@ impl PeerTable {
     /// Returns the ids of randomly chosen, directly reachable peers that are not in `excluded`, at most `max`.
     pub fn sample(&mut self, max: usize, excluded: &[String], now_ms: u64) -> Vec<String> {
         let heard = self.peers.iter().filter(|(node_id, peer)| peer.is_heard(now_ms) && !excluded.contains(node_id));
-        let mut ids: Vec<&String> = heard.map(|(node_id, _)| node_id).collect();
-        let draw = || {
-            let last = ids.len().checked_sub(1)? as u64;
-            Some(ids.swap_remove(self.jitter.within((0, last)) as usize).clone())
-        };
-        std::iter::from_fn(draw).take(max).collect()
+        self.jitter.shuffled(heard.map(|(node_id, _)| node_id).collect()).take(max).cloned().collect()
+    }
+
+    /// Returns the ids of randomly chosen peers that have left, as many as a heartbeat can report.
+    pub fn sample_departed(&mut self) -> Vec<String> {
+        let departed = self.peers.iter().filter(|(_, peer)| peer.left_ms.is_some());
+        self.jitter.shuffled(departed.map(|(node_id, _)| node_id).collect()).take(UNHEARD_MAX).cloned().collect()
     }
 
     /// Applies what another member reported about a known peer. Returns the peer if it has to be asked for a heartbeat,
     /// because it is directly reachable although the member reported its departure.
     pub fn reported(&mut self, report: &PeerReport, now_ms: u64) -> Option<&KnownPeer> {
         let peer = self.peers.get_mut(&report.node_id)?;
-        if peer.hello.incarnation != report.incarnation || peer.left_ms.is_some() {
-            return None;
-        }
-        match (report.heard_ms, peer.is_heard(now_ms)) {
-            (None, true) if peer.refute_by_ms.is_none() => {
-                peer.refute_by_ms = Some(now_ms + REFUTATION_MS);
-                return Some(peer);
-            }
-            (_, true) => {}
-            (None, false) => peer.left_ms = Some(now_ms),
-            (Some(age_ms), false) => {
-                let at_ms = Some(now_ms.saturating_sub(u64::from(age_ms)));
-                // Members receive a change of the peer at different times, so a later report may be outdated.
-                if at_ms > peer.reported_ms || report.revision > peer.revision {
-                    (peer.revision, peer.digest) = (report.revision, report.digest);
-                }
-                peer.reported_ms = peer.reported_ms.max(at_ms);
-            }
-        }
-        None
+        peer.report_received(report, now_ms).then_some(peer)
     }
 
     /// Returns the addresses of the disconnected peers to dial now, at most `max`, those first that have been due for
@@ -264,7 +209,7 @@ impl PeerTable {
             if addresses.len() == max {
                 break;
             }
-            peer.next_dial_ms = now_ms + peer.dial_pause_ms(missing, &mut self.jitter, now_ms);
+            peer.next_dial_ms = now_ms + dial_pause_ms(peer, missing, &mut self.jitter, now_ms);
             peer.failed_dials += 1;
             if taken.insert(peer.hello.address.clone()) {
                 addresses.push(peer.hello.address.clone());
@@ -314,9 +259,7 @@ impl PeerTable {
         }
         let peer = self.peers.entry(hello.node_id.clone()).or_insert_with(|| KnownPeer::new(hello.clone(), now_ms));
         if hello.incarnation > peer.hello.incarnation {
-            // State of the previous process does not apply to the new one.
-            let connection = peer.connection.take();
-            *peer = KnownPeer { connection, last_frame_ms: peer.last_frame_ms, ..KnownPeer::new(hello, now_ms) };
+            peer.restarted(hello, now_ms);
         }
         Some(peer)
     }
@@ -342,145 +285,13 @@ impl PeerTable {
     }
 }
 
-impl KnownPeer {
-    pub fn new(hello: Hello, now_ms: u64) -> Self {
-        Self {
-            hello,
-            known_since_ms: now_ms,
-            last_frame_ms: None,
-            reported_ms: None,
-            gossip_ms: (now_ms, now_ms),
-            left_ms: None,
-            has_sent_leave: false,
-            refute_by_ms: None,
-            connection: None,
-            revision: Revision::default(),
-            digest: 0,
-            draining: false,
-            rtt_ms: None,
-            next_dial_ms: 0,
-            failed_dials: 0,
-        }
+/// Returns the time in ms until the next attempt to connect to `peer`, after one that starts now. `missing`: number
+/// of peers without a connection.
+fn dial_pause_ms(peer: &KnownPeer, missing: u64, jitter: &mut Jitter, now_ms: u64) -> u64 {
+    if peer.left_ms.is_some() || peer.since_last_frame_ms(now_ms) > SLOW_DIAL_AFTER_MS {
+        return jitter.within(SLOW_DIAL_INTERVAL_MS);
     }
-
-    /// Whether the peer has not left, and the connection is to its newest known incarnation.
-    pub fn is_current(&self) -> bool {
-        self.is_connected() && self.left_ms.is_none()
-    }
-
-    /// Records a frame from the peer, unless it comes from an earlier incarnation or follows the peer's `Leave`.
-    pub fn frame_received(&mut self, now_ms: u64) {
-        if self.is_connected() && !self.has_sent_leave {
-            (self.last_frame_ms, self.left_ms, self.refute_by_ms) = (Some(now_ms), None, None);
-        }
-    }
-
-    /// Marks the peer as left if it has not refuted its reported departure in time.
-    pub fn check_departure(&mut self, now_ms: u64) {
-        if self.refute_by_ms.take_if(|by_ms| *by_ms <= now_ms).is_some() {
-            self.left_ms.get_or_insert(now_ms);
-        }
-    }
-
-    pub fn state(&self, now_ms: u64) -> MemberState {
-        match (self.left_ms, self.since_last_heard_ms(now_ms)) {
-            (Some(_), _) => MemberState::Left,
-            (None, silent) if silent > DEAD_MS => MemberState::Dead,
-            (None, silent) if silent > SUSPECT_MS || self.last_heard_ms().is_none() => MemberState::Suspect,
-            (None, _) => MemberState::Alive,
-        }
-    }
-
-    /// Returns what this node can report to other members: that the peer has left, or that it was heard recently.
-    pub fn report(&self, now_ms: u64) -> Option<PeerReport> {
-        let age_ms = now_ms.saturating_sub(self.last_frame_ms.unwrap_or(0));
-        if self.left_ms.is_none() && (self.last_frame_ms.is_none() || age_ms > DEAD_MS) {
-            return None;
-        }
-        Some(PeerReport {
-            node_id: self.hello.node_id.clone(),
-            incarnation: self.hello.incarnation,
-            heard_ms: self.left_ms.is_none().then_some(u32::try_from(age_ms).unwrap_or(u32::MAX)),
-            revision: self.revision,
-            digest: self.digest,
-        })
-    }
-
-    fn reachability(&self, now_ms: u64) -> Reachability {
-        let is_recent = |at_ms: Option<u64>| at_ms.is_some_and(|at_ms| now_ms.saturating_sub(at_ms) <= SUSPECT_MS);
-        if self.is_current() && is_recent(self.last_frame_ms) {
-            Reachability::Direct
-        } else if self.left_ms.is_none() && is_recent(self.reported_ms) {
-            Reachability::Indirect
-        } else {
-            Reachability::None
-        }
-    }
-
-    pub fn to_member(&self, now_ms: u64) -> Member {
-        let hello = &self.hello;
-        Member {
-            node_id: hello.node_id.clone(),
-            region: hello.region.clone(),
-            address: hello.address.clone(),
-            state: self.state(now_ms),
-            incarnation: hello.incarnation,
-            version: hello.version.clone(),
-            revision: self.revision,
-            digest: self.digest,
-            rtt_ms: self.rtt_ms,
-            since_last_heard_ms: self.since_last_heard_ms(now_ms),
-            reachable: self.reachability(now_ms),
-            hostname: hostname(hello),
-            draining: self.draining,
-        }
-    }
-
-    fn is_due_to_dial(&self, now_ms: u64) -> bool {
-        !self.is_connected() && self.left_ms.is_none() && now_ms >= self.next_dial_ms
-    }
-
-    /// Returns the time in ms until the next connection attempt, after one that starts now. `missing`: number of peers
-    /// without a connection.
-    fn dial_pause_ms(&self, missing: u64, jitter: &mut Jitter, now_ms: u64) -> u64 {
-        if self.since_last_frame_ms(now_ms) > SLOW_DIAL_AFTER_MS {
-            return jitter.within(SLOW_DIAL_INTERVAL_MS);
-        }
-        let jitter_max_ms = (missing * DIAL_JITTER_PER_PEER_MS).max(DIAL_JITTER_MS);
-        let doubled_ms = DIAL_JITTER_MS.saturating_mul(1 << self.failed_dials.min(16));
-        DIAL_PAUSE_MS + jitter.within((0, doubled_ms.min(jitter_max_ms)))
-    }
-
-    fn is_connected(&self) -> bool {
-        self.connection.as_ref().is_some_and(|connection| connection.incarnation == self.hello.incarnation)
-    }
-
-    fn gossip_received(&mut self, now_ms: u64) {
-        let (since_ms, last_ms) = self.gossip_ms;
-        let is_new = now_ms.saturating_sub(last_ms.max(self.last_heard_ms().unwrap_or(0))) > UNHEARD_UNTIL_MS;
-        self.gossip_ms = (if is_new { now_ms } else { since_ms }, now_ms);
-    }
-
-    /// Whether frames from the peer arrive regularly.
-    pub fn is_heard(&self, now_ms: u64) -> bool {
-        self.is_current() && self.since_last_frame_ms(now_ms) <= UNHEARD_MS
-    }
-
-    /// Returns the time at which this node or another member last received a frame.
-    fn last_heard_ms(&self) -> Option<u64> {
-        self.last_frame_ms.max(self.reported_ms)
-    }
-
-    fn since_last_heard_ms(&self, now_ms: u64) -> u64 {
-        now_ms.saturating_sub(self.last_heard_ms().unwrap_or(self.known_since_ms))
-    }
-
-    /// Returns the time in ms since this node received a frame, or since the peer became known.
-    fn since_last_frame_ms(&self, now_ms: u64) -> u64 {
-        now_ms.saturating_sub(self.last_frame_ms.unwrap_or(self.known_since_ms))
-    }
-}
-
-fn hostname(hello: &Hello) -> String {
-    extension(&hello.extensions, HOSTNAME).map(|name| String::from_utf8_lossy(name).into_owned()).unwrap_or_default()
+    let jitter_max_ms = (missing * DIAL_JITTER_PER_PEER_MS).max(DIAL_JITTER_MS);
+    let doubled_ms = DIAL_JITTER_MS.saturating_mul(1 << peer.failed_dials.min(16));
+    DIAL_PAUSE_MS + jitter.within((0, doubled_ms.min(jitter_max_ms)))
 }

@@ -3,7 +3,9 @@
 //! A cut network path between two nodes must not make them consider each other dead. Therefore each heartbeat names the
 //! peers that its sender hears nothing from. In its next heartbeat to that sender, every receiver reports when it last
 //! heard from those peers, or that they have left the cluster. While all paths work, heartbeats contain neither.
-//! A departure is also reported without a request for some seconds, because a path may have been cut just before it.
+//!
+//! A departure is also reported without a request: to all peers for some seconds, because a path may have been cut just
+//! before it, and then to one random peer per round, for nodes that were separated from all members at that time.
 //!
 //! Rejected: the heartbeats of the membership protocol (gossip) as evidence. They arrive several rounds late, so a
 //! failed node would seem to be alive for that time.
@@ -16,7 +18,7 @@ pub const UNHEARD: u16 = 4;
 /// Extension number in `Heartbeat::extensions`: `PeerReport`s about the peers that the receiver named in `UNHEARD`.
 pub const PEER_REPORTS: u16 = 5;
 /// Maximum number of peers in both extensions.
-const UNHEARD_MAX: usize = 16;
+pub const UNHEARD_MAX: usize = 16;
 /// Maximum length of `PEER_REPORTS` in bytes. With it, and the names that it answers, a heartbeat stays below its maximum
 /// length of 1 KiB. Peers whose reports would not fit are named once others are heard again or dead.
 const REPORTS_LEN_MAX: usize = 480;

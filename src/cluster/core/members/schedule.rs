@@ -5,7 +5,7 @@
 //!
 //! | occasion | time | receivers |
 //! |---|---|---|
-//! | round | every 2 to 3 s | Peers with a greater node id, which answer |
+//! | round | every 2 to 3 s | Peers with a greater node id, which answer. One random peer if nodes have left |
 //! | announcement | when changes pause, later with more peers | Peers that have not received the change |
 //! | probe | every second while a peer is silent | A few peers, which answer with reports about the silent one |
 //! | single heartbeat | at once | A peer that is new, waits for an answer or a confirmation, or has missed its round. All peers if this node begins to drain |
@@ -17,7 +17,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::cluster::core::members::peer_table::KnownPeer;
+use crate::cluster::core::members::known_peer::KnownPeer;
 
 /// Time in ms between two rounds in a small cluster.
 const ROUND_INTERVAL_MS: u64 = 2_000;

@@ -426,3 +426,37 @@ fn heartbeats_are_applied_after_only_the_sender_has_replaced_its_connection() {
         assert_eq!(receiver.view(now_ms).nodes[1].draining, draining);
     }
 }
+
+#[test]
+fn a_restarted_peer_is_dialled_as_soon_as_its_old_connection_has_ended() {
+    let mut members = with_peers(1);
+    members.on(discovered("peer-0", 2), 100);
+    assert_eq!(heartbeat_times(&mut members, 100..1_000), [(100, 1)], "it causes a stateless reset");
+    members.on(MemberEvent::Disconnected { node_id: "peer-0".into() }, 200);
+    assert!(dial_times(&mut members, 200..1_000)[0] <= 400);
+}
+
+#[test]
+fn a_change_is_confirmed_after_the_connection_to_its_writer_was_replaced() {
+    let mut members = with_peers(34);
+    members.on(MemberEvent::Transactions { node_id: "peer-7".into(), vector: vector(1), are_forwarded: false }, 100);
+    members.on(MemberEvent::Connected(hello("peer-7", 1)), 100);
+    members.due_heartbeats(100, 1);
+    members.on(MemberEvent::LocalState { vector: vector(1), draining: false }, 200);
+    assert_eq!(heartbeat_times(&mut members, 200..1_000), [(200, 1)]);
+}
+
+#[test]
+fn a_peer_is_still_dialled_if_only_another_member_reported_its_departure() {
+    let mut reporter = with_peers(2);
+    reporter.on(MemberEvent::Left { node_id: "peer-1".into() }, 100);
+    let (_, heartbeat) = reporter.due_heartbeats(200, 1).remove(0);
+    let mut members = members();
+    members.on(MemberEvent::Connected(Hello { address: "elsewhere".into(), ..hello("peer-0", 1) }), 0);
+    members.on(discovered("peer-1", 1), 0);
+    members.on(MemberEvent::Heartbeat { node_id: "peer-0".into(), heartbeat }, 200);
+    assert_eq!(state(&members, "peer-1", 200), Some((MemberState::Left, 1)));
+    assert!((4..=10).contains(&dial_times(&mut members, 200..20_000).len()));
+    members.on(MemberEvent::Connected(hello("peer-1", 1)), 20_000);
+    assert_eq!(state(&members, "peer-1", 20_000), Some((MemberState::Alive, 1)));
+}
