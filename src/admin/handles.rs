@@ -1,6 +1,7 @@
 //! The parts of a node that the Admin API reads and changes.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
@@ -22,6 +23,8 @@ pub struct AdminHandles {
     pub ledger: Arc<Ledger>,
     /// The configuration that the proxy currently uses.
     pub live: Arc<LiveSnapshot>,
+    /// Whether the ports of the proxy have been opened.
+    pub is_proxy_open: Arc<AtomicBool>,
     /// Declarations of the enabled plugins.
     pub plugins: Plugins,
     /// Counts of the proxy's connections and requests.

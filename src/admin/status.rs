@@ -7,6 +7,7 @@
 //! one.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use http::{HeaderMap, Method, Request, StatusCode};
@@ -97,10 +98,10 @@ impl StatusApi {
         if declarative && self.loader.is_empty(&self.handles.ledger) {
             return Some("no configuration available (empty configuration present)");
         }
-        match self.handles.live.load() {
-            Some(_) => None,
-            None if declarative => Some("no configuration available (configuration hash is not initialized)"),
-            None => Some("router builds not yet complete"),
+        match self.handles.is_proxy_open.load(Ordering::Acquire) {
+            true => None,
+            false if declarative => Some("no configuration available (configuration hash is not initialized)"),
+            false => Some("router builds not yet complete"),
         }
     }
 

@@ -1,8 +1,9 @@
 //! Decides when a new node serves its first configuration.
 //!
 //! A node without a configuration of its own that has seeds would respond 404 to every request until it has received
-//! the cluster's configuration. It therefore keeps its proxy closed until it has applied the transactions of a peer, or
-//! until it is clear that there are none: all seeds are connected and have none either, or no peer appears in time.
+//! the cluster's configuration. It therefore keeps its proxy closed until it has caught up with its peers, or until
+//! it is clear that they have no configuration: all seeds are connected and have none either, or no peer appears in
+//! time.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -18,9 +19,13 @@ use crate::cluster::membership::seeds::look_up;
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// Interval between two lookups of the seeds' names.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
+/// Time after the timeout from which peers with a greater revision no longer delay a node that equals another peer.
+/// Long enough to fetch any configuration. A peer stays ahead if its clock is wrong, because its changes are left out.
+const CATCH_UP_MAX: Duration = Duration::from_secs(60);
 
 /// Waits until the node may serve requests. `seeds` are the configured seeds as `HOST:PORT`. After `timeout`, the node
-/// serves what it has, even an empty configuration, unless a connected peer has other transactions.
+/// no longer waits for missing seeds, and may serve an empty configuration. It still waits for the transactions of alive
+/// peers; see `CATCH_UP_MAX`.
 pub async fn wait_for_configuration(
     cluster: Arc<dyn Cluster>,
     seeds: Vec<String>,
@@ -36,7 +41,11 @@ pub async fn wait_for_configuration(
             next_lookup = Instant::now() + LOOKUP_INTERVAL;
         }
         let view = cluster.view();
-        if may_serve(&view, &found, listen, started.elapsed() >= timeout) {
+        let overdue = started.elapsed().checked_sub(timeout);
+        if may_serve(&view, &found, listen, overdue) {
+            if overdue >= Some(CATCH_UP_MAX) && !view.converged {
+                tracing::warn!("opening the proxy without the changes of some peers: check `tidegate cluster status`");
+            }
             return;
         }
         ticks.tick().await;
@@ -44,24 +53,25 @@ pub async fn wait_for_configuration(
 }
 
 /// Whether the node may serve requests. `seeds` are the resolved addresses of the seeds, which may include this node;
-/// it is empty if no name could be resolved.
-fn may_serve(view: &ClusterView, seeds: &BTreeSet<SocketAddr>, listen: SocketAddr, timed_out: bool) -> bool {
+/// it is empty if no name could be resolved. `overdue` is the time since the timeout; `None` before it.
+fn may_serve(view: &ClusterView, seeds: &BTreeSet<SocketAddr>, listen: SocketAddr, overdue: Option<Duration>) -> bool {
     let Some((me, others)) = view.nodes.split_first() else { return true };
     let peers: Vec<&Member> = others.iter().filter(|member| member.state == MemberState::Alive).collect();
     if !view.vector.counts.is_empty() {
-        // One equal peer is not enough, because it may be new as well. A peer has the default revision until its first
-        // heartbeat.
+        // A peer with an equal digest may be a new node with the same partial configuration, so no alive peer may be
+        // ahead. The default revision means that the peer's first heartbeat has not arrived.
         let has_caught_up =
             peers.iter().all(|peer| peer.revision != Revision::default() && peer.revision <= me.revision);
+        let equals_a_peer = peers.iter().any(|peer| peer.digest == me.digest);
         // During a series of writes, the heartbeats of all peers may be outdated on arrival and never match.
-        return has_caught_up && (timed_out || peers.iter().any(|peer| peer.digest == me.digest));
+        return has_caught_up && (equals_a_peer || overdue.is_some()) || equals_a_peer && overdue >= Some(CATCH_UP_MAX);
     }
     let has_address = |member: &Member, address: &SocketAddr| member.address.parse() == Ok(*address);
     let is_found = |seed: &SocketAddr| {
         *seed == listen || has_address(me, seed) || peers.iter().any(|peer| has_address(peer, seed))
     };
     let found_all = !seeds.is_empty() && seeds.iter().all(is_found);
-    peers.iter().all(|peer| peer.digest == me.digest) && (found_all || timed_out)
+    peers.iter().all(|peer| peer.digest == me.digest) && (found_all || overdue.is_some())
 }
 
 #[cfg(test)]
@@ -94,6 +104,10 @@ mod tests {
     /// Returns the decision of a node with the seeds 1 (itself), 2 and 3. `digests` are its own and those of the peers
     /// 2 and following; each is also the number of transactions of that node.
     fn decide(digests: &[u64], timed_out: bool) -> bool {
+        decide_after(digests, timed_out.then_some(Duration::ZERO))
+    }
+
+    fn decide_after(digests: &[u64], overdue: Option<Duration>) -> bool {
         let nodes: Vec<_> = (1..).zip(digests).map(|(port, digest)| member(port, *digest)).collect();
         let mut vector = VersionVector::default();
         if digests[0] != 0 {
@@ -101,7 +115,7 @@ mod tests {
         }
         let view = ClusterView { cluster_id: String::new(), me: "1".to_owned(), vector, converged: true, nodes };
         let seeds = ["127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"].map(|address| address.parse().unwrap());
-        may_serve(&view, &seeds.into(), LISTEN.parse().unwrap(), timed_out)
+        may_serve(&view, &seeds.into(), LISTEN.parse().unwrap(), overdue)
     }
 
     #[test]
@@ -113,6 +127,12 @@ mod tests {
         assert!(!decide(&[1, 1, 7], false) && !decide(&[1, 1, 7], true), "another new node has received the same part");
         assert!(decide(&[9, 7, 8], true), "it has received transactions since the last heartbeats");
         assert!(!decide(&[5, 3], false) && !decide(&[5, 3, 7], true), "the peer that is behind may be new as well");
+    }
+
+    #[test]
+    fn a_peer_that_stays_ahead_delays_a_new_node_for_a_limited_time() {
+        assert!(!decide_after(&[7, 7, 8], Some(CATCH_UP_MAX / 2)) && decide_after(&[7, 7, 8], Some(CATCH_UP_MAX)));
+        assert!(!decide_after(&[5, 7, 8], Some(CATCH_UP_MAX)), "no peer has this configuration");
     }
 
     #[test]
@@ -134,7 +154,7 @@ mod tests {
         };
         let decide = |seeds: &[&str], listen: &str| {
             let seeds = seeds.iter().map(|seed| seed.parse().unwrap()).collect();
-            may_serve(&view, &seeds, listen.parse().unwrap(), false)
+            may_serve(&view, &seeds, listen.parse().unwrap(), None)
         };
         assert!(decide(&["127.0.0.1:1"], "0.0.0.0:1") && decide(&["127.0.0.9:1"], "127.0.0.9:1"));
         assert!(!decide(&[], LISTEN), "the names of the seeds cannot be resolved");

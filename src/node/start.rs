@@ -4,6 +4,7 @@
 //! ports open once a configuration is live and close last. The Admin API listens from the beginning.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tidegate_proto::Revision;
@@ -96,6 +97,8 @@ struct Node {
     admin: Admin,
     /// `None` until the first snapshot is published.
     proxy: Option<Proxy>,
+    /// Set with `proxy`, for `/status/ready`.
+    is_proxy_open: Arc<AtomicBool>,
     /// Builds snapshots. `None` once it runs as a task, which begins when the first configuration is loaded.
     publisher: Option<Publisher>,
     /// Revision of the current snapshot.
@@ -170,7 +173,9 @@ impl Node {
             response_cache: response_cache.clone(),
             ..plugin_tools::of_node(node, outbound, entity_writer, stop.clone(), tasks.clone())
         };
+        let is_proxy_open = Arc::<AtomicBool>::default();
         let handles = AdminHandles {
+            is_proxy_open: is_proxy_open.clone(),
             plugin_queues: tools.queues.clone(),
             ledger: ledger.clone(),
             live: live.clone(),
@@ -198,6 +203,7 @@ impl Node {
             traffic,
             admin,
             proxy: None,
+            is_proxy_open,
             published: publisher.published(),
             publisher: Some(publisher),
             revisions: ledger.revisions(),
@@ -289,6 +295,7 @@ impl Node {
             Proxy::start(options, live, counters, traffic, self.probe_sharing.clone())
                 .map_err(|error| error.to_string())?,
         );
+        self.is_proxy_open.store(true, Ordering::Release);
         let revision = self.published.borrow().unwrap_or_default();
         tracing::info!(
             node = self.node_id,

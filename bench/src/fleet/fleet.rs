@@ -47,7 +47,8 @@ impl Fleet {
         self.nodes.iter().map(FleetNode::cpu_s).sum()
     }
 
-    /// Waits until every running node is connected to all others, and all have the same configuration. Returns the time taken.
+    /// Waits until every running node is connected to all others, and all have the same configuration. Returns the
+    /// time taken.
     pub fn until_complete(&self, limit: Duration) -> BenchResult<Duration> {
         let is_complete = |view: &NodeView| {
             view.alive.len() == self.nodes.len() && view.connected + 1 == self.nodes.len() && view.is_converged

@@ -1,6 +1,7 @@
 //! Tests of the endpoints that describe the node, and of readiness.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use serde_json::{Value, json};
 use tidegate_proto::Revision;
@@ -14,6 +15,7 @@ use crate::snapshot::build::SnapshotBuilder;
 fn go_live(node: &AdminTestNode) {
     let (snapshot, _) = SnapshotBuilder::default().build(Vec::new(), Revision::new(1, 1));
     node.handles.live.publish(Arc::new(snapshot), std::time::Duration::ZERO);
+    node.handles.is_proxy_open.store(true, Ordering::Release);
 }
 
 #[tokio::test]
@@ -139,7 +141,7 @@ async fn exchanges_are_shown_while_the_plugin_prometheus_is_in_use() {
 }
 
 #[tokio::test]
-async fn a_node_is_ready_once_a_snapshot_is_live_and_stays_so_without_its_database() {
+async fn a_node_is_ready_once_its_proxy_is_open_and_stays_so_without_its_database() {
     let node = AdminTestNode::new();
     let not_yet = json!({ "message": "router builds not yet complete" });
     node.call_status("GET /status/ready", "").await.check(503, not_yet);

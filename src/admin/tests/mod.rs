@@ -167,6 +167,7 @@ impl AdminTestNode {
             response_cache: Arc::default(),
             leave: CancellationToken::new(),
             draining: CancellationToken::new(),
+            is_proxy_open: Arc::default(),
             log_level: Arc::new(TestLogLevel::default()),
         };
         let mut options = options();

@@ -46,8 +46,8 @@ const ANSWER_REQUEST: u16 = 6;
 const RELAYS: usize = 2;
 /// Number of random peers that a probe asks in addition to the relays, which may be affected by the same cut.
 const RANDOM_PROBES: usize = 3;
-/// Minimum age in ms of both connections over which counts are forwarded. After a partition, all pairs of nodes connect
-/// within this time, and forwarding would send each count up to three times.
+/// Minimum age in ms of the connections to source and receiver before counts are forwarded. After a partition, direct
+/// connections return within this time; forwarding earlier would send each count up to three times.
 const FORWARDING_AGE_MIN_MS: u64 = 2_000;
 /// Time in ms by which the round of a peer may be late, before this node sends a heartbeat without a request.
 const LATE_ROUND_MS: u64 = 1_000;
@@ -352,7 +352,7 @@ impl Members {
     }
 
     /// Adds a node that gossip reported. If the node has restarted, sends a heartbeat over the connection to its earlier
-    /// process: the new process answers with a stateless reset, which ends that connection and allows a new one.
+    /// process. A new process at the same address answers with a stateless reset, which closes the stale connection.
     fn discovered(&mut self, hello: Hello, now_ms: u64) {
         let node_id = hello.node_id.clone();
         self.peers.discovered(hello, now_ms);
@@ -361,8 +361,10 @@ impl Members {
         }
     }
 
+    /// Records a `Leave` frame, unless it comes from an earlier process of a node that has restarted since.
     fn left(&mut self, node_id: String, now_ms: u64) {
-        let Some(peer) = self.peers.peer_mut(&node_id).filter(|peer| !peer.has_sent_leave) else { return };
+        let is_new = |peer: &&mut KnownPeer| !peer.has_sent_leave && !peer.has_stale_connection();
+        let Some(peer) = self.peers.peer_mut(&node_id).filter(is_new) else { return };
         (peer.left_ms, peer.has_sent_leave) = (Some(now_ms), true);
         self.report_about(&node_id);
         if !self.departed.contains(&node_id) {
@@ -407,8 +409,8 @@ impl Members {
         }
     }
 
-    /// Arranges that a peer that sent transactions receives a heartbeat as soon as this node uses them. A peer that
-    /// only forwarded transactions which this node already uses gets no heartbeat.
+    /// Queues a heartbeat that confirms a peer's transactions once the live snapshot contains them. Forwarded
+    /// transactions that the snapshot already contains are not confirmed.
     fn transactions_received(&mut self, node_id: &str, vector: VersionVector, are_forwarded: bool) {
         let Some(peer) = self.peers.peer_mut(node_id) else { return };
         let Some(connection) = &mut peer.connection else { return };

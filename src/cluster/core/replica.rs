@@ -353,12 +353,14 @@ impl Replica {
     }
 
     /// Pushes a span to all peers, unless it was received from a peer before: several nodes may read the same
-    /// transaction from the database. Of a span that is empty or too large, peers receive only the version vector.
+    /// transaction from the database. If the span is empty or longer than `PUSH_LEN_MAX`, peers receive only the version
+    /// vector.
     fn push_local(&mut self, span: Span, out: &mut Vec<ReplicaOutput>) {
         if span.epoch != self.vector.epoch || self.recent.contains(&span) {
             return;
         }
-        // The storage applies the transactions of an origin in order, so it also has those whose spans were lost.
+        // Earlier spans may have been dropped. The storage has their transactions, because it applies each origin in
+        // order.
         self.vector.advance(&span.origin, span.upto);
         self.update_expected();
         let has_changes = span.after < span.upto;

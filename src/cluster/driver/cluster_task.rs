@@ -401,8 +401,12 @@ impl ClusterTask {
     /// Passes the current version vector of the storage to `Replica`. Local transactions that wait in `spans` are
     /// passed on first: `Replica` interprets a change without matching spans as the adoption of a full configuration.
     fn report_position(&mut self) {
-        let vector = self.storage.vector();
+        let mut vector = self.storage.vector();
         while let Ok(span) = self.spans.try_recv() {
+            // The transaction may have been committed after the vector was read.
+            if span.epoch == vector.epoch {
+                vector.advance(&span.origin, span.upto);
+            }
             self.step_replica(ReplicaInput::LocalSpan { span: (*span).clone() });
         }
         self.step_replica(ReplicaInput::Applied { vector });

@@ -1,7 +1,7 @@
 //! Transactions that each peer is known to use for requests. A write that waits for all nodes completes when all peers
 //! use it.
 //!
-//! The information comes from heartbeats. A heartbeat has only a digest of the version vector, which tells whether two
+//! The information comes from heartbeats. A heartbeat has only a digest of the version vector, which shows whether two
 //! nodes are equal, but not which one is ahead. While several nodes write, two nodes may stay different for a long time
 //! although each has applied the writes of the other. Therefore a heartbeat also acknowledges how many transactions of
 //! its receiver the sender has applied (`ACKNOWLEDGED`).

@@ -11,6 +11,7 @@ use tokio::sync::mpsc;
 use crate::cluster::core::replica_storage::ReplicaStorage;
 
 /// Maximum number of spans that wait while a write is running. Further spans are dropped and pulled from a peer later.
+/// A `Forward` job cannot be repeated that way, so it is dropped only at twice the bounds.
 const WAITING_SPANS_MAX: usize = 1_000;
 /// Maximum size in bytes of the spans that wait while a write is running, as a second bound.
 const WAITING_BYTES_MAX: usize = 16 << 20;
@@ -70,8 +71,10 @@ impl StorageQueue {
     /// Adds a job. Returns `false` if the queue is full and the job was dropped.
     pub fn push(&mut self, job: StorageJob) -> bool {
         let (spans, bytes) = job.size();
-        let is_full = self.waiting_spans + spans > WAITING_SPANS_MAX || self.waiting_bytes + bytes > WAITING_BYTES_MAX;
-        if self.busy && is_full {
+        let factor = if matches!(job, StorageJob::Forward(_)) { 2 } else { 1 };
+        let is_full = self.waiting_spans + spans > WAITING_SPANS_MAX * factor
+            || self.waiting_bytes + bytes > WAITING_BYTES_MAX * factor;
+        if self.busy && spans > 0 && is_full {
             return false;
         }
         self.waiting_spans += spans;
@@ -139,10 +142,12 @@ mod tests {
         let mut queue =
             StorageQueue { waiting: VecDeque::new(), waiting_spans: 0, waiting_bytes: 0, busy: true, worker };
         let span = || Span { epoch: 1, origin: "a".into(), after: 0, upto: 1, changes: Vec::new() };
+        assert!(queue.push(StorageJob::Apply(vec![span(); WAITING_SPANS_MAX])));
+        assert!(!queue.push(StorageJob::Apply(vec![span()])));
         assert!((0..WAITING_SPANS_MAX).all(|_| queue.push(StorageJob::Forward(span()))));
-        assert!(!queue.push(StorageJob::Forward(span())) && !queue.push(StorageJob::Apply(vec![span()])));
+        assert!(!queue.push(StorageJob::Forward(span())));
         assert!(queue.push(StorageJob::RenewOrigin("a".into())));
         queue.on_result();
-        assert!(queue.push(StorageJob::Apply(vec![span()])));
+        assert!(queue.push(StorageJob::Forward(span())));
     }
 }

@@ -43,8 +43,8 @@ const TURN_MAX: Duration = Duration::from_millis(500);
 /// Time for which a replaced or remotely closed connection is still read, to receive the frames in flight.
 const LINGER_TIME: Duration = Duration::from_secs(1);
 
-/// Starts to connect to `address`. Does nothing if the address is this node's, a connection exists, or enough attempts
-/// are running.
+/// Starts to connect to `address`. Does nothing if the address is this node's, a connection exists, an incoming
+/// handshake from the address is running, or enough attempts are running.
 pub fn dial(mesh: &Arc<MeshState>, address: SocketAddr) {
     let started = Instant::now();
     if mesh.stop.is_cancelled() || mesh.own_addresses.contains(&address) || mesh.table().is_connected_to(address) {
@@ -91,7 +91,8 @@ fn accept_incoming(mesh: &Arc<MeshState>, incoming: Incoming) {
     };
     let mesh = mesh.clone();
     mesh.tasks.clone().spawn(async move {
-        let address = incoming.remote_address();
+        // A listener on `[::]` reports the address of an IPv4 peer as a mapped one.
+        let address = SocketAddr::new(incoming.remote_address().ip().to_canonical(), incoming.remote_address().port());
         mesh.dials().begin_accept(address);
         let result = accept_in_turn(&mesh, incoming).await;
         mesh.dials().end_accept(address);

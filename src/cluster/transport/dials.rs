@@ -24,7 +24,8 @@ const ADDRESSES_MAX: usize = 256;
 const FEW_ADDRESSES_MAX: usize = 4;
 /// Number of unanswered attempts by which the slowdown grows by one.
 const UNANSWERED_PER_STEP: u32 = 4;
-/// Maximum factor by which the times of an attempt grow, and the number of simultaneous attempts shrinks.
+/// Maximum backoff factor. It multiplies the dial interval and the answer timeout, and divides the maximum number of
+/// simultaneous attempts.
 const SLOWDOWN_MAX: u32 = 4;
 /// Maximum time for the first answer to an attempt, while most attempts are answered.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(1500);

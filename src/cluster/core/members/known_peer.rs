@@ -30,7 +30,8 @@ pub struct KnownPeer {
     pub last_frame_ms: Option<u64>,
     /// Time at which another member last received a frame, as far as reported.
     reported_ms: Option<u64>,
-    /// Period in which gossip has shown without a long interruption that the peer runs, in ms.
+    /// (start, end) in ms of the latest period in which gossip reported the peer as running. A gap longer than
+    /// `UNHEARD_UNTIL_MS` starts a new period.
     pub gossip_ms: (u64, u64),
     /// Time at which this node learned that the peer has left the cluster.
     pub left_ms: Option<u64>,
@@ -131,7 +132,8 @@ impl KnownPeer {
         }
     }
 
-    /// Returns what this node can report to other members: that the peer has left, or that it was heard recently.
+    /// Returns the report for other members: the peer's departure, or the age of its last frame. `None` if no frame
+    /// arrived within `DEAD_MS`.
     pub fn report(&self, now_ms: u64) -> Option<PeerReport> {
         let age_ms = now_ms.saturating_sub(self.last_frame_ms.unwrap_or(0));
         if self.left_ms.is_none() && (self.last_frame_ms.is_none() || age_ms > DEAD_MS) {
@@ -181,8 +183,8 @@ impl KnownPeer {
         self.connection.is_some() && !self.is_connected()
     }
 
-    /// Whether to try to connect now. A departure that only other members reported does not end the attempts, because
-    /// a wrong report would separate two running nodes for good.
+    /// Whether a connection attempt is due. A peer whose departure only other members reported is dialled until it is
+    /// removed from the table, because the report may be wrong.
     pub fn is_due_to_dial(&self, now_ms: u64) -> bool {
         !self.is_connected() && !self.has_sent_leave && now_ms >= self.next_dial_ms
     }

@@ -10,7 +10,7 @@ use crate::cluster::core::members::known_peer::{KnownPeer, UNHEARD_MS, UNHEARD_U
 use crate::cluster::core::members::reports::{PeerReport, UNHEARD_MAX, names_that_fit};
 use crate::cluster::core::view::MemberState;
 
-/// Number of peers without a connection up to which this node asks about them even while it opens connections.
+/// Maximum number of unconnected peers at which probes continue while connections are being opened.
 const FEW_MISSING_MAX: u64 = 3;
 /// Maximum number of peers. A further one replaces a dead peer or one that left; without any, it is ignored.
 pub const PEERS_MAX: usize = 1_000;
@@ -45,7 +45,7 @@ const PASSIVE_MS: u64 = 1_000;
 /// Addition to `PASSIVE_MS` for each peer without a connection: the other node has to dial as many.
 const PASSIVE_PER_PEER_MS: u64 = 50;
 
-/// Factor for the round trips of the peers that were nearest before, so that jitter does not change the choice.
+/// Factor applied to the round-trip times of the current relays, so that jitter does not replace a relay.
 const NEAREST_HYSTERESIS: f64 = 0.8;
 
 /// All known peers by node id.
@@ -142,7 +142,7 @@ impl PeerTable {
     /// Returns the peers that this node hears nothing from, but that may run: as many as a heartbeat can name, those with
     /// the latest sign of life.
     pub fn unheard(&self, now_ms: u64) -> Vec<String> {
-        // While many connections are being opened, questions about the missing ones would only slow that down.
+        // While many connections are being opened, probes for unconnected peers would slow down the handshakes.
         let is_connecting = now_ms <= self.connected_ms + UNHEARD_MS && self.missing_count() > FEW_MISSING_MAX;
         let mut unheard: Vec<(u64, &str)> = Vec::new();
         for peer in self.peers.values().filter(|peer| peer.left_ms.is_none() && !peer.is_heard(now_ms)) {
@@ -180,7 +180,7 @@ impl PeerTable {
         self.jitter.shuffled(heard.map(|(node_id, _)| node_id).collect()).take(max).cloned().collect()
     }
 
-    /// Returns the ids of randomly chosen peers that have left, as many as a heartbeat can report.
+    /// Returns the ids of at most `UNHEARD_MAX` random peers that have left.
     pub fn sample_departed(&mut self) -> Vec<String> {
         let departed = self.peers.iter().filter(|(_, peer)| peer.left_ms.is_some());
         self.jitter.shuffled(departed.map(|(node_id, _)| node_id).collect()).take(UNHEARD_MAX).cloned().collect()

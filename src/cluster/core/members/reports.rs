@@ -2,7 +2,7 @@
 //!
 //! A cut network path between two nodes must not make them consider each other dead. Therefore each heartbeat names the
 //! peers that its sender hears nothing from. In its next heartbeat to that sender, every receiver reports when it last
-//! heard from those peers, or that they have left the cluster. While all paths work, heartbeats contain neither.
+//! heard from those peers, or that they have left the cluster. While all paths work, heartbeats contain no such names.
 //!
 //! A departure is also reported without a request: to all peers for some seconds, because a path may have been cut just
 //! before it, and then to one random peer per round, for nodes that were separated from all members at that time.
@@ -15,7 +15,8 @@ use tidegate_proto::frame::{Extensions, NAME_LEN_MAX, extension};
 
 /// Extension number in `Heartbeat::extensions`: node ids of peers that the sender hears nothing from.
 pub const UNHEARD: u16 = 4;
-/// Extension number in `Heartbeat::extensions`: `PeerReport`s about the peers that the receiver named in `UNHEARD`.
+/// Extension number in `Heartbeat::extensions`: `PeerReport`s about the peers that the receiver named in `UNHEARD`, and
+/// about nodes that have left.
 pub const PEER_REPORTS: u16 = 5;
 /// Maximum number of peers in both extensions.
 pub const UNHEARD_MAX: usize = 16;

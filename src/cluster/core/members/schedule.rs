@@ -6,7 +6,7 @@
 //! | occasion | time | receivers |
 //! |---|---|---|
 //! | round | every 2 to 3 s | Peers with a greater node id, which answer. One random peer if nodes have left |
-//! | announcement | when changes pause, later with more peers | Peers that have not received the change |
+//! | announcement | when changes pause, later with more peers | Peers that were sent no heartbeat since the change |
 //! | probe | every second while a peer is silent | A few peers, which answer with reports about the silent one |
 //! | single heartbeat | at once | A peer that is new, waits for an answer or a confirmation, or has missed its round. All peers if this node begins to drain |
 //!

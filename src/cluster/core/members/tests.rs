@@ -431,6 +431,8 @@ fn heartbeats_are_applied_after_only_the_sender_has_replaced_its_connection() {
 fn a_restarted_peer_is_dialled_as_soon_as_its_old_connection_has_ended() {
     let mut members = with_peers(1);
     members.on(discovered("peer-0", 2), 100);
+    members.on(MemberEvent::Left { node_id: "peer-0".into() }, 100);
+    assert_eq!(state(&members, "peer-0", 100), Some((MemberState::Alive, 2)), "only the earlier process has left");
     assert_eq!(heartbeat_times(&mut members, 100..1_000), [(100, 1)], "it causes a stateless reset");
     members.on(MemberEvent::Disconnected { node_id: "peer-0".into() }, 200);
     assert!(dial_times(&mut members, 200..1_000)[0] <= 400);

@@ -66,8 +66,9 @@ pub enum ReplicaOutput {
         peer: String,
     },
     /// `sender` forged a transaction in the name of another node, and this node has accepted it. The real transaction
-    /// has the same number and can no longer be applied. Peers have either of them, so `span` contains the real changes
-    /// and, the first time, the forged ones. Let the storage write these changes as a new transaction of this node.
+    /// has the same number and can no longer be applied. Each peer has either the real or the forged transaction. `span`
+    /// contains the real changes, and the forged changes unless an earlier `Forward` contained them. Let the storage
+    /// write these changes as a new transaction of this node.
     Forward {
         span: Span,
         sender: String,

@@ -48,7 +48,7 @@ pub struct ReplicaPeer {
 }
 
 impl ReplicaPeer {
-    /// Applies a heartbeat. `own` is the revision of this node, and `is_own` tells whether a digest is that of its
+    /// Applies a heartbeat. `own` is the revision of this node, and `is_own` returns whether a digest is that of its
     /// present or an earlier version vector. Returns `false` if the peer's revision decreased, which violates the
     /// protocol.
     pub fn heartbeat(

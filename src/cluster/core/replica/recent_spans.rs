@@ -50,7 +50,7 @@ impl RecentSpans {
         Some((sender, known))
     }
 
-    /// Replaces the span that has the same origin and numbers as `span`, if there is one. `from` is the sender of `span`.
+    /// Replaces the span with the same origin and numbers as `span`, if any. `from` is the sender of `span`.
     pub fn replace(&mut self, from: &str, span: &Span) {
         let is_same = |other: &Span| (&other.origin, other.after, other.upto) == (&span.origin, span.after, span.upto);
         if let Some(entry) = self.spans.iter_mut().rev().find(|(_, other)| is_same(other)) {
