@@ -19,8 +19,9 @@ use crate::cluster::membership::seeds::look_up;
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// Interval between two lookups of the seeds' names.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
-/// Time after the timeout from which peers with a greater revision no longer delay a node that equals another peer.
-/// Long enough to fetch any configuration. A peer stays ahead if its clock is wrong, because its changes are left out.
+/// Maximum time after the join timeout for which a node waits for peers with a greater revision, if another peer has
+/// the same configuration as this node. A peer whose clock is ahead keeps a greater revision, because the other nodes
+/// reject its changes.
 const CATCH_UP_MAX: Duration = Duration::from_secs(60);
 
 /// Waits until the node may serve requests. `seeds` are the configured seeds as `HOST:PORT`. After `timeout`, the node

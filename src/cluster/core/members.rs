@@ -79,8 +79,8 @@ pub struct Members {
     departed: Vec<String>,
     /// The nearest peers, which are asked to forward transactions and counts.
     relays: Vec<String>,
-    /// Sequence number of the last heartbeat to any peer. It does not restart with a new connection: after two nodes
-    /// have dialled each other, a peer reads both connections, and would ignore the repeated numbers.
+    /// Sequence number of the last heartbeat to any peer. It does not restart with a new connection: a peer may read the
+    /// old and the new connection at the same time, and ignores heartbeats whose number does not increase.
     sequence: u64,
     peers: PeerTable,
     schedule: HeartbeatSchedule,

@@ -10,7 +10,7 @@ use crate::cluster::core::members::known_peer::{KnownPeer, UNHEARD_MS, UNHEARD_U
 use crate::cluster::core::members::reports::{PeerReport, UNHEARD_MAX, names_that_fit};
 use crate::cluster::core::view::MemberState;
 
-/// Maximum number of unconnected peers at which probes continue while connections are being opened.
+/// While this node opens connections, it asks other members about unconnected peers only if at most this many exist.
 const FEW_MISSING_MAX: u64 = 3;
 /// Maximum number of peers. A further one replaces a dead peer or one that left; without any, it is ignored.
 pub const PEERS_MAX: usize = 1_000;
@@ -28,8 +28,8 @@ const REMOVED_MAX: usize = 1_000;
 const DIAL_PAUSE_MS: u64 = 300;
 /// Initial maximum in ms of the random addition to `DIAL_PAUSE_MS`. It doubles with each failed attempt.
 const DIAL_JITTER_MS: u64 = 200;
-/// Upper bound in ms of that maximum, for each peer without a connection. So a node that has lost all peers starts 40
-/// attempts per second at most, however many they are.
+/// The random addition grows to at most this many ms per peer without a connection. So a node that has lost all peers
+/// starts about 40 attempts per second at most, however many peers it has.
 const DIAL_JITTER_PER_PEER_MS: u64 = 50;
 /// Number of attempts to connect to a peer that have priority over later attempts, so that many dead peers do not delay
 /// the connection to a new one.
@@ -39,8 +39,8 @@ const PRIORITY_DIALS: u32 = 3;
 const SLOW_DIAL_INTERVAL_MS: (u64, u64) = (2_000, 5_000);
 /// Time in ms without a frame after which connection attempts become less frequent.
 const SLOW_DIAL_AFTER_MS: u64 = 600_000;
-/// Time in ms after a discovery for which a node leaves it to the peer with the smaller id to connect. Otherwise both
-/// nodes, which discover each other at the same time, would pay for a handshake.
+/// Time in ms for which a node waits before it dials a discovered peer with a smaller id. That peer dials first;
+/// otherwise two nodes that discover each other at the same time would run two handshakes.
 const PASSIVE_MS: u64 = 1_000;
 /// Addition to `PASSIVE_MS` for each peer without a connection: the other node has to dial as many.
 const PASSIVE_PER_PEER_MS: u64 = 50;
