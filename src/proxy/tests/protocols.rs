@@ -41,6 +41,7 @@ fn a_websocket_is_tunnelled_and_logged_when_it_closes() {
     client.send(UPGRADE);
     let head = client.read_head();
     assert!(head.starts_with("HTTP/1.1 101 ") && head.to_lowercase().contains("upgrade: websocket"), "{head}");
+    assert!(head.contains("\r\nConnection: upgrade\r\n"), "{head}");
     assert_eq!(gateway.log_lines().len(), 0);
     client.send(b"ping");
     let start = Instant::now();

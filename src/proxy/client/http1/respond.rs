@@ -2,8 +2,8 @@
 
 use std::future::poll_fn;
 
-use http::Version;
 use http::header::{CONNECTION, DATE};
+use http::{StatusCode, Version};
 use tokio::io::AsyncWriteExt;
 
 use crate::http1::body::Segments;
@@ -92,7 +92,10 @@ impl<S: Transport> ClientExchange for Http1Client<S> {
         if self.is_chunked {
             write_line(out, b"Transfer-Encoding", b"chunked");
         }
-        if !params.is_local || head.headers.get(CONNECTION).is_none() {
+        if head.status == StatusCode::SWITCHING_PROTOCOLS {
+            // Without this header, a WebSocket client must fail the connection (RFC 6455 §4.1).
+            write_line(out, b"Connection", b"upgrade");
+        } else if !params.is_local || head.headers.get(CONNECTION).is_none() {
             if closes {
                 write_line(out, b"Connection", b"close");
             } else if version < Version::HTTP_11 {
