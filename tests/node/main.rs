@@ -1,6 +1,7 @@
 //! Tests with real sockets, a real PostgreSQL and real node processes.
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
+mod access_log;
 mod admin_memory;
 mod backend;
 mod bad_input;
@@ -8,6 +9,9 @@ mod browser;
 mod clients;
 mod cluster;
 mod command;
+mod compression;
+#[path = "../counterparts/mod.rs"]
+mod counterparts;
 mod crash;
 mod demo;
 mod documentation;
@@ -28,6 +32,7 @@ mod mesh;
 mod names;
 mod observe;
 mod outage;
+mod plugin_calls;
 mod plugins_cluster;
 mod postgres;
 mod private_files;
@@ -35,11 +40,14 @@ mod process;
 mod prometheus;
 mod regions;
 mod relay;
+mod releases;
 mod response_cache;
 mod restore;
+mod saved_files;
 mod scenario;
 mod scenarios;
 mod signal;
+mod skip;
 mod store;
 mod strict;
 mod time_limits;

@@ -95,7 +95,17 @@ pub static PROPERTIES: &[Property] = &[
     supported("error_default_type", MEDIA_TYPES, "text/plain"),
     supported("allow_debug_header", ValueType::Flag, "off"),
     supported("allow_fly_replay", ValueType::Flag, "off"),
+    // Compression of responses.
+    supported("nginx_proxy_gzip", ValueType::Flag, "off"),
+    supported("nginx_proxy_gzip_types", ValueType::Text, "text/html"),
+    supported("nginx_proxy_gzip_comp_level", ValueType::Number, "1"),
+    supported("nginx_proxy_gzip_min_length", ValueType::Text, "20"),
+    supported("nginx_proxy_gzip_vary", ValueType::Flag, "off"),
+    supported("nginx_proxy_gzip_proxied", ValueType::Text, "off"),
+    supported("nginx_proxy_gzip_http_version", ValueType::OneOf(&["1.0", "1.1"]), "1.1"),
+    supported("nginx_proxy_gzip_disable", ValueType::Text, ""),
     // Upstreams.
+    supported("nginx_proxy_proxy_buffer_size", ValueType::Text, ""),
     supported("upstream_keepalive_pool_size", ValueType::Number, "512"),
     supported("upstream_keepalive_max_requests", ValueType::Number, "10000"),
     supported("upstream_keepalive_idle_timeout", ValueType::Number, "60"),

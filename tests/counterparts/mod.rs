@@ -1,0 +1,12 @@
+//! Tests against clients, servers and libraries that this project did not write. A mock would share our mistakes.
+//!
+//! `tests/run.sh` installs the programs, and the Python packages in `requirements.txt`. The tests are part of the test
+//! program `node`, whose harness they use.
+
+mod ldap;
+mod otlp;
+mod python;
+mod tokens;
+mod uploads;
+mod webhooks;
+mod websocket;
