@@ -10,16 +10,18 @@ use aws_lc_rs::signature::{
     ECDSA_P256_SHA256_ASN1_SIGNING, ECDSA_P256K1_SHA256_ASN1_SIGNING, ECDSA_P384_SHA384_ASN1_SIGNING,
     ECDSA_P521_SHA512_ASN1_SIGNING, EcdsaKeyPair, EcdsaSigningAlgorithm, Ed25519KeyPair, KeyPair,
 };
+use rustls::pki_types::PrivateKeyDer;
 use serde_json::Value;
 use x509_parser::der_parser::ber::BerObject;
 use x509_parser::der_parser::der::parse_der;
 use x509_parser::oid_registry::{
     OID_KEY_TYPE_EC_PUBLIC_KEY, OID_PKCS1_RSAENCRYPTION, OID_PKCS1_RSASSAPSS, OID_SIG_ED25519,
 };
-use x509_parser::pem::Pem;
-use x509_parser::prelude::FromDer;
+use x509_parser::prelude::{FromDer, X509Certificate};
 use x509_parser::public_key::RSAPublicKey;
 use x509_parser::x509::SubjectPublicKeyInfo;
+
+use crate::entity::pem::{self, PemBlock};
 
 /// The elliptic curves whose private keys are supported.
 const CURVES: [&EcdsaSigningAlgorithm; 4] = [
@@ -63,13 +65,11 @@ impl PublicKeyValue {
 
 /// Reads the first certificate in a text. The error is the reason.
 pub fn certificate(text: &str) -> Result<CertificateSummary, String> {
-    let pem = blocks(text).next().ok_or("no PEM block")??;
-    if !is_certificate(&pem) {
-        return Err(format!("expected a PEM block CERTIFICATE, found {}", pem.label));
-    }
-    let certificate = pem.parse_x509().map_err(|error| error.to_string())?;
+    let block = pem::blocks(text).find(PemBlock::is_certificate).ok_or_else(|| pem::missing("certificate", text))?;
+    let der = block.der()?;
+    let (_, certificate) = X509Certificate::from_der(&der).map_err(|error| error.to_string())?;
     let constraints = certificate.basic_constraints().map_err(|error| error.to_string())?;
-    let digest = digest::digest(&digest::SHA256, &pem.contents);
+    let digest = digest::digest(&digest::SHA256, &der);
     Ok(CertificateSummary {
         public_key: public_key_of(certificate.public_key())?,
         is_ca: constraints.is_some_and(|constraints| constraints.value.ca),
@@ -80,35 +80,27 @@ pub fn certificate(text: &str) -> Result<CertificateSummary, String> {
 
 /// Returns the number of certificates in a text.
 pub fn certificate_count(text: &str) -> usize {
-    blocks(text).filter(|pem| pem.as_ref().is_ok_and(is_certificate)).count()
+    pem::blocks(text).filter(|block| block.is_certificate() && block.der().is_ok()).count()
 }
 
 /// Reads an unencrypted private key and returns its public part. The error is the reason.
 pub fn private_key(text: &str) -> Result<PublicKeyValue, String> {
-    for pem in blocks(text) {
-        let Pem { label, contents } = pem?;
-        return match label.as_str() {
-            // OpenSSL writes this block before the key.
-            "EC PARAMETERS" => continue,
-            "PRIVATE KEY" => pkcs8(&contents),
-            "RSA PRIVATE KEY" => rsa(&contents),
-            "EC PRIVATE KEY" => elliptic_curve(&contents),
-            _ => Err(format!("expected a PEM block PRIVATE KEY, found {label}")),
-        };
+    match pem::private_key(text.as_bytes())? {
+        PrivateKeyDer::Pkcs8(key) => pkcs8(key.secret_pkcs8_der()),
+        PrivateKeyDer::Pkcs1(key) => rsa(key.secret_pkcs1_der()),
+        key => elliptic_curve(key.secret_der()),
     }
-    Err("no PEM block PRIVATE KEY".to_owned())
 }
 
 /// Reads a public key, or the public part of a private key. The error is the reason.
 pub fn public_key(text: &str) -> Result<PublicKeyValue, String> {
-    let pem = blocks(text).next().ok_or("no PEM block")??;
-    match pem.label.as_str() {
-        "PUBLIC KEY" => {
-            let (_, key) = SubjectPublicKeyInfo::from_der(&pem.contents).map_err(|error| error.to_string())?;
-            public_key_of(&key)
+    match pem::blocks(text).find(|block| block.is_public_key() || block.is_private_key()) {
+        Some(block) if block.is_public_key() => {
+            let der = block.der()?;
+            SubjectPublicKeyInfo::from_der(&der).map_or_else(|_| rsa_public_key(&der), |(_, key)| public_key_of(&key))
         }
-        "RSA PUBLIC KEY" => rsa_public_key(&pem.contents),
-        _ => private_key(text),
+        Some(_) => private_key(text),
+        None => Err(pem::missing("public key", text)),
     }
 }
 
@@ -127,21 +119,6 @@ pub fn check_private_key(value: &Value) -> Result<(), String> {
 /// Returns the bytes in lower-case hexadecimal.
 pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-/// Returns the PEM blocks of a text; lines outside of blocks are ignored. Ends after the first invalid block.
-fn blocks(text: &str) -> impl Iterator<Item = Result<Pem, String>> {
-    let mut failed = false;
-    Pem::iter_from_buffer(text.as_bytes())
-        .map_while(move |pem| {
-            let ended = std::mem::replace(&mut failed, pem.is_err());
-            (!ended).then_some(pem)
-        })
-        .map(|pem| pem.map_err(|error| error.to_string()))
-}
-
-fn is_certificate(pem: &Pem) -> bool {
-    matches!(pem.label.as_str(), "CERTIFICATE" | "X509 CERTIFICATE")
 }
 
 fn public_key_of(key: &SubjectPublicKeyInfo<'_>) -> Result<PublicKeyValue, String> {
@@ -207,7 +184,7 @@ fn sequence(der: &[u8]) -> Result<Vec<BerObject<'_>>, String> {
 }
 
 /// Returns a DER integer without leading zeros.
-fn unsigned(number: &[u8]) -> Vec<u8> {
+pub(super) fn unsigned(number: &[u8]) -> Vec<u8> {
     let zeros = number.iter().take_while(|byte| **byte == 0).count();
     number.get(zeros..).unwrap_or_default().to_vec()
 }

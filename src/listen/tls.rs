@@ -26,6 +26,7 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{ClientHello, ResolvesServerCert, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
 
+use crate::entity::pem::{certificates, private_key};
 use crate::listen::tls::certificate_set::{CertificateSet, choose_for_client, sort_by_cost};
 use crate::listen::tls::options::ServerTlsOptions;
 use crate::listen::tls::session_tickets::SessionTickets;
@@ -149,6 +150,11 @@ pub fn load_first(sources: &CertificateSources, property: &str) -> Result<Option
     first.map(|(cert, key)| read_pair(cert, key, property).map(Arc::new)).transpose()
 }
 
+/// Returns the reasons why certificates in `sources` cannot be loaded. `property` is as for `load_first`.
+pub(crate) fn problems(sources: &CertificateSources, property: &str) -> Vec<String> {
+    sources.certs.iter().zip(&sources.keys).filter_map(|(cert, key)| read_pair(cert, key, property).err()).collect()
+}
+
 /// Parses a certificate chain and its private key, both as PEM.
 pub fn certified_key(cert: &[u8], key: &[u8]) -> Result<CertifiedKey, String> {
     pem::parse_pair(cert, key)
@@ -185,10 +191,10 @@ fn check_counts(sources: &CertificateSources, property: &str) -> Result<(), Stri
 
 fn read_pair(cert: &str, key: &str, property: &str) -> Result<CertifiedKey, String> {
     let chain = pem::fetch(cert)
-        .and_then(|text| pem::certificates(&text))
+        .and_then(|text| certificates(&text))
         .map_err(|why| format!("{property}ssl_cert: failed loading certificate from {}: {why}", pem::redacted(cert)))?;
     let private = pem::fetch(key)
-        .and_then(|text| pem::private_key(&text))
+        .and_then(|text| private_key(&text))
         .map_err(|why| format!("{property}ssl_cert_key: failed loading key from {}: {why}", pem::redacted(key)))?;
     pem::certified_key(chain, private)
         .map_err(|why| format!("{property}ssl_cert: failed loading certificate from {}: {why}", pem::redacted(cert)))

@@ -28,6 +28,7 @@ use crate::cluster::transport::Identity;
 use crate::cluster::transport::secret::ClusterSecret;
 use crate::counter::{Counters, ScanCursor};
 use crate::entity::Kind;
+use crate::listen::resolver;
 use crate::node::settings::Settings;
 use crate::node::settings::cluster::ClusterSettings;
 use crate::node::settings::database::Database;
@@ -329,7 +330,7 @@ async fn route_address(cluster: &ClusterSettings, listen: SocketAddr) -> Option<
 }
 
 async fn resolve(name: &str, port: u16) -> Option<SocketAddr> {
-    tokio::time::timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host((name, port))).await.ok()?.ok()?.next()
+    tokio::time::timeout(LOOKUP_TIMEOUT, resolver::addresses(name, port)).await.ok()?.ok()?.first().copied()
 }
 
 fn unix_ms() -> u64 {

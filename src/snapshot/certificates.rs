@@ -7,14 +7,13 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
 use uuid::Uuid;
 
 use crate::entity::ca_certificate::CaCertificate;
 use crate::entity::certificate::CertificatePairs;
 use crate::entity::secrets::Secrets;
 use crate::entity::sni::Sni;
-use crate::entity::{Entity, x509};
+use crate::entity::{Entity, pem, x509};
 use crate::listen::tls::by_name::CertificatesByName;
 use crate::listen::tls::certificate_set::sort_by_cost;
 use crate::listen::tls::certified_key;
@@ -97,9 +96,9 @@ pub(crate) fn authority(
         Ok(authority) => authority,
         Err(reason) => return (None, Some(reason)),
     };
-    match CertificateDer::from_pem_slice(authority.cert.as_bytes()) {
-        Ok(certificate) => (Some(certificate), None),
-        Err(error) => (None, Some(error.to_string().into())),
+    match pem::certificates(authority.cert.as_bytes()) {
+        Ok(certificates) => (certificates.into_iter().next(), None),
+        Err(reason) => (None, Some(reason.into())),
     }
 }
 

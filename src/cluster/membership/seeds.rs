@@ -10,6 +10,8 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use crate::listen::resolver;
+
 /// Interval between two DNS lookups while fewer than `PEERS_SUFFICIENT` peers are alive.
 const FEW_PEERS_LOOKUP_INTERVAL: Duration = Duration::from_secs(5);
 /// Interval between two DNS lookups, and between two attempts to dial the seeds, while enough peers are alive.
@@ -102,8 +104,8 @@ impl Seeds {
 /// Resolves all names and returns all their addresses. Failed lookups are logged.
 pub async fn look_up(names: Vec<String>) -> Vec<SocketAddr> {
     let each = names.into_iter().map(|name| async move {
-        match tokio::time::timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host(name.as_str())).await {
-            Ok(Ok(found)) => found.collect::<Vec<_>>(),
+        match tokio::time::timeout(LOOKUP_TIMEOUT, addresses(&name)).await {
+            Ok(Ok(found)) => found,
             Ok(Err(error)) => {
                 tracing::debug!(seed = name, %error, "cannot resolve cluster seed");
                 Vec::new()
@@ -115,6 +117,14 @@ pub async fn look_up(names: Vec<String>) -> Vec<SocketAddr> {
         }
     });
     futures_util::future::join_all(each).await.concat()
+}
+
+/// Resolves `HOST:PORT` or `[IPV6]:PORT`.
+async fn addresses(seed: &str) -> Result<Vec<SocketAddr>, String> {
+    let parts =
+        seed.rsplit_once(':').and_then(|(host, port)| Some((host.trim_matches(['[', ']']), port.parse().ok()?)));
+    let (host, port) = parts.ok_or("expected HOST:PORT")?;
+    resolver::addresses(host, port).await
 }
 
 #[cfg(test)]

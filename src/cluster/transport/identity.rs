@@ -24,7 +24,6 @@ use rcgen::{
 };
 use rustls::RootCertStore;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use rustls::sign::CertifiedKey;
 use x509_parser::extensions::GeneralName;
@@ -32,6 +31,7 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::cluster::transport::derivation::{RootKey, invalid_input};
 use crate::cluster::transport::secret::ClusterSecret;
+use crate::entity::pem;
 
 /// Start of an Ed25519 private key in PKCS#8 version 1 (RFC 8410). The 32 bytes of the key's seed follow.
 const ED25519_PREFIX: [u8; 16] = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
@@ -238,7 +238,7 @@ fn from_files(cert: &Path, key: &Path, authority: &Path, node_id: &str) -> io::R
             name.node
         )));
     }
-    let key = PrivateKeyDer::from_pem_slice(&read_file(key)?).map_err(io::Error::other)?;
+    let key = pem::private_key(&read_file(key)?).map_err(|reason| file_error(key, &reason))?;
     let mut roots = RootCertStore::empty();
     let mut cluster_ids = Vec::new();
     for root in certificates(authority)? {
@@ -257,10 +257,7 @@ fn from_files(cert: &Path, key: &Path, authority: &Path, node_id: &str) -> io::R
 }
 
 fn certificates(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
-    let text = read_file(path)?;
-    CertificateDer::pem_slice_iter(&text)
-        .collect::<Result<_, _>>()
-        .map_err(|error| file_error(path, &error.to_string()))
+    pem::certificates(&read_file(path)?).map_err(|reason| file_error(path, &reason))
 }
 
 fn read_file(path: &Path) -> io::Result<Vec<u8>> {

@@ -6,6 +6,7 @@ use rustls::RootCertStore;
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 
+use crate::entity::pem::certificates;
 use crate::listen::tls::pem;
 
 /// Returns a verifier that accepts certificates of the authorities in `source`: a path, PEM text, or base64-encoded
@@ -13,7 +14,7 @@ use crate::listen::tls::pem;
 pub fn client_verifier(source: &str, required: bool) -> Result<Arc<dyn ClientCertVerifier>, String> {
     let load = || {
         let mut authorities = RootCertStore::empty();
-        for certificate in pem::certificates(&pem::fetch(source)?)? {
+        for certificate in certificates(&pem::fetch(source)?)? {
             authorities.add(certificate).map_err(|error| error.to_string())?;
         }
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());

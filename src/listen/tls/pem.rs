@@ -5,13 +5,14 @@
 use std::path::Path;
 
 use base64::Engine;
-use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 
+use crate::entity::pem::{certificates, is_pem, private_key};
+
 /// Returns the PEM text that `value` contains or refers to.
 pub(super) fn fetch(value: &str) -> Result<Vec<u8>, String> {
-    if value.contains("-----BEGIN") {
+    if is_pem(value.as_bytes()) {
         return Ok(value.as_bytes().to_vec());
     }
     if Path::new(value).exists() {
@@ -19,21 +20,9 @@ pub(super) fn fetch(value: &str) -> Result<Vec<u8>, String> {
     }
     let packed: Vec<u8> = value.bytes().filter(|byte| !byte.is_ascii_whitespace()).collect();
     match base64::engine::general_purpose::STANDARD.decode(packed) {
-        Ok(text) if text.starts_with(b"-----BEGIN") => Ok(text),
+        Ok(text) if is_pem(&text) => Ok(text),
         _ => Err("neither an existing file nor PEM text".to_owned()),
     }
-}
-
-/// Returns the certificates in `text`, the server's own certificate first.
-pub(super) fn certificates(text: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
-    let chain: Vec<_> =
-        CertificateDer::pem_slice_iter(text).collect::<Result<_, _>>().map_err(|error| error.to_string())?;
-    if chain.is_empty() { Err("contains no certificate".to_owned()) } else { Ok(chain) }
-}
-
-/// Returns the first private key in `text`, in PKCS#8, PKCS#1 or SEC1 format.
-pub(super) fn private_key(text: &[u8]) -> Result<PrivateKeyDer<'static>, String> {
-    PrivateKeyDer::from_pem_slice(text).map_err(|_| "contains no private key".to_owned())
 }
 
 /// Parses a certificate chain and its private key, both as PEM.

@@ -6,6 +6,7 @@ use crate::node::command::command_line::Invocation;
 use crate::node::command::failure::CommandFailure;
 use crate::node::settings::Settings;
 use crate::node::settings::raw::{self, SettingsSources};
+use crate::proxy::upstream::node_resolver;
 
 /// Loads the settings with the options `--conf` and `--prefix`. The error contains only the first mistake.
 pub(crate) fn load(invocation: &Invocation) -> Result<Settings, CommandFailure> {
@@ -14,12 +15,15 @@ pub(crate) fn load(invocation: &Invocation) -> Result<Settings, CommandFailure> 
     load_from(file, prefix).map_err(|mut problems| CommandFailure::from(problems.swap_remove(0)))
 }
 
-/// Loads the settings. The error is the list of all mistakes, which is never empty.
+/// Loads the settings, and installs the resolver that they describe. The error is the list of all mistakes, which is never empty.
 pub(crate) fn load_from(file: Option<PathBuf>, prefix: Option<String>) -> Result<Settings, Vec<String>> {
     let (environment, mut problems) = raw::environment();
     let read_file = |path: &Path| std::fs::read(path);
     match Settings::load(&SettingsSources { environment, file, prefix, read_file: &read_file }) {
-        Ok(settings) if problems.is_empty() => Ok(settings),
+        Ok(settings) if problems.is_empty() => {
+            node_resolver::install(settings.proxy.upstream.dns.clone());
+            Ok(settings)
+        }
         Ok(_) => Err(problems),
         Err(more) => {
             problems.extend(more);

@@ -6,19 +6,20 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rustls::ClientConfig;
+use rustls::client::Resumption;
 use rustls::client::danger::ServerCertVerifier;
-use rustls::client::{Resumption, WebPkiServerVerifier};
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::{ClientConfig, RootCertStore};
+use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::TcpStream;
 use tokio::sync::OnceCell;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
+use crate::listen::certificate_verifier::{CertificateVerifier, TrustedCertificates, read_bundles};
 use crate::listen::no_verification::NoCertificateVerification;
+use crate::listen::resolver;
 use crate::node::outbound::{message, tunnel};
 use crate::plugin::tools::outbound::{OutboundError, RemoteServer, Security, StartTls};
 
@@ -45,8 +46,7 @@ pub(super) struct OutboundConnector {
 
 /// TLS configurations with and without certificate verification.
 struct TlsConnectors {
-    /// The error is the reason why no certificate can be verified: no certificate authority is trusted.
-    verified: Result<TlsConnector, String>,
+    verified: TlsConnector,
     unverified: TlsConnector,
 }
 
@@ -97,8 +97,7 @@ impl OutboundConnector {
             .map_err(|error| OutboundError::Invalid(format!("the server name of {remote}: {error}")))?;
         let failed = |reason: String| OutboundError::Handshake { remote: remote.to_string(), reason };
         let tls = self.tls().await.map_err(failed)?;
-        let tls =
-            if *verify { tls.verified.as_ref().map_err(|reason| failed(reason.clone()))? } else { &tls.unverified };
+        let tls = if *verify { &tls.verified } else { &tls.unverified };
         Ok(Box::new(tls.connect(name, stream).await.map_err(|error| failed(error.to_string()))?))
     }
 
@@ -115,23 +114,24 @@ impl OutboundConnector {
 }
 
 impl TlsConnectors {
-    /// Loads the certificate authorities of the system and of `bundles`. Fails if a bundle cannot be read. If the
-    /// system has no authorities, only calls that verify certificates fail.
+    /// Loads the certificate authorities of the system and of `bundles`. Fails if a bundle cannot be read.
     fn new(bundles: &[PathBuf]) -> Result<Self, String> {
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        let roots = Arc::new(roots(bundles)?);
-        let verified = WebPkiServerVerifier::builder_with_provider(roots, provider.clone()).build();
-        let verified = verified.map_err(|error| error.to_string()).and_then(|verifier| tls(&provider, verifier));
-        Ok(Self { verified, unverified: tls(&provider, Arc::new(NoCertificateVerification::new(provider.clone())))? })
+        let trusted = TrustedCertificates::of_system_and(read_bundles(bundles)?);
+        let verifier = CertificateVerifier::new(trusted, provider.signature_verification_algorithms);
+        Ok(Self {
+            verified: tls(&provider, Arc::new(verifier))?,
+            unverified: tls(&provider, Arc::new(NoCertificateVerification::new(provider.clone())))?,
+        })
     }
 }
 
 /// Resolves `host` to between one and `ADDRESSES_MAX` addresses. `named` is the server's name in errors.
 pub(super) async fn addresses(host: &str, port: u16, named: &str) -> Result<Vec<SocketAddr>, OutboundError> {
     let unresolved = |reason: String| OutboundError::Resolve { remote: named.to_owned(), reason };
-    let found = lookup_host((host, port)).await.map_err(|error| unresolved(error.to_string()))?;
-    let found: Vec<_> = found.take(ADDRESSES_MAX).collect();
-    if found.is_empty() { Err(unresolved("the name has no address".to_owned())) } else { Ok(found) }
+    let mut found = resolver::addresses(host, port).await.map_err(unresolved)?;
+    found.truncate(ADDRESSES_MAX);
+    Ok(found)
 }
 
 /// Connects to the server or its proxy, at the first address that accepts. If none does, returns the last error.
@@ -161,17 +161,4 @@ fn tls(provider: &Arc<CryptoProvider>, verifier: Arc<dyn ServerCertVerifier>) ->
         .with_no_client_auth();
     config.resumption = Resumption::in_memory_sessions(SESSIONS_MAX);
     Ok(TlsConnector::from(Arc::new(config)))
-}
-
-/// Returns the certificate authorities of the system and of `bundles`.
-fn roots(bundles: &[PathBuf]) -> Result<RootCertStore, String> {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    for bundle in bundles {
-        let certificates = CertificateDer::pem_file_iter(bundle).and_then(Iterator::collect::<Result<Vec<_>, _>>);
-        let certificates =
-            certificates.map_err(|error| format!("cannot read certificates from {}: {error}", bundle.display()))?;
-        roots.add_parsable_certificates(certificates);
-    }
-    Ok(roots)
 }

@@ -13,8 +13,8 @@ use aws_lc_rs::signature::{
     RsaPublicKeyComponents,
 };
 
-use crate::entity::jwt_secret::JwtSecret;
-use crate::entity::x509::{self, PublicKeyValue};
+use crate::entity::jwt_secret::{self, JwtSecret};
+use crate::entity::x509::PublicKeyValue;
 use crate::plugin::lenient_base64::{self, URL_SAFE};
 
 /// The key of one credential.
@@ -66,7 +66,7 @@ impl VerificationKey {
         let algorithm = credential.algorithm.as_deref().unwrap_or("HS256");
         let hmac = |algorithm| Some(KeyMaterial::Secret(HmacSecret::new(algorithm, credential.secret.as_deref()?)));
         let public_key = |parse: fn(PublicKeyValue) -> Option<ParsedPublicKey>| {
-            let value = x509::public_key(credential.rsa_public_key.as_deref()?).ok()?;
+            let value = jwt_secret::public_key(credential.rsa_public_key.as_deref()?)?;
             Some(KeyMaterial::PublicKey(Box::new(parse(value)?)))
         };
         let material = match algorithm {

@@ -4,7 +4,6 @@
 //! only the cache of resolved names.
 
 pub mod body_source;
-mod certificate_verifier;
 mod connect;
 pub mod connection_count;
 mod connection_key;
@@ -15,6 +14,7 @@ pub mod edited_destinations;
 pub mod failure;
 mod http1;
 pub mod monitor;
+pub(crate) mod node_resolver;
 pub mod options;
 pub mod origin;
 mod pool;

@@ -7,21 +7,19 @@
 
 use std::cell::RefCell;
 use std::io;
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, LazyLock};
+use std::path::PathBuf;
+use std::sync::Arc;
 
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use rustls::ClientConfig;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
 use rustls::sign::SingleCertAndKey;
 
 use crate::entity::service::TlsSans;
+use crate::listen::certificate_verifier::{CertificateVerifier, TrustedCertificates, read_bundles};
 use crate::listen::no_verification::NoCertificateVerification;
-use crate::proxy::upstream::certificate_verifier::{CertificateVerifier, TrustedCertificates};
 use crate::proxy::upstream::options::UpstreamTlsDefaults;
 use crate::snapshot::upstream_tls::UpstreamTls;
 
@@ -30,13 +28,6 @@ use crate::snapshot::upstream_tls::UpstreamTls;
 const DEFAULT_DEPTH: u32 = 1;
 /// Maximum number of cached configurations. At the limit, all are dropped and created again on use.
 const CONFIGS_MAX: usize = 1_024;
-
-/// The CA certificates of the system. Read once for all threads, because there are hundreds of files.
-static SYSTEM_CERTIFICATES: LazyLock<Arc<TrustedCertificates>> = LazyLock::new(|| {
-    let mut trusted = TrustedCertificates::none();
-    trusted.add(rustls_native_certs::load_native_certs().certs);
-    Arc::new(trusted)
-});
 
 /// The TLS client configurations of one worker, created on first use. Each keeps session tickets, so that later
 /// handshakes are shorter.
@@ -53,10 +44,7 @@ impl TlsClientConfigs {
     /// Reads the system's CA certificates and the PEM files `bundles`. An unreadable file in `bundles` is an error;
     /// invalid CA certificates of the system are skipped. `defaults` apply to services without settings of their own.
     pub(super) fn new(bundles: &[PathBuf], defaults: &UpstreamTlsDefaults) -> io::Result<Self> {
-        let mut trusted = Arc::clone(&SYSTEM_CERTIFICATES);
-        for bundle in bundles {
-            Arc::make_mut(&mut trusted).add(read_certificates(bundle)?);
-        }
+        let trusted = TrustedCertificates::of_system_and(read_bundles(bundles).map_err(io::Error::other)?);
         Ok(Self {
             provider: Arc::new(rustls::crypto::aws_lc_rs::default_provider()),
             defaults: defaults.clone(),
@@ -115,10 +103,4 @@ impl TlsClientConfigs {
             algorithms: self.provider.signature_verification_algorithms,
         }
     }
-}
-
-fn read_certificates(bundle: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
-    let certificates = CertificateDer::pem_file_iter(bundle).and_then(Iterator::collect::<Result<Vec<_>, _>>);
-    certificates
-        .map_err(|error| io::Error::other(format!("cannot read certificates from {}: {error}", bundle.display())))
 }

@@ -5,18 +5,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use rustls::{ClientConfig, DigitallySignedStruct, SignatureScheme};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::task::AbortHandle;
 use tokio_postgres::config::SslMode;
 use tokio_postgres::{AsyncMessage, Client, Config};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
+use crate::entity::pem;
+use crate::listen::certificate_verifier::{CertificateVerifier, TrustedCertificates};
+use crate::listen::resolver;
 use crate::store::StoreError;
 use crate::store::postgres::error::{PostgresError, within};
 use crate::store::postgres::fingerprints::RevisionFingerprints;
@@ -33,6 +34,7 @@ const IDLE_MAX: Duration = Duration::from_secs(240);
 /// Opens connections.
 pub struct PostgresConnector {
     pub(super) options: PostgresOptions,
+    /// The connection parameters without the server's addresses.
     config: Config,
     tls: MakeRustlsConnect,
     /// Whether the schema was checked and fits this program. It is then not checked again: during a deployment, newer
@@ -68,8 +70,6 @@ impl PostgresConnector {
     pub fn new(options: PostgresOptions) -> Result<Self, StoreError> {
         let mut config = Config::new();
         config
-            .host(&options.host)
-            .port(options.port)
             .user(&options.user)
             .dbname(&options.database)
             .application_name("tidegate")
@@ -102,8 +102,9 @@ impl PostgresConnector {
         &self,
         receive: impl Fn(&str) + Send + 'static,
     ) -> Result<PostgresConnection, PostgresError> {
+        let config = self.config_with_addresses().await?;
         // The driver tries several addresses in turn, each with its own time limit.
-        let connecting = self.config.connect(self.tls.clone());
+        let connecting = config.connect(self.tls.clone());
         let (client, mut driver) = within(self.options.timeout * 2, connecting).await?;
         let driver = tokio::spawn(async move {
             while let Some(message) = poll_fn(|context| driver.poll_message(context)).await {
@@ -119,6 +120,21 @@ impl PostgresConnector {
         });
         let now = Instant::now();
         Ok(PostgresConnection { client, driver: driver.abort_handle(), opened_at: now, released_at: now })
+    }
+
+    /// Returns the connection parameters with the current addresses of the server.
+    async fn config_with_addresses(&self) -> Result<Config, PostgresError> {
+        let (PostgresOptions { host, port, timeout, .. }, mut config) = (&self.options, self.config.clone());
+        if host.starts_with('/') {
+            config.host(host).port(*port);
+            return Ok(config);
+        }
+        let resolved = tokio::time::timeout(*timeout, resolver::addresses(host, *port)).await;
+        let resolved = resolved.unwrap_or_else(|_| Err("timeout".to_owned()));
+        for address in resolved.map_err(|why| PostgresError::unavailable(format!("cannot resolve {host}: {why}")))? {
+            config.host(host).hostaddr(address.ip()).port(address.port());
+        }
+        Ok(config)
     }
 
     /// Opens a connection and checks the schema, unless an earlier check succeeded.
@@ -211,10 +227,7 @@ impl Drop for PostgresConnection {
 fn tls(options: &PostgresOptions) -> Result<ClientConfig, String> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let verifier: Arc<dyn ServerCertVerifier> = if options.ssl && options.ssl_verify {
-        let trusted_certificates = Arc::new(trusted_certificates(options)?);
-        WebPkiServerVerifier::builder_with_provider(trusted_certificates, provider.clone())
-            .build()
-            .map_err(|error| format!("cannot verify the database's certificate: {error}"))?
+        Arc::new(CertificateVerifier::new(trusted_certificates(options)?, provider.signature_verification_algorithms))
     } else {
         Arc::new(AcceptAnyCertificate(provider.clone()))
     };
@@ -228,16 +241,11 @@ fn tls(options: &PostgresOptions) -> Result<ClientConfig, String> {
 }
 
 /// Returns the trusted certificates of the system and of the options. Unreadable ones of the system are skipped.
-fn trusted_certificates(options: &PostgresOptions) -> Result<RootCertStore, String> {
-    let mut store = RootCertStore::empty();
-    store.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    for bundle in &options.roots {
-        for certificate in CertificateDer::pem_slice_iter(bundle) {
-            let certificate = certificate.map_err(|error| format!("cannot read a trusted certificate: {error}"))?;
-            store.add(certificate).map_err(|error| format!("cannot use a trusted certificate: {error}"))?;
-        }
-    }
-    Ok(store)
+fn trusted_certificates(options: &PostgresOptions) -> Result<Arc<TrustedCertificates>, String> {
+    let bundles = options.roots.iter().filter(|bundle| !bundle.trim_ascii().is_empty());
+    let certificates = bundles.map(|bundle| pem::certificates(bundle)).collect::<Result<Vec<_>, _>>();
+    let certificates = certificates.map_err(|why| format!("cannot read a trusted certificate: {why}"))?;
+    Ok(TrustedCertificates::of_system_and(certificates.concat()))
 }
 
 /// Accepts any server certificate: `pg_ssl` without `pg_ssl_verify`. Handshake signatures are still verified.

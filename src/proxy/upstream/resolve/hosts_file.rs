@@ -6,6 +6,8 @@ use std::path::Path;
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 
+use crate::entity::saved_text;
+
 /// Addresses by host name in lower case.
 #[derive(Default)]
 pub(super) struct HostsFile(HashMap<Box<str>, Vec<IpAddr>, RandomState>);
@@ -13,8 +15,9 @@ pub(super) struct HostsFile(HashMap<Box<str>, Vec<IpAddr>, RandomState>);
 impl HostsFile {
     /// Reads the file. Without it, all names are queried.
     pub(super) fn read(path: &Path) -> Self {
-        match std::fs::read_to_string(path) {
-            Ok(text) => Self::parse(&text),
+        match std::fs::read(path) {
+            // Comments may have any encoding.
+            Ok(bytes) => Self::parse(&saved_text::read(&bytes).unwrap_or_else(|_| String::from_utf8_lossy(&bytes))),
             Err(error) => {
                 tracing::warn!(file = %path.display(), %error, "cannot read the hosts file");
                 Self::default()

@@ -1,11 +1,12 @@
-//! Verifies the certificates of upstreams: the chain, the time, and the name.
+//! Verifies the certificates of all servers that the node calls: upstreams, the servers of plugins, and PostgreSQL.
 //!
 //! As in Kong, a certificate that is itself trusted needs no authority, and a host name may be in the common name if
 //! the certificate has no alternative DNS name.
 
 use std::collections::HashSet;
 use std::fmt;
-use std::sync::Arc;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, LazyLock};
 
 use aws_lc_rs::digest::{SHA256, digest};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -17,23 +18,40 @@ use rustls::{CertificateError, DigitallySignedStruct, RootCertStore, SignatureSc
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
+use crate::entity::pem;
 use crate::entity::service::TlsSans;
 
-/// Trusted certificates. Each can sign certificates of upstreams or be one itself.
+/// The certificate authorities of the system. Read once for all threads, because there are hundreds of files.
+static SYSTEM_CERTIFICATES: LazyLock<Arc<TrustedCertificates>> = LazyLock::new(|| {
+    let mut trusted = TrustedCertificates::none();
+    trusted.add(rustls_native_certs::load_native_certs().certs);
+    Arc::new(trusted)
+});
+
+/// Trusted certificates. Each can sign certificates of servers or be one itself.
 #[derive(Clone)]
-pub(super) struct TrustedCertificates {
+pub(crate) struct TrustedCertificates {
     authorities: RootCertStore,
     /// SHA-256 of each certificate. A server may present one of them as its own.
     digests: HashSet<Vec<u8>>,
 }
 
 impl TrustedCertificates {
-    pub(super) fn none() -> Self {
+    pub(crate) fn none() -> Self {
         Self { authorities: RootCertStore::empty(), digests: HashSet::new() }
     }
 
+    /// Returns the certificate authorities of the system, and `more`.
+    pub(crate) fn of_system_and(more: Vec<CertificateDer<'static>>) -> Arc<Self> {
+        let mut trusted = Arc::clone(&SYSTEM_CERTIFICATES);
+        if !more.is_empty() {
+            Arc::make_mut(&mut trusted).add(more);
+        }
+        trusted
+    }
+
     /// Adds certificates. Invalid ones are skipped.
-    pub(super) fn add(&mut self, certificates: impl IntoIterator<Item = CertificateDer<'static>>) {
+    pub(crate) fn add(&mut self, certificates: impl IntoIterator<Item = CertificateDer<'static>>) {
         for certificate in certificates {
             self.digests.insert(digest(&SHA256, &certificate).as_ref().to_vec());
             self.authorities.add_parsable_certificates([certificate]);
@@ -41,17 +59,34 @@ impl TrustedCertificates {
     }
 }
 
-/// Verifies the certificates of upstreams with one set of options.
-pub(super) struct CertificateVerifier {
-    pub(super) trusted: Arc<TrustedCertificates>,
-    /// Maximum number of intermediate certificates between the upstream's certificate and the authority.
-    pub(super) depth: usize,
+/// Returns the certificates in PEM files. The error names the file.
+pub(crate) fn read_bundles(bundles: &[PathBuf]) -> Result<Vec<CertificateDer<'static>>, String> {
+    let read = |path: &Path| match std::fs::read(path).map_err(|error| error.to_string())? {
+        // Containers mount an empty file where a bundle is optional.
+        file if file.trim_ascii().is_empty() => Ok(Vec::new()),
+        file => pem::certificates(&file),
+    };
+    let named =
+        |path: &PathBuf| read(path).map_err(|why| format!("cannot read certificates from {}: {why}", path.display()));
+    Ok(bundles.iter().map(named).collect::<Result<Vec<_>, _>>()?.concat())
+}
+
+/// Verifies the certificates of servers with one set of options.
+pub(crate) struct CertificateVerifier {
+    pub(crate) trusted: Arc<TrustedCertificates>,
+    /// Maximum number of intermediate certificates between the server's certificate and the authority.
+    pub(crate) depth: usize,
     /// Names that are accepted in place of the server name.
-    pub(super) names: TlsSans,
-    pub(super) algorithms: WebPkiSupportedAlgorithms,
+    pub(crate) names: TlsSans,
+    pub(crate) algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl CertificateVerifier {
+    /// Returns a verifier for chains of any length, which accepts only the server name.
+    pub(crate) fn new(trusted: Arc<TrustedCertificates>, algorithms: WebPkiSupportedAlgorithms) -> Self {
+        Self { trusted, depth: usize::MAX, names: TlsSans::default(), algorithms }
+    }
+
     /// Checks that the certificate is trusted itself, or that a trusted authority has issued it.
     fn verify_chain(
         &self,
@@ -62,7 +97,7 @@ impl CertificateVerifier {
         if self.trusted.digests.contains(digest(&SHA256, end_entity).as_ref()) {
             return verify_time(end_entity, now);
         }
-        // Upstreams send their chain in order, so the certificates that are cut off could only lengthen the chain.
+        // Servers send their chain in order, so the certificates that are cut off could only lengthen the chain.
         let intermediates = &intermediates[..self.depth.min(intermediates.len())];
         let certificate = ParsedCertificate::try_from(end_entity)?;
         let authorities = &self.trusted.authorities;
