@@ -50,7 +50,7 @@ pub(crate) fn plan<'a>(entities: EntityApi<'a>, body: &[u8]) -> Result<PlannedWr
 /// Executes all operations on the draft. If one fails, all changes are removed from the draft, and the response has the
 /// status of the failed operation.
 fn execute_all(entities: EntityApi<'_>, operations: Vec<Operation>, draft: &mut Draft<'_>) -> Reply {
-    let mut results = Vec::with_capacity(operations.len());
+    let (mut results, mut notices) = (Vec::with_capacity(operations.len()), Vec::new());
     for (index, operation) in operations.into_iter().enumerate() {
         pace::yield_point();
         let name = format!("{} {}", operation.method, operation.path);
@@ -60,9 +60,10 @@ fn execute_all(entities: EntityApi<'_>, operations: Vec<Operation>, draft: &mut 
             draft.reset();
             return failed(index, &name, status, &body);
         }
+        notices.extend(reply::notices(&reply).map(|notice| format!("operation {index}: {notice}")));
         results.push(json!({ "status": status.as_u16(), "body": body }));
     }
-    reply::ok(&results)
+    reply::with_notices(reply::ok(&results), &notices)
 }
 
 /// Returns the response if the operation at `index` failed with `status` and `body`.

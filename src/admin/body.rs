@@ -17,7 +17,7 @@ use crate::admin::reply::{self, Reply};
 use crate::entity::bounded_tree::TreeReader;
 use crate::entity::form::{self, FormPairs};
 use crate::entity::plugin_declaration::Plugins;
-use crate::entity::{Doc, Kind};
+use crate::entity::{Doc, Kind, saved_text};
 use crate::pace;
 
 /// Memory that the parsed JSON of an entity may take, in bytes for each byte of the text and in addition to
@@ -77,19 +77,14 @@ impl ParsedBody {
     pub(crate) async fn read(media: MediaType, headers: &HeaderMap, body: Bytes) -> Result<Self, BodyError> {
         let pairs = match media {
             MediaType::Nothing => return Ok(Self::default()),
-            MediaType::Json | MediaType::Yaml => return Self::of_json(&body, TREE_BYTES_PER_BYTE),
+            MediaType::Json | MediaType::Yaml => return Ok(Self::of_doc(json_object(&body, TREE_BYTES_PER_BYTE)?)),
             MediaType::Form => urlencoded(&body)?,
             MediaType::Multipart => multipart(headers, body).await?,
         };
         Ok(Self { doc: form::expand(pairs).map_err(BodyError::Form)?, is_form: true })
     }
 
-    /// Parses a JSON object into a tree that takes up to `bytes_per_byte` bytes for each byte of the text (`json`).
-    pub(crate) fn of_json(body: &[u8], bytes_per_byte: usize) -> Result<Self, BodyError> {
-        Ok(Self { doc: json_object(body, bytes_per_byte)?, is_form: false })
-    }
-
-    /// Creates the body of a request that is part of a batch.
+    /// Creates a body from a JSON object, for example for a request that is part of a batch.
     pub(crate) fn of_doc(doc: Doc) -> Self {
         Self { doc, is_form: false }
     }
@@ -146,7 +141,8 @@ fn json_object(body: &[u8], bytes_per_byte: usize) -> Result<Doc, BodyError> {
 /// each byte of the text.
 pub(crate) fn json(body: &[u8], bytes_per_byte: usize) -> Result<Value, BodyError> {
     let reader = TreeReader::new(TREE_BYTES_MIN + bytes_per_byte * body.len());
-    let mut document = serde_json::Deserializer::from_reader(pace::yielding_reader(body));
+    let text = saved_text::decode(body).map_err(|_| BodyError::Json)?;
+    let mut document = serde_json::Deserializer::from_reader(pace::yielding_reader(text.as_bytes()));
     let parsed = reader.read(&mut document).and_then(|value| document.end().map(|()| value));
     parsed.map_err(|_| if reader.is_exhausted() { BodyError::TooManyValues } else { BodyError::Json })
 }
@@ -177,8 +173,15 @@ async fn multipart(headers: &HeaderMap, body: Bytes) -> Result<FormPairs, BodyEr
             return Err(BodyError::TooManyArguments);
         }
         let Some(name) = part.name().map(str::to_owned) else { continue };
-        let value = part.bytes().await.map_err(broken)?;
-        pairs.push((name, String::from_utf8_lossy(&value).into_owned()));
+        let is_file = part.file_name().is_some();
+        let bytes = part.bytes().await.map_err(broken)?;
+        let value = match is_file {
+            true => {
+                saved_text::decode(&bytes).map_err(|why| BodyError::Form(format!("the file in '{name}': {why}")))?
+            }
+            false => String::from_utf8_lossy(&bytes),
+        };
+        pairs.push((name, value.into_owned()));
     }
     Ok(pairs)
 }

@@ -14,12 +14,11 @@ use http::{Response, StatusCode};
 use serde_json::{Value, json};
 use tidegate_proto::Revision;
 
-use crate::admin::body::{MediaType, ParsedBody};
+use crate::admin::body::{BodyError, MediaType, ParsedBody};
 use crate::admin::handles::AdminHandles;
 use crate::admin::query::{QueryArguments, is_on};
 use crate::admin::reply::{self, Reply};
-use crate::entity::bounded_tree::LIST_BYTES_PER_BYTE;
-use crate::entity::declarative::{self, LoadedConfig};
+use crate::entity::declarative::{self, JsonProblem, LoadedConfig, Outline};
 use crate::entity::plugin_declaration::Plugins;
 use crate::entity::write::present_for_export;
 use crate::entity::{Doc, Entity};
@@ -45,7 +44,7 @@ pub(crate) struct ConfigLoader {
 /// A configuration as the client sent it.
 enum Submission {
     /// A declarative configuration that was the JSON body of the request.
-    Document(Doc),
+    Document(Outline),
     /// A declarative configuration as YAML or JSON text.
     Text(Bytes),
 }
@@ -104,21 +103,23 @@ impl ConfigLoader {
             Err(reply) => return reply,
         };
         let hash = match &submission {
-            Submission::Document(doc) => hash_of_document(doc),
+            Submission::Document(outline) => hashed(|out| outline.write_content(out)),
             Submission::Text(text) => hash_of_parts([text]),
         };
         if arguments.check_hash && self.hash(&handles.ledger) == hash {
             return reply::empty(StatusCode::NOT_MODIFIED);
         }
-        let checked = match submission {
-            Submission::Document(doc) => declarative::check(doc, &handles.plugins, now_s),
-            Submission::Text(text) => declarative::load(&text, &handles.plugins, now_s),
+        let outline = match submission {
+            Submission::Document(outline) => Ok(outline),
+            Submission::Text(text) => Outline::of_file(&text),
         };
-        match checked {
-            Ok(loaded) => {
+        match outline.and_then(|outline| outline.check(&handles.plugins, now_s)) {
+            Ok((loaded, mut warnings)) => {
+                warnings.iter().for_each(|warning| tracing::warn!("declarative configuration: {warning}"));
+                warnings.extend(loaded.warnings(&handles.plugins));
                 if query.is_on("dry_run") {
                     let reply = reply::created(entities_by_id(&loaded.entities(), &handles.plugins));
-                    return reply::with_dry_run(reply);
+                    return reply::with_notices(reply::with_dry_run(reply), &warnings);
                 }
                 let replaced = self.replace(handles, &loaded, hash).await;
                 pace::drop_all(loaded.checked);
@@ -131,7 +132,7 @@ impl ConfigLoader {
                 // Wait for the snapshot, so that requests which the client sends after this response use the new
                 // configuration.
                 handles.live.wait_for(revision).await;
-                reply::with_revision(reply, revision)
+                reply::with_notices(reply::with_revision(reply, revision), &warnings)
             }
             Err(invalid) => reply::json(StatusCode::BAD_REQUEST, &invalid.body(arguments.flatten_errors)),
         }
@@ -167,16 +168,27 @@ async fn submission(
     if media == MediaType::Yaml || body.is_empty() {
         return if body.is_empty() { Err(nothing()) } else { Ok((Submission::Text(body), arguments)) };
     }
-    let input = match media {
-        MediaType::Json => ParsedBody::of_json(&body, LIST_BYTES_PER_BYTE),
-        _ => ParsedBody::read(media, headers, body.clone()).await,
+    let mut outline = match media {
+        MediaType::Json => match Outline::of_json(&body) {
+            Ok(outline) => outline,
+            // As in Kong, an empty array counts as an empty object.
+            Err(JsonProblem::NoObject) if body.trim_ascii() == b"[]" => Outline::default(),
+            Err(JsonProblem::Syntax | JsonProblem::NoObject) => return Err(BodyError::Json.reply()),
+            Err(JsonProblem::TooManyValues) => return Err(BodyError::TooManyValues.reply()),
+        },
+        _ => {
+            let form = ParsedBody::read(media, headers, body.clone()).await.map_err(|error| error.reply())?;
+            Outline::of_doc(form.into_doc()).map_err(|invalid| reply::bad_request(&invalid.message()))?
+        }
     };
-    let input = input.map_err(|error| error.reply())?;
-    let mut doc = input.into_doc();
-    arguments.check_hash |= take_flag(&mut doc, "check_hash");
-    arguments.flatten_errors |= take_flag(&mut doc, "flatten_errors");
-    let submission = match doc.remove("config") {
-        _ if doc.contains_key("_format_version") => Submission::Document(doc),
+    arguments.check_hash |= take_flag(&mut outline.members, "check_hash");
+    arguments.flatten_errors |= take_flag(&mut outline.members, "flatten_errors");
+    let submission = match outline.members.remove("config") {
+        _ if outline.members.contains_key("_format_version") => Submission::Document(outline),
+        // The parser of forms has replaced the bytes that are not UTF-8.
+        Some(Value::String(text)) if media == MediaType::Form && text.contains(char::REPLACEMENT_CHARACTER) => {
+            return Err(reply::bad_request("the argument 'config' is not UTF-8 text: save the file as UTF-8"));
+        }
         Some(Value::String(text)) => Submission::Text(Bytes::from(text)),
         // The body itself is the text, also if it is a form.
         _ => Submission::Text(body),
@@ -227,11 +239,6 @@ fn busy() -> Reply {
 /// Returns the hash of all parts, joined without a separator.
 fn hash_of_parts(parts: impl IntoIterator<Item: AsRef<[u8]>>) -> String {
     hashed(|out| parts.into_iter().try_for_each(|part| out.write_all(part.as_ref())))
-}
-
-/// Returns the hash of a document's JSON text without building the whole text in memory.
-fn hash_of_document(doc: &Doc) -> String {
-    hashed(|out| serde_json::to_writer(out, doc).map_err(io::Error::from))
 }
 
 /// Returns the hash of the bytes that `write` writes. Yields the CPU to requests at regular intervals.

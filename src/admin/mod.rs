@@ -33,7 +33,7 @@ mod reply_stream;
 mod schemas;
 mod server;
 mod service;
-mod status;
+pub(crate) mod status;
 mod tags;
 mod tail;
 mod token;

@@ -19,6 +19,9 @@ pub(crate) type Reply = Response<Bytes>;
 /// Response header with the revision that contains the write: `EPOCH.NUMBER`.
 pub(crate) const REVISION: HeaderName = HeaderName::from_static("x-tidegate-revision");
 
+/// Maximum length in bytes of the header `Warning`. Proxies refuse response heads from 4 KiB on.
+const WARNING_BYTES_MAX: usize = 3_000;
+
 /// Response header of a write with `?dry_run=1`, which changed nothing.
 const DRY_RUN: HeaderName = HeaderName::from_static("x-tidegate-dry-run");
 
@@ -110,14 +113,31 @@ pub(crate) fn with_dry_run(mut reply: Reply) -> Reply {
     reply
 }
 
-/// Adds a `Warning` header (RFC 7234) for each notice about an accepted write.
-pub(crate) fn with_notices(mut reply: Reply, notices: &[&str]) -> Reply {
-    for notice in notices {
-        if let Ok(value) = HeaderValue::try_from(format!("299 tidegate \"{notice}\"")) {
-            reply.headers_mut().append(WARNING, value);
+/// Adds the notices about an accepted write to the header `Warning` (RFC 7234). They share one line, because many clients
+/// show only the first. Notices beyond `WARNING_BYTES_MAX` are only counted.
+pub(crate) fn with_notices(mut reply: Reply, notices: &[impl AsRef<str>]) -> Reply {
+    let member = |text: &str| {
+        let text: String = text.chars().take(WARNING_BYTES_MAX / 4).collect();
+        format!("299 tidegate \"{}\"", text.as_bytes().escape_ascii().to_string().replace("\\'", "'"))
+    };
+    let mut members = Vec::new();
+    for (at, notice) in notices.iter().enumerate() {
+        members.push(member(notice.as_ref()));
+        if members.iter().map(String::len).sum::<usize>() > WARNING_BYTES_MAX {
+            members[at] = member(&format!("{} more warnings", notices.len() - at));
+            break;
         }
     }
+    if let Some(value) = HeaderValue::try_from(members.join(", ")).ok().filter(|value| !value.is_empty()) {
+        reply.headers_mut().append(WARNING, value);
+    }
     reply
+}
+
+/// Returns the notices that `with_notices` has added to a response.
+pub(crate) fn notices(reply: &Reply) -> impl Iterator<Item = &str> {
+    let line = reply.headers().get(WARNING).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    line.split("299 tidegate \"").skip(1).map(|member| member.trim_end_matches([',', ' ', '"']))
 }
 
 pub(crate) fn rejected(rejection: &Rejection) -> Reply {

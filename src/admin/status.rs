@@ -39,6 +39,9 @@ pub(crate) struct StatusApi {
     pub is_private: bool,
 }
 
+/// Why a node without a database is not ready while it has no entities.
+pub(crate) const EMPTY_CONFIGURATION: &str = "no configuration available (empty configuration present)";
+
 impl AdminService for StatusApi {
     fn header_options(&self) -> &AdminHeaderOptions {
         &self.header_options
@@ -96,7 +99,7 @@ impl StatusApi {
             return Some("draining");
         }
         if declarative && self.loader.is_empty(&self.handles.ledger) {
-            return Some("no configuration available (empty configuration present)");
+            return Some(EMPTY_CONFIGURATION);
         }
         match self.handles.is_proxy_open.load(Ordering::Acquire) {
             true => None,

@@ -71,6 +71,16 @@ impl TreeReader {
         self.repeated.into_inner()
     }
 
+    /// Returns a reader of one value below the root.
+    pub(super) fn value(&self) -> impl for<'de> DeserializeSeed<'de, Value = Value> {
+        Node { reader: self, is_root: false }
+    }
+
+    /// Subtracts the memory of a member, without its value, in an object that has `before` members so far.
+    pub(super) fn charge_member<E: de::Error>(&self, name: &str, before: usize) -> Result<(), E> {
+        self.charge(name.len() + STRING_BYTES + if before >= MEMBERS_INCLUDED { MEMBER_BYTES } else { 0 })
+    }
+
     /// Subtracts `bytes` from the remaining memory. Returns an error if less memory remains.
     fn charge<E: de::Error>(&self, bytes: usize) -> Result<(), E> {
         match self.remaining.get().checked_sub(bytes) {
@@ -168,8 +178,7 @@ impl<'de> Visitor<'de> for Node<'_> {
         self.reader.charge(OBJECT_BYTES)?;
         let mut doc = Doc::new();
         while let Some(name) = members.next_key::<String>()? {
-            let further = if doc.len() >= MEMBERS_INCLUDED { MEMBER_BYTES } else { 0 };
-            self.reader.charge(name.len() + STRING_BYTES + further)?;
+            self.reader.charge_member(&name, doc.len())?;
             if doc.contains_key(&name) {
                 self.add_repeated(&name)?;
             }

@@ -73,6 +73,8 @@ pub struct Declaration {
     /// Returns warnings about parts of a valid document that have no effect in this version. Printable ASCII without
     /// quotation marks, because the texts are sent in a `Warning` header.
     pub notices: Option<fn(&Doc) -> Vec<&'static str>>,
+    /// Returns warnings about tags that are almost those which have an effect. Unlike `notices`, they quote the tag.
+    pub tag_warnings: Option<fn(&Doc) -> Vec<String>>,
     /// Why no entity of this kind can be written. Such a kind is declared only because clients list it.
     pub unsupported: Option<&'static str>,
     /// Other names of the kind's list in declarative files.

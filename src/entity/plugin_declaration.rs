@@ -1,6 +1,9 @@
 //! `PluginDeclaration`: a plugin's name, priority and configuration fields. Entities of the kind `plugins` are
 //! validated against the declaration of the plugin that they name.
 
+use std::fmt;
+use std::sync::Arc;
+
 use crate::entity::check;
 use crate::entity::declare::{DocumentRule, FieldMatch, RecordSchema};
 use crate::entity::doc::Doc;
@@ -89,6 +92,14 @@ pub struct Plugins {
     policy: UnsupportedPlugins,
     /// Kinds whose declaration depends on the settings of this node, such as `routes` on the router flavor.
     kinds: Vec<Kind>,
+    /// Names in the setting `plugins` that are not plugins of this program.
+    absent: Vec<String>,
+    config_review: Option<Arc<dyn ConfigReview>>,
+}
+
+/// Finds the parts of valid plugin configs that the settings of the node keep from working.
+pub(crate) trait ConfigReview: fmt::Debug + Send + Sync + std::panic::RefUnwindSafe {
+    fn warnings(&self, plugin: &str, config: &Doc) -> Vec<String>;
 }
 
 impl Plugins {
@@ -122,6 +133,30 @@ impl Plugins {
         self.kinds.retain(|other| *other != kind);
         self.kinds.push(kind);
         self
+    }
+
+    /// Sets the names that the setting `plugins` lists although this program has no such plugins.
+    pub(crate) fn with_absent(self, absent: Vec<String>) -> Self {
+        Self { absent, ..self }
+    }
+
+    pub(crate) fn with_review(self, review: Arc<dyn ConfigReview>) -> Self {
+        Self { config_review: Some(review), ..self }
+    }
+
+    /// Returns the error text for a plugin that the setting `plugins` lists although this program does not have it.
+    pub(crate) fn absence(&self, name: &str) -> Option<String> {
+        self.absent.iter().any(|absent| absent == name).then(|| {
+            format!(
+                "plugin '{name}' not enabled; the setting 'plugins' lists it, but tidegate has no such plugin and does \
+                 not load custom plugins"
+            )
+        })
+    }
+
+    /// Returns the warnings about a valid config that depend on the settings of the node.
+    pub(crate) fn review(&self, name: &str, config: &Doc) -> Vec<String> {
+        self.config_review.as_ref().map(|review| review.warnings(name, config)).unwrap_or_default()
     }
 
     /// Returns `kind` with the declaration that this node uses.

@@ -67,8 +67,18 @@ const ORDINARY: Declaration = Declaration {
     rules: &[SNIS_NEED_TLS],
     variants: Variants::BySet { field: "protocols", variants: &[HTTP, STREAM, GRPC] },
     from_older_format: Some(convert_paths),
+    notices: Some(notices),
     ..Declaration::EMPTY
 };
+
+fn notices(route: &Doc) -> Vec<&'static str> {
+    let protocol = rules::value_at(route, "protocols")[0].as_str();
+    let stream = protocol.is_some_and(|protocol| STREAM.names.contains(&protocol)).then_some(
+        "this version does not proxy streams: tcp, tls, tls_passthrough and udp routes are stored without effect",
+    );
+    let is_v1 = *rules::value_at(route, "path_handling") == "v1";
+    stream.into_iter().chain(is_v1.then_some("path_handling v1 has no effect: paths are joined as with v0")).collect()
+}
 
 /// Rule that routes without TLS have no server names.
 pub const SNIS_NEED_TLS: DocumentRule = DocumentRule::Conditional {

@@ -61,6 +61,7 @@ pub static DECLARATION: Declaration = Declaration {
         only_with_tls("ca_certificates"),
     ],
     on_key_conflict: OnKeyConflict::ClearKey,
+    notices: Some(notices),
     ..Declaration::EMPTY
 };
 
@@ -75,6 +76,16 @@ static CA_CERTIFICATE: Field = Field::string("").checks(&[Check::Uuid]);
 /// Returns the rule that `field` must be null unless the protocol is `https` or `tls`.
 const fn only_with_tls(field: &'static str) -> DocumentRule {
     DocumentRule::when("protocol", FieldMatch::Is(Check::NotOneOf(&["https", "tls"])), field, FieldMatch::Null)
+}
+
+fn notices(service: &Doc) -> Vec<&'static str> {
+    match service.get("protocol").and_then(Value::as_str) {
+        Some("grpc" | "grpcs") => vec!["this version cannot call grpc and grpcs services: requests get status 501"],
+        Some("tcp" | "tls" | "tls_passthrough" | "udp") => {
+            vec!["this version does not proxy streams: tcp, tls and udp services are stored without effect"]
+        }
+        _ => Vec::new(),
+    }
 }
 
 /// Replaces `url` by `protocol`, `host`, `port` and `path`.

@@ -8,6 +8,7 @@ use crate::entity::declare::{Auto, Check, Declaration, Field, Literal, Nesting, 
 use crate::entity::doc::{Doc, Reference};
 use crate::entity::fields::{ID, TAGS};
 use crate::entity::format;
+use crate::entity::upstream_tags;
 use crate::entity::violations::Violations;
 
 /// Port of a target that is given without one, as in Kong.
@@ -32,6 +33,7 @@ pub static DECLARATION: Declaration = Declaration {
     cache_key: &["upstream", "target"],
     rewrite: Some(normalise_address),
     nesting: Nesting::NewestFirst,
+    tag_warnings: Some(|doc| upstream_tags::misspelt(doc, upstream_tags::OF_TARGETS)),
     ..Declaration::EMPTY
 };
 

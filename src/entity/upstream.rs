@@ -10,7 +10,7 @@ use crate::entity::doc::{Doc, Reference};
 use crate::entity::fields::{CREATED_AT, ID, TAGS, UPDATED_AT};
 use crate::entity::format;
 use crate::entity::rules::value_at;
-use crate::entity::upstream_tags::UpstreamTags;
+use crate::entity::upstream_tags::{self, UpstreamTags};
 use crate::entity::violations::Violations;
 
 pub static DECLARATION: Declaration = Declaration {
@@ -99,6 +99,7 @@ pub static DECLARATION: Declaration = Declaration {
         },
     ],
     notices: Some(notices),
+    tag_warnings: Some(|doc| upstream_tags::misspelt(doc, upstream_tags::OF_UPSTREAMS)),
     ..Declaration::EMPTY
 };
 

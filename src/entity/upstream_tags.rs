@@ -2,6 +2,16 @@
 
 use std::time::Duration;
 
+use serde_json::Value;
+
+use crate::entity::doc::Doc;
+use crate::entity::misspelling;
+
+/// Names of the tags of upstreams that are settings.
+pub(super) const OF_UPSTREAMS: &[&str] = &["locality", "slow-start", "max-connections", "circuit-breaker", "probes"];
+/// The same for targets.
+pub(super) const OF_TARGETS: &[&str] = &["region"];
+
 /// Maximum length of a slow start.
 const SLOW_START_MAX: Duration = Duration::from_secs(3_600);
 
@@ -73,6 +83,17 @@ impl UpstreamTags {
     }
 }
 
+/// Returns a warning for each tag of an entity that is almost `NAME:VALUE` with one of the `known` names.
+pub(super) fn misspelt(doc: &Doc, known: &[&str]) -> Vec<String> {
+    let tags = doc.get("tags").and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str);
+    let warning = |tag: &str| {
+        let (name, value) = tag.split_once([':', '='])?;
+        let meant = format!("{}:{value}", misspelling::nearest(name, known.iter().copied())?);
+        (meant != tag).then(|| format!("the tag '{tag}' has no effect: did you mean '{meant}'?"))
+    };
+    tags.filter_map(warning).collect()
+}
+
 /// Parses a time such as `30s`.
 fn seconds(text: &str) -> Option<Duration> {
     text.strip_suffix('s')?.parse().ok().map(Duration::from_secs)
@@ -81,6 +102,17 @@ fn seconds(text: &str) -> Option<Duration> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn misspelt_tags_are_named() {
+        let doc =
+            serde_json::json!({"tags": ["slowstart:30s", "Locality=region", "slow-start:30s", "team:a", "probe"]});
+        let expected = [
+            "the tag 'slowstart:30s' has no effect: did you mean 'slow-start:30s'?",
+            "the tag 'Locality=region' has no effect: did you mean 'locality:region'?",
+        ];
+        assert_eq!(misspelt(doc.as_object().unwrap(), OF_UPSTREAMS), expected);
+    }
 
     #[test]
     fn valid_tags_are_settings_and_invalid_ones_cause_warnings() {

@@ -19,6 +19,7 @@ use crate::entity::declare::{Auto, Field, PluginFields, ProposedWrite};
 use crate::entity::doc::Doc;
 use crate::entity::foreign;
 use crate::entity::kind::Kind;
+use crate::entity::placeholders;
 use crate::entity::plugin_declaration::{PluginDeclaration, Plugins};
 use crate::entity::recheck::recheck;
 use crate::entity::rejection::Rejection;
@@ -44,8 +45,9 @@ pub enum Intent<'a> {
     Replace { id: Option<Uuid> },
     /// PATCH: changes the entity `stored`. Records are merged member by member; other values are replaced.
     Update { stored: &'a Doc },
-    /// Creates an entity of a declarative document. Its `ttl` is the time at which it expires, in Unix seconds. In an
-    /// export, `hashes_secrets` is false, because the document has the hashes already.
+    /// Creates an entity of a declarative document. Its `ttl` is the time at which it expires, in Unix seconds, or
+    /// up to 100,000,000 the seconds that remain. In an export, `hashes_secrets` is false, because the document has the
+    /// hashes already; `ttl: 0` there is an entity that has expired.
     Document { hashes_secrets: bool },
     /// Creates an entity that was read from Kong's database. Its secrets are already hashed, and the time of its last
     /// update does not change. `Declaration::cross_entity_check` does not run.
@@ -103,7 +105,8 @@ pub fn present(kind: Kind, mut doc: Doc, plugins: &Plugins, now_s: i64) -> Doc {
 /// Returns the document in the form that declarative documents have: as `present`, but `ttl` is the time at which the
 /// entity expires, in Unix seconds.
 pub fn present_for_export(kind: Kind, doc: Doc, plugins: &Plugins) -> Doc {
-    let end = expires_at(&doc);
+    // A smaller number would be read as the seconds that remain.
+    let end = expires_at(&doc).map(|end| end.max(TTL_MAX_S + 1));
     let mut doc = present(kind, doc, plugins, 0);
     if kind.ttl {
         doc.insert(TTL.to_owned(), end.into());
@@ -111,7 +114,25 @@ pub fn present_for_export(kind: Kind, doc: Doc, plugins: &Plugins) -> Doc {
     doc
 }
 
-/// Returns the warnings about a valid entity.
+/// Returns all warnings about a valid entity: its `notices`, and those that depend on its values or on the settings.
+pub(crate) fn warnings(kind: Kind, doc: &Doc, plugins: &Plugins) -> Vec<String> {
+    let mut warnings: Vec<String> = notices(kind, doc, plugins).into_iter().map(str::to_owned).collect();
+    warnings.extend(kind.tag_warnings.into_iter().flat_map(|of_tags| of_tags(doc)));
+    warnings.extend(placeholders::warnings(kind, doc));
+    if let Some(fields) = kind.plugin_fields()
+        && let Some((name, Value::Object(config))) = enabled_plugin(fields, doc).zip(doc.get(fields.config))
+    {
+        warnings.extend(plugins.review(name, config));
+    }
+    warnings
+}
+
+/// Whether `warnings` can return any for this kind. If not, the document need not be unpacked.
+pub(crate) fn may_have_warnings(kind: Kind) -> bool {
+    kind.notices.is_some() || kind.tag_warnings.is_some() || kind.plugin.is_some() || kind.plugin_fields().is_some()
+}
+
+/// Returns the warnings with a fixed text about a valid entity.
 pub fn notices(kind: Kind, doc: &Doc, plugins: &Plugins) -> Vec<&'static str> {
     let mut notices = kind.notices.map(|notices| notices(doc)).unwrap_or_default();
     let Some(fields) = kind.plugin_fields() else { return notices };
@@ -148,11 +169,15 @@ fn validate_input(
         Intent::Update { stored } => (Some(stored), true),
     };
     let is_document = matches!(intent, Intent::Document { .. });
-    // In a document, `ttl` counts from the beginning of Unix time.
-    let expiry = take_expiry(kind, &mut input, stored, if is_document { 0 } else { now_s })?;
+    let expiry = take_expiry(kind, &mut input, stored, intent, now_s)?;
     let is_copy = matches!(intent, Intent::Copy);
     if !is_copy {
         input.remove(UPDATED_AT);
+    }
+    if let Some(fields) = kind.plugin_fields()
+        && let Some(text) = input.get(fields.name).and_then(|name| plugins.absence(name.as_str()?))
+    {
+        return Err(Rejection::Schema(Violations::field(fields.name, text)));
     }
     let plugin = plugin_of(kind, &input, stored, plugins);
     let stored = stored.map(|stored| merge_base(kind, stored, plugin));
@@ -271,19 +296,26 @@ pub fn random_secret() -> String {
     random.map(|(_, byte)| char::from(ALPHABET[usize::from(byte % 62)])).take(32).collect()
 }
 
-/// Removes `ttl` from the input and returns the time, in Unix seconds, at which the entity expires. `ttl` counts from
-/// `start_s`; if that is 0, it is the time itself. Without `ttl` in the input the stored time remains. `None`: the
-/// entity does not expire.
-fn take_expiry(kind: Kind, input: &mut Doc, stored: Option<&Doc>, start_s: i64) -> Result<Option<i64>, Rejection> {
+/// Removes `ttl` from the input and returns the time, in Unix seconds, at which the entity expires. Without `ttl` in the
+/// input the stored time remains. `None`: the entity does not expire.
+fn take_expiry(
+    kind: Kind,
+    input: &mut Doc,
+    stored: Option<&Doc>,
+    intent: &Intent<'_>,
+    now_s: i64,
+) -> Result<Option<i64>, Rejection> {
     if !kind.ttl {
         return Ok(None);
     }
     let Some(ttl) = input.remove(TTL) else { return Ok(stored.and_then(expires_at)) };
-    let max = if start_s == 0 { TIME_MAX_S } else { TTL_MAX_S };
+    let max = if matches!(intent, Intent::Document { .. }) { TIME_MAX_S } else { TTL_MAX_S };
     match check::integer(&ttl) {
         _ if ttl.is_null() => Ok(None),
+        Some(0) if matches!(intent, Intent::Document { hashes_secrets: false }) => Ok(Some(now_s - 1)),
         Some(0) => Ok(None),
-        Some(ttl) if (0..=max).contains(&ttl) => Ok(Some(start_s.saturating_add(ttl))),
+        Some(ttl @ 1..=TTL_MAX_S) => Ok(Some(now_s.saturating_add(ttl))),
+        Some(time) if (0..=max).contains(&time) => Ok(Some(time)),
         // Kong responds with an internal error when the value is not a number.
         _ => Err(Rejection::InvalidOptions(vec![(TTL, format!("must be an integer between 0 and {max}"))])),
     }

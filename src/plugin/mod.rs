@@ -36,6 +36,7 @@ pub mod export_sink;
 pub mod extensions;
 pub mod fields;
 pub mod file_log;
+mod function_review;
 pub mod functions;
 pub mod groups;
 pub mod grpc_gateway;

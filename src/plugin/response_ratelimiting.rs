@@ -15,7 +15,7 @@ use uuid::Uuid;
 use crate::counter::{Consistency, CounterName, Limit, Period};
 use crate::entity::Doc;
 use crate::entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema};
-use crate::entity::plugin_declaration::PluginDeclaration;
+use crate::entity::plugin_declaration::{ConfigNotice, PluginDeclaration};
 use crate::http1::response::ResponseHead;
 use crate::plugin::fields::{TEXT, flag};
 use crate::plugin::header_config::header_name;
@@ -60,6 +60,11 @@ static DECLARATION: PluginDeclaration = PluginDeclaration {
         DocumentRule::when("config.policy", FieldMatch::Eq("redis"), "config.redis.port", FieldMatch::Required),
         DocumentRule::when("config.policy", FieldMatch::Eq("redis"), "config.redis.timeout", FieldMatch::Required),
     ],
+    notices: &[ConfigNotice {
+        field: "policy",
+        when: FieldMatch::Eq("redis"),
+        text: "response-ratelimiting: redis is not contacted, the policy redis works like cluster",
+    }],
     ..PluginDeclaration::EMPTY
 };
 

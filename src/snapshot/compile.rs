@@ -24,8 +24,8 @@ use crate::router::flavor::RouterFlavor;
 use crate::router::{RouteRule, expression};
 use crate::snapshot::compile_cache::CompileOutput;
 use crate::snapshot::plan::{Destination, Protocols, RoutePlan, ServiceBackend};
-use crate::snapshot::secrets;
 use crate::snapshot::upstream_tls::ServiceTls;
+use crate::snapshot::{notices, secrets};
 
 /// The compiled form of an HTTP route.
 pub(crate) struct CompiledRoute {
@@ -79,7 +79,7 @@ pub(crate) struct CompiledCredential {
     pub(crate) data: CredentialData,
 }
 
-/// Compiles a route. A route without HTTP protocols is skipped without an error.
+/// Compiles a route. A route without HTTP protocols is skipped with a warning.
 pub(crate) fn route(entity: &Arc<Entity>, flavor: RouterFlavor) -> CompileOutput<CompiledRoute> {
     let route: Route = match entity.read() {
         Ok(route) => route,
@@ -87,6 +87,7 @@ pub(crate) fn route(entity: &Arc<Entity>, flavor: RouterFlavor) -> CompileOutput
     };
     let protocols = Protocols::from_names(&route.protocols);
     if protocols.is_empty() {
+        notices::log(entity);
         return (None, None);
     }
     let service = route.service.map(|service| service.id);
@@ -123,6 +124,9 @@ pub(crate) fn service(entity: &Arc<Entity>, _: Option<&CompiledService>, _: &Too
         Ok(service) => service,
         Err(reason) => return (None, Some(reason)),
     };
+    if !service.protocol.starts_with("http") {
+        notices::log(entity);
+    }
     let uses_tls = matches!(service.protocol.as_str(), "https" | "grpcs" | "tls");
     let tls = uses_tls.then(|| Box::new(ServiceTls::of(&mut service)));
     let own_backend = ServiceBackend::Host { host: service.host.into_boxed_str(), port: service.port };

@@ -14,6 +14,9 @@ const LEN: usize = 1_000_000;
 /// takes memory for its entities.
 const REQUEST_MB_MAX: f64 = 64.0;
 
+/// Upper bound in MB of the resident memory of an idle release build.
+const IDLE_MB: f64 = 30.0;
+
 const JSON: &str = "application/json";
 const YAML: &str = "text/yaml";
 const FORM: &str = "application/x-www-form-urlencoded";
@@ -140,6 +143,33 @@ fn check(node: &Node, line: &str, bodies: &[(&'static str, String)]) {
         assert!(taken <= REQUEST_MB_MAX, "{taken} MB for {name}");
         let has_message = response.json().is_some_and(|json| json["message"].is_string());
         assert!((400..500).contains(&response.status) && has_message, "{name}: {}", response.text());
+    }
+}
+
+#[test]
+fn a_refused_configuration_of_the_largest_size_fits_a_small_machine() {
+    let list =
+        |start: &str, element: &str, end: &str| format!("{start}{}{end}", element.repeat(9_000_000 / element.len()));
+    let json = |member: &str, element: &str| {
+        (JSON, list(&format!("{{\"_format_version\":\"3.0\",\"{member}\":["), &format!("{element},"), "0]}"))
+    };
+    for (media, body) in [
+        json("services", "[]"),
+        json("services", "{}"),
+        json("services", r#"{"name":"no-host-in-here"}"#),
+        json("unknown", "[]    "),
+        (YAML, list("_format_version: '3.0'\nservices: &a\n", "- []\n", "")),
+    ] {
+        let node = start("off");
+        let before = memory_mb(&node, "VmHWM");
+        let headers = [("Content-Type".to_owned(), media.to_owned())];
+        let limit = scaled(Duration::from_secs(120));
+        let response =
+            Client::new(node.admin, false).request("POST", "/config", &headers, body.as_bytes(), limit).unwrap();
+        // The code of a debug build is larger than all that an idle release build holds.
+        let peak = memory_mb(&node, "VmHWM") - before + IDLE_MB;
+        println!("{peak:5.1} MB: {}", body[..60].escape_debug());
+        assert!(response.status == 400 && peak <= 160.0, "status {}, {peak} MB: {}", response.status, &body[..60]);
     }
 }
 

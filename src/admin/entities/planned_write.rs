@@ -15,7 +15,7 @@ use crate::admin::reply::{self, Reply};
 use crate::entity::catalog::draft::Draft;
 use crate::entity::declare::Nesting;
 use crate::entity::rejection::Rejection;
-use crate::entity::write::notices;
+use crate::entity::write::{may_have_warnings, warnings};
 use crate::entity::{Doc, Kind};
 use crate::store::ledger::WriteError;
 
@@ -168,8 +168,7 @@ impl<'a> EntityApi<'a> {
             WriteOutcome::NotAllowed => return reply::method_not_allowed(),
         };
         debug_assert_eq!(entity.kind(), kind);
-        let has_notices = kind.plugin_fields().is_some() || kind.notices.is_some();
-        let notices = if has_notices { notices(kind, &entity.doc(), self.plugins) } else { Vec::new() };
+        let notices = if may_have_warnings(kind) { warnings(kind, &entity.doc(), self.plugins) } else { Vec::new() };
         let reply = reply::with_notices(reply::json(status, &self.show_in(entity, draft)), &notices);
         conditional::with_tag(reply, &conditional::entity_tag(entity, draft))
     }

@@ -23,8 +23,10 @@ pub(super) struct ConfigEntity {
     /// Name of the list that contains the entity, and the entity's index in it. The list is a member of the enclosing
     /// entity or of the document.
     pub place: (&'static str, usize),
-    /// The fields in the document.
-    pub input: Doc,
+    /// The fields in the document as a JSON object; see `input`.
+    pub fields: Box<str>,
+    /// The value of the kind's endpoint key, such as the name.
+    pub key: Option<Box<str>>,
     /// For a nested entity: the foreign key that refers to the enclosing entity, and the index of the enclosing entity
     /// in the list of all entities.
     pub parent: Option<(&'static str, usize)>,
@@ -33,6 +35,11 @@ pub(super) struct ConfigEntity {
 }
 
 impl ConfigEntity {
+    /// Returns the fields in the document.
+    pub(super) fn input(&self) -> Doc {
+        serde_json::from_str(&self.fields).unwrap_or_default()
+    }
+
     /// Returns the position in the document. `entities` is the list of all entities.
     pub(super) fn path(&self, entities: &[ConfigEntity]) -> Vec<PathStep> {
         let enclosing = self.parent.and_then(|(_, at)| entities.get(at));

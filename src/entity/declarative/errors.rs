@@ -5,11 +5,12 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use crate::entity::declarative::config_entity::{ConfigEntity, PathStep};
+use crate::entity::declarative::places::Places;
 use crate::entity::declarative::report;
 use crate::entity::doc::Doc;
 use crate::entity::kind::Kind;
-use crate::entity::lua_table;
 use crate::entity::rejection::Rejection;
+use crate::entity::{lua_table, saved_text};
 
 /// Maximum number of errors that are reported about one configuration. Each takes more than 1 kB of memory.
 const ERRORS_MAX: usize = 1_000;
@@ -95,7 +96,16 @@ impl ConfigErrors {
     ///     in 'host': required field missing
     /// ```
     pub fn report(&self) -> String {
-        let mut out = report::report(&self.fields);
+        self.report_with(&Places::default())
+    }
+
+    /// Like `report`, with the names and lines of the invalid entities in `file`.
+    pub(crate) fn report_on(&self, file: &[u8]) -> String {
+        self.report_with(&Places::find(&saved_text::read(file).unwrap_or_default(), &self.fields))
+    }
+
+    fn report_with(&self, places: &Places) -> String {
+        let mut out = report::report(&self.fields, places);
         if self.is_full() {
             out.push_str("only the first errors are listed\n");
         }
@@ -160,9 +170,8 @@ impl ConfigErrors {
         entity: &ConfigEntity,
         error: impl FnOnce(Option<Value>) -> Value,
     ) {
-        let key = entity.kind.endpoint_key.and_then(|field| entity.input.get(field)?.as_str());
-        let stated = entity.input.get("id").and_then(Value::as_str);
-        match key.or(stated) {
+        let input = entity.input();
+        match entity.key.as_deref().or(input.get("id").and_then(Value::as_str)) {
             Some(name) => {
                 let list = self.fields.entry(entity.kind.name).or_insert_with(|| json!({}));
                 if !list.is_object() {
@@ -297,7 +306,7 @@ fn array_to_object(list: Value) -> Value {
 
 /// Returns an element of `flattened_errors`: the entity with its errors.
 fn flattened_error(entities: &[ConfigEntity], entity: &ConfigEntity, errors: Vec<Value>) -> Value {
-    let mut input = entity.input.clone();
+    let mut input = entity.input();
     if let Some((field, parent)) = entity.parent.and_then(|(field, at)| Some((field, entities.get(at)?))) {
         input.insert(field.to_owned(), json!({ "id": parent.id }));
     }
@@ -305,10 +314,10 @@ fn flattened_error(entities: &[ConfigEntity], entity: &ConfigEntity, errors: Vec
     if entity.id != Uuid::nil() {
         flat["entity_id"] = json!(entity.id);
     }
-    if let Some(Value::String(name)) = entity.input.get("name") {
+    if let Some(Value::String(name)) = input.get("name") {
         flat["entity_name"] = json!(name);
     }
-    if let Some(Value::Array(tags)) = entity.input.get("tags") {
+    if let Some(Value::Array(tags)) = input.get("tags") {
         flat["entity_tags"] = json!(tags);
     }
     flat["entity"] = Value::Object(input);

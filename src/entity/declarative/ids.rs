@@ -12,6 +12,8 @@ use serde_json::Value;
 use uuid::Uuid;
 
 use crate::entity::declarative::config_entity::ConfigEntity;
+use crate::entity::doc::Doc;
+use crate::entity::kind::Kind;
 use crate::pace;
 
 /// Kong's UUID namespace for entities of declarative configurations.
@@ -21,17 +23,18 @@ const NAMESPACE: Uuid = Uuid::from_u128(0xfd02801f_0957_4a15_a55a_c8d9606f30b5);
 /// entities nested in it.
 pub(super) fn assign(entities: &mut [ConfigEntity]) {
     // Number of entities so far with the same kind and content, which makes their ids different.
-    let mut seen: HashMap<String, usize> = HashMap::new();
+    let mut seen: HashMap<Uuid, usize> = HashMap::new();
     for at in 0..entities.len() {
         pace::yield_point();
         let (before, rest) = entities.split_at_mut(at);
         let Some(entity) = rest.first_mut() else { return };
-        let stated = entity.input.get("id").and_then(Value::as_str).and_then(|id| Uuid::try_parse(id).ok());
+        let input = entity.input();
+        let stated = input.get("id").and_then(Value::as_str).and_then(|id| Uuid::try_parse(id).ok());
         entity.id = stated.unwrap_or_else(|| {
             let parent = entity.parent.and_then(|(field, at)| Some((field, before.get(at)?.id)));
-            let key = natural_key(entity, parent).unwrap_or_else(|| {
-                let content = content_key(entity, parent);
-                let occurrences = seen.entry(format!("{} {content}", entity.kind)).or_default();
+            let key = natural_key(entity.kind, &input, parent).unwrap_or_else(|| {
+                let content = content_key(input, parent);
+                let occurrences = seen.entry(id_of(entity.kind.name, &content)).or_default();
                 *occurrences += 1;
                 format!("{content}#{occurrences}")
             });
@@ -48,15 +51,14 @@ fn id_of(kind: &str, key: &str) -> Uuid {
 /// Returns the text that identifies an entity, in Kong's form: `KIND:*:VALUE:VALUE…` with the values of the kind's
 /// `cache_key` fields, or the value of the endpoint key. `*` stands for Kong's workspace. Returns `None` when a value
 /// is missing.
-fn natural_key(entity: &ConfigEntity, parent: Option<(&str, Uuid)>) -> Option<String> {
-    let kind = entity.kind;
+fn natural_key(kind: Kind, input: &Doc, parent: Option<(&str, Uuid)>) -> Option<String> {
     if kind.cache_key.is_empty() {
-        let name = entity.input.get(kind.endpoint_key?)?.as_str()?;
+        let name = input.get(kind.endpoint_key?)?.as_str()?;
         return Some(name.to_owned());
     }
     let mut key = format!("{kind}:*");
     for name in kind.cache_key {
-        let part = match (parent, entity.input.get(*name)) {
+        let part = match (parent, input.get(*name)) {
             (Some((field, id)), _) if field == *name => id.to_string(),
             (_, Some(Value::String(text))) => text.clone(),
             (_, Some(Value::Object(reference))) => reference.get("id")?.as_str()?.to_owned(),
@@ -78,12 +80,12 @@ fn natural_key(entity: &ConfigEntity, parent: Option<(&str, Uuid)>) -> Option<St
 }
 
 /// Returns a text with all fields of an entity and the id of the enclosing entity.
-fn content_key(entity: &ConfigEntity, parent: Option<(&str, Uuid)>) -> String {
+fn content_key(input: Doc, parent: Option<(&str, Uuid)>) -> String {
     let mut key = String::from("content:");
     if let Some((field, id)) = parent {
         let _ = write!(key, "{field}={id}:");
     }
-    write_canonical(&Value::Object(entity.input.clone()), &mut key);
+    write_canonical(&Value::Object(input), &mut key);
     key
 }
 

@@ -1,6 +1,6 @@
 //! Kong's declarative format: a whole configuration in one YAML or JSON document.
 //!
-//! `load` runs these steps: `text` parses the document, `split` makes a flat list of its entities, `ids` derives
+//! `load` runs these steps: `text` parses the document into an `outline`, `split` makes a flat list of its entities, `ids` derives
 //! missing ids, `entity::write` validates each entity, and `entity::catalog` checks unique keys and references. The
 //! result is a list of validated entities or a `ConfigErrors`, which assigns each error to its position in the
 //! document.
@@ -11,6 +11,8 @@ mod config_entity;
 mod errors;
 mod export;
 mod ids;
+mod outline;
+mod places;
 mod report;
 mod split;
 mod text;
@@ -31,6 +33,7 @@ use crate::entity::catalog::draft::Draft;
 use crate::entity::checked::Checked;
 use crate::entity::declarative::config_entity::ConfigEntity;
 use crate::entity::declarative::errors::EntityError;
+use crate::entity::declarative::places::NAME_FIELDS;
 use crate::entity::declarative::split::SplitDocument;
 use crate::entity::declare::FieldType;
 use crate::entity::doc::Doc;
@@ -38,12 +41,19 @@ use crate::entity::kind::Kind;
 use crate::entity::plugin_declaration::Plugins;
 use crate::entity::rejection::Rejection;
 use crate::entity::stored::Entity;
-use crate::entity::write::{Intent, prepare_standalone, supported};
+use crate::entity::write::{self, Intent, prepare_standalone, supported};
 use crate::pace;
 
 pub use errors::ConfigErrors;
 pub use export::export;
+pub(crate) use outline::Outline;
+pub(crate) use text::JsonProblem;
 pub use text::parse;
+
+/// Maximum number of different warnings about the entities of a configuration.
+const WARNINGS_MAX: usize = 100;
+/// Maximum number of entities that a warning names.
+const NAMED_MAX: usize = 20;
 
 /// A configuration that passed all checks.
 #[derive(Debug, Default)]
@@ -66,24 +76,66 @@ impl LoadedConfig {
         }
         Ok(count)
     }
+
+    /// Returns the warnings that writes of the entities would get, each with the entities that it applies to.
+    pub(crate) fn warnings(&self, plugins: &Plugins) -> Vec<String> {
+        let mut found: Vec<(Kind, String, Vec<String>, usize)> = Vec::new();
+        for checked in self.checked.iter().filter(|checked| write::may_have_warnings(checked.kind())) {
+            pace::yield_point();
+            let (kind, doc) = (checked.kind(), checked.doc());
+            for warning in write::warnings(kind, &doc, plugins) {
+                let name = || NAME_FIELDS.iter().chain(&["id"]).find_map(|field| doc.get(*field)?.as_str());
+                let name = || format!("'{}'", name().unwrap_or_default());
+                let has_room = found.len() < WARNINGS_MAX;
+                match found.iter_mut().find(|(of_kind, text, ..)| *of_kind == kind && *text == warning) {
+                    Some((_, _, names, _)) if names.len() < NAMED_MAX => names.push(name()),
+                    Some((.., unnamed)) => *unnamed += 1,
+                    None if has_room => found.push((kind, warning, vec![name()], 0)),
+                    None => {}
+                }
+            }
+        }
+        let line = |(kind, warning, names, unnamed): (Kind, String, Vec<String>, usize)| {
+            let more = if unnamed > 0 { format!(" and {unnamed} more") } else { String::new() };
+            format!("{kind} {}{more}: {warning}", names.join(", "))
+        };
+        found.into_iter().map(line).collect()
+    }
 }
 
 /// Parses and checks a text. `now_s` (Unix seconds) is the timestamp of entities that have none.
 pub fn load(text: &[u8], plugins: &Plugins, now_s: i64) -> Result<LoadedConfig, ConfigErrors> {
-    check(parse(text)?, plugins, now_s)
+    Outline::of_file(text)?.check(plugins, now_s).map(log_warnings)
 }
 
 /// Checks a parsed document.
 pub fn check(document: Doc, plugins: &Plugins, now_s: i64) -> Result<LoadedConfig, ConfigErrors> {
-    let SplitDocument { mut entities, hashes_secrets, mut errors } = split::split(document);
-    ids::assign(&mut entities);
-    let intent = Intent::Document { hashes_secrets };
-    let checked = check_each(&entities, &intent, plugins, now_s, &mut errors);
-    if errors.is_empty() {
-        check_together(&entities, &checked, now_s, &mut errors);
+    Outline::of_doc(document)?.check(plugins, now_s).map(log_warnings)
+}
+
+fn log_warnings((loaded, warnings): (LoadedConfig, Vec<String>)) -> LoadedConfig {
+    warnings.iter().for_each(|warning| tracing::warn!("declarative configuration: {warning}"));
+    loaded
+}
+
+impl Outline {
+    /// Checks the document. Also returns the warnings about it as a whole; `LoadedConfig::warnings` has the others.
+    pub(crate) fn check(self, plugins: &Plugins, now_s: i64) -> Result<(LoadedConfig, Vec<String>), ConfigErrors> {
+        let SplitDocument { mut entities, hashes_secrets, mut errors, warnings, .. } = split::split(self);
+        if errors.is_full() {
+            return Err(errors);
+        }
+        ids::assign(&mut entities);
+        let checked = check_each(&entities, &Intent::Document { hashes_secrets }, plugins, now_s, &mut errors);
+        if errors.is_empty() {
+            check_together(&entities, &checked, now_s, &mut errors);
+        }
+        pace::drop_all(entities);
+        if !errors.is_empty() {
+            return Err(errors);
+        }
+        Ok((LoadedConfig { checked: checked.into_iter().flatten().collect() }, warnings))
     }
-    pace::drop_all(entities);
-    if errors.is_empty() { Ok(LoadedConfig { checked: checked.into_iter().flatten().collect() }) } else { Err(errors) }
 }
 
 /// Resolves the references of each entity and validates the entity. Returns the results in the order of `entities`,
@@ -141,11 +193,10 @@ impl<'a> ReferenceIndex<'a> {
     fn of(entities: &'a [ConfigEntity]) -> Self {
         // The map is allocated with its final size. A growing map moves all entries in one step, which would delay
         // requests.
-        let mut keys = HashMap::with_capacity(entities.len());
+        let mut keys = HashMap::with_capacity(entities.iter().filter(|entity| entity.key.is_some()).count());
         for entity in entities {
             pace::yield_point();
-            let key = entity.kind.endpoint_key.and_then(|field| entity.input.get(field)?.as_str());
-            if let Some(key) = key {
+            if let Some(key) = entity.key.as_deref() {
                 keys.entry((entity.kind, key)).or_insert(entity.id);
             }
         }
@@ -156,11 +207,11 @@ impl<'a> ReferenceIndex<'a> {
     /// Returns an entity's document with all references as `{"id": …}`, and the errors of its references. A reference
     /// to a missing entity is replaced by the nil UUID, so that the other fields can still be validated.
     fn resolve(&self, entities: &[ConfigEntity], entity: &ConfigEntity) -> (Doc, Vec<EntityError>) {
-        let mut doc = entity.input.clone();
+        let mut doc = entity.input();
         let mut reference_errors = Vec::new();
         for field in entity.kind.fields {
             let FieldType::Foreign { kind, .. } = field.field_type else { continue };
-            let Some(Value::String(name)) = entity.input.get(field.name) else { continue };
+            let Some(Value::String(name)) = doc.get(field.name) else { continue };
             let id = Kind::named(kind).and_then(|kind| self.find(kind, name)).unwrap_or_else(|| {
                 reference_errors.push(EntityError::ListUnderName(errors::dangling_reference(field.name, name, kind)));
                 Uuid::nil()

@@ -1,5 +1,5 @@
-//! The errors of a configuration as an indented text for the terminal. Unlike Kong's, it suggests a known name for a
-//! misspelled one.
+//! The errors of a configuration as an indented text for the terminal. Unlike Kong's, it has the names and lines of the
+//! invalid entities, and hints such as the known name for a misspelt one.
 
 use std::fmt::Write;
 
@@ -7,56 +7,71 @@ use serde_json::Value;
 
 use crate::entity::check::UNKNOWN;
 use crate::entity::declarative::config_entity::nested_kinds;
+use crate::entity::declarative::places::{DocumentPlace, Places};
 use crate::entity::doc::Doc;
 use crate::entity::kind::Kind;
+use crate::entity::misspelling;
+
+/// Members at the top level that only decK reads.
+const DECK_MEMBERS: [&str; 4] = ["_info", "_workspace", "_konnect", "_plugin_configs"];
 
 /// Returns the report about a tree of errors with the structure of the document.
-pub(super) fn report(errors: &Doc) -> String {
-    let mut out = String::new();
-    report_members(errors, &names_of_document(), "", &mut out);
-    out
+pub(super) fn report(errors: &Doc, places: &Places) -> String {
+    let mut report = Report { places, out: String::new() };
+    report.members(errors, &names_of_document(), "");
+    report.out
 }
 
-/// Writes the members of an error tree. `known` has the names that are allowed here, to suggest one for an unknown
-/// name; empty if there is no suggestion.
-fn report_members(members: &Doc, known: &[&str], indent: &str, out: &mut String) {
-    for (name, value) in members {
-        let suggestion = most_similar(name, known).filter(|_| *value == UNKNOWN);
-        let hinted = suggestion.map(|known| Value::from(format!("{UNKNOWN}: did you mean '{known}'?")));
-        let known_below = Kind::named(name).map(names_of).unwrap_or_default();
-        report_entry(
-            &format!("{indent}in '{name}'"),
-            name,
-            hinted.as_ref().unwrap_or(value),
-            &known_below,
-            indent,
-            out,
-        );
+struct Report<'a> {
+    places: &'a Places,
+    out: String,
+}
+
+impl Report<'_> {
+    /// Writes the members of the error tree at `path`. `known` has the names that are allowed here, to suggest one for
+    /// an unknown name.
+    fn members(&mut self, members: &Doc, known: &[&str], path: &str) {
+        for (name, value) in members {
+            let hinted = value.as_str().and_then(|error| Some(format!("{error}: {}", hint(name, error, known)?)));
+            let known_below = Kind::named(name).map(names_of).unwrap_or_default();
+            let (head, path) = (format!("in '{name}'"), format!("{path}/{name}"));
+            self.entry(&head, name, hinted.map(Value::from).as_ref().unwrap_or(value), &known_below, &path);
+        }
+    }
+
+    /// Writes the error tree of the member `name`, or of one of its elements.
+    fn entry(&mut self, head: &str, name: &str, value: &Value, known: &[&str], path: &str) {
+        let text = match value {
+            Value::Null => return,
+            Value::Object(_) | Value::Array(_) => String::new(),
+            Value::String(text) => format!(" {text}"),
+            Value::Bool(_) | Value::Number(_) => format!(" {value}"),
+        };
+        let place = match self.places.at(path).filter(|_| !text.is_empty() || head.starts_with('-')) {
+            Some(DocumentPlace { line, name: Some(name) }) => format!(" ('{name}', line {line})"),
+            Some(DocumentPlace { line, name: None }) => format!(" (line {line})"),
+            None => String::new(),
+        };
+        let indent = "  ".repeat(path.matches('/').count() - 1);
+        let _ = writeln!(self.out, "{indent}{head}:{text}{place}");
+        if let Value::Object(members) = value {
+            self.members(members, known, path);
+        }
+        for (at, element) in value.as_array().into_iter().flatten().enumerate() {
+            self.entry(&format!("- in entry {} of '{name}'", at + 1), name, element, known, &format!("{path}/{at}"));
+        }
     }
 }
 
-/// Writes the error tree of the member `name`, or of one of its elements.
-fn report_entry(head: &str, name: &str, value: &Value, known: &[&str], indent: &str, out: &mut String) {
-    let deeper = format!("{indent}  ");
-    match value {
-        Value::Null => {}
-        Value::Object(members) => {
-            let _ = writeln!(out, "{head}:");
-            report_members(members, known, &deeper, out);
+/// Returns the way out of an error about the member `name`.
+fn hint(name: &str, error: &str, known: &[&str]) -> Option<String> {
+    match error {
+        UNKNOWN if DECK_MEMBERS.contains(&name) => {
+            Some("only decK reads it: use 'deck gateway sync', or remove it after 'deck file render'".to_owned())
         }
-        Value::Array(elements) => {
-            let _ = writeln!(out, "{head}:");
-            for (at, element) in elements.iter().enumerate() {
-                let head = format!("{deeper}- in entry {} of '{name}'", at + 1);
-                report_entry(&head, name, element, known, &deeper, out);
-            }
-        }
-        Value::String(text) => {
-            let _ = writeln!(out, "{head}: {text}");
-        }
-        Value::Bool(_) | Value::Number(_) => {
-            let _ = writeln!(out, "{head}: {value}");
-        }
+        UNKNOWN => misspelling::nearest(name, known.iter().copied()).map(|known| format!("did you mean '{known}'?")),
+        "expected a string" if name == "_format_version" => Some("write it in quotes, as in '3.0'".to_owned()),
+        _ => None,
     }
 }
 
@@ -73,28 +88,6 @@ fn names_of(kind: Kind) -> Vec<&'static str> {
     fields.chain(shorthands).chain(nested_kinds(kind).iter().map(|(child, _)| child.declaration().name)).collect()
 }
 
-/// Returns the name in `known` that `name` is probably a misspelling of.
-fn most_similar<'a>(name: &str, known: &[&'a str]) -> Option<&'a str> {
-    let distances = known.iter().map(|known| (edit_distance(name, known), *known));
-    distances.filter(|(distance, known)| distance * 3 <= known.len()).min().map(|(_, known)| known)
-}
-
-/// Returns the number of bytes to insert, delete or replace to turn `a` into `b`. Only the first 64 bytes are compared.
-fn edit_distance(a: &str, b: &str) -> usize {
-    let b = &b.as_bytes()[..b.len().min(64)];
-    // `row[n]` is the distance between the bytes of `a` so far and the first `n` bytes of `b`.
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (line, from) in a.bytes().take(64).enumerate() {
-        let mut diagonal = std::mem::replace(&mut row[0], line + 1);
-        for (column, to) in b.iter().enumerate() {
-            let replaced = diagonal + usize::from(from != *to);
-            diagonal = row[column + 1];
-            row[column + 1] = replaced.min(diagonal + 1).min(row[column] + 1);
-        }
-    }
-    row[b.len()]
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -103,7 +96,7 @@ mod tests {
 
     fn check(errors: Value, expected: &str) {
         let Value::Object(errors) = errors else { panic!("{errors}") };
-        assert_eq!(report(&errors).lines().last().map(str::trim), Some(expected));
+        assert_eq!(report(&errors, &Places::default()).lines().last().map(str::trim), Some(expected));
     }
 
     #[test]
@@ -117,10 +110,26 @@ mod tests {
     }
 
     #[test]
-    fn edit_distance_counts_insertions_deletions_and_replacements() {
-        for (a, b, distance) in [("", "", 0), ("", "ab", 2), ("host", "host", 0), ("hsot", "host", 2), ("a", "abc", 2)]
-        {
-            assert_eq!((edit_distance(a, b), edit_distance(b, a)), (distance, distance), "{a} {b}");
-        }
+    fn invalid_entities_have_their_name_and_line() {
+        let text =
+            "_info: {}\nservices:\n- name: a\n- {x: &x [1], y: *x}\n- routes:\n  - paths: [/a,\n      b]\n  name: c\n";
+        let routes = json!([{"paths": [null, "invalid"]}]);
+        let errors =
+            json!({"services": [null, {"y": UNKNOWN}, {"host": "missing", "routes": routes}], "_info": UNKNOWN});
+        let errors = errors.as_object().unwrap();
+        let expected = [
+            "in 'services':",
+            "  - in entry 2 of 'services': (line 4)",
+            "    in 'y': unknown field (line 4)",
+            "  - in entry 3 of 'services': ('c', line 5)",
+            "    in 'host': missing",
+            "    in 'routes':",
+            "      - in entry 1 of 'routes': (line 6)",
+            "        in 'paths':",
+            "          - in entry 2 of 'paths': invalid (line 7)",
+            "in '_info': unknown field: only decK reads it: use 'deck gateway sync', or remove it after 'deck file \
+             render' (line 1)",
+        ];
+        assert_eq!(report(errors, &Places::find(text, errors)).lines().collect::<Vec<_>>(), expected);
     }
 }

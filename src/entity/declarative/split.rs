@@ -6,8 +6,10 @@ use uuid::Uuid;
 use crate::entity::check::UNKNOWN;
 use crate::entity::declarative::config_entity::{ConfigEntity, PathStep, nested_kinds};
 use crate::entity::declarative::errors::ConfigErrors;
+use crate::entity::declarative::outline::{EntityList, ListEntry, Outline};
 use crate::entity::doc::Doc;
 use crate::entity::kind::Kind;
+use crate::entity::placeholders::{DECK_ADVICE, contains_deck_template};
 use crate::pace;
 
 /// Lists of entities of Kong's Enterprise edition.
@@ -41,16 +43,21 @@ pub(super) struct SplitDocument {
     /// hashes.
     pub hashes_secrets: bool,
     pub errors: ConfigErrors,
+    /// Warnings about the document as a whole.
+    pub warnings: Vec<String>,
+    /// Whether the format is older than 3.0.
+    is_old_format: bool,
 }
 
 /// Splits a document. Reports members that are neither lists of entities nor metadata as errors.
-pub(super) fn split(mut document: Doc) -> SplitDocument {
-    let mut result = SplitDocument { entities: Vec::new(), hashes_secrets: true, errors: ConfigErrors::default() };
-    let is_old_format = result.take_metadata(&mut document);
+pub(super) fn split(Outline { members: mut document, mut lists, warnings }: Outline) -> SplitDocument {
+    let (entities, errors) = (Vec::with_capacity(count(&lists)), ConfigErrors::default());
+    let mut result = SplitDocument { entities, hashes_secrets: true, errors, warnings, is_old_format: false };
+    result.take_metadata(&mut document);
     for kind in Kind::all() {
         for name in std::iter::once(kind.declaration().name).chain(kind.file_aliases.iter().copied()) {
-            if let Some(list) = document.remove(name) {
-                result.add_list(*kind, name, list, &mut Vec::new(), None);
+            for list in lists.extract_if(.., |list| list.name == name) {
+                result.add_list(*kind, list, &mut Vec::new(), None);
             }
         }
     }
@@ -58,24 +65,24 @@ pub(super) fn split(mut document: Doc) -> SplitDocument {
         let is_kongs = ENTERPRISE_KINDS.contains(&name.as_str());
         result.errors.put(&[], &name, if is_kongs { "not supported by tidegate" } else { UNKNOWN }.into());
     }
-    if is_old_format {
-        for entity in &mut result.entities {
-            if let Some(convert) = entity.kind.from_older_format {
-                convert(&mut entity.input);
-            }
-        }
-    }
     result.sort();
     result
 }
 
+/// Returns the number of entities in the lists, with the nested ones.
+fn count(lists: &[EntityList]) -> usize {
+    let entries = lists.iter().flat_map(|list| list.entries.iter().flatten().flatten());
+    entries.map(|entry| 1 + count(&entry.lists)).sum()
+}
+
 impl SplitDocument {
-    /// Removes and checks the members that are not entities. Returns whether the format is older than 3.0.
-    fn take_metadata(&mut self, document: &mut Doc) -> bool {
+    /// Removes and checks the members that are not entities.
+    fn take_metadata(&mut self, document: &mut Doc) {
         let error = match document.remove("_format_version") {
             None | Some(Value::Null) => Some("required field missing"),
             Some(Value::String(version)) if VERSIONS.contains(&version.as_str()) => {
-                return self.take_other_metadata(document, version != "3.0");
+                self.is_old_format = version != "3.0";
+                None
             }
             Some(Value::String(_)) => Some("expected one of: 1.1, 2.1, 3.0"),
             Some(_) => Some("expected a string"),
@@ -83,11 +90,6 @@ impl SplitDocument {
         if let Some(error) = error {
             self.errors.put(&[], "_format_version", error.into());
         }
-        self.take_other_metadata(document, false)
-    }
-
-    /// Removes the other members that are not entities. Returns `is_old_format`.
-    fn take_other_metadata(&mut self, document: &mut Doc, is_old_format: bool) -> bool {
         match document.remove("_transform") {
             Some(Value::Bool(transform)) => self.hashes_secrets = transform,
             None | Some(Value::Null) => {}
@@ -95,7 +97,6 @@ impl SplitDocument {
         }
         self.take_comments(document, &[]);
         self.take_unused_lists(document);
-        is_old_format
     }
 
     /// Removes two lists that Kong's exports contain and tidegate does not need: `parameters` of Kong's cluster, and
@@ -129,71 +130,94 @@ impl SplitDocument {
         }
     }
 
-    /// Adds the entities in the list `name` of the value at `path`. `path` is extended during the call and restored at
-    /// the end. As in Kong, null and an empty object are empty lists.
+    /// Adds the entities in a list of the value at `path`. `path` is extended during the call and restored at the end.
     fn add_list(
         &mut self,
         kind: Kind,
-        name: &'static str,
-        list: Value,
+        list: EntityList,
         path: &mut Vec<PathStep>,
         parent: Option<(&'static str, usize)>,
     ) {
-        let entries = match list {
-            Value::Array(entries) => entries,
-            Value::Null => return,
-            Value::Object(doc) if doc.is_empty() => return,
-            _ => return self.errors.put(path, name, "expected an array".into()),
-        };
+        let EntityList { name, entries } = list;
+        let Some(entries) = entries else { return self.errors.put(path, name, "expected an array".into()) };
         for (at, entry) in entries.into_iter().enumerate() {
             pace::yield_point();
             path.extend([PathStep::Member(name), PathStep::Index(at)]);
             match entry {
-                Value::Object(input) => {
-                    let entity = ConfigEntity { kind, place: (name, at), input, parent, id: Uuid::nil() };
-                    self.add_entity(entity, path);
+                Some(ListEntry { fields, lists }) => {
+                    let entity = ConfigEntity { kind, place: (name, at), fields, key: None, parent, id: Uuid::nil() };
+                    self.add_entity(entity, lists.into(), path);
                 }
-                _ => self.errors.put_at(path, "expected a record".into()),
+                None => self.errors.put_at(path, "expected a record".into()),
             }
             path.truncate(path.len() - 2);
         }
     }
 
-    /// Adds an entity and the entities nested in it.
-    fn add_entity(&mut self, mut entity: ConfigEntity, path: &mut Vec<PathStep>) {
-        self.take_comments(&mut entity.input, path);
-        let (at, kind) = (self.entities.len(), entity.kind);
-        let nested = nested_kinds(kind).iter();
-        let nested: Vec<_> =
-            nested.filter_map(|(child, field)| Some((*child, *field, entity.input.remove(child.name)?))).collect();
+    /// Adds an entity and the entities in its `lists`.
+    fn add_entity(&mut self, mut entity: ConfigEntity, mut lists: Vec<EntityList>, path: &mut Vec<PathStep>) {
+        let (at, kind, mut input) = (self.entities.len(), entity.kind, entity.input());
+        let members = input.len();
+        self.take_comments(&mut input, path);
+        self.refuse_templates(&input, path);
+        self.warn_of_zero_ttl(kind, &input);
+        entity.key = kind.endpoint_key.and_then(|field| input.get(field)?.as_str()).map(Box::from);
+        let convert = kind.from_older_format.filter(|_| self.is_old_format);
+        if convert.is_some() || input.len() != members {
+            convert.inspect(|convert| convert(&mut input));
+            entity.fields = Value::Object(input).to_string().into();
+        }
         self.entities.push(entity);
-        for (child, field, list) in nested {
-            self.add_list(child, child.declaration().name, list, path, Some((field, at)));
+        for (child, field) in nested_kinds(kind) {
+            for list in lists.extract_if(.., |list| list.name == child.name) {
+                self.add_list(*child, list, path, Some((field, at)));
+            }
+        }
+    }
+
+    /// Reports the fields that contain a template of decK. An entity of an export is left as it was stored.
+    fn refuse_templates(&mut self, input: &Doc, path: &[PathStep]) {
+        let is_exported = !self.hashes_secrets && input.contains_key("created_at");
+        for (name, _) in input.iter().filter(|(_, value)| !is_exported && contains_deck_template(value)) {
+            self.errors.put(path, name, format!("contains a template of decK: {DECK_ADVICE}").into());
+        }
+    }
+
+    /// Says once what `ttl: 0` means in this document; see `Intent::Document`.
+    fn warn_of_zero_ttl(&mut self, kind: Kind, input: &Doc) {
+        if kind.ttl && input.get("ttl").is_some_and(|ttl| *ttl == 0) {
+            let meaning = if self.hashes_secrets { "never expire" } else { "have expired, because this is an export" };
+            let warning = format!("{kind} with 'ttl: 0' {meaning}");
+            if !self.warnings.contains(&warning) {
+                self.warnings.push(warning);
+            }
         }
     }
 
     /// Sorts the entities by kind and updates the indexes of enclosing entities.
     fn sort(&mut self) {
-        let mut by_kind: Vec<(Kind, Vec<(usize, ConfigEntity)>)> =
-            Kind::all().iter().map(|kind| (*kind, Vec::new())).collect();
+        let rank = |entity: &ConfigEntity| Kind::all().iter().position(|kind| *kind == entity.kind).unwrap_or_default();
+        let ranks: Vec<usize> = self.entities.iter().inspect(|_| pace::yield_point()).map(rank).collect();
+        // For each kind, the new index of its next entity.
+        let mut next: Vec<usize> =
+            (0..Kind::all().len()).map(|own| ranks.iter().filter(|other| **other < own).count()).collect();
         // New index of each entity, by its old index.
-        let mut new_indexes = vec![0; self.entities.len()];
-        for (old_index, entity) in self.entities.drain(..).enumerate() {
-            pace::yield_point();
-            if let Some((_, of_kind)) = by_kind.iter_mut().find(|(kind, _)| *kind == entity.kind) {
-                of_kind.push((old_index, entity));
-            }
-        }
-        for (old_index, entity) in by_kind.into_iter().flat_map(|(_, of_kind)| of_kind) {
-            pace::yield_point();
-            if let Some(new_index) = new_indexes.get_mut(old_index) {
-                *new_index = self.entities.len();
-            }
-            self.entities.push(entity);
+        let mut new_indexes = ranks;
+        for index in &mut new_indexes {
+            next[*index] += 1;
+            *index = next[*index] - 1;
         }
         for entity in &mut self.entities {
-            pace::yield_point();
             entity.parent = entity.parent.and_then(|(field, at)| Some((field, *new_indexes.get(at)?)));
+        }
+        // In place, because a second list would double the memory.
+        for at in 0..new_indexes.len() {
+            while new_indexes[at] != at {
+                pace::yield_point();
+                let to = new_indexes[at];
+                self.entities.swap(at, to);
+                new_indexes.swap(at, to);
+            }
         }
     }
 }

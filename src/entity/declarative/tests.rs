@@ -349,6 +349,21 @@ fn an_export_contains_all_kinds_but_short_lived_ones() {
 }
 
 #[test]
+fn a_ttl_is_the_seconds_that_remain_or_a_time() {
+    let expiry = |transform: bool, ttl: i64| {
+        let credentials = format!("keyauth_credentials: [{{key: k, ttl: {ttl}}}]");
+        let text =
+            format!("{{_format_version: '3.0', _transform: {transform}, consumers: [{{username: a, {credentials}}}]}}");
+        let loaded = load(text.as_bytes(), &plugins(), 1_700_000_000).unwrap();
+        crate::entity::checked::expires_at(&loaded.checked[1].doc())
+    };
+    assert_eq!(expiry(true, 3_600), Some(1_700_003_600));
+    assert_eq!(expiry(false, 100_000_000), Some(1_800_000_000));
+    assert_eq!(expiry(false, 1_600_000_000), Some(1_600_000_000));
+    assert_eq!((expiry(true, 0), expiry(false, 0)), (None, Some(1_699_999_999)));
+}
+
+#[test]
 fn the_report_is_indented() {
     let report = load_error(
         "{_format_version: '3.0', services: [{name: a, host: b}, {name: s, routes: [{name: r, x: 1, paths: [/]}]}]}",

@@ -41,6 +41,7 @@ impl Declaration {
         hash_secrets: None,
         deletion_check: None,
         notices: None,
+        tag_warnings: None,
         unsupported: None,
         file_aliases: &[],
         kong_tables: &[],
