@@ -18,7 +18,6 @@ use crate::admin::{Admin, AdminHandles};
 use crate::balancer::probe_sharing::ProbeSharing;
 use crate::cluster::core::view::Cluster;
 use crate::counter::{CounterOptions, Counters};
-use crate::entity::plugin_declaration::Plugins;
 use crate::listen::access_log::LogTarget;
 use crate::node::follow::StoreFollower;
 use crate::node::identity::hostname;
@@ -27,7 +26,6 @@ use crate::node::outbound::NodeOutbound;
 use crate::node::plugin_tools::LedgerEntityWriter;
 use crate::node::publisher::Publisher;
 use crate::node::settings::Settings;
-use crate::node::settings::general::NodeSettings;
 use crate::node::signals::{SignalAction, Signals};
 use crate::node::stores::{self, OpenedStore};
 use crate::node::telemetry::{self, Telemetry};
@@ -75,7 +73,7 @@ pub fn run(settings: Settings, leave: CancellationToken) -> Result<(), String> {
 
 async fn run_node(settings: Settings, leave: CancellationToken, telemetry: &Telemetry) -> Result<(), String> {
     let mut signals = Signals::listen().map_err(|error| format!("cannot install signal handlers: {error}"))?;
-    log_settings(&settings);
+    settings.log_warnings();
     let mut node = Node::assemble(settings, leave, telemetry).await?;
     let ended = node.serve(&mut signals, telemetry).await;
     // A node that failed to start never received traffic, so load balancers need no time to remove it.
@@ -126,7 +124,7 @@ struct Node {
 impl Node {
     async fn assemble(settings: Settings, leave: CancellationToken, telemetry: &Telemetry) -> Result<Self, String> {
         let node_id = node_id(&settings)?;
-        let plugins = plugins(&settings.node);
+        let plugins = settings.node.enabled_plugins();
         let listener_resources = ListenerResources::open(&settings)?;
         let opened = stores::open(&settings, &plugins).await?;
         let (ledger, live, traffic) =
@@ -364,30 +362,7 @@ fn node_id(settings: &Settings) -> Result<String, String> {
     node_id.map_err(|error| format!("cannot write the file 'node_id' in {}: {error}", prefix.display()))
 }
 
-/// Returns the declarations of the enabled plugins.
-fn plugins(settings: &NodeSettings) -> Plugins {
-    let plugins = settings.declarations();
-    let Some(enabled) = &settings.plugins else { return plugins };
-    for name in enabled.iter().filter(|name| *name != "off" && plugins.named(name).is_none()) {
-        tracing::warn!("unknown plugin in the setting plugins: {name}");
-    }
-    plugins.only(enabled)
-}
-
 fn listeners(entries: &[crate::node::settings::listen::ListenEntry]) -> String {
     let texts: Vec<_> = entries.iter().map(ToString::to_string).collect();
     if texts.is_empty() { "off".to_owned() } else { texts.join(", ") }
-}
-
-/// Logs warnings about the settings.
-fn log_settings(settings: &Settings) {
-    for warning in settings.warnings() {
-        tracing::warn!("{warning}");
-    }
-    if !settings.without_effect.is_empty() {
-        tracing::warn!("settings without effect in tidegate: {}", settings.without_effect.join(", "));
-    }
-    if !settings.unknown.is_empty() && matches!(settings.logs.level.as_str(), "debug" | "info") {
-        tracing::info!("unknown settings, ignored: {}", settings.unknown.join(", "));
-    }
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::entity::Entity;
 use crate::entity::batch::EntityBatch;
-use crate::entity::declarative;
+use crate::entity::declarative::{self, LoadedConfig};
 use crate::entity::plugin_declaration::Plugins;
 use crate::node::identity;
 use crate::node::settings::Settings;
@@ -92,14 +92,16 @@ async fn open_declarative(
     let (store, problems) = DeclarativeStore::open(prefix, initial_entities);
     problems.iter().for_each(|problem| tracing::warn!("{problem}"));
     let contents = store.load().await.map_err(|error| error.to_string())?;
-    let loaded = contents.revision != tidegate_proto::Revision::default();
     let description = "off".to_owned();
-    Ok(OpenedStore { ledger: ledger(store, contents), loaded, local: None, poll_interval: None, description })
+    Ok(OpenedStore { ledger: ledger(store, contents), loaded: true, local: None, poll_interval: None, description })
 }
 
 /// Returns the entities of `declarative_config_string`, else of the file `declarative_config`. Errors have Kong's
-/// wording.
-fn initial_entities(declarative: &DeclarativeSettings, plugins: &Plugins) -> Result<Option<Vec<Arc<Entity>>>, String> {
+/// wording. Logs the warnings about the configuration.
+pub fn initial_entities(
+    declarative: &DeclarativeSettings,
+    plugins: &Plugins,
+) -> Result<Option<Vec<Arc<Entity>>>, String> {
     let (name, text) = match (&declarative.text, &declarative.file) {
         (Some(text), _) => ("declarative_config_string".to_owned(), text.clone().into_bytes()),
         (None, Some(path)) => {
@@ -109,7 +111,7 @@ fn initial_entities(declarative: &DeclarativeSettings, plugins: &Plugins) -> Res
         }
         (None, None) => return Ok(None),
     };
-    let read = || declarative::load(&text, plugins, now_s()).map(|loaded| EntityBatch::pack(&loaded.entities()));
+    let read = || read_declarative(&text, plugins).map(|loaded| EntityBatch::pack(&loaded.entities()));
     // Parse on a separate thread, so that the allocator returns the memory that only parsing needed when the thread
     // ends.
     let reading = std::thread::scope(|scope| {
@@ -118,9 +120,16 @@ fn initial_entities(declarative: &DeclarativeSettings, plugins: &Plugins) -> Res
     });
     match reading {
         Ok(Ok(batch)) => Ok(Some(batch.unpack())),
-        Ok(Err(invalid)) => Err(format!("error parsing declarative config file {name}:\n{}", invalid.report())),
+        Ok(Err(report)) => Err(format!("error parsing declarative config file {name}:\n{report}")),
         Err(error) => Err(format!("cannot start a thread to read {name}: {error}")),
     }
+}
+
+/// Checks a declarative configuration and logs the warnings about it. The error is a report for the terminal.
+pub fn read_declarative(file: &[u8], plugins: &Plugins) -> Result<LoadedConfig, String> {
+    let loaded = declarative::load(file, plugins, now_s()).map_err(|invalid| invalid.report_on(file))?;
+    loaded.warnings(plugins).iter().for_each(|warning| tracing::warn!("{warning}"));
+    Ok(loaded)
 }
 
 fn ledger(store: impl Store, contents: StoreContents) -> Arc<Ledger> {

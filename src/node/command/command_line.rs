@@ -104,6 +104,7 @@ pub static COMMANDS: &[Command] = &[
         &[CONF, PREFIX, MIGRATE, DB_TIMEOUT, LOCK_TIMEOUT, NGINX_CONF, NGINX_FLAGS],
         "run a node in the foreground",
     ),
+    command("docker-start", &[CONF, PREFIX, NGINX_CONF], "same as start, for scripts made for Kong's image"),
     Command {
         subcommands: &["bootstrap", "up", "finish", "list", "status", "import-kong"],
         ..command(
@@ -112,7 +113,10 @@ pub static COMMANDS: &[Command] = &[
             "create or update the schema in PostgreSQL; import-kong: copy the configuration of a Kong",
         )
     },
-    Command { arguments: &["[FILE]"], ..command("check", &[], "validate a configuration file") },
+    Command {
+        arguments: &["[FILE]"],
+        ..command("check", &[CONF, PREFIX], "validate the settings and the files that they name")
+    },
     command("health", &[CONF, PREFIX], "check whether the node in this prefix is running and ready"),
     command("version", &[ALL], "print the version; -a: also the compatible version of Kong"),
     Command {

@@ -11,7 +11,7 @@ use crate::node::command::failure::CommandFailure;
 use crate::node::command::load::load;
 use crate::node::settings::Settings;
 use crate::node::settings::database::Database;
-use crate::node::stores::now_s;
+use crate::node::stores::{now_s, read_declarative};
 use crate::node::terminal::print;
 use crate::plugin::bundled;
 use crate::store::ledger::WriteError;
@@ -43,8 +43,7 @@ fn init(file: &Path) -> Result<(), CommandFailure> {
 
 fn parse(file: &Path, settings: &Settings) -> Result<declarative::LoadedConfig, CommandFailure> {
     let text = fs::read(file).map_err(|error| format!("Failed parsing:\n{}: {}", file.display(), reason(&error)))?;
-    declarative::load(&text, &settings.node.declarations(), now_s())
-        .map_err(|invalid| format!("Failed parsing:\n{}", invalid.report()).into())
+    read_declarative(&text, &settings.node.declarations()).map_err(|report| format!("Failed parsing:\n{report}").into())
 }
 
 /// Returns the error in the wording of the C library, which Kong prints.

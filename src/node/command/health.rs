@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::path::Path;
 
+use crate::admin::status::EMPTY_CONFIGURATION;
 use crate::node::command::failure::CommandFailure;
 use crate::node::local_http::{local_address, request};
 use crate::node::pid_file;
@@ -25,7 +26,8 @@ pub fn run(settings: &Settings) -> Result<(), CommandFailure> {
 fn check_ready(address: SocketAddr, prefix: &Path) -> Result<(), CommandFailure> {
     let answer = request(address, "GET", "/status/ready", None);
     let answer = answer.map_err(|error| format!("the status listener at {address} does not respond: {error}"))?;
-    if answer.status == 200 {
+    // Without a database, an empty configuration is served, and as in Kong only `/status/ready` objects to it.
+    if answer.status == 200 || answer.body.contains(EMPTY_CONFIGURATION) {
         return Ok(());
     }
     Err(format!("tidegate at {} is running and not ready: {}", prefix.display(), answer.body.trim()).into())

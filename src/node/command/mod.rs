@@ -1,6 +1,7 @@
 //! The commands of the program. Output and exit status are those of Kong where it has the same command.
 
 mod admin_request;
+mod check;
 mod cluster;
 mod command_line;
 mod config;
@@ -14,7 +15,7 @@ mod migrations;
 mod observe;
 mod running;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::ExitCode;
 
 use tokio_util::sync::CancellationToken;
@@ -27,7 +28,6 @@ use crate::node::demo;
 use crate::node::pid_file;
 use crate::node::private_files;
 use crate::node::settings::Settings;
-use crate::node::settings::raw::DEFAULT_FILES;
 use crate::node::start;
 use crate::node::telemetry;
 use crate::node::terminal::{print, print_error};
@@ -47,7 +47,7 @@ pub fn run() -> ExitCode {
         }
     };
     private_files::restrict_new_files();
-    if invocation.command.name != "start" && !invocation.has("--node") {
+    if !matches!(invocation.command.name, "start" | "docker-start") && !invocation.has("--node") {
         telemetry::install_for_command(invocation.verbosity);
     }
     match dispatch(&invocation) {
@@ -67,9 +67,9 @@ const HINT: &str = "\n  Run with --v (verbose) or --vv (debug) for more details\
 
 fn dispatch(invocation: &Invocation) -> Result<(), CommandFailure> {
     match invocation.command.name {
-        "start" => run_node(invocation),
+        "start" | "docker-start" => run_node(invocation),
         "migrations" => migrations::run(invocation, &load(invocation)?),
-        "check" => check(invocation),
+        "check" => check::run(invocation),
         "health" => health::run(&load(invocation)?),
         "version" => {
             version(invocation.has("--all"));
@@ -92,6 +92,7 @@ fn run_node(invocation: &Invocation) -> Result<(), CommandFailure> {
     if invocation.verbosity == 2 {
         settings.logs.level = "debug".to_owned();
     }
+    settings.without_effect.extend(invocation.option("--nginx-conf").map(|file| format!("--nginx-conf {file}")));
     if invocation.has("--run-migrations") {
         migrations::bring_up(&settings)?;
     }
@@ -113,22 +114,6 @@ fn run_demo(invocation: &Invocation) -> Result<(), CommandFailure> {
     demo::region_node::run(settings, Path::new(folder))?;
     drop(lock);
     Ok(())
-}
-
-fn check(invocation: &Invocation) -> Result<(), CommandFailure> {
-    let file = invocation.arguments.first().map(PathBuf::from);
-    match load_from(file, None) {
-        Ok(settings) => {
-            let place = settings.file.unwrap_or_else(|| DEFAULT_FILES[0].into());
-            print(&format!("configuration at {} is valid\n", place.display()));
-            Ok(())
-        }
-        Err(problems) => {
-            let now = jiff::Zoned::now().strftime("%Y/%m/%d %H:%M:%S").to_string();
-            problems.iter().for_each(|problem| print_error(&format!("{now} [error] {problem}\n")));
-            Err(String::new().into())
-        }
-    }
 }
 
 fn version(all: bool) {

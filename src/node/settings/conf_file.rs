@@ -4,47 +4,60 @@
 /// The content of a configuration file.
 #[derive(Debug, Default, PartialEq)]
 pub struct ConfFile {
-    /// Names and values in the order of the file. A later line overrides an earlier one with the same name.
-    pub pairs: Vec<(String, String)>,
-    /// Numbers of the lines without `=` or without a name, counted from 1.
-    pub invalid_lines: Vec<usize>,
+    /// In the order of the file. A later line overrides an earlier one with the same name.
+    pub pairs: Vec<ConfPair>,
+    /// The lines without `=` or without a name: the number, counted from 1, and the first word.
+    pub invalid_lines: Vec<(usize, String)>,
+}
+
+/// A line with a name and a value.
+#[derive(Debug, PartialEq)]
+pub struct ConfPair {
+    /// Counted from 1.
+    pub line: usize,
+    pub name: String,
+    pub value: String,
+    /// Whether a word follows the `#` without a space, so that the comment may be meant as part of the value.
+    pub may_be_cut: bool,
 }
 
 /// Parses a file. Invalid lines are skipped and listed in `invalid_lines`.
 pub fn parse(text: &str) -> ConfFile {
     let mut file = ConfFile::default();
-    for (number, line) in text.lines().enumerate() {
-        let line = without_comment(line);
-        let line = line.trim();
-        if line.is_empty() {
-            continue;
-        }
-        match line.split_once('=') {
-            Some((name, value)) if !name.trim().is_empty() => {
-                file.pairs.push((name.trim().to_owned(), value.trim().to_owned()));
+    for (line, text) in (1..).zip(text.lines()) {
+        // Files that were joined have byte order marks in the middle.
+        let (text, comment) = split_comment(text.trim_start_matches('\u{feff}'));
+        let text = text.trim();
+        let text = text.strip_prefix("export ").unwrap_or(text);
+        let is_name = |name: &str| !name.is_empty() && !name.contains([' ', '\t', ':']);
+        match text.split_once('=').map(|(name, value)| (name.trim(), value.trim())) {
+            Some((name, value)) if is_name(name) => {
+                let may_be_cut = comment.starts_with(|first: char| !first.is_whitespace());
+                file.pairs.push(ConfPair { line, name: name.to_owned(), value: value.to_owned(), may_be_cut });
             }
-            _ => file.invalid_lines.push(number + 1),
+            _ if text.is_empty() => {}
+            _ => file.invalid_lines.push((line, text.split([' ', '\t', ':', '=']).take(1).collect())),
         }
     }
     file
 }
 
-/// Returns a line up to the comment, with `\#` replaced by `#`.
-fn without_comment(line: &str) -> String {
+/// Returns a line up to the comment, with `\#` replaced by `#`, and the comment without its `#`.
+fn split_comment(line: &str) -> (String, &str) {
     let mut result = String::with_capacity(line.len());
     let mut rest = line;
     while let Some(at) = rest.find('#') {
         let (before, after) = (&rest[..at], &rest[at + 1..]);
         let Some(before) = before.strip_suffix('\\') else {
             result.push_str(before);
-            return result;
+            return (result, after);
         };
         result.push_str(before);
         result.push('#');
         rest = after;
     }
     result.push_str(rest);
-    result
+    (result, "")
 }
 
 #[cfg(test)]
@@ -55,7 +68,8 @@ mod tests {
 
     fn check(text: &str, pairs: &[(&str, &str)]) {
         let expected: Vec<_> = pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-        assert_eq!(parse(text).pairs, expected, "{text:?}");
+        let pairs: Vec<_> = parse(text).pairs.into_iter().map(|pair| (pair.name, pair.value)).collect();
+        assert_eq!(pairs, expected, "{text:?}");
     }
 
     #[test]
@@ -80,14 +94,14 @@ mod tests {
 
     #[test]
     fn invalid_lines_are_reported() {
-        assert_eq!(parse("a = 1\nnonsense\n= 2\n").invalid_lines, [2, 3]);
+        assert_eq!(parse("a = 1\nb: c=d\n= 2\n").invalid_lines, [(2, "b".to_owned()), (3, String::new())]);
     }
 
     proptest! {
         #[test]
         fn any_text_is_accepted(text in ".*") {
             let file = parse(&text);
-            prop_assert!(file.pairs.iter().all(|(name, _)| !name.is_empty()));
+            prop_assert!(file.pairs.iter().all(|pair| !pair.name.is_empty()));
         }
     }
 }

@@ -78,7 +78,7 @@ impl PostgresSettings {
             password: reader.text("pg_password"),
             schema: reader.text("pg_schema"),
             timeout: Duration::from_millis(reader.whole("pg_timeout", 1..=3_600_000).unwrap_or(5_000)),
-            ssl: reader.flag("pg_ssl"),
+            ssl: reader.flag("pg_ssl") || reader.flag("pg_ssl_required"),
             ssl_verify: reader.flag("pg_ssl_verify"),
             trusted_certificates: bundles.iter().filter(|path| *path != "system").map(PathBuf::from).collect(),
             poll_interval: poll.max(Duration::from_millis(100)),

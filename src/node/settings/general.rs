@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::entity::misspelling;
 use crate::entity::plugin_declaration::{Plugins, UnsupportedPlugins};
 use crate::entity::secrets::Secrets;
 use crate::listen::access_log::{LogFormat, LogTarget};
@@ -27,6 +28,8 @@ pub struct NodeSettings {
     pub workers: usize,
     /// Names of the enabled plugins. `None`: all bundled plugins.
     pub plugins: Option<Vec<String>>,
+    /// Names in the setting `plugins` that are not plugins of this program.
+    absent_plugins: Vec<String>,
     /// What happens to enabled plugins that this version cannot run.
     pub unsupported_plugins: UnsupportedPlugins,
     pub router_flavor: RouterFlavor,
@@ -68,7 +71,28 @@ pub struct LogSettings {
 impl NodeSettings {
     /// Returns the declarations of all bundled plugins, and of the routes of the router flavor.
     pub fn declarations(&self) -> Plugins {
-        bundled::declarations().with_policy(self.unsupported_plugins).with_kind(self.router_flavor.route_kind())
+        let plugins = bundled::declarations().with_policy(self.unsupported_plugins).with_review(self.lua.clone());
+        plugins.with_absent(self.absent_plugins.clone()).with_kind(self.router_flavor.route_kind())
+    }
+
+    /// Like `declarations`, with only the plugins that the setting `plugins` enables.
+    pub(crate) fn enabled_plugins(&self) -> Plugins {
+        match &self.plugins {
+            Some(enabled) => self.declarations().only(enabled),
+            None => self.declarations(),
+        }
+    }
+
+    /// Returns a warning for each name in the setting `plugins` that is not a plugin of this program.
+    pub(super) fn plugin_warnings(&self) -> impl Iterator<Item = String> {
+        self.absent_plugins.iter().map(|name| {
+            let known = bundled::PLUGINS.iter().map(|plugin| plugin.declaration.name).chain(["bundled"]);
+            let advice = match misspelling::nearest(name, known) {
+                Some(known) => format!("did you mean '{known}'?"),
+                None => "tidegate does not load custom plugins".to_owned(),
+            };
+            format!("unknown plugin in the setting plugins: {name}: {advice}")
+        })
     }
 
     pub fn read(reader: &mut SettingsReader, environment: &BTreeMap<String, String>) -> Self {
@@ -87,6 +111,7 @@ impl NodeSettings {
                 .parsed("nginx_worker_processes", "auto, or a whole number from 1 to 256", workers)
                 .unwrap_or(1),
             plugins: plugins(reader),
+            absent_plugins: reader.list("plugins").into_iter().filter(|name| is_absent(name)).collect(),
             unsupported_plugins: match reader.text("unsupported_plugins").as_deref() {
                 Some("store") => UnsupportedPlugins::Store,
                 _ => UnsupportedPlugins::Refuse,
@@ -183,6 +208,11 @@ fn plugins(reader: &SettingsReader) -> Option<Vec<String>> {
         _ if names.iter().any(|name| name == "bundled") => None,
         Some(_) => Some(names),
     }
+}
+
+/// Whether an item of the setting `plugins` names a plugin that this program does not have.
+fn is_absent(name: &str) -> bool {
+    !matches!(name, "bundled" | "off") && bundled::definition(name).is_none()
 }
 
 /// Parses the number of workers: a number, or `auto` for the number of available CPUs.

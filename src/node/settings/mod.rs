@@ -19,6 +19,9 @@ mod tracing;
 pub mod value;
 
 mod conf_file;
+mod directives;
+mod stray_characters;
+mod unknown_names;
 mod vault;
 
 use std::path::PathBuf;
@@ -38,6 +41,8 @@ pub struct Settings {
     /// Whether `pg_host` is set but `database` is not. Kong would use PostgreSQL; tidegate uses the embedded store and
     /// warns about it.
     pg_host_ignored: bool,
+    /// Probable mistakes in the file and the variables, each with its place.
+    source_warnings: Vec<String>,
     /// All settings as JSON with secrets masked, for the field `configuration` of `GET /`.
     pub document: serde_json::Value,
     /// Path of the configuration file, if one was read.
@@ -66,6 +71,7 @@ impl Settings {
             without_effect: raw::without_effect(&raw).into_iter().map(str::to_owned).collect(),
             unknown: unknown(&raw),
             pg_host_ignored: raw.text("pg_host").is_some() && raw.text("database").is_none(),
+            source_warnings: raw.warnings,
             file: raw.file,
             node,
         };
@@ -86,7 +92,18 @@ impl Settings {
             "pg_host is set but database is not, so the embedded store is used: set database = postgres to use PostgreSQL"
                 .to_owned()
         });
-        open.into_iter().chain(pg_host_ignored).chain(self.unreplicated_configuration()).collect()
+        let is_unverified = matches!(&self.database, database::Database::Postgres(pg) if pg.ssl_verify && !pg.ssl);
+        let unverified = is_unverified.then(|| "pg_ssl_verify has no effect without pg_ssl = on".to_owned());
+        let of_node = [open, pg_host_ignored, unverified, self.unreplicated_configuration()].into_iter().flatten();
+        self.source_warnings.iter().cloned().chain(of_node).chain(self.node.plugin_warnings()).collect()
+    }
+
+    /// Logs the warnings, and the names of the settings without effect.
+    pub(crate) fn log_warnings(&self) {
+        self.warnings().iter().for_each(|warning| ::tracing::warn!("{warning}"));
+        if !self.without_effect.is_empty() {
+            ::tracing::warn!("settings without effect in tidegate: {}", self.without_effect.join(", "));
+        }
     }
 
     /// Returns a warning if the node is part of a cluster but has no database, since its configuration is then not

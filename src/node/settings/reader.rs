@@ -1,13 +1,13 @@
 //! Typed access to the settings. Mistakes are collected, so that all of them are reported together.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::entity::secrets::Secrets;
 use crate::node::settings::property::Property;
-use crate::node::settings::raw::RawSettings;
+use crate::node::settings::raw::{RawSettings, is_guard};
 use crate::node::settings::table::PROPERTIES;
 use crate::node::settings::value::SettingValue;
 use crate::node::settings::{listen, vault};
@@ -16,6 +16,8 @@ use crate::node::settings::{listen, vault};
 pub struct SettingsReader {
     values: BTreeMap<&'static str, SettingValue>,
     problems: Vec<String>,
+    /// The settings whose text comes from a directive of nginx.
+    pub(super) from_directives: BTreeSet<&'static str>,
     /// Resolves references to secrets, which are environment variables.
     pub secrets: Arc<Secrets>,
 }
@@ -35,7 +37,7 @@ impl SettingsReader {
                 Err(problem) => problems.push(problem),
             }
         }
-        Self { values, problems, secrets: Arc::new(secrets) }
+        Self { values, problems, from_directives: raw.from_directives.clone(), secrets: Arc::new(secrets) }
     }
 
     pub fn add_problem(&mut self, problem: String) {
@@ -191,7 +193,12 @@ pub fn duration(text: &str) -> Option<Duration> {
 /// Replaces references to secrets in the value of a setting by the secrets.
 fn dereference(property: &Property, value: SettingValue, secrets: &Secrets) -> Result<SettingValue, String> {
     let resolve = |text: String| match vault::is_reference(&text) {
-        true => vault::resolve(&text, property.name, secrets),
+        true => match vault::resolve(&text, property.name, secrets)? {
+            secret if secret.trim().is_empty() && is_guard(property.name) => {
+                Err(format!("'{text}' is empty, which would turn off {}", property.name))
+            }
+            secret => Ok(secret),
+        },
         false => Ok(text),
     };
     match value {

@@ -151,6 +151,7 @@ pub static PROPERTIES: &[Property] = &[
     supported("pg_schema", ValueType::Text, ""),
     supported("pg_timeout", ValueType::Number, "5000"),
     supported("pg_ssl", ValueType::Flag, "off"),
+    supported("pg_ssl_required", ValueType::Flag, "off"),
     supported("pg_ssl_verify", ValueType::Flag, "off"),
     supported("db_update_frequency", ValueType::Number, "1"),
     supported("declarative_config", ValueType::Text, ""),
@@ -223,7 +224,6 @@ pub static PROPERTIES: &[Property] = &[
     ignored("pg_pool_size", ValueType::Number, ""),
     ignored("pg_backlog", ValueType::Number, ""),
     ignored("pg_ssl_version", ValueType::Text, ""),
-    ignored("pg_ssl_required", ValueType::Flag, ""),
     ignored("pg_ssl_cert", ValueType::Text, ""),
     secret(ignored("pg_ssl_cert_key", ValueType::Text, "")),
     ignored("pg_ro_host", ValueType::Text, ""),
@@ -268,6 +268,8 @@ pub static PROPERTIES: &[Property] = &[
     ignored("wasm", ValueType::Flag, "off"),
     ignored("wasm_filters_path", ValueType::Text, ""),
     ignored("wasm_filters", ValueType::List, ""),
+    // A setting of tidegate that no longer has an effect.
+    ignored("proxy_lean", ValueType::Flag, ""),
 ];
 
 #[cfg(test)]

@@ -201,6 +201,113 @@ fn pg_host_without_database_postgres_is_warned_about() {
     assert_eq!(load("pg_host = db\ndatabase = embedded").warnings().len(), 0);
 }
 
+fn problems(file: &str, environment: &[(&str, &str)]) -> String {
+    load_bytes(file.as_bytes(), environment).unwrap_err().join("\n")
+}
+
+#[test]
+fn files_as_people_save_them_give_the_same_settings() {
+    let clean = "admin_token = T\nlog_level = warn\npg_ssl = on\ntrusted_ips = 10.0.0.0/8\n";
+    let utf16: Vec<u8> = format!("\u{feff}{clean}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let texts = [
+        format!("\u{feff}{clean}"),
+        clean.replace('\n', "\r"),
+        clean.replace('\n', " \r\n\t"),
+        "ADMIN_TOKEN = T\nKONG_LOG_LEVEL=\"WARN\"\nexport TIDEGATE_PG_SSL='On'\ntrusted_ips = \"10.0.0.0/8\""
+            .to_owned(),
+    ];
+    for file in texts.map(String::into_bytes).into_iter().chain([utf16]) {
+        let settings = load_bytes(&file, &[]).unwrap();
+        assert_eq!((settings.admin.token.as_deref(), settings.warnings()), (Some("T"), Vec::new()), "{file:?}");
+        assert_eq!(settings.document, load(clean).document, "{file:?}");
+    }
+    let variables = [("\u{feff}TIDEGATE_ADMIN_TOKEN", "T\r"), ("KONG_LOG_LEVEL", "warn\r")];
+    let settings = load_bytes(b"", &variables).unwrap();
+    assert_eq!((settings.admin.token.as_deref(), settings.logs.level.as_str()), (Some("T"), "warn"));
+    let latin1 = load_bytes(b"\npg_user = zo\xeb", &[]).unwrap_err();
+    assert_eq!(latin1, ["a.conf: line 2 is not UTF-8 text (byte 0xeb): save the file as UTF-8"]);
+}
+
+#[test]
+fn probable_mistakes_are_named_with_their_place() {
+    let file = "log_levl = warn\nlog_level: warn\npg_user = \"zoë\"\npg_password = a#b\nplugins = bundled, mine, corss";
+    let settings = load_bytes(file.as_bytes(), &[("TIDEGATE_LOGLEVEL", "warn"), ("KONG_VERSION", "3")]).unwrap();
+    let expected = [
+        "a.conf, line 1: unknown setting 'log_levl': did you mean 'log_level'?",
+        "a.conf, line 3: pg_user is enclosed in quotes, which count as part of the value",
+        "a.conf, line 4: pg_password ends at the '#', which begins a comment: write it as '\\#'",
+        "a.conf, line 2 is not of the form 'name = value': log_level is not set by it",
+        "TIDEGATE_LOGLEVEL: unknown setting 'loglevel': did you mean 'log_level'?",
+        "unknown plugin in the setting plugins: mine: tidegate does not load custom plugins",
+        "unknown plugin in the setting plugins: corss: did you mean 'cors'?",
+    ];
+    assert_eq!(settings.warnings(), expected);
+}
+
+#[test]
+fn no_mistake_turns_off_the_admin_token() {
+    for (file, environment) in [
+        ("admin_tokn = T", &[][..]),
+        ("admin_token: T", &[]),
+        ("admin_token T=", &[]),
+        ("admin-token = T", &[]),
+        ("admin_token = #T", &[]),
+        ("admin_token_file = /run/secrets/token", &[]),
+        ("", &[("KONG_ADMIN_TOKN", "T")]),
+        ("", &[("tidegate_admin_token", "T")]),
+        ("", &[("TIDEGATE_ADMIN_TOKEN", " ")]),
+        ("\n", &[("TIDEGATE_ADMIN_TOKEN_FILE", "a.conf")]),
+        ("admin_token = {vault://env/t}", &[("T", " ")]),
+    ] {
+        assert!(problems(file, environment).contains("admin_token"), "{file} {environment:?}");
+    }
+}
+
+#[test]
+fn directives_of_nginx_are_spellings_of_settings() {
+    for context in ["http", "proxy", "location"] {
+        let directives = "real_ip_header = X-Forwarded-For|real_ip_recursive = on|client_max_body_size = \"1k\"|\
+                          set_real_ip_from = 10.0.0.0/8; set_real_ip_from ::1|large_client_header_buffers = 2 1k|\
+                          ssl_protocols = TLSv1.3|keepalive_requests = 7|proxy_ssl_verify = on";
+        let file: String = directives.split('|').map(|line| format!("nginx_{context}_{line}\n")).collect();
+        let Settings { proxy, without_effect, .. } = load(&format!("trusted_ips = 127.0.0.1\n{file}"));
+        assert_eq!((proxy.real_ip_header.as_str(), proxy.real_ip_recursive), ("x-forwarded-for", true));
+        assert_eq!((proxy.client_max_body_size, proxy.trusted_ips.len(), proxy.head.head_bytes), (1024, 3, 2048));
+        assert_eq!((proxy.tls.tls12_suites.len(), proxy.keepalive_requests, proxy.upstream.tls.verify), (0, 7, true));
+        assert_eq!(without_effect, [""; 0]);
+    }
+    let nested =
+        "nginx_location_keepalive_requests = 3\nnginx_proxy_keepalive_requests = 2\nnginx_http_keepalive_requests = 1";
+    assert_eq!(load(nested).proxy.keepalive_requests, 3);
+    assert_eq!(load("ssl_protocols = TLSv1.3\nproxy_lean = on").without_effect, ["proxy_lean", "ssl_protocols"]);
+}
+
+#[test]
+fn directives_that_restrict_access_prevent_the_start() {
+    for line in [
+        "nginx_proxy_ssl_verify_client = on",
+        "nginx_http_ssl_verify_client = optional",
+        "nginx_status_ssl_verify_client = on",
+        "nginx_admin_deny = all",
+        "nginx_admin_allow = 10.0.0.0/8",
+        "nginx_proxy_auth_basic = closed",
+        "nginx_location_auth_request = /auth",
+        "nginx_admin_ssl_verify_clients = on",
+    ] {
+        assert!(problems(line, &[]).contains(line.split(' ').next().unwrap()), "{line}");
+    }
+    assert!(problems("nginx_admin_client_max_body_size = 1m; deny all", &[]).contains("nginx_admin_deny"));
+    let open = "nginx_proxy_ssl_verify_client = off\nnginx_proxy_allow = all\nnginx_sproxy_deny = all\n\
+                nginx_proxy_proxy_ssl_name = a\nnginx_proxy_ssl_verify_depth = 2";
+    assert_eq!(load(open).without_effect.len(), 5);
+}
+
+#[test]
+fn pg_ssl_required_requires_tls() {
+    let settings = load("database = postgres\npg_ssl_required = on");
+    assert!(matches!(settings.database, Database::Postgres(postgres) if postgres.ssl));
+}
+
 proptest! {
     #[test]
     fn any_file_is_loaded_or_rejected(bytes in prop::collection::vec(any::<u8>(), 0..400)) {

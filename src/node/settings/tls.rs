@@ -6,10 +6,11 @@ use crate::listen::tls::options::{ServerTlsOptions, TLS12_SUITES};
 use crate::node::settings::reader::SettingsReader;
 
 /// Reads the profile in `ssl_cipher_suite`. As in Kong, the settings for versions and ciphers apply to the profile
-/// `custom` only.
+/// `custom` only, unless they are given as directives of nginx.
 pub fn server_options(reader: &mut SettingsReader) -> ServerTlsOptions {
     let default = ServerTlsOptions::default();
-    let options = match reader.text("ssl_cipher_suite").unwrap_or_default().as_str() {
+    let suite = reader.text("ssl_cipher_suite").unwrap_or_default();
+    let options = match suite.as_str() {
         "intermediate" => default,
         "modern" => ServerTlsOptions { tls12_suites: Vec::new(), ..default },
         "fips" => ServerTlsOptions {
@@ -19,7 +20,7 @@ pub fn server_options(reader: &mut SettingsReader) -> ServerTlsOptions {
             prefer_server_order: true,
             ..default
         },
-        "custom" => custom(reader),
+        "custom" => default,
         "old" => {
             reader.add_problem(
                 "ssl_cipher_suite: the suite 'old' needs TLS 1.0 and 1.1, which tidegate does not support: use \
@@ -33,28 +34,37 @@ pub fn server_options(reader: &mut SettingsReader) -> ServerTlsOptions {
             default
         }
     };
+    let options = customised(options, reader, suite == "custom");
     ServerTlsOptions { session_tickets: reader.flag("ssl_session_tickets"), ..options }
 }
 
-/// Reads the settings for versions and ciphers, for the profile `custom`.
-fn custom(reader: &mut SettingsReader) -> ServerTlsOptions {
-    let versions = reader
-        .parsed("ssl_protocols", "TLSv1.2, TLSv1.3, or both separated by a space", |text| {
+/// Applies the settings for versions and ciphers to a profile: all if `is_custom`, else those given as directives.
+fn customised(mut options: ServerTlsOptions, reader: &mut SettingsReader, is_custom: bool) -> ServerTlsOptions {
+    let applies = |reader: &SettingsReader, name| is_custom || reader.from_directives.contains(name);
+    let mut has_tls12 = !options.tls12_suites.is_empty();
+    if applies(reader, "ssl_protocols") {
+        let versions = reader.parsed("ssl_protocols", "TLSv1.2, TLSv1.3, or both separated by a space", |text| {
             let has = |version: &str| text.split_whitespace().any(|word| word == version);
             let versions = (has("TLSv1.2"), has("TLSv1.3"));
             (versions != (false, false)).then_some(versions)
-        })
-        .unwrap_or((true, true));
-    let tls12_suites =
-        reader.parsed("ssl_ciphers", "names of ciphers for TLS 1.2, as in ECDHE-RSA-AES128-GCM-SHA256", {
-            |text| Some(suites(text)).filter(|suites| !suites.is_empty())
         });
-    ServerTlsOptions {
-        tls12_suites: if versions.0 { tls12_suites.unwrap_or_else(|| suites("ALL")) } else { Vec::new() },
-        tls13: versions.1,
-        prefer_server_order: reader.flag("ssl_prefer_server_ciphers"),
-        ..ServerTlsOptions::default()
+        (has_tls12, options.tls13) = versions.unwrap_or((true, true));
     }
+    let listed = applies(reader, "ssl_ciphers").then(|| {
+        reader.parsed("ssl_ciphers", "names of ciphers for TLS 1.2, as in ECDHE-RSA-AES128-GCM-SHA256", |text| {
+            Some(suites(text)).filter(|suites| !suites.is_empty())
+        })
+    });
+    options.tls12_suites = match listed.flatten() {
+        _ if !has_tls12 => Vec::new(),
+        Some(listed) => listed,
+        None if options.tls12_suites.is_empty() => suites("ALL"),
+        None => options.tls12_suites,
+    };
+    if applies(reader, "ssl_prefer_server_ciphers") {
+        options.prefer_server_order = reader.flag("ssl_prefer_server_ciphers");
+    }
+    options
 }
 
 /// Returns the supported cipher suites of an OpenSSL cipher list, in its order. Unknown ciphers are skipped.

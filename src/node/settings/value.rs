@@ -32,7 +32,7 @@ impl ValueType {
         match self {
             ValueType::Text => Ok(SettingValue::Text(text.to_owned())),
             ValueType::List => Ok(SettingValue::List(items(text))),
-            ValueType::Flag => match text {
+            ValueType::Flag => match text.to_ascii_lowercase().as_str() {
                 "on" | "true" => Ok(SettingValue::Flag(true)),
                 "off" | "false" => Ok(SettingValue::Flag(false)),
                 // Kong interprets any other text as `off`. A typo in `pg_ssl_verify` would silently disable the
@@ -43,8 +43,10 @@ impl ValueType {
                 Ok(number) if number.is_finite() => Ok(SettingValue::Number(number)),
                 _ => Err(format!("{name} is not a number: '{text}'")),
             },
-            ValueType::OneOf(words) if words.contains(&text) => Ok(SettingValue::Text(text.to_owned())),
-            ValueType::OneOf(words) => Err(not_one_of(name, text, words)),
+            ValueType::OneOf(words) => match words.iter().find(|word| word.eq_ignore_ascii_case(text)) {
+                Some(word) => Ok(SettingValue::Text((*word).to_owned())),
+                None => Err(not_one_of(name, text, words)),
+            },
         }
     }
 }

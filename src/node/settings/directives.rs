@@ -1,0 +1,197 @@
+//! Settings of the form `nginx_CONTEXT_DIRECTIVE`, which Kong passes to nginx.
+//!
+//! A directive that tidegate has a setting for is another spelling of that setting. A directive that restricts access
+//! and has no setting prevents the start. All others have no effect.
+
+use std::collections::BTreeMap;
+
+/// Contexts whose directives apply to the proxy, from the outermost to the innermost.
+const PROXY_CONTEXTS: [&str; 3] = ["http", "proxy", "location"];
+/// Contexts of the listeners that tidegate has. Streams are not served, so their directives protect nothing.
+const SERVED_CONTEXTS: [&str; 5] = ["http", "proxy", "location", "admin", "status"];
+
+/// Directives of the proxy whose setting has the same name, with the prefix `nginx_http_` or `nginx_proxy_` or none.
+const PREFIXES: [&str; 3] = ["", "nginx_http_", "nginx_proxy_"];
+/// Settings without a prefix that are also directives of nginx.
+const PLAIN_DIRECTIVES: [&str; 8] = [
+    "real_ip_header",
+    "real_ip_recursive",
+    "client_max_body_size",
+    "ssl_protocols",
+    "ssl_ciphers",
+    "ssl_prefer_server_ciphers",
+    "ssl_session_tickets",
+    "lua_ssl_trusted_certificate",
+];
+/// Directives of the proxy whose setting has another name.
+const RENAMED: [(&str, &str); 3] =
+    [("set_real_ip_from", "trusted_ips"), ("ssl_certificate", "ssl_cert"), ("ssl_certificate_key", "ssl_cert_key")];
+/// Directives of other contexts that have a setting.
+const OF_OTHER_CONTEXTS: [(&str, &str); 5] = [
+    ("nginx_main_worker_processes", "nginx_worker_processes"),
+    ("nginx_upstream_keepalive", "upstream_keepalive_pool_size"),
+    ("nginx_upstream_keepalive_requests", "upstream_keepalive_max_requests"),
+    ("nginx_admin_ssl_certificate", "admin_ssl_cert"),
+    ("nginx_admin_ssl_certificate_key", "admin_ssl_cert_key"),
+];
+
+/// Directives that restrict access, and what to use instead. A name that ends with `*` stands for all that begin so.
+const RESTRICTIONS: [(&[&str], &str); 4] = [
+    (
+        &["allow", "deny"],
+        "use the plugin ip-restriction for the proxy, and admin_listen or admin_token for the Admin API",
+    ),
+    (
+        &["ssl_verify_client", "ssl_crl", "ssl_ocsp", "ssl_reject_handshake"],
+        "only the Admin API verifies client certificates, with nginx_admin_ssl_verify_client; verify others in front of \
+         tidegate",
+    ),
+    (
+        &["auth_*", "access_by_lua*", "secure_link*", "limit_except", "valid_referers", "return", "internal"],
+        "use a plugin for the proxy, and admin_token for the Admin API",
+    ),
+    (&["limit_req", "limit_conn"], "use the plugin rate-limiting"),
+];
+
+/// A directive that stands for a setting.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Spelling {
+    pub setting: &'static str,
+    /// Whether the directive takes precedence over the setting's own name, as an inner context of nginx does.
+    pub overrides: bool,
+}
+
+/// Returns the context and the directive in the name of a setting.
+fn split(name: &str) -> Option<(&str, &str)> {
+    name.strip_prefix("nginx_")?.split_once('_')
+}
+
+/// Returns the setting that a directive stands for. `supported` returns the name of a setting that has an effect.
+pub(super) fn spelling(name: &str, supported: impl Fn(&str) -> Option<&'static str>) -> Option<Spelling> {
+    if let Some((_, setting)) = OF_OTHER_CONTEXTS.iter().find(|(other, _)| *other == name) {
+        return Some(Spelling { setting, overrides: true });
+    }
+    let (context, directive) = split(name).filter(|(context, _)| PROXY_CONTEXTS.contains(context))?;
+    let renamed = RENAMED.iter().find(|(other, _)| *other == directive).map(|(_, setting)| *setting);
+    let prefixes = PREFIXES.iter().filter(|prefix| !prefix.is_empty() || PLAIN_DIRECTIVES.contains(&directive));
+    let setting =
+        renamed.or_else(|| prefixes.into_iter().find_map(|prefix| supported(&format!("{prefix}{directive}"))))?;
+    Some(Spelling { setting, overrides: context != "http" })
+}
+
+/// Returns the directives in the order in which they apply: those of inner contexts last.
+pub(super) fn in_order(directives: BTreeMap<String, String>) -> Vec<(String, String)> {
+    let mut directives = Vec::from_iter(directives);
+    directives.sort_by_key(|(name, _)| split(name).map(|(own, _)| PROXY_CONTEXTS.iter().position(|it| *it == own)));
+    directives
+}
+
+/// Returns the directives of a setting, with their values. Kong writes the value into nginx's configuration as it is,
+/// so people add further directives after a semicolon.
+pub(super) fn expand(name: &str, value: &str) -> Vec<(String, String)> {
+    let Some((context, directive)) = split(name) else { return vec![(name.to_owned(), value.to_owned())] };
+    let named = |statement: Statement| (format!("nginx_{context}_{}", statement.directive), statement.value);
+    statements(&format!("{directive} {value}")).into_iter().filter(|it| it.applies_to(context)).map(named).collect()
+}
+
+/// Returns the error for a directive that restricts access. `read_file` reads the file of an `include`.
+pub(super) fn refusal(name: &str, value: &str, read_file: impl Fn(&str) -> Option<String>) -> Option<String> {
+    let (context, directive) = split(name).filter(|(context, _)| SERVED_CONTEXTS.contains(context))?;
+    let (place, advice) = match directive {
+        "include" => {
+            let statements = statements(&read_file(value)?).into_iter().filter(|it| it.applies_to(context));
+            let restricting = |it: Statement| Some((advice(&it.directive, &it.value)?, it.directive));
+            let (advice, directive) = statements.into_iter().find_map(restricting)?;
+            (format!("{name}: the directive {directive} in {value}"), advice)
+        }
+        _ => (format!("{name} = {value}"), advice(directive, value)?),
+    };
+    Some(format!("{place} restricts access, but tidegate cannot obey it: {advice}; then remove it"))
+}
+
+/// Returns what to use instead of a directive, if it restricts access.
+fn advice(directive: &str, value: &str) -> Option<&'static str> {
+    let is_named =
+        |name: &&str| name.strip_suffix('*').map_or(*name == directive, |start| directive.starts_with(start));
+    let is_open = matches!((directive, value), ("allow", "all") | (_, "off" | "optional_no_ca"));
+    RESTRICTIONS.iter().find(|(names, _)| !is_open && names.iter().any(is_named)).map(|(_, advice)| *advice)
+}
+
+/// A directive in nginx's configuration.
+struct Statement {
+    directive: String,
+    value: String,
+    /// Number of blocks around the directive.
+    depth: usize,
+}
+
+impl Statement {
+    /// Whether the directive can affect a listener. Blocks in the context `http` are other servers and tables.
+    fn applies_to(&self, context: &str) -> bool {
+        self.depth == 0 || context != "http"
+    }
+}
+
+/// Splits a part of nginx's configuration at the `;`, `{` and `}` outside of quotes, comments and `${variables}`.
+fn statements(text: &str) -> Vec<Statement> {
+    let (mut all, mut words, mut depth) = (Vec::new(), String::new(), 0_usize);
+    let mut closer = None;
+    let mut finish = |words: &mut String, depth| {
+        let (directive, value) = words.trim().split_once(char::is_whitespace).unwrap_or((words.trim(), ""));
+        if !directive.is_empty() {
+            all.push(Statement { directive: directive.to_owned(), value: value.trim().to_owned(), depth });
+        }
+        words.clear();
+    };
+    for character in text.chars() {
+        let begins_word = words.is_empty() || words.ends_with(char::is_whitespace);
+        match (closer, character) {
+            (Some('\n'), _) => closer = closer.filter(|_| character != '\n'),
+            (Some(_), _) => {
+                closer = closer.filter(|closer| *closer != character || words.ends_with('\\'));
+                words.push(character);
+            }
+            (None, '#') if begins_word => closer = Some('\n'),
+            (None, ';' | '{' | '}') if !words.ends_with('$') => {
+                finish(&mut words, depth);
+                depth = (depth + usize::from(character == '{')).saturating_sub(usize::from(character == '}'));
+            }
+            (None, _) => {
+                closer = match character {
+                    '"' | '\'' if begins_word => Some(character),
+                    '{' => Some('}'),
+                    _ => None,
+                };
+                words.push(character);
+            }
+        }
+    }
+    finish(&mut words, depth);
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_value_can_hold_further_directives() {
+        let check = |name: &str, value: &str, expected: &[&str]| {
+            let found: Vec<_> = expand(name, value).iter().map(|(name, value)| format!("{name}={value}")).collect();
+            assert_eq!(found, expected);
+        };
+        check("nginx_admin_allow", "10.0.0.0/8; deny all;", &["nginx_admin_allow=10.0.0.0/8", "nginx_admin_deny=all"]);
+        check("nginx_http_log_format", "a '{;} ' ${b}", &["nginx_http_log_format=a '{;} ' ${b}"]);
+        check("nginx_proxy_location", "/a { deny all; } # x; y", &["nginx_proxy_location=/a", "nginx_proxy_deny=all"]);
+        check("nginx_http_server", "{ deny all; }", &["nginx_http_server="]);
+    }
+
+    #[test]
+    fn included_files_are_searched_for_restrictions() {
+        let refusal = |name, text: &str| refusal(name, "a.conf", |_| Some(text.to_owned()));
+        let error = refusal("nginx_proxy_include", "location /a {\n  auth_basic 'x';\n}").unwrap_or_default();
+        assert!(error.starts_with("nginx_proxy_include: the directive auth_basic in a.conf restricts"), "{error}");
+        assert_eq!(refusal("nginx_proxy_include", "# deny all;\ngzip on;"), None);
+        assert_eq!(refusal("nginx_http_include", "server { deny all; }"), None);
+    }
+}
