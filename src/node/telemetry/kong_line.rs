@@ -8,7 +8,7 @@ use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
 
 /// A line format like that of Kong's error log, with time, level and message, but without the numbers of process and
-/// connection.
+/// connection. Each event is one line, whatever its message and its fields contain.
 pub struct KongLineFormat;
 
 impl<S, N> FormatEvent<S, N> for KongLineFormat
@@ -19,8 +19,22 @@ where
     fn format_event(&self, context: &FmtContext<'_, S, N>, mut line: Writer<'_>, event: &Event<'_>) -> fmt::Result {
         let now = jiff::Zoned::now();
         write!(line, "{} [{}] ", now.strftime("%Y/%m/%d %H:%M:%S"), level_name(*event.metadata().level()))?;
-        context.format_fields(line.by_ref(), event)?;
+        context.format_fields(Writer::new(&mut OneLine(line.by_ref())), event)?;
         writeln!(line)
+    }
+}
+
+/// Escapes line breaks and all other control characters except the tab, so that text from clients and servers cannot
+/// begin a line or control a terminal.
+struct OneLine<W>(W);
+
+impl<W: fmt::Write> fmt::Write for OneLine<W> {
+    fn write_str(&mut self, text: &str) -> fmt::Result {
+        text.chars().try_for_each(|character| {
+            let is_escaped =
+                character != '\t' && (character.is_control() || matches!(character, '\u{2028}' | '\u{2029}'));
+            if is_escaped { write!(self.0, "{}", character.escape_default()) } else { self.0.write_char(character) }
+        })
     }
 }
 
@@ -31,5 +45,19 @@ pub fn level_name(level: Level) -> &'static str {
         Level::WARN => "warn",
         Level::INFO => "notice",
         Level::DEBUG | Level::TRACE => "debug",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fmt::Write;
+
+    use super::*;
+
+    #[test]
+    fn control_characters_are_escaped() {
+        let mut line = OneLine(String::new());
+        line.write_str("a\r\nb\t\u{e4}\"\0\u{b}\u{1b}\u{85}\u{2028}").unwrap();
+        assert_eq!(line.0, "a\\r\\nb\t\u{e4}\"\\u{0}\\u{b}\\u{1b}\\u{85}\\u{2028}");
     }
 }
