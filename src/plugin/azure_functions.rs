@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::header::{EXPECT, HOST, HeaderName, HeaderValue};
-use http::{HeaderMap, StatusCode};
+use http::header::{CONTENT_LENGTH, EXPECT, HOST, HeaderName, HeaderValue};
+use http::{HeaderMap, Method, StatusCode};
 use serde::Deserialize;
 use serde_json::json;
 use tokio::time::Instant;
@@ -15,9 +15,9 @@ use crate::entity::fields::PROTOCOLS;
 use crate::entity::path;
 use crate::entity::plugin_declaration::PluginDeclaration;
 use crate::plugin::fields::flag;
-use crate::plugin::header_config::{header_value, remove_connection_headers};
-use crate::plugin::log_plugin::milliseconds;
-use crate::plugin::tools::outbound::{HttpCall, Outbound, RemoteServer};
+use crate::plugin::header_config::remove_connection_headers;
+use crate::plugin::log_plugin::{keepalive_ms, timeout_ms};
+use crate::plugin::tools::outbound::{HttpCall, Outbound, RemoteServer, secret_header_value};
 use crate::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginResponse, Step};
 
 /// The definition of `azure-functions`.
@@ -52,9 +52,9 @@ static CLIENT_ID: HeaderName = HeaderName::from_static("x-functions-clientid");
 
 #[derive(Deserialize)]
 struct Config {
-    #[serde(deserialize_with = "milliseconds")]
+    #[serde(deserialize_with = "timeout_ms")]
     timeout: Duration,
-    #[serde(deserialize_with = "milliseconds")]
+    #[serde(deserialize_with = "keepalive_ms")]
     keepalive: Duration,
     https: Option<bool>,
     https_verify: Option<bool>,
@@ -86,7 +86,7 @@ fn build(build: BuildContext<'_>) -> BuildResult {
     let parts = [config.routeprefix.as_deref().unwrap_or_default(), &config.functionname];
     let parts = parts.map(|part| part.trim_matches('/')).into_iter().filter(|part| !part.is_empty());
     let path: String = parts.flat_map(|part| ["/", part]).collect();
-    let header = |value: Option<String>| value.map(|value| header_value(&value)).transpose();
+    let header = |name, value: Option<String>| value.map(|value| secret_header_value(name, &value)).transpose();
     Ok(Box::new(AzureFunction {
         outbound: Arc::clone(&build.tools.functions),
         call: HttpCall {
@@ -96,7 +96,7 @@ fn build(build: BuildContext<'_>) -> BuildResult {
             body_max: BODY_BYTES_MAX,
             ..HttpCall::get(remote, path::escape(path.as_bytes()))
         },
-        identity: [(&KEY, header(config.apikey)?), (&CLIENT_ID, header(config.clientid)?)],
+        identity: [(&KEY, header("apikey", config.apikey)?), (&CLIENT_ID, header("clientid", config.clientid)?)],
     }))
 }
 
@@ -112,6 +112,10 @@ impl Plugin for AzureFunction {
         };
         let mut call =
             HttpCall { method: exchange.method().clone(), headers: self.headers(exchange), body, ..self.call.clone() };
+        // Azure responds with 411 if such a request has no length.
+        if call.body.is_empty() && !matches!(call.method, Method::GET | Method::HEAD) {
+            call.headers.insert(CONTENT_LENGTH, HeaderValue::from_static("0"));
+        }
         if !exchange.query().is_empty() {
             call.target.extend(["?", &path::escape(exchange.query())]);
         }
@@ -147,8 +151,6 @@ impl AzureFunction {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use http::Method;
-
     use super::*;
     use crate::plugin::testing::tools::{FakeTools, ToolCall, ToolScript, build_with, reply};
     use crate::plugin::testing::{ExchangeFixture, describe};
@@ -205,5 +207,17 @@ mod tests {
         assert_eq!((status, headers.len(), &body[..]), (StatusCode::NOT_FOUND, 1, &b"none"[..]));
         let (_, response) = self::call(config, fixture(), Err(OutboundError::Busy)).await;
         assert_eq!(describe(&Step::Respond(response)), "500 as it stands");
+    }
+
+    #[tokio::test]
+    async fn an_empty_body_is_sent_with_its_length() {
+        for (method, expected) in [(Method::POST, Some("0")), (Method::DELETE, Some("0")), (Method::GET, None)] {
+            let mut fixture = ExchangeFixture::get("/").with_body("text/plain", "");
+            fixture.request.method = method;
+            let config = json!({"appname": "app", "functionname": "f", "timeout": 0, "keepalive": 0});
+            let (call, _) = call(config, fixture, Ok(reply(200, ""))).await;
+            assert_eq!(call.headers.get(CONTENT_LENGTH).map(|value| value.to_str().unwrap()), expected);
+            assert_eq!((call.timeout, call.keepalive), (Duration::from_secs(60), Duration::MAX));
+        }
     }
 }

@@ -12,7 +12,7 @@ use crate::entity::format;
 use crate::entity::plugin_declaration::PluginDeclaration;
 use crate::plugin::entry::LogEntry;
 use crate::plugin::fields::{CUSTOM_FIELDS_BY_LUA, flag, port};
-use crate::plugin::log_plugin::{LogBatch, LogPlugin, milliseconds, without_retries};
+use crate::plugin::log_plugin::{LogBatch, LogPlugin, keepalive_ms, timeout_ms, without_retries};
 use crate::plugin::queue::driver::Sink;
 use crate::plugin::tools::outbound::{Outbound, RemoteServer, Security, TcpSend};
 use crate::plugin::{BuildContext, BuildResult, PluginDefinition};
@@ -41,9 +41,9 @@ static DECLARATION: PluginDeclaration = PluginDeclaration {
 struct Config {
     host: String,
     port: u16,
-    #[serde(deserialize_with = "milliseconds")]
+    #[serde(deserialize_with = "timeout_ms")]
     timeout: Duration,
-    #[serde(deserialize_with = "milliseconds")]
+    #[serde(deserialize_with = "keepalive_ms")]
     keepalive: Duration,
     tls: bool,
     tls_sni: Option<String>,

@@ -13,7 +13,7 @@ use crate::entity::format;
 use crate::entity::plugin_declaration::PluginDeclaration;
 use crate::plugin::entry::LogEntry;
 use crate::plugin::fields::{CUSTOM_FIELDS_BY_LUA, port};
-use crate::plugin::log_plugin::{LogBatch, LogPlugin, milliseconds, without_retries};
+use crate::plugin::log_plugin::{LogBatch, LogPlugin, timeout_ms, without_retries};
 use crate::plugin::queue::driver::Sink;
 use crate::plugin::tools::outbound::{Outbound, UdpSend};
 use crate::plugin::{BuildContext, BuildResult, PluginDefinition};
@@ -40,7 +40,7 @@ static DECLARATION: PluginDeclaration = PluginDeclaration {
 pub struct UdpServer {
     host: String,
     port: u16,
-    #[serde(deserialize_with = "milliseconds")]
+    #[serde(deserialize_with = "timeout_ms")]
     timeout: Duration,
 }
 

@@ -4,8 +4,8 @@ use std::error::Error;
 use std::future::Future;
 
 use bytes::Bytes;
-use http::header::{HOST, PROXY_AUTHORIZATION, USER_AGENT};
-use http::{HeaderValue, Request, Response};
+use http::header::{CONTENT_LENGTH, HOST, PROXY_AUTHORIZATION, USER_AGENT};
+use http::{HeaderValue, Method, Request, Response};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{SendRequest, handshake};
@@ -98,11 +98,13 @@ async fn read(call: &HttpCall, response: Response<Incoming>) -> Result<HttpReply
     }
 }
 
-/// Returns the HTTP request of a call, with `Host` and `User-Agent` if the call has none.
+/// Returns the HTTP request of a call, with `Host` and `User-Agent` if the call has none. Errors do not contain the
+/// query, which can have a token.
 fn request(call: &HttpCall) -> Result<OutboundRequest, OutboundError> {
     let invalid = |reason: String| OutboundError::Invalid(reason);
+    let path = call.target.split('?').next().unwrap_or_default();
     if !call.target.starts_with('/') {
-        return Err(invalid(format!("the target '{}' does not begin with '/'", call.target)));
+        return Err(invalid(format!("the target '{path}' does not begin with '/'")));
     }
     let host = call.remote.authority();
     let mut request = Request::new(Full::new(call.body.clone()));
@@ -115,12 +117,16 @@ fn request(call: &HttpCall) -> Result<OutboundRequest, OutboundError> {
         }
         (None, _) | (_, Security::Tls { .. }) => call.target.parse(),
     };
-    *request.uri_mut() = uri.map_err(|error| invalid(format!("the target '{}': {error}", call.target)))?;
+    *request.uri_mut() = uri.map_err(|error| invalid(format!("the target '{path}': {error}")))?;
     *request.method_mut() = call.method.clone();
     if !call.headers.contains_key(HOST) {
         let host = HeaderValue::try_from(host);
         let host = host.map_err(|_| invalid(format!("'{}' is no host", call.remote.host)))?;
         request.headers_mut().insert(HOST, host);
+    }
+    // hyper states the length only of bodies that are not empty. Some servers respond with 411 without it.
+    if call.body.is_empty() && matches!(call.method, Method::POST | Method::PUT | Method::PATCH) {
+        request.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from_static("0"));
     }
     let agent = request.headers_mut().entry(USER_AGENT);
     agent.or_insert(HeaderValue::from_static(concat!("tidegate/", env!("CARGO_PKG_VERSION"))));
@@ -132,4 +138,26 @@ fn broken(remote: &RemoteServer, error: &(dyn Error + 'static)) -> OutboundError
     let causes = std::iter::successors(Some(error), |error| (*error).source());
     let reason: Vec<_> = causes.map(ToString::to_string).collect();
     OutboundError::broken(remote, &reason.join(": "))
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_empty_body_has_a_length_if_the_method_expects_a_body() {
+        for (method, has_length) in [(Method::POST, true), (Method::PUT, true), (Method::GET, false)] {
+            let call = HttpCall { method, ..HttpCall::get(RemoteServer::plain("h.test", 80), "/") };
+            assert_eq!(request(&call).unwrap().headers().contains_key(CONTENT_LENGTH), has_length, "{call:?}");
+        }
+    }
+
+    #[test]
+    fn errors_do_not_contain_the_query() {
+        for target in ["a?secret", "/a?secret b"] {
+            let error = request(&HttpCall::get(RemoteServer::plain("h.test", 80), target)).unwrap_err().to_string();
+            assert!(error.contains("the target") && !error.contains("secret"), "{error}");
+        }
+    }
 }

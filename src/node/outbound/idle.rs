@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use crate::plugin::tools::outbound::RemoteServer;
 
-/// Maximum number of connections in a pool. If it is full, the connection that would expire first is closed.
+/// Maximum number of connections in a pool. If it is full, the connection that has been idle longest is closed.
 const IDLE_MAX: usize = 256;
 
 /// Idle connections of one type. `RemoteServer` includes the TLS options, so a connection opened without certificate
@@ -17,7 +17,14 @@ pub(super) struct IdlePool<C>(Mutex<Vec<IdleConnection<C>>>);
 struct IdleConnection<C> {
     remote: RemoteServer,
     connection: C,
-    expires_at: Instant,
+    /// `None`: the connection does not expire.
+    expires_at: Option<Instant>,
+}
+
+impl<C> IdleConnection<C> {
+    fn is_expired(&self, now: Instant) -> bool {
+        self.expires_at.is_some_and(|expires_at| expires_at <= now)
+    }
 }
 
 impl<C> Default for IdlePool<C> {
@@ -30,24 +37,27 @@ impl<C> IdlePool<C> {
     /// Returns the most recently used connection to `remote`.
     pub(super) fn take(&self, remote: &RemoteServer) -> Option<C> {
         let (now, mut connections) = (Instant::now(), self.lock());
-        let index = connections.iter().rposition(|idle| idle.remote == *remote && idle.expires_at > now)?;
+        let index = connections.iter().rposition(|idle| idle.remote == *remote && !idle.is_expired(now))?;
         Some(connections.remove(index).connection)
     }
 
     /// Adds a connection to the pool, where it expires after `keepalive`. If that is zero, the connection is closed.
+    /// With `Duration::MAX` it does not expire.
     pub(super) fn keep(&self, remote: RemoteServer, connection: C, keepalive: Duration) {
-        let Some(expires_at) = Instant::now().checked_add(keepalive).filter(|_| !keepalive.is_zero()) else { return };
+        if keepalive.is_zero() {
+            return;
+        }
+        let expires_at = Instant::now().checked_add(keepalive);
         let mut connections = self.lock();
         if connections.len() >= IDLE_MAX {
-            let first = connections.iter().enumerate().min_by_key(|(_, idle)| idle.expires_at).map(|(index, _)| index);
-            first.map(|index| connections.remove(index));
+            connections.remove(0);
         }
         connections.push(IdleConnection { remote, connection, expires_at });
     }
 
     pub(super) fn close_expired(&self) {
         let now = Instant::now();
-        self.lock().retain(|idle| idle.expires_at > now);
+        self.lock().retain(|idle| !idle.is_expired(now));
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<IdleConnection<C>>> {
@@ -87,5 +97,16 @@ mod tests {
         assert_eq!(idle.lock().len(), IDLE_MAX);
         let taken: Vec<_> = std::iter::from_fn(|| idle.take(&remote)).collect();
         assert_eq!((taken[0], taken[IDLE_MAX - 1]), (IDLE_MAX + 9, 10));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn connections_without_a_time_limit_stay_until_the_pool_is_full() {
+        let (idle, a, b) = (IdlePool::default(), RemoteServer::plain("a.test", 80), RemoteServer::plain("b.test", 80));
+        (0..IDLE_MAX).for_each(|number| idle.keep(a.clone(), number, Duration::MAX));
+        tokio::time::advance(100_000 * MINUTE).await;
+        idle.close_expired();
+        idle.keep(b.clone(), 1, MINUTE);
+        idle.keep(b.clone(), 2, MINUTE);
+        assert_eq!([idle.take(&a), idle.take(&b), idle.take(&b)], [Some(IDLE_MAX - 1), Some(2), Some(1)]);
     }
 }

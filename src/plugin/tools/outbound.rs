@@ -4,10 +4,11 @@ use std::borrow::Cow;
 use std::fmt;
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use http::header::RETRY_AFTER;
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 
 /// Default of `HttpCall::body_max` in bytes.
@@ -116,7 +117,8 @@ pub struct HttpCall {
     pub connect_timeout: Duration,
     /// Time limit for sending the request and reading the whole reply.
     pub timeout: Duration,
-    /// Time for which the connection is kept open for another call; zero closes it at once.
+    /// Time for which the connection is kept open for another call; zero closes it at once, and `Duration::MAX` sets
+    /// no limit.
     pub keepalive: Duration,
     /// Maximum length of the reply's body in bytes; a longer one is an `OutboundError::ReplyTooLarge`.
     pub body_max: usize,
@@ -161,6 +163,34 @@ impl HttpReply {
     pub fn shown_body(&self) -> Cow<'_, str> {
         String::from_utf8_lossy(&self.body[..self.body.len().min(SHOWN_BYTES_MAX)])
     }
+
+    /// As `shown_body`, without the path and the query of `target`. They can contain a token, and error pages often
+    /// repeat them.
+    pub(crate) fn shown_body_without(&self, target: &str) -> String {
+        let start = &self.body[..self.body.len().min(SHOWN_BYTES_MAX + target.len())];
+        let mut text = String::from_utf8_lossy(start).into_owned();
+        for part in target.split(['?', '&']).filter(|part| part.len() > 1) {
+            // The length stays, so that a part that `start` has cut remains beyond the limit.
+            text = text.replace(part, &"*".repeat(part.len()));
+        }
+        text.truncate(text.floor_char_boundary(SHOWN_BYTES_MAX));
+        text
+    }
+
+    /// Returns the pause that the header `Retry-After` requests, in seconds or as a date; zero without a valid header.
+    pub(crate) fn retry_after(&self, now: SystemTime) -> Duration {
+        let text = self.headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()).unwrap_or_default();
+        let until_date = || httpdate::parse_http_date(text).ok()?.duration_since(now).ok();
+        text.parse().ok().map(Duration::from_secs).or_else(until_date).unwrap_or_default()
+    }
+}
+
+/// Parses a header value that is a secret. The error contains `name` and not the value.
+pub(crate) fn secret_header_value(name: &str, secret: &str) -> Result<HeaderValue, String> {
+    let value = HeaderValue::from_bytes(secret.trim().as_bytes());
+    let mut value = value.map_err(|_| format!("{name} cannot be sent in a header: remove its control characters"))?;
+    value.set_sensitive(true);
+    Ok(value)
 }
 
 /// Bytes to send over TCP or TLS.
@@ -170,7 +200,8 @@ pub struct TcpSend {
     pub data: Bytes,
     /// Time limit for connecting, and again for writing.
     pub timeout: Duration,
-    /// Time for which the connection is kept open for another call; zero closes it at once.
+    /// Time for which the connection is kept open for another call; zero closes it at once, and `Duration::MAX` sets
+    /// no limit.
     pub keepalive: Duration,
 }
 
@@ -187,7 +218,8 @@ pub struct TcpCall {
     pub reply_max: usize,
     /// Time limit for connecting, and again for the request and its reply.
     pub timeout: Duration,
-    /// Time for which the connection is kept open for another call; zero closes it at once.
+    /// Time for which the connection is kept open for another call; zero closes it at once, and `Duration::MAX` sets
+    /// no limit.
     pub keepalive: Duration,
 }
 
@@ -280,3 +312,39 @@ impl fmt::Display for OutboundError {
 }
 
 impl std::error::Error for OutboundError {}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    fn reply(body: String) -> HttpReply {
+        HttpReply { status: StatusCode::NOT_FOUND, headers: HeaderMap::new(), body: body.into() }
+    }
+
+    #[test]
+    fn retry_after_is_a_number_or_a_date() {
+        let now = httpdate::parse_http_date("Sun, 06 Nov 1994 08:49:37 GMT").unwrap();
+        for (text, seconds) in [
+            ("30", 30),
+            ("Sun, 06 Nov 1994 08:50:37 GMT", 60),
+            ("Sun, 06 Nov 1994 08:00:00 GMT", 0),
+            ("-1", 0),
+            ("", 0),
+        ] {
+            let mut reply = reply(String::new());
+            reply.headers.insert(RETRY_AFTER, HeaderValue::from_static(text));
+            assert_eq!(reply.retry_after(now), Duration::from_secs(seconds), "{text}");
+        }
+    }
+
+    #[test]
+    fn errors_contain_no_secret() {
+        let target = "/in/SECRET?a=1&token=SECRET";
+        let shown = reply("no /in/SECRET?a=1&amp;token=SECRET here".to_owned()).shown_body_without(target);
+        assert_eq!(shown, "no **********?***&amp;************ here");
+        assert!(!reply(target.repeat(100)).shown_body_without(target).contains('S'));
+        let error = secret_header_value("apikey", "SEC\nRET").unwrap_err();
+        assert_eq!(error, "apikey cannot be sent in a header: remove its control characters");
+    }
+}
