@@ -1,12 +1,15 @@
 //! The plugin `http-log`: sends the log document of each exchange to an HTTP server.
 //!
-//! As in Kong, the query string of `http_endpoint` is not sent, the certificate of an HTTPS server is not verified, and
-//! a request is repeated if the response has a status of 300 or above.
+//! As in Kong, the certificate of an HTTPS server is not verified, and a request is repeated if the response has a
+//! status of 300 or above.
+//!
+//! Departures from Kong: the query of `http_endpoint` is sent, and `Retry-After` is obeyed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
@@ -21,8 +24,8 @@ use crate::entity::url::UrlParts;
 use crate::pace;
 use crate::plugin::entry::LogEntry;
 use crate::plugin::fields::CUSTOM_FIELDS_BY_LUA;
-use crate::plugin::log_plugin::{LogBatch, LogPlugin, milliseconds};
-use crate::plugin::queue::driver::Sink;
+use crate::plugin::log_plugin::{LogBatch, LogPlugin, keepalive_ms, timeout_ms};
+use crate::plugin::queue::driver::{DeliveryOutcome, Sink};
 use crate::plugin::queue::options::QueueOptions;
 use crate::plugin::tools::http_url::HttpUrl;
 use crate::plugin::tools::outbound::{HttpCall, HttpReply, Outbound};
@@ -110,9 +113,9 @@ struct Config {
     http_endpoint: String,
     method: Option<String>,
     content_type: Option<String>,
-    #[serde(deserialize_with = "milliseconds")]
+    #[serde(deserialize_with = "timeout_ms")]
     timeout: Duration,
-    #[serde(deserialize_with = "milliseconds")]
+    #[serde(deserialize_with = "keepalive_ms")]
     keepalive: Duration,
     headers: Option<BTreeMap<String, String>>,
 }
@@ -130,7 +133,8 @@ fn build(build: BuildContext<'_>) -> BuildResult {
 impl Config {
     /// Returns the request without its body.
     fn call(&self) -> Result<HttpCall, String> {
-        let url = HttpUrl::parse(&self.http_endpoint, false)?;
+        let url = HttpUrl::parse(&self.http_endpoint, false).map_err(|reason| format!("http_endpoint: {reason}"))?;
+        let target = url.target();
         let method = self.method.as_deref().unwrap_or("POST");
         Ok(HttpCall {
             method: Method::from_bytes(method.as_bytes()).map_err(|error| error.to_string())?,
@@ -138,7 +142,7 @@ impl Config {
             connect_timeout: self.timeout,
             timeout: self.timeout,
             keepalive: self.keepalive,
-            ..HttpCall::post(url.remote, url.path, "")
+            ..HttpCall::post(url.remote, target, "")
         })
     }
 
@@ -168,8 +172,12 @@ struct HttpSink {
 
 impl Sink<Arc<LogEntry>> for HttpSink {
     fn deliver(&self, batch: LogBatch) -> BoxFuture<'static, Result<(), String>> {
+        self.attempt(batch).map(DeliveryOutcome::into_result).boxed()
+    }
+
+    fn attempt(&self, batch: LogBatch) -> BoxFuture<'static, DeliveryOutcome> {
         let (outbound, call, sends_list) = (self.outbound.clone(), self.call.clone(), self.sends_list);
-        Box::pin(async move {
+        let send = async move {
             let body = match batch.len() {
                 1 => body(&batch, sends_list),
                 // Takes milliseconds.
@@ -177,10 +185,11 @@ impl Sink<Arc<LogEntry>> for HttpSink {
                     .await
                     .map_err(|error| error.to_string())?,
             };
-            let server = call.remote.to_string();
+            let (server, target) = (call.remote.to_string(), call.target.clone());
             let reply = outbound.http(HttpCall { body: body.into(), ..call }).await;
-            check_reply(&server, &reply.map_err(|error| error.to_string())?)
-        })
+            reply.map(|reply| outcome(&server, &target, &reply)).map_err(|error| error.to_string())
+        };
+        send.map(|sent| sent.unwrap_or_else(|reason| DeliveryOutcome::Failed { reason, pause: Duration::ZERO })).boxed()
     }
 }
 
@@ -189,13 +198,15 @@ fn body(batch: &[Arc<LogEntry>], sends_list: bool) -> String {
     if sends_list { format!("[{documents}]") } else { documents }
 }
 
-/// Returns an error for the log if the log server did not accept a batch.
-fn check_reply(server: &str, reply: &HttpReply) -> Result<(), String> {
+/// Returns the outcome for the response of the log server to a request for `target`.
+fn outcome(server: &str, target: &str, reply: &HttpReply) -> DeliveryOutcome {
     let status = reply.status.as_u16();
     if status < 300 {
-        return Ok(());
+        return DeliveryOutcome::Accepted;
     }
-    Err(format!("request to {server} returned status code {status} and body {}", reply.shown_body()))
+    let body = reply.shown_body_without(target);
+    let reason = format!("request to {server} returned status code {status} and body {body}");
+    DeliveryOutcome::Failed { reason, pause: reply.retry_after(SystemTime::now()) }
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@
 //! Departures from Kong: spans of database queries and of calls that plugins make are not reported; a try has a span for
 //! the opening of its connection, and an event `retry` if another try follows.
 
+mod collector;
 mod logs;
 mod otlp;
 mod spans;
@@ -15,7 +16,6 @@ mod spans;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::StatusCode;
 use http::header::{HeaderName, HeaderValue};
 use prost::Message;
 use serde::Deserialize;
@@ -30,6 +30,7 @@ use crate::http1::response::ResponseHead;
 use crate::plugin::export_sink::{ExportSink, call_to};
 use crate::plugin::fields::{HEADER_NAME, PROPAGATION, TEXT, timeout};
 use crate::plugin::header_config::changeable_response_header;
+use crate::plugin::opentelemetry::collector::CollectorSink;
 use crate::plugin::opentelemetry::logs::LogExport;
 use crate::plugin::opentelemetry::spans::{SpanBuilder, TraceIds};
 use crate::plugin::queue;
@@ -203,12 +204,13 @@ impl Config {
             call.headers.insert(header, value.map_err(|_| format!("the value of {name} has a line break"))?);
         }
         let resource = self.resource(build);
-        Ok(Arc::new(ExportSink {
+        Ok(Arc::new(CollectorSink(ExportSink {
             outbound: build.tools.outbound.clone(),
             call,
             body: Box::new(move |items| otlp::export_request(&resource, items)),
-            is_accepted: |status| status == StatusCode::OK,
-        }))
+            // The protocol specifies 200, but Loki responds with 204 and others with 202.
+            is_accepted: |status| status.is_success(),
+        })))
     }
 
     /// Returns the attributes that describe this gateway.
@@ -291,7 +293,7 @@ impl Traces {
             baggage: received.baggage,
         };
         let log_members = exchange.is_logged.then_some(&mut *exchange.log_members);
-        self.propagation.inject(format, &sent, exchange.request_edits, log_members);
+        self.propagation.forward(format, &sent, &exchange.request.headers, exchange.request_edits, log_members);
         exchange.trace.trace_id = Some(trace);
         if is_sampled {
             exchange.trace.keep();

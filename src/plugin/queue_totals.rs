@@ -13,7 +13,7 @@ pub struct QueueTotals {
     pub dropped_full: u64,
     /// Dropped because of `max_bytes`.
     pub dropped_bytes: u64,
-    /// Dropped with a batch that could not be delivered within `max_retry_time`.
+    /// Dropped with a batch that could not be delivered within `max_retry_time`, or rejected by the server.
     pub dropped_failed: u64,
     /// Pushed after the queue was closed, or not delivered before it ended.
     pub dropped_closed: u64,

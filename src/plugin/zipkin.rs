@@ -177,7 +177,7 @@ impl Plugin for Zipkin {
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
         let (format, sent) = self.begin(exchange);
         let log_members = exchange.is_logged.then_some(&mut *exchange.log_members);
-        self.propagation.inject(format, &sent, exchange.request_edits, log_members);
+        self.propagation.forward(format, &sent, &exchange.request.headers, exchange.request_edits, log_members);
         Step::Continue
     }
 

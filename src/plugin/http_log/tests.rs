@@ -35,13 +35,13 @@ fn statuses(call: &HttpCall) -> Value {
 #[tokio::test(start_paused = true)]
 async fn a_request_has_one_document_and_the_configured_headers() {
     let config = json!({
-        "http_endpoint": "http://me:pw@h.test:81/log?not=sent", "method": "PUT", "timeout": 5, "keepalive": 6,
+        "http_endpoint": "http://me:pw@h.test:81/log?token=abc", "method": "PUT", "timeout": 5, "keepalive": 6,
         "headers": {"X-Key": "v1"}
     });
     let calls = calls(config, &[201, 202], ToolScript::default()).await;
     assert_eq!(calls.iter().map(statuses).collect::<Vec<_>>(), [json!(201), json!(202)]);
     let call = &calls[0];
-    assert_eq!((call.remote.to_string().as_str(), call.target.as_str()), ("h.test:81", "/log"));
+    assert_eq!((call.remote.to_string().as_str(), call.target.as_str()), ("h.test:81", "/log?token=abc"));
     assert_eq!((&call.method, call.timeout.as_millis(), call.keepalive.as_millis()), (&Method::PUT, 5, 6));
     let header = |name: &str| call.headers[name].to_str().unwrap();
     assert_eq!([header("x-key"), header("content-type")], ["v1", "application/json"]);
@@ -85,7 +85,14 @@ async fn with_an_unusable_config_documents_are_dropped() {
 
 #[test]
 fn errors_show_the_start_of_the_response() {
-    assert_eq!(check_reply("h:1", &reply(299, "")), Ok(()));
-    let error = check_reply("h:1", &reply(300, &"x".repeat(10_000))).unwrap_err();
+    assert_eq!(outcome("h:1", "/", &reply(299, "")), DeliveryOutcome::Accepted);
+    let error = outcome("h:1", "/", &reply(300, &"x".repeat(10_000))).into_result().unwrap_err();
     assert_eq!(error, format!("request to h:1 returned status code 300 and body {}", "x".repeat(SHOWN_BYTES_MAX)));
+}
+
+#[test]
+fn the_log_server_can_request_a_pause() {
+    let mut reply = reply(429, "");
+    reply.headers.insert("retry-after", HeaderValue::from(7));
+    assert!(matches!(outcome("h:1", "/", &reply), DeliveryOutcome::Failed { pause, .. } if pause.as_secs() == 7));
 }

@@ -8,7 +8,8 @@
 //! `max_batch_size` and `max_entries`.
 //!
 //! Departures from Kong: entries that are being delivered do not count towards `max_bytes` and are never evicted. A
-//! condition that persists is logged once.
+//! condition that persists is logged once. A server can reject a batch for good, and can request a pause, during which
+//! no batch is sent.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -19,6 +20,8 @@ use crate::plugin::queue_totals::QueueTotals;
 
 /// A batch that would wait less than this for further entries is sent at once, as in Kong.
 const COALESCING_REST_MIN: Duration = Duration::from_millis(50);
+/// The longest pause that a server can request, so that one wrong response does not stop deliveries for days.
+const PAUSE_MAX: Duration = Duration::from_secs(300);
 
 /// The state of a queue with entries of type `T`. The module's documentation lists the bounds.
 #[derive(Debug)]
@@ -36,6 +39,8 @@ pub struct QueueCore<T> {
     outputs: VecDeque<QueueOutput<T>>,
     totals: QueueTotals,
     reported: ReportedConditions,
+    /// The end of the last pause that the server requested.
+    paused_until: Option<Instant>,
     /// When the remaining entries are dropped. `Some`: the queue is closed and accepts no entries.
     end_at: Option<Instant>,
 }
@@ -119,6 +124,7 @@ impl<T> QueueCore<T> {
             outputs: VecDeque::new(),
             totals: QueueTotals::default(),
             reported: ReportedConditions::default(),
+            paused_until: None,
             end_at: None,
         }
     }
@@ -140,8 +146,19 @@ impl<T> QueueCore<T> {
 
     /// Records that the attempt for `delivery` succeeded.
     pub fn delivered(&mut self, now: Instant, delivery: u64) {
+        self.settled(now, delivery, 0);
+    }
+
+    /// Records that the server rejected `rejected` entries of `delivery` for good, and accepted the others. The batch is
+    /// not sent again.
+    pub(crate) fn settled(&mut self, now: Instant, delivery: u64, rejected: usize) {
         let Some(at) = self.deliveries.iter().position(|other| other.number == delivery) else { return };
-        self.totals.delivered += self.deliveries.swap_remove(at).batch.len() as u64;
+        let len = self.deliveries.swap_remove(at).batch.len();
+        self.totals.dropped_failed += rejected.min(len) as u64;
+        if rejected >= len {
+            return self.advance(now);
+        }
+        self.totals.delivered += (len - rejected) as u64;
         self.reported.gave_up = false;
         if let Some(before) = self.reported.failing.take() {
             self.notice(QueueNotice::Recovered { lost: self.totals.dropped_failed - before });
@@ -163,7 +180,7 @@ impl<T> QueueCore<T> {
         let (limit, failed) = (self.options.max_retry_time, &mut self.deliveries[at]);
         failed.attempts = failed.attempts.saturating_add(1);
         if now.saturating_duration_since(failed.started_at) <= limit && !limit.is_zero() {
-            failed.retry_at = Some(now + self.options.retry_delay(failed.attempts));
+            failed.retry_at = Some(now + self.options.retry_delay(failed.attempts)).max(self.paused_until);
             return;
         }
         let lost = self.deliveries.swap_remove(at).batch.len();
@@ -171,6 +188,15 @@ impl<T> QueueCore<T> {
         let first = !std::mem::replace(&mut self.reported.gave_up, true);
         self.notice(QueueNotice::GaveUp { lost, first });
         self.advance(now);
+    }
+
+    /// Starts no attempt during `pause`, which the server requested, or during `PAUSE_MAX` if that is shorter.
+    pub(crate) fn pause(&mut self, now: Instant, pause: Duration) {
+        let until = now + pause.min(PAUSE_MAX);
+        self.paused_until = self.paused_until.max(Some(until));
+        for retry_at in self.deliveries.iter_mut().filter_map(|delivery| delivery.retry_at.as_mut()) {
+            *retry_at = until.max(*retry_at);
+        }
     }
 
     /// Performs all actions that are due at `now`. Call it at the time that `wake_at` returned; additional calls do no
@@ -193,6 +219,7 @@ impl<T> QueueCore<T> {
     /// later.
     pub fn close(&mut self, now: Instant, end_at: Instant) {
         self.end_at = Some(self.end_at.map_or(end_at, |before| before.min(end_at)));
+        self.paused_until = None;
         for delivery in self.deliveries.iter_mut().filter(|delivery| delivery.retry_at.is_some()) {
             delivery.retry_at = Some(now);
         }
@@ -251,12 +278,15 @@ impl<T> QueueCore<T> {
         self.report_near_full();
     }
 
-    /// Starts a delivery.
+    /// Starts a delivery. During a pause, its first attempt waits.
     fn start_delivery(&mut self, now: Instant, batch: Arc<[T]>) {
         let number = self.next_delivery;
         self.next_delivery += 1;
-        self.deliveries.push(Delivery { number, batch: batch.clone(), started_at: now, attempts: 0, retry_at: None });
-        self.outputs.push_back(QueueOutput::Deliver { delivery: number, batch });
+        let retry_at = self.paused_until.filter(|until| *until > now);
+        if retry_at.is_none() {
+            self.outputs.push_back(QueueOutput::Deliver { delivery: number, batch: batch.clone() });
+        }
+        self.deliveries.push(Delivery { number, batch, started_at: retry_at.unwrap_or(now), attempts: 0, retry_at });
     }
 
     /// Starts a delivery of one entry, for queues with `unlimited`. Drops the entry if `max_entries` deliveries are in

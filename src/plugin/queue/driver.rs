@@ -4,9 +4,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use tokio::sync::Notify;
 use tokio::time::sleep_until;
 use tokio_util::sync::CancellationToken;
@@ -31,6 +31,45 @@ pub trait Sink<T>: Send + Sync {
     /// Tries once to deliver `batch`, which has at least one entry. After an error, which is logged, the same batch is
     /// passed again after a pause. Dropping the future abandons the attempt.
     fn deliver(&self, batch: Arc<[T]>) -> BoxFuture<'static, Result<(), String>>;
+
+    /// As `deliver`, with an outcome that also determines whether and when the batch is sent again. The queue calls this
+    /// method.
+    fn attempt(&self, batch: Arc<[T]>) -> BoxFuture<'static, DeliveryOutcome> {
+        let failed = |reason| DeliveryOutcome::Failed { reason, pause: Duration::ZERO };
+        self.deliver(batch).map(move |result| result.map_or_else(failed, |()| DeliveryOutcome::Accepted)).boxed()
+    }
+}
+
+/// The outcome of one attempt to deliver a batch.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum DeliveryOutcome {
+    Accepted,
+    /// The server accepted all entries except `rejected`, which can be 0 if the message is a warning. The batch is not
+    /// sent again.
+    PartlyAccepted {
+        rejected: usize,
+        message: String,
+    },
+    /// The server would reject the batch again, so it is dropped.
+    Rejected {
+        reason: String,
+    },
+    /// The batch is sent again. Nothing is sent during `pause`, which the server requested.
+    Failed {
+        reason: String,
+        pause: Duration,
+    },
+}
+
+impl DeliveryOutcome {
+    /// Returns the outcome as the result of `Sink::deliver`.
+    pub(crate) fn into_result(self) -> Result<(), String> {
+        match self {
+            Self::Accepted | Self::PartlyAccepted { .. } => Ok(()),
+            Self::Rejected { reason } | Self::Failed { reason, .. } => Err(reason),
+        }
+    }
 }
 
 /// A handle to a queue; clones share the queue. After the last handle was dropped, the queue delivers its remaining
@@ -141,6 +180,37 @@ impl<T> Shared<T> {
         self.sink.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
+    /// Passes the outcome of an attempt to the state machine.
+    fn record(&self, delivery: u64, outcome: DeliveryOutcome) {
+        let (now, mut core) = (now(), self.core());
+        match outcome {
+            DeliveryOutcome::Accepted => core.delivered(now, delivery),
+            DeliveryOutcome::PartlyAccepted { rejected, .. } => core.settled(now, delivery, rejected),
+            DeliveryOutcome::Rejected { .. } => core.settled(now, delivery, usize::MAX),
+            DeliveryOutcome::Failed { reason, pause } => {
+                core.pause(now, pause);
+                core.failed(now, delivery, reason);
+            }
+        }
+    }
+
+    /// Logs why the server rejected entries. `last`: the previous outcome of this kind, unless a batch was accepted
+    /// since. A repetition of it is not logged.
+    fn log_rejection(&self, outcome: &DeliveryOutcome, last: &mut Option<DeliveryOutcome>) {
+        let queue = self.label.as_str();
+        match outcome {
+            DeliveryOutcome::Accepted => *last = None,
+            DeliveryOutcome::Failed { .. } => {}
+            _ if last.replace(outcome.clone()).as_ref() == Some(outcome) => {}
+            DeliveryOutcome::PartlyAccepted { rejected, message } => {
+                tracing::warn!(queue, "the server accepted a batch and rejected {rejected} of its entries: {message}");
+            }
+            DeliveryOutcome::Rejected { reason } => {
+                tracing::error!(queue, "the server rejected a batch, which is not sent again: {reason}");
+            }
+        }
+    }
+
     fn log(&self, notice: &QueueNotice) {
         let queue = self.label.as_str();
         match notice {
@@ -190,7 +260,7 @@ impl<T> Drop for CloseOnDrop<T> {
 }
 
 /// The number of a delivery, and the outcome of one attempt.
-type Attempt = (u64, Result<(), String>);
+type Attempt = (u64, DeliveryOutcome);
 
 /// The queue's background task.
 async fn run<T: Send + Sync + 'static>(close_on_drop: CloseOnDrop<T>, stop: CancellationToken) {
@@ -198,6 +268,7 @@ async fn run<T: Send + Sync + 'static>(close_on_drop: CloseOnDrop<T>, stop: Canc
     let mut attempts: FuturesUnordered<BoxFuture<'static, Attempt>> = FuturesUnordered::new();
     let (mut stopping, mut orphaned) = (false, false);
     let (mut report_at, mut reported) = (now() + REPORT_INTERVAL, 0);
+    let mut last_rejection = None;
     loop {
         let wake_at = process_outputs(shared, &attempts);
         let Some(wake_at) = wake_at else { return };
@@ -209,11 +280,8 @@ async fn run<T: Send + Sync + 'static>(close_on_drop: CloseOnDrop<T>, stop: Canc
         let wake_at = if dropped > reported { wake_at.min(report_at) } else { wake_at };
         tokio::select! {
             Some((delivery, outcome)) = attempts.next(), if !attempts.is_empty() => {
-                let (now, mut core) = (now(), shared.core());
-                match outcome {
-                    Ok(()) => core.delivered(now, delivery),
-                    Err(reason) => core.failed(now, delivery, reason),
-                }
+                shared.log_rejection(&outcome, &mut last_rejection);
+                shared.record(delivery, outcome);
             }
             () = shared.wakeup.notified() => {
                 if !orphaned && shared.orphaned.load(Ordering::Acquire) {
@@ -257,7 +325,7 @@ fn process_outputs<T: Send + Sync + 'static>(
         drop(core);
         match output {
             QueueOutput::Deliver { delivery, batch } => {
-                let attempt = shared.sink().deliver(batch);
+                let attempt = shared.sink().attempt(batch);
                 attempts.push(Box::pin(async move { (delivery, attempt.await) }));
             }
             QueueOutput::Notice(notice) => shared.log(&notice),

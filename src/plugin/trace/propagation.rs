@@ -4,7 +4,7 @@
 //! upstream; `preserve` means the format of the request, or else `default_format`. Without these members, the
 //! deprecated `header_type` applies, with Kong's order of formats.
 
-use http::HeaderName;
+use http::{HeaderMap, HeaderName};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -110,6 +110,25 @@ impl Propagation {
         })
     }
 
+    /// As `inject`. If that sets a `traceparent`, also removes the `tracestate` of another trace. `headers`: those of the
+    /// client's request.
+    pub(crate) fn forward(
+        &self,
+        received: Option<HeaderFormat>,
+        context: &SentContext,
+        headers: &HeaderMap,
+        edits: &mut RequestEdits,
+        log_members: Option<&mut Doc>,
+    ) {
+        let headers = RequestHeaders { received: headers, edits: &edits.headers };
+        if self.sent_formats(received).any(|format| format == HeaderFormat::W3c)
+            && w3c::has_foreign_state(headers, context.trace_id)
+        {
+            edits.headers.remove(&w3c::TRACESTATE);
+        }
+        self.inject(received, context, edits, log_members);
+    }
+
     /// Removes and sets trace headers of the request to the upstream. `received`: the format of the client's request.
     /// `log_members`: members for the log document, if the exchange is logged. They get the trace id, as each format
     /// writes it.
@@ -123,11 +142,7 @@ impl Propagation {
         for name in &self.clear {
             edits.headers.remove(name);
         }
-        for format in &self.inject {
-            let format = match format {
-                SentFormat::Preserve => received.unwrap_or(self.default_format),
-                SentFormat::Fixed(format) => *format,
-            };
+        for format in self.sent_formats(received) {
             format.inject(context, &mut edits.headers);
             if let Some(members) = &mut log_members {
                 let ids = members.entry("trace_id").or_insert_with(|| Value::Object(Doc::new()));
@@ -137,6 +152,14 @@ impl Propagation {
                 }
             }
         }
+    }
+
+    /// Returns the formats for the upstream. `received`: the format of the client's request.
+    fn sent_formats(&self, received: Option<HeaderFormat>) -> impl Iterator<Item = HeaderFormat> {
+        self.inject.iter().map(move |format| match format {
+            SentFormat::Preserve => received.unwrap_or(self.default_format),
+            SentFormat::Fixed(format) => *format,
+        })
     }
 }
 
@@ -191,7 +214,7 @@ impl HeaderFormat {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use http::{HeaderMap, HeaderValue};
+    use http::HeaderValue;
     use serde_json::json;
 
     use super::*;
@@ -222,7 +245,7 @@ mod tests {
             is_debug: context.is_debug,
             baggage: context.baggage,
         };
-        propagation.inject(format, &sent, &mut edits, None);
+        propagation.forward(format, &sent, &headers, &mut edits, None);
         edits.headers.apply(&mut headers);
         let mut lines: Vec<_> =
             headers.iter().map(|(name, value)| (name.to_string(), value.to_str().unwrap().to_owned())).collect();
@@ -290,5 +313,16 @@ mod tests {
             ],
         );
         check(json!({ "extract": [] }), &[("b3", "0")], &[("b3", "0")]);
+    }
+
+    #[test]
+    fn a_new_trace_does_not_inherit_tracestate() {
+        let (state, valid) = (("tracestate", "a=1"), format!("00-{TRACE}-00f067aa0ba902b7-01"));
+        let new = [("traceparent", "00-00000000000000000000000000000001-0000000000000002-01")];
+        check(json!({}), &[("traceparent", "garbage"), state], &new);
+        check(json!({}), &[state], &new);
+        check(json!({ "extract": [], "inject": ["w3c"] }), &[("traceparent", &valid), state], &new);
+        // Without a new `traceparent`, the client's two headers still belong together.
+        check(json!({ "extract": [] }), &[("traceparent", &valid), state], &[("traceparent", &valid), state]);
     }
 }

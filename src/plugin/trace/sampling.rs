@@ -41,33 +41,37 @@ impl Default for TraceSettings {
     }
 }
 
-/// Whether a trace is reported at this rate. All gateways that use the same rate decide equally for a trace: as in Kong,
-/// the first 8 bytes of its id, read as a little-endian number, are compared with the rate.
+/// Whether a trace is reported at this rate. All nodes that use the same rate decide equally for a trace.
+///
+/// The last 8 bytes of the id decide. Not the first 8 as in Kong, because they are zeros in short ids and a time in those
+/// of Datadog. Fibonacci hashing spreads them evenly also if some bits are fixed, as in a UUID, or if ids are sequential.
 pub fn is_sampled(trace: TraceId, rate: f64) -> bool {
-    let number = ((trace.0 >> 64) as u64).swap_bytes();
+    let number = trace.low().wrapping_mul(0x9e37_79b9_7f4a_7c15);
     // The conversion saturates: from a rate of 1 on, all traces are reported.
     rate >= 1.0 || number < (rate * 2_f64.powi(64)) as u64
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 
     #[test]
-    fn traces_are_selected_as_by_kong() {
-        let check = |id: &str, rate: f64, expected: bool| {
-            assert_eq!(is_sampled(TraceId::parse(id).unwrap(), rate), expected, "{id} {rate}");
-        };
-        check("92a54b3e1a7c4f2da9e44b8a6f3e1dab", 0.5, true);
-        check("4bf92f3577b34da6a3ce929d0e0e4736", 0.5, false);
-        check("ffffffffffffffffffffffffffffffff", 1.0, true);
-        check("00000000000000000000000000000001", 0.0, false);
+    fn the_rates_0_and_1_select_no_trace_and_all() {
+        for id in [0, 1, u128::MAX].map(TraceId) {
+            assert!(is_sampled(id, 1.0) && !is_sampled(id, 0.0), "{id}");
+        }
     }
 
     #[test]
-    fn the_rate_is_the_part_of_all_traces() {
-        let sampled = (0..100_000).filter(|_| is_sampled(TraceId::new(), 0.1)).count();
-        assert!((9_000..11_000).contains(&sampled), "{sampled}");
+    fn the_rate_is_the_part_of_all_traces_for_each_layout_of_ids() {
+        let check = |layout: &str, id: fn(u128) -> u128| {
+            let sampled = (0..100_000).filter(|number| is_sampled(TraceId(id(*number)), 0.1)).count();
+            assert!((9_000..11_000).contains(&sampled), "{layout}: {sampled}");
+        };
+        check("random", |_| TraceId::new().0);
+        check("8 bytes", |_| TraceId::new().low().into());
+        check("time, zeros, random", |_| (0x6924_8114 << 96) | u128::from(TraceId::new().low() >> 1));
+        check("UUID", |_| uuid::Uuid::new_v4().as_u128());
+        check("sequential", |number| number);
     }
 }

@@ -1,7 +1,7 @@
 //! The format `w3c`: [Trace Context](https://www.w3.org/TR/trace-context/), version 00.
 //!
 //! `traceparent: 00-TRACE-SPAN-FLAGS` with 32, 16 and 2 hexadecimal digits. Bit 0 of the flags means that the sender
-//! reports the trace. `tracestate` is forwarded unchanged.
+//! reports the trace. `tracestate` is forwarded unchanged if the trace of `traceparent` continues.
 
 use http::HeaderName;
 
@@ -12,10 +12,17 @@ use crate::plugin::trace::request_headers::RequestHeaders;
 use crate::plugin::trace_ids::{SpanId, TraceId};
 
 static TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
+pub(super) static TRACESTATE: HeaderName = HeaderName::from_static("tracestate");
 
 /// Returns the trace context of a request; `None` if the header is missing or invalid.
 pub fn extract(headers: RequestHeaders<'_>) -> Option<ReceivedContext> {
     parse(headers.text(&TRACEPARENT)?)
+}
+
+/// Whether the request has a `tracestate` that does not belong to `trace`, because its `traceparent` is missing, is
+/// invalid or names another trace.
+pub(super) fn has_foreign_state(headers: RequestHeaders<'_>, trace: TraceId) -> bool {
+    headers.has(&TRACESTATE) && extract(headers).and_then(|context| context.trace_id) != Some(trace)
 }
 
 fn parse(traceparent: &str) -> Option<ReceivedContext> {

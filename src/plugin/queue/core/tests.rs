@@ -328,3 +328,44 @@ proptest::proptest! {
         }
     }
 }
+
+impl Script {
+    /// Fails the attempt with a response that requests a pause.
+    fn throttle(&mut self, seconds: u64) -> &mut Self {
+        self.core.pause(self.now, Duration::from_secs(seconds));
+        self.fail()
+    }
+
+    fn reject(&mut self, entries: usize) -> &mut Self {
+        let delivery = self.open.pop_front().unwrap();
+        self.core.settled(self.now, delivery, entries);
+        self.record_outputs()
+    }
+
+    /// Returns the recorded attempts without the notices.
+    fn attempts(&self) -> Vec<&str> {
+        self.log.iter().map(String::as_str).filter(|line| line.contains(" send ")).collect()
+    }
+}
+
+#[test]
+fn no_batch_is_sent_during_a_pause_that_the_server_requests() {
+    let mut script = Script::new(QueueOptions::default());
+    script.push([1, 2]).throttle(30).advance(30_000).throttle(u64::MAX).advance(300_000);
+    // The first batch is beyond `max_retry_time` now. The pause also applies to the next one.
+    script.throttle(5).advance(5_000).deliver().push([3]);
+    let expected = ["0 send [1]", "30000 send [1]", "330000 send [1]", "335000 send [2]", "335000 send [3]"];
+    assert_eq!(script.attempts(), expected);
+
+    let mut script = Script::new(QueueOptions { unlimited: true, ..QueueOptions::default() });
+    script.push([1, 2]).fail().throttle(1).push([3]).advance(1_000);
+    assert_eq!(script.attempts()[2..], ["1000 send [1]", "1000 send [2]", "1000 send [3]"]);
+}
+
+#[test]
+fn rejected_entries_are_counted_and_not_sent_again() {
+    let mut script = Script::new(QueueOptions { max_batch_size: 3, ..QueueOptions::default() });
+    script.push(1..=6).reject(usize::MAX).reject(1).advance(100_000);
+    assert_eq!(script.log, ["0 send [1, 2, 3]", "0 send [4, 5, 6]"]);
+    assert_eq!((script.core.totals().delivered, script.core.totals().dropped_failed), (2, 4));
+}
