@@ -1,7 +1,6 @@
 //! The plugin `datadog`: sends metrics of each exchange to a Datadog agent, in the StatsD protocol over UDP.
 
 use std::env;
-use std::fmt::Write;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,7 +18,9 @@ use crate::plugin::fields::{SAMPLE_RATE_RULE, port};
 use crate::plugin::log_plugin::{LogBatch, LogPlugin};
 use crate::plugin::queue::driver::Sink;
 use crate::plugin::queue::options::QueueOptions;
-use crate::plugin::stat_line::{ConsumerIdentifier, ExchangeFigure, ServiceIdentity, StatType, value_and_type};
+use crate::plugin::stat_line::{
+    ConsumerIdentifier, ExchangeFigure, ServiceIdentity, StatType, value_and_type, without_delimiters,
+};
 use crate::plugin::tools::outbound::{Outbound, UdpSend};
 use crate::plugin::{BuildContext, BuildResult, PluginDefinition, queue};
 
@@ -178,28 +179,30 @@ impl Config {
         let service = entry.service.as_ref().and_then(|service| service.read::<ServiceIdentity>().ok());
         let consumer = entry.consumer.as_ref().and_then(|consumer| consumer.read::<Consumer>().ok());
         let service = service.map_or_else(String::new, |service| service.name_or_host().replace('.', "_"));
-        let prefix = self.prefix.as_deref().unwrap_or_default();
+        let prefix = without_delimiters(self.prefix.as_deref().unwrap_or_default());
         let line = |metric: &MetricConfig| {
             let value = metric.name.value(http).map_or_else(|| "-1".to_owned(), |value| value.to_string());
             let value = value_and_type(&value, metric.stat_type, metric.sample_rate);
-            let mut line = format!("{prefix}.{}{value}|#", metric.name.name());
-            let (name_tag, status_tag) = (self.service_name_tag.as_deref(), self.status_tag.as_deref());
-            // Writing to a `String` cannot fail.
-            let _ = write!(line, "{}:{service}", name_tag.unwrap_or("name"));
-            let _ = write!(line, ",{}:{}", status_tag.unwrap_or("status"), http.response.status);
+            let mut tags = vec![
+                tag(self.service_name_tag.as_deref().unwrap_or("name"), &service),
+                tag(self.status_tag.as_deref().unwrap_or("status"), &http.response.status.to_string()),
+            ];
             let identifier = metric.consumer_identifier.zip(consumer.as_ref());
             if let Some(consumer) = identifier.and_then(|(identifier, consumer)| identifier.of(consumer)) {
                 let is_id = metric.consumer_identifier == Some(ConsumerIdentifier::ConsumerId);
                 let consumer = if is_id { consumer.replace('-', "_") } else { consumer };
-                let _ = write!(line, ",{}:{consumer}", self.consumer_tag.as_deref().unwrap_or("consumer"));
+                tags.push(tag(self.consumer_tag.as_deref().unwrap_or("consumer"), &consumer));
             }
-            for tag in metric.tags.iter().flatten() {
-                let _ = write!(line, ",{tag}");
-            }
-            line
+            // The tags of the config contain their own colons and commas.
+            tags.extend(metric.tags.iter().flatten().map(|tag| tag.replace(|c: char| c == '|' || c.is_control(), "_")));
+            format!("{prefix}.{}{value}|#{}", metric.name.name(), tags.join(","))
         };
         self.metrics.iter().map(line).collect()
     }
+}
+
+fn tag(name: &str, value: &str) -> String {
+    format!("{}:{}", without_delimiters(name), without_delimiters(value))
 }
 
 #[cfg(test)]
@@ -254,5 +257,15 @@ mod tests {
                 "gw.request.count:1|g|@0.5|#svc:,http:200,who:0123abcd_0000_4000_8000_000000000001,a:b,c",
             ],
         );
+    }
+
+    #[test]
+    fn text_cannot_add_lines_or_tags() {
+        let consumer = json!({"id": "0123abcd-0000-4000-8000-000000000001", "custom_id": "auth0|5,env:x\nforged:9|c"});
+        let entry = LogEntry { consumer: Some(logged_entity(Kind::CONSUMERS, consumer)), ..proxied_entry() };
+        let metric = json!({"name": "latency", "stat_type": "timer", "tags": ["a:b\nc:1|c"],
+            "consumer_identifier": "custom_id"});
+        let expected = "kong.latency:25|ms|#name:s_test,status:200,consumer:auth0_5_env_x_forged_9_c,a:b_c:1_c";
+        check(json!({"metrics": [metric]}), &entry, &[expected]);
     }
 }

@@ -73,10 +73,12 @@ struct LogglySink {
 
 impl LogglySink {
     fn new(outbound: Arc<dyn Outbound>, config: Config, hostname: &str) -> Self {
-        let mut source = format!("{hostname} kong - - [{}@41058", config.key);
+        let is_delimiter = |c: char| matches!(c, '=' | ']' | '"' | '@') || !c.is_ascii_graphic();
+        let [hostname, key] = [hostname, config.key.trim()].map(|name| name.replace(is_delimiter, "_"));
+        let mut source = format!("{hostname} kong - - [{key}@41058");
         for tag in config.tags.iter().flatten() {
             // Writing to a `String` cannot fail.
-            let _ = write!(source, " tag=\"{tag}\"");
+            let _ = write!(source, " tag=\"{}\"", parameter_value(tag));
         }
         source.push(']');
         Self { outbound, server: config.server, severities: config.severities, source }
@@ -88,6 +90,12 @@ impl LogglySink {
         let (priority, time) = (USER_FACILITY + severity as u8, time.unwrap_or_default());
         format!("<{priority}>1 {time} {} {}", self.source, entry.to_json())
     }
+}
+
+/// Escapes the value of a parameter in structured data (RFC 5424 §6.3.3). Control characters have no escape and become
+/// `_`.
+fn parameter_value(text: &str) -> String {
+    text.replace('\\', "\\\\").replace('"', "\\\"").replace(']', "\\]").replace(char::is_control, "_")
 }
 
 impl Sink<Arc<LogEntry>> for LogglySink {
@@ -117,5 +125,14 @@ mod tests {
         let expected =
             format!("<13>1 2025-11-24T16:00:20Z node-1 kong - - [KEY@41058 tag=\"a\" tag=\"b\"] {}", entry.to_json());
         assert_eq!(sink.datagram(&entry, Severity::Notice), expected);
+    }
+
+    #[test]
+    fn key_and_tags_cannot_end_the_structured_data() {
+        let config = json!({"host": "h.test", "port": 514, "timeout": 0, "key": "K] Y\n", "tags": ["a\"] \\\n<13>1"],
+            "log_level": "info", "successful_severity": "info", "client_errors_severity": "info",
+            "server_errors_severity": "info"});
+        let sink = LogglySink::new(FakeTools::new(ToolScript::default()), serde_json::from_value(config).unwrap(), "n");
+        assert_eq!(sink.source, r#"n kong - - [K__Y@41058 tag="a\"\] \\_<13>1"]"#);
     }
 }

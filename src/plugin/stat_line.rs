@@ -119,3 +119,12 @@ pub fn value_and_type(value: &str, stat_type: StatType, sample_rate: Option<f64>
     }
     text
 }
+
+/// Returns text as a part of a name, as a tag or as the member of a set. White space, control characters and the
+/// delimiters of all dialects of the protocol become `_`, so the text cannot end its part or begin another line.
+pub(crate) fn without_delimiters(text: &str) -> String {
+    text.replace(
+        |c: char| matches!(c, ':' | '|' | ',' | '#' | '@' | '[' | ']') || c.is_whitespace() || c.is_control(),
+        "_",
+    )
+}

@@ -126,4 +126,14 @@ mod tests {
         assert!(head.starts_with("<188>") && head.ends_with(&format!(" kong[{}]", std::process::id())), "{head}");
         assert_eq!(head.len(), format!("<188>Jan  1 00:00:00 kong[{}]", std::process::id()).len());
     }
+
+    #[test]
+    fn text_cannot_begin_another_message() {
+        let config = json!({"facility": "user", "log_level": "info", "successful_severity": "info",
+            "client_errors_severity": "info", "server_errors_severity": "info"});
+        let sink = SyslogSink::new(&serde_json::from_value(config).unwrap(), "unused".as_ref());
+        let entry = log_entry(|http| http.request.query = "a=%0D%0A%00<13>forged".into());
+        let message = sink.message(&entry, Severity::Notice, &Zoned::now());
+        assert!(message.contains(r"\r\n\u0000<13>forged") && !message.contains(char::is_control), "{message}");
+    }
 }

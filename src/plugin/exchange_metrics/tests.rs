@@ -137,3 +137,12 @@ fn the_plugin_is_active_while_an_instance_exists() {
     drop(one);
     assert_eq!(states(), (false, false));
 }
+
+#[test]
+fn a_name_cannot_add_labels_or_samples() {
+    let metrics = ExchangeMetrics::default();
+    let consumer = consumer(1, Some("a\\\",b=\"c\"} 1\nforged 9"));
+    metrics.count(&summary(&LogEntry { consumer, ..proxied_entry() }), ALL);
+    let [line] = &samples(&metrics, "kong_http_requests_total")[..] else { panic!("not one sample") };
+    assert!(line.ends_with(r#",consumer="a\\\",b=\"c\"} 1\nforged 9"} 1"#), "{line}");
+}

@@ -4,7 +4,9 @@ use serde::Deserialize;
 
 use crate::entity::consumer::Consumer;
 use crate::plugin::entry::{LogEntry, LoggedHttp, WORKSPACE};
-use crate::plugin::stat_line::{ConsumerIdentifier, ExchangeFigure, ServiceIdentity, StatType, value_and_type};
+use crate::plugin::stat_line::{
+    ConsumerIdentifier, ExchangeFigure, ServiceIdentity, StatType, value_and_type, without_delimiters,
+};
 
 /// The parts of the plugin config that determine the lines.
 #[derive(Debug, Deserialize)]
@@ -95,8 +97,8 @@ struct Subjects {
 
 impl StatsdLines {
     pub(super) fn new(format: StatsdFormat, hostname: &str) -> Self {
-        let hostname = hostname.replace('.', "_");
-        let mut prefix = format.prefix.clone().unwrap_or_default();
+        let hostname = without_delimiters(hostname).replace('.', "_");
+        let mut prefix = without_delimiters(format.prefix.as_deref().unwrap_or_default());
         if format.hostname_in_prefix == Some(true) && format.tag_style.is_none() {
             prefix = format!("{prefix}.node.{hostname}");
         }
@@ -190,7 +192,7 @@ impl StatsdLines {
         let Some(service) = &subjects.service else { return Vec::new() };
         let mut tags = vec![("service", self.service_name(metric, service))];
         let route = entry.route.as_ref().map(|route| {
-            let name = route.doc().get("name").and_then(|name| name.as_str().map(str::to_owned));
+            let name = route.doc().get("name").and_then(|name| name.as_str().map(without_delimiters));
             ("route", name.unwrap_or_else(|| route.id().to_string()))
         });
         tags.extend(route);
@@ -208,12 +210,12 @@ impl StatsdLines {
             ServiceIdentifier::Host => Some(service.host.as_str()),
             ServiceIdentifier::NameOrHost => Some(service.name_or_host()),
         };
-        name.unwrap_or("unnamed").replace('.', "_")
+        without_delimiters(name.unwrap_or("unnamed")).replace('.', "_")
     }
 
     fn consumer_name(&self, metric: &MetricConfig, subjects: &Subjects) -> Option<String> {
         let identifier = metric.consumer_identifier.unwrap_or(self.format.consumer_identifier_default);
-        identifier.of(subjects.consumer.as_ref()?)
+        identifier.of(subjects.consumer.as_ref()?).map(|name| without_delimiters(&name))
     }
 
     fn workspace(&self, metric: &MetricConfig) -> String {
@@ -231,8 +233,8 @@ impl TagStyle {
             return format!("{name}{value}");
         }
         let separator = if matches!(self, Self::Dogstatsd) { ':' } else { '=' };
-        let tags: Vec<_> = tags.iter().map(|(key, tag)| format!("{key}{separator}{tag}")).collect();
-        let tags = tags.join(",");
+        let tags = tags.iter().map(|(key, tag)| format!("{key}{separator}{}", tag.replace(separator, "_")));
+        let tags = tags.collect::<Vec<_>>().join(",");
         match self {
             Self::Dogstatsd => format!("{name}{value}|#{tags}"),
             Self::Influxdb => format!("{name},{tags}{value}"),
@@ -338,5 +340,34 @@ mod tests {
         ] {
             check(json!({"metrics": metrics, "tag_style": style}), &consumer_entry(), &[&expected]);
         }
+    }
+
+    #[test]
+    fn names_of_entities_cannot_add_lines_or_tags() {
+        let id = "0123abcd-0000-4000-8000-000000000003";
+        let consumer = json!({"id": id, "custom_id": "x\r\nforged:9|c|@1,a=b#c [d]"});
+        let entry = LogEntry {
+            consumer: Some(logged_entity(Kind::CONSUMERS, consumer)),
+            service: Some(logged_entity(Kind::SERVICES, json!({"id": id, "host": "::1"}))),
+            ..proxied_entry()
+        };
+        let metrics = json!([
+            {"name": "unique_users", "stat_type": "set"},
+            {"name": "request_per_user", "stat_type": "counter", "sample_rate": 1},
+            {"name": "latency", "stat_type": "timer"},
+        ]);
+        let name = "x__forged_9_c__1_a=b_c__d_";
+        check(
+            json!({"metrics": metrics, "prefix": "k\n"}),
+            &entry,
+            &[
+                &format!("k_.service.__1.user.uniques:{name}|s"),
+                &format!("k_.service.__1.user.{name}.request.count:1|c"),
+                "k_.service.__1.latency:25|ms",
+            ],
+        );
+        let name = name.replace('=', "_");
+        let tags = format!("service=__1,route=r,workspace={WORKSPACE},consumer={name},node=node_test,status=200");
+        check(json!({"metrics": metrics, "tag_style": "signalfx"}), &entry, &[&format!("kong.latency[{tags}]:25|ms")]);
     }
 }
