@@ -2,6 +2,9 @@
 //!
 //! The plugin sends each login to the directory server as a simple bind and caches the result. It sets the credential
 //! of the request, but no consumer.
+//!
+//! Departures from Kong: only an accepted login and a wrong password are cached. If the server is busy or unavailable,
+//! the request fails as if the server could not be reached.
 
 mod login_cache;
 mod message;
@@ -24,8 +27,9 @@ use crate::plugin::authentication::{
 use crate::plugin::directory::CredentialRef;
 use crate::plugin::fields::{flag, port};
 use crate::plugin::ldap_auth::login_cache::{LoginCache, LoginDigest};
+use crate::plugin::log_plugin::{keepalive_ms, timeout_ms};
 use crate::plugin::login::Login;
-use crate::plugin::tools::outbound::{Outbound, OutboundError, RemoteServer, StartTls, TcpCall};
+use crate::plugin::tools::outbound::{Outbound, RemoteServer, StartTls, TcpCall};
 use crate::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginState, Resume, Step};
 
 /// The definition of `ldap-auth`.
@@ -80,10 +84,10 @@ struct Config {
     /// In seconds.
     cache_ttl: f64,
     hide_credentials: bool,
-    /// In milliseconds.
-    timeout: Option<f64>,
-    /// In milliseconds.
-    keepalive: Option<f64>,
+    #[serde(deserialize_with = "timeout_ms")]
+    timeout: Duration,
+    #[serde(deserialize_with = "keepalive_ms")]
+    keepalive: Duration,
     anonymous: Option<Box<str>>,
     header_type: Option<Box<str>>,
     realm: Option<Box<str>>,
@@ -130,15 +134,14 @@ fn build(build: BuildContext<'_>) -> BuildResult {
     };
     let scheme = config.header_type.unwrap_or_else(|| "ldap".into());
     let shown_scheme = if *scheme == *"ldap" { "LDAP" } else { &scheme };
-    let milliseconds = |time: Option<f64>, default: f64| Duration::from_millis(time.unwrap_or(default) as u64);
     Ok(Box::new(LdapAuth(Arc::new(LdapLogin {
         outbound: Arc::clone(&build.tools.outbound),
         remote,
         start_tls: config.start_tls,
         attribute: config.attribute,
         base_dn: config.base_dn,
-        timeout: milliseconds(config.timeout, 10_000.0),
-        keepalive: milliseconds(config.keepalive, 60_000.0),
+        timeout: config.timeout,
+        keepalive: config.keepalive,
         cache: build.previous_state().unwrap_or_default(),
         cache_ttl_ms: (config.cache_ttl * 1_000.0) as u64,
         hide_credentials: config.hide_credentials,
@@ -164,7 +167,7 @@ impl Plugin for LdapAuth {
             let accepted = login.first_accepted(&logins, now_ms).await.map(|login| login.cloned());
             let resume: Resume = Box::new(move |exchange| match accepted {
                 Ok(accepted) => login.finish(exchange, accepted.as_ref()),
-                Err(error) => Step::Fail(error.to_string().into()),
+                Err(reason) => Step::Fail(format!("ldap-auth: {reason}").into()),
             });
             resume
         }))
@@ -203,15 +206,18 @@ impl LdapLogin {
     }
 
     /// Returns the first login that the cache or the directory server accepts; `None` if all are rejected.
-    async fn first_accepted<'l>(&self, logins: &'l Logins, now_ms: u64) -> Result<Option<&'l Login>, OutboundError> {
+    async fn first_accepted<'l>(&self, logins: &'l Logins, now_ms: u64) -> Result<Option<&'l Login>, String> {
         for login in logins {
             let digest = self.digest(login);
             let is_accepted = match self.cache.find(&digest, now_ms) {
                 Some(known) => known,
                 None => {
-                    let is_accepted = self.bind(login).await?;
-                    self.cache.insert(digest, is_accepted, now_ms.saturating_add(self.cache_ttl_ms));
-                    is_accepted
+                    let code = self.bind(login).await?;
+                    // Other codes do not depend on the password, so the next request can have another result.
+                    if matches!(code, message::SUCCESS | message::INVALID_CREDENTIALS) {
+                        self.cache.insert(digest, code == message::SUCCESS, now_ms.saturating_add(self.cache_ttl_ms));
+                    }
+                    code == message::SUCCESS
                 }
             };
             if is_accepted {
@@ -221,13 +227,14 @@ impl LdapLogin {
         Ok(None)
     }
 
-    /// Sends the login to the directory server. Returns whether the server accepts it.
-    async fn bind(&self, login: &Login) -> Result<bool, OutboundError> {
+    /// Sends the login to the directory server. Returns the result code, and logs it unless it is a success. Fails if
+    /// the server could not check the login.
+    async fn bind(&self, login: &Login) -> Result<u32, String> {
         let name = format!("{}={},{}", self.attribute, message::escape(login.user()), self.base_dn);
         let start_tls = || StartTls {
             request: message::start_tls().into(),
             reply_len: message::message_len,
-            is_accepted: message::is_tls_accepted,
+            is_accepted: is_tls_accepted,
         };
         let call = TcpCall {
             remote: self.remote.clone(),
@@ -238,7 +245,16 @@ impl LdapLogin {
             timeout: self.timeout,
             keepalive: self.keepalive,
         };
-        Ok(message::is_bound(&self.outbound.call(call).await?))
+        let reply = self.outbound.call(call).await.map_err(|error| error.to_string())?;
+        let (server, base_dn) = (&self.remote, &*self.base_dn);
+        let result = message::bind_result(&reply).ok_or_else(|| format!("{server} sent no response to the bind"))?;
+        match result.code {
+            message::SUCCESS => {}
+            message::INVALID_CREDENTIALS => tracing::info!(%server, base_dn, "ldap-auth: login rejected: {result}"),
+            _ if result.is_server_failure() => return Err(format!("{server} cannot check the login: {result}")),
+            _ => tracing::error!(%server, base_dn, "ldap-auth: the directory server refused the bind: {result}"),
+        }
+        Ok(result.code)
     }
 
     /// Returns the result of the phase. `accepted`: the login that the directory server accepted; `None` if it accepted
@@ -278,6 +294,15 @@ impl LdapLogin {
         digest.copy_from_slice(context.finish().as_ref());
         digest
     }
+}
+
+/// Whether a message is the response of a server that accepts the switch to TLS. Logs the reason of a refusal.
+fn is_tls_accepted(reply: &[u8]) -> bool {
+    let Some(result) = message::start_tls_result(reply) else { return false };
+    if result.code != message::SUCCESS {
+        tracing::error!("ldap-auth: the directory server refused StartTLS: {result}");
+    }
+    result.code == message::SUCCESS
 }
 
 #[cfg(test)]

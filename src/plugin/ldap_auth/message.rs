@@ -1,6 +1,8 @@
 //! The LDAP messages (RFC 4511) that a login needs: bind and StartTLS. They are encoded in BER as elements of tag,
 //! length and content.
 
+use std::fmt;
+
 // The tags of the elements.
 const SEQUENCE: u8 = 0x30;
 const INTEGER: u8 = 0x02;
@@ -17,7 +19,58 @@ const CONTEXT_0: u8 = 0x80;
 const START_TLS: &[u8] = b"1.3.6.1.4.1.1466.20037";
 
 /// Result code of a successful operation.
-const SUCCESS: u8 = 0;
+pub(super) const SUCCESS: u32 = 0;
+/// Result code for a wrong password or an unknown user.
+pub(super) const INVALID_CREDENTIALS: u32 = 49;
+
+/// Maximum number of bytes of a diagnostic message that the log shows.
+const DIAGNOSTIC_BYTES_MAX: usize = 500;
+
+/// The result of an operation.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct LdapResult<'a> {
+    pub(super) code: u32,
+    /// The server's explanation; often empty.
+    diagnostic: &'a [u8],
+}
+
+impl LdapResult<'_> {
+    /// Whether the server could not process the request, so that the result is unrelated to its content.
+    pub(super) fn is_server_failure(&self) -> bool {
+        matches!(self.code, 1..=3 | 11 | 51 | 52 | 80)
+    }
+}
+
+/// Formats the code with its name in RFC 4511, and the diagnostic message.
+impl fmt::Display for LdapResult<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name = match self.code {
+            1 => "operationsError",
+            2 => "protocolError",
+            3 => "timeLimitExceeded",
+            7 => "authMethodNotSupported",
+            8 => "strongerAuthRequired",
+            10 => "referral",
+            11 => "adminLimitExceeded",
+            13 => "confidentialityRequired",
+            19 => "constraintViolation",
+            32 => "noSuchObject",
+            34 => "invalidDNSyntax",
+            48 => "inappropriateAuthentication",
+            INVALID_CREDENTIALS => "invalidCredentials",
+            50 => "insufficientAccessRights",
+            51 => "busy",
+            52 => "unavailable",
+            53 => "unwillingToPerform",
+            _ => "other",
+        };
+        write!(f, "result code {} ({name})", self.code)?;
+        match &self.diagnostic[..self.diagnostic.len().min(DIAGNOSTIC_BYTES_MAX)] {
+            [] => Ok(()),
+            shown => write!(f, ": {}", String::from_utf8_lossy(shown)),
+        }
+    }
+}
 
 /// Returns a bind request: the login of the user with this distinguished name and password.
 pub(super) fn bind(name: &str, password: &[u8]) -> Vec<u8> {
@@ -38,14 +91,14 @@ pub(super) fn message_len(received: &[u8]) -> Option<usize> {
     Some(header_len.saturating_add(content_len))
 }
 
-/// Whether a message is a bind response that reports success.
-pub(super) fn is_bound(message: &[u8]) -> bool {
-    result_code(message, BIND_RESPONSE) == Some(SUCCESS)
+/// Returns the result in a response to `bind`; `None` for any other message.
+pub(super) fn bind_result(message: &[u8]) -> Option<LdapResult<'_>> {
+    result(message, BIND_RESPONSE)
 }
 
-/// Whether a message is the response of a server that accepts the switch to TLS.
-pub(super) fn is_tls_accepted(message: &[u8]) -> bool {
-    result_code(message, EXTENDED_RESPONSE) == Some(SUCCESS)
+/// Returns the result in a response to `start_tls`; `None` for any other message.
+pub(super) fn start_tls_result(message: &[u8]) -> Option<LdapResult<'_>> {
+    result(message, EXTENDED_RESPONSE)
 }
 
 /// Escapes a value for use in a distinguished name (RFC 4514 §2.4). Without the escapes, a user name such as
@@ -84,15 +137,18 @@ fn element(tag: u8, content: &[u8]) -> Vec<u8> {
     element
 }
 
-/// Returns the result code of a message whose operation has the tag `response`; `None` for any other message.
-fn result_code(message: &[u8], response: u8) -> Option<u8> {
-    let (content, _) = content(message, SEQUENCE)?;
-    let (_, operation) = self::content(content, INTEGER)?;
-    let (result, _) = self::content(operation, response)?;
-    match self::content(result, ENUMERATED)?.0 {
-        [code] => Some(*code),
-        _ => None,
-    }
+/// Returns the result of a message whose operation has the tag `response`; `None` for any other message.
+fn result(message: &[u8], response: u8) -> Option<LdapResult<'_>> {
+    let (message, _) = content(message, SEQUENCE)?;
+    let (_, operation) = content(message, INTEGER)?;
+    let (result, _) = content(operation, response)?;
+    let (code, rest) = content(result, ENUMERATED).filter(|(code, _)| (1..=4).contains(&code.len()))?;
+    // The matched name precedes the diagnostic message.
+    let diagnostic = content(rest, OCTET_STRING).and_then(|(_, rest)| content(rest, OCTET_STRING));
+    Some(LdapResult {
+        code: code.iter().fold(0, |code, byte| (code << 8) | u32::from(*byte)),
+        diagnostic: diagnostic.unwrap_or_default().0,
+    })
 }
 
 /// Returns the content of the element at the start, which must have this tag, and the bytes after it.
@@ -129,13 +185,19 @@ mod tests {
     }
 
     #[test]
-    fn only_a_success_of_the_right_type_counts() {
-        let response = |tag, code| message(&element(tag, &[element(ENUMERATED, &[code]), element(4, b"")].concat()));
-        assert!(is_bound(&response(BIND_RESPONSE, 0)));
-        assert!(!is_bound(&response(BIND_RESPONSE, 49)));
-        assert!(!is_bound(&response(EXTENDED_RESPONSE, 0)));
-        assert!(is_tls_accepted(&response(EXTENDED_RESPONSE, 0)));
-        assert!(!is_bound(b""));
+    fn results_are_read_from_responses_of_the_right_type() {
+        let response = |tag, code: &[u8]| {
+            let parts = [element(ENUMERATED, code), element(OCTET_STRING, b"dc=x"), element(OCTET_STRING, b"later")];
+            message(&element(tag, &parts.concat()))
+        };
+        let code = |tag, code: &[u8]| bind_result(&response(tag, code)).map(|result| result.code);
+        assert_eq!(
+            [&[0][..], &[49], &[16, 0], &[]].map(|it| code(BIND_RESPONSE, it)),
+            [Some(0), Some(49), Some(4096), None]
+        );
+        assert_eq!((code(EXTENDED_RESPONSE, &[0]), bind_result(b"")), (None, None));
+        let refusal = response(EXTENDED_RESPONSE, &[52]);
+        assert_eq!(start_tls_result(&refusal).unwrap().to_string(), "result code 52 (unavailable): later");
     }
 
     #[test]
@@ -154,7 +216,7 @@ mod tests {
     proptest! {
         #[test]
         fn arbitrary_responses_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..40)) {
-            let _ = (message_len(&bytes), is_bound(&bytes), is_tls_accepted(&bytes));
+            let _ = (message_len(&bytes), bind_result(&bytes).map(|it| it.to_string()), start_tls_result(&bytes));
         }
     }
 }

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use super::*;
 use crate::plugin::testing::tools::{FakeTools, ToolCall, ToolScript};
 use crate::plugin::testing::{ExchangeFixture, build_with, describe, directory_of, principal};
+use crate::plugin::tools::outbound::OutboundError;
 
 /// A bind response with the result code 0, success.
 const ACCEPTED: &[u8] = b"\x30\x0c\x02\x01\x01\x61\x07\x0a\x01\x00\x04\x00\x04\x00";
@@ -102,4 +103,20 @@ fn a_user_name_cannot_select_an_entry_outside_the_base_dn() {
     let ldap = LdapFixture::new(json!({}), &[Ok(REJECTED)]);
     ldap.result("a,ou=admins:pw");
     assert_eq!(ldap.requests(), [message::bind("cn=a\\,ou\\=admins,dc=x", b"pw")]);
+}
+
+#[test]
+fn results_that_do_not_depend_on_the_password_are_not_cached() {
+    let response = |code: u8| &*[&ACCEPTED[..9], &[code], &ACCEPTED[10..]].concat().leak();
+    for (reply, expected) in [
+        (response(51), "fail"),
+        (response(52), "fail"),
+        (&b"\x30\x00"[..], "fail"),
+        (response(10), UNAUTHORIZED),
+        (response(13), UNAUTHORIZED),
+        (response(53), UNAUTHORIZED),
+    ] {
+        let ldap = LdapFixture::new(json!({}), &[Ok(reply), Ok(ACCEPTED)]);
+        assert_eq!([ldap.result("ann:pw"), ldap.result("ann:pw")], [expected, "continue"], "{reply:?}");
+    }
 }
