@@ -5,10 +5,13 @@
 
 mod credential_cache;
 mod credential_chain;
+mod credential_process;
 mod credentials;
+mod environment;
 mod function_response;
 mod gateway_event;
 mod payload;
+mod profile;
 mod signature;
 mod token_service;
 
@@ -26,15 +29,16 @@ use crate::entity::format;
 use crate::entity::plugin_declaration::PluginDeclaration;
 use crate::entity::rules;
 use crate::plugin::aws_lambda::credential_cache::CredentialCache;
-use crate::plugin::aws_lambda::credential_chain::{AwsEnvironment, CredentialChain, CredentialSource};
+use crate::plugin::aws_lambda::credential_chain::{CredentialChain, CredentialSources};
 use crate::plugin::aws_lambda::credentials::AwsCredentials;
+use crate::plugin::aws_lambda::environment::AwsEnvironment;
 use crate::plugin::aws_lambda::function_response::{ResponseOptions, respond};
 use crate::plugin::aws_lambda::payload::{PayloadOptions, payload};
 use crate::plugin::aws_lambda::signature::{ENCODED, SigningScope, sign};
 use crate::plugin::aws_lambda::token_service::{AwsRole, TokenService};
 use crate::plugin::fields::{flag, port};
 use crate::plugin::header_config::{final_status, header_value};
-use crate::plugin::log_plugin::milliseconds;
+use crate::plugin::log_plugin::{keepalive_ms, timeout_ms};
 use crate::plugin::tools::http_url::HttpUrl;
 use crate::plugin::tools::outbound::{HttpCall, HttpProxy, Outbound, RemoteServer};
 use crate::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginResponse, Step};
@@ -111,9 +115,9 @@ static LOG_TYPE: HeaderName = HeaderName::from_static("x-amz-log-type");
 
 #[derive(Deserialize)]
 struct Config {
-    #[serde(deserialize_with = "milliseconds")]
+    #[serde(deserialize_with = "timeout_ms")]
     timeout: Duration,
-    #[serde(deserialize_with = "milliseconds")]
+    #[serde(deserialize_with = "keepalive_ms")]
     keepalive: Duration,
     aws_key: Option<String>,
     aws_secret: Option<String>,
@@ -157,8 +161,7 @@ struct LambdaFunction {
 
 fn build(build: BuildContext<'_>) -> BuildResult {
     let config = Config::deserialize(build.config).map_err(|error| error.to_string())?;
-    let environment =
-        AwsEnvironment { variable: &|name| std::env::var(name).ok(), file: &|path| std::fs::read_to_string(path).ok() };
+    let environment = AwsEnvironment { variable: &|name| std::env::var(name).ok() };
     let region = config.aws_region.clone().or_else(|| environment.region()).ok_or("no region specified")?;
     let outbound = &build.tools.functions;
     let skips_large_bodies = config.skip_large_bodies != Some(false);
@@ -212,7 +215,8 @@ impl Config {
 
     fn proxy(&self) -> Result<Option<Arc<HttpProxy>>, String> {
         let Some(url) = &self.proxy_url else { return Ok(None) };
-        let HttpUrl { remote, authorization, .. } = HttpUrl::parse(url, true)?;
+        let HttpUrl { remote, authorization, .. } =
+            HttpUrl::parse(url, true).map_err(|reason| format!("proxy_url: {reason}"))?;
         Ok(Some(Arc::new(HttpProxy { host: remote.host, port: remote.port, authorization })))
     }
 
@@ -223,22 +227,22 @@ impl Config {
         outbound: &Arc<dyn Outbound>,
     ) -> Result<CredentialChain, String> {
         let sources = match (&self.aws_key, &self.aws_secret) {
-            (Some(key), Some(secret)) => vec![CredentialSource::Keys(AwsCredentials {
+            (Some(key), Some(secret)) => CredentialSources::Keys(AwsCredentials {
                 access_key_id: key.clone(),
                 secret_access_key: secret.clone(),
                 session_token: None,
                 expires_at_s: None,
-            })],
-            _ => environment.sources()?,
+            }),
+            _ => environment.sources(),
         };
         let session_name = self.aws_role_session_name.clone().unwrap_or_else(|| "kong".to_owned());
         let endpoint = match &self.aws_sts_endpoint_url {
-            Some(url) => HttpUrl::parse(url, false)?,
+            Some(url) => HttpUrl::parse(url, false).map_err(|reason| format!("aws_sts_endpoint_url: {reason}"))?,
             None => HttpUrl::parse(&format!("https://{}", aws_host("sts", region)), true)?,
         };
         Ok(CredentialChain {
             sources,
-            role: self.aws_assume_role_arn.clone().map(|arn| AwsRole { arn, session_name }),
+            role: self.aws_assume_role_arn.clone().map(|arn| AwsRole { arn, session_name, external_id: None }),
             token_service: TokenService {
                 outbound: Arc::clone(outbound),
                 remote: RemoteServer { proxy: self.proxy()?, ..endpoint.remote },
@@ -271,7 +275,7 @@ impl Plugin for AwsLambda {
         if body.is_none() {
             tracing::warn!(bytes_max = self.body_bytes_max, "aws-lambda: request body left out because it is too long");
         }
-        let payload = payload(exchange, body.filter(|body| !body.is_empty()), self.payload).to_string();
+        let payload = payload(exchange, body.filter(|body| !body.is_empty()), self.payload);
         let (function, now_s) = (Arc::clone(&self.function), exchange.now_s);
         Step::wait_for(async move {
             match function.invoke(payload.into(), now_s).await {
@@ -311,6 +315,9 @@ fn message(document: &[u8]) -> String {
     serde_json::from_slice(document).map_or_else(|_| "no message".to_owned(), |error: ErrorDocument| error.message)
 }
 
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod credential_tests;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests;

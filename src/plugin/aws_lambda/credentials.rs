@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use serde::Deserialize;
 
 /// Time in seconds before their expiry at which credentials are replaced, so that no request arrives with expired ones.
-const EXPIRY_MARGIN_S: i64 = 60;
+pub(super) const EXPIRY_MARGIN_S: i64 = 60;
 
 /// An access key and its secret.
 #[derive(Clone, PartialEq, Eq)]
@@ -17,19 +17,20 @@ pub(super) struct AwsCredentials {
     pub(super) expires_at_s: Option<i64>,
 }
 
-/// Credentials as the metadata services return them.
+/// Credentials as the metadata services and credential programs return them.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct CredentialDocument {
     access_key_id: String,
     secret_access_key: String,
+    #[serde(alias = "SessionToken")]
     token: Option<String>,
     /// A time such as `2025-11-24T16:00:20Z`.
     expiration: Option<String>,
 }
 
 impl AwsCredentials {
-    /// Parses the JSON document of a metadata service.
+    /// Parses the JSON document of a metadata service or a credential program.
     pub(super) fn from_json(document: &[u8]) -> Result<Self, String> {
         // The reason does not quote the document, which can contain a secret.
         let document: CredentialDocument = serde_json::from_slice(document)
@@ -45,11 +46,5 @@ impl AwsCredentials {
             session_token: document.token,
             expires_at_s: expires_at.map(Timestamp::as_second),
         })
-    }
-
-    /// Whether the credentials can be used now and for a while. `now_s`: the current Unix time in seconds.
-    pub(super) fn is_valid(&self, now_s: u64) -> bool {
-        let now_s = i64::try_from(now_s).unwrap_or(i64::MAX);
-        self.expires_at_s.is_none_or(|expires_at_s| now_s.saturating_add(EXPIRY_MARGIN_S) < expires_at_s)
     }
 }

@@ -1,17 +1,25 @@
 //! The response to the client: the result of the function as it is, or the response that it describes, as for a proxy
 //! integration of the AWS API Gateway.
+//!
+//! The result is never converted to `Value`, which would change numbers that need more than 64 bits.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
+use http::header::{CONTENT_TYPE, HeaderMap, HeaderValue, LOCATION};
 use http::{HeaderName, StatusCode};
-use serde_json::{Value, json};
+use serde::Deserialize;
+use serde_json::json;
+use serde_json::value::RawValue;
 
 use crate::plugin::PluginResponse;
 use crate::plugin::header_config::{changeable_response_header, final_status, header_value, remove_connection_headers};
 use crate::plugin::lenient_base64::{self, STANDARD};
 use crate::plugin::tools::outbound::HttpReply;
+
+/// Maximum number of values in `headers`, and in `multiValueHeaders`; far below the capacity of a `HeaderMap`.
+const HEADERS_MAX: usize = 1_000;
 
 static FUNCTION_ERROR: HeaderName = HeaderName::from_static("x-amz-function-error");
 
@@ -25,12 +33,8 @@ pub(super) struct ResponseOptions {
     pub(super) replaces_empty_lists: bool,
 }
 
-/// The result of a function.
-enum FunctionResult {
-    /// The parsed body, if its content type is JSON and it is valid.
-    Json(Value),
-    Other(Bytes),
-}
+/// The members of a JSON object, each as its text.
+type RawMembers<'a> = BTreeMap<String, &'a RawValue>;
 
 /// The status, the headers and the body of a response.
 type ResponseParts = (StatusCode, HeaderMap, Bytes);
@@ -39,10 +43,11 @@ type ResponseParts = (StatusCode, HeaderMap, Bytes);
 pub(super) fn respond(reply: HttpReply, waited: Duration, options: ResponseOptions) -> PluginResponse {
     let HttpReply { mut status, mut headers, body } = reply;
     remove_connection_headers(&mut headers);
-    let result = if is_json(&headers) { serde_json::from_slice(&body).ok() } else { None };
-    let result = result.map_or_else(|| FunctionResult::Other(body.clone()), FunctionResult::Json);
+    let json: Option<&RawValue> = if is_json(&headers) { serde_json::from_slice(&body).ok() } else { None };
+    // As in Kong, a result that is a JSON string stands for its content.
+    let text: Option<String> = json.and_then(parse);
     if options.is_proxy_integration {
-        return match described_response(result, headers) {
+        return match described_response(text.as_ref().map_or(&body[..], String::as_bytes), headers) {
             Ok((status, headers, body)) => PluginResponse::relayed(status, &headers, body, waited),
             Err(reason) => bad_gateway(&reason),
         };
@@ -50,16 +55,8 @@ pub(super) fn respond(reply: HttpReply, waited: Duration, options: ResponseOptio
     if headers.get(&FUNCTION_ERROR).is_some_and(|error| error == "Unhandled") {
         status = options.unhandled_status.unwrap_or(status);
     }
-    let body = match result {
-        // As in Kong, a text is sent without its quotation marks.
-        FunctionResult::Json(Value::String(text)) => text.into(),
-        FunctionResult::Json(mut value) if options.replaces_empty_lists => {
-            replace_empty_lists(&mut value);
-            value.to_string().into()
-        }
-        FunctionResult::Json(_) | FunctionResult::Other(_) => body,
-    };
-    PluginResponse::relayed(status, &headers, body, waited)
+    let changed = text.or_else(|| json.filter(|_| options.replaces_empty_lists).map(without_empty_lists));
+    PluginResponse::relayed(status, &headers, changed.map_or(body, Bytes::from), waited)
 }
 
 fn is_json(headers: &HeaderMap) -> bool {
@@ -68,66 +65,79 @@ fn is_json(headers: &HeaderMap) -> bool {
 }
 
 /// Returns the response that the function describes in an object with `statusCode`, `headers`, `multiValueHeaders`,
-/// `body` and `isBase64Encoded`. `headers`: the headers of the service, which those of the function replace.
-fn described_response(result: FunctionResult, mut headers: HeaderMap) -> Result<ResponseParts, String> {
-    let parse = |text: &[u8]| serde_json::from_slice(text).map_err(|error| error.to_string());
-    let description: Value = match result {
-        FunctionResult::Json(Value::String(text)) => parse(text.as_bytes())?,
-        FunctionResult::Json(value) => value,
-        FunctionResult::Other(text) => parse(&text)?,
-    };
-    if !description.is_object() && !description.is_array() {
-        return Err("proxy response must be json format".to_owned());
-    }
-    let status = description.get("statusCode").and_then(status).ok_or("statusCode validation failed")?;
-    let single = match description.get("headers") {
-        None | Some(Value::Array(_)) => None,
-        Some(Value::Object(headers)) => Some(headers),
-        Some(_) => return Err("headers must be a table".to_owned()),
-    };
-    let body = match description.get("body") {
-        None => "",
-        Some(body) => body.as_str().ok_or("body must be a string")?,
-    };
-    let is_encoded = match description.get("isBase64Encoded") {
-        None => false,
-        Some(flag) => flag.as_bool().ok_or("isBase64Encoded must be a boolean")?,
-    };
-    let multiple = description.get("multiValueHeaders").and_then(Value::as_object);
-    for (name, value) in single.into_iter().chain(multiple).flatten() {
-        set_header(&mut headers, name, value)?;
-    }
+/// `body` and `isBase64Encoded`. Null is the same as a missing member. `headers`: the headers of the service, which those
+/// of the function replace.
+fn described_response(result: &[u8], mut headers: HeaderMap) -> Result<ResponseParts, String> {
+    let description: &RawValue = serde_json::from_slice(result).map_err(|error| error.to_string())?;
+    let description = members(description).ok_or("proxy response must be json format")?;
+    let member = |name: &str| description.get(name).copied();
+    let status = member("statusCode").and_then(status).ok_or("statusCode validation failed")?;
+    let single = member("headers").map_or(Some(RawMembers::new()), members).ok_or("headers must be a table")?;
+    let body = member("body").map_or(Some(String::new()), parse).ok_or("body must be a string")?;
+    let is_encoded = member("isBase64Encoded").map_or(Some(false), parse).ok_or("isBase64Encoded must be a boolean")?;
+    let multiple = member("multiValueHeaders").and_then(members).unwrap_or_default();
+    headers.extend(merged(&header_map(&single)?, &header_map(&multiple)?));
     let body = match is_encoded {
         true => {
             let decoded = lenient_base64::decode::<[u8; 0]>(&STANDARD, body.as_bytes());
             decoded.ok_or("body must be base64")?.into_vec().into()
         }
-        false => body.to_owned().into(),
+        false => body.into(),
     };
     Ok((status, headers, body))
 }
 
+/// Returns a JSON value as a `T`; `None` if it has another type.
+fn parse<'a, T: Deserialize<'a>>(value: &'a RawValue) -> Option<T> {
+    serde_json::from_str(value.get()).ok()
+}
+
+/// Returns the members of an object that are not null. As in Kong, a list is an object without members.
+fn members(value: &RawValue) -> Option<RawMembers<'_>> {
+    let mut members = if value.get().starts_with('[') { RawMembers::new() } else { parse(value)? };
+    members.retain(|_, member| member.get() != "null");
+    Some(members)
+}
+
 /// Returns the status that a JSON number or string contains; `None` if it is invalid or 1xx, which ends no response.
-fn status(stated: &Value) -> Option<StatusCode> {
-    let number = stated.as_f64().or_else(|| stated.as_str()?.trim().parse().ok())?;
+fn status(stated: &RawValue) -> Option<StatusCode> {
+    let number: f64 = parse(stated).or_else(|| parse::<String>(stated)?.trim().parse().ok())?;
     let is_valid = (100.0..600.0).contains(&number) && number.fract() == 0.0;
     if is_valid { final_status(number as u16).ok() } else { None }
 }
 
-/// Replaces a header by one or several values. Headers that describe the connection or the length of the body are
-/// ignored.
-fn set_header(headers: &mut HeaderMap, name: &str, value: &Value) -> Result<(), String> {
-    let Some(name) = changeable_response_header(name)? else { return Ok(()) };
-    headers.remove(&name);
-    for value in value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice) {
-        let value = match value {
-            Value::String(text) => header_value(text)?,
-            Value::Bool(_) | Value::Number(_) => header_value(&value.to_string())?,
-            Value::Null | Value::Array(_) | Value::Object(_) => return Err(format!("invalid value for header {name}")),
-        };
-        headers.append(&name, value);
+/// Returns the headers in an object whose members have one value or a list. Headers that describe the connection or the
+/// length of the body are ignored.
+fn header_map(members: &RawMembers<'_>) -> Result<HeaderMap, String> {
+    let mut headers = HeaderMap::new();
+    for (name, values) in members {
+        let Some(name) = changeable_response_header(name)? else { continue };
+        for value in parse(values).unwrap_or_else(|| vec![*values]) {
+            let value = match parse::<String>(value) {
+                Some(text) => header_value(&text)?,
+                None if value.get() == "null" => continue,
+                None if value.get().starts_with(['[', '{', '"']) => {
+                    return Err(format!("invalid value for header {name}"));
+                }
+                None => header_value(value.get())?,
+            };
+            if headers.len() >= HEADERS_MAX {
+                return Err(format!("more than {HEADERS_MAX} headers"));
+            }
+            headers.append(&name, value);
+        }
     }
-    Ok(())
+    Ok(headers)
+}
+
+/// Merges `headers` and `multiValueHeaders` as the API Gateway does: a value that both have is sent once. A response has
+/// only one type and one location, so for these `multiValueHeaders` takes precedence.
+fn merged(single: &HeaderMap, multiple: &HeaderMap) -> HeaderMap {
+    let is_kept = |(name, value): &(&HeaderName, &HeaderValue)| {
+        let is_unique = *name == CONTENT_TYPE || *name == LOCATION;
+        !multiple.get_all(*name).iter().any(|other| is_unique || other == *value)
+    };
+    single.iter().filter(is_kept).chain(multiple).map(|(name, value)| (name.clone(), value.clone())).collect()
 }
 
 fn bad_gateway(reason: &str) -> PluginResponse {
@@ -136,12 +146,25 @@ fn bad_gateway(reason: &str) -> PluginResponse {
     PluginResponse::json(StatusCode::BAD_GATEWAY, &json!({"message": "Bad Gateway", "error": error}))
 }
 
-/// Replaces empty lists by empty objects at all levels. The parser limits the depth.
-fn replace_empty_lists(value: &mut Value) {
-    match value {
-        Value::Array(elements) if elements.is_empty() => *value = json!({}),
-        Value::Array(elements) => elements.iter_mut().for_each(replace_empty_lists),
-        Value::Object(members) => members.values_mut().for_each(replace_empty_lists),
-        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
+/// Returns JSON without white space, and with empty objects in place of empty lists. Strings and numbers keep their text.
+fn without_empty_lists(json: &RawValue) -> String {
+    let mut text = String::with_capacity(json.get().len());
+    let (mut is_in_string, mut is_escaped) = (false, false);
+    for character in json.get().chars() {
+        match character {
+            _ if is_escaped => is_escaped = false,
+            '\\' => is_escaped = true,
+            '"' => is_in_string = !is_in_string,
+            _ if is_in_string => {}
+            ' ' | '\t' | '\r' | '\n' => continue,
+            ']' if text.ends_with('[') => {
+                text.pop();
+                text.push_str("{}");
+                continue;
+            }
+            _ => {}
+        }
+        text.push(character);
     }
+    text
 }

@@ -1,11 +1,16 @@
 //! The JSON document that a function receives: the arguments of the request, the parts that `forward_request_*` select,
 //! or an event of the AWS API Gateway.
+//!
+//! A JSON body is inserted as text, so that its numbers stay unchanged.
+
+use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use serde::{Deserialize, Deserializer};
+use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use crate::entity::Doc;
@@ -40,19 +45,19 @@ fn is_true<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error>
 }
 
 /// Returns the document for a request. `body`: the request body, `None` if it is empty or is left out.
-pub(super) fn payload(exchange: &Exchange<'_>, body: Option<&Bytes>, options: PayloadOptions) -> Value {
+pub(super) fn payload(exchange: &Exchange<'_>, body: Option<&Bytes>, options: PayloadOptions) -> String {
     let PayloadOptions { forward_request_method, forward_request_uri, forward_request_headers, .. } = options;
     let forwards_head = forward_request_method || forward_request_uri || forward_request_headers;
     if options.awsgateway_compatible {
-        gateway_event(exchange, body, options.base64_encode_body)
+        gateway_event(exchange, body, options.base64_encode_body).to_string()
     } else if forwards_head || options.forward_request_body {
-        Value::Object(forwarded_parts(exchange, body, options))
+        forwarded_parts(exchange, body, options)
     } else {
         merged_arguments(exchange, body)
     }
 }
 
-fn forwarded_parts(exchange: &Exchange<'_>, body: Option<&Bytes>, options: PayloadOptions) -> Doc {
+fn forwarded_parts(exchange: &Exchange<'_>, body: Option<&Bytes>, options: PayloadOptions) -> String {
     let mut parts = Doc::new();
     let mut add = |name: &str, value: Value| drop(parts.insert(name.to_owned(), value));
     if options.forward_request_method {
@@ -77,39 +82,50 @@ fn forwarded_parts(exchange: &Exchange<'_>, body: Option<&Bytes>, options: Paylo
             add("request_body", text(body));
         }
         match arguments {
-            BodyArguments::Parsed(arguments) => add("request_body_args", arguments),
+            BodyArguments::Parsed(arguments) => return object(parts, &format!("\"request_body_args\":{arguments}")),
             BodyArguments::UnknownType => add("request_body_args", json!({})),
             BodyArguments::Malformed => {}
         }
     }
-    parts
+    Value::Object(parts).to_string()
 }
 
 /// Returns the arguments of the query and the body. If both have an argument, that of the body takes precedence.
-fn merged_arguments(exchange: &Exchange<'_>, body: Option<&Bytes>) -> Value {
-    let mut merged = json!(LoggedArguments(exchange.query()));
+fn merged_arguments(exchange: &Exchange<'_>, body: Option<&Bytes>) -> String {
+    let mut query: Doc = serde_json::from_value(json!(LoggedArguments(exchange.query()))).unwrap_or_default();
     let content_type = exchange.header_values(&CONTENT_TYPE).next().map(http::HeaderValue::as_bytes);
-    let (BodyArguments::Parsed(arguments), Some(members)) =
-        (BodyArguments::parse(content_type, body), merged.as_object_mut())
-    else {
-        return merged;
-    };
-    match arguments {
-        Value::Object(arguments) => members.extend(arguments),
-        // As in Kong, a list is sent as it is if there is nothing to merge, otherwise its elements are numbered.
-        Value::Array(elements) if members.is_empty() && !elements.is_empty() => return elements.into(),
-        Value::Array(elements) => {
-            members.extend((1..).zip(elements).map(|(number, element): (usize, _)| (number.to_string(), element)));
-        }
-        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
+    let BodyArguments::Parsed(arguments) = BodyArguments::parse(content_type, body) else { return object(query, "") };
+    if let Some(members) = arguments.strip_prefix('{').and_then(|rest| rest.strip_suffix('}')) {
+        let named: BTreeMap<String, &RawValue> = serde_json::from_str(&arguments).unwrap_or_default();
+        query.retain(|name, _| !named.contains_key(name));
+        return object(query, members.trim());
     }
-    merged
+    // As in Kong, a list is sent as it is if there is nothing to merge, otherwise its elements are numbered.
+    let elements: Vec<&RawValue> = serde_json::from_str(&arguments).unwrap_or_default();
+    if query.is_empty() && !elements.is_empty() {
+        return arguments;
+    }
+    let numbered = (1_usize..).zip(elements).map(|(number, element)| {
+        query.shift_remove(&number.to_string());
+        format!("\"{number}\":{element}")
+    });
+    let members = numbered.collect::<Vec<_>>().join(",");
+    object(query, &members)
+}
+
+/// Returns the JSON of an object with `members`, followed by those in the JSON text `more`.
+fn object(members: Doc, more: &str) -> String {
+    let separator = if members.is_empty() || more.is_empty() { "" } else { "," };
+    let mut text = Value::Object(members).to_string();
+    text.pop();
+    text.extend([separator, more, "}"]);
+    text
 }
 
 /// The arguments in a request body.
 enum BodyArguments {
-    /// A JSON object or list.
-    Parsed(Value),
+    /// The text of a JSON object or list.
+    Parsed(String),
     Malformed,
     /// Bodies of this content type have no arguments, or the request has no content type.
     UnknownType,
@@ -124,11 +140,12 @@ impl BodyArguments {
         };
         let body = body.cloned().unwrap_or_default();
         let parsed = if is_type("application/x-www-form-urlencoded") {
-            Some(json!(LoggedArguments(&body)))
+            Some(json!(LoggedArguments(&body)).to_string())
         } else if is_type("application/json") {
-            serde_json::from_slice(&body).ok().filter(|value: &Value| value.is_object() || value.is_array())
+            let json = serde_json::from_slice(&body).ok().map(RawValue::get);
+            json.filter(|json| json.starts_with(['{', '['])).map(str::to_owned)
         } else if is_type("multipart/form-data") {
-            BodyFields::parse(content_type, &body).map(BodyFields::into_json)
+            BodyFields::parse(content_type, &body).map(|fields| fields.into_json().to_string())
         } else {
             return Self::UnknownType;
         };

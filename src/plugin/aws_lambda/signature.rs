@@ -10,7 +10,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use crate::entity::x509::hex;
 use crate::plugin::aws_lambda::credentials::AwsCredentials;
 use crate::plugin::header_config::header_value;
-use crate::plugin::tools::outbound::HttpCall;
+use crate::plugin::tools::outbound::{HttpCall, secret_header_value};
 
 /// The characters that AWS encodes in names and values: all but letters, digits, `-`, `_`, `.` and `~`.
 pub(super) const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
@@ -45,12 +45,10 @@ pub(super) fn sign(
         call.headers.insert(CONTENT_LENGTH, HeaderValue::from(call.body.len()));
     }
     if let Some(token) = &credentials.session_token {
-        let mut token = header_value(token)?;
-        token.set_sensitive(true);
-        call.headers.insert(SECURITY_TOKEN.clone(), token);
+        call.headers.insert(SECURITY_TOKEN.clone(), secret_header_value("the session token", token)?);
     }
     let authorization = authorization(call, credentials, scope, &time)?;
-    call.headers.insert(AUTHORIZATION, header_value(&authorization)?);
+    call.headers.insert(AUTHORIZATION, secret_header_value("the access key", &authorization)?);
     Ok(())
 }
 

@@ -204,7 +204,7 @@ async fn a_proxy_integration_describes_the_response() {
     check(json!({"statusCode": 201}), (201, &[], "")).await;
     check(json!({"statusCode": "404", "body": "made", "multiValueHeaders": null}), (404, &[], "made")).await;
     check(json!({"statusCode": 200, "body": "dGVzdA==", "isBase64Encoded": true}), (200, &[], "test")).await;
-    let headers = json!({"statusCode": 200, "headers": {"X_A": 1, "Transfer-Encoding": "chunked", "x-b": "0"},
+    let headers = json!({"statusCode": 200, "headers": {"X_A": 1, "Transfer-Encoding": "chunked", "x-b": "2"},
         "multiValueHeaders": {"x-b": ["1", "2"]}});
     check(headers, (200, &["x-a: 1", "x-b: 1", "x-b: 2"], "")).await;
 }
@@ -232,28 +232,42 @@ async fn an_unusable_description_is_a_bad_gateway() {
 }
 
 #[tokio::test]
-async fn concurrent_requests_share_temporary_credentials() {
-    let document =
-        r#"{"AccessKeyId": "id", "SecretAccessKey": "s", "Token": "t", "Expiration": "2025-11-24T17:00:20Z"}"#;
-    let fake = FakeTools::new(ToolScript {
-        http: [document, document].map(|document| Ok(reply(200, document))).into(),
-        ..ToolScript::default()
-    });
-    let outbound = fake.tools().functions;
-    let environment = AwsEnvironment {
-        variable: &|name| (name == "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI").then(|| "/c".to_owned()),
-        file: &|_| None,
+async fn null_members_of_a_description_are_ignored() {
+    let description = json!({"statusCode": 200, "headers": null, "multiValueHeaders": null, "body": null,
+        "isBase64Encoded": null});
+    let found = response(json!({"is_proxy_integration": true}), "application/json", &description.to_string()).await;
+    assert_eq!(found, (200, vec!["content-type: application/json".to_owned()], String::new()));
+}
+
+#[tokio::test]
+async fn both_maps_of_headers_are_merged() {
+    let description = json!({"statusCode": 200,
+        "headers": {"Set-Cookie": "a=1", "set-cookie": "b=2", "Content-Type": "a/b", "X-A": null},
+        "multiValueHeaders": {"Set-Cookie": ["b=2", "c=3", null], "Content-Type": ["c/d"]}});
+    let (_, headers, _) = response(json!({"is_proxy_integration": true}), "text/plain", &description.to_string()).await;
+    assert_eq!(headers, ["content-type: c/d", "set-cookie: a=1", "set-cookie: b=2", "set-cookie: c=3"]);
+}
+
+#[tokio::test]
+async fn numbers_keep_their_text_in_both_directions() {
+    let numbers = "[94.52706955539223,123456789012345678901234567890,1.10,1e400,-0]";
+    let result = format!(r#"{{ "x": {numbers}, "a\" [ ]\\": [ ] }}"#);
+    let expected = format!(r#"{{"x":{numbers},"a\" [ ]\\":{{}}}}"#);
+    assert_eq!(response(json!({}), "application/json", &result).await.2, expected);
+    let description = r#"{"statusCode": 200, "headers": {"x-id": 18446744073709551616}}"#;
+    let (_, headers, _) = response(json!({"is_proxy_integration": true}), "text/plain", description).await;
+    assert_eq!(headers[1], "x-id: 18446744073709551616");
+
+    let sent = async |more: Value, target: &str, body: &str| {
+        let fixture = ExchangeFixture::get(target).with_body("application/json", body);
+        String::from_utf8(invoke(more, fixture, reply(200, "")).await.0.body.into()).unwrap()
     };
-    let config = Config::deserialize(config(json!({
-        "aws_key": null, "aws_secret": null, "timeout": 1, "keepalive": 1, "invocation_type": "Event",
-        "log_type": "None", "empty_arrays_mode": "legacy"
-    })));
-    let cache = CredentialCache::new(config.unwrap().credential_chain("eu-west-1", &environment, &outbound).unwrap());
-    let (first, second) = (cache.credentials(NOW_S), cache.credentials(NOW_S));
-    assert!(first.await.is_ok() && second.await.is_ok() && cache.credentials(NOW_S + 3_000).await.is_ok());
-    assert_eq!(fake.calls().len(), 1);
-    assert!(cache.credentials(NOW_S + 3_550).await.is_ok());
-    assert_eq!(fake.calls().len(), 2, "credentials are replaced before they expire");
+    let body = format!(r#"{{"x":{numbers}}}"#);
+    assert_eq!(sent(json!({}), "/?x=1&y=2", &body).await, format!(r#"{{"y":"2","x":{numbers}}}"#));
+    assert_eq!(sent(json!({}), "/?y=2", " { } ").await, r#"{"y":"2"}"#);
+    assert_eq!(sent(json!({}), "/", numbers).await, numbers);
+    let forwarded = sent(json!({"forward_request_body": true}), "/", &body).await;
+    assert!(forwarded.ends_with(&format!(r#"","request_body_args":{body}}}"#)), "{forwarded}");
 }
 
 proptest::proptest! {

@@ -23,6 +23,8 @@ pub(super) struct AwsRole {
     pub(super) arn: String,
     /// Identifies the session in the logs of AWS.
     pub(super) session_name: String,
+    /// The value that the trust policy of the role demands, if any.
+    pub(super) external_id: Option<String>,
 }
 
 /// A client of the service in one region.
@@ -62,6 +64,7 @@ impl TokenService {
         let mut form = form_urlencoded::Serializer::new(String::new());
         form.extend_pairs([("Action", action), ("Version", API_VERSION)]);
         form.extend_pairs([("RoleArn", &role.arn), ("RoleSessionName", &role.session_name)]);
+        form.extend_pairs(role.external_id.iter().map(|id| ("ExternalId", id)));
         form.extend_pairs(web_identity_token.map(|token| ("WebIdentityToken", token)));
         let mut call = HttpCall::post(self.remote.clone(), &*self.path, form.finish());
         call.headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/x-www-form-urlencoded"));
