@@ -1,6 +1,9 @@
 //! Tests `http-log` with log servers that fail in different ways. All requests must succeed, the node's memory must stay
 //! bounded, and each log entry must be delivered or counted as dropped.
 
+mod configs;
+pub mod recorder;
+
 use std::io::{BufReader, Write};
 use std::net::TcpStream;
 use std::thread::{self, sleep};
