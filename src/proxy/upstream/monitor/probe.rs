@@ -85,13 +85,23 @@ impl ProbeTarget {
 
     fn request(&self) -> String {
         let options = &self.group.settings.probes;
-        let mut request = format!("GET {} HTTP/1.0\r\n", options.path);
-        for (name, value) in &options.headers {
+        request(&options.path, &options.headers, self.named_host())
+    }
+}
+
+/// Returns the request of a probe. It has exactly one `Host`, because servers reject more (RFC 9112 §3.2): the first one
+/// in `headers`, or else `default_host`.
+fn request(path: &str, headers: &[(Box<str>, Box<str>)], default_host: &str) -> String {
+    let (mut request, mut host) = (format!("GET {path} HTTP/1.0\r\n"), None);
+    for (name, value) in headers {
+        if name.eq_ignore_ascii_case("host") {
+            host = host.or(Some(&**value));
+        } else {
             let _ = write!(request, "{name}: {value}\r\n");
         }
-        let _ = write!(request, "Host: {}\r\n\r\n", self.named_host());
-        request
     }
+    let _ = write!(request, "Host: {}\r\n\r\n", host.unwrap_or(default_host));
+    request
 }
 
 /// Sends the request and returns the status of the response; `None` if the status line is invalid.
@@ -118,6 +128,17 @@ fn status_of(line: &[u8]) -> Option<u16> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_probe_has_one_host() {
+        let check = |headers: &[(&str, &str)], expected: &str| {
+            let headers: Vec<_> = headers.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect();
+            assert_eq!(request("/up", &headers, "target"), format!("GET /up HTTP/1.0\r\n{expected}\r\n\r\n"));
+        };
+        check(&[("X-A", "1")], "X-A: 1\r\nHost: target");
+        check(&[("Host", "a.test"), ("X-A", "1")], "X-A: 1\r\nHost: a.test");
+        check(&[("hOST", "a.test"), ("hOST", "b.test"), ("Host", "c.test")], "Host: a.test");
+    }
 
     #[test]
     fn the_status_is_read_from_http1_status_lines() {
