@@ -6,10 +6,11 @@
 //! minute.
 
 use std::future::Future;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use tokio::task::coop::unconstrained;
 use tokio::time::{Instant, Sleep};
 
 /// A time limit that can be moved cheaply. Only one task may poll it: the timer wakes the task that polled it first.
@@ -52,7 +53,8 @@ impl Deadline {
             }
             empty => empty.insert(Box::pin(tokio::time::sleep_until(at))),
         };
-        timer.as_mut().poll(cx)
+        // A task that has used up its budget in the runtime could not register the timer, and later polls skip it.
+        pin!(unconstrained(timer.as_mut())).poll(cx)
     }
 }
 
@@ -85,6 +87,11 @@ pub struct IdleTimeout {
 }
 
 impl IdleTimeout {
+    /// Restarts the idle time.
+    pub fn reset(&mut self) {
+        self.idle_time.reset();
+    }
+
     /// Returns the result of an operation's poll, or `Ready(None)` once the operation has been pending for `limit`.
     pub fn watch<T>(&mut self, cx: &mut Context<'_>, limit: Duration, polled: Poll<T>) -> Poll<Option<T>> {
         match polled {
@@ -121,6 +128,18 @@ mod tests {
             assert!(late < second, "{first} {then}");
         }
         assert!(start.elapsed() >= second * 21);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn deadline_fires_although_the_task_had_no_budget_at_the_first_poll() {
+        let (mut deadline, start) = (Deadline::default(), Instant::now());
+        deadline.set(start + Duration::from_secs(1));
+        let waiting = std::future::poll_fn(|cx| {
+            while deadline.timer.is_none() && pin!(tokio::task::coop::consume_budget()).poll(cx).is_ready() {}
+            deadline.poll(cx)
+        });
+        tokio::time::timeout(Duration::from_secs(60), waiting).await.unwrap();
+        assert!(start.elapsed() < Duration::from_secs(2));
     }
 
     #[tokio::test(start_paused = true)]
