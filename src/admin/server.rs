@@ -38,6 +38,7 @@ use crate::admin::server::open_connections::{AdminConnection, ConnectionPlaces};
 use crate::admin::service::{self, AdminService};
 use crate::admin::unsent_responses::{UnsentBody, UnsentResponses};
 use crate::admin::write_timeout::WriteTimeoutStream;
+use crate::listen::access_log::values::LineValues;
 use crate::listen::access_log::{AccessLine, AccessLog};
 use crate::listen::bind::{self, ListenAddress};
 use crate::listen::tls::Certificates;
@@ -280,6 +281,7 @@ async fn exchange<S: AdminService>(
     let started = Instant::now();
     let (head, body) = request.into_parts();
     let mut line = access_line(&head, client.ip);
+    let user = LineValues::of_user(&head.headers);
     let page = context.service.header_options().sites.page_origin(&head);
     let is_head = head.method == Method::HEAD;
     let lease = context.memory.lease();
@@ -295,7 +297,7 @@ async fn exchange<S: AdminService>(
     };
     line.status = reply.status().as_u16();
     line.body_bytes = reply.body().len() as u64;
-    context.access_log.write(line);
+    context.access_log.write_with(line, user);
     let stream = reply.extensions().get::<ReplyStream>().and_then(ReplyStream::take);
     Ok(reply.map(|body| match stream {
         Some(parts) => {

@@ -7,6 +7,7 @@
 mod format;
 mod formatter;
 mod line;
+pub(crate) mod values;
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -18,6 +19,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::listen::access_log::formatter::Formatter;
+use crate::listen::access_log::values::LineValues;
 
 pub use crate::listen::access_log::format::LogFormat;
 pub use crate::listen::access_log::line::{AccessDetails, AccessLine, UpstreamTry};
@@ -55,7 +57,7 @@ pub struct AccessLog {
 #[allow(clippy::large_enum_variant)]
 #[derive(Debug)]
 enum LogMessage {
-    AccessLine(AccessLine),
+    AccessLine(AccessLine, Option<Box<LineValues>>),
     /// Asks for a reply once all earlier lines are written.
     Flush(SyncSender<()>),
     /// Wakes the log thread, which then checks `LogState::reopen`.
@@ -113,8 +115,13 @@ impl AccessLog {
 
     /// Queues a line. If the queue is full, the line is dropped and counted.
     pub fn write(&self, line: AccessLine) {
+        self.write_with(line, None);
+    }
+
+    /// As `write`, with the values of further variables.
+    pub(crate) fn write_with(&self, line: AccessLine, values: Option<Box<LineValues>>) {
         if let Some(queue) = &self.queue
-            && queue.try_send(LogMessage::AccessLine(line)).is_err()
+            && queue.try_send(LogMessage::AccessLine(line, values)).is_err()
         {
             self.shared.dropped.fetch_add(1, Ordering::Relaxed);
         }
@@ -179,8 +186,8 @@ impl Writer {
 
     fn handle(&mut self, message: LogMessage) {
         match message {
-            LogMessage::AccessLine(line) => {
-                self.formatter.append(&mut self.batch, &line);
+            LogMessage::AccessLine(line, values) => {
+                self.formatter.append(&mut self.batch, &line, values.as_deref());
                 self.batch_lines += 1;
                 if self.batch.len() >= BATCH_BYTES {
                     self.write_batch();

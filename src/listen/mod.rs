@@ -6,6 +6,7 @@
 pub mod access_log;
 pub mod bind;
 pub(crate) mod certificate_verifier;
+pub(crate) mod directive;
 pub mod log_interval;
 pub mod no_verification;
 pub(crate) mod resolver;

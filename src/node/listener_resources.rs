@@ -16,7 +16,7 @@ use crate::node::process_limits::{self, ConnectionShares};
 use crate::node::settings::Settings;
 use crate::node::settings::edge::ClientCertificates;
 use crate::node::settings::listen::ListenEntry;
-use crate::proxy::options::{ClientLimits, ProxyOptions};
+use crate::proxy::options::{BodyOptions, ClientLimits, ProxyOptions};
 use crate::proxy::upstream::options::{UpstreamOptions, UpstreamTlsDefaults};
 
 /// Certificates and access logs of all listeners.
@@ -144,6 +144,15 @@ impl ListenerResources {
 
     fn logs(&self) -> [&AccessLog; 3] {
         [&self.proxy_log, &self.admin_log, &self.status_log]
+    }
+}
+
+/// Returns the proxy's options for bodies. The temporary files have room for the longest body that a client may send.
+pub(crate) fn body_options(settings: &Settings) -> BodyOptions {
+    BodyOptions {
+        spool_folder: settings.node.prefix.clone(),
+        spool_bytes_max: BodyOptions::default().spool_bytes_max.max(settings.proxy.client_max_body_size),
+        gzip: settings.proxy.gzip.clone(),
     }
 }
 

@@ -21,7 +21,7 @@ use crate::counter::{CounterOptions, Counters};
 use crate::listen::access_log::LogTarget;
 use crate::node::follow::StoreFollower;
 use crate::node::identity::hostname;
-use crate::node::listener_resources::ListenerResources;
+use crate::node::listener_resources::{ListenerResources, body_options};
 use crate::node::outbound::NodeOutbound;
 use crate::node::plugin_tools::LedgerEntityWriter;
 use crate::node::publisher::Publisher;
@@ -290,8 +290,15 @@ impl Node {
         let options = self.listener_resources.proxy_options(&self.settings)?;
         let (live, counters, traffic) = (self.live.clone(), self.counters.clone(), self.traffic.clone());
         self.proxy = Some(
-            Proxy::start(options, live, counters, traffic, self.probe_sharing.clone())
-                .map_err(|error| error.to_string())?,
+            Proxy::start_with(
+                options,
+                body_options(&self.settings),
+                live,
+                counters,
+                traffic,
+                self.probe_sharing.clone(),
+            )
+            .map_err(|error| error.to_string())?,
         );
         self.is_proxy_open.store(true, Ordering::Release);
         let revision = self.published.borrow().unwrap_or_default();

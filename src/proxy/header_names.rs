@@ -9,6 +9,7 @@ macro_rules! names {
 }
 
 names! {
+    AUTHORIZATION = "authorization";
     CONNECTION = "connection";
     SERVER = "server";
     TE = "te";

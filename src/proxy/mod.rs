@@ -11,6 +11,7 @@
 pub mod benchmark;
 mod client;
 mod exchange;
+pub(crate) mod gzip;
 mod header_names;
 mod io;
 pub mod options;
@@ -39,8 +40,9 @@ use crate::counter::Counters;
 use crate::listen::bind::{self, ListenAddress};
 use crate::proxy::client::certificates::CertificateSelection;
 use crate::proxy::exchange::client_memory::ClientMemory;
-use crate::proxy::exchange::context::{Listener, WorkerContext};
-use crate::proxy::options::ProxyOptions;
+use crate::proxy::exchange::context::{Listener, SharedResources, WorkerContext};
+use crate::proxy::io::spool::Spool;
+use crate::proxy::options::{BodyOptions, ProxyOptions};
 use crate::proxy::upstream::{SharedNameCache, monitor};
 use crate::proxy::worker::Worker;
 use crate::snapshot::live::LiveSnapshot;
@@ -83,7 +85,7 @@ struct WorkerArguments {
     live: Arc<LiveSnapshot>,
     counters: Arc<Counters>,
     traffic: Arc<Traffic>,
-    client_memory: Arc<ClientMemory>,
+    shared: SharedResources,
     shutdown: watch::Receiver<Option<Duration>>,
 }
 
@@ -97,16 +99,32 @@ impl Proxy {
         traffic: Arc<Traffic>,
         probe_sharing: Arc<ProbeSharing>,
     ) -> Result<Self> {
+        Self::start_with(options, BodyOptions::default(), live, counters, traffic, probe_sharing)
+    }
+
+    /// As `start`, with options for bodies.
+    pub(crate) fn start_with(
+        options: ProxyOptions,
+        bodies: BodyOptions,
+        live: Arc<LiveSnapshot>,
+        counters: Arc<Counters>,
+        traffic: Arc<Traffic>,
+        probe_sharing: Arc<ProbeSharing>,
+    ) -> Result<Self> {
         let (sockets, addresses) = bind_all(&options, &live)?;
         let (shutdown, shutdown_receiver) = watch::channel(None);
-        let client_memory = Arc::new(ClientMemory::new(options.client_limits.memory_bytes, options.workers));
+        let shared = SharedResources {
+            client_memory: Arc::new(ClientMemory::new(options.client_limits.memory_bytes, options.workers)),
+            spool: Arc::new(Spool::new(bodies.spool_folder, bodies.spool_bytes_max)?),
+            gzip: bodies.gzip.map(Arc::new),
+        };
         let arguments = WorkerArguments {
             options: Arc::new(options),
             names: SharedNameCache::default(),
             live,
             counters,
             traffic,
-            client_memory,
+            shared,
             shutdown: shutdown_receiver,
         };
         let (names, live) = (arguments.names.clone(), arguments.live.clone());
@@ -209,8 +227,8 @@ async fn run_worker(
     arguments: WorkerArguments,
     start_sender: std::sync::mpsc::SyncSender<Result<()>>,
 ) {
-    let WorkerArguments { options, names, live, counters, traffic, client_memory, mut shutdown } = arguments;
-    let context = WorkerContext::new(options, names, &live, counters, traffic, client_memory);
+    let WorkerArguments { options, names, live, counters, traffic, shared, mut shutdown } = arguments;
+    let context = WorkerContext::new(options, names, &live, counters, traffic, shared);
     let start_result = context.as_ref().map(|_| ()).map_err(|error| Error::new(error.kind(), error.to_string()));
     let (Ok(context), Ok(())) = (context, start_sender.send(start_result)) else { return };
     // If the `Proxy` was dropped, the channel has no sender, and the time limit is 0.

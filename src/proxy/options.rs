@@ -1,5 +1,6 @@
 //! Options of the data plane, read from the node's settings.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use crate::http1::HeadLimits;
 use crate::listen::access_log::AccessLog;
 use crate::listen::bind::ListenAddress;
 use crate::listen::tls::Certificates;
+use crate::proxy::gzip::GzipOptions;
 use crate::proxy::upstream::options::UpstreamOptions;
 
 /// Options of the proxy listeners, their clients and upstreams.
@@ -48,6 +50,22 @@ pub struct ProxyOptions {
     pub head: HeadLimits,
     pub upstream: UpstreamOptions,
     pub access_log: AccessLog,
+}
+
+/// Options for the bodies of requests and responses.
+pub(crate) struct BodyOptions {
+    /// The folder for the temporary files of request bodies.
+    pub(crate) spool_folder: PathBuf,
+    /// Maximum size in bytes of all these files together.
+    pub(crate) spool_bytes_max: u64,
+    /// `None`: responses are not compressed.
+    pub(crate) gzip: Option<GzipOptions>,
+}
+
+impl Default for BodyOptions {
+    fn default() -> Self {
+        Self { spool_folder: std::env::temp_dir(), spool_bytes_max: 16 << 30, gzip: None }
+    }
 }
 
 /// Limits on the connections and the memory that the clients of a node may occupy.

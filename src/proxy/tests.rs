@@ -15,3 +15,4 @@ mod protocols;
 mod response_cache;
 mod response_framing;
 mod shared_upstreams;
+mod spooling;

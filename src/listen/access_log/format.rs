@@ -4,6 +4,9 @@ use std::sync::Arc;
 
 use http::HeaderName;
 
+use crate::listen::access_log::values::{ExchangeValue, ValueNeeds};
+use crate::listen::directive;
+
 /// Kong's default format.
 const KONG: &str = r#"$remote_addr - $remote_user [$time_local] "$request" $status $body_bytes_sent "$http_referer" "$http_user_agent" kong_request_id: "$kong_request_id""#;
 /// nginx's predefined format `combined`.
@@ -30,6 +33,12 @@ pub struct LogFormat {
     pub has_details: bool,
     /// Whether the details need the tries.
     pub has_tries: bool,
+    /// Whether lines need `LineValues::remote_user`.
+    pub(crate) has_remote_user: bool,
+    /// The variables whose values `LineValues::values` has, in this order.
+    pub(crate) values: Arc<[ExchangeValue]>,
+    /// The data that must be captured for `values`.
+    pub(crate) needs: ValueNeeds,
 }
 
 /// How text from clients is escaped.
@@ -49,14 +58,15 @@ pub(super) enum Part {
     Variable(Variable),
     /// The value of a request header: its position in `LogFormat::headers`.
     Header(usize),
+    /// A value that the exchange supplies as text: its position in `LogFormat::values`.
+    Value(usize),
 }
 
-/// The variables that are not headers.
+/// The variables whose values are fields of `AccessLine`, and the user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Variable {
     RemoteAddr,
     RemotePort,
-    /// Always missing: nginx's own authentication does not exist here.
     RemoteUser,
     TimeLocal,
     TimeIso8601,
@@ -99,6 +109,7 @@ const VARIABLES: &[(&str, Variable)] = &[
     ("request_method", Variable::RequestMethod),
     ("request_uri", Variable::RequestUri),
     ("uri", Variable::Uri),
+    ("document_uri", Variable::Uri),
     ("args", Variable::Args),
     ("query_string", Variable::Args),
     ("server_protocol", Variable::ServerProtocol),
@@ -123,10 +134,17 @@ const VARIABLES: &[(&str, Variable)] = &[
     ("consumer", Variable::Consumer),
 ];
 
+/// Returns the value of a variable that is the same in all lines.
+type Constant = fn() -> String;
+
+/// The variables that are the same in all lines. `kong` is the name of the server in Kong's nginx configuration.
+const CONSTANTS: &[(&str, Constant)] =
+    &[("hostname", hostname), ("pid", || std::process::id().to_string()), ("server_name", || "kong".to_owned())];
+
 /// Kong's default format.
 impl Default for LogFormat {
     fn default() -> Self {
-        let mut format = Self::of_parts(Vec::new(), Escaping::Default, Vec::new());
+        let mut format = Self::of_parts(ParsedParts::default(), Escaping::Default);
         if let Ok(default) = Self::parse_text(KONG, Escaping::Default) {
             format = default;
         }
@@ -148,35 +166,65 @@ impl LogFormat {
     }
 
     /// Parses the arguments of nginx's directive `log_format` and returns the name and the format. They are a name,
-    /// optionally `escape=default`, `escape=json` or `escape=none`, and one or more texts in quotes.
+    /// optionally `escape=default`, `escape=json` or `escape=none`, and one or more texts.
     pub fn parse_directive(arguments: &str) -> Result<(String, Self), String> {
-        let (name, mut rest) = arguments.trim().split_once(char::is_whitespace).ok_or("it has no text")?;
-        let mut escaping = Escaping::Default;
-        rest = rest.trim();
-        if let Some(value) = rest.strip_prefix("escape=") {
-            let (value, texts) = value.split_once(char::is_whitespace).ok_or("it has no text")?;
-            (escaping, rest) = match value {
-                "default" => (Escaping::Default, texts),
-                "json" => (Escaping::Json, texts),
-                "none" => (Escaping::None, texts),
-                other => return Err(format!("unknown escaping '{other}'")),
-            };
+        let words = directive::arguments(arguments)?;
+        let (name, rest) = words.split_first().ok_or("it has no text")?;
+        let (escaping, texts) = match rest.first().and_then(|first| first.strip_prefix("escape=")) {
+            None => (Escaping::Default, rest),
+            Some("default") => (Escaping::Default, &rest[1..]),
+            Some("json") => (Escaping::Json, &rest[1..]),
+            Some("none") => (Escaping::None, &rest[1..]),
+            Some(other) => return Err(format!("unknown escaping '{other}'")),
+        };
+        if texts.is_empty() {
+            return Err("it has no text".to_owned());
         }
-        let mut text = String::new();
-        rest = rest.trim().trim_end_matches(';');
-        while let Some(quote) = rest.chars().next() {
-            let end = if matches!(quote, '\'' | '"') { rest[1..].find(quote) } else { None };
-            let end = end.ok_or("its text must be in quotes")?;
-            text.push_str(&rest[1..=end]);
-            rest = rest[end + 2..].trim_start();
-        }
-        Ok((name.to_owned(), Self::parse_text(&text, escaping)?))
+        // The end of a text also ends the name of a variable.
+        Ok((name.clone(), Self::parse_texts(texts.iter().map(String::as_str), escaping)?))
     }
 
     fn parse_text(text: &str, escaping: Escaping) -> Result<Self, String> {
-        let (mut parts, mut headers) = (Vec::new(), Vec::new());
+        Self::parse_texts([text], escaping)
+    }
+
+    fn parse_texts<'a>(texts: impl IntoIterator<Item = &'a str>, escaping: Escaping) -> Result<Self, String> {
+        let mut parsed = ParsedParts::default();
+        texts.into_iter().try_for_each(|text| parsed.add_text(text))?;
+        Ok(Self::of_parts(parsed, escaping))
+    }
+
+    fn of_parts(ParsedParts { parts, headers, values }: ParsedParts, escaping: Escaping) -> Self {
+        let variables = || {
+            parts.iter().filter_map(|part| match part {
+                Part::Variable(variable) => Some(*variable),
+                Part::Text(_) | Part::Header(_) | Part::Value(_) => None,
+            })
+        };
+        let needs = ValueNeeds::of(&values);
+        let has_details = !headers.is_empty() || !values.is_empty() || variables().any(Variable::needs_details);
+        let has_tries = needs.tries
+            || variables().any(|variable| {
+                matches!(variable, Variable::UpstreamAddr | Variable::UpstreamStatus | Variable::UpstreamResponseTime)
+            });
+        let has_remote_user = variables().any(|variable| variable == Variable::RemoteUser);
+        let (parts, headers, values) = (parts.into(), headers.into(), values.into());
+        Self { parts, escaping, headers, has_details, has_tries, has_remote_user, values, needs }
+    }
+}
+
+/// The parts of a format while it is parsed, with the lists to which their positions refer.
+#[derive(Default)]
+struct ParsedParts {
+    parts: Vec<Part>,
+    headers: Vec<HeaderName>,
+    values: Vec<ExchangeValue>,
+}
+
+impl ParsedParts {
+    fn add_text(&mut self, text: &str) -> Result<(), String> {
         let mut pieces = text.split('$');
-        parts.extend(pieces.next().filter(|first| !first.is_empty()).map(|first| Part::Text(first.into())));
+        self.parts.extend(pieces.next().filter(|first| !first.is_empty()).map(|first| Part::Text(first.into())));
         for piece in pieces {
             let (name, rest) = match piece.strip_prefix('{') {
                 Some(braced) => braced.split_once('}').ok_or_else(|| format!("'${piece}' lacks a closing brace"))?,
@@ -185,40 +233,45 @@ impl LogFormat {
                     piece.split_at(piece.find(|c| !is_name(c)).unwrap_or(piece.len()))
                 }
             };
-            parts.push(part(name, &mut headers)?);
+            let part = self.variable(&name.to_ascii_lowercase()).ok_or_else(|| unknown_variable(name))?;
+            self.parts.push(part);
             if !rest.is_empty() {
-                parts.push(Part::Text(rest.into()));
+                self.parts.push(Part::Text(rest.into()));
             }
         }
-        Ok(Self::of_parts(parts, escaping, headers))
+        Ok(())
     }
 
-    fn of_parts(parts: Vec<Part>, escaping: Escaping, headers: Vec<HeaderName>) -> Self {
-        let variables = || {
-            parts.iter().filter_map(|part| match part {
-                Part::Variable(variable) => Some(*variable),
-                Part::Text(_) | Part::Header(_) => None,
-            })
-        };
-        let has_details = !headers.is_empty() || variables().any(Variable::needs_details);
-        let has_tries = variables().any(|variable| {
-            matches!(variable, Variable::UpstreamAddr | Variable::UpstreamStatus | Variable::UpstreamResponseTime)
-        });
-        Self { parts: parts.into(), escaping, headers: headers.into(), has_details, has_tries }
+    fn variable(&mut self, name: &str) -> Option<Part> {
+        if let Some((_, variable)) = VARIABLES.iter().find(|(known, _)| *known == name) {
+            return Some(Part::Variable(*variable));
+        }
+        if let Some((_, text)) = CONSTANTS.iter().find(|(known, _)| *known == name) {
+            return Some(Part::Text(text().into()));
+        }
+        if let Some(value) = ExchangeValue::named(name) {
+            self.values.push(value);
+            return Some(Part::Value(self.values.len() - 1));
+        }
+        let is_header = matches!(name, "content_type" | "content_length");
+        let header = if is_header { name } else { name.strip_prefix("http_")? };
+        self.headers.push(HeaderName::try_from(header.replace('_', "-")).ok()?);
+        Some(Part::Header(self.headers.len() - 1))
     }
 }
 
-fn part(name: &str, headers: &mut Vec<HeaderName>) -> Result<Part, String> {
-    if let Some((_, variable)) = VARIABLES.iter().find(|(known, _)| *known == name) {
-        return Ok(Part::Variable(*variable));
-    }
-    let header = name.strip_prefix("http_").and_then(|header| HeaderName::try_from(header.replace('_', "-")).ok());
-    let Some(header) = header else {
-        let known: Vec<_> = VARIABLES.iter().map(|(name, _)| format!("${name}")).collect();
-        return Err(format!("unknown variable '${name}'. These exist: $http_NAME, {}", known.join(", ")));
-    };
-    headers.push(header);
-    Ok(Part::Header(headers.len() - 1))
+fn unknown_variable(name: &str) -> String {
+    let known = VARIABLES.iter().map(|(name, _)| (*name).to_owned());
+    let known = known.chain(CONSTANTS.iter().map(|(name, _)| (*name).to_owned())).chain(ExchangeValue::names());
+    format!(
+        "unknown variable '${name}'. These exist: $http_NAME, $content_type, $content_length, ${}",
+        known.collect::<Vec<_>>().join(", $")
+    )
+}
+
+fn hostname() -> String {
+    let name = std::fs::read_to_string("/proc/sys/kernel/hostname");
+    name.map_or_else(|_| "localhost".to_owned(), |name| name.trim().to_ascii_lowercase())
 }
 
 impl Variable {
@@ -274,12 +327,22 @@ mod tests {
     }
 
     #[test]
+    fn only_formats_with_a_variable_need_its_data() {
+        let needs = |text: &str| LogFormat::parse(text).unwrap().needs;
+        for text in ["", "json", "$cookie_a $arg_b $ssl_cipher $pid $connection"] {
+            assert_eq!(needs(text), ValueNeeds::default(), "{text}");
+        }
+        assert_eq!(needs("$sent_http_a"), ValueNeeds { sent_headers: true, ..ValueNeeds::default() });
+        assert!(!LogFormat::parse("$hostname $pid $remote_user").unwrap().has_details);
+    }
+
+    #[test]
     fn directives_have_a_name_and_texts() {
         let (name, format) = LogFormat::parse_directive(r#"short escape=json '$status ' "${http_x_a}b";"#).unwrap();
         let expected =
             [Part::Variable(Variable::Status), Part::Text(" ".into()), Part::Header(0), Part::Text("b".into())];
         assert_eq!((name.as_str(), format.escaping, &*format.parts), ("short", Escaping::Json, &expected[..]));
-        for text in ["short", "short $status", "short '$status", "short escape=x '$status'", "short '$nothing'"] {
+        for text in ["short", "short escape=json", "short '$status", "short escape=x '$status'", "short '$nothing'"] {
             assert!(LogFormat::parse_directive(text).is_err(), "{text}");
         }
     }

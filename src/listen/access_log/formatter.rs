@@ -12,6 +12,7 @@ use jiff::tz::TimeZone;
 
 use crate::listen::access_log::format::{Escaping, LogFormat, Part, Variable};
 use crate::listen::access_log::line::{AccessDetails, AccessLine, UpstreamTry};
+use crate::listen::access_log::values::LineValues;
 
 /// Formatter of log lines. Caches the formatted time, because most lines fall into the same second as the line before.
 pub(super) struct Formatter {
@@ -29,14 +30,15 @@ impl Formatter {
     }
 
     /// Appends a line and a newline.
-    pub(super) fn append(&mut self, out: &mut Vec<u8>, line: &AccessLine) {
+    pub(super) fn append(&mut self, out: &mut Vec<u8>, line: &AccessLine, more: Option<&LineValues>) {
         self.update_stamps(line.time);
         let escaping = self.format.escaping;
         for part in &*self.format.parts {
             let mut values = ValueWriter { out: &mut *out, escaping };
             match part {
                 Part::Text(text) => out.extend_from_slice(text.as_bytes()),
-                Part::Variable(variable) => self.append_variable(*variable, line, &mut values),
+                Part::Variable(variable) => self.append_variable(*variable, line, more, &mut values),
+                Part::Value(position) => values.text(more.and_then(|more| more.values.get(*position)?.as_deref())),
                 Part::Header(position) => {
                     let value = line.details.as_ref().and_then(|details| details.headers.get(*position)?.as_ref());
                     values.text(value.map(|value| value.as_bytes()));
@@ -46,12 +48,18 @@ impl Formatter {
         out.push(b'\n');
     }
 
-    fn append_variable(&self, variable: Variable, line: &AccessLine, values: &mut ValueWriter<'_>) {
+    fn append_variable(
+        &self,
+        variable: Variable,
+        line: &AccessLine,
+        more: Option<&LineValues>,
+        values: &mut ValueWriter<'_>,
+    ) {
         let details = line.details.as_deref();
         let path_len = line.target.iter().position(|&byte| byte == b'?');
         match variable {
             Variable::RemoteAddr => values.plain(line.client_ip),
-            Variable::RemoteUser => values.text(None),
+            Variable::RemoteUser => values.text(more.and_then(|more| more.remote_user.as_deref())),
             Variable::TimeLocal => values.plain(&self.stamps[0]),
             Variable::TimeIso8601 => values.plain(&self.stamps[1]),
             Variable::Msec => values.seconds(line.time.duration_since(UNIX_EPOCH).unwrap_or_default()),
@@ -238,7 +246,7 @@ mod tests {
 
     fn text_in(format: &str, line: &AccessLine) -> String {
         let mut out = Vec::new();
-        Formatter::new(LogFormat::parse(format).unwrap(), TimeZone::UTC).append(&mut out, line);
+        Formatter::new(LogFormat::parse(format).unwrap(), TimeZone::UTC).append(&mut out, line, None);
         String::from_utf8(out).unwrap()
     }
 
@@ -287,8 +295,8 @@ mod tests {
         let zone = TimeZone::fixed(jiff::tz::offset(-5));
         let mut formatter = Formatter::new(LogFormat::default(), zone);
         let mut out = Vec::new();
-        formatter.append(&mut out, &line());
-        formatter.append(&mut out, &AccessLine { time: line().time + Duration::from_secs(1), ..line() });
+        formatter.append(&mut out, &line(), None);
+        formatter.append(&mut out, &AccessLine { time: line().time + Duration::from_secs(1), ..line() }, None);
         let out = String::from_utf8(out).unwrap();
         assert!(out.contains("[24/Nov/2026:06:00:00 -0500]") && out.contains("[24/Nov/2026:06:00:01 -0500]"), "{out}");
     }

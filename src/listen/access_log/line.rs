@@ -66,6 +66,6 @@ pub struct UpstreamTry {
     pub address: SocketAddr,
     /// Status of the response; 502 or 504 if there was none.
     pub status: u16,
-    /// Time from the selection of the target until the response or the failure.
+    /// Time from the selection of the target until the end of the response or the failure.
     pub duration: Duration,
 }

@@ -10,10 +10,12 @@ use crate::http1::HeadLimits;
 use crate::listen::tls::CertificateSources;
 use crate::listen::tls::options::ServerTlsOptions;
 use crate::node::settings::dns::dns_options;
+use crate::node::settings::gzip::gzip_options;
 use crate::node::settings::listen::ListenEntry;
 use crate::node::settings::reader::{SettingsReader, duration, size};
 use crate::node::settings::tls;
 use crate::plugin::tools::BODY_BUFFER_BYTES;
+use crate::proxy::gzip::GzipOptions;
 use crate::proxy::options::{ClientTimeouts, EnabledHeaders};
 use crate::proxy::upstream::options::{UpstreamOptions, UpstreamTlsDefaults};
 
@@ -60,6 +62,8 @@ pub struct ProxySettings {
     /// Size limits for the heads of requests.
     pub head: HeadLimits,
     pub upstream: UpstreamOptions,
+    /// `None`: responses are not compressed.
+    pub(crate) gzip: Option<GzipOptions>,
 }
 
 /// Settings of the Admin API and of the status listener.
@@ -132,6 +136,7 @@ impl ProxySettings {
             connection_memory_max: memory_size(reader, "connection_memory_max").unwrap_or(2 << 20),
             head: head_limits(reader),
             upstream: upstream_options(reader),
+            gzip: gzip_options(reader),
         }
     }
 }
@@ -340,8 +345,14 @@ fn upstream_options(reader: &mut SettingsReader) -> UpstreamOptions {
         trusted_certificates: bundles.iter().filter(|path| *path != "system").map(Into::into).collect(),
         tls,
         dns: dns_options(reader),
-        head_bytes: HeadLimits::default().head_bytes,
+        head_bytes: response_head_bytes(reader),
     }
+}
+
+/// Reads the limit for the head of a response. The setting only raises it: nginx's usual values are below the default.
+fn response_head_bytes(reader: &mut SettingsReader) -> usize {
+    let bytes = reader.parsed("nginx_proxy_proxy_buffer_size", "bytes, as in 160k", size).unwrap_or(0);
+    usize::try_from(bytes).unwrap_or(usize::MAX).clamp(HeadLimits::default().head_bytes, HEAD_BYTES_MAX)
 }
 
 fn port(text: &str) -> Option<u16> {

@@ -9,6 +9,7 @@ pub mod database;
 pub mod dns;
 pub mod edge;
 pub mod general;
+mod gzip;
 pub mod listen;
 mod property;
 pub mod raw;

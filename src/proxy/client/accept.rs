@@ -1,15 +1,17 @@
 //! Sets up an accepted connection: reads the PROXY protocol header, completes the TLS handshake, and selects HTTP/1 or
 //! HTTP/2. Each step has a time limit.
 
+use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use rustls::{CipherSuite, ProtocolVersion};
+use rustls::{CipherSuite, HandshakeKind, ProtocolVersion};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
@@ -18,6 +20,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use crate::proxy::client::proxy_header;
+use crate::proxy::client::tls_socket::{TLS_STATE_BYTES, TlsSocket};
 use crate::proxy::client::{http1, http2};
 use crate::proxy::exchange::admission::InvalidRequest;
 use crate::proxy::exchange::client_address::canonical;
@@ -113,7 +116,7 @@ async fn serve_tls(
     let limits = worker.options.client_timeouts;
     let accepted = {
         let _count = SetupCount::new(&worker.traffic);
-        Box::pin(timeout(limits.handshake, accept_tls(stream, acceptor, handshakes, limits.first_byte))).await
+        Box::pin(timeout(limits.handshake, accept_tls(stream, acceptor, handshakes, limits.first_byte, &open))).await
     };
     let stream = match accepted {
         Ok(Ok(TlsPortStream::Tls(stream))) => stream,
@@ -130,6 +133,7 @@ async fn serve_tls(
         server_name: tls.server_name().unwrap_or_default().into(),
         version: tls.protocol_version().unwrap_or(ProtocolVersion::TLSv1_2),
         suite: tls.negotiated_cipher_suite().map_or(CipherSuite::TLS_NULL_WITH_NULL_NULL, |suite| suite.suite()),
+        is_resumed: tls.handshake_kind() == Some(HandshakeKind::Resumed),
     };
     let is_http2 = tls.alpn_protocol() == Some(b"h2");
     let connection = ClientConnection::open(worker, listener, from, Some(session), open);
@@ -142,7 +146,7 @@ async fn serve_tls(
 
 /// A connection to a TLS port, by the protocol that the client uses.
 enum TlsPortStream {
-    Tls(Box<TlsStream<TcpStream>>),
+    Tls(Box<TlsStream<TlsSocket>>),
     /// The first byte is a letter, as in a plain HTTP request.
     PlainHttp(TcpStream),
 }
@@ -171,6 +175,7 @@ async fn accept_tls(
     acceptor: TlsAcceptor,
     handshakes: HandshakePermits,
     first_byte_timeout: Duration,
+    open: &OpenConnection,
 ) -> io::Result<TlsPortStream> {
     // Wait for the first byte before taking a permit, so that clients that send nothing hold none.
     let mut first = [0];
@@ -179,7 +184,16 @@ async fn accept_tls(
         return Ok(TlsPortStream::PlainHttp(stream));
     }
     let _permit = handshakes.0.acquire_owned().await.map_err(io::Error::other)?;
-    acceptor.accept(stream).await.map(Box::new).map(TlsPortStream::Tls)
+    let (mut handshake, mut held_bytes) = (acceptor.accept(TlsSocket::new(stream)), 0);
+    let accepted = poll_fn(|cx| {
+        let polled = Pin::new(&mut handshake).poll(cx);
+        // rustls keeps the messages of an unfinished handshake, in a buffer that doubles when it is full.
+        let socket = handshake.get_ref().filter(|_| polled.is_pending());
+        let bytes = socket.map_or(0, |socket| TLS_STATE_BYTES + 2 * socket.received_bytes());
+        open.change_held(std::mem::replace(&mut held_bytes, bytes), bytes);
+        polled
+    });
+    accepted.await.map(Box::new).map(TlsPortStream::Tls)
 }
 
 /// Reads until the bytes are either the HTTP/2 preface or cannot become it, and returns them.

@@ -5,6 +5,7 @@
 //! limits.
 
 use std::io::{self, IoSlice};
+use std::mem::MaybeUninit;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -12,19 +13,31 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
+use tokio::time::Instant;
 use tokio_rustls::server::TlsStream;
 
+use crate::proxy::client::tls_socket::{TLS_STATE_BYTES, TlsSocket};
 use crate::proxy::io::deadline::IdleTimeout;
 
-/// Maximum time for which a closing connection or stream reads and discards input.
-pub const LINGER_TIME_MAX: Duration = Duration::from_secs(2);
-/// Maximum number of bytes that a closing connection or stream reads and discards.
-pub const LINGER_BYTES_MAX: usize = 4 << 20;
+/// Maximum time for which a closing connection reads and discards input; nginx's `lingering_time`. The number of bytes
+/// has no limit, because many clients read the response only after they have sent the whole body.
+const LINGER_TIME_MAX: Duration = Duration::from_secs(30);
+/// Maximum time for which a closing connection waits for further input; nginx's `lingering_timeout`.
+const LINGER_IDLE_MAX: Duration = Duration::from_secs(5);
+/// Size in bytes of one read of input that is discarded.
+const DISCARD_READ_BYTES: usize = 16 * 1024;
 
 /// A TCP or TLS connection.
 pub trait Transport: AsyncRead + AsyncWrite + Unpin {
     /// Whether dropping the transport ends the stream properly for the client, without `poll_shutdown`.
     const CLOSES_ON_DROP: bool;
+    /// Memory in bytes that the transport holds while it receives data.
+    const STATE_BYTES: usize = 0;
+
+    /// Whether the transport holds received bytes that reads cannot return yet.
+    fn has_partial_input(&self) -> bool {
+        false
+    }
 }
 
 impl Transport for TcpStream {
@@ -32,8 +45,13 @@ impl Transport for TcpStream {
 }
 
 /// TLS requires a `close_notify` alert at the end (RFC 8446 §6.1).
-impl<S: AsyncRead + AsyncWrite + Unpin> Transport for TlsStream<S> {
+impl Transport for TlsStream<TlsSocket> {
     const CLOSES_ON_DROP: bool = false;
+    const STATE_BYTES: usize = TLS_STATE_BYTES;
+
+    fn has_partial_input(&self) -> bool {
+        self.get_ref().0.is_within_record()
+    }
 }
 
 /// Reads from and writes to a client.
@@ -47,8 +65,8 @@ pub struct ClientStream<S> {
     timeout: IdleTimeout,
     /// Whether the client has sent bytes that the gateway will not process, so that a lingering close is needed.
     has_unread_input: bool,
-    /// Number of bytes discarded by the lingering close; `None` before it has begun.
-    discarded: Option<usize>,
+    /// Time at which the lingering close ends at the latest; `None` before it has begun.
+    lingers_until: Option<Instant>,
     /// Whether `poll_shutdown` ends only the write side, because the client may continue to send.
     allows_half_close: bool,
 }
@@ -62,7 +80,7 @@ impl<S> ClientStream<S> {
             send_timeout,
             timeout: IdleTimeout::default(),
             has_unread_input: false,
-            discarded: None,
+            lingers_until: None,
             allows_half_close: false,
         }
     }
@@ -75,6 +93,15 @@ impl<S> ClientStream<S> {
     /// Requests a lingering close, because the client is still sending bytes that the gateway will not process.
     pub fn linger(&mut self) {
         self.has_unread_input = true;
+    }
+
+    /// Whether a lingering close was requested.
+    pub fn will_linger(&self) -> bool {
+        self.has_unread_input
+    }
+
+    pub fn transport(&self) -> &S {
+        &self.inner
     }
 
     /// Returns `polled`, the result of polling a write, or a `TimedOut` error once the write has been pending for
@@ -96,25 +123,30 @@ impl<S: AsyncRead + Unpin> ClientStream<S> {
         !self.has_unread_input
     }
 
-    /// Reads and discards input until the client closes, an error occurs, or a limit is reached. Ready at once if the
-    /// client has sent nothing. `discarded`: number of bytes discarded so far.
-    fn poll_linger(&mut self, cx: &mut Context<'_>, mut discarded: usize) -> Poll<()> {
-        let mut bytes = [0; 4096];
+    /// Reads and discards input until the client closes, an error occurs, or a time limit is reached. Ready at once if
+    /// the client has sent nothing.
+    fn poll_linger(&mut self, cx: &mut Context<'_>, until: Instant) -> Poll<()> {
+        if self.poll_discard(cx).is_ready() || !self.has_unread_input {
+            return Poll::Ready(());
+        }
+        let left = until.saturating_duration_since(Instant::now());
+        if left.is_zero() {
+            return Poll::Ready(());
+        }
+        self.timeout.watch(cx, LINGER_IDLE_MAX.min(left), Poll::<()>::Pending).map(|_| ())
+    }
+
+    /// Reads and discards the input that has arrived. Ready when the client has closed its side or an error occurs.
+    pub fn poll_discard(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let mut bytes = [MaybeUninit::uninit(); DISCARD_READ_BYTES];
         loop {
-            let mut buffer = ReadBuf::new(&mut bytes);
-            let polled = Pin::new(&mut self.inner).poll_read(cx, &mut buffer);
-            let length = buffer.filled().len();
-            if polled.is_pending() && discarded == 0 && !self.has_unread_input {
+            let mut buffer = ReadBuf::uninit(&mut bytes);
+            if ready!(Pin::new(&mut self.inner).poll_read(cx, &mut buffer)).is_err() || buffer.filled().is_empty() {
                 return Poll::Ready(());
             }
-            if polled.is_pending() {
-                // The limit applies to the whole lingering close, not to each read.
-                self.discarded = Some(discarded);
-                return self.timeout.watch(cx, LINGER_TIME_MAX, Poll::<()>::Pending).map(|_| ());
-            }
-            discarded += length;
-            if !matches!(polled, Poll::Ready(Ok(()))) || length == 0 || discarded > LINGER_BYTES_MAX {
-                return Poll::Ready(());
+            self.has_unread_input = true;
+            if self.lingers_until.is_some() {
+                self.timeout.reset();
             }
         }
     }
@@ -161,15 +193,50 @@ impl<S: Transport> AsyncWrite for ClientStream<S> {
             let polled = Pin::new(&mut self.inner).poll_shutdown(cx);
             return self.limit_write(cx, polled);
         }
-        if self.discarded.is_none() {
+        if self.lingers_until.is_none() {
             if S::CLOSES_ON_DROP && self.is_drained(cx) {
                 return Poll::Ready(Ok(()));
             }
             let polled = Pin::new(&mut self.inner).poll_shutdown(cx);
             ready!(self.limit_write(cx, polled))?;
-            self.discarded = Some(0);
         }
-        let discarded = self.discarded.unwrap_or_default();
-        self.poll_linger(cx, discarded).map(Ok)
+        let until = *self.lingers_until.get_or_insert_with(|| Instant::now() + LINGER_TIME_MAX);
+        self.poll_linger(cx, until).map(Ok)
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use tokio::io::{AsyncWriteExt, DuplexStream};
+
+    use super::*;
+
+    impl Transport for DuplexStream {
+        const CLOSES_ON_DROP: bool = true;
+    }
+
+    /// Closes the connection of a client that sends `count` pieces of 1 MiB, with a pause of `pause_s` after each.
+    async fn check(count: u32, pause_s: u64, expected_s: u64) {
+        let (mut client, server) = tokio::io::duplex(1 << 20);
+        let sending = tokio::spawn(async move {
+            for _ in 0..count {
+                let _ = client.write_all(&vec![0; 1 << 20]).await;
+                tokio::time::sleep(Duration::from_secs(pause_s)).await;
+            }
+            std::future::pending::<()>().await;
+        });
+        let (mut stream, start) = (ClientStream::new(server, Bytes::new(), Duration::from_secs(60)), Instant::now());
+        stream.linger();
+        stream.shutdown().await.unwrap();
+        assert_eq!(start.elapsed().as_secs(), expected_s);
+        sending.abort();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_lingering_close_ends_after_5_s_of_silence_or_after_30_s() {
+        check(0, 0, 5).await;
+        check(11, 1, 15).await;
+        check(100, 4, 30).await;
     }
 }

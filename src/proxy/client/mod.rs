@@ -7,4 +7,5 @@ mod date;
 mod http1;
 mod http2;
 mod proxy_header;
+mod tls_socket;
 mod tunnel;

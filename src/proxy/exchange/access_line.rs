@@ -2,10 +2,12 @@
 
 use std::time::Instant;
 
-use http::header::{REFERER, USER_AGENT};
+use http::header::{HeaderValue, REFERER, USER_AGENT};
 use uuid::Uuid;
 
 use crate::listen::access_log::{AccessDetails, AccessLine, LogFormat, UpstreamTry};
+use crate::plugin::entry::LogSource;
+use crate::proxy::exchange::access_values::header_value;
 use crate::proxy::exchange::log_entry::summary;
 use crate::proxy::exchange::record::ExchangeRecord;
 use crate::proxy::exchange::request_view::host_name;
@@ -33,21 +35,27 @@ fn details(record: &ExchangeRecord, ended_at: Instant, format: &LogFormat) -> Ac
     let (connection, summary, plan) = (&record.facts.connection, summary(record, ended_at), record.plugins.plan());
     let name = |name: Option<&str>, id: Uuid| name.map_or_else(|| id.to_string(), str::to_owned);
     let service = plan.and_then(|plan| plan.service.as_ref());
-    let tries = record.capture.log.iter().flat_map(|capture| &capture.tries);
+    let tries = record.capture.log.as_ref().map_or(&[][..], |capture| &capture.tries);
+    // The try whose response was forwarded lasts until the end of the body.
+    let is_forwarded = record.capture.sent_head.is_some_and(|sent| sent.source == LogSource::Upstream);
+    let end = |at: usize| if is_forwarded && at + 1 == tries.len() { ended_at } else { tries[at].ended };
+    let header = |name: &str| HeaderValue::from_bytes(&header_value(&record.head.headers, name)?).ok();
     AccessDetails {
         remote_port: connection.peer_port,
         server_port: connection.listener.port,
         scheme: if connection.is_tls() { "https" } else { "http" },
         host: host_name(&record.head),
-        headers: format.headers.iter().map(|name| record.head.headers.get(name).cloned()).collect(),
+        headers: format.headers.iter().map(|name| header(name.as_str())).collect(),
         duration: ended_at.saturating_duration_since(record.facts.started),
         request_bytes: summary.request_bytes,
         response_bytes: summary.response_bytes,
         tries: tries
-            .map(|tried| UpstreamTry {
+            .iter()
+            .enumerate()
+            .map(|(at, tried)| UpstreamTry {
                 address: tried.address,
                 status: tried.status,
-                duration: tried.ended - tried.selected,
+                duration: end(at).saturating_duration_since(tried.selected),
             })
             .collect(),
         trace_id: record.plugins.state().trace.trace_id.map(|id| id.hex()),

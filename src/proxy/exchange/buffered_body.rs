@@ -1,13 +1,17 @@
-//! Request bodies that are kept in memory, so that the request can be retried.
+//! Request bodies that are received whole before the upstream is contacted, so that the request can be retried.
 //!
-//! A small body is read whole before the upstream is contacted. A larger one is streamed, and its request is not
-//! retried once a part of the body was sent. Rejected: temporary files for larger bodies, as in Kong. Each upload would
-//! be delayed until its last byte, and the data plane would depend on a disk.
+//! A small body is kept in memory. A larger one of known length is streamed, and its request is not retried once a part
+//! of the body was sent. Rejected: temporary files for these bodies, as in Kong. Each upload would be delayed until its
+//! last byte. Only a larger body of unknown length goes to a file; see `spooling`.
+
+use std::rc::Rc;
 
 use bytes::Bytes;
 
 use crate::http1::body::{Segments, Slices, slices_at};
+use crate::proxy::exchange::held_memory::HeldMemory;
 use crate::proxy::io::buffer::Buffer;
+use crate::proxy::upstream::spooled_body::SpooledBody;
 
 /// Maximum size in bytes of a body that is buffered.
 pub const BUFFERED_BODY_BYTES_MAX: usize = 64 * 1024;
@@ -21,12 +25,15 @@ pub enum BufferedBody {
     Buffer(Buffer, Segments),
     /// A body that was received by HTTP/2 or set by a plugin.
     Bytes(Bytes),
+    /// A body in a file, and the memory through which it is read.
+    Spooled { body: Rc<SpooledBody>, _memory: HeldMemory },
 }
 
 impl BufferedBody {
+    /// Appends the data that is in memory to `into`.
     pub fn slices<'a>(&'a self, into: &mut Slices<'a>) {
         match self {
-            Self::Empty => {}
+            Self::Empty | Self::Spooled { .. } => {}
             Self::Buffer(buffer, segments) => slices_at(segments, buffer.filled(), into),
             Self::Bytes(bytes) => into.push(bytes),
         }

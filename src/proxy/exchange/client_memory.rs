@@ -35,6 +35,11 @@ impl ClientMemory {
         }
     }
 
+    /// Returns one worker's equal share of the limit.
+    pub fn share_bytes(&self) -> usize {
+        self.limit_bytes / self.workers
+    }
+
     /// Replaces one worker's claim. Returns the number of bytes that this worker must free.
     ///
     /// A worker frees memory only when all claims together exceed the limit and its own claim exceeds an equal share.
@@ -46,7 +51,7 @@ impl ClientMemory {
         } else {
             self.claimed_bytes.fetch_sub(before - now, Relaxed).saturating_sub(before - now)
         };
-        claimed.saturating_sub(self.limit_bytes).min(now.saturating_sub(self.limit_bytes / self.workers))
+        claimed.saturating_sub(self.limit_bytes).min(now.saturating_sub(self.share_bytes()))
     }
 }
 

@@ -34,6 +34,8 @@ pub struct ClientConnection {
     pub open: OpenConnection,
     /// Number of the connection since the start of the process; the first one has the number 1.
     pub number: u64,
+    /// Whether the current HTTP/1 request began to arrive before the previous response was sent.
+    pub is_pipelined: Cell<bool>,
     /// Number of exchanges in progress.
     open_exchanges: Cell<u32>,
     /// Number of requests since the connection was opened.
@@ -46,6 +48,7 @@ pub struct TlsSession {
     pub server_name: Box<str>,
     pub version: ProtocolVersion,
     pub suite: CipherSuite,
+    pub is_resumed: bool,
 }
 
 /// The addresses from which a connection comes.
@@ -84,6 +87,7 @@ impl ClientConnection {
             tls_session: session,
             open,
             number: OPENED.fetch_add(1, Relaxed) + 1,
+            is_pipelined: Cell::new(false),
             open_exchanges: Cell::new(0),
             requests: Cell::new(0),
         })

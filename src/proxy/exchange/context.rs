@@ -22,9 +22,11 @@ use crate::proxy::exchange::identity_headers::IdentityHeaders;
 use crate::proxy::exchange::open_connections::OpenConnections;
 use crate::proxy::exchange::phase_state::PhaseStateCell;
 use crate::proxy::exchange::request_id::RequestIdGenerator;
+use crate::proxy::gzip::GzipOptions;
 use crate::proxy::io::buffer::BufferPool;
 use crate::proxy::io::scratch::ScratchPool;
 use crate::proxy::io::slow_lane::SlowLane;
+use crate::proxy::io::spool::Spool;
 use crate::proxy::options::ProxyOptions;
 use crate::proxy::upstream::SharedNameCache;
 use crate::proxy::upstream::connector::UpstreamConnector;
@@ -61,7 +63,18 @@ pub struct WorkerContext {
     pub phase_states: ObjectPool<PhaseStateCell>,
     pub scratch_pool: ScratchPool,
     pub slow_lane: Rc<SlowLane>,
+    pub spool: Arc<Spool>,
+    /// `None`: responses are not compressed.
+    pub gzip: Option<Arc<GzipOptions>>,
     reader: RefCell<SnapshotReader>,
+}
+
+/// The resources for clients and their bodies that all workers share.
+#[derive(Clone)]
+pub struct SharedResources {
+    pub client_memory: Arc<ClientMemory>,
+    pub spool: Arc<Spool>,
+    pub gzip: Option<Arc<GzipOptions>>,
 }
 
 /// Properties of one listening address that its connections use.
@@ -114,8 +127,9 @@ impl WorkerContext {
         live: &LiveSnapshot,
         counters: Arc<Counters>,
         traffic: Arc<Traffic>,
-        client_memory: Arc<ClientMemory>,
+        shared: SharedResources,
     ) -> io::Result<Self> {
+        let SharedResources { client_memory, spool, gzip } = shared;
         let connections_max = (options.client_limits.connections_max / options.workers.max(1)).min(CONNECTIONS_MAX);
         let buffers = Rc::new(BufferPool::default());
         let open_connections = OpenConnections::new(connections_max, client_memory, Arc::clone(&traffic));
@@ -145,6 +159,8 @@ impl WorkerContext {
             phase_states: ObjectPool::default(),
             scratch_pool: ScratchPool::default(),
             slow_lane: Rc::default(),
+            spool,
+            gzip,
             reader: RefCell::new(live.reader()),
         })
     }

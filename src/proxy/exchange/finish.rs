@@ -7,6 +7,7 @@ use std::time::Instant;
 
 use crate::plugin::trace::report::TraceReport;
 use crate::proxy::exchange::access_line::access_line;
+use crate::proxy::exchange::access_values::line_values;
 use crate::proxy::exchange::log_entry::{entry, milliseconds, summary};
 use crate::proxy::exchange::record::ExchangeRecord;
 use crate::proxy::exchange::request_view::host_name;
@@ -25,7 +26,8 @@ impl Drop for ExchangeRecord {
         let worker = &self.facts.connection.worker;
         let access_log = &worker.options.access_log;
         if !access_log.is_off() {
-            access_log.write(access_line(self, ended_at, access_log.format()));
+            let format = access_log.format();
+            access_log.write_with(access_line(self, ended_at, format), line_values(self, format));
         }
         if self.head.is_small() {
             worker.request_heads.put(&self.head);

@@ -1,12 +1,18 @@
 //! Data for metrics and for the log document that must be captured while the exchange is in progress.
 
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
 use std::time::Instant;
 
-use http::header::{HeaderMap, TRANSFER_ENCODING};
+use http::header::{HeaderMap, HeaderValue, TRANSFER_ENCODING};
 
 use crate::http1::added::AddedHeaders;
 use crate::http1::framing::Framing;
 use crate::http1::header_name::bloom_bit;
+use crate::http1::response::ResponseHead;
+use crate::listen::access_log::AccessLog;
+use crate::plugin::BodyFilter;
+use crate::plugin::chain::BodyFilters;
 use crate::plugin::entry::LogSource;
 use crate::plugin::header_lines::HeaderLines;
 use crate::plugin::trace::report::TryRecord;
@@ -39,7 +45,28 @@ pub struct LogCapture {
     pub tries: Vec<TryRecord>,
     /// Headers of the response as sent to the client.
     pub headers: HeaderLines,
+    /// The request of the last try that had a connection.
+    pub sent_request: RefCell<Option<SentRequest>>,
+    /// Whether the service is reached by TLS.
+    pub is_upstream_tls: bool,
+    /// The request's body, if the access log shows it and it is short.
+    pub request_body: Option<Vec<u8>>,
+    /// Headers of the response as the upstream sent them, if the access log needs them.
+    pub upstream_headers: Option<HeaderMap>,
+    /// Size in bytes of the body before the filters of plugins; `None` if that is the size that was sent.
+    pub source_bytes: Option<Rc<Cell<u64>>>,
+    /// Size in bytes of the body before its compression; `None` if it was not compressed.
+    pub uncompressed_bytes: Option<Rc<Cell<u64>>>,
 }
+
+/// The head of a request to an upstream.
+pub struct SentRequest {
+    pub host: HeaderValue,
+    pub head_bytes: usize,
+}
+
+/// A filter that counts the bytes of a body.
+struct ByteCounter(Rc<Cell<u64>>);
 
 /// The data of an exchange that is captured while it is in progress.
 #[derive(Clone, Copy, Debug)]
@@ -48,14 +75,60 @@ pub struct CaptureNeeds {
     pub head: bool,
     /// The headers of the response.
     pub headers: bool,
+    /// The sizes of the response's body before filters and compression.
+    pub body_sizes: bool,
     /// The attempts to send the request to a target.
     pub tries: bool,
 }
 
 /// Length of `HTTP/1.1 200 ` and CR LF.
 const STATUS_LINE_BYTES: usize = 15;
+/// Maximum size in bytes of a request body that the access log shows. Kong writes longer ones to a file, and does not
+/// log them either.
+const LOGGED_BODY_BYTES_MAX: usize = 8 * 1024;
+
+impl LogCapture {
+    /// Captures a request that is about to be forwarded. `body`: the request's body if it is in memory.
+    pub fn capture_request(&mut self, access_log: &AccessLog, is_tls: bool, body: &[&[u8]]) {
+        self.is_upstream_tls = is_tls;
+        let length: usize = body.iter().map(|piece| piece.len()).sum();
+        if access_log.format().needs.request_body && (1..=LOGGED_BODY_BYTES_MAX).contains(&length) {
+            self.request_body = Some(body.concat());
+        }
+    }
+
+    /// Captures the head of an upstream's response, before the gateway and plugins change it.
+    pub fn capture_upstream_head(&mut self, access_log: &AccessLog, head: &ResponseHead) {
+        if access_log.format().needs.upstream_headers {
+            self.upstream_headers = Some(head.headers.clone());
+        }
+    }
+}
+
+impl BodyFilter for ByteCounter {
+    fn filter(&mut self, chunk: &[u8], _: bool, out: &mut Vec<u8>) {
+        self.0.set(self.0.get() + chunk.len() as u64);
+        out.extend_from_slice(chunk);
+    }
+
+    fn keeps_length(&self) -> bool {
+        true
+    }
+}
 
 impl ResponseCapture {
+    /// Adds filters that count the body before `filters` and before the compression, where these change its size.
+    #[cold]
+    pub fn count_body(&mut self, filters: &mut BodyFilters, is_compressed: bool) {
+        let capture = self.log.get_or_insert_default();
+        if is_compressed {
+            filters.push(Box::new(ByteCounter(Rc::clone(capture.uncompressed_bytes.insert(Rc::default())))));
+        }
+        if !filters.is_empty() {
+            filters.insert(0, Box::new(ByteCounter(Rc::clone(capture.source_bytes.insert(Rc::default())))));
+        }
+    }
+
     /// Captures the head of a response that is being started.
     pub fn capture_head(
         &mut self,

@@ -41,13 +41,6 @@ pub fn entry(record: &ExchangeRecord, ended_at: Instant) -> LogEntry {
     let (facts, summary, state) = (&record.facts, summary(record, ended_at), record.plugins.state());
     let empty = LogCapture::default();
     let capture = record.capture.log.as_deref().unwrap_or(&empty);
-    let plan = record.plugins.plan();
-    let service = plan.and_then(|plan| plan.service.as_ref());
-    let path = plan.zip(service).and_then(|(plan, service)| record.upstream_path(plan, service, &state.request_edits));
-    let mut upstream_uri = Vec::new();
-    if let Some(path) = path {
-        path.write(&mut upstream_uri);
-    }
     let http = LoggedHttp {
         request: request(record, &state.request_edits, summary.request_bytes),
         response: LoggedResponse {
@@ -55,7 +48,7 @@ pub fn entry(record: &ExchangeRecord, ended_at: Instant) -> LogEntry {
             size: summary.response_bytes,
             headers: capture.headers.clone(),
         },
-        upstream_uri: upstream_uri.into(),
+        upstream_uri: upstream_uri(record).unwrap_or_default().into(),
         upstream_status: capture.tries.iter().map(|record| record.status).collect(),
         source: summary.source,
         latencies: summary.latencies,
@@ -76,6 +69,13 @@ pub fn entry(record: &ExchangeRecord, ended_at: Instant) -> LogEntry {
         entry.set_member(name, value.clone());
     }
     entry
+}
+
+/// Returns the path and query for the upstream; `None` if the request has no route with a service.
+pub fn upstream_uri(record: &ExchangeRecord) -> Option<Vec<u8>> {
+    let (plan, request_edits, mut uri) = (record.plugins.plan()?, record.plugins.request_edits(), Vec::new());
+    record.upstream_path(plan, plan.service.as_ref()?, &request_edits)?.write(&mut uri);
+    Some(uri)
 }
 
 fn logged_try(record: &TryRecord, clock: ExchangeClock) -> LoggedTry {

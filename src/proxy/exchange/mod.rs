@@ -5,18 +5,22 @@
 //! plugins and sends it to the client. This module is the only one that runs plugin chains.
 
 mod access_line;
+mod access_values;
 pub mod admission;
 pub mod body_allowance;
 pub mod buffered_body;
 pub mod client;
 pub mod client_address;
 pub mod client_memory;
+mod compressor;
 pub mod connection;
 pub mod context;
+mod early_end;
 mod error_body;
 pub mod facts;
 mod finish;
 pub mod forwarded;
+mod held_memory;
 pub mod identity_headers;
 mod local_response;
 pub mod log_capture;
@@ -30,6 +34,7 @@ mod request_view;
 mod respond;
 pub mod response_body;
 mod response_headers;
+mod spooling;
 mod steps;
 mod visible_fields;
 
@@ -40,9 +45,9 @@ use crate::http1::request::RequestHead;
 use crate::proxy::exchange::admission::InvalidRequest;
 use crate::proxy::exchange::client::ClientExchange;
 use crate::proxy::exchange::connection::ClientConnection;
+use crate::proxy::exchange::early_end::EarlyEnd;
 use crate::proxy::exchange::record::ExchangeRecord;
 use crate::proxy::exchange::respond::StartedResponse;
-use crate::proxy::exchange::steps::EarlyEnd;
 
 /// A request whose head was received.
 pub struct ReceivedRequest {
@@ -72,6 +77,10 @@ pub async fn serve<C: ClientExchange>(client: &mut C, connection: &Rc<ClientConn
     record.request_body_bytes = client.received_bytes();
     let started = match outcome {
         Ok(response) => respond::start_upstream_response(client, record, response),
+        Err(EarlyEnd::Respond(local)) if local.is_withheld() => {
+            record.set_status(local.status);
+            return client.abort();
+        }
         Err(EarlyEnd::Respond(local)) => respond::start_local_response(client, record, local),
         Err(EarlyEnd::ClientGone) => return client.abort(),
     };

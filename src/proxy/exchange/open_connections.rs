@@ -4,7 +4,8 @@
 //! clients that open connections and send nothing cannot lock others out.
 //!
 //! **Memory.** Each connection reports the memory that it holds beyond what an idle one needs. When the connections of
-//! all workers together exceed the node's limit, the most expensive ones are closed.
+//! all workers together exceed the node's limit, the most expensive ones are closed. Their memory is free only when the
+//! runtime has dropped their tasks, so other connections wait for that before they take more.
 //!
 //! **Connections to upstreams.** An HTTP/2 client can occupy over a hundred of them with one connection. When the
 //! maximum number is open, the client connection with most exchanges in progress is closed if it has many.
@@ -28,6 +29,8 @@ const EXCHANGE_BYTES: usize = 16 * 1024;
 /// A worker claims memory from the node's limit, and returns it, in steps of this many bytes. So most changes touch no
 /// memory that workers share.
 const CLAIM_BYTES: usize = 1024 * 1024;
+/// Maximum memory in bytes of connections that are being closed at which other connections still enlarge their buffers.
+const CLOSING_BYTES_MAX: usize = 2 * CLAIM_BYTES;
 /// Minimum number of exchanges in progress of a connection that is closed to free its connections to upstreams.
 const MANY_EXCHANGES: u32 = 16;
 /// Number of idle connections that one search finds. The search reads all connections, so its result serves for many
@@ -308,6 +311,18 @@ impl OpenConnection {
                 self.all.room.notify_waiters();
             }
         }
+    }
+
+    /// Whether the connection has to yield before it takes more memory, because closed connections still hold theirs.
+    /// The runtime drops an aborted task after it has polled all tasks that were ready before, which can be thousands.
+    pub fn must_yield_for_memory(&self) -> bool {
+        self.all.closing_bytes.get() > CLOSING_BYTES_MAX
+    }
+
+    /// Whether the worker can spare `bytes` for work that is optional: with them, its connections hold at most half of
+    /// its share of the node's limit.
+    pub fn can_spare(&self, bytes: usize) -> bool {
+        self.all.held_bytes.get() + bytes <= self.all.memory.share_bytes() / 2
     }
 
     /// Records that an exchange begins.

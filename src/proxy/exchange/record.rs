@@ -125,9 +125,11 @@ impl ExchangeRecord {
         let (phases, is_traced) = (self.plugins.phases(), self.plugins.is_traced());
         let worker = &self.facts.connection.worker;
         let access_log = &worker.options.access_log;
+        let has_details = access_log.needs_details();
         let needs = CaptureNeeds {
-            head: phases.measure || phases.log || is_traced || access_log.needs_details(),
-            headers: phases.log,
+            head: phases.measure || phases.log || is_traced || has_details,
+            headers: phases.log || (has_details && access_log.format().needs.sent_headers),
+            body_sizes: has_details && access_log.format().needs.body_sizes,
             tries: phases.log || is_traced || worker.traffic.feed.is_watched() || access_log.needs_tries(),
         };
         self.capture.needs = Some(needs);

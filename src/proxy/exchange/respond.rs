@@ -2,22 +2,25 @@
 //! the framing, and sends the head.
 
 use bytes::Bytes;
-use http::header::{CONNECTION, HeaderValue, SET_COOKIE};
+use http::header::{CONNECTION, CONTENT_LENGTH, HeaderValue, SET_COOKIE};
 use http::{StatusCode, Version};
 use uuid::Uuid;
 
 use crate::http1::added::{AddedHeaders, AddedValue};
 use crate::http1::framing::{Framing, is_bodiless};
+use crate::http1::parse_decimal;
 use crate::http1::response::ResponseHead;
 use crate::plugin::chain::BodyFilters;
 use crate::plugin::entry::LogSource;
 use crate::plugin::exchange_details::ResponseSource;
 use crate::proxy::exchange::client::{ClientExchange, ResponseParams};
+use crate::proxy::exchange::compressor::Compressor;
 use crate::proxy::exchange::facts::ExchangeFacts;
 use crate::proxy::exchange::local_response::{LocalBody, LocalOrigin, LocalResponse};
 use crate::proxy::exchange::record::ExchangeRecord;
 use crate::proxy::exchange::response_body::{ResponseBody, ResponseBodySource};
 use crate::proxy::exchange::response_headers::{self, BodyAction, ProxiedResponse};
+use crate::proxy::gzip::{self, GzipOptions};
 use crate::proxy::header_names::{REQUEST_ID, ROUTE_ID, ROUTE_NAME, SERVICE_ID, SERVICE_NAME};
 use crate::proxy::upstream::failure::UpstreamFailure;
 use crate::proxy::upstream::tries::UpstreamResponse;
@@ -55,18 +58,26 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
         }
     };
     (record.timing, record.target_lease) = (Some(timing), target.lease);
+    if let Some(capture) = &mut record.capture.log {
+        capture.capture_upstream_head(&record.facts.connection.worker.options.access_log, &head);
+    }
     let version = std::mem::replace(&mut head.version, Version::HTTP_11);
     let mut added = AddedHeaders::default();
     response_headers::remove_hop_by_hop(&mut head.headers, is_upgrade, record.facts.fields.accepts_trailers);
     let allow_fly_replay = record.facts.connection.worker.options.allow_fly_replay;
     let body_action = response_headers::remove_proxy_instructions(&mut head.headers, allow_fly_replay);
     let (plugins, request) = record.plugins_and_request();
-    let filters = plugins.filter_head(request, ResponseSource::Service, &mut head, &mut added);
+    let mut filters = plugins.filter_head(request, ResponseSource::Service, &mut head, &mut added);
     response_headers::add_charset(head.status, &mut head.headers);
     if let Some(cookie) = target.cookie {
         head.headers.append(SET_COOKIE, *cookie);
     }
     record.set_status(head.status);
+    let has_body = body_action == BodyAction::Forward;
+    let compressor = match &record.facts.connection.worker.gzip {
+        Some(options) if has_body => start_compression(options, record, &mut head, &mut added, (framing, &filters)),
+        _ => None,
+    };
 
     let needs = record.capture_needs();
     let (facts, worker) = (&record.facts, &record.facts.connection.worker);
@@ -78,12 +89,15 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
         let read_bytes = if facts.version == Version::HTTP_2 { HTTP2_READ_BYTES } else { HTTP1_READ_BYTES };
         download.begin(framing, read_bytes);
     }
-    let has_body = body_action == BodyAction::Forward;
+    let framing = if compressor.is_some() { Framing::Chunked } else { framing };
     let framing = if has_body { client_framing(framing, head.status, facts, &filters) } else { Framing::None };
+    if needs.body_sizes {
+        record.capture.count_body(&mut filters, compressor.is_some());
+    }
     framing.correct_content_length(head.status, &mut head.headers);
     let closes = facts.is_last() && !is_upgrade;
     let mut body = if has_body || is_upgrade {
-        ResponseBody::new(ResponseBodySource::Upstream(download), filters)
+        ResponseBody::new(ResponseBodySource::Upstream(download), filters, compressor)
     } else {
         drop(download);
         ResponseBody::empty()
@@ -119,10 +133,20 @@ pub(super) fn start_local_response<C: ClientExchange>(
     }
     let mut added = AddedHeaders::default();
     let (plugins, request) = record.plugins_and_request();
-    let filters = plugins.filter_head(request, source, &mut head, &mut added);
+    let mut filters = plugins.filter_head(request, source, &mut head, &mut added);
     response_headers::add_charset(head.status, &mut head.headers);
     record.set_status(head.status);
     record.timing = origin.timing();
+    let (body, framing) = match body {
+        LocalBody::Bytes(bytes) => {
+            let framing = Framing::Length(bytes.len() as u64);
+            (ResponseBodySource::Bytes(bytes), framing)
+        }
+        LocalBody::Stream(stream) => (ResponseBodySource::Stream(Some(stream), Bytes::new()), Framing::Chunked),
+    };
+    let gzip = record.facts.connection.worker.gzip.as_ref();
+    let compressor =
+        gzip.and_then(|options| start_compression(options, record, &mut head, &mut added, (framing, &filters)));
 
     let needs = record.capture_needs();
     let (facts, worker) = (&record.facts, &record.facts.connection.worker);
@@ -142,25 +166,54 @@ pub(super) fn start_local_response<C: ClientExchange>(
         }
     }
     add_common_headers(facts, record.plugins.plan(), &mut added);
-    let (source, framing) = match body {
-        LocalBody::Bytes(bytes) => {
-            let framing = Framing::Length(bytes.len() as u64);
-            (ResponseBodySource::Bytes(bytes), framing)
-        }
-        LocalBody::Stream(stream) => (ResponseBodySource::Stream(Some(stream), Bytes::new()), Framing::Chunked),
-    };
+    let framing = if compressor.is_some() { Framing::Chunked } else { framing };
     let framing = client_framing(framing, head.status, facts, &filters);
+    if needs.body_sizes {
+        record.capture.count_body(&mut filters, compressor.is_some());
+    }
     framing.correct_content_length(head.status, &mut head.headers);
     let closes =
         closes_connection || facts.is_last() || head.headers.get(CONNECTION).is_some_and(|value| value == "close");
     let body = match framing {
         Framing::None => ResponseBody::empty(),
-        _ => ResponseBody::new(source, filters),
+        _ => ResponseBody::new(body, filters, compressor),
     };
     record.capture.capture_head(needs, LogSource::Kong, &head.headers, &added, framing);
     let params = ResponseParams { added: &mut added, framing, closes, is_local: true, is_uploading: false };
     client.send_head(record, &mut head, params);
     StartedResponse::Body(body)
+}
+
+/// Decides whether a response is compressed, and changes its head accordingly. `framing`: that of the body's source.
+/// Returns the compressor if there is a body for it.
+#[inline(never)]
+fn start_compression(
+    options: &GzipOptions,
+    record: &ExchangeRecord,
+    head: &mut ResponseHead,
+    added: &mut AddedHeaders<'_>,
+    (framing, filters): (Framing, &BodyFilters),
+) -> Option<Box<Compressor>> {
+    let (facts, headers) = (&record.facts, &mut head.headers);
+    // The decision depends on headers that plugins can have set, and `Vary` is added to theirs.
+    added.drain_into(headers);
+    let length = match framing {
+        _ if !filters.iter().all(|filter| filter.keeps_length()) => None,
+        Framing::Length(length) => Some(length),
+        Framing::None => headers.get(CONTENT_LENGTH).and_then(|length| parse_decimal(length.as_bytes())),
+        Framing::Chunked | Framing::UntilClose => None,
+    };
+    if facts.is_grpc || !options.applies_to(head.status, headers, length) {
+        return None;
+    }
+    options.add_vary(headers);
+    if !options.is_accepted(&record.head, headers, facts.started_at) {
+        return None;
+    }
+    let compressor =
+        if facts.is_head_request { None } else { Some(Box::new(Compressor::new(options.level, &facts.connection)?)) };
+    gzip::mark_compressed(headers);
+    compressor
 }
 
 /// Returns the framing of the response to the client. `framing`: the framing of the body's source. With body filters

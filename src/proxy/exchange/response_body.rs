@@ -1,4 +1,5 @@
-//! The body of a response to a client: reads it from its source and passes it through the body filters of plugins.
+//! The body of a response to a client: reads it from its source, passes it through the body filters of plugins, and
+//! compresses it.
 
 use std::task::{Context, Poll, ready};
 
@@ -9,6 +10,7 @@ use crate::http1::body::Slices;
 use crate::http1::response::ResponseHead;
 use crate::plugin::ResponseStream;
 use crate::plugin::chain::BodyFilters;
+use crate::proxy::exchange::compressor::{Compressor, STEP_BYTES_MAX};
 use crate::proxy::io::deadline::Deadline;
 use crate::proxy::upstream::body_source::BodySource;
 use crate::proxy::upstream::download::Download;
@@ -18,7 +20,11 @@ use crate::proxy::upstream::failure::ResponseFault;
 pub struct ResponseBody {
     source: ResponseBodySource,
     filters: BodyFilters,
-    /// Output of the filters.
+    /// Follows the filters; `None` after the end of the body, too.
+    compressor: Option<Box<Compressor>>,
+    /// Whether the data passes filters or a compressor.
+    is_filtered: bool,
+    /// Output of the filters and the compressor.
     filtered: Vec<u8>,
     /// Number of bytes of `filtered` that were consumed.
     consumed: usize,
@@ -35,13 +41,13 @@ pub enum ResponseBodySource {
 }
 
 impl ResponseBody {
-    pub fn new(source: ResponseBodySource, filters: BodyFilters) -> Self {
-        let is_flushed = filters.is_empty();
-        Self { source, filters, filtered: Vec::new(), consumed: 0, is_flushed }
+    pub fn new(source: ResponseBodySource, filters: BodyFilters, compressor: Option<Box<Compressor>>) -> Self {
+        let is_filtered = !filters.is_empty() || compressor.is_some();
+        Self { source, filters, compressor, is_filtered, filtered: Vec::new(), consumed: 0, is_flushed: !is_filtered }
     }
 
     pub fn empty() -> Self {
-        Self::new(ResponseBodySource::Bytes(Bytes::new()), BodyFilters::new())
+        Self::new(ResponseBodySource::Bytes(Bytes::new()), BodyFilters::new(), None)
     }
 
     /// Waits until data is ready, or the body has ended.
@@ -55,22 +61,48 @@ impl ResponseBody {
             if self.ready() > 0 || self.is_ended() {
                 return Poll::Ready(Ok(()));
             }
-            ready!(self.source.poll_data(cx, client, deadline))?;
-            if self.filters.is_empty() {
-                return Poll::Ready(Ok(()));
+            let polled = self.source.poll_data(cx, client, deadline)?;
+            if !self.is_filtered {
+                return polled.map(Ok);
             }
-            self.filter();
+            match (polled, &mut self.compressor) {
+                // A stream of events must not wait in the compressor for the next event.
+                (Poll::Pending, Some(compressor)) if compressor.holds_data() => {
+                    (self.consumed, self.filtered) = (0, compressor.flush()?);
+                }
+                (Poll::Pending, _) => return Poll::Pending,
+                (Poll::Ready(()), Some(compressor)) => {
+                    ready!(compressor.poll_turn(cx));
+                    self.filter(STEP_BYTES_MAX);
+                    self.compress()?;
+                }
+                (Poll::Ready(()), None) => self.filter(usize::MAX),
+            }
         }
     }
 
-    /// Passes the data that the source has ready through the filters.
-    fn filter(&mut self) {
+    /// Replaces the output of the filters by its compressed form.
+    fn compress(&mut self) -> Result<(), ResponseFault> {
+        if let Some(compressor) = &mut self.compressor {
+            self.filtered = compressor.compress(&self.filtered, self.is_flushed)?;
+        }
+        if self.is_flushed {
+            self.compressor = None;
+        }
+        Ok(())
+    }
+
+    /// Passes at most `bytes_max` bytes of the data that the source has ready through the filters.
+    fn filter(&mut self, bytes_max: usize) {
         let mut slices = Slices::new();
         self.source.slices(&mut slices);
-        let length = slices.iter().map(|piece| piece.len()).sum();
+        let length = slices.iter().map(|piece| piece.len()).sum::<usize>().min(bytes_max);
         (self.consumed, self.filtered) = (0, Vec::with_capacity(length));
+        let mut left = length;
         for piece in &slices {
+            let piece = &piece[..piece.len().min(left)];
             run_filters(&mut self.filters, piece, false, &mut self.filtered);
+            left -= piece.len();
         }
         drop(slices);
         self.source.consume(length);
@@ -82,31 +114,31 @@ impl ResponseBody {
 
     /// Returns the number of bytes that are ready.
     pub fn ready(&self) -> usize {
-        if self.filters.is_empty() { self.source.ready() } else { self.filtered.len() - self.consumed }
+        if self.is_filtered { self.filtered.len() - self.consumed } else { self.source.ready() }
     }
 
     /// Adds the data that is ready to `into`.
     pub fn slices<'a>(&'a self, into: &mut Slices<'a>) {
-        if self.filters.is_empty() {
-            self.source.slices(into);
-        } else {
+        if self.is_filtered {
             into.push(&self.filtered[self.consumed..]);
+        } else {
+            self.source.slices(into);
         }
     }
 
     /// Removes the first `length` bytes of the data that is ready.
     pub fn consume(&mut self, length: usize) {
-        if self.filters.is_empty() {
-            self.source.consume(length);
-        } else {
+        if self.is_filtered {
             self.consumed += length;
+        } else {
+            self.source.consume(length);
         }
     }
 
     /// Whether nothing follows the data that is ready: no data, and no trailers.
     pub fn is_last(&self) -> bool {
         match &self.source {
-            _ if !self.filters.is_empty() => self.is_flushed,
+            _ if self.is_filtered => self.is_flushed,
             ResponseBodySource::Bytes(_) => true,
             ResponseBodySource::Upstream(download) => download.is_last(),
             ResponseBodySource::Stream(stream, _) => stream.is_none(),
@@ -122,7 +154,7 @@ impl ResponseBody {
     /// unknown.
     pub fn remaining(&self) -> Option<u64> {
         match &self.source {
-            _ if !self.filters.is_empty() => self.is_ended().then_some(0),
+            _ if self.is_filtered => self.is_ended().then_some(0),
             ResponseBodySource::Bytes(bytes) => Some(bytes.len() as u64),
             ResponseBodySource::Upstream(download) => download.remaining(),
             ResponseBodySource::Stream(..) => None,
@@ -173,7 +205,7 @@ impl ResponseBody {
 
 /// Passes one piece of the body through all filters in order.
 fn run_filters(filters: &mut BodyFilters, piece: &[u8], last: bool, out: &mut Vec<u8>) {
-    let Some((first, others)) = filters.split_first_mut() else { return };
+    let Some((first, others)) = filters.split_first_mut() else { return out.extend_from_slice(piece) };
     if others.is_empty() {
         return first.filter(piece, last, out);
     }

@@ -12,53 +12,24 @@ use crate::http1::fields::HopByHop;
 use crate::http1::framing::Framing;
 use crate::http1::write::{OutgoingRequestHeaders, write_line, write_request};
 use crate::plugin::trace::recorder::{ExchangePart, TracedPhase};
-use crate::plugin::trace::report::TryRecord;
 use crate::plugin::{Resume, Step};
-use crate::proxy::exchange::admission::{InvalidRequest, RequestHost, admit};
+use crate::proxy::exchange::admission::{RequestHost, admit};
 use crate::proxy::exchange::buffered_body::{BUFFERED_BODY_BYTES_MAX, BufferedBody};
 use crate::proxy::exchange::client::ClientExchange;
+use crate::proxy::exchange::early_end::EarlyEnd;
 use crate::proxy::exchange::error_body;
 use crate::proxy::exchange::forwarded::{self, ForwardedFacts, add_forwarded};
 use crate::proxy::exchange::local_response::{LocalResponse, grpc_tls_required, http2_required, https_required};
-use crate::proxy::exchange::log_capture::LogCapture;
+use crate::proxy::exchange::log_capture::{LogCapture, SentRequest};
 use crate::proxy::exchange::record::ExchangeRecord;
+use crate::proxy::exchange::spooling::spool_body;
 use crate::proxy::io::scratch::Scratch;
-use crate::proxy::upstream::body_source::ClientFault;
 use crate::proxy::upstream::failure::UpstreamFailure;
 use crate::proxy::upstream::tries::{self, RequestBody, UpstreamRequest, UpstreamResponse};
 use crate::router::{RequestOrigin, RouteQuery};
 use crate::snapshot::affinity::{TargetKey, sticky_cookie, target_key};
 use crate::snapshot::plan::{RoutePlan, ServiceBackend};
 use crate::snapshot::upstream_path;
-
-/// Why an exchange ended without a response from an upstream.
-pub(super) enum EarlyEnd {
-    /// The client gets this response, which the gateway generated.
-    Respond(LocalResponse),
-    /// The client has closed the connection, so no response is sent.
-    ClientGone,
-}
-
-impl From<LocalResponse> for EarlyEnd {
-    fn from(local: LocalResponse) -> Self {
-        Self::Respond(local)
-    }
-}
-
-impl From<InvalidRequest> for EarlyEnd {
-    fn from(reason: InvalidRequest) -> Self {
-        Self::Respond(reason.into())
-    }
-}
-
-impl From<ClientFault> for EarlyEnd {
-    fn from(fault: ClientFault) -> Self {
-        match fault {
-            ClientFault::Disconnected => Self::ClientGone,
-            fault => Self::Respond(fault.into()),
-        }
-    }
-}
 
 /// Runs the steps in order.
 pub(super) async fn run<C: ClientExchange>(
@@ -86,8 +57,7 @@ pub(super) async fn run<C: ClientExchange>(
     }
     let body = buffer_body(client, record).await?;
     let mut log_capture = record.capture_needs().tries.then(Box::<LogCapture>::default);
-    let try_log = log_capture.as_mut().map(|capture| &mut capture.tries);
-    let outcome = forward(client, record, &host, body, try_log).await;
+    let outcome = forward(client, record, &host, body, log_capture.as_deref_mut()).await;
     record.capture.log = log_capture;
     outcome
 }
@@ -238,7 +208,7 @@ fn phase_result(step: Step) -> Result<(), EarlyEnd> {
     }
 }
 
-/// Reads a small body whole, so that the request can be retried. Returns `None` for a body that will be streamed.
+/// Reads a body whole if it is small or its length is unknown. Returns `None` for a body that will be streamed.
 async fn buffer_body<C: ClientExchange>(
     client: &mut C,
     record: &mut ExchangeRecord,
@@ -252,8 +222,15 @@ async fn buffer_body<C: ClientExchange>(
         return Ok(Some(BufferedBody::Empty));
     }
     let bytes_max = if plan(record)?.request_buffering { BUFFERED_BODY_BYTES_MAX } else { 0 };
-    let is_whole = client.read_ahead(bytes_max).await?;
-    Ok(is_whole.then(|| client.take_body()))
+    if client.read_ahead(bytes_max).await? {
+        return Ok(Some(client.take_body()));
+    }
+    let facts = &record.facts;
+    if bytes_max == 0 || client.framing() != Framing::Chunked || facts.is_grpc || facts.fields.upgrades_to_websocket {
+        return Ok(None);
+    }
+    // Boxed, because this future is rarely needed and would enlarge that of every exchange.
+    Box::pin(spool_body(client, &facts.connection)).await
 }
 
 /// Sends the request to the upstream and waits for the head of the response.
@@ -263,7 +240,7 @@ async fn forward<C: ClientExchange>(
     record: &ExchangeRecord,
     host: &RequestHost,
     buffered_body: Option<BufferedBody>,
-    try_log: Option<&mut Vec<TryRecord>>,
+    log_capture: Option<&mut LogCapture>,
 ) -> Result<UpstreamResponse, EarlyEnd> {
     let (plan, facts, head) = (plan(record)?, &record.facts, &record.head);
     let no_service = || LocalResponse::error(StatusCode::SERVICE_UNAVAILABLE, "no Service found with those values");
@@ -308,7 +285,9 @@ async fn forward<C: ClientExchange>(
     let method = request_edits.method.as_ref().unwrap_or(&head.method);
     let framing = client.framing();
     let mut slices = Slices::new();
+    let mut spooled = None;
     let (body, length) = match &buffered_body {
+        Some(BufferedBody::Spooled { body, .. }) => (RequestBody::Length, Some(spooled.insert(body).length())),
         Some(buffered) => {
             buffered.slices(&mut slices);
             let length = slices.iter().map(|slice| slice.len() as u64).sum();
@@ -319,6 +298,13 @@ async fn forward<C: ClientExchange>(
             Framing::Length(length) => (RequestBody::Length, Some(length)),
             _ => (RequestBody::Chunked, None),
         },
+    };
+    let (try_log, sent_request) = match log_capture {
+        Some(capture) => {
+            capture.capture_request(&worker.options.access_log, destination.tls, &slices);
+            (Some(&mut capture.tries), Some(&capture.sent_request))
+        }
+        None => (None, None),
     };
     let write_head = |out: &mut Vec<u8>, host: &HeaderValue| {
         let headers = OutgoingRequestHeaders {
@@ -335,6 +321,9 @@ async fn forward<C: ClientExchange>(
             (None, RequestBody::Buffered(_) | RequestBody::Length) => {}
         }
         out.extend_from_slice(b"\r\n");
+        if let Some(sent_request) = sent_request {
+            sent_request.replace(Some(SentRequest { host: host.clone(), head_bytes: out.len() }));
+        }
     };
     let (key, cookie) = match &destination.backend {
         ServiceBackend::Host { .. } => (TargetKey::default(), None),
@@ -359,7 +348,8 @@ async fn forward<C: ClientExchange>(
     let origin = worker.origins.origin_of(destination).map_err(into_early_end)?;
     let mut scratch = client.lend_scratch();
     let Scratch { output, deadline } = &mut scratch;
-    let outcome = tries::send(&worker.connector, &origin, &request, client, (output, deadline), try_log).await;
+    let outcome =
+        tries::send_from(&worker.connector, &origin, &request, (client, spooled), (output, deadline), try_log).await;
     scratch.output.clear();
     client.return_scratch(scratch);
     drop(slices);

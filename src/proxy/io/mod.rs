@@ -4,4 +4,5 @@ pub mod buffer;
 pub mod deadline;
 pub mod scratch;
 pub mod slow_lane;
+pub mod spool;
 pub mod write_buffer;

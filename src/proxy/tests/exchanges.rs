@@ -142,9 +142,9 @@ fn chunked_bodies_are_forwarded_in_both_directions() {
 }
 
 #[test]
-fn a_body_too_long_to_buffer_is_streamed_with_the_clients_framing() {
+fn without_buffering_a_body_is_streamed_with_the_clients_framing() {
     let backend = TestBackend::responding(HELLO);
-    let gateway = Gateway::new(backend.address);
+    let gateway = Gateway::with(backend.address, json!({}), json!({"request_buffering": false}), |_| {});
     let body = "x".repeat(300_000);
     gateway.fetch(&format!("POST / HTTP/1.1\r\nHost: a\r\nContent-Length: {}\r\n\r\n{body}", body.len()));
     assert_eq!(

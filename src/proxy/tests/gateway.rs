@@ -18,7 +18,7 @@ use crate::listen::access_log::{AccessLog, LogFormat, LogTarget, PROXY_QUEUE_LIN
 use crate::listen::bind::ListenAddress;
 use crate::plugin::tools::Tools;
 use crate::proxy::Proxy;
-use crate::proxy::options::{ClientLimits, ClientTimeouts, EnabledHeaders, ProxyOptions};
+use crate::proxy::options::{BodyOptions, ClientLimits, ClientTimeouts, EnabledHeaders, ProxyOptions};
 use crate::proxy::tests::client::{TestClient, TestResponse};
 use crate::proxy::upstream::dns_options::DnsOptions;
 use crate::proxy::upstream::options::{UpstreamOptions, UpstreamTlsDefaults};
@@ -63,6 +63,24 @@ impl Gateway {
 
     /// As `with_entities`, with these tools for plugins, such as connections to other servers.
     pub fn with_tools(entities: Vec<Arc<Entity>>, tools: Tools, change: impl FnOnce(&mut ProxyOptions)) -> Self {
+        Self::start(entities, tools, BodyOptions::default(), change)
+    }
+
+    /// As `new`, with these options for bodies.
+    pub fn with_bodies(backend: SocketAddr, bodies: BodyOptions) -> Self {
+        let entities = vec![
+            entity(Kind::SERVICES, 1, plain_service(backend), json!({})),
+            entity(Kind::ROUTES, 2, plain_route(), json!({})),
+        ];
+        Self::start(entities, Tools::none(), bodies, |_| {})
+    }
+
+    fn start(
+        entities: Vec<Arc<Entity>>,
+        tools: Tools,
+        bodies: BodyOptions,
+        change: impl FnOnce(&mut ProxyOptions),
+    ) -> Self {
         let log = tempfile::tempdir().unwrap();
         let access_log =
             AccessLog::open(LogTarget::File(log.path().join("access.log")), LogFormat::default(), PROXY_QUEUE_LINES)
@@ -73,9 +91,15 @@ impl Gateway {
             (Arc::new(LiveSnapshot::default()), SnapshotBuilder::new(tools, UnsupportedPlugins::default()));
         publish(&live, &mut builder, entities);
         let traffic = Arc::new(Traffic::default());
-        let proxy =
-            Proxy::start(options, live.clone(), Arc::<Counters>::default(), Arc::clone(&traffic), Arc::default())
-                .unwrap();
+        let proxy = Proxy::start_with(
+            options,
+            bodies,
+            live.clone(),
+            Arc::<Counters>::default(),
+            Arc::clone(&traffic),
+            Arc::default(),
+        )
+        .unwrap();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         Self { runtime, proxy: Some(proxy), live, builder, traffic, log, access_log, opened_connections: Cell::new(0) }
     }

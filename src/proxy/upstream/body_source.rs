@@ -28,8 +28,8 @@ pub trait BodySource {
     fn take_trailers(&mut self) -> Option<HeaderMap>;
 
     /// Counts the upstream connection's read buffer, of this size in bytes, towards the memory of the client
-    /// connection. Called while an unusually long response head is being received. The default implementation counts
-    /// nothing.
+    /// connection. Called while the request's body is in transfer, and while an unusually long response head is being
+    /// received. The default implementation counts nothing.
     fn report_upstream_buffer(&mut self, _bytes: usize) {}
 
     /// Returns the time at which waiting for more of the body times out. The timeout starts with the first call, unless

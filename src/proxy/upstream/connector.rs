@@ -61,7 +61,7 @@ impl UpstreamConnector {
 
     /// Returns a permit to open a connection. At the maximum number of connections, closes an idle one first. If
     /// none is idle, uses the function that `when_full` has set. Returns `None` if no connection can be closed.
-    pub(super) async fn permit(&self) -> Option<UpstreamPermit> {
+    pub(crate) async fn permit(&self) -> Option<UpstreamPermit> {
         for _ in 0..PERMIT_ROUNDS_MAX {
             let permit = self.connection_count.permit().or_else(|| {
                 self.pool.close_longest_idle();

@@ -181,7 +181,7 @@ impl Http1Connection {
                 Poll::Pending => break,
             }
         }
-        if self.buffer_bytes() > READ_BYTES {
+        if sending.is_some() || self.buffer_bytes() > READ_BYTES {
             source.report_upstream_buffer(self.buffer_bytes());
         }
         deadline.set(match sending {

@@ -20,6 +20,7 @@ pub mod origin;
 mod pool;
 mod resolve;
 mod retry;
+pub(crate) mod spooled_body;
 pub mod stream;
 #[cfg(test)]
 mod tests;

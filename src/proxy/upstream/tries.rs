@@ -3,6 +3,7 @@
 //! Each try goes to the next target and address, over an idle or a new connection. After the first response, there are
 //! no more tries.
 
+use std::rc::Rc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use http::{HeaderValue, Method};
@@ -22,6 +23,7 @@ use crate::proxy::upstream::failure::{UpstreamFailure, UpstreamTiming};
 use crate::proxy::upstream::http1::{ExchangeError, Http1Connection, TryLimits};
 use crate::proxy::upstream::origin::{Origin, SelectedTarget, TargetSelection, TargetUse};
 use crate::proxy::upstream::retry::{FailedTry, RetryDecision, TryProgress, decide_retry};
+use crate::proxy::upstream::spooled_body::{SpoolReader, SpooledBody};
 use crate::proxy::upstream::upload::{Upload, UploadBody};
 use crate::snapshot::affinity::TargetKey;
 
@@ -69,6 +71,22 @@ pub async fn send<W, B>(
     origin: &Origin,
     request: &UpstreamRequest<'_, W>,
     source: &mut B,
+    scratch: (&mut WriteBuffer, &mut Deadline),
+    log: Option<&mut Vec<TryRecord>>,
+) -> Result<UpstreamResponse, UpstreamFailure>
+where
+    W: Fn(&mut Vec<u8>, &HeaderValue),
+    B: BodySource,
+{
+    send_from(connector, origin, request, (source, None), scratch, log).await
+}
+
+/// As `send`. If `spooled` is set, a `RequestBody::Length` is read from that file instead of the client.
+pub(crate) async fn send_from<W, B>(
+    connector: &UpstreamConnector,
+    origin: &Origin,
+    request: &UpstreamRequest<'_, W>,
+    (source, spooled): (&mut B, Option<&Rc<SpooledBody>>),
     (head_buffer, deadline): (&mut WriteBuffer, &mut Deadline),
     mut log: Option<&mut Vec<TryRecord>>,
 ) -> Result<UpstreamResponse, UpstreamFailure>
@@ -86,7 +104,8 @@ where
         if tries == 1 {
             origin.record_request(target_chosen_at.into_std());
         }
-        let mut attempt = Attempt { connector, origin, request, selected, head_buffer, deadline, connecting: None };
+        let mut attempt =
+            Attempt { connector, origin, request, spooled, selected, head_buffer, deadline, connecting: None };
         let outcome = attempt.run(source, target_chosen_at).await;
         let (address, host) = (attempt.selected.address, &attempt.selected.target.configured_host);
         let mut record = |ended: Instant, status, failure| {
@@ -119,7 +138,9 @@ where
             }
             Err(try_error) => try_error,
         };
-        let ended = Instant::now();
+        // A try that sent nothing ends with its attempt to connect. The access log recognises it by that.
+        let failed_connect = attempt.connecting.filter(|_| try_error.failed_try.progress == TryProgress::NothingSent);
+        let ended = failed_connect.map_or_else(Instant::now, |(_, ended)| ended.into());
         let timing = timing(ended);
         if let Some(fault) = try_error.client_fault {
             return Err(UpstreamFailure::Client(fault));
@@ -151,6 +172,7 @@ struct Attempt<'a, 'r, W> {
     connector: &'a UpstreamConnector,
     origin: &'a Origin,
     request: &'a UpstreamRequest<'r, W>,
+    spooled: Option<&'a Rc<SpooledBody>>,
     selected: SelectedTarget<'a>,
     head_buffer: &'a mut WriteBuffer,
     deadline: &'a mut Deadline,
@@ -248,6 +270,9 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
             RequestBody::Chunked => UploadBody::Chunked,
         };
         upload.begin(output, body);
+        if let Some(spooled) = self.spooled {
+            upload.read_from(SpoolReader::new(Rc::clone(spooled)));
+        }
     }
 
     async fn connect<B: BodySource>(
@@ -266,7 +291,7 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
             return Err(error(reason.to_owned().into(), false, None));
         };
         let mut connecting = std::pin::pin!(connect(&self.connector.tls, key, self.origin.connect_timeout));
-        let is_buffered = matches!(self.request.body, RequestBody::Buffered(_));
+        let is_buffered = self.spooled.is_some() || matches!(self.request.body, RequestBody::Buffered(_));
         let connected = std::future::poll_fn(|cx| {
             if is_buffered && source.poll_disconnect(cx).is_ready() {
                 return std::task::Poll::Ready(None);

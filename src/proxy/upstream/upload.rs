@@ -1,4 +1,4 @@
-//! Sends a request to an upstream: the head, then the body, which is either buffered or streamed from the client.
+//! Sends a request to an upstream: the head, then the body, which is in memory, in a file, or streamed from the client.
 
 use std::borrow::Cow;
 use std::io;
@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use crate::http1::body::Slices;
 use crate::proxy::io::write_buffer::{DataFraming, WriteBuffer};
 use crate::proxy::upstream::body_source::{BodySource, ClientFault};
+use crate::proxy::upstream::spooled_body::SpoolReader;
 use crate::proxy::upstream::stream::UpstreamStream;
 
 /// The request of one try.
@@ -18,6 +19,8 @@ use crate::proxy::upstream::stream::UpstreamStream;
 pub struct Upload {
     pub(super) output: WriteBuffer,
     body: UploadBody,
+    /// Takes the place of the client as the source of a body that is in a file, until the body was sent.
+    spooled: Option<Box<SpoolReader>>,
     state: State,
     /// Whether bytes of the request were written to the socket.
     sent: bool,
@@ -82,6 +85,11 @@ impl Upload {
         };
     }
 
+    /// Makes a file the source of the body. Call it after `begin` with `UploadBody::Length`.
+    pub(super) fn read_from(&mut self, reader: SpoolReader) {
+        self.spooled = Some(Box::new(reader));
+    }
+
     /// Returns the write buffer for reuse, if nothing more will be sent.
     pub(super) fn take_buffer(&mut self) -> Option<WriteBuffer> {
         self.is_finished().then(|| std::mem::take(&mut self.output))
@@ -90,6 +98,39 @@ impl Upload {
     /// Sends as much as possible. Ready when the request was sent or failed. `buffered_body` is the body for
     /// `UploadBody::Buffered`.
     pub(super) fn poll<B: BodySource>(
+        &mut self,
+        cx: &mut Context<'_>,
+        stream: &mut UpstreamStream,
+        buffered_body: &[&[u8]],
+        source: &mut B,
+    ) -> Poll<Result<(), UploadFault>> {
+        if self.spooled.is_some() {
+            return self.poll_spooled(cx, stream);
+        }
+        self.poll_from(cx, stream, buffered_body, source)
+    }
+
+    #[cold]
+    fn poll_spooled(&mut self, cx: &mut Context<'_>, stream: &mut UpstreamStream) -> Poll<Result<(), UploadFault>> {
+        let Some(mut reader) = self.spooled.take() else { return Poll::Ready(Ok(())) };
+        let polled = self.poll_from(cx, stream, &[], &mut *reader);
+        // Another try can read the file again, and waiting for the disk is not the client's fault.
+        (self.body_consumed, self.waits_for_client) = (false, false);
+        match polled {
+            Poll::Pending => self.spooled = Some(reader),
+            Poll::Ready(Err(UploadFault::Client(_))) => {
+                // The upstream would wait for the rest of the body.
+                let _ = Pin::new(stream).poll_shutdown(cx);
+                let error = io::Error::other("cannot read the temporary file of the request body");
+                (self.state, self.error) = (State::Failed, Some(error));
+                return Poll::Ready(Err(UploadFault::Upstream));
+            }
+            Poll::Ready(Ok(()) | Err(UploadFault::Upstream)) => {}
+        }
+        polled
+    }
+
+    fn poll_from<B: BodySource>(
         &mut self,
         cx: &mut Context<'_>,
         stream: &mut UpstreamStream,

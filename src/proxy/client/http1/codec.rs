@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use crate::http1::body::{BodyDecoder, Slices};
 use crate::http1::fields::RequestFields;
 use crate::http1::framing::Framing;
+use crate::http1::head_memory::header_list_bytes;
 use crate::http1::request::{HeadScan, RequestHead, skip_empty_lines};
 use crate::http1::{InvalidHead, ParsedHead};
 use crate::proxy::client::client_stream::{ClientStream, Transport};
@@ -28,6 +29,11 @@ use crate::proxy::upstream::body_source::{BodySource, ClientFault};
 
 /// Initial size in bytes of the read buffer for a head.
 pub(super) const READ_BYTES_MIN: usize = 2 * 1024;
+/// Estimated memory in bytes of a connection's task. It counts while a head is unfinished; afterwards it is part of the
+/// estimate for an exchange.
+const TASK_BYTES: usize = 12 * 1024;
+/// Maximum number of fields of a head whose memory is part of the estimate for every exchange.
+const USUAL_FIELDS_MAX: usize = 32;
 /// Maximum number of bytes of pipelined requests that are buffered while an exchange is in progress.
 const READ_AHEAD_BYTES_MAX: usize = 8 * 1024;
 /// Initial size in bytes of one read of a long body. The size doubles while the client fills the buffer, so a slow
@@ -66,6 +72,8 @@ pub struct Http1Client<S> {
     /// Memory in bytes that is reported to the worker's list of connections. Only memory that the connection holds
     /// while it waits is reported.
     reported_bytes: usize,
+    /// Memory in bytes of the current request's head, if it is unusually large; otherwise 0.
+    head_bytes: usize,
     /// Whether the connection has not received its first byte.
     awaits_first_byte: bool,
     /// Time since the client last sent a part of the body.
@@ -118,6 +126,7 @@ impl<S: Transport> Http1Client<S> {
             body_allowance: BodyAllowance::default(),
             continue_left: 0,
             reported_bytes: 0,
+            head_bytes: 0,
             awaits_first_byte,
             body_idle_time: IdleTime::default(),
             deadline,
@@ -151,7 +160,7 @@ impl<S: Transport> Http1Client<S> {
             let size = match self.input.len() {
                 length if length < READ_BYTES_MIN => READ_BYTES_MIN,
                 // With one byte over the limit in the buffer, the parser reports a head that is too large.
-                length => (2 * length).min(limits.head_bytes + 1),
+                length => (length + 1).next_power_of_two().min(limits.head_bytes + 1),
             };
             match self.poll_read(cx, size) {
                 Poll::Ready(Ok(1..)) => {}
@@ -174,7 +183,8 @@ impl<S: Transport> Http1Client<S> {
         } else if std::mem::take(&mut self.awaits_first_byte) {
             self.deadline.set(Instant::now() + self.connection.worker.options.client_timeouts.head);
         }
-        self.report_memory(0);
+        let is_receiving = !self.input.is_empty() || self.stream.transport().has_partial_input();
+        self.report_memory(if is_receiving { TASK_BYTES + S::STATE_BYTES } else { 0 });
         self.deadline.poll(cx).map(|()| NextRequest::Abort)
     }
 
@@ -193,6 +203,12 @@ impl<S: Transport> Http1Client<S> {
             ParsedHead::Partial => return None,
             ParsedHead::Complete(length) => {
                 self.input.consume(length);
+                if length > READ_BYTES_MIN || head.headers.len() > USUAL_FIELDS_MAX {
+                    // The text is held twice: as it was received, and in the request to the upstream.
+                    self.head_bytes = 2 * length + header_list_bytes(&head.headers);
+                    worker.buffers.reclaim_large(&mut self.input);
+                    self.report_memory(0);
+                }
                 None
             }
             ParsedHead::Invalid(InvalidHead::Http2Preface) => return Some(NextRequest::Abort),
@@ -224,12 +240,18 @@ impl<S: Transport> Http1Client<S> {
 
     /// Reports the memory of this connection's buffers and `more_bytes` to the worker's list of connections.
     pub(super) fn report_memory(&mut self, more_bytes: usize) {
-        let bytes = self.input.capacity() + self.copied.capacity() + more_bytes;
+        let bytes = self.input.capacity() + self.copied.capacity() + self.head_bytes + more_bytes;
         self.connection.open.change_held(std::mem::replace(&mut self.reported_bytes, bytes), bytes);
     }
 
     /// Reads once into `input`, which is grown to hold `size` bytes in total.
     fn poll_read(&mut self, cx: &mut Context<'_>, size: usize) -> Poll<io::Result<usize>> {
+        // With TLS even a short read takes memory, because a whole record is decrypted.
+        let takes_memory = S::STATE_BYTES > 0 || (size > READ_BYTES_MIN && size > self.input.capacity());
+        if takes_memory && self.connection.open.must_yield_for_memory() {
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
+        }
         self.connection.worker.buffers.make_room(&mut self.input, size);
         self.input.poll_fill(cx, Pin::new(&mut self.stream))
     }
@@ -336,10 +358,20 @@ impl<S: Transport> Http1Client<S> {
         }
     }
 
+    /// Discards input while the client does not read a response that needs no more of the request's body. The client
+    /// may begin to read only when it has sent the whole body.
+    #[cold]
+    pub(super) fn discard_refused_body(&mut self, cx: &mut Context<'_>) {
+        if self.stream.will_linger() || !self.skip_body() {
+            self.stream.linger();
+            let _ = self.stream.poll_discard(cx);
+        }
+    }
+
     /// Must be called after a response. If the client is still sending the request's body, the connection is closed,
     /// because the next request cannot be read before the end of the body.
     pub(super) fn finish_request(&mut self) {
-        if !self.skip_body() {
+        if self.stream.will_linger() || !self.skip_body() {
             self.stream.linger();
             self.after_response = AfterResponse::Close;
         }
@@ -355,11 +387,17 @@ impl<S: Transport> Http1Client<S> {
         buffers.reclaim_large(&mut self.input);
         buffers.reclaim(&mut self.copied);
         self.output.clear();
+        self.head_bytes = 0;
+        self.connection.is_pipelined.set(!self.input.is_empty());
         self.connection.open.change_held(std::mem::take(&mut self.reported_bytes), 0);
     }
 
     /// Closes the connection; see `ClientStream` for the lingering close.
     pub async fn close(&mut self) {
+        if self.stream.will_linger() {
+            self.input.consume(self.input.len());
+            self.release_memory();
+        }
         if let Err(error) = self.stream.shutdown().await {
             tracing::debug!(%error, "cannot close client connection");
         }

@@ -104,6 +104,9 @@ impl BodyTransfer<'_> {
             let written = client.output.poll_write(cx, Pin::new(&mut client.stream), &slices);
             drop(slices);
             if written.is_pending() {
+                if self.body.is_upload_finished() {
+                    client.discard_refused_body(cx);
+                }
                 client.report_memory(self.body.buffer_bytes());
             }
             let used = ready!(written).map_err(|_| ClientGone)?;

@@ -13,16 +13,12 @@ use bytes::{Buf, Bytes};
 use h2::{FlowControl, RecvStream, StreamId};
 use http::HeaderMap;
 
+use crate::http1::head_memory::header_list_bytes;
 use crate::proxy::exchange::connection::ClientConnection;
 
 /// Maximum number of response bytes that h2 holds for all streams of a connection. Further data is read from the
 /// upstreams once the client has received a part.
 const UNSENT_BYTES_MAX: usize = 512 * 1024;
-/// Memory in bytes of one entry of a header map, including its slot in the hash table. `http::HeaderMap` reserves more
-/// entries than it has fields.
-const FIELD_BYTES: usize = 110;
-/// Memory in bytes of each further value of a repeated field. The map's list of these values doubles when it is full.
-const REPEATED_FIELD_BYTES: usize = 144;
 
 /// Memory of all streams of one connection.
 pub(super) struct ConnectionMemory {
@@ -166,36 +162,5 @@ impl Drop for UnsentData {
         if let Some((memory, length)) = self.memory.take() {
             memory.sent(length);
         }
-    }
-}
-
-/// Returns the estimated memory in bytes of a decoded header list.
-fn header_list_bytes(headers: &HeaderMap) -> usize {
-    let text: usize = headers.iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
-    let repeated = headers.len() - headers.keys_len();
-    text + headers.capacity() * FIELD_BYTES + repeated * REPEATED_FIELD_BYTES
-}
-
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod tests {
-    use http::{HeaderName, HeaderValue};
-
-    use super::*;
-
-    #[test]
-    fn header_lists_cost_more_than_their_text() {
-        let list = |names: usize, values: usize| {
-            let mut headers = HeaderMap::new();
-            for number in 0..names * values {
-                let name = HeaderName::try_from(format!("x{}", number % names)).unwrap();
-                headers.append(name, HeaderValue::from_static(""));
-            }
-            header_list_bytes(&headers)
-        };
-        assert!((1_000..4_000).contains(&list(10, 1)), "{}", list(10, 1));
-        assert!((100_000..200_000).contains(&list(100, 9)), "{}", list(100, 9));
-        assert!((100_000..200_000).contains(&list(900, 1)), "{}", list(900, 1));
-        assert!((100_000..200_000).contains(&list(1, 900)), "{}", list(1, 900));
     }
 }

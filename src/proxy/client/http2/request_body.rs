@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::pin::pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use h2::{RecvStream, StreamId};
@@ -11,7 +12,6 @@ use http::HeaderMap;
 use tokio::time::Instant;
 
 use crate::http1::body::{SEGMENTS_MAX, Slices};
-use crate::proxy::client::client_stream::{LINGER_BYTES_MAX, LINGER_TIME_MAX};
 use crate::proxy::client::http2::connection::Http2Connection;
 use crate::proxy::client::http2::memory::StreamMemory;
 use crate::proxy::exchange::admission::has_outer_blanks;
@@ -19,6 +19,12 @@ use crate::proxy::exchange::body_allowance::BodyAllowance;
 use crate::proxy::exchange::buffered_body::BufferedBody;
 use crate::proxy::io::deadline::{Deadline, IdleTime};
 use crate::proxy::upstream::body_source::{BodySource, ClientFault};
+
+/// Maximum time for which the rest of a body is discarded after the response. It is shorter than for HTTP/1, because the
+/// reset of a stream stops the upload without an error, and some clients show the response only then.
+const DISCARD_TIME_MAX: Duration = Duration::from_secs(2);
+/// Maximum number of bytes of a body that are discarded after the response.
+const DISCARD_BYTES_MAX: usize = 4 << 20;
 
 /// The body of one request.
 pub(super) struct Http2RequestBody {
@@ -145,7 +151,7 @@ impl Http2RequestBody {
         BufferedBody::Bytes(whole.freeze())
     }
 
-    /// Discards the rest of the body, within the limits of a lingering close. Call it after the last frame of the
+    /// Discards the rest of the body, up to a time and a size. Call it after the last frame of the
     /// response.
     ///
     /// If the client is still sending when the body is dropped, h2 resets the stream with `NO_ERROR` (RFC 9113 §8.1).
@@ -160,13 +166,13 @@ impl Http2RequestBody {
             let mut discarded = 0;
             while let Some(Ok(data)) = self.stream.data().await {
                 discarded += data.len();
-                if discarded > LINGER_BYTES_MAX {
+                if discarded > DISCARD_BYTES_MAX {
                     return;
                 }
                 let _ = self.stream.flow_control().release_capacity(data.len());
             }
         };
-        let _ = tokio::time::timeout(LINGER_TIME_MAX, discard).await;
+        let _ = tokio::time::timeout(DISCARD_TIME_MAX, discard).await;
     }
 }
 
