@@ -15,6 +15,7 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use rustls::pki_types::ServerName;
 use serde_json::json;
 
 use crate::backend::{Backend, BackendGroup};
@@ -23,6 +24,8 @@ use crate::http2_frames::{
 };
 use crate::process::{Node, OnDrop, free_address, other_program};
 use crate::scenario::client::Client;
+use crate::scenario::stream::Stream;
+use crate::signal::Signal;
 use crate::time_limits::in_time;
 
 /// How many connections attackers open. A debug build would need minutes to decode what 1,000 HTTP/2 connections send.
@@ -69,9 +72,14 @@ impl Edge {
     /// Starts a node with these limits of `ulimit`. Its routes are `/ok`, `/big` with long responses, and `/silent`
     /// without responses.
     fn start(limits: &str) -> Self {
-        let (plain, http2) = (free_address(), free_address());
-        let mut node = Node::new([("proxy_listen", format!("{plain}, {http2} http2"))]);
-        node.proxy = plain;
+        Self::with_settings(limits, &[])
+    }
+
+    fn with_settings(limits: &str, settings: &[(&str, &str)]) -> Self {
+        let (plain, http2, tls) = (free_address(), free_address(), free_address());
+        let listeners = format!("{plain}, {http2} http2, {tls} ssl");
+        let mut node = Node::new([("proxy_listen", listeners.as_str())].iter().chain(settings).copied());
+        (node.proxy, node.proxytls) = (plain, tls);
         node.limits = Some(limits.to_owned());
         node.start();
         node.wait_ready(Duration::from_secs(60));
@@ -310,6 +318,92 @@ fn incomplete_http1_requests_occupy_little_more_than_their_bytes() {
             assert!(occupied <= 200.0, "{name}: {occupied} MB");
             connections
         });
+    }
+}
+
+/// How a client transmits a request that it never finishes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Transmission {
+    Plain,
+    /// In this many pieces, each of which the node reads before the next one is sent.
+    Drip(usize),
+    Tls,
+    /// By TLS, without the last byte of the last record.
+    TlsCutShort,
+}
+
+/// Opens a connection. Returns it with the bytes that transmit `request`.
+fn begin_request(node: &Node, request: &[u8], transmission: Transmission) -> (TcpStream, Vec<u8>) {
+    if let Transmission::Plain | Transmission::Drip(_) = transmission {
+        return (TcpStream::connect(node.proxy).unwrap(), request.to_vec());
+    }
+    let socket = TcpStream::connect(node.proxytls).unwrap();
+    socket.set_nodelay(true).unwrap();
+    let Stream::TlsClient(mut tls) = Stream::connect_tls(socket, ServerName::try_from("a.test").unwrap()).unwrap()
+    else {
+        panic!("not a TLS client")
+    };
+    let mut records = Vec::new();
+    tls.conn.writer().write_all(request).unwrap();
+    while tls.conn.wants_write() {
+        tls.conn.write_tls(&mut records).unwrap();
+    }
+    records.truncate(records.len() - usize::from(transmission == Transmission::TlsCutShort));
+    (tls.sock, records)
+}
+
+/// Checks the peak memory of a node to which 3,000 clients send `request`. The node is paused while they send, so that it
+/// finds input on all connections at once.
+fn check_peak_memory(name: &str, request: &str, transmission: Transmission) {
+    let mut edge = Edge::with_settings("true", &[("client_memory_max", "32m")]);
+    assert_eq!(edge.node.get(edge.node.proxy, "/ok").unwrap().status, 200);
+    let idle = edge.resident_mb();
+    let mut clients: Vec<_> = (0..3_000).map(|_| begin_request(&edge.node, request.as_bytes(), transmission)).collect();
+    let wait_until_read = |edge: &mut Edge| [edge.node.proxy, edge.node.proxytls].map(|it| edge.wait_until_read(it));
+    wait_until_read(&mut edge);
+    let pieces = if let Transmission::Drip(pieces) = transmission { pieces } else { 1 };
+    for piece in 0..pieces {
+        edge.node.signal(Signal::STOP);
+        for (socket, bytes) in &mut clients {
+            // The node may have closed the connection.
+            let _ = socket.write_all(&bytes[bytes.len() * piece / pieces..bytes.len() * (piece + 1) / pieces]);
+        }
+        edge.node.signal(Signal::CONT);
+        wait_until_read(&mut edge);
+    }
+    assert_eq!(edge.node.get(edge.node.proxy, "/ok").unwrap().status, 200, "{name}");
+    let rise = edge.node.memory_mb("VmHWM:") - idle;
+    println!("3,000 {name}, {transmission:?}: the peak is {rise:.0} MB above the {idle:.0} MB of the idle node");
+    assert!(rise <= 32.0 + 64.0, "{name}, {transmission:?}: {rise} MB");
+}
+
+/// Returns a head without its last line. It has `count` further fields with values of `length` bytes.
+fn unfinished_head(method: &str, count: usize, length: usize) -> String {
+    let fields: String = (0..count).map(|field| format!("X-{field}: {}\r\n", "v".repeat(length))).collect();
+    format!("{method} /ok HTTP/1.1\r\nHost: a\r\n{fields}")
+}
+
+#[test]
+fn unfinished_heads_stay_within_the_memory_limit() {
+    let large = unfinished_head("GET", 60, 990);
+    check_peak_memory("large heads", &large, Transmission::Plain);
+    check_peak_memory("large heads", &large, Transmission::Drip(15));
+    check_peak_memory("heads with many fields", &unfinished_head("GET", 9_000, 0)[..60_000], Transmission::Plain);
+}
+
+#[test]
+fn unfinished_heads_by_tls_stay_within_the_memory_limit() {
+    check_peak_memory("large heads", &unfinished_head("GET", 60, 990), Transmission::Tls);
+    check_peak_memory("heads in one record", &unfinished_head("GET", 16, 990), Transmission::TlsCutShort);
+}
+
+#[test]
+fn heads_whose_body_never_comes_stay_within_the_memory_limit() {
+    for (name, count, length) in
+        [("large heads without their body", 60, 990), ("heads of 990 fields without their body", 990, 0)]
+    {
+        let request = unfinished_head("POST", count, length) + "Content-Length: 10\r\n\r\n";
+        check_peak_memory(name, &request, Transmission::Plain);
     }
 }
 

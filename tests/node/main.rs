@@ -13,6 +13,7 @@ mod compression;
 #[path = "../counterparts/mod.rs"]
 mod counterparts;
 mod crash;
+mod curl;
 mod demo;
 mod documentation;
 mod explain;
