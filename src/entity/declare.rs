@@ -70,8 +70,7 @@ pub struct Declaration {
     pub hash_secrets: Option<HashSecrets>,
     /// Rule about deletions that foreign keys cannot express.
     pub deletion_check: Option<DeletionCheck>,
-    /// Returns warnings about parts of a valid document that have no effect in this version. Printable ASCII without
-    /// quotation marks, because the texts are sent in a `Warning` header.
+    /// Returns warnings about parts of a valid document that have no effect in this version.
     pub notices: Option<fn(&Doc) -> Vec<&'static str>>,
     /// Returns warnings about tags that are almost those which have an effect. Unlike `notices`, they quote the tag.
     pub tag_warnings: Option<fn(&Doc) -> Vec<String>>,

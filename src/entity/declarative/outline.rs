@@ -31,14 +31,14 @@ const REPEATED_MAX: usize = 20;
 pub(crate) struct Outline {
     /// The members at the top level that are not lists of entities.
     pub members: Doc,
-    pub(super) lists: Vec<EntityList>,
+    pub(super) lists: Vec<OutlineList>,
     /// Warnings about the text.
     pub(super) warnings: Vec<String>,
 }
 
 /// A member of the document or of an entity that should be a list of entities.
 #[derive(Debug)]
-pub(super) struct EntityList {
+pub(super) struct OutlineList {
     pub name: &'static str,
     /// `None`: the member is not a list. An entry is `None` if it is not an object.
     pub entries: Option<Vec<Option<ListEntry>>>,
@@ -49,7 +49,7 @@ pub(super) struct EntityList {
 pub(super) struct ListEntry {
     /// A JSON object with all members except `lists`.
     pub fields: Box<str>,
-    pub lists: Box<[EntityList]>,
+    pub lists: Box<[OutlineList]>,
 }
 
 /// Reads one document within limits that follow from the length of its text.
@@ -73,8 +73,8 @@ impl Outline {
     }
 }
 
-fn write_lists(lists: &[EntityList], out: &mut dyn io::Write) -> io::Result<()> {
-    for EntityList { name, entries } in lists {
+fn write_lists(lists: &[OutlineList], out: &mut dyn io::Write) -> io::Result<()> {
+    for OutlineList { name, entries } in lists {
         write!(out, "{name}{:?}", entries.as_ref().map(Vec::len))?;
         for entry in entries.iter().flatten().flatten() {
             out.write_all(entry.fields.as_bytes())?;
@@ -189,7 +189,7 @@ impl Part<'_> {
                         Content::Object(_) | Content::Other => None,
                     };
                     let earlier = object.lists.extract_if(.., |list| list.name == name).count();
-                    object.lists.push(EntityList { name, entries });
+                    object.lists.push(OutlineList { name, entries });
                     earlier > 0
                 }
             };

@@ -6,7 +6,7 @@ use uuid::Uuid;
 use crate::entity::check::UNKNOWN;
 use crate::entity::declarative::config_entity::{ConfigEntity, PathStep, nested_kinds};
 use crate::entity::declarative::errors::ConfigErrors;
-use crate::entity::declarative::outline::{EntityList, ListEntry, Outline};
+use crate::entity::declarative::outline::{ListEntry, Outline, OutlineList};
 use crate::entity::doc::Doc;
 use crate::entity::kind::Kind;
 use crate::entity::placeholders::{DECK_ADVICE, contains_deck_template};
@@ -70,7 +70,7 @@ pub(super) fn split(Outline { members: mut document, mut lists, warnings }: Outl
 }
 
 /// Returns the number of entities in the lists, with the nested ones.
-fn count(lists: &[EntityList]) -> usize {
+fn count(lists: &[OutlineList]) -> usize {
     let entries = lists.iter().flat_map(|list| list.entries.iter().flatten().flatten());
     entries.map(|entry| 1 + count(&entry.lists)).sum()
 }
@@ -134,11 +134,11 @@ impl SplitDocument {
     fn add_list(
         &mut self,
         kind: Kind,
-        list: EntityList,
+        list: OutlineList,
         path: &mut Vec<PathStep>,
         parent: Option<(&'static str, usize)>,
     ) {
-        let EntityList { name, entries } = list;
+        let OutlineList { name, entries } = list;
         let Some(entries) = entries else { return self.errors.put(path, name, "expected an array".into()) };
         for (at, entry) in entries.into_iter().enumerate() {
             pace::yield_point();
@@ -155,7 +155,7 @@ impl SplitDocument {
     }
 
     /// Adds an entity and the entities in its `lists`.
-    fn add_entity(&mut self, mut entity: ConfigEntity, mut lists: Vec<EntityList>, path: &mut Vec<PathStep>) {
+    fn add_entity(&mut self, mut entity: ConfigEntity, mut lists: Vec<OutlineList>, path: &mut Vec<PathStep>) {
         let (at, kind, mut input) = (self.entities.len(), entity.kind, entity.input());
         let members = input.len();
         self.take_comments(&mut input, path);

@@ -164,7 +164,7 @@ fn a_text_that_is_not_an_object_is_rejected() {
                     {error=\"failed parsing declarative configuration: expected an object\"}";
     assert_eq!(message("hello"), expected);
     assert_eq!(message("[1]"), expected);
-    assert_eq!(message(""), expected);
+    assert!(message("").contains("expected an object, but the text is empty"));
     let broken = message("services: [\n");
     assert!(broken.contains("failed parsing declarative configuration: "), "{broken}");
 }

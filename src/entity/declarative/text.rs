@@ -98,7 +98,7 @@ fn json(text: &str, reader: NewReader) -> Result<Outline, JsonProblem> {
 fn yaml(text: &str, reader: NewReader) -> Result<Outline, String> {
     let (first, rest) = first_document(text);
     if !first.lines().any(has_content) {
-        return Err("the text is empty: a configuration needs at least the line _format_version: '3.0'".to_owned());
+        return Err(format!("{NO_OBJECT}, but the text is empty: it needs at least the line _format_version: '3.0'"));
     }
     let (mut first, mut repeated_keys) = (Cow::Borrowed(first), DuplicateKeyPolicy::Error);
     let mut reparsed_bytes = 0;

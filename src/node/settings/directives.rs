@@ -55,7 +55,7 @@ const RESTRICTIONS: [(&[&str], &str); 4] = [
 
 /// A directive that stands for a setting.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Spelling {
+pub(super) struct DirectiveSetting {
     pub setting: &'static str,
     /// Whether the directive takes precedence over the setting's own name, as an inner context of nginx does.
     pub overrides: bool,
@@ -67,16 +67,16 @@ fn split(name: &str) -> Option<(&str, &str)> {
 }
 
 /// Returns the setting that a directive stands for. `supported` returns the name of a setting that has an effect.
-pub(super) fn spelling(name: &str, supported: impl Fn(&str) -> Option<&'static str>) -> Option<Spelling> {
+pub(super) fn setting(name: &str, supported: impl Fn(&str) -> Option<&'static str>) -> Option<DirectiveSetting> {
     if let Some((_, setting)) = OF_OTHER_CONTEXTS.iter().find(|(other, _)| *other == name) {
-        return Some(Spelling { setting, overrides: true });
+        return Some(DirectiveSetting { setting, overrides: true });
     }
     let (context, directive) = split(name).filter(|(context, _)| PROXY_CONTEXTS.contains(context))?;
     let renamed = RENAMED.iter().find(|(other, _)| *other == directive).map(|(_, setting)| *setting);
     let prefixes = PREFIXES.iter().filter(|prefix| !prefix.is_empty() || PLAIN_DIRECTIVES.contains(&directive));
     let setting =
         renamed.or_else(|| prefixes.into_iter().find_map(|prefix| supported(&format!("{prefix}{directive}"))))?;
-    Some(Spelling { setting, overrides: context != "http" })
+    Some(DirectiveSetting { setting, overrides: context != "http" })
 }
 
 /// Returns the directives in the order in which they apply: those of inner contexts last.

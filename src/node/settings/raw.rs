@@ -189,7 +189,8 @@ impl RawSettings {
         let read_file = |path: &str| decode(&(sources.read_file)(Path::new(path)).ok()?).ok();
         for (name, text) in directives::in_order(std::mem::take(&mut self.directive_texts)) {
             let text = stray_characters::unquoted(&text).unwrap_or(&text);
-            let Some(directives::Spelling { setting, overrides }) = directives::spelling(&name, supported) else {
+            let Some(directives::DirectiveSetting { setting, overrides }) = directives::setting(&name, supported)
+            else {
                 let typo = || match unknown_names::judge(&name, true) {
                     NameVerdict::Refuse(setting) if setting != name && text != "off" => {
                         Some(near_restriction(&format!("unknown setting '{name}'"), setting))
