@@ -6,7 +6,6 @@ mod admin_memory;
 mod backend;
 mod bad_input;
 mod browser;
-mod clients;
 mod cluster;
 mod command;
 mod compression;

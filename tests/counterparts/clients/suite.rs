@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::process::Command;
 
-use crate::clients::program::{build, module};
-use crate::clients::store_all;
+use crate::counterparts::clients::program::{build, module};
+use crate::counterparts::clients::store_all;
 use crate::process::Node;
 
 const PACKAGE: &str = "github.com/kong/go-kong/kong";

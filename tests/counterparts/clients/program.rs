@@ -1,4 +1,4 @@
-//! The Go programs in `tests/clients`, and how tests run them.
+//! The Go programs in `tests/counterparts/go`, and how tests run them.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -65,7 +65,7 @@ impl Deck {
         })
     }
 
-    /// Returns the path of a file in `tests/clients/states`.
+    /// Returns the path of a file in `tests/counterparts/go/states`.
     pub fn state(&self, name: &str) -> String {
         module().join("states").join(name).display().to_string()
     }
@@ -142,7 +142,7 @@ pub fn build(name: &str, command: &[&str], package: &str) -> Option<PathBuf> {
         Err(error) => Err(error.to_string()),
     };
     if let Err(why) = downloaded {
-        println!("skipped: Go cannot build tests/clients: {}", why.lines().next().unwrap_or_default());
+        println!("skipped: Go cannot build tests/counterparts/go: {}", why.lines().next().unwrap_or_default());
         return None;
     }
     let program = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
@@ -153,7 +153,7 @@ pub fn build(name: &str, command: &[&str], package: &str) -> Option<PathBuf> {
 
 /// Returns the folder of the Go module.
 pub fn module() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/clients")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/counterparts/go")
 }
 
 /// Returns a certificate that is not an authority, and its key, as PEM.

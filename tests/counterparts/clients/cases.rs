@@ -1,4 +1,4 @@
-//! Behaviour of the gateway that decK depends on, as state files in `tests/clients/cases`.
+//! Behaviour of the gateway that decK depends on, as state files in `tests/counterparts/go/cases`.
 //!
 //! Each file is synced in steps, separated by `---`. Comments at the beginning of a step say what to do and what to
 //! expect:
@@ -9,8 +9,8 @@
 
 use serde_json::Value;
 
-use crate::clients::program::{Changes, Deck, DeckOfNode, module};
-use crate::clients::{UNCHANGED, store_all};
+use crate::counterparts::clients::program::{Changes, Deck, DeckOfNode, module};
+use crate::counterparts::clients::{UNCHANGED, store_all};
 use crate::process::Node;
 use crate::scenario::matching::matches;
 
