@@ -6,7 +6,7 @@
 use base64::Engine;
 use base64::alphabet;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -30,7 +30,12 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'
 
 /// The decoded arguments of a query string, in their order.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct QueryArguments(Vec<(String, String)>);
+pub(crate) struct QueryArguments {
+    /// Names and values. Bytes that are not UTF-8 are replaced by U+FFFD.
+    pairs: Vec<(String, String)>,
+    /// Names of the arguments that have such bytes.
+    damaged: Vec<String>,
+}
 
 /// The query string has more than `ARGUMENTS_MAX` arguments.
 #[derive(Debug, PartialEq, Eq)]
@@ -42,17 +47,24 @@ impl QueryArguments {
         if text.split('&').count() > ARGUMENTS_MAX {
             return Err(TooManyArguments);
         }
-        Ok(Self(form_urlencoded::parse(text.as_bytes()).into_owned().collect()))
+        let decode = |text: &str| form_urlencoded::parse(text.as_bytes()).into_owned().collect::<Vec<_>>();
+        let damaged = text.split('&').filter(|argument| !is_utf8(argument)).flat_map(decode);
+        Ok(Self { pairs: decode(text), damaged: damaged.map(|(name, _)| name).collect() })
+    }
+
+    /// Whether a value of the argument is not UTF-8.
+    pub(crate) fn is_damaged(&self, name: &str) -> bool {
+        self.damaged.iter().any(|damaged| damaged == name)
     }
 
     /// Returns the first value of an argument; empty for an argument without `=`.
     pub(crate) fn first(&self, name: &str) -> Option<&str> {
-        self.0.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
+        self.pairs.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
     }
 
     /// Returns all values of an argument.
     pub(crate) fn all(&self, name: &str) -> impl Iterator<Item = &str> {
-        self.0.iter().filter(move |(key, _)| key == name).map(|(_, value)| value.as_str())
+        self.pairs.iter().filter(move |(key, _)| key == name).map(|(_, value)| value.as_str())
     }
 
     /// Whether the argument is `1`, `true`, `on` or `yes`, in any case.
@@ -79,6 +91,11 @@ impl QueryArguments {
         let bytes = OFFSETS.decode(text).map_err(|_| refuse("bad base64 encoding"))?;
         serde_json::from_slice(&bytes).map(Some).map_err(|_| refuse("bad json encoding"))
     }
+}
+
+/// Whether a part of a URL is UTF-8 after percent-decoding.
+pub(crate) fn is_utf8(encoded: &str) -> bool {
+    percent_decode_str(encoded).decode_utf8().is_ok()
 }
 
 pub(crate) fn is_on(value: &str) -> bool {

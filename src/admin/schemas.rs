@@ -5,7 +5,8 @@ use serde_json::json;
 
 use crate::admin::reply::{self, Reply};
 use crate::entity::plugin_declaration::Plugins;
-use crate::entity::write::{Intent, prepare_standalone};
+use crate::entity::rejection::Rejection;
+use crate::entity::write::{Intent, notices, prepare_standalone, supported};
 use crate::entity::{Doc, Kind, child_list, schema, vault};
 
 pub(crate) fn of_kind(name: &str, plugins: &Plugins) -> Reply {
@@ -34,13 +35,20 @@ pub(crate) fn of_vault(name: &str) -> Reply {
     reply::ok(&json!({ "fields": [{ "config": schema::of_required_record(&vault::ENVIRONMENT) }] }))
 }
 
-/// `POST /schemas/{kind}/validate`: checks an entity without storing it. References and unique keys are not checked.
+/// `POST /schemas/{kind}/validate`: checks an entity without storing it, and returns the warnings of a write. References
+/// and unique keys are not checked.
 pub(crate) fn validate(name: &str, mut doc: Doc, plugins: &Plugins, now_s: i64) -> Reply {
     let Some(kind) = Kind::named(name) else { return no_entity(name) };
     let validated = child_list::take(kind, &mut doc, false)
-        .and_then(|_| prepare_standalone(kind, doc, Intent::Insert, plugins, now_s));
+        .and_then(|_| prepare_standalone(kind, doc, Intent::Insert, plugins, now_s))
+        .and_then(|checked| supported(checked, plugins))
+        .and_then(|checked| {
+            let mut doc = checked.doc();
+            kind.rewrite.map_or(Ok(()), |rewrite| rewrite(&mut doc, None)).map_err(Rejection::Schema)?;
+            Ok(notices(kind, &doc, plugins))
+        });
     match validated {
-        Ok(_) => reply::message(StatusCode::OK, "schema validation successful"),
+        Ok(notices) => reply::with_notices(reply::message(StatusCode::OK, "schema validation successful"), &notices),
         Err(rejection) => reply::rejected(&rejection),
     }
 }

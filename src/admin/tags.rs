@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use crate::admin::entities::{AdminRequest, list};
-use crate::admin::query::{encode_offset, link};
+use crate::admin::query::{encode_offset, is_utf8, link};
 use crate::admin::reply::{self, Reply};
 use crate::entity::rejection::Rejection;
 use crate::entity::violations::Violations;
@@ -42,6 +42,10 @@ pub(crate) fn refuse_write() -> Reply {
 /// Returns the size of the requested page and the row after which it begins, `None` for the first page.
 fn position_and_size(tag: Option<&str>, request: &AdminRequest<'_>) -> Result<(usize, Option<Row>), Rejection> {
     if let Some(tag) = tag {
+        if !is_utf8(request.path) {
+            let message = format!("invalid tag '{tag}': expected printable ascii or valid utf-8 sequences");
+            return Err(Rejection::InvalidKey { field: "tag", message });
+        }
         check_tag(tag)?;
     }
     let size = request.query.size()?;

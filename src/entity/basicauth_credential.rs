@@ -6,12 +6,14 @@
 
 use aws_lc_rs::digest::{self, Digest};
 
-use crate::entity::declare::{Declaration, Field, OnDelete};
+use crate::entity::declare::{Declaration, DocumentRule, Field, OnDelete, Violation};
 use crate::entity::doc::{Doc, Reference};
 use crate::entity::fields::{CREATED_AT, ID, TAGS};
 use crate::entity::rules::value_at;
 use crate::entity::violations::Violations;
 use crate::entity::x509::hex;
+
+const INCOMPLETE: &str = "all or none of these fields must be set: 'password', 'consumer.id'";
 
 pub static DECLARATION: Declaration = Declaration {
     name: "basicauth_credentials",
@@ -27,6 +29,7 @@ pub static DECLARATION: Declaration = Declaration {
         Field::string("password").required(),
         TAGS,
     ],
+    rules: &[DocumentRule::Custom { name: "", fields: &["password"], check: check_consumer }],
     cache_key: &["username"],
     rewrite: Some(require_consumer),
     hash_secrets: Some(|doc, is_new| {
@@ -60,6 +63,12 @@ pub fn password_digest(password: &[u8], consumer_id: &str) -> Digest {
     digest.finish()
 }
 
+/// Reports a password that cannot be hashed, because the consumer is missing.
+fn check_consumer(doc: &Doc) -> Vec<Violation> {
+    let is_missing = value_at(doc, "consumer.id").is_null();
+    is_missing.then(|| Violation::Entity(INCOMPLETE.to_owned())).into_iter().collect()
+}
+
 /// Rejects an update with a new password but no consumer, or with another consumer but no new password.
 fn require_consumer(sent: &mut Doc, stored: Option<&Doc>) -> Result<(), Violations> {
     let Some(stored) = stored else { return Ok(()) };
@@ -70,8 +79,7 @@ fn require_consumer(sent: &mut Doc, stored: Option<&Doc>) -> Result<(), Violatio
         (true, false) => consumer != value_at(stored, "consumer.id"),
     };
     if is_incomplete {
-        let text = "all or none of these fields must be set: 'password', 'consumer.id'".to_owned();
-        return Err(Violations { entity: vec![text], fields: Doc::new() });
+        return Err(Violations { entity: vec![INCOMPLETE.to_owned()], fields: Doc::new() });
     }
     Ok(())
 }

@@ -339,7 +339,7 @@ impl KindTable {
 /// Returns the unique keys of a document: the text of each key, which is unique within the kind, and the members that
 /// form it.
 ///
-/// The key of the fields that are unique together comes first, because Kong reports a conflict about this key first.
+/// The keys are in the order in which their first fields are declared, because Kong reports conflicts in this order.
 pub fn unique_keys(kind: Kind, doc: &Doc) -> Vec<(String, Doc)> {
     let mut keys = Vec::new();
     if !kind.unique_together.is_empty() {
@@ -358,6 +358,10 @@ pub fn unique_keys(kind: Kind, doc: &Doc) -> Vec<(String, Doc)> {
         };
         keys.push((text, Doc::from_iter([(field.name.to_owned(), member(doc, field.name))])));
     }
+    keys.sort_by_key(|(_, members)| {
+        let first = members.keys().next().map(String::as_str);
+        kind.fields.iter().position(|field| Some(field.name) == first)
+    });
     keys
 }
 

@@ -28,12 +28,12 @@ pub struct RequestedChildren {
 }
 
 /// Removes the members that list children from a client's input and returns them. `replacing` is true for a PUT, for
-/// which an absent member is an empty list.
+/// which an absent member is an empty list. Null is always an empty list.
 pub fn take(kind: Kind, input: &mut Doc, replacing: bool) -> Result<Vec<RequestedChildren>, Rejection> {
     let mut requested = Vec::new();
     for list in kind.declaration().child_lists {
         let keys = match input.remove(list.field) {
-            None | Some(Value::Null) if !replacing => continue,
+            None if !replacing => continue,
             None | Some(Value::Null) => Vec::new(),
             Some(Value::Array(keys)) => keys,
             Some(Value::Object(doc)) if doc.is_empty() => Vec::new(),

@@ -437,7 +437,7 @@ pub enum Replacement {
 ///
 /// Paths are dotted and relative to the document or record that declares the rule: `config.redis.host` for a plugin,
 /// `ip` for an element of a route's `sources`. A rule is skipped while one of its fields has an error, except
-/// `AtLeastOneOf`, `OnlyOneOf` and `ConditionalAtLeastOneOf`, which always run.
+/// `AtLeastOneOf`, `OnlyOneOf`, `ConditionalAtLeastOneOf` and `Conditional`.
 #[derive(Debug)]
 pub enum DocumentRule {
     AtLeastOneOf(&'static [&'static str]),

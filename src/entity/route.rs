@@ -14,6 +14,7 @@ use crate::entity::fields::{CREATED_AT, ID, NAME, PROTOCOL, TAGS, UPDATED_AT};
 use crate::entity::format;
 use crate::entity::older_path;
 use crate::entity::rules;
+use crate::entity::violations::Violations;
 
 /// The declaration for the router flavors without expressions.
 pub static DECLARATION: Declaration = Declaration { extended: Some(&EXTENDED), ..ORDINARY };
@@ -68,6 +69,7 @@ const ORDINARY: Declaration = Declaration {
     variants: Variants::BySet { field: "protocols", variants: &[HTTP, STREAM, GRPC] },
     from_older_format: Some(convert_paths),
     notices: Some(notices),
+    rewrite: Some(refuse_headers_without_values),
     ..Declaration::EMPTY
 };
 
@@ -225,6 +227,17 @@ fn check_header_patterns(route: &Doc) -> Vec<Violation> {
         Some(Violation::Entity(format!("Router Expression failed validation: invalid regex: '{pattern}': {error}")))
     });
     errors.collect()
+}
+
+/// Refuses a header with an empty list of values. Not a rule, because stored routes may have such a header.
+fn refuse_headers_without_values(sent: &mut Doc, _: Option<&Doc>) -> Result<(), Violations> {
+    let mut headers = rules::value_at(sent, "headers").as_object().into_iter().flatten();
+    let Some((name, _)) = headers.find(|(_, values)| values.as_array().is_some_and(Vec::is_empty)) else {
+        return Ok(());
+    };
+    let text =
+        format!("Router Expression failed validation: header '{name}' has no values: add one, or remove the header");
+    Err(Violations { entity: vec![text], fields: Doc::new() })
 }
 
 /// The field that routes have only in the router flavor `expressions`.

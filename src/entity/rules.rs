@@ -1,8 +1,9 @@
 //! Evaluation of rules over several fields (`DocumentRule`).
 //!
 //! As in Kong, a rule is skipped while one of its fields has an error, so that one mistake is reported once. The rules
-//! `AtLeastOneOf`, `OnlyOneOf` and `ConditionalAtLeastOneOf` always run. A rule is also skipped when the value of a
-//! field is a vault reference, because the actual value is not available.
+//! `AtLeastOneOf`, `OnlyOneOf` and `ConditionalAtLeastOneOf` run nevertheless, and a `Conditional` rule whose condition
+//! holds is violated by an invalid value. A rule is also skipped when the value of a field is a vault reference, because
+//! the actual value is not available.
 
 use serde_json::Value;
 
@@ -14,17 +15,25 @@ use crate::entity::violations::Violations;
 /// Adds the violations of `rules` by `doc` to `violations`. `updating` is true for a PATCH, which changes one error
 /// text.
 pub fn run(rules: &[DocumentRule], doc: &Doc, updating: bool, violations: &mut Violations) {
+    let invalid_fields = violations.fields.clone();
     for rule in rules {
         let paths = fields_of(rule);
         if paths.iter().any(|path| is_vault_reference(value_at(doc, path))) {
             continue;
         }
-        if always_runs(rule) || !paths.iter().any(|path| has_error(&violations.fields, path)) {
-            for violation in evaluate(rule, doc, updating) {
-                match violation {
-                    Violation::Entity(text) => violations.entity.push(text),
-                    Violation::Field(path, text) => add(&mut violations.fields, path, text),
-                }
+        // An update that replaces a record by another type of value has none of the record's fields.
+        if updating && !paths.is_empty() && paths.iter().all(|path| is_in_invalid_record(&invalid_fields, path)) {
+            continue;
+        }
+        let found = if always_runs(rule) || !paths.iter().any(|path| has_error(&violations.fields, path)) {
+            evaluate(rule, doc, updating)
+        } else {
+            violation_by_invalid_field(rule, doc, &invalid_fields).into_iter().collect()
+        };
+        for violation in found {
+            match violation {
+                Violation::Entity(text) => violations.entity.push(text),
+                Violation::Field(path, text) => add(&mut violations.fields, path, text),
             }
         }
     }
@@ -98,11 +107,7 @@ fn evaluate(rule: &DocumentRule, doc: &Doc, updating: bool) -> Vec<Violation> {
                 return Vec::new();
             }
             let Err(text) = check::matches(then, value_at(doc, then_field)) else { return Vec::new() };
-            let entity = message.map_or_else(
-                || format!("failed conditional validation given value of field '{if_field}'"),
-                str::to_owned,
-            );
-            vec![Violation::Entity(entity), Violation::Field(then_field, text)]
+            vec![failed_condition(if_field, message), Violation::Field(then_field, text)]
         }
         DocumentRule::ConditionalAtLeastOneOf { if_field, values, then, message } => {
             let applies = value_at(doc, if_field).as_str().is_some_and(|value| values.contains(&value));
@@ -113,6 +118,18 @@ fn evaluate(rule: &DocumentRule, doc: &Doc, updating: bool) -> Vec<Violation> {
         }
         DocumentRule::Custom { check, .. } => check(doc),
     }
+}
+
+/// Returns the violation of a `Conditional` rule whose condition holds, and whose dependent field is in `invalid_fields`.
+fn violation_by_invalid_field(rule: &DocumentRule, doc: &Doc, invalid_fields: &Doc) -> Option<Violation> {
+    let DocumentRule::Conditional { if_field, ref matches, then_field, message, .. } = *rule else { return None };
+    let applies = !has_error(invalid_fields, if_field) && check::matches(matches, value_at(doc, if_field)).is_ok();
+    (applies && has_error(invalid_fields, then_field)).then(|| failed_condition(if_field, message))
+}
+
+fn failed_condition(if_field: &str, message: Option<&str>) -> Violation {
+    let standard = || format!("failed conditional validation given value of field '{if_field}'");
+    Violation::Entity(message.map_or_else(standard, str::to_owned))
 }
 
 fn quoted(paths: &[&str]) -> String {
@@ -133,6 +150,11 @@ fn add(fields: &mut Doc, path: &str, text: String) {
             }
         }
     }
+}
+
+/// Whether the record that contains the field at a dotted path is invalid as a whole.
+fn is_in_invalid_record(fields: &Doc, path: &str) -> bool {
+    path.rsplit_once('.').is_some_and(|(record, _)| value_at(fields, record).is_string())
 }
 
 /// Whether the field at a dotted path, or a record around it, has an error.
@@ -225,7 +247,16 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_condition_reports_entity_and_field_unless_a_field_has_an_error() {
+    fn an_update_skips_only_the_rules_about_an_invalid_record() {
+        let (doc, invalid) = (|| json!({"c": "x"}), || json!({"c": "expected a record"}));
+        assert_eq!(violations(DocumentRule::AtLeastOneOf(&["c.a", "c.b"]), doc(), true, invalid()), invalid());
+        let without_fields =
+            DocumentRule::Custom { name: "", fields: &[], check: |_| vec![Violation::Entity("no".into())] };
+        assert_eq!(violations(without_fields, doc(), true, json!({})), json!({"@entity": ["no"]}));
+    }
+
+    #[test]
+    fn a_failed_condition_reports_entity_and_field_unless_the_condition_has_an_error() {
         let rule =
             || DocumentRule::when("config.policy", FieldMatch::Eq("redis"), "config.redis.host", FieldMatch::Required);
         let doc = || json!({"config": {"policy": "redis", "redis": {"host": null}}});
@@ -236,11 +267,14 @@ mod tests {
                 "@entity": ["failed conditional validation given value of field 'config.policy'"],
             })
         );
-        for fields in [
-            json!({"config": "bad"}),
-            json!({"config": {"redis": {"host": "bad"}}}),
-            json!({"config": {"policy": "bad"}}),
-        ] {
+        assert_eq!(
+            violations(rule(), doc(), false, json!({"config": {"redis": {"host": "bad"}}})),
+            json!({
+                "config": {"redis": {"host": "bad"}},
+                "@entity": ["failed conditional validation given value of field 'config.policy'"],
+            })
+        );
+        for fields in [json!({"config": "bad"}), json!({"config": {"policy": "bad"}})] {
             assert_eq!(violations(rule(), doc(), false, fields.clone()), fields);
         }
         let rule =

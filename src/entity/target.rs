@@ -48,7 +48,7 @@ fn normalise_address(sent: &mut Doc, stored: Option<&Doc>) -> Result<(), Violati
     let Some(Value::String(target)) = sent.get_mut("target") else { return Ok(()) };
     match normalised(target) {
         Some(address) => *target = address,
-        None if target.is_empty() => {}
+        None if target.is_empty() && stored.is_some() => {}
         None => {
             let value = if stored.is_some() { format!(" ('{target}')") } else { String::new() };
             let text = format!("Invalid target{value}; not a valid hostname or ip address");

@@ -221,6 +221,10 @@ fn coerce(effective: &EffectiveField, value: &mut Value, stored: Option<&Value>,
             Ok(())
         }
         FieldType::Map { keys, values } => {
+            // As in Kong, a list is a map whose keys are the numbers from 1.
+            if value.as_array().is_some_and(|list| !list.is_empty()) {
+                validate_value(keys, &mut Value::from(1), updating)?;
+            }
             validate_map(keys, values, as_object_mut(value).ok_or("expected a map")?, updating)
         }
         FieldType::Record(record) => {

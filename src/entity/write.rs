@@ -189,9 +189,10 @@ fn validate_input(
     }
     if let Some(rewrite) = kind.rewrite
         && let Err(violations) = rewrite(&mut input, stored)
-        && !is_document
+        && draft.is_some()
+        && !is_copy
     {
-        // In a document, the checks of the fields report the value, as in Kong.
+        // Except in a write of the Admin API, the checks of the fields report the value, as in Kong.
         return Err(Rejection::Schema(violations));
     }
     set_id(&mut input, intent);

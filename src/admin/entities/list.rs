@@ -30,10 +30,7 @@ impl PageRequest {
     pub(crate) fn parse(kind: Kind, query: &QueryArguments) -> Result<Self, Rejection> {
         let size = query.size()?;
         let after = query.offset::<[Uuid; 1]>()?.map(|[id]| id);
-        let tags = match tag_field(kind) {
-            Some(field) => query.first("tags").map(|text| parse_tags(text, field)).transpose()?,
-            None => None,
-        };
+        let tags = tag_filter(kind, query)?;
         let text = |name| query.first(name).map(str::to_owned);
         Ok(Self { after, size, tags, tags_text: text("tags"), size_text: text("size") })
     }
@@ -58,9 +55,7 @@ pub(crate) fn next_of_children(path: &str, last: Option<Uuid>) -> Option<NextPag
 
 /// Returns the size of the requested page and the position of its first entity, for lists whose offset is a number.
 pub(crate) fn numbered_page(kind: Kind, query: &QueryArguments) -> Result<(usize, usize), Rejection> {
-    if let Some((field, text)) = tag_field(kind).zip(query.first("tags")) {
-        parse_tags(text, field)?;
-    }
+    tag_filter(kind, query)?;
     let Some(text) = query.first("offset") else { return Ok((query.size()?, 0)) };
     let invalid = |_| Rejection::InvalidOffset { offset: text.to_owned(), why: "expected a number".to_owned() };
     Ok((query.size()?, text.parse().map_err(invalid)?))
@@ -86,6 +81,15 @@ pub(crate) fn tag_field(kind: Kind) -> Option<&'static Field> {
         FieldType::Set(element) | FieldType::Array(element) => Some(element),
         _ => None,
     }
+}
+
+/// Returns the filter in the argument `tags`. `None` if there is none, or if the kind has no tags.
+fn tag_filter(kind: Kind, query: &QueryArguments) -> Result<Option<TagFilter>, Rejection> {
+    let Some((field, text)) = tag_field(kind).zip(query.first("tags")) else { return Ok(None) };
+    if query.is_damaged("tags") {
+        return Err(Rejection::InvalidOptions(vec![("tags", "invalid filter syntax: expected UTF-8".to_owned())]));
+    }
+    parse_tags(text, field).map(Some)
 }
 
 /// Parses a tag filter: `a,b` selects entities with all of the tags, `a/b` those with any of them.

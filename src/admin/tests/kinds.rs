@@ -4,7 +4,9 @@
 use serde_json::{Value, json};
 
 use crate::admin::tests::AdminTestNode;
+use crate::entity::plugin_declaration::UnsupportedPlugins;
 use crate::entity::x509::test_keys::{CA_CERTIFICATE, CA_KEY, EC_CERTIFICATE, EC_KEY};
+use crate::plugin::bundled;
 
 const ID: &str = "11111111-2222-4333-8444-555555555555";
 
@@ -232,4 +234,59 @@ async fn schemas_of_vaults_and_filters_are_answered() {
     node.call("GET /schemas/filters/f", Value::Null).await.check(404, json!({ "message": "Filter 'f' not found" }));
     node.call("GET /filter-chains", Value::Null).await.check(200, json!({ "data": [], "next": null }));
     node.call("POST /filter-chains", json!({ "filters": [] })).await.check(400, json!({ "code": 2 }));
+}
+
+#[tokio::test]
+async fn a_key_that_repeats_name_and_kid_conflicts_by_its_name() {
+    let node = AdminTestNode::new();
+    let key = |name: &str| json!({ "name": name, "kid": "k1", "pem": { "private_key": EC_KEY } });
+    node.create("/keys", key("a")).await;
+    let taken = |key: &str| json!({ "message": format!("UNIQUE violation detected on '{key}'") });
+    node.call("POST /keys", key("a")).await.check(409, taken(r#"{name="a"}"#));
+    node.call("POST /keys", key("b")).await.check(409, taken(r#"{kid="k1",set=null}"#));
+
+    let plugin = json!({ "name": "cors", "instance_name": "a" });
+    node.create("/plugins", plugin.clone()).await;
+    node.call("POST /plugins", plugin).await.check(409, json!({ "fields": { "name": "cors" } }));
+}
+
+#[tokio::test]
+async fn validation_names_an_invalid_target_and_a_write_does_not() {
+    let node = AdminTestNode::new();
+    let upstream = node.create("/upstreams", json!({ "name": "u" })).await;
+    let target = json!({ "target": "123", "upstream": { "id": upstream } });
+    let invalid = |text: &str| json!({ "fields": { "target": format!("{text}; not a valid hostname or ip address") } });
+    node.call("POST /schemas/targets/validate", target.clone()).await.check(400, invalid("Invalid target ('123')"));
+    node.call("POST /upstreams/u/targets", target).await.check(400, invalid("Invalid target"));
+}
+
+#[tokio::test]
+async fn validation_has_the_refusals_and_warnings_of_a_write() {
+    let unsupported = json!({ "name": "grpc-web" });
+    for (policy, kind, entity, is_valid, has_warning) in [
+        (UnsupportedPlugins::Refuse, "plugins", unsupported.clone(), false, false),
+        (UnsupportedPlugins::Refuse, "plugins", json!({ "name": "grpc-gateway" }), false, false),
+        (UnsupportedPlugins::Refuse, "plugins", json!({ "name": "grpc-web", "enabled": false }), true, false),
+        (UnsupportedPlugins::Store, "plugins", unsupported, true, true),
+        (UnsupportedPlugins::Refuse, "upstreams", json!({ "name": "u", "tags": ["slow-start:x"] }), true, true),
+        (UnsupportedPlugins::Refuse, "routes", json!({ "headers": { "x-v": [] } }), false, false),
+    ] {
+        let node = AdminTestNode::with_plugins(false, bundled::declarations().with_policy(policy), |_| {});
+        let validated = node.call(&format!("POST /schemas/{kind}/validate"), entity.clone()).await;
+        let written = node.call(&format!("POST /{kind}"), entity.clone()).await;
+        assert_eq!((validated.status, written.status), if is_valid { (200, 201) } else { (400, 400) }, "{entity}");
+        assert!(is_valid || validated.json() == written.json(), "{entity}: {}", validated.json());
+        assert!(validated.headers.get_all("warning") == written.headers.get_all("warning"), "{entity}");
+        assert_eq!(validated.header("warning").is_some(), has_warning, "{entity}");
+    }
+}
+
+#[tokio::test]
+async fn a_name_that_is_not_utf8_is_not_stored_as_another_name() {
+    let node = AdminTestNode::new();
+    assert_eq!(node.call("PUT /consumers/zo%EB", json!({})).await.status, 400);
+    let replacement = json!({ "username": "zo\u{fffd}", "tags": ["\u{fffd}"] });
+    node.call("PUT /consumers/zo%EF%BF%BD", replacement.clone()).await.check(200, replacement.clone());
+    node.call("GET /consumers?tags=%EF%BF%BD", Value::Null).await.check(200, json!({ "data": [replacement] }));
+    node.call("GET /consumers?tags=%EB", Value::Null).await.check(400, json!({ "code": 11 }));
 }

@@ -4,6 +4,7 @@
 use serde_json::{Value, json};
 use uuid::Uuid;
 
+use crate::entity::check::UNKNOWN;
 use crate::entity::declarative::config_entity::{ConfigEntity, PathStep};
 use crate::entity::declarative::places::Places;
 use crate::entity::declarative::report;
@@ -22,10 +23,22 @@ pub struct ConfigErrors {
     count: usize,
     /// Errors about the structure of the document, in a tree with the document's structure.
     structure: Box<Doc>,
-    /// All errors, in a tree with the document's structure.
+    /// All errors but `duplicates`, in a tree with the document's structure.
     fields: Box<Doc>,
     /// Errors about entities, by entity.
     flattened: Vec<FlattenedErrors>,
+    /// Errors that are not in `fields`, because responses and reports have them at different positions.
+    duplicates: Vec<NestedDuplicate>,
+}
+
+/// An error about a nested entity whose id or key is taken.
+#[derive(Debug)]
+struct NestedDuplicate {
+    /// The position in the document, for reports.
+    written: Vec<PathStep>,
+    /// The position among all entities of the kind, for responses, as in Kong.
+    flat: [PathStep; 2],
+    text: String,
 }
 
 /// An error about an entity. The variant determines the position in the tree of errors, which is the same as in Kong.
@@ -59,7 +72,7 @@ impl ConfigErrors {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.fields.is_empty()
+        self.fields.is_empty() && self.duplicates.is_empty()
     }
 
     /// Whether further errors are ignored.
@@ -70,11 +83,11 @@ impl ConfigErrors {
     /// Returns the body of the response to `POST /config`. If `flatten` is true, the errors about entities are in the
     /// list `flattened_errors` instead of the tree.
     pub fn body(&self, flatten: bool) -> Value {
-        let fields: &Doc = if flatten { &self.structure } else { &self.fields };
+        let fields = if flatten { Doc::clone(&self.structure) } else { self.tree(|duplicate| &duplicate.flat) };
         let mut body = json!({
             "code": 14,
             "name": "invalid declarative configuration",
-            "message": message(fields),
+            "message": message(&fields),
             "fields": fields,
         });
         if flatten {
@@ -86,7 +99,7 @@ impl ConfigErrors {
 
     /// Returns all errors on one line: `declarative config is invalid: {…}`.
     pub fn message(&self) -> String {
-        message(&self.fields)
+        message(&self.tree(|duplicate| &duplicate.flat))
     }
 
     /// Returns an indented report:
@@ -101,11 +114,19 @@ impl ConfigErrors {
 
     /// Like `report`, with the names and lines of the invalid entities in `file`.
     pub(crate) fn report_on(&self, file: &[u8]) -> String {
-        self.report_with(&Places::find(&saved_text::read(file).unwrap_or_default(), &self.fields))
+        let tree = self.tree(|duplicate| &duplicate.written);
+        self.report_with(&Places::find(&saved_text::read(file).unwrap_or_default(), &tree))
+    }
+
+    /// Returns the tree of all errors, with each of `duplicates` at the position that `path` selects.
+    fn tree(&self, path: fn(&NestedDuplicate) -> &[PathStep]) -> Doc {
+        let mut tree = Doc::clone(&self.fields);
+        self.duplicates.iter().for_each(|duplicate| add_at(&mut tree, path(duplicate), duplicate.text.as_str().into()));
+        tree
     }
 
     fn report_with(&self, places: &Places) -> String {
-        let mut out = report::report(&self.fields, places);
+        let mut out = report::report(&self.tree(|duplicate| &duplicate.written), places);
         if self.is_full() {
             out.push_str("only the first errors are listed\n");
         }
@@ -133,15 +154,26 @@ impl ConfigErrors {
     pub(super) fn add(&mut self, entities: &[ConfigEntity], at: usize, error: EntityError) {
         let Some(entity) = entities.get(at).filter(|_| !self.is_full()) else { return };
         let mut errors = Vec::new();
+        let is_between_entities = !matches!(error, EntityError::Fields(_));
         match error {
             EntityError::Fields(mut tree) => {
                 truncate(&mut tree, &mut (ERRORS_MAX - self.count));
                 flatten(&tree, String::new(), &mut errors);
+                // A misspelt name is often the cause of the other errors.
+                errors.sort_by_key(|error| error["message"] != UNKNOWN);
                 add_at(&mut self.fields, &entity.path(entities), tree);
             }
             EntityError::WholeEntity(text) => {
                 errors.push(about_entity(&text));
-                add_at(&mut self.fields, &entity.path(entities), text.into());
+                let written = entity.path(entities);
+                match entity.parent {
+                    None => add_at(&mut self.fields, &written, text.into()),
+                    Some(_) => self.duplicates.push(NestedDuplicate {
+                        written,
+                        flat: flat_path(entities, at, entity.kind),
+                        text,
+                    }),
+                }
             }
             EntityError::UnderName(text) => {
                 errors.push(about_entity(&text));
@@ -160,6 +192,9 @@ impl ConfigErrors {
         }
         self.count += errors.len();
         self.add_flattened(entities, at, entity, errors);
+        if is_between_entities && let Some(flat) = self.flattened.last_mut() {
+            flat.value["entity"]["id"] = json!(entity.id);
+        }
     }
 
     /// Adds an error under the entity's name or `id`, as Kong does, or at its position when it has neither. `error`
@@ -171,7 +206,9 @@ impl ConfigErrors {
         error: impl FnOnce(Option<Value>) -> Value,
     ) {
         let input = entity.input();
-        match entity.key.as_deref().or(input.get("id").and_then(Value::as_str)) {
+        let has_natural_id = entity.kind.endpoint_key.is_none() && !entity.kind.cache_key.is_empty();
+        let derived = has_natural_id.then(|| entity.id.to_string());
+        match entity.key.as_deref().or(input.get("id").and_then(Value::as_str)).or(derived.as_deref()) {
             Some(name) => {
                 let list = self.fields.entry(entity.kind.name).or_insert_with(|| json!({}));
                 if !list.is_object() {
@@ -228,6 +265,12 @@ impl EntityError {
             other => Self::from_validation(other),
         }
     }
+}
+
+/// Returns the position of the entity with the index `at` among all entities of its kind. They are sorted by kind.
+fn flat_path(entities: &[ConfigEntity], at: usize, kind: Kind) -> [PathStep; 2] {
+    let first = entities.get(..at).unwrap_or_default().partition_point(|other| other.kind != kind);
+    [PathStep::Member(kind.declaration().name), PathStep::Index(at - first)]
 }
 
 pub(super) fn dangling_reference(field: &str, value: &str, kind: &str) -> String {
