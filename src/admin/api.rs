@@ -29,7 +29,7 @@ use crate::admin::kind_endpoints::{self, EndpointContext};
 use crate::admin::limits;
 use crate::admin::metrics;
 use crate::admin::proxy_cache;
-use crate::admin::query::QueryArguments;
+use crate::admin::query::{self, QueryArguments};
 use crate::admin::reply::{self, Reply};
 use crate::admin::schemas;
 use crate::admin::service::{self, AdminHeaderOptions, AdminService, ClientIp};
@@ -96,6 +96,9 @@ impl AdminService for AdminApi {
             head.method = Method::GET;
         }
         let is_write = head.method != Method::GET;
+        if head.method == Method::PUT && !query::is_utf8(&path) {
+            return reply::bad_request(&format!("the path {path} is not UTF-8: percent-encode the name as UTF-8"));
+        }
         let Ok(query) = QueryArguments::parse(head.uri.query()) else {
             return reply::bad_request("Too many arguments");
         };
@@ -128,6 +131,8 @@ impl AdminService for AdminApi {
                     let request = AdminRequest { method: head.method, path: &path, query, body };
                     if is_write && kind_endpoints::writes_entities(endpoint) {
                         self.write(endpoint, request, &conditions, is_dry_run).await
+                    } else if *endpoint == AdminEndpoint::LeaveCluster {
+                        cluster::leave(&self.handles, &head.headers, &request.body.into_doc())
                     } else {
                         self.read(endpoint, request, &conditions).await
                     }
@@ -223,7 +228,6 @@ impl AdminApi {
             AdminEndpoint::Audit => audit::show(&self.handles, &request.query).await,
             AdminEndpoint::Explain => explain::explain(&self.handles, &request.query).await,
             AdminEndpoint::Conflicts => cluster::conflicts(&self.handles).await,
-            AdminEndpoint::LeaveCluster => cluster::leave(&self.handles, &request.body.into_doc()),
             AdminEndpoint::ResponseCache => proxy_cache::clear(&self.handles, now_s()).await,
             AdminEndpoint::StoredResponse { plugin, key } => {
                 proxy_cache::entry(&self.handles, (plugin.as_deref(), key), &request.method, now_s()).await

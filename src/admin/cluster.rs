@@ -4,10 +4,11 @@
 
 use std::collections::BTreeMap;
 
-use http::{HeaderName, HeaderValue, StatusCode};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
+use crate::admin::cross_site;
 use crate::admin::entities::AdminRequest;
 use crate::admin::handles::AdminHandles;
 use crate::admin::info::uuid_of_node;
@@ -69,19 +70,23 @@ pub(crate) async fn conflicts(handles: &AdminHandles) -> Reply {
 
 /// `POST /cluster/leave`: the node drains, leaves the cluster and exits. Repeated requests have no further effect.
 ///
-/// The JSON field `node_id` in `body` must be the node's id, or the UUID that `GET /` shows. This prevents a request
-/// that reaches the wrong node from stopping it.
-pub(crate) fn leave(handles: &AdminHandles, body: &Doc) -> Reply {
+/// A body must have the member `node_id` with the node's id, or with the UUID that `GET /` shows. This prevents a request
+/// that reaches the wrong node from stopping it. A browser must send this body.
+pub(crate) fn leave(handles: &AdminHandles, headers: &HeaderMap, body: &Doc) -> Reply {
     let own_id = handles.cluster.view().me;
-    let Some(node_id) = body.get("node_id").and_then(Value::as_str) else {
-        return reply::bad_request(
-            "cannot leave the cluster: node_id is missing: send {\"node_id\": \"…\"} with the id of this node",
-        );
-    };
-    if node_id != own_id && !node_id.eq_ignore_ascii_case(&uuid_of_node(&own_id).to_string()) {
-        let text =
-            format!("cannot leave the cluster: node_id {node_id} is not this node: send the request to that node");
-        return reply::bad_request(&text);
+    match body.get("node_id").and_then(Value::as_str) {
+        None if body.is_empty() && !cross_site::is_from_browser(headers) => {}
+        None => {
+            return reply::bad_request(
+                "cannot leave the cluster: node_id is missing: send {\"node_id\": \"…\"} with the id of this node",
+            );
+        }
+        Some(node_id) if node_id == own_id || node_id.eq_ignore_ascii_case(&uuid_of_node(&own_id).to_string()) => {}
+        Some(node_id) => {
+            let text =
+                format!("cannot leave the cluster: node_id {node_id} is not this node: send the request to that node");
+            return reply::bad_request(&text);
+        }
     }
     tracing::info!("leaving the cluster: requested by POST /cluster/leave");
     handles.leave.cancel();

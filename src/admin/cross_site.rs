@@ -100,6 +100,11 @@ pub fn web_origin(url: &str) -> Option<String> {
     (is_valid(&scheme) && is_valid(authority)).then(|| format!("{scheme}://{authority}"))
 }
 
+/// Whether a write comes from a browser, whatever the page is.
+pub(crate) fn is_from_browser(headers: &HeaderMap) -> bool {
+    headers.contains_key(ORIGIN) || headers.contains_key(SEC_FETCH_SITE)
+}
+
 /// Whether a request without `Origin` comes from a program, from a page of this Admin API, or from an address that a
 /// person typed.
 fn is_sent_by_own_page(headers: &HeaderMap) -> bool {

@@ -327,7 +327,7 @@ async fn kongs_clustering_endpoints_show_the_members_of_a_mesh() {
 }
 
 #[tokio::test]
-async fn leaving_requires_the_token_and_the_id_of_the_node() {
+async fn leaving_requires_the_token_and_refuses_the_id_of_another_node() {
     let node = AdminTestNode::with(false, |options| options.token = Some("secret".to_owned()));
     let leave = async |token: &str, media: &str, body: &'static str| {
         let request = request("POST /cluster/leave").header("kong-admin-token", token).header("content-type", media);
@@ -335,15 +335,33 @@ async fn leaving_requires_the_token_and_the_id_of_the_node() {
     };
     let (json, form) = ("application/json", "application/x-www-form-urlencoded");
     assert_eq!(leave("wrong", json, r#"{"node_id":"node-1"}"#).await, 401);
-    for body in ["{}", r#"{"node_id":"node-2"}"#, r#"{"node_id":null}"#, r#"{"node_id":""}"#] {
+    for body in [r#"{"node":"node-2"}"#, r#"{"node_id":"node-2"}"#, r#"{"node_id":null}"#, r#"{"node_id":""}"#] {
         assert_eq!(leave("secret", json, body).await, 400, "{body}");
     }
-    assert_eq!(leave("secret", form, "").await, 400);
     assert!(!node.handles.leave.is_cancelled());
     assert_eq!(leave("secret", json, r#"{"node_id":"node-1"}"#).await, 202);
     assert!(node.handles.leave.is_cancelled());
     assert_eq!(leave("secret", form, "node_id=node-1").await, 202);
     assert_eq!(node.call_status("POST /cluster/leave", "").await.status, 404);
+}
+
+#[tokio::test]
+async fn only_browsers_need_a_body_to_leave() {
+    for (headers, body, status) in [
+        (&[][..], "", 202),
+        (&[("content-type", "application/x-www-form-urlencoded")], "", 202),
+        (&[("content-type", "application/json")], "{}", 202),
+        // The function `fetch` of Node.js sends this header.
+        (&[("sec-fetch-mode", "cors")], "", 202),
+        (&[("host", "localhost:8001"), ("origin", "http://localhost:8001")], "", 400),
+        (&[("sec-fetch-site", "same-origin")], "", 400),
+    ] {
+        let node = AdminTestNode::new();
+        let head =
+            headers.iter().fold(request("POST /cluster/leave"), |head, (name, value)| head.header(*name, *value));
+        assert_eq!(node.send(head.body(Bytes::from(body)).unwrap()).await.status, status, "{headers:?}");
+        assert_eq!(node.handles.leave.is_cancelled(), status == 202, "{headers:?}");
+    }
 }
 
 #[tokio::test]
