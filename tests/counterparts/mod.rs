@@ -3,6 +3,7 @@
 //! `tests/run.sh` installs the programs, and the Python packages in `requirements.txt`. The tests are part of the test
 //! program `node`, whose harness they use.
 
+pub mod chromium;
 mod clients;
 mod ldap;
 mod otlp;

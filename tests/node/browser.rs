@@ -1,10 +1,7 @@
-//! Web pages of other sites cannot use the Admin API. Tested with raw requests, and with Chromium if it is installed.
+//! Web pages of other sites cannot use the Admin API. Tested with raw requests, and with Chromium.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
-use std::os::unix::fs::MetadataExt;
-use std::path::PathBuf;
-use std::process::{Command, Stdio};
 use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
@@ -12,6 +9,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::backend::{Backend, read_head};
+use crate::counterparts::chromium::Chromium;
 use crate::process::{Node, free_address};
 use crate::scenario::client::{Client, Response};
 use crate::time_limits::scaled;
@@ -91,10 +89,7 @@ fn pages_of_other_sites_cannot_use_the_admin_api() {
 /// `admin_gui_url` names the site.
 #[test]
 fn pages_in_chromium_cannot_use_the_admin_api() {
-    let Some(chromium) = chromium() else {
-        println!("skipped: there is no chromium on PATH");
-        return;
-    };
+    let Some(chromium) = Chromium::installed() else { return };
     let node = Node::started([("database", "embedded")]);
     node.admin_ok("POST", "/consumers", &json!({ "username": "ann" }));
     let site = AttackingSite::start(node.admin, &node_id(&node));
@@ -128,11 +123,6 @@ fn node_id(node: &Node) -> String {
 fn names(consumers: &Value) -> Vec<String> {
     let name = |consumer: &Value| consumer["username"].as_str().unwrap().to_owned();
     consumers["data"].as_array().unwrap().iter().map(name).collect()
-}
-
-fn chromium() -> Option<PathBuf> {
-    let folders = std::env::var_os("PATH")?;
-    std::env::split_paths(&folders).map(|folder| folder.join("chromium")).find(|program| program.is_file())
 }
 
 /// A web site whose pages attack an Admin API, and report what they could read.
@@ -188,21 +178,9 @@ impl AttackingSite {
     }
 
     /// Opens the site in a new browser. Returns the names of the requests whose responses a page could read.
-    fn visit(&self, chromium: &PathBuf) -> Value {
-        let profile = tempfile::tempdir().unwrap();
-        let mut command = Command::new(chromium);
-        command.args(["--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--no-proxy-server"]);
-        command.args(["--disable-background-networking", "--disable-component-update", "--disable-sync"]);
-        command.arg("--host-resolver-rules=MAP evil.test 127.0.0.1, MAP rebound.test 127.0.0.1");
-        command.arg(format!("--user-data-dir={}", profile.path().display())).arg(self.origin());
-        if std::fs::metadata("/proc/self").unwrap().uid() == 0 {
-            command.arg("--no-sandbox");
-        }
-        let mut browser = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
-        let report = self.reports.recv_timeout(scaled(6 * WAIT_MAX));
-        browser.kill().unwrap();
-        browser.wait().unwrap();
-        report.expect("the page reports within the time limit")
+    fn visit(&self, chromium: &Chromium) -> Value {
+        let _page = chromium.open(&self.origin());
+        self.reports.recv_timeout(scaled(6 * WAIT_MAX)).expect("the page reports within the time limit")
     }
 }
 
