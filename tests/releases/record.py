@@ -1,0 +1,285 @@
+"""Records what a release stores, and what its Admin API lists. README.md in this folder explains how to use it."""
+
+import base64
+import contextlib
+import hmac
+import http.client
+import json
+import os
+import shutil
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent
+PKI = HERE.parent / "scenarios" / "pki"
+# A local snapshot belongs to the address of its database. tests/node/releases.rs has the same address.
+PG_HOST, PG_PORT = "127.0.9.9", "15432"
+TTL_MAX_S = 100_000_000
+SHORT_TTL_S = 8
+WAIT_MAX_S = 60
+ODD = "zoë 日本 🌊 \"double\" 'single' back\\slash: #not a comment {a} [b] & * ! % $1\ttab\nsecond line \u2028 "
+# Texts that YAML reads as other types unless they are quoted.
+LOOK_ALIKES = ["null", "true", "no", "~", "007", "1e3", "0x1F", "2001-12-14", "- a", " blank "]
+DATE = "Thu, 01 Jan 2026 00:00:00 GMT"
+LISTS = [
+    *("/services", "/routes", "/consumers", "/plugins", "/key-auths", "/strict_weights", "/certificates", "/snis"),
+    *("/ca_certificates", "/upstreams", "/upstreams/pool/targets/all", "/vaults", "/key-sets", "/keys", "/acls"),
+    *("/consumer_groups", "/consumers/ann/consumer_groups", "/basic-auths", "/hmac-auths", "/jwts", "/oauth2"),
+    *("/oauth2_tokens", "/sessions", "/acme_storage"),
+]
+
+
+class Node:
+    """A node of the release, with a prefix and free ports."""
+
+    def __init__(self, program, prefix, **settings):
+        self.program, self.prefix = program, prefix
+        self.admin, self.proxy = free_port(), free_port()
+        settings |= {
+            "prefix": prefix,
+            "admin_listen": f"127.0.0.1:{self.admin}",
+            "proxy_listen": f"127.0.0.1:{self.proxy}",
+            "status_listen": "off",
+            "trusted_ips": "127.0.0.1",
+            "proxy_access_log": "off",
+            "admin_access_log": "off",
+            "log_level": "error",
+        }
+        self.env = {f"TIDEGATE_{name.upper()}": str(value) for name, value in settings.items()}
+
+    def run(self, *words):
+        subprocess.run([self.program, *words], env=self.env, check=True)
+
+    @contextlib.contextmanager
+    def running(self):
+        process = subprocess.Popen([self.program, "start"], env=self.env)
+        try:
+            wait_until(lambda: call(self.admin, "GET", "/")[0] == 200)
+            yield
+        finally:
+            process.terminate()
+            process.wait()
+
+    def create(self, path, **entity):
+        """Returns the new entity, or None if the release lacks its kind or plugin."""
+        status, body = call(self.admin, "POST", path, entity)
+        if status == 404 or "not enabled" in str(body):
+            print(f"the release lacks {path} {entity.get('name', '')}")
+            return None
+        assert status in (200, 201), (path, status, body)
+        return body
+
+
+def free_port():
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return listener.getsockname()[1]
+
+
+def call(port, method, path, body=None, headers=None):
+    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=WAIT_MAX_S)) as connection:
+        headers = (headers or {}) | ({"Content-Type": "application/json"} if body else {})
+        connection.request(method, path, body and json.dumps(body), headers)
+        response = connection.getresponse()
+        return response.status, json.loads(response.read() or "null")
+
+
+def wait_until(condition):
+    deadline = time.monotonic() + WAIT_MAX_S
+    while True:
+        with contextlib.suppress(ConnectionError):
+            if condition():
+                return
+        assert time.monotonic() < deadline, "the node does not reach the expected state"
+        time.sleep(0.1)
+
+
+def pem(name):
+    return (PKI / name).read_text()
+
+
+def create_entities(node):
+    """Creates entities of all kinds. No request reaches a service, and no plugin sends anything."""
+    create = node.create
+    certificate = create("/certificates", cert=pem("exact.pem"), key=pem("exact.key"), snis=["a.test", "*.b.test"])
+    authority = create("/ca_certificates", cert=pem("ca.pem"))
+    create("/upstreams", name="pool", hash_on="header", hash_on_header="x-user", healthchecks={"threshold": 12.5})
+    create("/upstreams/pool/targets", target="127.0.0.1:9", weight=7, tags=["a"])
+    create("/upstreams/pool/targets", target="[::1]:9", weight=0)
+    create("/services", name="zoë", url="http://127.0.0.1:9/a%20b", tags=["日本", "a b", "null"], retries=0)
+    tls = {"client_certificate": {"id": certificate["id"]}, "ca_certificates": [authority["id"]]} if certificate else {}
+    create("/services", name="orders", url="https://127.0.0.1:9", tls_verify=True, enabled=False, **tls)
+    matchers = {"hosts": ["*.a.test"], "methods": ["GET"], "headers": {"x-v": ["1", "~*^v\\d+$"]}}
+    create("/services/orders/routes", name="orders", paths=["/orders", "~/o/(?<id>\\d+)$"], **matchers)
+    create("/consumers", username="ann", custom_id=ODD, tags=["🌊"])
+    for text in LOOK_ALIKES:
+        create("/consumers", username=text)
+    create("/consumer_groups", name="gold")
+    create("/consumer_groups/gold/consumers", consumer="ann")
+    create("/consumers/ann/acls", group="staff")
+    create("/strict_weights", name="cluster", epoch=3, weights={"node-a": 0.1, "node-b": 0.7})
+    create("/vaults", name="env", prefix="secrets", description=ODD, config={"prefix": "SAMPLE_"})
+    create("/key-sets", name="set")
+    create("/key-sets/set/keys", name="key", kid="k1", pem={"private_key": pem("exact.key")})
+    create("/sessions", session_id="session", data=ODD, expires=4_000_000_000, ttl=TTL_MAX_S)
+    create("/acme_storage", key="account", value=ODD)
+    create("/consumers/ann/plugins", name="rate-limiting", config={"hour": 1000, "error_message": ODD})
+    for name, config in {
+        "rate-limiting": {"second": 2.5, "policy": "cluster", "limit_by": "header", "header_name": "x-user"},
+        "cors": {"origins": ["https://a.test"], "max_age": 0.5},
+        "ip-restriction": {"allow": ["192.0.2.0/24", "2001:db8::1"]},
+        "request-transformer": {"add": {"headers": ["x-a:$(headers.host)"], "querystring": ["a:zoë"]}},
+        "request-termination": {"status_code": 418, "body": ODD},
+        "proxy-cache": {"strategy": "memory"},
+        "pre-function": {"access": ['-- zoë\nkong.log.info("a\\n")\n']},
+        "http-log": {"http_endpoint": "http://127.0.0.1:9/", "headers": {"x-token": "{vault://secrets/token}"}},
+        "prometheus": {"per_consumer": True},
+    }.items():
+        create(
+            "/routes/orders/plugins", name=name, instance_name=f"{name}-1", config=config, enabled=name != "http-log"
+        )
+    call(node.admin, "DELETE", "/proxy-cache")
+    # The stores also keep traces of updates and deletions.
+    create("/consumers", username="deleted")
+    assert call(node.admin, "DELETE", "/consumers/deleted")[0] == 204
+    assert call(node.admin, "PATCH", "/services/orders", {"read_timeout": 1234})[0] == 200
+
+
+def create_credentials(node):
+    """Returns requests with their statuses. The routes have no service, so an accepted request gets status 503."""
+    requests = []
+
+    def protect(plugin, accepted, refused, **config):
+        node.create("/routes", name=plugin, paths=[f"/{plugin}"])
+        if node.create(f"/routes/{plugin}/plugins", name=plugin, config=config):
+            requests.extend({"path": f"/{plugin}", "headers": headers, "status": 503} for headers in accepted)
+            requests.extend({"path": f"/{plugin}", "headers": headers, "status": 401} for headers in refused)
+
+    def encode(data):
+        return base64.urlsafe_b64encode(data).decode().rstrip("=")
+
+    def authorization(value):
+        return [{"Authorization": value, "Date": DATE}]
+
+    def basic(password):
+        return authorization("Basic " + base64.b64encode(f"ann:{password}".encode()).decode())
+
+    def signed(secret):
+        signature = base64.b64encode(hmac.digest(secret, f"date: {DATE}".encode(), "sha256")).decode()
+        return authorization(f'hmac username="ann", algorithm="hmac-sha256", headers="date", signature="{signature}"')
+
+    def token(secret):
+        message = encode(b'{"alg":"HS256","typ":"JWT"}') + "." + encode(b'{"iss":"ann"}')
+        return authorization(f"Bearer {message}.{encode(hmac.digest(secret, message.encode(), 'sha256'))}")
+
+    node.create("/consumers/ann/basic-auth", username="ann", password="pässword")
+    protect("basic-auth", basic("pässword"), basic("wrong"))
+    node.create("/consumers/ann/hmac-auth", username="ann", secret="secret")
+    protect("hmac-auth", signed(b"secret"), signed(b"wrong"), clock_skew=4_000_000_000)
+    node.create("/consumers/ann/jwt", key="ann", secret="secret")
+    protect("jwt", token(b"secret"), token(b"wrong"))
+    client = {"client_id": "app", "client_secret": "secret", "hash_secret": True, "redirect_uris": ["https://a.test/"]}
+    oauth2 = {"enable_authorization_code": True, "accept_http_if_already_terminated": True, "provision_key": "p"}
+    protect("oauth2", authorization("Bearer token"), authorization("Bearer wrong"), global_credentials=True, **oauth2)
+    if credential := node.create("/consumers/ann/oauth2", name="app", **client):
+        node.create("/oauth2_tokens", credential={"id": credential["id"]}, access_token="token", expires_in=0)
+        ask = {"client_id": "app", "response_type": "code", "provision_key": "p", "authenticated_userid": "ann"}
+        assert call(node.proxy, "POST", "/oauth2/oauth2/authorize", ask, {"X-Forwarded-Proto": "https"})[0] == 200
+    protect("key-auth", [{"apikey": "permanent"}, {"apikey": "long-lived"}], [{"apikey": "expired"}])
+    node.create("/consumers/ann/key-auth", key="permanent")
+    node.create("/consumers/ann/key-auth", key="long-lived", ttl=TTL_MAX_S)
+    node.create("/consumers/ann/key-auth", key="expired", ttl=SHORT_TTL_S)
+    return requests
+
+
+def write_listing(node, requests, path):
+    """Waits until the short-lived key has expired, and writes all lists and the requests, one item per line."""
+
+    def has_status(request):
+        return call(node.proxy, "GET", request["path"], headers=request["headers"])[0] == request["status"]
+
+    def lines(items):
+        return "[\n" + ",\n".join(json.dumps(item, ensure_ascii=False) for item in items) + "\n]"
+
+    wait_until(lambda: all(map(has_status, requests)))
+    listed_at = int(time.time())
+    pages = {name: call(node.admin, "GET", name) for name in LISTS}
+    lists = ",\n".join(f'"{name}": {lines(page["data"])}' for name, (status, page) in pages.items() if status == 200)
+    path.write_text(f'{{"listed_at": {listed_at},\n"requests": {lines(requests)},\n"lists": {{\n{lists}\n}}}}\n')
+
+
+def compress(file, folder):
+    subprocess.run(["zstd", "-q", "-19", "-f", file, "-o", folder / f"{file.name}.zst"], check=True)
+
+
+@contextlib.contextmanager
+def postgres(work):
+    """Runs a new PostgreSQL server with the database `kong`, and yields the folder of its programs."""
+    programs = max(Path("/usr/lib/postgresql").iterdir(), key=lambda path: int(path.name)) / "bin"
+    data, user = work / "data", "postgres" if os.geteuid() == 0 else None
+    data.mkdir()
+    if user:
+        work.chmod(0o755)
+        shutil.chown(data, user)
+
+    def run(program, *words):
+        subprocess.run([programs / program, *words], user=user, cwd="/", check=True, stdout=subprocess.DEVNULL)
+
+    run("initdb", "-D", data, "-U", "kong", "--auth=trust", "--encoding=UTF8", "--locale=C", "--no-sync")
+    run("pg_ctl", "start", "-D", data, "-o", f"-h {PG_HOST} -p {PG_PORT} -k ''", "-l", data / "log")
+    try:
+        run("createdb", "-h", PG_HOST, "-p", PG_PORT, "-U", "kong", "kong")
+        yield programs
+    finally:
+        run("pg_ctl", "stop", "-D", data)
+
+
+def record_files(program, work, folder):
+    """Records the embedded store, its export, and the snapshot of a node without a database."""
+    node = Node(program, work / "embedded", database="embedded")
+    with node.running():
+        create_entities(node)
+        requests = create_credentials(node)
+    node.run("config", "db_export", work / "early.yml")
+    declarative = Node(program, work / "declarative", database="off")
+    with declarative.running():
+        assert call(declarative.admin, "POST", "/config", {"config": (work / "early.yml").read_text()})[0] == 201
+        write_listing(declarative, requests, folder / "declarative.json")
+    shutil.copyfile(declarative.prefix / "declarative.snapshot", folder / "declarative.snapshot")
+    with node.running():
+        write_listing(node, requests, folder / "embedded.json")
+    node.run("config", "db_export", folder / "export.yml")
+    compress(node.prefix / "tidegate.redb", folder)
+
+
+def record_postgres(program, work, folder):
+    """Records a database, and the local snapshot of its node."""
+    with postgres(work) as programs:
+        node = Node(program, work / "postgres", database="postgres", pg_host=PG_HOST, pg_port=PG_PORT, pg_user="kong")
+        node.run("migrations", "bootstrap")
+        with node.running():
+            create_entities(node)
+            write_listing(node, create_credentials(node), folder / "postgres.json")
+        dump = [programs / "pg_dump", "-h", PG_HOST, "-p", PG_PORT, "-U", "kong", "--no-owner", "kong"]
+        sql = subprocess.run(dump, check=True, capture_output=True).stdout.splitlines(keepends=True)
+    # Older versions of psql lack these two commands.
+    (work / "postgres.sql").write_bytes(b"".join(x for x in sql if not x.startswith((b"\\restrict", b"\\unrestrict"))))
+    compress(work / "postgres.sql", folder)
+    shutil.copyfile(node.prefix / "postgres.snapshot", folder / "postgres.snapshot")
+
+
+def main():
+    if len(sys.argv) != 3:
+        sys.exit("usage: record.py PROGRAM RELEASE")
+    program, folder = Path(sys.argv[1]).resolve(), HERE / sys.argv[2]
+    folder.mkdir()
+    with tempfile.TemporaryDirectory() as work:
+        record_files(program, Path(work), folder)
+        record_postgres(program, Path(work), folder)
+
+
+if __name__ == "__main__":
+    main()
