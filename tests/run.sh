@@ -1,9 +1,13 @@
 #!/usr/bin/env bash
 # Runs every check of the repository: format, lints, and all tests. From a fresh clone: ./tests/run.sh
 #
-# Needs a Rust toolchain with rustfmt and clippy. Debian or Ubuntu packages that are missing (C compiler, make,
-# PostgreSQL, curl) are installed first, as root or with sudo, and cargo-deny is installed with cargo. The tests start
-# their own servers on free loopback ports and leave nothing running.
+# Needs a Rust toolchain with rustfmt and clippy. Debian packages that are missing are installed first, as root or with
+# sudo. The Python packages and, if necessary, a Go toolchain are installed into the folder "tmp" of the target folder,
+# and cargo-deny is installed with cargo. The tests start their own servers on free loopback ports and leave nothing
+# running.
+#
+# The run ends with a list of what was skipped. If the variable CI is set, a missing tool is a failure. With --long, the
+# ignored tests of the rings node and sim also run, in a release build.
 #
 # The tests run in parallel groups, called rings: node, unit and sim. Every check runs even when an earlier one failed,
 # so one run reports all failures. Only a failed build ends the run early. The logs of the rings stay in the folder
@@ -11,7 +15,21 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-logs=${CARGO_TARGET_DIR:-target}/rings
+case "$*" in
+    "") long= ;;
+    --long) long=yes ;;
+    *) echo "usage: tests/run.sh [--long]" >&2 && exit 2 ;;
+esac
+
+target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
+logs=$target/rings
+# The tests find these three by the variable CARGO_TARGET_TMPDIR, which cargo sets.
+venv=$target/tmp/python
+go_programs=$target/tmp/go-programs
+skipped_tests=$target/tmp/skipped
+go_module=tests/counterparts/go
+go_toolchain=$target/tmp/go-toolchain
+PATH=$go_toolchain/bin:$PATH
 # Seconds between two progress lines.
 progress_interval=30
 # Time limit of one ring in seconds, about four times what the slowest ring needs on two cores. libtest names a test
@@ -22,7 +40,15 @@ ring_limit=1800
 [ -z "${CI:-}" ] || export CARGO_INCREMENTAL=0
 
 failed=()
+skipped=()
 step() { printf '\n== %4ds  %s\n' "$SECONDS" "$*"; }
+
+# without_tool NAME REASON: records a check that cannot run because its tool is missing. Under CI this is a failure.
+without_tool() {
+    step "$1: SKIPPED, because $2"
+    skipped+=("$1: $2")
+    [ -z "${CI:-}" ] || failed+=("$1: $2")
+}
 
 # check NAME COMMAND...: runs a check in the foreground and records its failure.
 check() {
@@ -40,17 +66,18 @@ check() {
 # ---- Packages -------------------------------------------------------------------------------------------------------
 
 install_missing_packages() {
-    local missing=() sudo=() masked=
+    local missing=() sudo=() program policy=/usr/sbin/policy-rc.d temporary=() status=0
     type -P cc >/dev/null || missing+=(gcc libc6-dev)
-    # Builds LuaJIT.
-    type -P make >/dev/null || missing+=(make)
-    # The tests run the curl commands that the demo prints.
-    type -P curl >/dev/null || missing+=(curl)
+    # Programs whose packages have the same names. LuaJIT is built with make.
+    for program in make curl openssl chromium prometheus slapd shellcheck; do
+        PATH=$PATH:/usr/sbin type -P "$program" >/dev/null || missing+=("$program")
+    done
     # The root certificates, which cargo needs for downloads.
     compgen -G '/etc/ssl/certs/*' >/dev/null || missing+=(ca-certificates)
     # The tests use the server in Debian's folder only, not one elsewhere in PATH.
     compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || missing+=(postgresql)
-    type -P prometheus >/dev/null || missing+=(prometheus)
+    python3 -c 'import ensurepip, venv' 2>/dev/null || missing+=(python3-venv)
+    type -P go >/dev/null || missing+=(golang-go)
     if [ ${#missing[@]} = 0 ]; then
         step "packages: all are installed"
         return
@@ -66,16 +93,67 @@ install_missing_packages() {
         "${sudo[@]}" mkdir -p /etc/postgresql-common
         echo 'create_main_cluster = false' | "${sudo[@]}" tee /etc/postgresql-common/createcluster.conf >/dev/null
     fi
-    # A masked service is not started, neither now nor at each boot. The tests start a server of their own.
-    if [[ " ${missing[*]} " == *" prometheus "* ]]; then
-        masked=/etc/systemd/system/prometheus.service
-        "${sudo[@]}" mkdir -p "${masked%/*}"
-        "${sudo[@]}" ln -sf /dev/null "$masked"
+    # The tests start servers of their own. A masked service is not enabled for the next boot, and the policy keeps it
+    # from being started now, also without systemd.
+    for program in prometheus slapd; do
+        if [[ " ${missing[*]} " == *" $program "* ]]; then
+            temporary+=("/etc/systemd/system/$program.service")
+            "${sudo[@]}" mkdir -p /etc/systemd/system
+            "${sudo[@]}" ln -sf /dev/null "${temporary[-1]}"
+        fi
+    done
+    if [ ! -e "$policy" ]; then
+        temporary+=("$policy")
+        printf '#!/bin/sh\nexit 101\n' | "${sudo[@]}" install -m 755 /dev/stdin "$policy"
     fi
-    "${sudo[@]}" apt-get update -qq
-    "${sudo[@]}" env DEBIAN_FRONTEND=noninteractive \
-        apt-get install -y -qq -o Acquire::Retries=3 --no-install-recommends "${missing[@]}" >/dev/null
-    [ -z "$masked" ] || "${sudo[@]}" rm -f "$masked"
+    # Without a configuration, slapd has no database and asks no questions.
+    if [[ " ${missing[*]} " == *" slapd "* ]]; then
+        echo 'slapd slapd/no_configuration boolean true' | "${sudo[@]}" debconf-set-selections || status=$?
+    fi
+    "${sudo[@]}" apt-get update -qq && "${sudo[@]}" env DEBIAN_FRONTEND=noninteractive \
+        apt-get install -y -qq -o Acquire::Retries=3 --no-install-recommends "${missing[@]}" >/dev/null || status=$?
+    "${sudo[@]}" rm -f "${temporary[@]}"
+    return "$status"
+}
+
+# Installs the Python packages. If that fails, the environment is removed, and the tests that need it report so.
+install_python_packages() {
+    local requirements=tests/counterparts/requirements.txt
+    ! cmp -s "$requirements" "$venv/requirements.txt" || return 0
+    step "Python packages: installing them"
+    if { [ -x "$venv/bin/python" ] || python3 -m venv "$venv"; } &&
+        "$venv/bin/python" -m pip install --quiet --requirement "$requirements"; then
+        cp "$requirements" "$venv/requirements.txt"
+    else
+        rm -rf "$venv"
+    fi
+}
+
+# Whether the Go in PATH can build the module without another toolchain.
+is_go_recent() {
+    local needed present
+    needed=$(sed -n 's/^go //p' "$go_module/go.mod")
+    present=$(GOTOOLCHAIN=local go env GOVERSION)
+    printf '%s\n' "$needed" "${present#go}" | sort --version-sort --check=quiet
+}
+
+# Installs a toolchain if the Go in PATH is too old, as that of Debian 12 is. Go publishes its toolchains as modules,
+# which older versions can download and verify like any other.
+install_go_toolchain() {
+    local version=1.26.8 module
+    ! is_go_recent || return 0
+    step "Go: installing version $version"
+    module=golang.org/toolchain@v0.0.1-go$version.$(go env GOHOSTOS)-$(go env GOHOSTARCH)
+    # Outside of a module, so that no go.sum changes.
+    (cd / && go mod download "$module") || return 0
+    module=$(go env GOMODCACHE)/$module
+    rm -rf "$go_toolchain" "$go_toolchain.new"
+    # Files of modules are read-only and not executable, and a module cannot contain another go.mod.
+    cp -R --no-preserve=mode "$module" "$go_toolchain.new"
+    chmod -R +x "$go_toolchain.new/bin" "$go_toolchain.new/pkg/tool"
+    find "$go_toolchain.new" -name _go.mod -exec sh -c 'cp "$1" "${1%_go.mod}go.mod"' - {} ';'
+    mv "$go_toolchain.new" "$go_toolchain"
+    hash -r
 }
 
 require_toolchain() {
@@ -88,12 +166,46 @@ require_toolchain() {
     done
 }
 
+# ---- Lints of other languages ---------------------------------------------------------------------------------------
+
+# Process id of the build of the Go programs while that runs.
+go_pid=
+
+# Builds the Go programs beside the build of the tests. The tests run the same script, and report its failure.
+start_go_build() {
+    timeout --kill-after=10 "$ring_limit" "$go_module/build.sh" "$go_programs" >"$logs/go.log" 2>&1 </dev/null &
+    go_pid=$!
+}
+
+is_go_formatted() { ! gofmt -l "$go_module" 2>&1 | grep .; }
+
+lint_other_languages() {
+    local scripts status=0
+    mapfile -t scripts < <(find . -name target -prune -o -type f -name '*.sh' -print)
+    check "lints of shell scripts (shellcheck)" shellcheck .ci/run "${scripts[@]}"
+    if [ -x "$venv/bin/ruff" ]; then
+        check "lints of Python (ruff)" "$venv/bin/ruff" check --no-cache
+        check "format of Python (ruff)" "$venv/bin/ruff" format --no-cache --check
+    else
+        without_tool "lints and format of Python" "the Python packages cannot be installed"
+    fi
+    wait "$go_pid" || status=$?
+    go_pid=
+    if [ "$status" = 3 ]; then
+        tail -n 5 "$logs/go.log"
+        without_tool "lints and format of Go" "a recent Go or the modules cannot be installed"
+    else
+        check "lints of Go (go vet)" go -C "$go_module" vet .
+        check "format of Go (gofmt)" is_go_formatted
+    fi
+}
+
 # ---- Rings ----------------------------------------------------------------------------------------------------------
 
 # The running rings by name: process id of `timeout`, and second of the start.
 declare -A ring_pid=() ring_began=()
 
-stop_jobs() { kill "${ring_pid[@]}" $deny_pid 2>/dev/null || true; }
+stop_jobs() { kill "${ring_pid[@]}" ${deny_pid:+"$deny_pid"} ${go_pid:+"$go_pid"} 2>/dev/null || true; }
 trap stop_jobs EXIT
 trap 'exit 130' INT
 trap 'exit 143' TERM
@@ -112,6 +224,16 @@ start_ring() {
 
 # Prints the number of passed tests in a ring's log so far.
 passed() { grep -c '^test .* \.\.\. ok$' "$logs/$1.log" || true; }
+
+# Prints the tests that a ring has ignored, as "NAME: ignored, REASON".
+ignored() { sed -n 's/^test \(.*\) \.\.\. ignored/\1: ignored/p' "$logs/$1.log"; }
+
+# start_long_ring NAME: runs the tests that the ring NAME has ignored. Most of them need a release build.
+start_long_ring() {
+    local names
+    mapfile -t names < <(ignored "$1" | sed 's/: ignored.*//')
+    start_ring "$1-long" 0 --release --test "$1" -- --include-ignored --exact "${names[@]}"
+}
 
 finish_ring() {
     local name=$1 status=0
@@ -172,22 +294,46 @@ check_dependencies() {
     fi
     if ! cargo deny --version >/dev/null 2>&1; then
         tail -n 5 "$logs/cargo-deny.log"
-        step "bans, licences, sources, advisories: NOT CHECKED, because cargo-deny cannot be installed"
+        without_tool "bans, licences, sources, advisories" "cargo-deny cannot be installed"
         return
     fi
     check "bans, licences, sources (cargo deny)" cargo deny --log-level error check bans licenses sources
     if timeout 60 cargo deny fetch db >"$logs/advisories.log" 2>&1; then
         check "advisories (cargo deny)" cargo deny --log-level error --offline check advisories
     else
-        step "advisories: NOT CHECKED, because their database cannot be fetched"
+        skipped+=("advisories: their database cannot be fetched (data outside the repository)")
     fi
 }
 
 # ---- The run --------------------------------------------------------------------------------------------------------
 
+# Lists what was skipped and what failed, and sets the exit status.
+report() {
+    local file
+    mapfile -t -O "${#skipped[@]}" skipped < <(ignored unit && [ -z "$long" ] && ignored node && ignored sim)
+    for file in "$skipped_tests"/*; do
+        [ ! -f "$file" ] || skipped+=("${file##*/}: $(<"$file")")
+    done
+    if [ ${#skipped[@]} != 0 ]; then
+        step "SKIPPED:"
+        printf '  %s\n' "${skipped[@]}"
+        [ -n "$long" ] || echo "  (tests/run.sh --long also runs the ignored tests, except for measurements)"
+    fi
+    if [ ${#failed[@]} != 0 ]; then
+        step "FAILED:"
+        printf '  %s\n' "${failed[@]}"
+        exit 1
+    fi
+    step "all that ran passed; ${#skipped[@]} skipped"
+}
+
 install_missing_packages
 require_toolchain
-mkdir -p "$logs"
+mkdir -p "$logs" "$target/tmp"
+rm -rf "$skipped_tests"
+install_python_packages
+install_go_toolchain
+start_go_build
 
 check "format" cargo fmt --all --check
 
@@ -196,6 +342,7 @@ check "format" cargo fmt --all --check
 step "build of all tests"
 cargo test --workspace --locked --no-run
 check "lints" cargo clippy --workspace --all-targets --locked -- -D warnings
+lint_other_languages
 
 # The ring "node" has real sockets and time limits, and mostly waits. The other rings only compute; their lower
 # priority keeps the processors free for "node" whenever it needs them.
@@ -206,11 +353,15 @@ install_cargo_deny
 await_rings
 check "documentation tests" cargo test --workspace --locked --doc
 
-check_dependencies
-
-if [ ${#failed[@]} != 0 ]; then
-    step "FAILED:"
-    printf '  %s\n' "${failed[@]}"
-    exit 1
+if [ -n "$long" ]; then
+    step "release build of the long tests"
+    cargo test --workspace --locked --release --test node --test sim --no-run
+    # One after the other, because some tests of nodes measure times.
+    start_long_ring node
+    await_rings
+    start_long_ring sim
+    await_rings
 fi
-step "all passed"
+
+check_dependencies
+report

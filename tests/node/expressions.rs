@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use serde_json::{Value, json};
 
 use crate::process::Node;
+use crate::skip;
 
 /// Lists of the entities that the configurations of the ingress controller contain.
 const ENTITIES: [&str; 7] = ["/services", "/routes", "/upstreams", "/plugins", "/consumers", "/certificates", "/snis"];
@@ -51,8 +52,7 @@ fn configurations_of_the_ingress_controller_load() {
     let folder = std::env::var_os("INGRESS_CONFIGURATIONS")
         .map_or_else(|| Path::new(env!("CARGO_MANIFEST_DIR")).join("../shared/kic"), PathBuf::from);
     let Ok(entries) = std::fs::read_dir(&folder) else {
-        println!("skipped: there is no folder {}", folder.display());
-        return;
+        return skip::without_outside_data("INGRESS_CONFIGURATIONS names no folder with configurations");
     };
     let files: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
     let is_for_expressions = |path: &PathBuf| path.to_string_lossy().ends_with("expression-routes-on.yaml");

@@ -1,7 +1,6 @@
 //! Kong's clients against running nodes: decK's engine, and the tests of the client library go-kong.
 //!
-//! Both are Go programs, built from the module in `tests/counterparts/go`. Without Go these tests only print that they are
-//! skipped.
+//! Both are Go programs, built from the module in `tests/counterparts/go`.
 
 mod cases;
 mod plugins;

@@ -8,10 +8,11 @@ use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
 use tempfile::TempDir;
 
 use crate::process::Node;
+use crate::skip;
 
 /// The program that manages a gateway as decK does, and a folder for its state files.
 pub struct Deck {
-    program: &'static Path,
+    program: PathBuf,
     folder: TempDir,
     /// Environment variables with certificates and keys, which the state files use.
     certificates: Vec<(&'static str, String)>,
@@ -44,15 +45,14 @@ pub struct Changes {
 }
 
 impl Deck {
-    /// Builds the program. Prints a line and returns `None` if this machine cannot build it.
+    /// Builds the program. Skips the running test if this machine cannot build it.
     pub fn built() -> Option<Self> {
-        static PROGRAM: OnceLock<Option<PathBuf>> = OnceLock::new();
-        let program = PROGRAM.get_or_init(|| build("deck", &["build"], "."));
+        let program = built("deck")?;
         let (authority, _) = self_signed("authority.test", IsCa::Ca(BasicConstraints::Unconstrained));
         let [(certificate, key), (client, client_key)] = ["gateway.test", "client.test"].map(certificate);
         let public_key = KeyPair::from_pem(&key).unwrap().public_key_pem();
         Some(Self {
-            program: program.as_deref()?,
+            program,
             folder: tempfile::tempdir().unwrap(),
             certificates: vec![
                 ("DECK_AUTHORITY", authority),
@@ -91,7 +91,7 @@ impl Deck {
 impl DeckOfNode<'_> {
     /// Runs `command`, such as `sync`, `diff` or `dump`, with these state files.
     pub fn run(&self, options: &[&str], command: &str, files: &[&str]) -> Output {
-        let mut program = Command::new(self.deck.program);
+        let mut program = Command::new(&self.deck.program);
         program.args(["-address", &self.address, "-timeout", "60"]).args(options).arg(command).args(files);
         let output = program.envs(self.deck.certificates.clone()).output().unwrap();
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
@@ -132,23 +132,21 @@ impl Output {
     }
 }
 
-/// Builds a package with `go build` or `go test -c`. Prints a line and returns `None` if Go or the modules that the
-/// package needs are not available.
-pub fn build(name: &str, command: &[&str], package: &str) -> Option<PathBuf> {
-    let go = |arguments: &[&str]| Command::new("go").args(arguments).current_dir(module()).output();
-    let downloaded = match go(&["mod", "download"]) {
-        Ok(output) if output.status.success() => Ok(()),
-        Ok(output) => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
-        Err(error) => Err(error.to_string()),
-    };
-    if let Err(why) = downloaded {
-        println!("skipped: Go cannot build tests/counterparts/go: {}", why.lines().next().unwrap_or_default());
+/// Returns the path of a file that `build.sh` creates, or skips the running test if Go cannot build the module. The
+/// script runs once in each test process. It takes a second if `tests/run.sh` has run it before.
+pub fn built(name: &str) -> Option<PathBuf> {
+    /// Exit status of the script if Go or the modules are not available.
+    const UNAVAILABLE: i32 = 3;
+    static BUILD: OnceLock<std::process::Output> = OnceLock::new();
+    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("go-programs");
+    let build = BUILD.get_or_init(|| Command::new(module().join("build.sh")).arg(&folder).output().unwrap());
+    let errors = String::from_utf8_lossy(&build.stderr);
+    if build.status.code() == Some(UNAVAILABLE) {
+        skip::without_tool(&format!("Go cannot build the clients: {}", errors.lines().last().unwrap_or_default()));
         return None;
     }
-    let program = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
-    let output = go(&[command, &["-o", program.to_str().unwrap(), package]].concat()).unwrap();
-    assert!(output.status.success(), "go {command:?} {package}: {}", String::from_utf8_lossy(&output.stderr));
-    Some(program)
+    assert!(build.status.success(), "build.sh failed: {errors}");
+    Some(folder.join(name))
 }
 
 /// Returns the folder of the Go module.

@@ -3,11 +3,9 @@
 use std::collections::BTreeMap;
 use std::process::Command;
 
-use crate::counterparts::clients::program::{build, module};
+use crate::counterparts::clients::program::built;
 use crate::counterparts::clients::store_all;
 use crate::process::Node;
-
-const PACKAGE: &str = "github.com/kong/go-kong/kong";
 
 /// Tests that fail with every gateway, Kong included, and the reason.
 const EXPECTED_FAILURES: &[(&str, &str)] =
@@ -31,10 +29,9 @@ const RUNS: &[Run] = &[
 
 #[test]
 fn the_tests_of_go_kong_pass() {
-    let Some(program) = build("go-kong", &["test", "-c"], PACKAGE) else { return };
+    let Some(program) = built("go-kong") else { return };
     // The tests read files beside their source code.
-    let folder = Command::new("go").args(["list", "-f", "{{.Dir}}", PACKAGE]).current_dir(module()).output().unwrap();
-    let folder = String::from_utf8(folder.stdout).unwrap();
+    let folder = std::fs::read_to_string(program.with_extension("source")).unwrap();
     for run in RUNS {
         let mut settings = store_all(run.database);
         settings.push(("router_flavor".into(), run.router_flavor.into()));

@@ -1,5 +1,5 @@
 // Command clients manages the configuration of a gateway as decK does: with decK's engine, go-database-reconciler, and
-// in decK's order of Admin API calls. The tests in tests/node/clients.rs run it against tidegate.
+// in decK's order of Admin API calls. The tests in ../clients run it against tidegate.
 //
 //	clients [flags] ping|dump|diff|sync|apply|reset|validate [state files]
 package main
