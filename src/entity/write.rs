@@ -168,7 +168,6 @@ fn validate_input(
         Intent::Insert | Intent::Document { .. } | Intent::Copy | Intent::Replace { .. } => (None, false),
         Intent::Update { stored } => (Some(stored), true),
     };
-    let is_document = matches!(intent, Intent::Document { .. });
     let expiry = take_expiry(kind, &mut input, stored, intent, now_s)?;
     let is_copy = matches!(intent, Intent::Copy);
     if !is_copy {
