@@ -6,7 +6,7 @@ use serde_json::json;
 use crate::admin::reply::{self, Reply};
 use crate::entity::plugin_declaration::Plugins;
 use crate::entity::rejection::Rejection;
-use crate::entity::write::{Intent, notices, prepare_standalone, supported};
+use crate::entity::write::{Intent, prepare_standalone, supported, warnings};
 use crate::entity::{Doc, Kind, child_list, schema, vault};
 
 pub(crate) fn of_kind(name: &str, plugins: &Plugins) -> Reply {
@@ -45,7 +45,7 @@ pub(crate) fn validate(name: &str, mut doc: Doc, plugins: &Plugins, now_s: i64) 
         .and_then(|checked| {
             let mut doc = checked.doc();
             kind.rewrite.map_or(Ok(()), |rewrite| rewrite(&mut doc, None)).map_err(Rejection::Schema)?;
-            Ok(notices(kind, &doc, plugins))
+            Ok(warnings(kind, &doc, plugins))
         });
     match validated {
         Ok(notices) => reply::with_notices(reply::message(StatusCode::OK, "schema validation successful"), &notices),
