@@ -10,6 +10,7 @@ mod credentials;
 mod environment;
 mod function_response;
 mod gateway_event;
+mod json_text;
 mod payload;
 mod profile;
 mod signature;

@@ -14,6 +14,7 @@ use serde_json::json;
 use serde_json::value::RawValue;
 
 use crate::plugin::PluginResponse;
+use crate::plugin::aws_lambda::json_text::without_empty_lists;
 use crate::plugin::header_config::{changeable_response_header, final_status, header_value, remove_connection_headers};
 use crate::plugin::lenient_base64::{self, STANDARD};
 use crate::plugin::tools::outbound::HttpReply;
@@ -144,27 +145,4 @@ fn bad_gateway(reason: &str) -> PluginResponse {
     let error = format!("could not JSON decode Lambda function response: {reason}");
     tracing::error!(reason, "aws-lambda: the function did not describe a response");
     PluginResponse::json(StatusCode::BAD_GATEWAY, &json!({"message": "Bad Gateway", "error": error}))
-}
-
-/// Returns JSON without white space, and with empty objects in place of empty lists. Strings and numbers keep their text.
-fn without_empty_lists(json: &RawValue) -> String {
-    let mut text = String::with_capacity(json.get().len());
-    let (mut is_in_string, mut is_escaped) = (false, false);
-    for character in json.get().chars() {
-        match character {
-            _ if is_escaped => is_escaped = false,
-            '\\' => is_escaped = true,
-            '"' => is_in_string = !is_in_string,
-            _ if is_in_string => {}
-            ' ' | '\t' | '\r' | '\n' => continue,
-            ']' if text.ends_with('[') => {
-                text.pop();
-                text.push_str("{}");
-                continue;
-            }
-            _ => {}
-        }
-        text.push(character);
-    }
-    text
 }

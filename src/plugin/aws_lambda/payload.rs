@@ -16,6 +16,7 @@ use serde_json::{Value, json};
 use crate::entity::Doc;
 use crate::plugin::Exchange;
 use crate::plugin::aws_lambda::gateway_event::{gateway_event, text};
+use crate::plugin::aws_lambda::json_text::compact;
 use crate::plugin::body::BodyFields;
 use crate::plugin::entry::document::{LoggedArguments, LoggedHeaders};
 
@@ -98,7 +99,7 @@ fn merged_arguments(exchange: &Exchange<'_>, body: Option<&Bytes>) -> String {
     if let Some(members) = arguments.strip_prefix('{').and_then(|rest| rest.strip_suffix('}')) {
         let named: BTreeMap<String, &RawValue> = serde_json::from_str(&arguments).unwrap_or_default();
         query.retain(|name, _| !named.contains_key(name));
-        return object(query, members.trim());
+        return object(query, members);
     }
     // As in Kong, a list is sent as it is if there is nothing to merge, otherwise its elements are numbered.
     let elements: Vec<&RawValue> = serde_json::from_str(&arguments).unwrap_or_default();
@@ -142,8 +143,8 @@ impl BodyArguments {
         let parsed = if is_type("application/x-www-form-urlencoded") {
             Some(json!(LoggedArguments(&body)).to_string())
         } else if is_type("application/json") {
-            let json = serde_json::from_slice(&body).ok().map(RawValue::get);
-            json.filter(|json| json.starts_with(['{', '['])).map(str::to_owned)
+            let json = serde_json::from_slice(&body).ok().map(compact);
+            json.filter(|json| json.starts_with(['{', '[']))
         } else if is_type("multipart/form-data") {
             BodyFields::parse(content_type, &body).map(|fields| fields.into_json().to_string())
         } else {

@@ -265,7 +265,7 @@ async fn numbers_keep_their_text_in_both_directions() {
     let body = format!(r#"{{"x":{numbers}}}"#);
     assert_eq!(sent(json!({}), "/?x=1&y=2", &body).await, format!(r#"{{"y":"2","x":{numbers}}}"#));
     assert_eq!(sent(json!({}), "/?y=2", " { } ").await, r#"{"y":"2"}"#);
-    assert_eq!(sent(json!({}), "/", numbers).await, numbers);
+    assert_eq!(sent(json!({}), "/", &numbers.replace(',', ", ")).await, numbers);
     let forwarded = sent(json!({"forward_request_body": true}), "/", &body).await;
     assert!(forwarded.ends_with(&format!(r#"","request_body_args":{body}}}"#)), "{forwarded}");
 }
