@@ -129,11 +129,7 @@ impl<S: AsyncRead + Unpin> ClientStream<S> {
         if self.poll_discard(cx).is_ready() || !self.has_unread_input {
             return Poll::Ready(());
         }
-        let left = until.saturating_duration_since(Instant::now());
-        if left.is_zero() {
-            return Poll::Ready(());
-        }
-        self.timeout.watch(cx, LINGER_IDLE_MAX.min(left), Poll::<()>::Pending).map(|_| ())
+        self.timeout.poll_until(cx, LINGER_IDLE_MAX, until)
     }
 
     /// Reads and discards the input that has arrived. Ready when the client has closed its side or an error occurs.

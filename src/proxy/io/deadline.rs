@@ -92,6 +92,12 @@ impl IdleTimeout {
         self.idle_time.reset();
     }
 
+    /// Ready once the idle time has reached `limit`, and at `until` at the latest.
+    pub fn poll_until(&mut self, cx: &mut Context<'_>, limit: Duration, until: Instant) -> Poll<()> {
+        self.deadline.set(self.idle_time.fails_at(limit).min(until));
+        self.deadline.poll(cx)
+    }
+
     /// Returns the result of an operation's poll, or `Ready(None)` once the operation has been pending for `limit`.
     pub fn watch<T>(&mut self, cx: &mut Context<'_>, limit: Duration, polled: Poll<T>) -> Poll<Option<T>> {
         match polled {
