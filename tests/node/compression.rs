@@ -222,6 +222,14 @@ fn the_directives_select_types_lengths_versions_and_clients() {
 }
 
 #[test]
+fn a_quoted_pattern_with_a_blank_stays_one_pattern() {
+    check(
+        &[("gzip", "on"), ("gzip_disable", r#""MSIE [1-6]\.""#)],
+        &[(&["User-Agent: Mozilla/5.0 Firefox/130.0"], true), (&["User-Agent: Mozilla/4.0 (MSIE 6.0)"], false)],
+    );
+}
+
+#[test]
 fn requests_through_proxies_follow_gzip_proxied() {
     const VIA: &str = "Via: 1.1 other";
     check(

@@ -60,10 +60,18 @@ fn proxied(text: &str) -> Option<Vec<ProxiedCondition>> {
 }
 
 /// Parses `gzip_disable`. As in nginx, the patterns ignore letter case.
+///
+/// A text without quotes is one pattern, apart from the word `msie6`. The quotes around a whole value are removed before,
+/// and the parts of `MSIE [1-6]\.` would match every browser.
 fn patterns(text: &str) -> Option<Vec<Regex>> {
     let compile = |pattern: &String| {
         let pattern = if pattern == "msie6" { MSIE6.to_owned() } else { format!("(?i){pattern}") };
         RegexBuilder::new(&pattern).backtrack_limit(BACKTRACK_STEPS_MAX).build().ok()
     };
-    directive::arguments(text).ok()?.iter().map(compile).collect()
+    let mut patterns = directive::arguments(text).ok()?;
+    if !text.contains(['"', '\'']) {
+        let (named, words): (Vec<_>, Vec<_>) = patterns.into_iter().partition(|word| word == "msie6");
+        patterns = named.into_iter().chain((!words.is_empty()).then(|| words.join(" "))).collect();
+    }
+    patterns.iter().map(compile).collect()
 }
