@@ -71,9 +71,9 @@ impl<'a> PathCaptures<'a> {
         self.captures.name(name).map(|found| found.as_bytes())
     }
 
-    /// Returns the text of the group with this number; the first group has the number 1.
+    /// Returns the text of the group with this number; the first group has the number 1, and 0 is the whole match.
     pub fn by_number(&self, number: usize) -> Option<&'a [u8]> {
-        self.captures.get(number).filter(|_| number > 0).map(|found| found.as_bytes())
+        self.captures.get(number).map(|found| found.as_bytes())
     }
 
     /// Returns the names of all groups, in order; `None` for a group without a name.

@@ -162,18 +162,19 @@ impl Predicate {
 impl ValueTest {
     /// Whether a text passes the test. Sets `hit` to the matched part, if the test has one.
     fn accepts_text(&self, value: &[u8], budget: &SearchBudget, hit: &mut PathHit) -> bool {
+        // As in Kong, the capture groups remain those of the last regex that matched.
+        let mut hit_if = |is_match: bool, text: &str| {
+            if is_match {
+                hit.len = text.len();
+            }
+            is_match
+        };
         match self {
-            ValueTest::Equal(text) => *value == *text.as_bytes(),
+            ValueTest::Equal(text) => hit_if(*value == *text.as_bytes(), text),
+            ValueTest::StartsWith(text) => hit_if(value.starts_with(text.as_bytes()), text),
             ValueTest::NotEqual(text) => *value != *text.as_bytes(),
             ValueTest::EndsWith(text) => value.ends_with(text.as_bytes()),
             ValueTest::Contains(text) => memchr::memmem::find(value, text.as_bytes()).is_some(),
-            ValueTest::StartsWith(text) => {
-                let found = value.starts_with(text.as_bytes());
-                if found {
-                    *hit = PathHit { path: None, len: text.len() };
-                }
-                found
-            }
             ValueTest::Matches { regex, number } => {
                 let found = regex.find(value, budget);
                 if let Some(found) = found {

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 
+use crate::backend::Backend;
 use crate::process::Node;
 use crate::skip;
 
@@ -43,6 +44,28 @@ fn requests_are_routed_by_expressions() {
     ] {
         assert_eq!(status(&node, path), expected, "{path}");
     }
+}
+
+#[test]
+fn an_equal_path_is_stripped() {
+    let (node, backend) =
+        (Node::started([("database", "embedded"), ("router_flavor", "expressions")]), Backend::responding_ok());
+    node.admin_ok("POST", "/services", &json!({ "name": "s", "url": backend.url() }));
+    node.admin_ok("POST", "/services/s/routes", &json!({ "expression": r#"http.path == "/api/""# }));
+    assert_eq!(status(&node, "/api/?a=1"), 200);
+    let head = backend.last_head().to_ascii_lowercase();
+    assert!(head.starts_with("get /?a=1 ") && head.contains("x-forwarded-prefix: /api/\r\n"), "{head}");
+}
+
+#[test]
+#[cfg(feature = "lua")]
+fn lua_code_gets_the_whole_match_as_capture_0() {
+    let node = Node::started([("database", "embedded"), ("router_flavor", "expressions")]);
+    node.admin_ok("POST", "/routes", &json!({ "name": "r", "expression": r#"http.path ~ "^/a/([0-9]+)""# }));
+    let code =
+        "local all = kong.request.get_uri_captures().unnamed kong.response.exit(200, {whole = all[0], all = all})";
+    node.admin_ok("POST", "/routes/r/plugins", &json!({ "name": "pre-function", "config": { "access": [code] } }));
+    assert_eq!(node.get(node.proxy, "/a/7/x").unwrap().json(), Some(json!({ "whole": "/a/7", "all": ["7"] })));
 }
 
 /// The configurations are not in the repository. The environment variable `INGRESS_CONFIGURATIONS` names their folder;

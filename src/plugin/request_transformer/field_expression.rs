@@ -64,14 +64,10 @@ impl FieldExpression {
                 joined(values.map(|(_, value)| value.map_or_else(|| b"true".to_vec(), |value| value.into_owned())))
             }
             FieldSource::NamedCapture(name) => {
-                let captures = exchange.details.captures();
-                let has_group = captures.as_ref().is_some_and(|it| it.names().any(|known| known == Some(&**name)));
-                has_group.then(|| captures.and_then(|it| it.by_name(name)).unwrap_or_default().to_vec())
+                exchange.details.captures().and_then(|all| all.by_name(name)).map(Vec::from)
             }
             FieldSource::NumberedCapture(number) => {
-                let captures = exchange.details.captures();
-                let has_group = captures.as_ref().is_some_and(|it| (1..=it.names().count()).contains(number));
-                has_group.then(|| captures.and_then(|it| it.by_number(*number)).unwrap_or_default().to_vec())
+                exchange.details.captures().and_then(|all| all.by_number(*number)).map(Vec::from)
             }
         };
         found.unwrap_or_else(|| self.default.as_bytes().to_vec())

@@ -131,7 +131,7 @@ fn comparison_holds(request: &PlainRequest, comparison: &Comparison, matched_len
     let mut accepts = |value: &String| {
         let value = if has("lower") { value.to_lowercase() } else { value.clone() };
         let part = match comparison.operator {
-            Operator::Equal => return value == *text,
+            Operator::Equal => (value == *text).then_some(text.len()),
             Operator::NotEqual => return value != *text,
             Operator::EndsWith => return value.ends_with(text),
             Operator::Contains => return value.contains(text),
@@ -329,8 +329,27 @@ fn captures_come_from_the_regex_that_matched_the_path() {
     assert_eq!(found, RouteMatch { rule: 0, matched_len: 5, path: Some(1) });
     let captures = router.captures(&found, path.as_bytes()).unwrap();
     assert_eq!((captures.by_name("version"), captures.by_number(1)), (Some(&b"v12"[..]), Some(&b"v12"[..])));
-    assert_eq!((captures.by_name("other"), captures.by_number(0), captures.by_number(2)), (None, None, None));
+    assert_eq!((captures.by_name("other"), captures.by_number(2)), (None, None));
+    assert_eq!(captures.by_number(0), Some(&b"/v12/"[..]));
     assert_eq!(captures.names().collect::<Vec<_>>(), [Some("version")]);
+}
+
+#[test]
+fn an_equal_path_is_the_matched_part() {
+    for (expression, matched_len, path) in [
+        (r#"http.path == "/api/""#, 5, None),
+        (r#"lower(http.path) == "/api/""#, 5, None),
+        (r#"http.method == "GET" && http.path == "/api/""#, 5, None),
+        (r#"http.path == "/other" || http.path == "/api/""#, 5, None),
+        (r#"http.path ^= "/a" && http.path == "/api/""#, 5, None),
+        (r#"http.path ~ "^/(a)" && http.path == "/api/""#, 5, Some(0)),
+        (r#"http.path ~ "^/(a)" && http.path ^= "/ap""#, 3, Some(0)),
+        (r#"http.path != "/other""#, 0, None),
+        (r#"http.path.segments.0 == "api""#, 0, None),
+    ] {
+        let found = query_router(&router(&[rule_of(expression)]), &get("/api/"));
+        assert_eq!(found, Some(RouteMatch { rule: 0, matched_len, path }), "{expression}");
+    }
 }
 
 #[test]

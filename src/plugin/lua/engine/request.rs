@@ -279,17 +279,22 @@ fn set_encoded_body(lua: &Lua, call: &mut LuaCall<'_, '_>, arguments: &LuaArgume
     one(lua, true)
 }
 
-/// Returns the capture groups of the route's path regex: `unnamed` by number and `named` by name.
+/// Returns the capture groups of the route's path regex: `unnamed` by number and `named` by name. A group that took no
+/// part in the match is nil.
 fn uri_captures(lua: &Lua, call: &mut LuaCall<'_, '_>, _: &LuaArguments) -> LuaResult {
     let (unnamed, named) = (lua.create_table()?, lua.create_table()?);
-    let captures = call.exchange.details.captures();
-    for (number, name) in captures.iter().flat_map(|captures| (1..).zip(captures.names())) {
-        let group = captures.as_ref().and_then(|captures| captures.by_number(number)).unwrap_or_default();
-        let group = lua.create_string(group)?;
-        if let Some(name) = name {
-            named.raw_set(name, &group)?;
+    if let Some(captures) = call.exchange.details.captures() {
+        for (number, name) in (1..).zip(captures.names()) {
+            let Some(group) = captures.by_number(number) else { continue };
+            let group = lua.create_string(group)?;
+            if let Some(name) = name {
+                named.raw_set(name, &group)?;
+            }
+            unnamed.raw_set(number, group)?;
         }
-        unnamed.raw_set(number, group)?;
+        // The whole match is not a member, because the table must remain an array in JSON.
+        let whole = lua.create_table_from([(0, lua.create_string(captures.by_number(0).unwrap_or_default())?)])?;
+        unnamed.set_metatable(Some(lua.create_table_from([("__index", whole)])?))?;
     }
     one(lua, lua.create_table_from([("unnamed", unnamed), ("named", named)])?)
 }
