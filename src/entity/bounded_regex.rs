@@ -8,6 +8,8 @@
 //! Rejected: a time limit. The engine cannot be interrupted, and a busy machine would reject valid requests. Rejected:
 //! a limit on the compiled size only. `[01]*1[01]{600}` is small when compiled, and took 40 ms per request.
 
+pub(crate) mod pcre;
+
 use std::cell::Cell;
 
 use regex::bytes::{Captures, Match, Regex, RegexBuilder};

@@ -7,7 +7,7 @@ use std::cmp::Ordering;
 use serde_json::Value;
 use uuid::Uuid;
 
-use crate::entity::bounded_regex::BoundedRegex;
+use crate::entity::bounded_regex::pcre::PcrePattern;
 use crate::entity::declare::{Auto, Check, Field, FieldMatch, FieldType};
 
 /// Largest absolute value, 2^53, up to which a 64-bit float represents every integer. Kong and JavaScript store all
@@ -82,7 +82,9 @@ pub fn one(check: &Check, value: &Value) -> Result<(), String> {
         Check::LenMax(most) => ensure(length(value) <= most, &|| format!("length must be at most {most}")),
         Check::Regex => {
             let text = value.as_str().unwrap_or_default();
-            ensure(BoundedRegex::compile_unanchored(text).is_ok(), &|| format!("not a valid regex: {text}"))
+            PcrePattern::anywhere(text)
+                .map(drop)
+                .map_err(|error| error.message(text, format!("not a valid regex: {text}")))
         }
         Check::Described(described) => (described.check)(value),
     }

@@ -12,7 +12,8 @@ use http::header::USER_AGENT;
 use regex::bytes::Regex;
 use serde::Deserialize;
 
-use crate::entity::bounded_regex::{BoundedRegex, SearchBudget};
+use crate::entity::bounded_regex::SearchBudget;
+use crate::entity::bounded_regex::pcre::PcrePattern;
 use crate::entity::declare::{Check, Field, Literal, RecordSchema};
 use crate::entity::plugin_declaration::PluginDeclaration;
 use crate::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginResponse, Step};
@@ -40,15 +41,18 @@ struct Config {
 
 /// An instance of the plugin.
 struct BotDetection {
-    allow: Vec<BoundedRegex>,
-    deny: Vec<BoundedRegex>,
+    allow: Vec<PcrePattern>,
+    deny: Vec<PcrePattern>,
     known_bots: &'static Regex,
 }
 
 fn build(build: BuildContext<'_>) -> BuildResult {
     let config = Config::deserialize(build.config).map_err(|error| error.to_string())?;
     let compile = |patterns: Option<Vec<String>>| -> Result<Vec<_>, _> {
-        patterns.unwrap_or_default().iter().map(|pattern| BoundedRegex::compile_unanchored(pattern)).collect()
+        let compile = |text: &String| {
+            PcrePattern::anywhere(text).map_err(|error| error.message(text, format!("not a valid regex: {text}")))
+        };
+        patterns.unwrap_or_default().iter().map(compile).collect()
     };
     Ok(Box::new(BotDetection {
         allow: compile(config.allow)?,
@@ -73,7 +77,7 @@ impl BotDetection {
     /// search.
     fn is_bot(&self, agent: &[u8]) -> bool {
         let budget = SearchBudget::default();
-        let matches = |patterns: &[BoundedRegex]| patterns.iter().any(|pattern| pattern.is_match(agent, &budget));
+        let matches = |patterns: &[PcrePattern]| patterns.iter().any(|pattern| pattern.is_match(agent, &budget));
         !matches(&self.allow) && (matches(&self.deny) || budget.is_exceeded() || self.known_bots.is_match(agent))
     }
 }

@@ -16,12 +16,12 @@ use http::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::entity::bounded_regex::BoundedRegex;
+use crate::entity::bounded_regex::pcre::PcrePattern;
 use crate::entity::declare::{Check, Field, Literal, RecordSchema};
 use crate::entity::plugin_declaration::PluginDeclaration;
 use crate::http1::header_name::{StaticHeaderName, header_name};
 use crate::http1::response::ResponseHead;
-use crate::plugin::cors::origins::{AllowedOrigin, AllowedOrigins};
+use crate::plugin::cors::origins::{AllowedOrigin, AllowedOrigins, pattern_message};
 use crate::plugin::fields::{TEXT, flag};
 use crate::plugin::header_config::header_value;
 use crate::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginResponse, Step};
@@ -53,10 +53,10 @@ const METHODS: &[&str] = &["GET", "HEAD", "PUT", "PATCH", "POST", "DELETE", "OPT
 /// expressions, too.
 fn check_origin(origin: &Value) -> Result<(), String> {
     let origin = origin.as_str().unwrap_or_default();
-    if origin == "*" || BoundedRegex::compile_unanchored(origin).is_ok() {
+    if origin == "*" {
         return Ok(());
     }
-    Err(format!("'{origin}' is not a valid regex"))
+    PcrePattern::anywhere(origin).map(drop).map_err(|error| pattern_message(origin, error))
 }
 
 static REQUEST_PRIVATE_NETWORK: HeaderName = HeaderName::from_static("access-control-request-private-network");

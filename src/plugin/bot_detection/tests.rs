@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::plugin::Scope;
-use crate::plugin::testing::{ExchangeFixture, build, describe};
+use crate::plugin::testing::{ExchangeFixture, build, build_validated, describe};
 
 /// Returns the result for a request with these `User-Agent` headers.
 fn run(config: &Value, agents: &[&str]) -> String {
@@ -69,4 +69,14 @@ fn a_user_agent_that_would_take_too_long_to_search_is_rejected() {
     let config = json!({"allow": [".*1[01]{100}$"]});
     assert_eq!(run(&config, &[&"1".repeat(200)]), "continue");
     assert_eq!(run(&config, &[&"1".repeat(8_000)]), "403 Forbidden");
+}
+
+#[test]
+fn patterns_can_look_around_and_reject_when_they_take_too_long() {
+    let config = json!({"deny": ["^(?!good).*tool", "^(a|aa)+(?!a)b"]});
+    assert!(build_validated("bot-detection", config.clone()).is_ok());
+    assert_eq!(run(&config, &["my tool"]), "403 Forbidden");
+    assert_eq!(run(&config, &["good tool"]), "continue");
+    assert_eq!(run(&config, &["aaa"]), "continue");
+    assert_eq!(run(&config, &[&"a".repeat(60)]), "403 Forbidden");
 }

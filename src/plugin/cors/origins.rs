@@ -2,7 +2,8 @@
 
 use http::HeaderValue;
 
-use crate::entity::bounded_regex::{BoundedRegex, SearchBudget};
+use crate::entity::bounded_regex::SearchBudget;
+use crate::entity::bounded_regex::pcre::{PatternError, PcrePattern};
 use crate::plugin::header_config::header_value;
 
 /// The configured origins.
@@ -24,9 +25,9 @@ pub(super) enum OriginPattern {
     Exact(Box<str>),
     /// A regex that must match the whole origin. Departure from Kong: in `a|b`, each alternative must match the whole
     /// origin.
-    Regex(BoundedRegex),
+    Regex(PcrePattern),
     /// A regex without a colon. It must match the whole host of the origin.
-    HostRegex(BoundedRegex),
+    HostRegex(PcrePattern),
 }
 
 /// The value of `Access-Control-Allow-Origin` for one request.
@@ -88,7 +89,7 @@ impl OriginPattern {
         if is_plain(text) {
             return Ok(Self::Exact(RequestOrigin::parse(text).text.into()));
         }
-        let regex = BoundedRegex::compile_unanchored(&format!("^(?:{text})$"))?;
+        let regex = PcrePattern::whole(text).map_err(|error| pattern_message(text, error))?;
         Ok(if text.contains(':') { Self::Regex(regex) } else { Self::HostRegex(regex) })
     }
 
@@ -100,6 +101,11 @@ impl OriginPattern {
             Self::HostRegex(regex) => regex.is_match(origin.host.as_bytes(), budget),
         }
     }
+}
+
+/// Returns the message for a configured origin that cannot be compiled.
+pub(super) fn pattern_message(origin: &str, error: PatternError) -> String {
+    error.message(origin, format!("'{origin}' is not a valid regex"))
 }
 
 /// Whether a configured origin is compared as text: it consists of letters, digits and `.:/-`. As in Kong, any other
@@ -192,6 +198,17 @@ mod tests {
         check(&["http://a\\.test|http://b\\.test"], "http://a.test.evil", "");
         check(&["(.*\\.)?a\\.test"], "https://x.a.test:81", "https://x.a.test:81");
         check(&["(.*\\.)?a\\.test"], "https://a.test.evil:81", "");
+    }
+
+    #[test]
+    fn a_regex_can_look_around_and_allows_nothing_when_it_takes_too_long() {
+        let regex = &[r"https://(?!admin\.).*\.example\.test"];
+        check(regex, "https://www.example.test", "https://www.example.test");
+        check(regex, "https://admin.example.test", "");
+        check(regex, "https://www.example.test.evil", "");
+        let slow = &["https://(?!(a|aa)+(?!a)b).*"];
+        check(slow, "https://aaa", "https://aaa");
+        check(slow, &format!("https://{}", "a".repeat(60)), "");
     }
 
     #[test]
