@@ -1,5 +1,9 @@
 //! The plugin `standard-webhooks`: accepts only requests that are signed with a secret, as the Standard Webhooks
 //! specification describes.
+//!
+//! The specification writes a secret as `whsec_` and the key in base64, while Kong uses the text itself as the key. Both
+//! keys are accepted. Departures from Kong: a message can have several signatures and an empty body, and its time must
+//! not lie in the future.
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::hmac::{Context, HMAC_SHA256, Key};
@@ -11,6 +15,7 @@ use serde::Deserialize;
 
 use crate::entity::declare::{Check, Field, Literal, RecordSchema};
 use crate::entity::plugin_declaration::PluginDeclaration;
+use crate::plugin::lenient_base64::STANDARD;
 use crate::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginResponse, Step};
 
 /// The definition of `standard-webhooks`.
@@ -38,20 +43,24 @@ const MESSAGE_BYTES_MAX: usize = 4 << 20;
 #[derive(Deserialize)]
 struct Config {
     secret_v1: String,
-    tolerance_second: i64,
+    tolerance_second: u64,
 }
 
 /// An instance of the plugin.
 struct StandardWebhooks {
-    secret: Key,
-    /// Maximum age of a message in seconds.
-    tolerance_s: i64,
+    /// The key that the secret encodes in base64, if it does, and the text of the secret.
+    keys: Vec<Key>,
+    /// Maximum difference in seconds between the time of a message and the current time.
+    tolerance_s: u64,
 }
 
 fn build(build: BuildContext<'_>) -> BuildResult {
     let config = Config::deserialize(build.config).map_err(|error| error.to_string())?;
-    let secret = Key::new(HMAC_SHA256, config.secret_v1.as_bytes());
-    Ok(Box::new(StandardWebhooks { secret, tolerance_s: config.tolerance_second }))
+    let text = config.secret_v1.trim();
+    let decoded = STANDARD.decode(text.strip_prefix("whsec_").unwrap_or(text).trim_end_matches('=')).ok();
+    let keys = decoded.as_deref().filter(|key| !key.is_empty()).into_iter().chain([config.secret_v1.as_bytes()]);
+    let keys = keys.map(|key| Key::new(HMAC_SHA256, key)).collect();
+    Ok(Box::new(StandardWebhooks { keys, tolerance_s: config.tolerance_second }))
 }
 
 impl Plugin for StandardWebhooks {
@@ -73,15 +82,22 @@ impl StandardWebhooks {
     fn is_signed(&self, exchange: &Exchange<'_>, body: &[u8]) -> Option<bool> {
         let header = |name| exchange.header_values(name).next();
         let (id, timestamp) = (header(&ID)?.as_bytes(), header(&TIMESTAMP)?.to_str().ok()?);
-        let sent_at_s: i64 = timestamp.parse().ok()?;
-        let age_s = i64::try_from(exchange.now_s).ok()?.saturating_sub(sent_at_s);
-        let stated = BASE64_STANDARD.decode(header(&SIGNATURE)?.as_bytes().strip_prefix(b"v1,")?).ok()?;
-        let mut signed = Context::with_key(&self.secret);
-        for part in [id, b".", timestamp.as_bytes(), b".", body] {
-            signed.update(part);
+        if id.is_empty() || exchange.now_s.abs_diff(timestamp.parse().ok()?) > self.tolerance_s {
+            return Some(false);
         }
-        let is_equal = verify_slices_are_equal(signed.sign().as_ref(), &stated).is_ok();
-        Some(is_equal && age_s <= self.tolerance_s && !body.is_empty())
+        // While a secret is being replaced, the sender signs with the old and the new one.
+        let listed = exchange.header_values(&SIGNATURE).flat_map(|list| list.as_bytes().split(u8::is_ascii_whitespace));
+        let stated: Vec<_> =
+            listed.filter_map(|item| BASE64_STANDARD.decode(item.strip_prefix(b"v1,")?).ok()).collect();
+        let is_signed_with = |key: &Key| {
+            let mut signed = Context::with_key(key);
+            for part in [id, b".", timestamp.as_bytes(), b".", body] {
+                signed.update(part);
+            }
+            let expected = signed.sign();
+            stated.iter().any(|stated| verify_slices_are_equal(expected.as_ref(), stated).is_ok())
+        };
+        Some(!stated.is_empty() && self.keys.iter().any(is_signed_with))
     }
 }
 
@@ -133,7 +149,10 @@ mod tests {
         check(NOW_S - 300, "payload", "payload", "continue");
         check(NOW_S - 301, "payload", "payload", "400 ");
         check(NOW_S, "payload", "changed", "400 ");
-        check(NOW_S, "", "", "400 ");
+        check(NOW_S + 300, "payload", "payload", "continue");
+        check(NOW_S + 301, "payload", "payload", "400 ");
+        check(NOW_S, "", "", "continue");
+        check(NOW_S, "payload", "", "400 ");
     }
 
     proptest::proptest! {
