@@ -7,10 +7,13 @@ use std::borrow::Cow;
 use std::ops::Range;
 
 use bytes::Bytes;
+use http::header::CONTENT_TYPE;
 use serde_json::{Value, json};
 
 use crate::entity::Doc;
+use crate::plugin::Exchange;
 use crate::plugin::entry::document::LoggedArguments;
+use crate::plugin::json_object::JsonObject;
 use crate::plugin::parameter::{ParameterValue, form_value, form_without};
 
 /// A parsed request body.
@@ -77,7 +80,7 @@ impl BodyFields {
         }
     }
 
-    /// Returns the body without the field `name`, in its original format.
+    /// Returns the body without the field `name`, in its original format. JSON is encoded anew.
     pub fn without(self, name: &str) -> Bytes {
         match self {
             Self::Form(body) => form_without(&body, name).into(),
@@ -107,15 +110,21 @@ pub(crate) fn split_multipart<'a>(parameters: &'a str, body: &[u8]) -> Option<(C
     Some((boundary, parts))
 }
 
-/// Appends `value` to `member`, a member of a JSON document, as Kong's transformer plugins do. A string becomes the
-/// first element of a new list, and `value` the second. A number, a boolean or null is replaced by a list with `value`
-/// only. An object stays unchanged.
-pub(crate) fn append_to_list(member: &mut Value, value: Value) {
-    match member {
-        Value::Array(values) => values.push(value),
-        Value::String(first) => *member = Value::Array(vec![std::mem::take(first).into(), value]),
-        Value::Null | Value::Bool(_) | Value::Number(_) => *member = Value::Array(vec![value]),
-        Value::Object(_) => {}
+/// Removes a field from the body for the upstream. The other members of a JSON object keep their text.
+pub(super) fn remove_field(exchange: &mut Exchange<'_>, name: &str) {
+    let body = exchange.request_edits.body.as_ref().or(exchange.body.as_ref());
+    let Some((body, content_type)) = body.zip(exchange.request.headers.get(CONTENT_TYPE)) else { return };
+    let media_type = content_type.as_bytes().split(|byte| *byte == b';').next().unwrap_or_default();
+    let rest = if media_type.trim_ascii().eq_ignore_ascii_case(b"application/json") {
+        JsonObject::parse(body).filter(|object| object.has(name)).map(|mut object| {
+            object.remove(name);
+            object.encode().into()
+        })
+    } else {
+        BodyFields::parse(content_type.as_bytes(), body).map(|fields| fields.without(name))
+    };
+    if rest.is_some() {
+        exchange.request_edits.body = rest;
     }
 }
 
@@ -148,7 +157,7 @@ fn split_parts(body: &[u8], boundary: &str) -> Option<Vec<MultipartPart>> {
 }
 
 /// Reads the part whose delimiter starts at `whole` and whose headers start at `content`. The next delimiter starts at
-/// `next`. Returns `None` if the part has no name.
+/// `next`. Returns `None` unless the part has exactly one name: of several, the upstream might use another one.
 fn read_part(body: &[u8], whole: usize, content: usize, next: usize) -> Option<MultipartPart> {
     let mut name = None;
     let mut at = content;
@@ -162,7 +171,13 @@ fn read_part(body: &[u8], whole: usize, content: usize, next: usize) -> Option<M
         if let Some((header, value)) = line.split_once(':')
             && header.eq_ignore_ascii_case("content-disposition")
         {
-            name = parameter(value.split_once(';')?.1, "name");
+            let parameters = value.split_once(';')?.1;
+            let names = all_parameters(parameters)
+                .filter(|(key, _)| key.split('*').next().is_some_and(|key| key.eq_ignore_ascii_case("name")));
+            if name.is_some() || names.count() != 1 {
+                return None;
+            }
+            name = Some(parameter(parameters, "name")?);
         }
     }
     let value = body[at..next].strip_suffix(b"\n").unwrap_or_default();
@@ -172,8 +187,14 @@ fn read_part(body: &[u8], whole: usize, content: usize, next: usize) -> Option<M
 
 /// Returns the value of the parameter `wanted` of a header value such as `; a=b; c="d"`. Returns `None` if it is
 /// missing or empty.
-fn parameter<'a>(mut parameters: &'a str, wanted: &str) -> Option<Cow<'a, str>> {
-    loop {
+fn parameter<'a>(parameters: &'a str, wanted: &str) -> Option<Cow<'a, str>> {
+    let is_wanted = |(name, value): &(&str, Cow<'_, str>)| name.eq_ignore_ascii_case(wanted) && !value.is_empty();
+    all_parameters(parameters).find(is_wanted).map(|(_, value)| value)
+}
+
+/// Returns the names and values of the parameters of a header value, up to the first malformed one.
+fn all_parameters(mut parameters: &str) -> impl Iterator<Item = (&str, Cow<'_, str>)> {
+    std::iter::from_fn(move || {
         let (name, rest) = parameters.split_once('=')?;
         let name = name.trim_matches(|c: char| c == ';' || c.is_ascii_whitespace());
         let (value, rest) = match rest.strip_prefix('"') {
@@ -183,11 +204,9 @@ fn parameter<'a>(mut parameters: &'a str, wanted: &str) -> Option<Cow<'a, str>> 
                 (Cow::Borrowed(rest[..end].trim()), &rest[end..])
             }
         };
-        if name.eq_ignore_ascii_case(wanted) && !value.is_empty() {
-            return Some(value);
-        }
         parameters = rest;
-    }
+        Some((name, value))
+    })
 }
 
 /// Returns the unescaped text before the closing quote, and the rest after the quote. `quoted` begins after the opening
@@ -258,6 +277,14 @@ mod tests {
         check(MULTIPART, multipart(&[("a", "1"), ("k", "v"), ("b", "")]), multipart(&[("a", "1"), ("b", "")]));
         check(MULTIPART, multipart(&[("k", "v")]), multipart(&[]));
         check(MULTIPART, multipart(&[("a", "1")]), multipart(&[("a", "1")]));
+    }
+
+    #[test]
+    fn a_hidden_credential_leaves_the_other_json_members_unchanged() {
+        let body = r#"{"id":123456789012345678901234567890,"k":"v","x":1e400}"#;
+        let mut fixture = crate::plugin::testing::ExchangeFixture::get("/").with_body("application/json", body);
+        remove_field(&mut fixture.exchange(), "k");
+        assert_eq!(fixture.request_edits.body.unwrap(), r#"{"id":123456789012345678901234567890,"x":1e400}"#);
     }
 
     #[test]

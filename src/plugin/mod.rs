@@ -23,6 +23,7 @@ pub mod bot_detection;
 pub mod broken;
 pub mod bundled;
 pub mod chain;
+mod content_coding;
 pub mod correlation_id;
 pub mod cors;
 pub mod custom_fields;
@@ -46,6 +47,7 @@ pub mod header_lines;
 pub mod hmac_auth;
 pub mod http_log;
 pub mod ip_restriction;
+mod json_object;
 pub mod jwt;
 pub mod key_auth;
 pub mod ldap_auth;
@@ -242,6 +244,12 @@ pub trait BodyFilter {
         false
     }
 
+    /// Returns the reason if the filter withholds the rest of the body. The response must then be aborted, so that the
+    /// client and later filters do not take it for complete.
+    fn failure(&self) -> Option<&'static str> {
+        None
+    }
+
     /// Returns the size in bytes of the filter's buffer, which counts as memory of the client connection.
     fn buffered_bytes(&self) -> usize {
         0
@@ -380,6 +388,14 @@ pub struct Exchange<'a> {
     pub counters: &'a Arc<Counters>,
     /// Properties that few plugins read, such as the entity of the matched route.
     pub details: &'a dyn ExchangeDetails,
+}
+
+/// Number of header fields of a message that plugins see. The proxy forwards further ones, too.
+const VISIBLE_FIELDS_MAX: usize = 100;
+
+/// Whether a message may have further header fields than these, which plugins do not see.
+fn may_hide_fields(headers: &HeaderMap) -> bool {
+    headers.len() >= VISIBLE_FIELDS_MAX
 }
 
 impl Exchange<'_> {

@@ -3,8 +3,8 @@
 //! The changes are made in the order path, method, headers, query, body; within each part in the order remove, rename,
 //! replace, add, append. Values can be templates, which read the request as it was before all changes.
 //!
-//! Departures from Kong: a body of more than `BODY_BYTES_MAX` is sent unchanged. Changes of headers that frame the
-//! message, such as `Content-Length`, have no effect.
+//! Departures from Kong: a body that cannot be edited, such as one of more than `BODY_BYTES_MAX`, can be refused (see
+//! `body`). Changes of headers that frame the message, such as `Content-Length`, have no effect.
 
 mod arguments;
 mod body;
@@ -17,9 +17,7 @@ mod template;
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use http::Method;
-use http::header::CONTENT_TYPE;
 use serde::Deserialize;
 use serde_json::Value;
 use uuid::Uuid;
@@ -32,7 +30,7 @@ use crate::plugin::fields::{IS_PAIR, RENAMED_HEADER, TEXT, check_header_name, li
 use crate::plugin::lua;
 use crate::plugin::lua::call::{LuaCall, LuaPhase};
 use crate::plugin::request_transformer::arguments::ArgumentList;
-use crate::plugin::request_transformer::body::BodyMembers;
+use crate::plugin::request_transformer::body::BODY_BYTES_MAX;
 use crate::plugin::request_transformer::changes::{ChangeType, MemberChanges};
 use crate::plugin::request_transformer::config::{RequestParts, RequestTransformerConfig};
 use crate::plugin::request_transformer::headers::HeaderChanges;
@@ -105,9 +103,6 @@ fn check_template_pair(pair: &Value) -> Result<(), String> {
     }
 }
 
-/// Maximum length in bytes of a body that is changed.
-const BODY_BYTES_MAX: usize = 1 << 20;
-
 /// An instance of the plugin.
 struct RequestTransformer {
     /// Template of the upstream path.
@@ -158,10 +153,7 @@ impl Plugin for RequestTransformer {
     }
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
-        match self.transform(exchange) {
-            Ok(()) => Step::Continue,
-            Err(reason) => Step::Fail(format!("request-transformer: {reason}").into()),
-        }
+        self.transform(exchange).unwrap_or_else(|reason| Step::Fail(format!("request-transformer: {reason}").into()))
     }
 }
 
@@ -173,7 +165,7 @@ impl RequestTransformer {
     }
 
     /// Applies all changes. Fails without any change if a template fails.
-    fn transform(&self, exchange: &mut Exchange<'_>) -> Result<(), String> {
+    fn transform(&self, exchange: &mut Exchange<'_>) -> Result<Step, String> {
         // Templates read the request as it was before this plugin's changes.
         let mut call = LuaCall::new(exchange, LuaPhase::Access, &self.node, self.id);
         let path = self.path.as_ref().map(|path| path.render(&mut call)).transpose()?;
@@ -186,9 +178,13 @@ impl RequestTransformer {
             exchange.request_edits.method = Some(method.clone());
         }
         self.headers.apply(&headers, exchange);
-        self.change_query(&query, exchange);
-        self.change_body(&body, exchange);
-        Ok(())
+        self.change_query(&query, &body, exchange);
+        if !self.body.is_empty()
+            && let Err(refusal) = body::change(&self.body, &body, exchange)
+        {
+            return Ok(Step::Respond(refusal.response()));
+        }
+        Ok(Step::Continue)
     }
 
     /// Whether the new method has no body, so that the fields of a form are sent in the query as well.
@@ -196,47 +192,19 @@ impl RequestTransformer {
         matches!(self.method, Some(Method::GET | Method::HEAD | Method::TRACE))
     }
 
-    fn change_query(&self, values: &[Vec<u8>], exchange: &mut Exchange<'_>) {
-        let form = self.moves_form_to_query().then(|| form(exchange)).flatten();
+    /// `values` and `body_values`: the rendered values of the changes of the query and of the body.
+    fn change_query(&self, values: &[Vec<u8>], body_values: &[Vec<u8>], exchange: &mut Exchange<'_>) {
+        let form = self.moves_form_to_query().then(|| body::form(exchange)).flatten();
         if self.query.is_empty() && form.is_none() {
             return;
         }
         let mut arguments = ArgumentList::parse(exchange.query());
-        form.into_iter().for_each(|form| arguments.extend(form));
+        if let Some(mut form) = form {
+            self.body.restrict(body_values, &mut form);
+            arguments.extend(form);
+        }
         self.query.apply(values, &mut arguments);
         exchange.request_edits.query = Some(arguments.sorted().encode());
-    }
-
-    fn change_body(&self, values: &[Vec<u8>], exchange: &mut Exchange<'_>) {
-        if self.body.is_empty() {
-            return;
-        }
-        let Some(body) = body(exchange) else {
-            return tracing::warn!(
-                bytes_max = BODY_BYTES_MAX,
-                "request-transformer: the body is too long to be changed"
-            );
-        };
-        let content_type = exchange.header_values(&CONTENT_TYPE).next();
-        let parsed = content_type.and_then(|content_type| BodyMembers::parse(content_type.as_bytes(), &body));
-        let Some(mut members) = parsed else { return };
-        if self.body.apply(values, members.members()) {
-            exchange.request_edits.body = Some(members.encode());
-        }
-    }
-}
-
-/// Returns the body with the edits of earlier plugins; `None` if it is too long.
-fn body(exchange: &Exchange<'_>) -> Option<Bytes> {
-    exchange.request_edits.body.clone().or_else(|| exchange.body.clone())
-}
-
-/// Returns the fields of the body if it is a form that is not empty.
-fn form(exchange: &Exchange<'_>) -> Option<ArgumentList> {
-    let content_type = exchange.header_values(&CONTENT_TYPE).next()?;
-    match BodyMembers::parse(content_type.as_bytes(), &body(exchange)?)? {
-        BodyMembers::Form(arguments) => Some(arguments).filter(|arguments| !arguments.is_empty()),
-        BodyMembers::Json(_) | BodyMembers::Multipart(_) => None,
     }
 }
 

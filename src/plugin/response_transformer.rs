@@ -3,28 +3,33 @@
 //! It also edits responses that the gateway or other plugins generate. The operations run in the order remove, rename,
 //! replace, add, append.
 //!
-//! Departures from Kong: a body of more than `JSON_BYTES_MAX` is sent unchanged. Header operations cannot change
-//! headers that frame the message, such as `Content-Length`. Appending to a JSON object has no effect; Kong adds a
-//! member `1`.
+//! Departures from Kong: if members are removed, renamed or replaced, a body that may have them is never sent
+//! unchanged. It is decompressed if necessary. If its head shows that it cannot be edited, the client gets status 502;
+//! if that shows later, as with more than `JSON_BYTES_MAX`, the body is withheld. If members are only added, such a
+//! body is sent unchanged. Header operations cannot change headers that frame the message, such as `Content-Length`.
+//! Appending to a JSON object has no effect; Kong adds a member `1`.
 
 mod config;
 mod headers;
 mod json;
+mod treatment;
 
 use std::sync::Arc;
 
 use http::Method;
-use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HeaderMap};
+use http::header::{CONTENT_ENCODING, CONTENT_LENGTH};
 use serde::Deserialize;
 
 use crate::entity::declare::{Check, Field, RecordSchema};
 use crate::entity::plugin_declaration::PluginDeclaration;
+use crate::http1::framing::is_bodiless;
 use crate::http1::response::ResponseHead;
 use crate::plugin::fields::{PAIR, RENAMED_HEADER, TEXT, list};
 use crate::plugin::response_transformer::config::Config;
 use crate::plugin::response_transformer::headers::HeaderOperations;
 use crate::plugin::response_transformer::json::{JsonFilter, JsonOperations};
-use crate::plugin::{BodyFilter, BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition};
+use crate::plugin::response_transformer::treatment::{BodyTreatment, RefusalBody, accept_known_codings, refuse};
+use crate::plugin::{BodyFilter, BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
 
 /// The definition of `response-transformer`.
 pub static PLUGIN: PluginDefinition =
@@ -73,28 +78,37 @@ impl Plugin for ResponseTransformer {
         Phases { header_filter: true, body_filter: self.json.is_some(), ..Phases::default() }
     }
 
+    fn access(&self, exchange: &mut Exchange<'_>) -> Step {
+        if self.json.as_ref().is_some_and(|json| json.restrict()) {
+            accept_known_codings(exchange);
+        }
+        Step::Continue
+    }
+
     fn header_filter(&self, exchange: &mut Exchange<'_>, head: &mut ResponseHead) {
         self.headers.apply(&mut head.headers);
+        let Some(json) = self.json.as_ref().filter(|_| !is_bodiless(head.status)) else { return };
+        let Some(treatment) = BodyTreatment::of(head, json.restrict()) else { return };
+        match treatment {
+            BodyTreatment::Edit(_) => drop(head.headers.remove(CONTENT_ENCODING)),
+            BodyTreatment::Refuse(reason) => refuse(head, reason),
+        }
         // The response to HEAD has no body from which the new length could be computed.
-        if self.json.is_some() && exchange.request.method == Method::HEAD && is_plain_json(&head.headers) {
+        if exchange.request.method == Method::HEAD {
             head.headers.remove(CONTENT_LENGTH);
         }
+        exchange.extensions.insert(treatment);
     }
 
-    fn body_filter(&self, _: &mut Exchange<'_>, head: &ResponseHead) -> Option<Box<dyn BodyFilter>> {
-        let operations = self.json.as_ref().filter(|_| is_plain_json(&head.headers))?;
-        Some(Box::new(JsonFilter::new(Arc::clone(operations))))
+    fn body_filter(&self, exchange: &mut Exchange<'_>, head: &ResponseHead) -> Option<Box<dyn BodyFilter>> {
+        let operations = self.json.as_ref()?;
+        // A later plugin may have declared the body to be JSON.
+        let late = || BodyTreatment::of(head, false);
+        Some(match exchange.extensions.remove().or_else(late)? {
+            BodyTreatment::Edit(plan) => Box::new(JsonFilter::new(Arc::clone(operations), plan)),
+            BodyTreatment::Refuse(_) => Box::new(RefusalBody),
+        })
     }
-}
-
-/// Whether the body is uncompressed JSON.
-fn is_plain_json(headers: &HeaderMap) -> bool {
-    let is_json = |media_type: &[u8]| {
-        let essence = media_type.split(|byte| *byte == b';').next().unwrap_or_default();
-        essence.trim_ascii().eq_ignore_ascii_case(b"application/json")
-    };
-    let content_type = headers.get(CONTENT_TYPE).map(|value| value.as_bytes()).unwrap_or_default();
-    content_type.split(|byte| *byte == b',').any(is_json) && !headers.contains_key(CONTENT_ENCODING)
 }
 
 #[cfg(test)]

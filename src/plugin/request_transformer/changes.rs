@@ -8,8 +8,12 @@ use crate::plugin::request_transformer::template::{Template, TemplateValues};
 
 /// The members that changes are applied to.
 pub(super) trait EditableMembers {
-    /// Whether there is a member with this name. As in Kong, `false` counts as absent.
+    /// Whether there is a member with this name.
     fn has(&self, name: &str) -> bool;
+    /// Whether the operation `add` sets the member with this name.
+    fn is_vacant(&self, name: &str) -> bool {
+        !self.has(name)
+    }
     fn remove(&mut self, name: &str);
     /// Renames a member. An existing member with the new name is replaced.
     fn rename(&mut self, old: &str, new: &str);
@@ -44,6 +48,13 @@ pub(super) enum ChangeType {
     Append,
 }
 
+impl ChangeType {
+    /// Whether the change keeps a member that the client sent from the upstream.
+    fn restricts(self) -> bool {
+        matches!(self, Self::Remove | Self::Rename | Self::Replace)
+    }
+}
+
 impl MemberChanges {
     pub(super) fn new(config: [(ChangeType, &[String]); 5]) -> Result<Self, String> {
         let pairs =
@@ -59,6 +70,17 @@ impl MemberChanges {
 
     pub(super) fn is_empty(&self) -> bool {
         self.changes.is_empty()
+    }
+
+    /// Returns the names of the members that are removed, renamed or replaced.
+    pub(super) fn restricted_names(&self) -> impl Iterator<Item = &str> {
+        self.changes.iter().filter(|change| change.change_type.restricts()).map(|change| &*change.name)
+    }
+
+    /// As `apply`, without the changes that add or append.
+    pub(super) fn restrict(&self, values: &[Vec<u8>], members: &mut dyn EditableMembers) -> bool {
+        // The changes that restrict come first.
+        self.apply(&values[..self.restricted_names().count()], members)
     }
 
     /// Whether a value is computed by Lua code.
@@ -77,7 +99,7 @@ impl MemberChanges {
         for (MemberChange { change_type, name }, value) in self.changes.iter().zip(values) {
             let applies = match change_type {
                 ChangeType::Remove | ChangeType::Rename | ChangeType::Replace => members.has(name),
-                ChangeType::Add => !members.has(name),
+                ChangeType::Add => members.is_vacant(name),
                 ChangeType::Append => true,
             };
             if !applies {

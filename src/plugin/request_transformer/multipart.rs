@@ -57,6 +57,7 @@ impl EditableMembers for MultipartForm {
         let text = self.parts.remove(at).text;
         let value_at = text.windows(4).position(|end| end == b"\r\n\r\n").map_or(text.len(), |at| at + 4);
         let value = &text[value_at..];
+        self.remove(old);
         self.set(new, value.strip_suffix(b"\r\n").unwrap_or(value));
     }
 

@@ -3,6 +3,7 @@
 use serde_json::json;
 
 use super::*;
+use crate::plugin::content_coding::gzip;
 use crate::plugin::testing::{ExchangeFixture, build_validated, describe};
 
 /// Runs the plugin and returns the result of `access`.
@@ -78,6 +79,81 @@ fn bodies_are_changed_in_their_format() {
     check(remove, form, "", None);
 }
 
+/// Returns the body that the upstream receives, or the status of the refusal. `body` is `None` if it is too long.
+fn forwarded(config: &Value, headers: &[(&'static str, &str)], body: Option<&[u8]>) -> Result<Vec<u8>, String> {
+    let mut fixture = headers.iter().fold(ExchangeFixture::get("/"), |all, (name, value)| all.with_header(name, value));
+    fixture.body = body.map(|body| body.to_vec().into());
+    match transform(config.clone(), &mut fixture).as_str() {
+        "continue" => {}
+        refusal => return Err(refusal[..3].to_owned()),
+    }
+    assert!(fixture.request_edits.body.is_none() || fixture.header("content-encoding").is_none());
+    Ok(fixture.request_edits.body.or(fixture.body).unwrap_or_default().to_vec())
+}
+
+const JSON: (&str, &str) = ("content-type", "application/json");
+const FORM: (&str, &str) = ("content-type", "application/x-www-form-urlencoded");
+
+#[test]
+fn a_member_is_restricted_whatever_else_the_body_contains() {
+    let deep = ["[".repeat(130), "]".repeat(130)].concat();
+    for (config, start) in [
+        (json!({"remove": {"body": ["admin"]}}), &b"{"[..]),
+        (json!({"replace": {"body": ["admin:no"]}}), br#"{"admin":"no","#),
+        (json!({"rename": {"body": ["admin:x"]}, "remove": {"body": ["admin"]}}), b"{"),
+    ] {
+        for value in [deep.as_bytes(), br#""\ud83d""#, b"1e400", b"\"\xe9\"", b"18446744073709551616123", b"NaN"] {
+            let body = [b"\xef\xbb\xbf", &br#"{"admin":true,"\u0061dmin":false,"x":"#[..], value, b"}"].concat();
+            let expected = [start, br#""x":"#, value, b"}"].concat();
+            assert_eq!(forwarded(&config, &[JSON], Some(&body)), Ok(expected), "{config}");
+        }
+    }
+}
+
+#[test]
+fn a_body_with_a_restricted_member_is_edited_or_refused() {
+    let (remove, add) = (json!({"remove": {"body": ["admin"]}}), json!({"add": {"body": ["a:1"]}}));
+    let edits = |headers: &[(&'static str, &str)], body: &[u8], expected: &[u8]| {
+        assert_eq!(forwarded(&remove, headers, Some(body)).as_deref(), Ok(expected), "{headers:?}");
+    };
+    let (admin, gzipped) = (&br#"{"admin":true}"#[..], ("content-encoding", "GZIP"));
+    edits(&[JSON, gzipped], &gzip(admin), b"{}");
+    edits(&[FORM, gzipped], &gzip(b"admin=1&a=2"), b"a=2");
+    edits(&[("content-type", "application/merge-patch+json")], admin, b"{}");
+    edits(&[("content-type", "application/json; a=\u{e4}; charset=\"UTF-8\"")], admin, b"{}");
+    edits(&[("content-type", "application/x-www-form-urlencoded; a=application/json")], b"admin=1", b"");
+    edits(&[("content-type", "text/plain; charset=utf-16")], admin, admin);
+    edits(&[JSON], b"{broken", b"{broken");
+    assert!(forwarded(&remove, &[("content-type", "image/png")], None).is_ok());
+
+    let refuses = |headers: &[(&'static str, &str)], body: Option<&[u8]>, status: &str| {
+        assert_eq!(forwarded(&remove, headers, body), Err(status.to_owned()), "{headers:?}");
+        assert!(forwarded(&add, headers, body).is_ok(), "{headers:?}");
+    };
+    refuses(&[JSON], None, "413");
+    refuses(&[FORM], None, "413");
+    refuses(&[JSON, gzipped], Some(&gzip(&vec![b' '; BODY_BYTES_MAX + 1])), "413");
+    refuses(&[JSON, gzipped], Some(admin), "400");
+    refuses(&[JSON, ("content-encoding", "br")], Some(admin), "415");
+    refuses(&[("content-type", "application/json; charset=utf-7")], Some(br#"{"+AGE-dmin":true}"#), "415");
+    refuses(&[JSON], Some(br#"{"admin":true,}"#), "400");
+    refuses(&[("content-type", "text/plain"), JSON], Some(admin), "400");
+    refuses(&[("x-a", "1"); 100], Some(admin), "400");
+    let multipart = [("content-type", "multipart/form-data; boundary=b")];
+    for (names, end) in [("name=admin", ""), ("name=a; name=admin", "--b--"), ("name=a; name*=utf-8''admin", "--b--")] {
+        let body = format!("--b\r\nContent-Disposition: form-data; {names}\r\n\r\n1\r\n{end}");
+        refuses(&multipart, Some(body.as_bytes()), "400");
+    }
+}
+
+#[test]
+fn a_repeated_multipart_field_does_not_survive_its_renaming() {
+    let part = |name: &str| format!("--b\r\nContent-Disposition: form-data; name=\"{name}\"\r\n\r\n1\r\n");
+    let (config, body) = (json!({"rename": {"body": ["admin:a"]}}), part("admin").repeat(2) + "--b--\r\n");
+    let found = forwarded(&config, &[("content-type", "multipart/form-data; boundary=b")], Some(body.as_bytes()));
+    assert_eq!(found, Ok((part("a") + "--b--\r\n").into_bytes()));
+}
+
 #[test]
 fn multipart_bodies_keep_their_other_parts() {
     let part =
@@ -102,6 +178,7 @@ fn a_form_is_sent_in_the_query_if_the_new_method_has_no_body() {
         assert_eq!(fixture.request_edits.query.as_deref(), expected);
     };
     check(json!({"http_method": "GET"}), Some("a=2&b=1&b=3"));
+    check(json!({"http_method": "GET", "remove": {"body": ["a"]}, "add": {"body": ["c:4"]}}), Some("b=1&b=3"));
     check(json!({"http_method": "PUT"}), None);
 }
 
@@ -112,7 +189,7 @@ fn render(template: &str) -> Result<String, String> {
         .with_header("x-one", "1")
         .with_header("x-two", "2")
         .with_header("x-two", "3")
-        .with_route_path("~/u/(?<user>\\w+)/(\\d+)", "/u/ann/7");
+        .with_route_path("~/u/(?<user>\\w+)/(\\d+)(?<rest>/x)?", "/u/ann/7");
     let config = json!({"replace": {"headers": ["X-One:"]}, "add": {"headers": [format!("X-New:a{template}b")]}});
     let result = transform(config, &mut fixture);
     fixture.header("x-new").map(|value| value[1..value.len() - 1].to_owned()).ok_or(result)
@@ -131,6 +208,9 @@ fn templates_read_the_original_request() {
         ("$(query_params.q)", "v w"),
         ("$(query_params.flag)$(query_params.l)", "true1, 2"),
         ("$(uri_captures.user)/$(uri_captures[2])/$(uri_captures[3])", "ann/7/"),
+        ("$(uri_captures[0])", "/u/ann/7"),
+        ("$(uri_captures[0]:upper())", "/U/ANN/7"),
+        ("$(uri_captures[3] or 'd')$(uri_captures.rest or 'd')$((uri_captures[3] or 'd'))", "ddd"),
         ("$(uri_captures.none or 'no\\'ne')", "no'ne"),
         ("$(query_params.none and 1 or (headers.none or [[x]]))", "x"),
         ("$(not headers.none)", "true"),

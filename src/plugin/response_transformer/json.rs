@@ -4,15 +4,20 @@ use std::sync::Arc;
 
 use serde_json::{Number, Value};
 
-use crate::entity::Doc;
 use crate::plugin::BodyFilter;
-use crate::plugin::body::append_to_list;
+use crate::plugin::content_coding::{ContentCoding, DecodingError};
 use crate::plugin::fields::split_pair;
+use crate::plugin::json_object::{JsonObject, may_have_member};
 use crate::plugin::response_transformer::config::{Config, TransformedValues};
 
-/// Maximum length in bytes of a body that is changed. Parsing and writing it delays other requests of the worker by
-/// about 20 ms.
+/// Maximum length in bytes of a body that is changed, also after it was decompressed. Parsing and writing it
+/// delays other requests of the worker by at most about 20 ms.
 pub(super) const JSON_BYTES_MAX: usize = 4 << 20;
+
+/// The reasons why a body is withheld, for the log.
+const TOO_LONG: &str = "response-transformer: the JSON body is longer than 4 MiB, so it cannot be edited";
+const MALFORMED: &str = "response-transformer: the body is not valid JSON, and may contain a member that must not pass";
+const CORRUPT: &str = "response-transformer: the JSON body does not match its Content-Encoding";
 
 /// The JSON operations of one instance.
 pub(super) struct JsonOperations {
@@ -41,37 +46,52 @@ impl JsonOperations {
         self.remove.is_empty() && self.rename.is_empty() && values.iter().all(|values| values.is_empty())
     }
 
-    /// Returns the changed body; `None` if `body` is not a JSON object.
-    fn transform(&self, body: &[u8]) -> Option<Vec<u8>> {
-        let mut object: Doc = serde_json::from_slice(body).ok()?;
-        self.apply(&mut object);
-        serde_json::to_vec(&object).ok()
+    /// Whether members are removed, renamed or replaced, so that a body must not pass without its changes.
+    pub(super) fn restrict(&self) -> bool {
+        self.restricted_names().next().is_some()
     }
 
-    fn apply(&self, object: &mut Doc) {
-        for name in &self.remove {
-            object.shift_remove(&**name);
-        }
-        for (old, new) in &self.rename {
-            if let Some(value) = object.shift_remove(&**old) {
-                object.insert(new.to_string(), value);
+    fn restricted_names(&self) -> impl Iterator<Item = &str> {
+        let (renamed, replaced) = (self.rename.iter().map(|(old, _)| old), self.replace.iter().map(|(name, _)| name));
+        self.remove.iter().chain(renamed).chain(replaced).map(|name| &**name)
+    }
+
+    /// Appends the changed body to `out`; one that is not a JSON object stays unchanged. The error is the reason why
+    /// the body must not be sent.
+    fn transform(&self, body: &[u8], plan: JsonPlan, out: &mut Vec<u8>) -> Result<(), &'static str> {
+        let decoded = plan.coding.decode(body, JSON_BYTES_MAX).map_err(|error| match error {
+            DecodingError::TooLong => TOO_LONG,
+            DecodingError::Corrupt => CORRUPT,
+        })?;
+        let body = decoded.as_deref().unwrap_or(body);
+        match JsonObject::parse(body) {
+            Some(mut object) => {
+                self.apply(&mut object, plan.adds);
+                out.append(&mut object.encode());
             }
+            None if may_have_member(body, self.restricted_names()) => return Err(MALFORMED),
+            None => out.extend_from_slice(body),
         }
-        // As in Kong, `false` counts as absent.
-        let has = |object: &Doc, name: &str| object.get(name).is_some_and(|value| *value != Value::Bool(false));
+        Ok(())
+    }
+
+    fn apply(&self, object: &mut JsonObject<'_>, adds: bool) {
+        self.remove.iter().for_each(|name| object.remove(name));
+        self.rename.iter().for_each(|(old, new)| object.rename(old, new));
         for (name, value) in &self.replace {
-            if has(object, name) {
-                object.insert(name.to_string(), value.clone());
+            if object.has(name) {
+                object.set(name, value);
             }
+        }
+        if !adds {
+            return;
         }
         for (name, value) in &self.add {
-            if !has(object, name) {
-                object.insert(name.to_string(), value.clone());
+            if object.is_vacant(name) {
+                object.set(name, value);
             }
         }
-        for (name, value) in &self.append {
-            append_to_list(object.entry(&**name).or_insert(Value::Null), value.clone());
-        }
+        self.append.iter().for_each(|(name, value)| object.append(name, value));
     }
 }
 
@@ -105,41 +125,77 @@ fn number(text: &str) -> Option<Number> {
     }
 }
 
+/// How the body of one response is edited.
+#[derive(Clone, Copy)]
+pub(super) struct JsonPlan {
+    /// The coding in which the body arrives. It is sent uncompressed.
+    pub(super) coding: ContentCoding,
+    /// Whether `add` and `append` apply.
+    pub(super) adds: bool,
+}
+
 /// Buffers a body and changes it at its end.
 pub(super) struct JsonFilter {
     operations: Arc<JsonOperations>,
-    buffered: Vec<u8>,
-    is_too_long: bool,
+    plan: JsonPlan,
+    state: JsonFilterState,
+}
+
+enum JsonFilterState {
+    Buffering(Vec<u8>),
+    /// The body is too long, and is sent unchanged.
+    Passing,
+    /// No byte of the body is sent, for this reason.
+    Withholding(&'static str),
 }
 
 impl JsonFilter {
-    pub(super) fn new(operations: Arc<JsonOperations>) -> Self {
-        Self { operations, buffered: Vec::new(), is_too_long: false }
+    pub(super) fn new(operations: Arc<JsonOperations>, plan: JsonPlan) -> Self {
+        Self { operations, plan, state: JsonFilterState::Buffering(Vec::new()) }
+    }
+
+    fn withhold(&mut self, reason: &'static str) {
+        tracing::warn!("{reason}; withholding the body");
+        self.state = JsonFilterState::Withholding(reason);
     }
 }
 
 impl BodyFilter for JsonFilter {
     fn filter(&mut self, chunk: &[u8], is_last: bool, out: &mut Vec<u8>) {
-        if !self.is_too_long && self.buffered.len() + chunk.len() > JSON_BYTES_MAX {
+        let buffered = match &mut self.state {
+            JsonFilterState::Buffering(buffered) => buffered,
+            JsonFilterState::Passing => return out.extend_from_slice(chunk),
+            JsonFilterState::Withholding(_) => return,
+        };
+        if buffered.len() + chunk.len() > JSON_BYTES_MAX {
+            // A list has no members, so it needs no change. Its first byte shows that unless it is compressed.
+            let first = buffered.iter().chain(chunk).find(|byte| !byte.is_ascii_whitespace());
+            if self.operations.restrict() && (first != Some(&b'[') || self.plan.coding != ContentCoding::Identity) {
+                return self.withhold(TOO_LONG);
+            }
             tracing::warn!(bytes_max = JSON_BYTES_MAX, "response-transformer: the JSON body is too long to be changed");
-            self.is_too_long = true;
-            out.append(&mut self.buffered);
-        }
-        if self.is_too_long {
-            return out.extend_from_slice(chunk);
-        }
-        self.buffered.extend_from_slice(chunk);
-        if !is_last {
+            out.append(buffered);
+            out.extend_from_slice(chunk);
+            self.state = JsonFilterState::Passing;
             return;
         }
-        let body = std::mem::take(&mut self.buffered);
-        match self.operations.transform(&body) {
-            Some(changed) => out.extend_from_slice(&changed),
-            None => out.extend_from_slice(&body),
+        buffered.extend_from_slice(chunk);
+        if is_last && let Err(reason) = self.operations.transform(&std::mem::take(buffered), self.plan, out) {
+            self.withhold(reason);
+        }
+    }
+
+    fn failure(&self) -> Option<&'static str> {
+        match self.state {
+            JsonFilterState::Withholding(reason) => Some(reason),
+            JsonFilterState::Buffering(_) | JsonFilterState::Passing => None,
         }
     }
 
     fn buffered_bytes(&self) -> usize {
-        self.buffered.capacity()
+        match &self.state {
+            JsonFilterState::Buffering(buffered) => buffered.capacity(),
+            JsonFilterState::Passing | JsonFilterState::Withholding(_) => 0,
+        }
     }
 }

@@ -4,6 +4,7 @@ use http::header::HeaderName;
 use serde_json::{Value, json};
 
 use super::*;
+use crate::plugin::content_coding::gzip;
 use crate::plugin::response_transformer::json::JSON_BYTES_MAX;
 use crate::plugin::testing::{ExchangeFixture, build_validated};
 
@@ -47,13 +48,85 @@ fn an_instance_with_an_invalid_header_is_not_built() {
 
 /// Returns the body after the plugin's filter, which receives it in chunks; `None` if the plugin leaves it alone.
 fn filtered(config: Value, content_type: &str, body: &[u8]) -> Option<String> {
-    let plugin = build_validated("response-transformer", config).unwrap();
-    let response = head(&[("content-type", content_type)]);
-    let mut filter = plugin.body_filter(&mut ExchangeFixture::get("/").exchange(), &response)?;
+    let out = respond(config, &mut head(&[("content-type", content_type)]), body)?;
+    Some(String::from_utf8_lossy(&out.unwrap()).into_owned())
+}
+
+/// As `filtered`, with any head. The error is the reason why the filter withholds the body.
+fn respond(config: Value, response: &mut ResponseHead, body: &[u8]) -> Option<Result<Vec<u8>, &'static str>> {
+    let (plugin, mut fixture) = (build_validated("response-transformer", config).unwrap(), ExchangeFixture::get("/"));
+    plugin.header_filter(&mut fixture.exchange(), response);
+    let mut filter = plugin.body_filter(&mut fixture.exchange(), response)?;
     let mut out = Vec::new();
     body.chunks(1 << 20).for_each(|chunk| filter.filter(chunk, false, &mut out));
     filter.filter(&[], true, &mut out);
-    Some(String::from_utf8_lossy(&out).into_owned())
+    assert!(filter.failure().is_none() || out.is_empty());
+    Some(filter.failure().map_or(Ok(out), Err))
+}
+
+const JSON: (&str, &str) = ("content-type", "application/json");
+
+#[test]
+fn a_member_is_restricted_whatever_else_the_body_contains() {
+    let deep = ["[".repeat(130), "]".repeat(130)].concat();
+    let values =
+        [deep.as_bytes(), br#""\ud83d""#, b"1e400", b"\"\xe9\"", b"18446744073709551616123", b"94.52706955539223"];
+    for (config, start, end) in [
+        (json!({"remove": {"json": ["admin"]}}), "{", "}"),
+        (json!({"replace": {"json": ["admin:no"]}}), r#"{"admin":"no","#, "}"),
+        (json!({"rename": {"json": ["admin:a"]}}), "{", r#","a":false}"#),
+    ] {
+        for value in values {
+            let body = [b"\xef\xbb\xbf", &br#"{"admin":true,"\u0061dmin":false,"x":"#[..], value, b"}"].concat();
+            let expected = [start.as_bytes(), br#""x":"#, value, end.as_bytes()].concat();
+            assert_eq!(respond(config.clone(), &mut head(&[JSON]), &body), Some(Ok(expected)), "{config}");
+        }
+    }
+}
+
+#[test]
+fn a_body_with_a_restricted_member_is_edited_or_withheld() {
+    let config = || json!({"remove": {"json": ["admin"]}, "add": {"json": ["a:1"]}});
+    let check = |headers: &[(&str, &str)], body: &[u8], expected: Option<&[u8]>| {
+        let mut response = head(headers);
+        let found = respond(config(), &mut response, body).unwrap();
+        assert!(found.ok().as_deref() == expected, "{headers:?} {}", body[..body.len().min(40)].escape_ascii());
+        assert!(!response.headers.contains_key(CONTENT_ENCODING));
+    };
+    let (admin, gzipped) = (&br#"{"admin":true}"#[..], ("content-encoding", "gzip"));
+    let long = [admin, &vec![b' '; JSON_BYTES_MAX]].concat();
+    let list = [b"[", &long[..], b"]"].concat();
+    check(&[JSON, gzipped], &gzip(admin), Some(br#"{"a":"1"}"#));
+    check(&[("content-type", "application/hal+json")], admin, Some(b"{}"));
+    check(&[JSON], b"{broken", Some(b"{broken"));
+    check(&[JSON], &list, Some(&list));
+    check(&[JSON], &long, None);
+    check(&[JSON, gzipped], &gzip(&long), None);
+    check(&[JSON, gzipped], admin, None);
+    check(&[JSON], br#"{"admin":true,"#, None);
+    for (status, headers) in [
+        (200, &[JSON, ("content-encoding", "br")][..]),
+        (206, &[JSON]),
+        (206, &[("content-type", "multipart/byteranges; boundary=b")]),
+    ] {
+        let mut response = head(headers);
+        response.status = http::StatusCode::from_u16(status).unwrap();
+        let body = respond(config(), &mut response, admin).unwrap().unwrap();
+        assert!(response.status == 502 && body.starts_with(br#"{"message":"#), "{headers:?}");
+    }
+}
+
+#[test]
+fn the_upstream_is_offered_only_codings_that_can_be_edited() {
+    let check = |config: Value, offered: &str, expected: &str| {
+        let mut fixture = ExchangeFixture::get("/").with_header("accept-encoding", offered);
+        build_validated("response-transformer", config).unwrap().access(&mut fixture.exchange());
+        assert_eq!(fixture.header_values("accept-encoding"), [expected]);
+    };
+    let remove = || json!({"remove": {"json": ["admin"]}});
+    check(remove(), "br, gzip;q=0.5, deflate, zstd, *", "gzip;q=0.5, deflate");
+    check(remove(), "br", "identity");
+    check(json!({"add": {"json": ["a:1"]}}), "br", "br");
 }
 
 #[test]
@@ -109,7 +182,7 @@ proptest::proptest! {
         let values = json!({"json": names, "json_types": types});
         let config = json!({"replace": values, "add": values, "append": values, "remove": {"json": names}});
         for body in [&body, text.as_bytes()] {
-            filtered(config.clone(), "application/json", body);
+            respond(config.clone(), &mut head(&[JSON]), body);
         }
     }
 }
