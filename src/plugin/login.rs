@@ -16,8 +16,7 @@ pub struct Login {
 impl Login {
     /// Parses the header value `Basic BASE64`. Returns `None` if it has another form or an empty user name.
     pub fn parse_basic(value: &[u8]) -> Option<Self> {
-        let encoded = value.strip_prefix(b"Basic").or_else(|| value.strip_prefix(b"basic"))?;
-        Self::decode(encoded.trim_ascii())
+        Self::decode(strip_scheme(value, "Basic")?.trim_ascii())
     }
 
     /// Decodes `USER:PASSWORD` from base64. Returns `None` if it has another form or an empty user name.
@@ -35,6 +34,12 @@ impl Login {
     pub fn password(&self) -> &[u8] {
         &self.text[self.colon + 1..]
     }
+}
+
+/// Returns the rest of an `Authorization` value that begins with this scheme, in any letter case (RFC 9110 §11.1).
+pub(super) fn strip_scheme<'v>(value: &'v [u8], scheme: &str) -> Option<&'v [u8]> {
+    let (found, rest) = value.split_at_checked(scheme.len())?;
+    found.eq_ignore_ascii_case(scheme.as_bytes()).then_some(rest)
 }
 
 #[cfg(test)]
@@ -55,7 +60,7 @@ mod tests {
         check("Basic YQ==", None);
         check("Basic /zph", None);
         check("Basic", None);
-        check("BASIC YTo=", None);
+        check("BASIC YTo=", Some(("a", b"")));
         check("Bearer YTo=", None);
     }
 }

@@ -107,7 +107,7 @@ pub fn raw_arguments(form: &[u8]) -> impl Iterator<Item = (&[u8], Option<&[u8]>)
 }
 
 /// Decodes a name or a value: `+` becomes a space and `%41` becomes `A`; invalid escapes are kept.
-fn decode(text: &[u8]) -> Cow<'_, [u8]> {
+pub(super) fn decode(text: &[u8]) -> Cow<'_, [u8]> {
     if !text.iter().any(|byte| matches!(byte, b'+' | b'%')) {
         return Cow::Borrowed(text);
     }

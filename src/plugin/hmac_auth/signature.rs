@@ -9,6 +9,7 @@ use smallvec::SmallVec;
 
 use crate::http1::request::RequestHead;
 use crate::plugin::lenient_base64::{self, STANDARD};
+use crate::plugin::login::strip_scheme;
 
 /// An algorithm that a client may use.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq)]
@@ -58,8 +59,7 @@ impl<'h> SignatureHeader<'h> {
     /// Parses `hmac username="…", algorithm="…", headers="…", signature="…"`. The parameters must have this order and
     /// must not be empty.
     pub(super) fn parse(value: &'h HeaderValue) -> Option<Self> {
-        let text = str::from_utf8(value.as_bytes()).ok()?;
-        let rest = text.strip_prefix("hmac").or_else(|| text.strip_prefix("Hmac"))?;
+        let rest = str::from_utf8(strip_scheme(value.as_bytes(), "hmac")?).ok()?;
         let (username, rest) = parameter(rest, "username=\"")?;
         let (algorithm, rest) = parameter(rest.strip_prefix(',')?, "algorithm=\"")?;
         let (header_names, rest) = parameter(rest.strip_prefix(',')?, "headers=\"")?;

@@ -102,7 +102,7 @@ fn malformed_headers_and_unknown_users_are_not_verifiable() {
     };
     check(&good, "continue");
     check(&good.replace("hmac ", "Hmac"), "continue");
-    check(&good.replace("hmac ", "HMAC "), NOT_VERIFIABLE);
+    check(&good.replace("hmac ", "HMAC "), "continue");
     check(&good.replace("\"ann\"", "\"bob\""), NOT_VERIFIABLE);
     check(&good.replace("\"ann\"", "\"\""), NOT_VERIFIABLE);
     check(&good.replace(", algorithm=\"hmac-sha256\"", ""), NOT_VERIFIABLE);

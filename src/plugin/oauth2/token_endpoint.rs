@@ -54,12 +54,12 @@ impl AuthorizationServer {
         let login = ClientLogin::of(self, exchange, &parameters);
         let client = client_by_id(exchange.directory, login.id.as_deref());
         let hashed = client.filter(|client| client.hash_secret && client.client_type == ClientType::Confidential);
-        let (Some(secret), Some(hash)) = (login.secret, hashed.and_then(|client| client.client_secret.clone())) else {
+        let Some(hash) = hashed.and_then(|client| client.client_secret.clone()) else {
             return self.respond_with_token(exchange, false);
         };
         let server = Arc::clone(self);
         Step::Wait(Box::pin(async move {
-            let is_valid = hash_matches(secret, hash).await;
+            let is_valid = hash_matches(login.secrets, hash).await;
             Box::new(move |exchange: &mut Exchange<'_>| server.respond_with_token(exchange, is_valid)) as Resume
         }))
     }
