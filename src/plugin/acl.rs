@@ -16,6 +16,7 @@ use crate::entity::declare::{DocumentRule, Field, RecordSchema};
 use crate::entity::plugin_declaration::PluginDeclaration;
 use crate::plugin::fields::{TEXT, flag};
 use crate::plugin::groups::{AuthenticatedGroups, GroupList};
+use crate::plugin::identity::{AUTHENTICATED_GROUPS, CONSUMER_GROUPS, remove_forged_headers};
 use crate::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginResponse, Step};
 
 /// The definition of `acl`.
@@ -39,9 +40,6 @@ static DECLARATION: PluginDeclaration = PluginDeclaration {
     scopes: PluginDeclaration::NO_CONSUMER,
     ..PluginDeclaration::EMPTY
 };
-
-static CONSUMER_GROUPS: HeaderName = HeaderName::from_static("x-consumer-groups");
-static AUTHENTICATED_GROUPS: HeaderName = HeaderName::from_static("x-authenticated-groups");
 
 #[derive(Deserialize)]
 struct Config {
@@ -90,6 +88,10 @@ impl Plugin for Acl {
         let other_name = if *header_name == CONSUMER_GROUPS { &AUTHENTICATED_GROUPS } else { &CONSUMER_GROUPS };
         exchange.request_edits.headers.set_trusted(header_name, header);
         exchange.request_edits.headers.set_trusted(other_name, None);
+        // With groups from Lua code, no authentication plugin needs to have run.
+        if exchange.consumer.is_none() {
+            remove_forged_headers(exchange);
+        }
         Step::Continue
     }
 }

@@ -7,13 +7,10 @@ use http::{HeaderName, HeaderValue, StatusCode};
 
 use crate::http1::edits::HeaderEdits;
 use crate::plugin::directory::{Credential, CredentialRef, Principal};
+use crate::plugin::identity::{
+    ANONYMOUS, CONSUMER_CUSTOM_ID, CONSUMER_ID, CONSUMER_USERNAME, CREDENTIAL_IDENTIFIER, remove_forged_headers,
+};
 use crate::plugin::{Exchange, PluginResponse, Step};
-
-static CONSUMER_ID: HeaderName = HeaderName::from_static("x-consumer-id");
-static CONSUMER_CUSTOM_ID: HeaderName = HeaderName::from_static("x-consumer-custom-id");
-static CONSUMER_USERNAME: HeaderName = HeaderName::from_static("x-consumer-username");
-static CREDENTIAL_IDENTIFIER: HeaderName = HeaderName::from_static("x-credential-identifier");
-static ANONYMOUS: HeaderName = HeaderName::from_static("x-anonymous-consumer");
 
 /// The headers that can contain credentials, in the order in which plugins read them.
 pub static AUTHORIZATION_HEADERS: [HeaderName; 2] = [PROXY_AUTHORIZATION, AUTHORIZATION];
@@ -73,7 +70,7 @@ pub fn set_consumer<'a>(exchange: &mut Exchange<'a>, credential: &'a Credential)
 }
 
 /// As [`set_consumer`], for a credential that is not in the index of credentials. `identifier` is the value of
-/// `X-Credential-Identifier`. Headers with these names that the client sent are replaced or removed.
+/// `X-Credential-Identifier`. All identity headers that the client sent are removed.
 pub fn set_identity<'a>(
     exchange: &mut Exchange<'a>,
     consumer: Option<&'a Principal>,
@@ -82,10 +79,14 @@ pub fn set_identity<'a>(
 ) {
     exchange.consumer = consumer;
     exchange.credential = Some(credential);
+    remove_forged_headers(exchange);
     let headers = &mut exchange.request_edits.headers;
+    // An earlier plugin may have continued as the anonymous consumer.
+    if headers.bloom_filter() != 0 {
+        headers.set_trusted(&ANONYMOUS, None);
+    }
     set_consumer_headers(headers, consumer);
     headers.set_trusted(&CREDENTIAL_IDENTIFIER, identifier);
-    headers.set_trusted(&ANONYMOUS, None);
 }
 
 /// Continues the request as the anonymous consumer, given by id or username. Returns `Step::Fail` if there is no such
@@ -97,6 +98,7 @@ pub fn continue_as_anonymous(exchange: &mut Exchange<'_>, id_or_username: &str) 
     };
     exchange.consumer = Some(consumer);
     exchange.credential = None;
+    remove_forged_headers(exchange);
     let headers = &mut exchange.request_edits.headers;
     set_consumer_headers(headers, Some(consumer));
     headers.set_trusted(&CREDENTIAL_IDENTIFIER, None);

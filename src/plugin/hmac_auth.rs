@@ -23,6 +23,7 @@ use crate::plugin::authentication::{self, AUTHORIZATION_HEADERS, challenge, set_
 use crate::plugin::directory::{Credential, CredentialData, CredentialKind};
 use crate::plugin::fields::{TEXT, flag};
 use crate::plugin::hmac_auth::signature::{SignatureAlgorithm, SignatureHeader};
+use crate::plugin::identity::SignedIn;
 use crate::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
 
 /// The definition of `hmac-auth`.
@@ -157,11 +158,14 @@ impl HmacAuth {
         }
         let [proxy_name, own_name] = &AUTHORIZATION_HEADERS;
         let in_proxy = proxy.as_ref().and_then(SignatureHeader::parse);
+        let name = if in_proxy.is_some() { proxy_name } else { own_name };
         if self.hide_credentials {
-            exchange.request_edits.headers.remove(if in_proxy.is_some() { proxy_name } else { own_name });
+            exchange.request_edits.headers.remove(name);
         }
         let signature = in_proxy.or_else(|| SignatureHeader::parse(own.as_ref()?)).ok_or(HmacError::NotVerifiable)?;
-        self.verify(&signature, exchange)
+        let credential = self.verify(&signature, exchange)?;
+        exchange.extensions.insert(SignedIn(name));
+        Ok(credential)
     }
 
     /// Whether `X-Date` or `Date` is close enough to the current time.

@@ -10,7 +10,7 @@ mod verified_tokens;
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use http::header::WWW_AUTHENTICATE;
+use http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
 use http::{HeaderName, HeaderValue, Method, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -22,9 +22,11 @@ use crate::entity::{Doc, Entity, Kind};
 use crate::plugin::authentication::{self, challenge, json_response, set_consumer};
 use crate::plugin::directory::{Credential, CredentialData, CredentialKind, Directory};
 use crate::plugin::fields::{TEXT, flag};
+use crate::plugin::identity::{accept_token, remove_forged_headers};
 use crate::plugin::jwt::token::{ClaimValue, JsonWebToken, TokenTimes};
 use crate::plugin::jwt::verification_key::VerificationKey;
 use crate::plugin::jwt::verified_tokens::TokenOptions;
+use crate::plugin::login::strip_scheme;
 use crate::plugin::parameter::{arguments, cookie_value};
 use crate::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginResponse, Step};
 
@@ -160,13 +162,19 @@ fn build(build: BuildContext<'_>) -> BuildResult {
 impl Plugin for Jwt {
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
         if !self.run_on_preflight && exchange.request.method == Method::OPTIONS {
+            remove_forged_headers(exchange);
             return Step::Continue;
         }
         authentication::run(
             exchange,
             self.anonymous.as_deref(),
             |exchange| {
-                let credential = self.credential(&self.token(exchange)?, exchange.directory, exchange.now_s)?;
+                let token = self.token(exchange)?;
+                let credential = self.credential(&token, exchange.directory, exchange.now_s)?;
+                if exchange.request.headers.get(AUTHORIZATION).and_then(bearer) != Some(&token) {
+                    let token = token.into();
+                    accept_token(exchange, token);
+                }
                 set_consumer(exchange, credential);
                 Ok(())
             },
@@ -285,8 +293,7 @@ impl Rejection {
 
 /// Returns the token in a header value of the form `Bearer TOKEN`.
 fn bearer(value: &HeaderValue) -> Option<&[u8]> {
-    let value = value.as_bytes();
-    let rest = value.strip_prefix(b"Bearer").or_else(|| value.strip_prefix(b"bearer"))?;
+    let rest = strip_scheme(value.as_bytes(), "Bearer")?;
     rest.first().is_some_and(u8::is_ascii_whitespace).then(|| rest.trim_ascii())
 }
 

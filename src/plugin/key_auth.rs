@@ -13,8 +13,9 @@ use crate::entity::keyauth_credential::KeyauthCredential;
 use crate::entity::plugin_declaration::PluginDeclaration;
 use crate::entity::{Entity, Kind};
 use crate::plugin::authentication::{self, challenge, set_consumer, unauthorized};
-use crate::plugin::body::BodyFields;
+use crate::plugin::body::{BodyFields, remove_field};
 use crate::plugin::directory::{Credential, CredentialData, CredentialKind, uuid_header};
+use crate::plugin::identity::remove_forged_headers;
 use crate::plugin::parameter::{ParameterValue, form_value, form_without, header_value};
 use crate::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
 
@@ -130,6 +131,7 @@ fn build(build: BuildContext<'_>) -> BuildResult {
 impl Plugin for KeyAuth {
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
         if !self.run_on_preflight && exchange.request.method == Method::OPTIONS {
+            remove_forged_headers(exchange);
             return Step::Continue;
         }
         authentication::run(
@@ -149,7 +151,7 @@ impl KeyAuth {
     /// Returns the credential for the request's key. With `hide_credentials`, removes the key from the request, even if
     /// no credential matches it.
     fn authenticate<'a>(&self, exchange: &mut Exchange<'a>) -> Result<&'a Credential, AuthenticationError> {
-        let mut fields = self.fields(exchange);
+        let fields = self.fields(exchange);
         for name in &self.names {
             let credential = match self.parameter(name, exchange, fields.as_ref()) {
                 ParameterValue::Missing | ParameterValue::NotText => continue,
@@ -157,7 +159,10 @@ impl KeyAuth {
                 ParameterValue::Text(key) => find_credential(exchange, &key),
             };
             if self.hide_credentials {
-                remove_key(name, exchange, fields.take());
+                remove_key(name, exchange);
+                if self.in_body {
+                    remove_field(exchange, &name.text);
+                }
             }
             return credential;
         }
@@ -221,11 +226,10 @@ fn find_credential<'a>(exchange: &Exchange<'a>, key: &[u8]) -> Result<&'a Creden
     valid.ok_or(AuthenticationError::Unknown)
 }
 
-/// Removes the parameter `name` from the headers, the query string and the body, even if the key was found in only one
-/// of them.
+/// Removes the parameter `name` from the headers and the query string, wherever the key was found.
 ///
 /// As in Kong, this re-encodes the other arguments of the query string, even if the key was in a header.
-fn remove_key(name: &KeyName, exchange: &mut Exchange<'_>, fields: Option<BodyFields>) {
+fn remove_key(name: &KeyName, exchange: &mut Exchange<'_>) {
     let headers = &mut exchange.request_edits.headers;
     headers.remove(&name.header);
     if let Some(dashed) = &name.dashed {
@@ -233,9 +237,6 @@ fn remove_key(name: &KeyName, exchange: &mut Exchange<'_>, fields: Option<BodyFi
     }
     if !exchange.query().is_empty() {
         exchange.request_edits.query = Some(form_without(exchange.query(), &name.text));
-    }
-    if let Some(fields) = fields {
-        exchange.request_edits.body = Some(fields.without(&name.text));
     }
 }
 

@@ -46,6 +46,7 @@ pub mod header_config;
 pub mod header_lines;
 pub mod hmac_auth;
 pub mod http_log;
+mod identity;
 pub mod ip_restriction;
 mod json_object;
 pub mod jwt;

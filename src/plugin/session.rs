@@ -29,6 +29,7 @@ use crate::plugin::authentication::set_identity;
 use crate::plugin::body::BodyFields;
 use crate::plugin::directory::{CredentialRef, Principal, uuid_header};
 use crate::plugin::fields::flag;
+use crate::plugin::identity::{accept_token, remove_forged_headers};
 use crate::plugin::parameter::{ParameterValue, cookie_value, form_value};
 use crate::plugin::session::cookie::{CookieOptions, CookieTemplate};
 use crate::plugin::session::seal::Sealer;
@@ -253,6 +254,11 @@ impl Plugin for Session {
     }
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
+        // Also without a session, the upstream must not get these headers from the client.
+        remove_forged_headers(exchange);
+        for property in &self.request_headers {
+            exchange.request_edits.headers.set_trusted(&property.header(), None);
+        }
         let Some((ticket, session_use)) = self.open(exchange) else { return Step::Continue };
         if self.is_logout(exchange) {
             exchange.extensions.insert(SessionState::Ended);
@@ -274,6 +280,7 @@ impl Plugin for Session {
         self.set_request_headers(exchange, &current, consumer);
         let credential = CredentialRef { id: current.credential };
         set_identity(exchange, Some(consumer), credential, Some(uuid_header(current.credential)));
+        accept_token(exchange, current.id.as_bytes()[..].into());
         let is_changed = session_use != SessionUse::Unchanged;
         exchange.extensions.insert(SessionState::Active { ticket: current, is_changed });
         Step::Continue

@@ -133,6 +133,9 @@ fn a_request_may_repeat_its_token_but_not_have_two_different_ones() {
     check(json!({}), request("/?jwt="), "Unauthorized");
     check(json!({}), request("/").with_header("authorization", &one), "Unauthorized");
     check(json!({}), request("/").with_header("authorization", "Bearer"), "Unauthorized");
+    for scheme in ["BEARER", "bEaReR"] {
+        check(json!({}), request("/").with_header("authorization", &format!("{scheme} {one}")), "continue");
+    }
     check(json!({}), request("/").with_header("x-token", &bearer), "Unauthorized");
     check(json!({}), request("/").with_header("authorization", &bearer), "continue");
     check(json!({}), request(&format!("/?a=1&jwt={one}")), "continue");

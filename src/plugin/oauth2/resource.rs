@@ -2,20 +2,18 @@
 
 use std::borrow::Cow;
 
-use http::{HeaderName, HeaderValue, Method, StatusCode, header};
+use http::{HeaderValue, Method, StatusCode};
 
 use crate::entity::oauth2_token::Oauth2Token;
 use crate::plugin::authentication::{self, set_consumer};
-use crate::plugin::body::BodyFields;
+use crate::plugin::body::remove_field;
+use crate::plugin::identity::{AUTHENTICATED_SCOPE, AUTHENTICATED_USER_ID, accept_token};
 use crate::plugin::oauth2::error::OauthError;
 use crate::plugin::oauth2::lookup::{by_access_token, is_of_service};
 use crate::plugin::oauth2::parameters::Parameters;
 use crate::plugin::oauth2::server::AuthorizationServer;
 use crate::plugin::parameter::form_without;
 use crate::plugin::{Exchange, Step};
-
-static AUTHENTICATED_SCOPE: HeaderName = HeaderName::from_static("x-authenticated-scope");
-static AUTHENTICATED_USER_ID: HeaderName = HeaderName::from_static("x-authenticated-userid");
 
 const MISSING_TOKEN: OauthError = OauthError::new("invalid_request", "The access token is missing");
 const INVALID_TOKEN: OauthError = OauthError::new("invalid_token", "The access token is invalid or has expired");
@@ -63,6 +61,7 @@ impl AuthorizationServer {
         self.check(token, exchange)?;
         let credential = directory.credentials_by_id.get(&token.credential.id).ok_or(INVALID_TOKEN)?;
         set_consumer(exchange, credential);
+        accept_token(exchange, token.id.as_bytes()[..].into());
         let value = |text: &Option<String>| HeaderValue::from_str(text.as_deref()?).ok();
         let headers = &mut exchange.request_edits.headers;
         headers.set_trusted(&AUTHENTICATED_SCOPE, value(&token.scope));
@@ -104,11 +103,8 @@ impl AuthorizationServer {
         if !exchange.query().is_empty() {
             exchange.request_edits.query = Some(form_without(exchange.query(), "access_token"));
         }
-        let content_type = exchange.request.headers.get(header::CONTENT_TYPE);
-        let body = exchange.body.as_ref().zip(content_type).filter(|_| exchange.request.method != Method::GET);
-        let fields = body.and_then(|(body, content_type)| BodyFields::parse(content_type.as_bytes(), body));
-        if let Some(fields @ BodyFields::Form(_)) = fields {
-            exchange.request_edits.body = Some(fields.without("access_token"));
+        if exchange.request.method != Method::GET {
+            remove_field(exchange, "access_token");
         }
     }
 }

@@ -10,6 +10,7 @@ use crate::entity::Entity;
 use crate::plugin::directory::{CredentialRef, Principal};
 use crate::plugin::extensions::Extensions;
 use crate::plugin::groups::{AuthenticatedGroups, GroupList};
+use crate::plugin::identity::remove_forged_headers;
 use crate::plugin::lua::call::{LuaCall, LuaPhase};
 use crate::plugin::lua::context::{ContextTable, LuaContext};
 use crate::plugin::lua::engine::arguments::{LuaArguments, LuaResult, failure, nothing, one, text_bytes};
@@ -116,6 +117,7 @@ fn authenticate(_: &Lua, call: &mut LuaCall<'_, '_>, arguments: &LuaArguments) -
     };
     call.exchange.consumer = consumer.map(find).transpose()?;
     call.exchange.credential = credential.map(|id| CredentialRef { id });
+    remove_forged_headers(call.exchange);
     nothing()
 }
 
