@@ -4,21 +4,21 @@
 //! further requests for the same response wait for it, at most `WAIT_MAX`. The Admin API can remove stored responses on
 //! all nodes.
 //!
-//! Departures from Kong: the header `Vary` is obeyed, and `Set-Cookie` is not stored. With `cache_control`, a response
-//! that is older than its lifetime is only used if the request has `max-stale`.
+//! Departures from Kong: users do not share responses (see `key_rules`), the header `Vary` is obeyed, and `Set-Cookie`
+//! is not stored. With `cache_control`, the `Age` of a response counts towards its lifetime, a response that is older
+//! than its lifetime is only used if both it and the request allow that, and a successful write to a path outdates the
+//! responses for it on this node.
 
 mod directives;
 mod key_rules;
 mod media_type;
+mod storing;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{
-    AGE, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, PROXY_AUTHENTICATE,
-    PROXY_AUTHORIZATION, SET_COOKIE, TE, TRANSFER_ENCODING, UPGRADE, VARY,
-};
+use http::header::{AGE, CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue, TRANSFER_ENCODING};
 use http::{Method, StatusCode};
 use serde::Deserialize;
 use tokio::time::Instant;
@@ -27,19 +27,20 @@ use crate::entity::declare::{Check, Field, Literal, RecordSchema};
 use crate::entity::fields::PROTOCOLS;
 use crate::entity::plugin_declaration::PluginDeclaration;
 use crate::http1::framing::is_bodiless;
-use crate::http1::header_name::{StaticHeaderName, header_name};
 use crate::http1::response::ResponseHead;
 use crate::plugin::fields::{TEXT, flag};
 use crate::plugin::header_config;
-use crate::plugin::proxy_cache::directives::{CacheDirectives, lifetime_s};
-use crate::plugin::proxy_cache::key_rules::{KeyRules, variant};
+use crate::plugin::proxy_cache::directives::{CacheDirectives, lifetime_s, received_age_s};
+use crate::plugin::proxy_cache::key_rules::{KeyRules, RequestKeys, variant};
 use crate::plugin::proxy_cache::media_type::MediaTypePattern;
-use crate::plugin::response_cache::key::CacheKey;
-use crate::plugin::response_cache::{
-    BODY_BYTES_MAX, CacheContent, FetchDecision, FetchGuard, ResponseCache, StoredResponse,
+use crate::plugin::proxy_cache::storing::{
+    CACHE_KEY, CACHE_STATUS, PendingResponse, StoreFilter, storable_headers, vary,
 };
+use crate::plugin::response_cache::key::CacheKey;
+use crate::plugin::response_cache::{CacheContent, FetchDecision, ResponseCache, StoredResponse};
 use crate::plugin::{
     BodyFilter, BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginResponse, Resume, Step,
+    may_hide_fields,
 };
 
 /// The definition of `proxy-cache`.
@@ -83,15 +84,13 @@ static RESPONSE_HEADERS: RecordSchema =
 static MEMORY: RecordSchema =
     RecordSchema::of(&[Field::string("dictionary_name").required().default(Literal::Str("kong_db_cache"))]);
 
-static CACHE_STATUS: StaticHeaderName = header_name!("x-cache-status");
-static CACHE_KEY: StaticHeaderName = header_name!("x-cache-key");
 static DEBUG: HeaderName = HeaderName::from_static("kong-debug");
 
 /// Maximum time for which a request waits for the response to an earlier one. Then the request goes to the upstream,
 /// and further requests for the same response do not wait either for a while.
 const WAIT_MAX: Duration = Duration::from_secs(5);
-/// Maximum number of header names in `Vary`; a response with more is not stored.
-const VARY_MAX: usize = 16;
+/// Maximum length in bytes of a request body that is part of the key. Requests with longer ones bypass the cache.
+const REQUEST_BODY_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Deserialize)]
 struct Config {
@@ -145,19 +144,6 @@ const REFRESH: HeaderValue = HeaderValue::from_static("Refresh");
 /// Value of `X-Cache-Status`: the options or headers do not allow the cache to be used for this exchange.
 const BYPASS: HeaderValue = HeaderValue::from_static("Bypass");
 
-/// State of a request that goes to the upstream and whose response may be stored.
-struct PendingResponse {
-    /// The key without the request headers that `Vary` names.
-    key: CacheKey,
-    /// The key of the missing response, for which other requests may wait. It includes the request headers in `Vary` if
-    /// an earlier response had that header.
-    fetched_key: CacheKey,
-    /// Number of purges of the cache before the request was sent. If it has changed, the response is not stored.
-    purges: u64,
-    /// Other requests wait until this guard is dropped. `None`: no request waits for this one.
-    guard: Option<FetchGuard>,
-}
-
 fn build(build: BuildContext<'_>) -> BuildResult {
     let config = Config::deserialize(build.config).map_err(|error| error.to_string())?;
     let headers = config.vary_headers.unwrap_or_default();
@@ -181,28 +167,34 @@ fn build(build: BuildContext<'_>) -> BuildResult {
 
 impl Plugin for ProxyCache {
     fn phases(&self) -> Phases {
-        Phases { header_filter: true, body_filter: true, ..Phases::default() }
+        let reads_body = self.0.methods.iter().any(|name| name != "GET" && name != "HEAD");
+        let request_body_max = if reads_body { REQUEST_BODY_BYTES_MAX } else { 0 };
+        Phases { header_filter: true, body_filter: true, request_body_max, ..Phases::default() }
     }
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
         let Self(rules) = self;
         let directives = rules.request_directives(exchange);
-        let method = exchange.request.method.as_str();
-        if directives.no_store || directives.no_cache || !rules.methods.iter().any(|name| name == method) {
+        if directives.no_store || directives.no_cache || !rules.has_method(exchange) || !is_fully_known(exchange) {
             rules.show_status(exchange, BYPASS);
             return Step::Continue;
         }
-        let key = rules.key.key(exchange);
-        CacheRules::look_up(rules, exchange, key, None)
+        let keys = rules.key.keys(exchange);
+        CacheRules::look_up(rules, exchange, keys, None)
     }
 
     fn header_filter(&self, exchange: &mut Exchange<'_>, head: &mut ResponseHead) {
         let Self(rules) = self;
+        if rules.is_successful_write(exchange, head.status) {
+            rules.cache.invalidate(&exchange.details.host(), exchange.path);
+        }
         let Some(pending) = exchange.extensions.find::<PendingResponse>() else { return };
-        let (key, fetched_key) = (pending.key, pending.fetched_key);
+        let fetched_key = pending.fetched_key;
         match rules.vary_if_storable(head, exchange.now_s) {
-            Some(vary) if !vary.is_empty() && rules.shows(exchange, rules.shown.key) => {
-                head.headers.insert(&CACHE_KEY.header, key_header(variant(key, &vary, exchange)));
+            Some(vary) if rules.shows(exchange, rules.shown.key) => {
+                let key = pending.key(&head.headers);
+                let key = if vary.is_empty() { key } else { variant(key, &vary, exchange) };
+                head.headers.insert(&CACHE_KEY.header, key_header(key));
             }
             Some(_) => {}
             None => {
@@ -224,21 +216,36 @@ impl Plugin for ProxyCache {
             return None;
         }
         let vary = vary(&head.headers)?;
-        let variant = variant(pending.key, &vary, exchange);
-        let response = StoredResponse {
-            status: head.status,
-            headers: storable_headers(&head.headers),
-            body: Bytes::new(),
-            stored_at_s: exchange.now_s,
-            ttl_s: rules.lifetime_s(&head.headers, exchange.now_s),
+        let (key, now_s, age_s) = (pending.key(&head.headers), exchange.now_s, received_age_s(&head.headers));
+        let variant = variant(key, &vary, exchange);
+        let ttl_s = match rules.obeys_directives {
+            true => lifetime_s(&CacheDirectives::read(&head.headers), &head.headers, now_s),
+            false => rules.ttl_s.saturating_add(age_s),
         };
-        let kept_until_s = exchange.now_s.saturating_add(rules.storage_ttl_s.unwrap_or(response.ttl_s));
-        let cache = Arc::clone(&rules.cache);
-        Some(Box::new(StoreFilter { cache, pending, vary, variant, response, kept_until_s, body: Some(Vec::new()) }))
+        let (headers, stored_at_s) = (storable_headers(&head.headers), now_s.saturating_sub(age_s));
+        let response = StoredResponse { status: head.status, headers, body: Bytes::new(), stored_at_s, ttl_s };
+        let kept_until_s = now_s.saturating_add(rules.storage_ttl_s.unwrap_or(ttl_s.saturating_sub(age_s)));
+        let (cache, body) = (Arc::clone(&rules.cache), Some(Vec::new()));
+        Some(Box::new(StoreFilter { cache, pending, key, vary, variant, response, now_s, kept_until_s, body }))
     }
 }
 
 impl CacheRules {
+    /// Whether responses to the method of the request are stored.
+    fn has_method(&self, exchange: &Exchange<'_>) -> bool {
+        self.methods.iter().any(|name| name == exchange.request.method.as_str())
+    }
+
+    /// Whether the exchange outdates the stored responses for its path (RFC 9111 §4.4). A POST whose response is
+    /// stored is a query.
+    fn is_successful_write(&self, exchange: &Exchange<'_>, status: StatusCode) -> bool {
+        let method = &exchange.request.method;
+        self.obeys_directives
+            && !method.is_safe()
+            && !(method == Method::POST && self.has_method(exchange))
+            && (status.is_success() || status.is_redirection())
+    }
+
     fn request_directives(&self, exchange: &Exchange<'_>) -> CacheDirectives {
         match self.obeys_directives {
             true => CacheDirectives::read(&exchange.request.headers),
@@ -248,19 +255,25 @@ impl CacheRules {
 
     /// Responds with the stored response, waits for another request, or prepares to store the upstream's response.
     /// `waits_until`: when the waiting ends, if the request has already waited.
-    fn look_up(rules: &Arc<Self>, exchange: &mut Exchange<'_>, key: CacheKey, waits_until: Option<Instant>) -> Step {
+    fn look_up(
+        rules: &Arc<Self>,
+        exchange: &mut Exchange<'_>,
+        keys: RequestKeys,
+        waits_until: Option<Instant>,
+    ) -> Step {
         let (cache, now_s) = (&rules.cache, exchange.now_s);
-        let (shown_key, stored) = rules.find(key, exchange);
+        let version = if rules.obeys_directives { cache.version(&exchange.details.host(), exchange.path) } else { 0 };
+        let (shown_key, stored) = rules.find_for_cookies(keys, version, exchange);
         let directives = rules.request_directives(exchange);
         let status = match stored {
-            Some(stored) if directives.accept(now_s.saturating_sub(stored.stored_at_s), stored.ttl_s) => {
+            Some(stored) if is_usable(&stored, &directives, now_s) => {
                 return Step::Respond(rules.hit(exchange, shown_key, &stored));
             }
-            Some(_) => REFRESH,
-            None if directives.only_if_cached => {
+            _ if directives.only_if_cached => {
                 let status = StatusCode::GATEWAY_TIMEOUT;
                 return Step::Respond(PluginResponse::Exit { status, headers: Vec::new(), body: Bytes::new() });
             }
+            Some(_) => REFRESH,
             None => MISS,
         };
         let purges = cache.purges();
@@ -279,7 +292,7 @@ impl CacheRules {
                     return Step::Wait(Box::pin(async move {
                         // The sender sends no message: `changed` returns when the sender is dropped.
                         let _ = tokio::time::timeout_at(until, ends.changed()).await;
-                        Box::new(move |exchange: &mut Exchange<'_>| Self::look_up(&rules, exchange, key, Some(until)))
+                        Box::new(move |exchange: &mut Exchange<'_>| Self::look_up(&rules, exchange, keys, Some(until)))
                             as Resume
                     }));
                 }
@@ -291,20 +304,42 @@ impl CacheRules {
             exchange.response_headers.push((&CACHE_KEY, key_header(shown_key)));
         }
         rules.show_status(exchange, status);
-        exchange.extensions.insert(PendingResponse { key, fetched_key: shown_key, purges, guard });
+        exchange.extensions.insert(PendingResponse { keys, fetched_key: shown_key, purges, version, guard });
         Step::Continue
     }
 
+    /// Returns the response that is stored for the cookies of a request, or else a public one, and its key.
+    fn find_for_cookies(
+        &self,
+        keys: RequestKeys,
+        version: u32,
+        exchange: &Exchange<'_>,
+    ) -> (CacheKey, Option<Arc<StoredResponse>>) {
+        let own = self.find(keys.own, version, exchange);
+        let is_fresh = |stored: &Arc<StoredResponse>| is_usable(stored, &CacheDirectives::default(), exchange.now_s);
+        if keys.own == keys.public || own.1.as_ref().is_some_and(is_fresh) {
+            return own;
+        }
+        match self.find(keys.public, version, exchange) {
+            (key, Some(stored)) if CacheDirectives::read_stored(&stored.headers).is_public() => (key, Some(stored)),
+            _ => own,
+        }
+    }
+
     /// Returns the stored response for a request, and its key. If responses depend on request headers, the key differs
-    /// from `key`.
-    fn find(&self, key: CacheKey, exchange: &Exchange<'_>) -> (CacheKey, Option<Arc<StoredResponse>>) {
-        match self.cache.find(key, exchange.now_s) {
-            Some(CacheContent::Response(response)) => (key, Some(response)),
-            Some(CacheContent::Variants(names)) => {
+    /// from `key`. `version`: the current version of the resource.
+    fn find(&self, key: CacheKey, version: u32, exchange: &Exchange<'_>) -> (CacheKey, Option<Arc<StoredResponse>>) {
+        let find = |key| self.cache.find_with_version(key, exchange.now_s);
+        let (key, found) = match find(key) {
+            Some((CacheContent::Variants(names), _)) => {
                 let variant = variant(key, &names, exchange);
-                (variant, self.cache.response(variant, exchange.now_s))
+                (variant, find(variant))
             }
-            None => (key, None),
+            found => (key, found),
+        };
+        match found {
+            Some((CacheContent::Response(response), stored)) if stored == version => (key, Some(response)),
+            _ => (key, None),
         }
     }
 
@@ -329,18 +364,12 @@ impl CacheRules {
         let media_type = MediaTypePattern::parse(head.headers.get(CONTENT_TYPE)?.to_str().ok()?)?;
         let directives = CacheDirectives::read(&head.headers);
         let is_allowed = !(directives.private || directives.no_store || directives.no_cache);
-        let is_storable = self.statuses.contains(&head.status.as_u16())
+        let is_fresh = || lifetime_s(&directives, &head.headers, now_s) > received_age_s(&head.headers);
+        let is_storable = !may_hide_fields(&head.headers)
+            && self.statuses.contains(&head.status.as_u16())
             && self.media_types.iter().any(|pattern| pattern.matches(&media_type))
-            && (!self.obeys_directives || (is_allowed && lifetime_s(&directives, &head.headers, now_s) > 0));
+            && (!self.obeys_directives || (is_allowed && is_fresh()));
         if is_storable { vary(&head.headers) } else { None }
-    }
-
-    /// Returns the number of seconds for which a response is fresh.
-    fn lifetime_s(&self, headers: &HeaderMap, now_s: u64) -> u64 {
-        match self.obeys_directives {
-            true => lifetime_s(&CacheDirectives::read(headers), headers, now_s),
-            false => self.ttl_s,
-        }
     }
 
     /// Whether the client gets a header of the plugin. `shown`: the option for this header.
@@ -355,111 +384,26 @@ impl CacheRules {
     }
 }
 
+/// Whether plugins see all headers and the body of a request, so that its key can contain them.
+fn is_fully_known(exchange: &Exchange<'_>) -> bool {
+    let (method, headers) = (&exchange.request.method, &exchange.request.headers);
+    let may_have_body = || {
+        !method.is_safe()
+            || headers.contains_key(TRANSFER_ENCODING)
+            || headers.get(CONTENT_LENGTH).is_some_and(|length| length != "0")
+    };
+    !may_hide_fields(headers) && (exchange.body.is_some() || !may_have_body())
+}
+
+/// Whether a request with the directives `request` gets a stored response.
+fn is_usable(stored: &StoredResponse, request: &CacheDirectives, now_s: u64) -> bool {
+    let age_s = now_s.saturating_sub(stored.stored_at_s);
+    request.accept(age_s, stored.ttl_s)
+        && (age_s < stored.ttl_s || CacheDirectives::read_stored(&stored.headers).allow_stale())
+}
+
 fn key_header(key: CacheKey) -> HeaderValue {
     HeaderValue::try_from(key.to_hex()).unwrap_or(HeaderValue::from_static(""))
-}
-
-/// Returns the header names in `Vary`, sorted. Returns `None` if the response cannot be stored, because `Vary` is `*`,
-/// is invalid or has more than `VARY_MAX` names.
-fn vary(headers: &HeaderMap) -> Option<Arc<[HeaderName]>> {
-    let mut names = Vec::new();
-    for value in headers.get_all(VARY) {
-        for name in value.to_str().ok()?.split(',').map(str::trim).filter(|name| !name.is_empty()) {
-            names.push(HeaderName::try_from(name).ok().filter(|_| name != "*")?);
-        }
-    }
-    names.sort_by(|one, other| one.as_str().cmp(other.as_str()));
-    names.dedup();
-    (names.len() <= VARY_MAX).then(|| names.into())
-}
-
-/// Returns the headers of a response without those that apply only to one connection, client or moment.
-fn storable_headers(headers: &HeaderMap) -> Box<[(HeaderName, HeaderValue)]> {
-    const DROPPED: [HeaderName; 11] = [
-        AGE,
-        CONNECTION,
-        CONTENT_LENGTH,
-        HeaderName::from_static("keep-alive"),
-        PROXY_AUTHENTICATE,
-        PROXY_AUTHORIZATION,
-        SET_COOKIE,
-        TE,
-        HeaderName::from_static("trailers"),
-        TRANSFER_ENCODING,
-        UPGRADE,
-    ];
-    let is_kept = |name: &HeaderName| {
-        !DROPPED.contains(name)
-            && ![&CACHE_STATUS.header, &CACHE_KEY.header].contains(&name)
-            && !name.as_str().contains("ratelimit-remaining")
-    };
-    let kept = headers.iter().filter(|(name, _)| is_kept(name));
-    kept.map(|(name, value)| (name.clone(), detached(value))).collect()
-}
-
-/// Copies a value into memory of its own. Otherwise, the stored response would keep the whole received head in memory.
-fn detached(value: &HeaderValue) -> HeaderValue {
-    HeaderValue::from_bytes(value.as_bytes()).unwrap_or_else(|_| value.clone())
-}
-
-/// Passes a body on unchanged, and stores the response at its end.
-struct StoreFilter {
-    cache: Arc<ResponseCache>,
-    pending: PendingResponse,
-    /// The header names in `Vary` of the response.
-    vary: Arc<[HeaderName]>,
-    /// The key that includes the values of the request headers in `vary`.
-    variant: CacheKey,
-    /// The response without its body.
-    response: StoredResponse,
-    /// Unix time in seconds at which the cache removes the response.
-    kept_until_s: u64,
-    /// The body so far; `None` if it is too long to be stored.
-    body: Option<Vec<u8>>,
-}
-
-impl BodyFilter for StoreFilter {
-    fn filter(&mut self, chunk: &[u8], is_last: bool, out: &mut Vec<u8>) {
-        out.extend_from_slice(chunk);
-        let Some(body) = &mut self.body else { return };
-        if body.len() + chunk.len() > BODY_BYTES_MAX {
-            self.body = None;
-            self.cache.stop_waiting(self.pending.fetched_key, self.response.stored_at_s);
-            self.pending.guard = None;
-            return;
-        }
-        body.extend_from_slice(chunk);
-        if is_last {
-            self.store();
-        }
-    }
-
-    fn keeps_length(&self) -> bool {
-        true
-    }
-
-    fn buffered_bytes(&self) -> usize {
-        self.body.as_ref().map_or(0, Vec::capacity)
-    }
-}
-
-impl StoreFilter {
-    fn store(&mut self) {
-        let Some(body) = self.body.take() else { return };
-        let StoredResponse { status, stored_at_s, ttl_s, .. } = self.response;
-        let headers = std::mem::take(&mut self.response.headers);
-        let body = Bytes::from(body.into_boxed_slice());
-        let response = Arc::new(StoredResponse { status, headers, body, stored_at_s, ttl_s });
-        let PendingResponse { key, purges, .. } = self.pending;
-        let insert = |key, content| self.cache.insert(key, content, self.kept_until_s, purges);
-        if self.vary.is_empty() {
-            insert(key, CacheContent::Response(response));
-        } else {
-            insert(self.variant, CacheContent::Response(response));
-            insert(key, CacheContent::Variants(Arc::clone(&self.vary)));
-        }
-        self.pending.guard = None;
-    }
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@
 
 mod fetches;
 pub mod key;
+mod versions;
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -21,6 +22,7 @@ use tokio::sync::watch;
 
 use crate::plugin::response_cache::fetches::{FetchTable, FetchTurn};
 use crate::plugin::response_cache::key::CacheKey;
+use crate::plugin::response_cache::versions::ResourceVersions;
 
 /// Maximum total size of the entries of a node in bytes.
 pub const CACHE_BYTES_MAX: usize = 64 << 20;
@@ -38,6 +40,7 @@ pub struct ResponseCache {
     shard_bytes_max: usize,
     /// Number of purges. A response that was requested before a purge is not stored after it.
     purges: AtomicU64,
+    versions: ResourceVersions,
 }
 
 /// A response of the upstream, without the headers that must not be stored.
@@ -47,7 +50,7 @@ pub struct StoredResponse {
     /// Not a `HeaderMap`, which would need 600 bytes more.
     pub headers: Box<[(HeaderName, HeaderValue)]>,
     pub body: Bytes,
-    /// Unix time in seconds at which the response was received.
+    /// Unix time in seconds at which the response was received, less the `Age` that it had then.
     pub stored_at_s: u64,
     /// Number of seconds for which the response is fresh.
     pub ttl_s: u64,
@@ -79,6 +82,8 @@ struct CacheEntry {
     /// Unix time in seconds at which the entry expires.
     kept_until_s: u64,
     bytes: usize,
+    /// The version that the resource had before the response was requested.
+    version: u32,
     /// Identifies the entry in `CacheShard::order`.
     number: u64,
     /// Whether the entry was used since it was inserted or last spared from eviction.
@@ -94,7 +99,12 @@ impl Default for ResponseCache {
 impl ResponseCache {
     pub fn new(bytes_max: usize) -> Self {
         let shards = std::iter::repeat_with(Mutex::default).take(SHARDS).collect();
-        Self { shards, shard_bytes_max: bytes_max / SHARDS, purges: AtomicU64::new(0) }
+        Self {
+            shards,
+            shard_bytes_max: bytes_max / SHARDS,
+            purges: AtomicU64::new(0),
+            versions: ResourceVersions::default(),
+        }
     }
 
     /// Returns the stored response with this key.
@@ -107,10 +117,25 @@ impl ResponseCache {
 
     /// Returns the content with this key, unless it has expired.
     pub fn find(&self, key: CacheKey, now_s: u64) -> Option<CacheContent> {
+        self.find_with_version(key, now_s).map(|(content, _)| content)
+    }
+
+    /// As `find`, with the version of the resource that the content belongs to.
+    pub(super) fn find_with_version(&self, key: CacheKey, now_s: u64) -> Option<(CacheContent, u32)> {
         let mut shard = self.shard(key);
         let entry = shard.entries.get_mut(&key).filter(|entry| entry.kept_until_s > now_s)?;
         entry.was_used = true;
-        Some(entry.content.clone())
+        Some((entry.content.clone(), entry.version))
+    }
+
+    /// Returns the current version of the resource with this host and path.
+    pub(super) fn version(&self, host: &str, path: &[u8]) -> u32 {
+        self.versions.current(host, path)
+    }
+
+    /// Begins a new version of a resource, which outdates its responses for all users and queries.
+    pub(super) fn invalidate(&self, host: &str, path: &[u8]) {
+        self.versions.advance(host, path);
     }
 
     /// Removes the response with this key from the cache of this node. Returns whether there was one.
@@ -135,6 +160,17 @@ impl ResponseCache {
 
     /// Stores an entry until `kept_until_s`, unless there was a purge since `purges` was read.
     pub fn insert(&self, key: CacheKey, content: CacheContent, kept_until_s: u64, purges: u64) {
+        self.insert_with_version(key, (content, 0), kept_until_s, purges);
+    }
+
+    /// As `insert`, with the version of the resource that the content belongs to.
+    pub(super) fn insert_with_version(
+        &self,
+        key: CacheKey,
+        (content, version): (CacheContent, u32),
+        kept_until_s: u64,
+        purges: u64,
+    ) {
         let bytes = content.bytes();
         let mut shard = self.shard(key);
         if self.purges() != purges || bytes > self.shard_bytes_max {
@@ -142,7 +178,7 @@ impl ResponseCache {
         }
         shard.remove(key);
         while shard.bytes + bytes > self.shard_bytes_max && shard.evict() {}
-        shard.insert(key, CacheEntry { content, kept_until_s, bytes, number: 0, was_used: false });
+        shard.insert(key, CacheEntry { content, kept_until_s, bytes, version, number: 0, was_used: false });
     }
 
     /// Decides whether a request for a missing response goes to the upstream, or waits for an earlier request for the

@@ -21,6 +21,7 @@ mod fleet;
 mod history;
 mod hostile_clients;
 mod http2_frames;
+mod identity;
 mod import_kong;
 mod kong_files;
 mod lifecycle;

@@ -1,7 +1,12 @@
 //! `Cache-Control` (RFC 9111 §5.2) and the lifetime of responses.
 
-use http::header::{CACHE_CONTROL, EXPIRES, HeaderMap};
+use std::time::UNIX_EPOCH;
+
+use http::header::{AGE, CACHE_CONTROL, EXPIRES, HeaderMap, HeaderName, HeaderValue};
 use jiff::fmt::rfc2822;
+
+/// Greater numbers of seconds count as this one (RFC 9111 §1.2.2).
+const SECONDS_MAX: u64 = 1 << 31;
 
 /// The directives that the cache obeys. Times are in seconds.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -9,6 +14,9 @@ pub(super) struct CacheDirectives {
     pub(super) no_store: bool,
     pub(super) no_cache: bool,
     pub(super) private: bool,
+    pub(super) public: bool,
+    /// `must-revalidate` or `proxy-revalidate`.
+    pub(super) must_revalidate: bool,
     pub(super) only_if_cached: bool,
     pub(super) max_age: Option<u64>,
     pub(super) shared_max_age: Option<u64>,
@@ -19,24 +27,47 @@ pub(super) struct CacheDirectives {
 
 impl CacheDirectives {
     pub(super) fn read(headers: &HeaderMap) -> Self {
+        Self::parse(headers.get_all(CACHE_CONTROL).iter())
+    }
+
+    /// As `read`, for the headers of a stored response.
+    pub(super) fn read_stored(headers: &[(HeaderName, HeaderValue)]) -> Self {
+        Self::parse(headers.iter().filter(|(name, _)| *name == CACHE_CONTROL).map(|(_, value)| value))
+    }
+
+    fn parse<'v>(values: impl Iterator<Item = &'v HeaderValue>) -> Self {
         let mut directives = Self::default();
-        let values = headers.get_all(CACHE_CONTROL).iter().filter_map(|value| value.to_str().ok());
-        for directive in values.flat_map(|value| value.split(',')) {
-            let (name, value) = directive.split_once('=').unwrap_or((directive, ""));
-            let seconds = || value.trim().trim_matches('"').parse().ok();
+        let listed = values.flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
+        for directive in listed.map(String::from_utf8_lossy) {
+            let (name, value) = directive.split_once('=').unwrap_or((&directive, ""));
+            let seconds = || parse_seconds(value.trim().trim_matches('"'));
+            // An invalid lifetime is 0, and of several the shortest counts (RFC 9111 §4.2.1).
+            let shortest = |other: Option<u64>| Some(seconds().unwrap_or(0).min(other.unwrap_or(u64::MAX)));
             match name.trim().to_ascii_lowercase().as_str() {
                 "no-store" => directives.no_store = true,
                 "no-cache" => directives.no_cache = true,
                 "private" => directives.private = true,
+                "public" => directives.public = true,
+                "must-revalidate" | "proxy-revalidate" => directives.must_revalidate = true,
                 "only-if-cached" => directives.only_if_cached = true,
-                "max-age" => directives.max_age = seconds(),
-                "s-maxage" => directives.shared_max_age = seconds(),
+                "max-age" => directives.max_age = shortest(directives.max_age),
+                "s-maxage" => directives.shared_max_age = shortest(directives.shared_max_age),
                 "max-stale" => directives.max_stale = seconds().or(Some(u64::MAX)),
                 "min-fresh" => directives.min_fresh = seconds(),
                 _ => {}
             }
         }
         directives
+    }
+
+    /// Whether a response with these directives may be used after its lifetime, if a request accepts that.
+    pub(super) fn allow_stale(&self) -> bool {
+        !self.must_revalidate && self.shared_max_age.is_none()
+    }
+
+    /// Whether a response with these directives is declared to be the same for all users.
+    pub(super) fn is_public(&self) -> bool {
+        self.public && !self.private
     }
 
     /// Whether a request with these directives accepts a stored response of this age. `ttl_s`: number of seconds for
@@ -48,17 +79,31 @@ impl CacheDirectives {
     }
 }
 
-/// Returns the number of seconds for which a response is fresh according to its headers; 0 if they do not state it.
+/// Returns the age in seconds up to which a response is fresh according to its headers; 0 if they do not state it.
 pub(super) fn lifetime_s(directives: &CacheDirectives, headers: &HeaderMap, now_s: u64) -> u64 {
     let stated = directives.shared_max_age.or(directives.max_age);
-    stated.or_else(|| Some(expiry_s(headers)?.saturating_sub(now_s))).unwrap_or(0)
+    stated.or_else(|| Some(expiry_s(headers)?.saturating_sub(now_s) + received_age_s(headers))).unwrap_or(0)
 }
 
-/// Returns the time in the header `Expires` in Unix seconds.
+/// Returns the number of seconds that a response has spent in other caches. Not derived from `Date`, because a service
+/// whose clock is slow would then have no response stored.
+pub(super) fn received_age_s(headers: &HeaderMap) -> u64 {
+    let first = headers.get(AGE).and_then(|value| value.to_str().ok()?.split(',').next());
+    first.and_then(|text| parse_seconds(text.trim())).unwrap_or(0)
+}
+
+fn parse_seconds(text: &str) -> Option<u64> {
+    let is_number = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+    is_number.then(|| text.parse().unwrap_or(SECONDS_MAX).min(SECONDS_MAX))
+}
+
+/// Returns the time in the header `Expires` in Unix seconds. Accepts the three formats of HTTP, and that of e-mail.
 fn expiry_s(headers: &HeaderMap) -> Option<u64> {
     let text = headers.get(EXPIRES)?.to_str().ok()?;
-    let time = rfc2822::DateTimeParser::new().parse_timestamp(text).ok()?;
-    u64::try_from(time.as_second()).ok()
+    match httpdate::parse_http_date(text) {
+        Ok(time) => Some(time.duration_since(UNIX_EPOCH).ok()?.as_secs()),
+        Err(_) => u64::try_from(rfc2822::DateTimeParser::new().parse_timestamp(text).ok()?.as_second()).ok(),
+    }
 }
 
 #[cfg(test)]
@@ -97,6 +142,13 @@ mod tests {
         let expires = ("expires", "Sun, 06 Nov 1994 08:49:37 GMT");
         check(&[], 0);
         check(&[expires], 7);
+        check(&[("expires", "Sunday, 06-Nov-94 08:49:37 GMT")], 7);
+        check(&[("expires", "Sun Nov  6 08:49:37 1994")], 7);
+        check(&[("expires", "Sun, 6 Nov 1994 09:49:37 +0100")], 7);
+        check(&[expires, ("age", "100")], 107);
+        check(&[("cache-control", "max-age=99999999999999999999999")], SECONDS_MAX);
+        check(&[("cache-control", "max-age=5, max-age=60")], 5);
+        check(&[("cache-control", "max-age=-1"), expires], 0);
         check(&[("expires", "0")], 0);
         check(&[("expires", "Sun, 06 Nov 1994 08:49:20 GMT")], 0);
         check(&[("cache-control", "max-age=5"), expires], 5);

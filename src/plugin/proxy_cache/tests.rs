@@ -1,6 +1,7 @@
 //! Which requests and responses are stored, and what later requests get.
 
 use futures_util::FutureExt;
+use http::HeaderMap;
 use serde_json::{Value, json};
 
 use super::*;
@@ -94,7 +95,7 @@ fn only_configured_requests_and_responses_are_stored() {
         let plugin = cache(config.clone());
         let statuses = [(); 2].map(|()| {
             let mut fixture = get("/");
-            fixture.request.method = method.clone();
+            (fixture.request.method, fixture.body) = (method.clone(), Some(Bytes::new()));
             fetch(&*plugin, &mut fixture, upstream)
         });
         assert_eq!(statuses, expected, "{config} {method} {upstream:?}");
@@ -165,6 +166,114 @@ fn users_do_not_share_responses() {
     for (authorization, expected) in [("one", "Miss"), ("other", "Miss"), ("one", "Hit")] {
         let mut fixture = get("/").with_header("authorization", authorization);
         assert_eq!(fetch(&*plugin, &mut fixture, PLAIN), expected, "{authorization}");
+    }
+}
+
+#[test]
+fn cookies_separate_responses_that_are_not_public() {
+    let check = |headers: &[(&'static str, &str)], expected: [&str; 5]| {
+        let (plugin, headers) = (cache(json!({})), [&[("content-type", "text/plain")], headers].concat());
+        let statuses = ["sid=ann", "sid=bob", "", "sid=ann", "sid=eve"].map(|cookie| {
+            let mut fixture = if cookie.is_empty() { get("/") } else { get("/").with_header("cookie", cookie) };
+            fetch(&*plugin, &mut fixture, (200, &headers))
+        });
+        assert_eq!(statuses, expected, "{headers:?}");
+    };
+    let (separate, public) = (["Miss", "Miss", "Miss", "Hit", "Miss"], ("cache-control", "public"));
+    check(&[], separate);
+    check(&[public, ("vary", "cookie")], separate);
+    check(&[("cache-control", "public, private")], separate);
+    check(&[public], ["Miss", "Hit", "Hit", "Hit", "Hit"]);
+    check(&[public, ("set-cookie", "sid=new")], ["Miss", "Miss", "Miss", "Hit", "Hit"]);
+}
+
+#[test]
+fn bodies_and_the_edits_of_plugins_separate_responses() {
+    let plugin = cache(json!({"request_method": ["GET", "POST"], "vary_query_params": ["a"]}));
+    let changes: [fn(&mut ExchangeFixture, &'static str); 5] = [
+        |fixture, user| (fixture.request.method, fixture.body) = (Method::POST, Some(user.into())),
+        |fixture, user| fixture.request_edits.path = Some(user.into()),
+        |fixture, user| fixture.request_edits.host = Some(HeaderValue::from_static(user)),
+        |fixture, user| fixture.request_edits.query = Some(format!("access_token={user}")),
+        |fixture, user| fixture.request_edits.headers.set(&http::header::AUTHORIZATION, HeaderValue::from_static(user)),
+    ];
+    for (number, change) in changes.iter().enumerate() {
+        let statuses = ["ann", "bob", "ann"].map(|user| {
+            let mut fixture = get("/");
+            change(&mut fixture, user);
+            fetch(&*plugin, &mut fixture, PLAIN)
+        });
+        assert_eq!(statuses, ["Miss", "Miss", "Hit"], "{number}");
+    }
+    assert_eq!(fetch(&*plugin, &mut get("/").with_header("content-length", "9999999"), PLAIN), "Bypass");
+    let mut crowded = (0..100).fold(get("/"), |fixture, _| fixture.with_header("x-a", "1"));
+    assert_eq!(fetch(&*plugin, &mut crowded, PLAIN), "Bypass");
+}
+
+#[test]
+fn the_age_from_other_caches_counts() {
+    let check = |cache_control: bool, age: &str, after_s: u64, expected: Option<&str>| {
+        let plugin = cache(json!({"cache_control": cache_control}));
+        let headers = [("content-type", "text/plain"), ("cache-control", "max-age=60"), ("age", age)];
+        fetch(&*plugin, &mut get("/"), (200, &headers));
+        let mut fixture = get("/");
+        let mut exchange = fixture.exchange();
+        exchange.now_s += after_s;
+        let found = match plugin.access(&mut exchange) {
+            Step::Respond(PluginResponse::Stored { headers, .. }) => Some(value(&headers.into_iter().collect(), "age")),
+            _ => None,
+        };
+        assert_eq!(found.as_deref(), expected, "{cache_control} {age} {after_s}");
+    };
+    check(true, "100", 0, None);
+    check(true, "60", 0, None);
+    check(true, "99999999999999999999999", 0, None);
+    check(true, "50", 9, Some("59"));
+    check(true, "50, 1", 10, None);
+    check(true, "soon", 9, Some("9"));
+    check(false, "1000", 299, Some("1299"));
+    check(false, "1000", 300, None);
+}
+
+#[test]
+fn responses_can_forbid_their_use_when_stale() {
+    for (control, accepted, expected) in [
+        ("max-age=5", "max-stale", "Hit"),
+        ("max-age=5, must-revalidate", "max-stale", "Refresh"),
+        ("max-age=5, proxy-revalidate", "max-stale", "Refresh"),
+        ("s-maxage=5", "max-stale", "Refresh"),
+        ("max-age=5, must-revalidate", "max-stale, only-if-cached", "504"),
+        ("max-age=9, must-revalidate", "max-stale", "Hit"),
+    ] {
+        let plugin = cache(json!({"cache_control": true, "storage_ttl": 60}));
+        let headers = [("content-type", "text/plain"), ("cache-control", control)];
+        fetch(&*plugin, &mut get("/"), (200, &headers));
+        let mut fixture = get("/").with_header("cache-control", accepted);
+        assert_eq!(fetch_at(&*plugin, &mut fixture, (200, &headers), NOW_S + 8).0, expected, "{control}");
+    }
+}
+
+#[test]
+fn a_successful_write_outdates_the_responses_of_all_users() {
+    let headers = [("content-type", "text/plain"), ("cache-control", "max-age=60"), ("vary", "accept")];
+    for (cache_control, method, status, expected) in [
+        (true, Method::PUT, 204, "Miss"),
+        (true, Method::POST, 303, "Miss"),
+        (true, Method::DELETE, 200, "Miss"),
+        (true, Method::PUT, 403, "Hit"),
+        (true, Method::OPTIONS, 200, "Hit"),
+        (false, Method::PUT, 204, "Hit"),
+    ] {
+        let plugin = cache(json!({"cache_control": cache_control}));
+        let read = || {
+            ["ann", "bob"]
+                .map(|user| fetch(&*plugin, &mut get("/").with_header("authorization", user), (200, &headers)))
+        };
+        assert_eq!(read(), ["Miss"; 2]);
+        let mut write = get("/");
+        write.request.method = method.clone();
+        fetch(&*plugin, &mut write, (status, &[]));
+        assert_eq!([read(), read()], [[expected; 2], ["Hit"; 2]], "{cache_control} {method} {status}");
     }
 }
 
