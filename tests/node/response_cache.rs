@@ -103,3 +103,26 @@ fn stored_responses_stay_within_the_memory_of_the_cache() {
     println!("{RESPONSES} responses of {BODY_LEN} bytes: {occupied:.1} MB occupied, {CACHE_MB} MB allowed");
     assert!((0.9 * CACHE_MB..=1.1 * CACHE_MB).contains(&occupied), "{occupied} MB");
 }
+
+#[test]
+fn a_response_that_a_transformer_cannot_edit_is_aborted_and_not_stored() {
+    let backend = Backend::with_handler(|mut stream| {
+        let body = r#"{"admin":true,"cut":"#;
+        let head = format!("HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: {}", body.len());
+        if read_head(&mut BufReader::new(stream.try_clone().unwrap())).is_some() {
+            let _ = stream.write_all(format!("{head}\r\nConnection: close\r\n\r\n{body}").as_bytes());
+        }
+    });
+    let node = Node::started([("database", "embedded")]);
+    node.admin_ok("POST", "/services", &json!({"name": "s", "url": backend.url()}));
+    node.admin_ok("POST", "/services/s/routes", &json!({"paths": ["/"]}));
+    node.admin_ok(
+        "POST",
+        "/plugins",
+        &json!({"name": "response-transformer", "config": {"remove": {"json": ["admin"]}}}),
+    );
+    node.admin_ok("POST", "/plugins", &json!({"name": "proxy-cache", "config": {"strategy": "memory"}}));
+    for _ in 0..2 {
+        assert!(node.get(node.proxy, "/").is_err(), "the client got a complete response");
+    }
+}

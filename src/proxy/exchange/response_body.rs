@@ -1,6 +1,7 @@
 //! The body of a response to a client: reads it from its source, passes it through the body filters of plugins, and
 //! compresses it.
 
+use std::borrow::Cow;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes};
@@ -8,6 +9,7 @@ use http::HeaderMap;
 
 use crate::http1::body::Slices;
 use crate::http1::response::ResponseHead;
+use crate::plugin::BodyFilter;
 use crate::plugin::ResponseStream;
 use crate::plugin::chain::BodyFilters;
 use crate::proxy::exchange::compressor::{Compressor, STEP_BYTES_MAX};
@@ -73,10 +75,10 @@ impl ResponseBody {
                 (Poll::Pending, _) => return Poll::Pending,
                 (Poll::Ready(()), Some(compressor)) => {
                     ready!(compressor.poll_turn(cx));
-                    self.filter(STEP_BYTES_MAX);
+                    self.filter(STEP_BYTES_MAX)?;
                     self.compress()?;
                 }
-                (Poll::Ready(()), None) => self.filter(usize::MAX),
+                (Poll::Ready(()), None) => self.filter(usize::MAX)?,
             }
         }
     }
@@ -93,7 +95,7 @@ impl ResponseBody {
     }
 
     /// Passes at most `bytes_max` bytes of the data that the source has ready through the filters.
-    fn filter(&mut self, bytes_max: usize) {
+    fn filter(&mut self, bytes_max: usize) -> Result<(), ResponseFault> {
         let mut slices = Slices::new();
         self.source.slices(&mut slices);
         let length = slices.iter().map(|piece| piece.len()).sum::<usize>().min(bytes_max);
@@ -101,15 +103,16 @@ impl ResponseBody {
         let mut left = length;
         for piece in &slices {
             let piece = &piece[..piece.len().min(left)];
-            run_filters(&mut self.filters, piece, false, &mut self.filtered);
+            run_filters(&mut self.filters, piece, false, &mut self.filtered)?;
             left -= piece.len();
         }
         drop(slices);
         self.source.consume(length);
         if self.source.is_ended() {
-            run_filters(&mut self.filters, &[], true, &mut self.filtered);
+            run_filters(&mut self.filters, &[], true, &mut self.filtered)?;
             self.is_flushed = true;
         }
+        Ok(())
     }
 
     /// Returns the number of bytes that are ready.
@@ -203,20 +206,24 @@ impl ResponseBody {
     }
 }
 
-/// Passes one piece of the body through all filters in order.
-fn run_filters(filters: &mut BodyFilters, piece: &[u8], last: bool, out: &mut Vec<u8>) {
-    let Some((first, others)) = filters.split_first_mut() else { return out.extend_from_slice(piece) };
-    if others.is_empty() {
-        return first.filter(piece, last, out);
-    }
-    let mut passed = Vec::with_capacity(piece.len());
-    first.filter(piece, last, &mut passed);
-    for filter in others {
+/// Passes one piece of the body through all filters in order. If one withholds the rest of the body, later ones get
+/// nothing, so that none takes the body for complete.
+fn run_filters(filters: &mut BodyFilters, piece: &[u8], last: bool, out: &mut Vec<u8>) -> Result<(), ResponseFault> {
+    let run = |filter: &mut dyn BodyFilter, piece: &[u8], out: &mut Vec<u8>| {
+        filter.filter(piece, last, out);
+        filter.failure().map_or(Ok(()), |reason| Err(ResponseFault::Plugin(reason.into())))
+    };
+    let Some((final_filter, earlier)) = filters.split_last_mut() else {
+        out.extend_from_slice(piece);
+        return Ok(());
+    };
+    let mut passed = Cow::Borrowed(piece);
+    for filter in earlier {
         let mut next = Vec::with_capacity(passed.len());
-        filter.filter(&passed, last, &mut next);
-        passed = next;
+        run(&mut **filter, &passed, &mut next)?;
+        passed = next.into();
     }
-    out.extend_from_slice(&passed);
+    run(&mut **final_filter, &passed, out)
 }
 
 impl ResponseBodySource {
