@@ -29,6 +29,9 @@ const ANCHORED_EVENTS_MAX: usize = 2 * ALIASED_EVENTS_MAX;
 /// Maximum number of bytes that are parsed again because of comments without a space before them.
 const REPARSED_BYTES_MAX: usize = 16 << 20;
 
+/// Maximum number of document markers after the first YAML document. A text with more is not a configuration.
+const LATER_MARKERS_MAX: usize = 1_000;
+
 const TOO_MANY_VALUES: &str = "too many values, aliases or levels of nesting";
 const NO_OBJECT: &str = "expected an object";
 
@@ -99,6 +102,9 @@ fn yaml(text: &str, reader: NewReader) -> Result<Outline, String> {
     let (first, rest) = first_document(text);
     if !first.lines().any(has_content) {
         return Err(format!("{NO_OBJECT}, but the text is empty: it needs at least the line _format_version: '3.0'"));
+    }
+    if rest.lines().filter_map(after_marker).nth(LATER_MARKERS_MAX).is_some() {
+        return Err(format!("the text has more than {LATER_MARKERS_MAX} YAML documents: send only the configuration"));
     }
     let (mut first, mut repeated_keys) = (Cow::Borrowed(first), DuplicateKeyPolicy::Error);
     let mut reparsed_bytes = 0;
