@@ -9,9 +9,12 @@ import secrets
 import sys
 import time
 from collections.abc import Callable
+from datetime import UTC, datetime
 from typing import Any
 
 import jwt
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
@@ -22,8 +25,18 @@ def as_pem(key: Any, _algorithm: str) -> str:
     return str(key.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode())
 
 
+def as_jwk(key: Any, algorithm: str) -> str:
+    return str(jwt.get_algorithm_by_name(algorithm).to_jwk(key.public_key()))
+
+
+def as_certificate(key: Any, algorithm: str) -> str:
+    name, now = x509.Name.from_rfc4514_string("CN=issuer.test"), datetime.now(UTC)
+    builder = x509.CertificateBuilder(name, name, key.public_key(), 1, now, now)
+    return builder.sign(key, None if algorithm == "EdDSA" else hashes.SHA256()).public_bytes(Encoding.PEM).decode()
+
+
 # Each function gets a private key and its algorithm, and returns the text for `rsa_public_key`.
-KEY_FORMS: dict[str, Callable[[Any, str], str]] = {"pem": as_pem}
+KEY_FORMS: dict[str, Callable[[Any, str], str]] = {"pem": as_pem, "jwk": as_jwk, "certificate": as_certificate}
 
 
 def new_key(algorithm: str) -> Any:

@@ -53,8 +53,10 @@ fn tokens_of_pyjwt_are_verified_with_secrets() {
 }
 
 #[test]
-fn tokens_of_pyjwt_are_verified_with_public_keys_in_pem() {
-    check_tokens("pem", &PUBLIC_KEY_ALGORITHMS);
+fn tokens_of_pyjwt_are_verified_with_public_keys_in_all_forms() {
+    for form in ["pem", "jwk", "certificate"] {
+        check_tokens(form, &PUBLIC_KEY_ALGORITHMS);
+    }
 }
 
 #[test]
