@@ -4,6 +4,7 @@ use http::StatusCode;
 use serde_json::json;
 
 use crate::admin::reply::{self, Reply};
+use crate::entity::checked::Checked;
 use crate::entity::plugin_declaration::Plugins;
 use crate::entity::rejection::Rejection;
 use crate::entity::write::{Intent, prepare_standalone, supported, warnings};
@@ -40,17 +41,22 @@ pub(crate) fn of_vault(name: &str) -> Reply {
 pub(crate) fn validate(name: &str, mut doc: Doc, plugins: &Plugins, now_s: i64) -> Reply {
     let Some(kind) = Kind::named(name) else { return no_entity(name) };
     let validated = child_list::take(kind, &mut doc, false)
-        .and_then(|_| prepare_standalone(kind, doc, Intent::Insert, plugins, now_s))
+        .and_then(|_| check_fields_first(kind, doc, plugins, now_s))
         .and_then(|checked| supported(checked, plugins))
-        .and_then(|checked| {
-            let mut doc = checked.doc();
-            kind.rewrite.map_or(Ok(()), |rewrite| rewrite(&mut doc, None)).map_err(Rejection::Schema)?;
-            Ok(warnings(kind, &doc, plugins))
-        });
+        .map(|checked| warnings(kind, &checked.doc(), plugins));
     match validated {
         Ok(notices) => reply::with_notices(reply::message(StatusCode::OK, "schema validation successful"), &notices),
         Err(rejection) => reply::rejected(&rejection),
     }
+}
+
+/// Validates a new entity. As in Kong, errors of its fields take precedence over those of `Declaration::rewrite`, which
+/// the validation of a document ignores.
+fn check_fields_first(kind: Kind, doc: Doc, plugins: &Plugins, now_s: i64) -> Result<Checked, Rejection> {
+    if kind.rewrite.is_some() {
+        prepare_standalone(kind, doc.clone(), Intent::Document { hashes_secrets: false }, plugins, now_s)?;
+    }
+    prepare_standalone(kind, doc, Intent::Insert, plugins, now_s)
 }
 
 fn no_entity(name: &str) -> Reply {

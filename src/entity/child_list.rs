@@ -177,8 +177,9 @@ mod tests {
     fn children_are_created_and_deleted_to_match_the_list() {
         let mut catalog = Catalog::default();
         assert_eq!(put(&mut catalog, 1, json!(["a", "b"])).unwrap(), ["a", "b"]);
+        assert_eq!(put(&mut catalog, 1, Value::Null).unwrap(), [""; 0], "null is an empty list");
+        assert_eq!(put(&mut catalog, 1, json!(["a", "b"])).unwrap(), ["a", "b"]);
         assert_eq!(put(&mut catalog, 1, json!(["b", "c"])).unwrap(), ["b", "c"]);
-        assert_eq!(put(&mut catalog, 1, Value::Null).unwrap(), ["b", "c"], "an absent list changes nothing");
         let owner = Uuid::from_u128(1);
         for (wrong, error) in [
             (json!(["d", "c"]), json!(format!("c already associated with existing on '{owner}'"))),

@@ -188,10 +188,9 @@ fn validate_input(
     }
     if let Some(rewrite) = kind.rewrite
         && let Err(violations) = rewrite(&mut input, stored)
-        && draft.is_some()
-        && !is_copy
+        && !matches!(intent, Intent::Document { .. } | Intent::Copy)
     {
-        // Except in a write of the Admin API, the checks of the fields report the value, as in Kong.
+        // In a document or a copy, the checks of the fields report the value, as in Kong.
         return Err(Rejection::Schema(violations));
     }
     set_id(&mut input, intent);

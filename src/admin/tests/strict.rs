@@ -86,7 +86,7 @@ async fn invalid_weights_are_rejected() {
     check(json!({ "epoch": 1.5 }), json!({ "epoch": "expected an integer" })).await;
     check(json!({ "weights": null }), json!({ "weights": "required field missing" })).await;
     check(json!({ "weights": {} }), json!({ "weights": "length must be at least 1" })).await;
-    check(json!({ "weights": ["a"] }), json!({ "weights": "expected a map" })).await;
+    check(json!({ "weights": "a" }), json!({ "weights": "expected a map" })).await;
     check(json!({ "weights": { "a": 0.7, "b": 0.5 } }), json!({ "weights": "must add up to at most 1, not 1.2" }))
         .await;
     check(json!({ "weights": { "a": -0.5 } }), json!({ "weights": "value should be between 0 and 1" })).await;

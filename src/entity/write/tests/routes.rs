@@ -86,7 +86,8 @@ fn each_invalid_value_has_its_error_text() {
         ("methods", json!(["get"]), json!(["invalid value: get"])),
         ("headers", json!({"x": "1"}), json!("expected an array")),
         ("headers", json!({"x": [1]}), json!(["expected a string"])),
-        ("headers", json!(["x"]), json!("expected a map")),
+        ("headers", json!("x"), json!("expected a map")),
+        ("headers", json!(["x"]), json!("expected a string")),
         (
             "headers",
             json!({"Host": ["a"]}),

@@ -61,7 +61,7 @@ fn each_invalid_value_has_its_error_text() {
     );
     assert_invalid_field(
         SERVICES,
-        service("ca_certificates", json!(["x"])),
+        json!({"host": "a.test", "protocol": "https", "ca_certificates": ["x"]}),
         "ca_certificates",
         json!(["expected a valid UUID"]),
     );
