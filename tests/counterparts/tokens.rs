@@ -35,7 +35,7 @@ fn check_tokens(key_form: &str, algorithms: &[&str]) {
             ("valid", "BEARER", None),
             ("expired", "Bearer", Some(json!({"exp": "token expired"}))),
             ("other key", "Bearer", Some(json!({"message": "Invalid signature"}))),
-            ("unsigned", "Bearer", Some(json!({"message": "Bad token; invalid alg"}))),
+            ("unsigned", "Bearer", Some(json!({"message": "Invalid algorithm"}))),
         ] {
             let headers = [("Authorization".to_owned(), format!("{scheme} {}", case[name].as_str().unwrap()))];
             let response =
