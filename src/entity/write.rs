@@ -45,9 +45,9 @@ pub enum Intent<'a> {
     Replace { id: Option<Uuid> },
     /// PATCH: changes the entity `stored`. Records are merged member by member; other values are replaced.
     Update { stored: &'a Doc },
-    /// Creates an entity of a declarative document. Its `ttl` is the time at which it expires, in Unix seconds, or
-    /// up to 100,000,000 the seconds that remain. In an export, `hashes_secrets` is false, because the document has the
-    /// hashes already; `ttl: 0` there is an entity that has expired.
+    /// Creates an entity of a declarative document. Its `ttl` is the time at which it expires, in Unix seconds. In
+    /// an export, `hashes_secrets` is false, because the document has the hashes already. There, a `ttl` up to
+    /// 100,000,000 is the seconds that remain, and `ttl: 0` is an entity that has expired.
     Document { hashes_secrets: bool },
     /// Creates an entity that was read from Kong's database. Its secrets are already hashed, and the time of its last
     /// update does not change. `Declaration::cross_entity_check` does not run.
@@ -313,7 +313,9 @@ fn take_expiry(
         _ if ttl.is_null() => Ok(None),
         Some(0) if matches!(intent, Intent::Document { hashes_secrets: false }) => Ok(Some(now_s - 1)),
         Some(0) => Ok(None),
-        Some(ttl @ 1..=TTL_MAX_S) => Ok(Some(now_s.saturating_add(ttl))),
+        Some(ttl @ 1..=TTL_MAX_S) if !matches!(intent, Intent::Document { hashes_secrets: true }) => {
+            Ok(Some(now_s.saturating_add(ttl)))
+        }
         Some(time) if (0..=max).contains(&time) => Ok(Some(time)),
         // Kong responds with an internal error when the value is not a number.
         _ => Err(Rejection::InvalidOptions(vec![(TTL, format!("must be an integer between 0 and {max}"))])),

@@ -160,7 +160,7 @@ impl SplitDocument {
         let members = input.len();
         self.take_comments(&mut input, path);
         self.refuse_templates(&input, path);
-        self.warn_of_zero_ttl(kind, &input);
+        self.warn_of_short_ttl(kind, &input);
         entity.key = kind.endpoint_key.and_then(|field| input.get(field)?.as_str()).map(Box::from);
         let convert = kind.from_older_format.filter(|_| self.is_old_format);
         if convert.is_some() || input.len() != members {
@@ -183,14 +183,19 @@ impl SplitDocument {
         }
     }
 
-    /// Says once what `ttl: 0` means in this document; see `Intent::Document`.
-    fn warn_of_zero_ttl(&mut self, kind: Kind, input: &Doc) {
-        if kind.ttl && input.get("ttl").is_some_and(|ttl| *ttl == 0) {
-            let meaning = if self.hashes_secrets { "never expire" } else { "have expired, because this is an export" };
-            let warning = format!("{kind} with 'ttl: 0' {meaning}");
-            if !self.warnings.contains(&warning) {
-                self.warnings.push(warning);
+    /// Says once what a `ttl` means in this document if it looks like a duration; see `Intent::Document`.
+    fn warn_of_short_ttl(&mut self, kind: Kind, input: &Doc) {
+        let meaning = match input.get("ttl").filter(|_| kind.ttl).and_then(Value::as_i64) {
+            Some(0) if self.hashes_secrets => "'ttl: 0' never expire",
+            Some(0) => "'ttl: 0' have expired, because this is an export",
+            Some(1..1_000_000_000) if self.hashes_secrets => {
+                "a 'ttl' below 1000000000 have expired: write the time at which they expire, in Unix seconds"
             }
+            _ => return,
+        };
+        let warning = format!("{kind} with {meaning}");
+        if !self.warnings.contains(&warning) {
+            self.warnings.push(warning);
         }
     }
 

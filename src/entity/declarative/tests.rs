@@ -357,7 +357,7 @@ fn a_ttl_is_the_seconds_that_remain_or_a_time() {
         let loaded = load(text.as_bytes(), &plugins(), 1_700_000_000).unwrap();
         crate::entity::checked::expires_at(&loaded.checked[1].doc())
     };
-    assert_eq!(expiry(true, 3_600), Some(1_700_003_600));
+    assert_eq!((expiry(true, 3_600), expiry(false, 3_600)), (Some(3_600), Some(1_700_003_600)));
     assert_eq!(expiry(false, 100_000_000), Some(1_800_000_000));
     assert_eq!(expiry(false, 1_600_000_000), Some(1_600_000_000));
     assert_eq!((expiry(true, 0), expiry(false, 0)), (None, Some(1_699_999_999)));
