@@ -51,7 +51,7 @@ enum Submission {
 
 /// Options of `POST /config`, from the query string or the body.
 struct Arguments {
-    /// Respond with status 304 if the configuration is the current one.
+    /// Respond with status 304 if the text is that of the current configuration.
     check_hash: bool,
     /// Add a list of errors by entity to the response if the configuration is invalid.
     flatten_errors: bool,
@@ -106,7 +106,8 @@ impl ConfigLoader {
             Submission::Document(outline) => hashed(|out| outline.write_content(out)),
             Submission::Text(text) => hash_of_parts([text]),
         };
-        if arguments.check_hash && self.hash(&handles.ledger) == hash {
+        // As in Kong, a parsed document is always loaded.
+        if arguments.check_hash && matches!(submission, Submission::Text(_)) && self.hash(&handles.ledger) == hash {
             return reply::empty(StatusCode::NOT_MODIFIED);
         }
         let outline = match submission {
