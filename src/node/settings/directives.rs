@@ -99,7 +99,13 @@ pub(super) fn refusal(name: &str, value: &str, read_file: impl Fn(&str) -> Optio
     let (context, directive) = split(name).filter(|(context, _)| SERVED_CONTEXTS.contains(context))?;
     let (place, advice) = match directive {
         "include" => {
-            let statements = statements(&read_file(value)?).into_iter().filter(|it| it.applies_to(context));
+            let Some(text) = read_file(value) else {
+                return Some(format!(
+                    "{name} = {value} may restrict access, but cannot be read: name one file by its absolute path, \
+                     or remove the setting"
+                ));
+            };
+            let statements = statements(&text).into_iter().filter(|it| it.applies_to(context));
             let restricting = |it: Statement| Some((advice(&it.directive, &it.value)?, it.directive));
             let (advice, directive) = statements.into_iter().find_map(restricting)?;
             (format!("{name}: the directive {directive} in {value}"), advice)
@@ -113,6 +119,9 @@ pub(super) fn refusal(name: &str, value: &str, read_file: impl Fn(&str) -> Optio
 fn advice(directive: &str, value: &str) -> Option<&'static str> {
     let is_named =
         |name: &&str| name.strip_suffix('*').map_or(*name == directive, |start| directive.starts_with(start));
+    if directive == "include" {
+        return Some("tidegate does not search the files that a file includes, so copy their directives into it");
+    }
     let is_open = matches!((directive, value), ("allow", "all") | (_, "off" | "optional_no_ca"));
     RESTRICTIONS.iter().find(|(names, _)| !is_open && names.iter().any(is_named)).map(|(_, advice)| *advice)
 }
@@ -139,7 +148,11 @@ fn statements(text: &str) -> Vec<Statement> {
     let mut finish = |words: &mut String, depth| {
         let (directive, value) = words.trim().split_once(char::is_whitespace).unwrap_or((words.trim(), ""));
         if !directive.is_empty() {
-            all.push(Statement { directive: directive.to_owned(), value: value.trim().to_owned(), depth });
+            all.push(Statement {
+                directive: directive.trim_matches(['"', '\'']).to_owned(),
+                value: value.trim().to_owned(),
+                depth,
+            });
         }
         words.clear();
     };
@@ -191,6 +204,9 @@ mod tests {
         let refusal = |name, text: &str| refusal(name, "a.conf", |_| Some(text.to_owned()));
         let error = refusal("nginx_proxy_include", "location /a {\n  auth_basic 'x';\n}").unwrap_or_default();
         assert!(error.starts_with("nginx_proxy_include: the directive auth_basic in a.conf restricts"), "{error}");
+        assert!(refusal("nginx_proxy_include", "'deny' all;").is_some());
+        assert!(refusal("nginx_proxy_include", "include b.conf;").is_some());
+        assert!(super::refusal("nginx_proxy_include", "conf.d/*.conf", |_| None).is_some());
         assert_eq!(refusal("nginx_proxy_include", "# deny all;\ngzip on;"), None);
         assert_eq!(refusal("nginx_http_include", "server { deny all; }"), None);
     }
