@@ -9,7 +9,7 @@ use crate::entity::declarative::errors::ConfigErrors;
 use crate::entity::declarative::outline::{ListEntry, Outline, OutlineList};
 use crate::entity::doc::Doc;
 use crate::entity::kind::Kind;
-use crate::entity::placeholders::{DECK_ADVICE, contains_deck_template};
+use crate::entity::placeholders::{self, DECK_ADVICE, contains_deck_template};
 use crate::pace;
 
 /// Lists of entities of Kong's Enterprise edition.
@@ -161,6 +161,7 @@ impl SplitDocument {
         self.take_comments(&mut input, path);
         self.refuse_templates(&input, path);
         self.warn_of_short_ttl(kind, &input);
+        self.warn_of_password(kind, &input);
         entity.key = kind.endpoint_key.and_then(|field| input.get(field)?.as_str()).map(Box::from);
         let convert = kind.from_older_format.filter(|_| self.is_old_format);
         if convert.is_some() || input.len() != members {
@@ -193,7 +194,17 @@ impl SplitDocument {
             }
             _ => return,
         };
-        let warning = format!("{kind} with {meaning}");
+        self.warn_once(format!("{kind} with {meaning}"));
+    }
+
+    /// Warns of a placeholder in a password, which cannot be recognized after it has been hashed.
+    fn warn_of_password(&mut self, kind: Kind, input: &Doc) {
+        if self.hashes_secrets && kind.hash_secrets.is_some() && input.contains_key("password") {
+            placeholders::warnings(kind, input).for_each(|warning| self.warn_once(format!("{kind}: a {warning}")));
+        }
+    }
+
+    fn warn_once(&mut self, warning: String) {
         if !self.warnings.contains(&warning) {
             self.warnings.push(warning);
         }

@@ -364,6 +364,21 @@ fn a_ttl_is_the_seconds_that_remain_or_a_time() {
 }
 
 #[test]
+fn values_that_look_like_mistakes_cause_a_warning() {
+    for (credentials, expected) in [
+        (
+            "keyauth_credentials: [{key: k, ttl: 3600}]",
+            "keyauth_credentials with a 'ttl' below 1000000000 have expired",
+        ),
+        ("basicauth_credentials: [{username: u, password: $PASSWORD}]", "basicauth_credentials: a password looks like"),
+    ] {
+        let text = format!("{{_format_version: '3.0', consumers: [{{username: a, {credentials}}}]}}");
+        let warnings = split::split(Outline::of_file(text.as_bytes()).unwrap()).warnings;
+        assert!(matches!(&warnings[..], [warning] if warning.starts_with(expected)), "{warnings:?}");
+    }
+}
+
+#[test]
 fn the_report_is_indented() {
     let report = load_error(
         "{_format_version: '3.0', services: [{name: a, host: b}, {name: s, routes: [{name: r, x: 1, paths: [/]}]}]}",
