@@ -122,6 +122,7 @@ impl RawSettings {
                         self.problems.push(format!("{variable}: {value} is empty, which would turn off {name}"));
                     }
                     Ok(Some(text)) => self.set(name, &text, variable, false),
+                    Ok(None) if is_guard(name) => self.warnings.push(format!("{variable} is empty, so it is ignored")),
                     Ok(None) => {}
                     Err(problem) => self.problems.push(problem),
                 },
