@@ -163,7 +163,7 @@ impl ResponseCache {
         self.insert_with_version(key, (content, 0), kept_until_s, purges);
     }
 
-    /// As `insert`, with the version of the resource that the content belongs to.
+    /// Stores content as `insert` does, and records which version of the resource it is a copy of.
     pub(super) fn insert_with_version(
         &self,
         key: CacheKey,

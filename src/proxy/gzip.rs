@@ -19,7 +19,7 @@ pub struct GzipOptions {
     pub level: u32,
     /// The media types that are compressed; `*` stands for all.
     pub types: Vec<String>,
-    /// Minimum length in bytes of a body whose length is known.
+    /// Bodies with fewer bytes are not compressed. Does not apply to a body of unknown length.
     pub min_length: u64,
     /// Whether responses that could be compressed get `Vary: Accept-Encoding`.
     pub vary: bool,

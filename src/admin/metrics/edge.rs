@@ -36,7 +36,7 @@ pub(super) fn render(page: &mut MetricsPage, traffic: &Traffic) {
         let labels = format!("result=\"{result}\"");
         page.sample("tidegate_upstream_retries_total", &labels, counter.load(Relaxed));
     }
-    // A released name, which dashboards and alerts may use.
+    // This metric is always 0. It is kept because dashboards and alerts may refer to it.
     let help = "Always 0: connections are not handed over, because all requests take one path.";
     page.family("tidegate_proxy_handovers_total", "counter", help);
     for reason in ["head", "version", "upgrade", "expect", "trailers", "body", "plugin"] {

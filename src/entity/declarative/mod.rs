@@ -77,7 +77,7 @@ impl LoadedConfig {
         Ok(count)
     }
 
-    /// Returns the warnings that writes of the entities would get, each with the entities that it applies to.
+    /// Returns the warnings that the Admin API would give for these entities. Each appears once and names its entities.
     pub(crate) fn warnings(&self, plugins: &Plugins) -> Vec<String> {
         let mut found: Vec<(Kind, String, Vec<String>, usize)> = Vec::new();
         for checked in self.checked.iter().filter(|checked| write::may_have_warnings(checked.kind())) {

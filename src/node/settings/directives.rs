@@ -79,7 +79,7 @@ pub(super) fn setting(name: &str, supported: impl Fn(&str) -> Option<&'static st
     Some(DirectiveSetting { setting, overrides: context != "http" })
 }
 
-/// Returns the directives in the order in which they apply: those of inner contexts last.
+/// Sorts the directives by context (`http`, `proxy`, `location`), so that an inner context overrides an outer one.
 pub(super) fn in_order(directives: BTreeMap<String, String>) -> Vec<(String, String)> {
     let mut directives = Vec::from_iter(directives);
     directives.sort_by_key(|(name, _)| split(name).map(|(own, _)| PROXY_CONTEXTS.iter().position(|it| *it == own)));

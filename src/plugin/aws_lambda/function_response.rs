@@ -107,8 +107,8 @@ fn status(stated: &RawValue) -> Option<StatusCode> {
     if is_valid { final_status(number as u16).ok() } else { None }
 }
 
-/// Returns the headers in an object whose members have one value or a list. Headers that describe the connection or the
-/// length of the body are ignored.
+/// Converts a JSON object to headers. Each member is a header name with one value or a list of values. Headers that
+/// describe the connection or the length of the body are ignored.
 fn header_map(members: &RawMembers<'_>) -> Result<HeaderMap, String> {
     let mut headers = HeaderMap::new();
     for (name, values) in members {

@@ -9,7 +9,7 @@ use crate::plugin::aws_lambda::token_service::AwsRole;
 /// Maximum number of roles that are assumed one after the other. It also ends cycles of `source_profile`.
 const ROLES_MAX: usize = 8;
 
-/// Session name of a role for which none is configured.
+/// Default session name for assuming an AWS role.
 pub(super) const SESSION_NAME: &str = "tidegate";
 
 /// The files, and the profile in them that is used.
