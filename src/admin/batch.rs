@@ -16,8 +16,8 @@ use crate::admin::kind_endpoints;
 use crate::admin::query::QueryArguments;
 use crate::admin::reply::{self, Reply};
 use crate::entity::Doc;
-use crate::entity::bounded_tree::LIST_BYTES_PER_BYTE;
 use crate::entity::catalog::draft::Draft;
+use crate::entity::syntax::bounded_tree::LIST_BYTES_PER_BYTE;
 use crate::pace;
 
 /// Maximum number of operations. They are validated while no other write can begin, which takes about 0.1 ms each.

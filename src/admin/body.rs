@@ -14,10 +14,11 @@ use serde_json::Value;
 
 use crate::admin::query::ARGUMENTS_MAX;
 use crate::admin::reply::{self, Reply};
-use crate::entity::bounded_tree::TreeReader;
-use crate::entity::form::{self, FormPairs};
-use crate::entity::plugin_declaration::Plugins;
-use crate::entity::{Doc, Kind, saved_text};
+use crate::entity::kind::plugin_declaration::Plugins;
+use crate::entity::syntax::bounded_tree::TreeReader;
+use crate::entity::syntax::saved_text;
+use crate::entity::validate::form::{self, FormPairs};
+use crate::entity::{Doc, Kind};
 use crate::pace;
 
 /// Memory that the parsed JSON of an entity may take, in bytes for each byte of the text and in addition to

@@ -19,7 +19,7 @@ use crate::admin::handles::AdminHandles;
 use crate::admin::query::{QueryArguments, is_on};
 use crate::admin::reply::{self, Reply};
 use crate::entity::declarative::{self, JsonProblem, LoadedConfig, Outline};
-use crate::entity::plugin_declaration::Plugins;
+use crate::entity::kind::plugin_declaration::Plugins;
 use crate::entity::write::present_for_export;
 use crate::entity::{Doc, Entity};
 use crate::pace;

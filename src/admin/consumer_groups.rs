@@ -17,7 +17,7 @@ use crate::admin::query::{encode_offset, link};
 use crate::admin::reply::{self, Reply};
 use crate::entity::catalog::ListFilter;
 use crate::entity::catalog::draft::Draft;
-use crate::entity::rejection::Rejection;
+use crate::entity::validate::rejection::Rejection;
 use crate::entity::validate::{foreign_id, foreign_key};
 use crate::entity::{Entity, Kind};
 

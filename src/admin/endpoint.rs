@@ -12,7 +12,7 @@ use percent_encoding::percent_decode_str;
 
 use crate::entity::Kind;
 use crate::entity::declare::{FieldType, KindEndpoint};
-use crate::entity::plugin_declaration::Plugins;
+use crate::entity::kind::plugin_declaration::Plugins;
 use crate::plugin::bundled;
 
 /// A percent-decoded path segment that identifies something, such as an entity by its id or name.

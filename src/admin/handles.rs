@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::admin::node_queries::NodeQueries;
 use crate::cluster::core::view::Cluster;
-use crate::entity::plugin_declaration::Plugins;
+use crate::entity::kind::plugin_declaration::Plugins;
 use crate::plugin::exchange_metrics::ExchangeMetrics;
 use crate::plugin::queue_totals::QueueDirectory;
 use crate::plugin::response_cache::ResponseCache;

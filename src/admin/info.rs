@@ -20,7 +20,7 @@ use crate::admin::limits;
 use crate::admin::query::QueryArguments;
 use crate::admin::reply::{self, Reply};
 use crate::entity::Kind;
-use crate::entity::plugin_declaration::Plugins;
+use crate::entity::kind::plugin_declaration::Plugins;
 use crate::listen::access_log::AccessLog;
 
 /// Namespace for deriving a version 5 UUID from a node id, since Kong's tools expect a UUID as `node_id`.

@@ -8,8 +8,9 @@ use uuid::Uuid;
 
 use crate::admin::handles::AdminHandles;
 use crate::admin::reply::{self, Reply};
+use crate::entity::Kind;
+use crate::entity::kinds::cache_purge;
 use crate::entity::write::{Intent, prepare};
-use crate::entity::{Kind, cache_purge};
 use crate::http1::header_name::capitalise;
 use crate::plugin::response_cache::StoredResponse;
 use crate::plugin::response_cache::key::CacheKey;

@@ -10,7 +10,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_perc
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::entity::rejection::Rejection;
+use crate::entity::validate::rejection::Rejection;
 
 /// Maximum number of arguments in a query string or form.
 pub(crate) const ARGUMENTS_MAX: usize = 1000;

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tidegate_proto::Revision;
 use uuid::Uuid;
 
-use crate::entity::rejection::Rejection;
+use crate::entity::validate::rejection::Rejection;
 use crate::store::StoreError;
 
 pub(crate) type Reply = Response<Bytes>;

@@ -4,11 +4,13 @@ use http::StatusCode;
 use serde_json::json;
 
 use crate::admin::reply::{self, Reply};
-use crate::entity::checked::Checked;
-use crate::entity::plugin_declaration::Plugins;
-use crate::entity::rejection::Rejection;
+use crate::entity::kind::plugin_declaration::Plugins;
+use crate::entity::kinds::vault;
+use crate::entity::stored::checked::Checked;
+use crate::entity::validate::rejection::Rejection;
+use crate::entity::write::child_list;
 use crate::entity::write::{Intent, prepare_standalone, supported, warnings};
-use crate::entity::{Doc, Kind, child_list, schema, vault};
+use crate::entity::{Doc, Kind, schema};
 
 pub(crate) fn of_kind(name: &str, plugins: &Plugins) -> Reply {
     if name == "tags" {

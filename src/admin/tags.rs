@@ -6,9 +6,10 @@ use uuid::Uuid;
 use crate::admin::entities::{AdminRequest, list};
 use crate::admin::query::{encode_offset, is_utf8, link};
 use crate::admin::reply::{self, Reply};
-use crate::entity::rejection::Rejection;
-use crate::entity::violations::Violations;
-use crate::entity::{Kind, check};
+use crate::entity::Kind;
+use crate::entity::declare::check;
+use crate::entity::declare::violations::Violations;
+use crate::entity::validate::rejection::Rejection;
 use crate::store::ledger::Ledger;
 
 /// A tag, and the kind and id of an entity that has it.

@@ -12,7 +12,7 @@ use crate::entity::declare::{
 };
 use crate::entity::doc::Doc;
 use crate::entity::kind::Kind;
-use crate::entity::plugin_declaration::PluginDeclaration;
+use crate::entity::kind::plugin_declaration::PluginDeclaration;
 
 /// Version of Kong that removes deprecated fields.
 const REMOVAL: &str = "4.0";

@@ -16,9 +16,9 @@ use std::sync::Arc;
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
 
+use crate::entity::declare::rules::is_vault_reference;
 use crate::entity::declare::{Field, FieldType};
 use crate::entity::doc::Doc;
-use crate::entity::rules::is_vault_reference;
 
 /// The vault that needs no entity.
 const ENVIRONMENT: &str = "env";

@@ -18,8 +18,8 @@ use rustls::{CertificateError, DigitallySignedStruct, RootCertStore, SignatureSc
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use crate::entity::pem;
-use crate::entity::service::TlsSans;
+use crate::entity::kinds::service::TlsSans;
+use crate::entity::syntax::pem;
 
 /// The certificate authorities of the system. Read once for all threads, because there are hundreds of files.
 static SYSTEM_CERTIFICATES: LazyLock<Arc<TrustedCertificates>> = LazyLock::new(|| {

@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
-use crate::entity::plugin_declaration::Plugins;
+use crate::entity::kind::plugin_declaration::Plugins;
 use crate::entity::write::{Intent, prepare, present};
 use crate::entity::{Doc, Kind};
 use crate::node::outbound::NodeOutbound;
@@ -156,7 +156,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::entity::rejection::Rejection;
+    use crate::entity::validate::rejection::Rejection;
     use crate::plugin::bundled;
     use crate::store::Store;
     use crate::store::declarative::DeclarativeStore;

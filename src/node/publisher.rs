@@ -16,7 +16,7 @@ use tidegate_proto::Revision;
 use tokio::sync::watch;
 
 use crate::entity::catalog::journal::JournalPosition;
-use crate::entity::plugin_declaration::UnsupportedPlugins;
+use crate::entity::kind::plugin_declaration::UnsupportedPlugins;
 use crate::pace;
 use crate::plugin::tools::Tools;
 use crate::router::flavor::RouterFlavor;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::entity::Entity;
-use crate::entity::batch::EntityBatch;
 use crate::entity::declarative::{self, LoadedConfig};
-use crate::entity::plugin_declaration::Plugins;
+use crate::entity::kind::plugin_declaration::Plugins;
+use crate::entity::stored::batch::EntityBatch;
 use crate::node::identity;
 use crate::node::settings::Settings;
 use crate::node::settings::database::{Database, DeclarativeSettings, PostgresSettings};

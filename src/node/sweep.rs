@@ -7,7 +7,7 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use crate::entity::Kind;
-use crate::entity::checked::expired;
+use crate::entity::stored::checked::expired;
 use crate::node::stores::now_s;
 use crate::pace;
 use crate::store::ledger::{Ledger, WriteError};

@@ -3,11 +3,11 @@
 
 use serde_json::Value;
 
+use crate::entity::declare::format;
 use crate::entity::declare::{
     Check, DescribedCheck, DocumentRule, Field, FieldMatch, FieldType, Literal, RecordSchema, Shorthand,
 };
-use crate::entity::format;
-use crate::entity::plugin_declaration::PluginDeclaration;
+use crate::entity::kind::plugin_declaration::PluginDeclaration;
 use crate::plugin::PluginDefinition;
 use crate::plugin::fields::{flag, port};
 use crate::plugin::redis;

@@ -2,7 +2,7 @@
 //! cannot run the plugin.
 
 use crate::entity::declare::{Check, DocumentRule, Field, FieldMatch, RecordSchema};
-use crate::entity::plugin_declaration::PluginDeclaration;
+use crate::entity::kind::plugin_declaration::PluginDeclaration;
 use crate::plugin::PluginDefinition;
 use crate::plugin::fields::flag;
 use crate::plugin::llm;

@@ -1,9 +1,9 @@
 //! The config of the plugin `ai-response-transformer`, which lets a language model rewrite response bodies. This
 //! version cannot run the plugin.
 
+use crate::entity::declare::format;
 use crate::entity::declare::{Check, Field, Literal, RecordSchema};
-use crate::entity::format;
-use crate::entity::plugin_declaration::PluginDeclaration;
+use crate::entity::kind::plugin_declaration::PluginDeclaration;
 use crate::plugin::PluginDefinition;
 use crate::plugin::fields::{flag, port};
 use crate::plugin::llm;

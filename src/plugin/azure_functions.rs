@@ -10,10 +10,10 @@ use serde::Deserialize;
 use serde_json::json;
 use tokio::time::Instant;
 
+use crate::entity::declare::fields::PROTOCOLS;
 use crate::entity::declare::{Field, Literal, RecordSchema};
-use crate::entity::fields::PROTOCOLS;
-use crate::entity::path;
-use crate::entity::plugin_declaration::PluginDeclaration;
+use crate::entity::kind::plugin_declaration::PluginDeclaration;
+use crate::entity::syntax::path;
 use crate::plugin::fields::flag;
 use crate::plugin::header_config::remove_connection_headers;
 use crate::plugin::log_plugin::{keepalive_ms, timeout_ms};

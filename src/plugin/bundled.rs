@@ -1,6 +1,6 @@
 //! The plugins that are compiled into this program.
 
-use crate::entity::plugin_declaration::Plugins;
+use crate::entity::kind::plugin_declaration::Plugins;
 #[cfg(test)]
 use crate::plugin::test_plugins;
 use crate::plugin::tickets::TicketKind;

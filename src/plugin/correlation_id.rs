@@ -7,7 +7,7 @@ use serde::Deserialize;
 use uuid::Uuid;
 
 use crate::entity::declare::{Check, Field, Literal, RecordSchema};
-use crate::entity::plugin_declaration::PluginDeclaration;
+use crate::entity::kind::plugin_declaration::PluginDeclaration;
 use crate::http1::response::ResponseHead;
 use crate::plugin::directory::uuid_header;
 use crate::plugin::fields::flag;

@@ -8,11 +8,11 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use serde::Deserialize;
 
-use crate::entity::consumer::Consumer;
+use crate::entity::declare::fields::PROTOCOLS;
+use crate::entity::declare::format;
 use crate::entity::declare::{Check, DescribedCheck, Field, Literal, RecordSchema};
-use crate::entity::fields::PROTOCOLS;
-use crate::entity::format;
-use crate::entity::plugin_declaration::PluginDeclaration;
+use crate::entity::kind::plugin_declaration::PluginDeclaration;
+use crate::entity::kinds::consumer::Consumer;
 use crate::plugin::entry::LogEntry;
 use crate::plugin::fields::{SAMPLE_RATE_RULE, port};
 use crate::plugin::log_plugin::{LogBatch, LogPlugin};

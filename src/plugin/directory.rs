@@ -10,7 +10,7 @@ use std::sync::Arc;
 use http::HeaderValue;
 use uuid::Uuid;
 
-use crate::entity::consumer::Consumer;
+use crate::entity::kinds::consumer::Consumer;
 use crate::entity::{Entity, Kind};
 use crate::plugin::groups::GroupDirectory;
 use crate::plugin::sharded_map::ShardedMap;

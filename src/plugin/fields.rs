@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
+use crate::entity::declare::format;
 use crate::entity::declare::{Check, DescribedCheck, DocumentRule, Field, FieldMatch, Literal, RecordSchema};
-use crate::entity::format;
 use crate::plugin::lua;
 
 /// Declares an element of a list or map: any string.

@@ -13,9 +13,9 @@ use futures_util::future::BoxFuture;
 use serde::Deserialize;
 use tokio::task::spawn_blocking;
 
+use crate::entity::declare::fields::PROTOCOLS;
 use crate::entity::declare::{Check, DescribedCheck, Field, Literal, RecordSchema};
-use crate::entity::fields::PROTOCOLS;
-use crate::entity::plugin_declaration::PluginDeclaration;
+use crate::entity::kind::plugin_declaration::PluginDeclaration;
 use crate::listen::access_log::{LogOutput, LogTarget};
 use crate::plugin::entry::LogEntry;
 use crate::plugin::fields::{CUSTOM_FIELDS_BY_LUA, flag};

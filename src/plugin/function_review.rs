@@ -6,7 +6,7 @@ use regex::Regex;
 use serde_json::Value;
 
 use crate::entity::Doc;
-use crate::entity::plugin_declaration::ConfigReview;
+use crate::entity::kind::plugin_declaration::ConfigReview;
 use crate::plugin::lua_policy::{LuaPolicy, UntrustedLua};
 
 /// A call of `require` with a literal, in a line that is not a comment up to there.

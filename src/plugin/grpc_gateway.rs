@@ -1,8 +1,8 @@
 //! The config of the plugin `grpc-gateway`, which translates JSON requests to gRPC. This version cannot run the plugin.
 
+use crate::entity::declare::fields::PROTOCOLS;
 use crate::entity::declare::{Field, RecordSchema};
-use crate::entity::fields::PROTOCOLS;
-use crate::entity::plugin_declaration::PluginDeclaration;
+use crate::entity::kind::plugin_declaration::PluginDeclaration;
 use crate::plugin::PluginDefinition;
 
 /// The definition of `grpc-gateway`.

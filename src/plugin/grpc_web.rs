@@ -1,9 +1,9 @@
 //! The config of the plugin `grpc-web`, which translates requests of gRPC-Web clients to gRPC. This version cannot run
 //! the plugin.
 
+use crate::entity::declare::fields::PROTOCOLS;
 use crate::entity::declare::{Field, Literal, RecordSchema};
-use crate::entity::fields::PROTOCOLS;
-use crate::entity::plugin_declaration::PluginDeclaration;
+use crate::entity::kind::plugin_declaration::PluginDeclaration;
 use crate::plugin::PluginDefinition;
 
 /// The definition of `grpc-web`.

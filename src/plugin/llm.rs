@@ -3,9 +3,9 @@
 
 use serde_json::Value;
 
+use crate::entity::declare::format;
+use crate::entity::declare::rules;
 use crate::entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema, Violation};
-use crate::entity::format;
-use crate::entity::rules;
 use crate::plugin::fields::flag;
 
 /// All settings as one record.

@@ -7,10 +7,10 @@ use futures_util::future::BoxFuture;
 use jiff::Timestamp;
 use serde::Deserialize;
 
+use crate::entity::declare::fields::PROTOCOLS;
+use crate::entity::declare::format;
 use crate::entity::declare::{Check, Field, Literal, RecordSchema};
-use crate::entity::fields::PROTOCOLS;
-use crate::entity::format;
-use crate::entity::plugin_declaration::PluginDeclaration;
+use crate::entity::kind::plugin_declaration::PluginDeclaration;
 use crate::plugin::entry::LogEntry;
 use crate::plugin::fields::{CUSTOM_FIELDS_BY_LUA, TEXT, port, severity};
 use crate::plugin::log_plugin::{LogBatch, LogPlugin, without_retries};

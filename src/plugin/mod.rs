@@ -119,7 +119,7 @@ use uuid::Uuid;
 
 use crate::counter::Counters;
 use crate::entity::Doc;
-use crate::entity::plugin_declaration::PluginDeclaration;
+use crate::entity::kind::plugin_declaration::PluginDeclaration;
 use crate::http1::header_name::StaticHeaderName;
 use crate::http1::request::RequestHead;
 use crate::http1::response::ResponseHead;

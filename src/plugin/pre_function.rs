@@ -1,8 +1,8 @@
 //! The plugin `pre-function`: runs Lua code before all other plugins.
 
+use crate::entity::declare::fields::PROTOCOLS;
 use crate::entity::declare::{Check, Field, RecordSchema};
-use crate::entity::fields::PROTOCOLS;
-use crate::entity::plugin_declaration::PluginDeclaration;
+use crate::entity::kind::plugin_declaration::PluginDeclaration;
 use crate::plugin::PluginDefinition;
 use crate::plugin::functions;
 use crate::plugin::functions::{AT_LEAST_ONE_PHASE, check_code, phase_fields};

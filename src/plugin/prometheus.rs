@@ -7,8 +7,8 @@ use std::sync::Arc;
 use serde::Deserialize;
 
 use crate::entity::declare::RecordSchema;
-use crate::entity::fields::PROTOCOLS;
-use crate::entity::plugin_declaration::PluginDeclaration;
+use crate::entity::declare::fields::PROTOCOLS;
+use crate::entity::kind::plugin_declaration::PluginDeclaration;
 use crate::plugin::exchange_metrics::selection::MetricSelection;
 use crate::plugin::exchange_metrics::{ActiveInstance, ExchangeMetrics};
 use crate::plugin::exchange_summary::ExchangeSummary;

@@ -5,9 +5,9 @@ use http::StatusCode;
 use http::header::{HeaderValue, LOCATION};
 use serde::Deserialize;
 
+use crate::entity::declare::format;
 use crate::entity::declare::{Check, Field, Literal, RecordSchema};
-use crate::entity::format;
-use crate::entity::plugin_declaration::PluginDeclaration;
+use crate::entity::kind::plugin_declaration::PluginDeclaration;
 use crate::plugin::fields::flag;
 use crate::plugin::header_config::{final_status, header_value};
 use crate::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginResponse, Step};

@@ -1,7 +1,7 @@
 //! The declaration of the record `redis` in the configs of several plugins. Tidegate contacts no Redis server.
 
+use crate::entity::declare::format;
 use crate::entity::declare::{Check, Field, Literal, RecordSchema};
-use crate::entity::format;
 use crate::plugin::fields::{flag, port, timeout};
 
 pub static RECORD: RecordSchema = RecordSchema::of(&FIELDS);

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use http::header::HOST;
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 
-use crate::entity::path;
+use crate::entity::syntax::path;
 use crate::http1::edits::HeaderEdits;
 use crate::http1::header_name::bloom_bit;
 use crate::http1::request::RequestHead;

@@ -8,7 +8,7 @@ use http::header::{CONTENT_LENGTH, EXPECT, HeaderMap, TRANSFER_ENCODING};
 use serde::Deserialize;
 
 use crate::entity::declare::{Check, Field, Literal, RecordSchema};
-use crate::entity::plugin_declaration::PluginDeclaration;
+use crate::entity::kind::plugin_declaration::PluginDeclaration;
 use crate::http1::parse_decimal;
 use crate::plugin::fields::flag;
 use crate::plugin::request_edits::BODY_LIMIT_EXCEEDED;

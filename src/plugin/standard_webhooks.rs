@@ -14,7 +14,7 @@ use http::header::HeaderName;
 use serde::Deserialize;
 
 use crate::entity::declare::{Check, Field, Literal, RecordSchema};
-use crate::entity::plugin_declaration::PluginDeclaration;
+use crate::entity::kind::plugin_declaration::PluginDeclaration;
 use crate::plugin::lenient_base64::STANDARD;
 use crate::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginResponse, Step};
 

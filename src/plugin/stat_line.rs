@@ -5,7 +5,7 @@ use std::fmt::Write;
 use serde::Deserialize;
 use uuid::Uuid;
 
-use crate::entity::consumer::Consumer;
+use crate::entity::kinds::consumer::Consumer;
 use crate::plugin::entry::LoggedHttp;
 
 /// The type of a metric.

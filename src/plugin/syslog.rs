@@ -10,9 +10,9 @@ use jiff::Zoned;
 use serde::Deserialize;
 use tokio::net::UnixDatagram;
 
+use crate::entity::declare::fields::PROTOCOLS;
 use crate::entity::declare::{Check, Field, Literal, RecordSchema};
-use crate::entity::fields::PROTOCOLS;
-use crate::entity::plugin_declaration::PluginDeclaration;
+use crate::entity::kind::plugin_declaration::PluginDeclaration;
 use crate::plugin::entry::LogEntry;
 use crate::plugin::fields::{CUSTOM_FIELDS_BY_LUA, severity};
 use crate::plugin::log_plugin::{LogBatch, LogPlugin, without_retries};

@@ -6,10 +6,10 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use serde::Deserialize;
 
+use crate::entity::declare::fields::PROTOCOLS;
+use crate::entity::declare::format;
 use crate::entity::declare::{Check, Field, Literal, RecordSchema};
-use crate::entity::fields::PROTOCOLS;
-use crate::entity::format;
-use crate::entity::plugin_declaration::PluginDeclaration;
+use crate::entity::kind::plugin_declaration::PluginDeclaration;
 use crate::plugin::entry::LogEntry;
 use crate::plugin::fields::{CUSTOM_FIELDS_BY_LUA, flag, port};
 use crate::plugin::log_plugin::{LogBatch, LogPlugin, keepalive_ms, timeout_ms, without_retries};

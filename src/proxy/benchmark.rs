@@ -10,7 +10,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use http::Version;
 use http::header::HeaderValue;
 
-use crate::entity::path;
+use crate::entity::syntax::path;
 use crate::http1::added::AddedHeaders;
 use crate::http1::edits::HeaderEdits;
 use crate::http1::fields::{HopByHop, RequestFields};

@@ -5,8 +5,8 @@ use regex::bytes::{Captures, Regex};
 use smallvec::SmallVec;
 use uuid::Uuid;
 
-use crate::entity::bounded_regex::BoundedRegex;
-use crate::entity::bounded_regex::SearchBudget;
+use crate::entity::syntax::bounded_regex::BoundedRegex;
+use crate::entity::syntax::bounded_regex::SearchBudget;
 use crate::router::condition::Condition;
 use crate::router::header::HeaderCondition;
 use crate::router::host::HostPattern;

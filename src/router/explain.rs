@@ -3,7 +3,7 @@
 
 use std::cmp::Reverse;
 
-use crate::entity::bounded_regex::SearchBudget;
+use crate::entity::syntax::bounded_regex::SearchBudget;
 use crate::pace;
 use crate::router::Router;
 use crate::router::compiled::{CompiledRule, MethodSet, PathGroup};

@@ -1,11 +1,11 @@
 //! The router flavors, and the declaration of routes that belongs to each.
 
 use crate::entity::Kind;
-use crate::entity::check;
+use crate::entity::declare::check;
+use crate::entity::declare::rules::value_at;
 use crate::entity::declare::{Declaration, DocumentRule, Violation};
 use crate::entity::doc::Doc;
-use crate::entity::route;
-use crate::entity::rules::value_at;
+use crate::entity::kinds::route;
 use crate::router::expression;
 
 /// Kong's `router_flavor`.

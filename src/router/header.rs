@@ -7,8 +7,8 @@ use http::HeaderMap;
 use http::HeaderName;
 use smallvec::SmallVec;
 
-use crate::entity::bounded_regex::BoundedRegex;
-use crate::entity::bounded_regex::SearchBudget;
+use crate::entity::syntax::bounded_regex::BoundedRegex;
+use crate::entity::syntax::bounded_regex::SearchBudget;
 
 /// Maximum number of header lines that are compared, as in Kong.
 const LINES_MAX: usize = 100;

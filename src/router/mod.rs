@@ -47,7 +47,7 @@ mod tests;
 
 use std::sync::Arc;
 
-use crate::entity::bounded_regex::SearchBudget;
+use crate::entity::syntax::bounded_regex::SearchBudget;
 use crate::pace;
 use crate::router::compiled::CompiledRule;
 use crate::router::compiled::MethodSet;

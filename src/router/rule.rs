@@ -28,7 +28,7 @@ pub struct RouteQuery<'a> {
     pub method: &'a str,
     /// The Host header as received, with its port; empty if there is none.
     pub host: &'a str,
-    /// Normalised by `entity::path::normalise`.
+    /// Normalised by `entity::syntax::path::normalise`.
     pub path: &'a [u8],
     pub headers: &'a HeaderMap,
     /// TLS server name. `None`: the connection has no TLS, and `snis` are not compared. `Some("")`: TLS without a

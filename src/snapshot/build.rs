@@ -19,8 +19,8 @@ use tidegate_proto::Revision;
 
 use crate::entity::Kind;
 use crate::entity::catalog::conflicts::EntitiesInForce;
-use crate::entity::plugin_declaration::UnsupportedPlugins;
-use crate::entity::vault::Vault;
+use crate::entity::kind::plugin_declaration::UnsupportedPlugins;
+use crate::entity::kinds::vault::Vault;
 use crate::listen::tls::by_name::CertificatesByName;
 use crate::listen::tls::stored_certificate::{ParsedCertificates, StoredCertificate};
 use crate::pace;

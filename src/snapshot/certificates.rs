@@ -9,11 +9,12 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use rustls::pki_types::CertificateDer;
 use uuid::Uuid;
 
-use crate::entity::ca_certificate::CaCertificate;
-use crate::entity::certificate::CertificatePairs;
+use crate::entity::Entity;
+use crate::entity::kinds::ca_certificate::CaCertificate;
+use crate::entity::kinds::certificate::CertificatePairs;
+use crate::entity::kinds::sni::Sni;
 use crate::entity::secrets::Secrets;
-use crate::entity::sni::Sni;
-use crate::entity::{Entity, pem, x509};
+use crate::entity::syntax::{pem, x509};
 use crate::listen::tls::by_name::CertificatesByName;
 use crate::listen::tls::certificate_set::sort_by_cost;
 use crate::listen::tls::certified_key;

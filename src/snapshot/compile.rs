@@ -7,11 +7,11 @@ use std::sync::Arc;
 use http::StatusCode;
 use uuid::Uuid;
 
-use crate::entity::consumer::Consumer;
-use crate::entity::plugin::PluginInstance;
-use crate::entity::plugin_declaration::UnsupportedPlugins;
-use crate::entity::route::Route;
-use crate::entity::service::Service;
+use crate::entity::kind::plugin_declaration::UnsupportedPlugins;
+use crate::entity::kinds::consumer::Consumer;
+use crate::entity::kinds::plugin::PluginInstance;
+use crate::entity::kinds::route::Route;
+use crate::entity::kinds::service::Service;
 use crate::entity::{Doc, Entity};
 use crate::plugin::bundled::definition;
 use crate::plugin::chain::{Instance, PluginChain};

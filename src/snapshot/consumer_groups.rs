@@ -6,9 +6,9 @@ use std::sync::Arc;
 use serde::de::DeserializeOwned;
 use uuid::Uuid;
 
-use crate::entity::acl::AclMembership;
-use crate::entity::consumer_group::ConsumerGroup;
-use crate::entity::consumer_group_consumer::GroupMembership;
+use crate::entity::kinds::consumer_group::ConsumerGroup;
+use crate::entity::kinds::consumer_group_consumer::GroupMembership;
+use crate::entity::kinds::credentials::acl::AclMembership;
 use crate::entity::{Entity, Kind};
 use crate::pace;
 use crate::plugin::groups::{GroupDirectory, GroupList};

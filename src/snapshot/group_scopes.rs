@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use crate::entity::consumer_group::ConsumerGroup;
-use crate::entity::consumer_group_consumer::GroupMembership;
+use crate::entity::kinds::consumer_group::ConsumerGroup;
+use crate::entity::kinds::consumer_group_consumer::GroupMembership;
 use crate::plugin::Scope;
 use crate::plugin::chain::Instance;
 use crate::snapshot::compile::RunningPlugin;

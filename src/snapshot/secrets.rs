@@ -5,11 +5,11 @@ use std::sync::Arc;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::entity::plugin::PluginInstance;
-use crate::entity::plugin_declaration::{PluginDeclaration, Plugins};
-use crate::entity::recheck::recheck;
+use crate::entity::kind::plugin_declaration::{PluginDeclaration, Plugins};
+use crate::entity::kinds::plugin::PluginInstance;
+use crate::entity::kinds::vault::Vault;
 use crate::entity::secrets::Secrets;
-use crate::entity::vault::Vault;
+use crate::entity::validate::recheck::recheck;
 use crate::entity::{Doc, Entity};
 use crate::plugin::tools::Tools;
 use crate::snapshot::compile_cache::CompileOutput;

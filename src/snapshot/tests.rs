@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tidegate_proto::Revision;
 use uuid::Uuid;
 
-use crate::entity::plugin_declaration::UnsupportedPlugins;
+use crate::entity::kind::plugin_declaration::UnsupportedPlugins;
 use crate::entity::secrets::Secrets;
 use crate::entity::write::{Intent, prepare_standalone};
 use crate::entity::{Entity, Kind};

@@ -12,8 +12,8 @@ use crate::balancer::health::HealthLimits;
 use crate::balancer::manual_health::ManualHealth;
 use crate::balancer::pool::{Algorithm, Locality, PoolOptions, PoolTarget};
 use crate::balancer::shared_pool::SharedPool;
-use crate::entity::upstream::{ActiveChecks, HealthyRule, UnhealthyRule, Upstream};
-use crate::entity::upstream_tags::{LocalityTag, UpstreamTags};
+use crate::entity::kinds::upstream::{ActiveChecks, HealthyRule, UnhealthyRule, Upstream};
+use crate::entity::kinds::upstream_tags::{LocalityTag, UpstreamTags};
 use crate::snapshot::upstream_tls::UpstreamTls;
 
 /// An upstream with its targets.

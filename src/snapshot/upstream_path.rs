@@ -6,7 +6,7 @@
 
 use std::borrow::Cow;
 
-use crate::entity::path;
+use crate::entity::syntax::path;
 
 /// A request's path and query.
 #[derive(Clone, Copy, Debug)]

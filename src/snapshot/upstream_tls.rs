@@ -7,7 +7,7 @@ use aws_lc_rs::digest::{Context, SHA256};
 use rustls::pki_types::CertificateDer;
 use uuid::Uuid;
 
-use crate::entity::service::{Service, TlsSans};
+use crate::entity::kinds::service::{Service, TlsSans};
 use crate::listen::tls::stored_certificate::StoredCertificate;
 use crate::snapshot::compile_cache::CompileCache;
 

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use tidegate::entity::catalog::draft::Draft;
-use tidegate::entity::plugin_declaration::Plugins;
-use tidegate::entity::rejection::Rejection;
+use tidegate::entity::kind::plugin_declaration::Plugins;
+use tidegate::entity::validate::rejection::Rejection;
 use tidegate::entity::write::{Intent, prepare};
 use tidegate::entity::{Change, Entity, Kind};
 use tidegate::store::declarative::DeclarativeStore;

@@ -10,9 +10,11 @@ use serde_json::Value;
 use uuid::Uuid;
 
 use crate::entity::catalog::draft::Draft;
+use crate::entity::declare::check;
 use crate::entity::declare::{ChildList, Field};
-use crate::entity::rejection::Rejection;
-use crate::entity::{Doc, Entity, Kind, check, child_list};
+use crate::entity::validate::rejection::Rejection;
+use crate::entity::write::child_list;
+use crate::entity::{Doc, Entity, Kind};
 
 /// How a path segment identifies an entity.
 #[derive(Clone, Debug)]

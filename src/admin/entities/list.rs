@@ -3,10 +3,11 @@
 use uuid::Uuid;
 
 use crate::admin::query::{QueryArguments, encode_offset, link};
+use crate::entity::Kind;
 use crate::entity::catalog::TagFilter;
+use crate::entity::declare::check;
 use crate::entity::declare::{Field, FieldType};
-use crate::entity::rejection::Rejection;
-use crate::entity::{Kind, check};
+use crate::entity::validate::rejection::Rejection;
 
 /// Maximum number of tags in a tag filter, as in Kong.
 const TAGS_MAX: usize = 5;

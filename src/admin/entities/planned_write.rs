@@ -14,7 +14,7 @@ use crate::admin::entities::{AdminRequest, EntityApi};
 use crate::admin::reply::{self, Reply};
 use crate::entity::catalog::draft::Draft;
 use crate::entity::declare::Nesting;
-use crate::entity::rejection::Rejection;
+use crate::entity::validate::rejection::Rejection;
 use crate::entity::write::{may_have_warnings, warnings};
 use crate::entity::{Doc, Kind};
 use crate::store::ledger::WriteError;

@@ -11,10 +11,10 @@ use uuid::Uuid;
 use crate::admin::endpoint::NestedCollection;
 use crate::admin::entities::address::EntityAddress;
 use crate::entity::catalog::draft::Draft;
-use crate::entity::checked::Checked;
-use crate::entity::child_list::{self, RequestedChildren};
-use crate::entity::plugin_declaration::Plugins;
-use crate::entity::rejection::Rejection;
+use crate::entity::kind::plugin_declaration::Plugins;
+use crate::entity::stored::checked::Checked;
+use crate::entity::validate::rejection::Rejection;
+use crate::entity::write::child_list::{self, RequestedChildren};
 use crate::entity::write::{Intent, prepare};
 use crate::entity::{Doc, Entity, Kind};
 

@@ -6,7 +6,7 @@ use http::uri::Scheme;
 use http::{HeaderMap, HeaderName, HeaderValue, Uri};
 
 use crate::admin::query::QueryArguments;
-use crate::entity::path;
+use crate::entity::syntax::path;
 use crate::router::{RequestOrigin, RouteQuery};
 
 /// A request that nobody has sent.

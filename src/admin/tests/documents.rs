@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 
 use crate::admin::tests::{AdminTestNode, AdminTestResponse, request};
 use crate::entity::declare::{Check, Field, FieldType};
-use crate::entity::plugin_declaration::{Plugins, UnsupportedPlugins};
-use crate::entity::x509::test_keys::{EC_CERTIFICATE, EC_KEY};
+use crate::entity::kind::plugin_declaration::{Plugins, UnsupportedPlugins};
+use crate::entity::syntax::x509::test_keys::{EC_CERTIFICATE, EC_KEY};
 use crate::entity::{Doc, Kind};
 use crate::plugin::bundled;
 

@@ -34,7 +34,7 @@ use crate::admin::service::{self, AdminService};
 use crate::admin::status::StatusApi;
 use crate::admin::tests::cluster::FakeCluster;
 use crate::admin::{AdminHandles, AdminOptions, LogLevel, api, node_info, status};
-use crate::entity::plugin_declaration::Plugins;
+use crate::entity::kind::plugin_declaration::Plugins;
 use crate::entity::{Change, Entity};
 use crate::listen::access_log::{AccessLog, LogFormat, LogTarget};
 use crate::plugin::bundled;

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::admin::tests::{AdminTestNode, AdminTestResponse, request};
-use crate::entity::x509::test_keys::{EC_CERTIFICATE, EC_KEY};
+use crate::entity::syntax::x509::test_keys::{EC_CERTIFICATE, EC_KEY};
 
 /// Sends a request with a JSON body and the given header.
 async fn call_with(node: &AdminTestNode, line: &str, header: (&str, &str), body: Value) -> AdminTestResponse {

@@ -49,7 +49,7 @@ impl AnnouncedVector {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::entity::plugin_declaration::UnsupportedPlugins;
+    use crate::entity::kind::plugin_declaration::UnsupportedPlugins;
     use crate::plugin::tools::Tools;
     use crate::snapshot::build::SnapshotBuilder;
 

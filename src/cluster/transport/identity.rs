@@ -31,7 +31,7 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::cluster::transport::derivation::{RootKey, invalid_input};
 use crate::cluster::transport::secret::ClusterSecret;
-use crate::entity::pem;
+use crate::entity::syntax::pem;
 
 /// Start of an Ed25519 private key in PKCS#8 version 1 (RFC 8410). The 32 bytes of the key's seed follow.
 const ED25519_PREFIX: [u8; 16] = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];

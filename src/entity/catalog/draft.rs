@@ -12,13 +12,13 @@ use serde_json::Value;
 use uuid::Uuid;
 
 use crate::entity::catalog::{Catalog, foreign_keys, key_text, together_text, unique_keys};
-use crate::entity::checked::{Checked, expired};
+use crate::entity::declare::violations::Violations;
 use crate::entity::declare::{EntityLookup, FieldType, OnDelete};
 use crate::entity::doc::Doc;
 use crate::entity::kind::Kind;
-use crate::entity::rejection::Rejection;
+use crate::entity::stored::checked::{Checked, expired};
 use crate::entity::stored::{Change, Entity};
-use crate::entity::violations::Violations;
+use crate::entity::validate::rejection::Rejection;
 
 /// A transaction on a catalog. Reads include the transaction's own writes. A write that breaks a rule returns an error
 /// and changes nothing, except that it may remove expired entities.

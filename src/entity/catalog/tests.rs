@@ -6,10 +6,10 @@ use serde_json::json;
 use super::*;
 use crate::entity::catalog::conflicts::EntitiesInForce;
 use crate::entity::catalog::draft::Draft;
-use crate::entity::checked::{Checked, expired};
+use crate::entity::declare::violations::Violations;
 use crate::entity::declare::{Declaration, Field, OnDelete};
-use crate::entity::rejection::Rejection;
-use crate::entity::violations::Violations;
+use crate::entity::stored::checked::{Checked, expired};
+use crate::entity::validate::rejection::Rejection;
 
 // Kinds that exist only in these tests: owners have pets, and a lease refers to a pet and to an owner.
 

@@ -4,14 +4,14 @@
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use crate::entity::check::UNKNOWN;
 use crate::entity::declarative::config_entity::{ConfigEntity, PathStep};
 use crate::entity::declarative::places::Places;
 use crate::entity::declarative::report;
+use crate::entity::declare::check::UNKNOWN;
 use crate::entity::doc::Doc;
 use crate::entity::kind::Kind;
-use crate::entity::rejection::Rejection;
-use crate::entity::{lua_table, saved_text};
+use crate::entity::syntax::{lua_table, saved_text};
+use crate::entity::validate::rejection::Rejection;
 
 /// Maximum number of errors that are reported about one configuration. Each takes more than 1 kB of memory.
 const ERRORS_MAX: usize = 1_000;

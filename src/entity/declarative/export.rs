@@ -6,7 +6,7 @@ use crate::entity::declarative::yaml;
 use crate::entity::declare::FieldType;
 use crate::entity::doc::Doc;
 use crate::entity::kind::Kind;
-use crate::entity::plugin_declaration::Plugins;
+use crate::entity::kind::plugin_declaration::Plugins;
 use crate::entity::stored::Entity;
 use crate::entity::write::present_for_export;
 use crate::pace;

@@ -11,6 +11,7 @@ mod config_entity;
 mod errors;
 mod export;
 mod ids;
+pub mod kong_import;
 mod outline;
 mod places;
 mod report;
@@ -30,7 +31,6 @@ use uuid::Uuid;
 
 use crate::entity::catalog::Catalog;
 use crate::entity::catalog::draft::Draft;
-use crate::entity::checked::Checked;
 use crate::entity::declarative::config_entity::ConfigEntity;
 use crate::entity::declarative::errors::EntityError;
 use crate::entity::declarative::places::NAME_FIELDS;
@@ -38,9 +38,10 @@ use crate::entity::declarative::split::SplitDocument;
 use crate::entity::declare::FieldType;
 use crate::entity::doc::Doc;
 use crate::entity::kind::Kind;
-use crate::entity::plugin_declaration::Plugins;
-use crate::entity::rejection::Rejection;
+use crate::entity::kind::plugin_declaration::Plugins;
 use crate::entity::stored::Entity;
+use crate::entity::stored::checked::Checked;
+use crate::entity::validate::rejection::Rejection;
 use crate::entity::write::{self, Intent, prepare_standalone, supported};
 use crate::pace;
 

@@ -10,10 +10,10 @@ use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
 use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::Value;
 
-use crate::entity::bounded_tree::{LIST_BYTES_PER_BYTE, TreeReader, repeated_member};
 use crate::entity::declarative::config_entity::nested_kinds;
 use crate::entity::doc::Doc;
 use crate::entity::kind::Kind;
+use crate::entity::syntax::bounded_tree::{LIST_BYTES_PER_BYTE, TreeReader, repeated_member};
 use crate::pace;
 
 /// Memory in bytes that the tree of one entity may take in addition to the length of the text. A list of 150,000

@@ -5,12 +5,12 @@ use std::fmt::Write;
 
 use serde_json::Value;
 
-use crate::entity::check::UNKNOWN;
 use crate::entity::declarative::config_entity::nested_kinds;
 use crate::entity::declarative::places::{DocumentPlace, Places};
+use crate::entity::declare::check::UNKNOWN;
 use crate::entity::doc::Doc;
 use crate::entity::kind::Kind;
-use crate::entity::misspelling;
+use crate::entity::syntax::misspelling;
 
 /// Members at the top level that only decK reads.
 const DECK_MEMBERS: [&str; 4] = ["_info", "_workspace", "_konnect", "_plugin_configs"];

@@ -3,13 +3,13 @@
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use crate::entity::check::UNKNOWN;
 use crate::entity::declarative::config_entity::{ConfigEntity, PathStep, nested_kinds};
 use crate::entity::declarative::errors::ConfigErrors;
 use crate::entity::declarative::outline::{ListEntry, Outline, OutlineList};
+use crate::entity::declare::check::UNKNOWN;
 use crate::entity::doc::Doc;
 use crate::entity::kind::Kind;
-use crate::entity::placeholders::{self, DECK_ADVICE, contains_deck_template};
+use crate::entity::write::placeholders::{self, DECK_ADVICE, contains_deck_template};
 use crate::pace;
 
 /// Lists of entities of Kong's Enterprise edition.

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::entity::declare::RecordSchema;
-use crate::entity::plugin_declaration::PluginDeclaration;
+use crate::entity::kind::plugin_declaration::PluginDeclaration;
 
 static KEY_AUTH: PluginDeclaration = PluginDeclaration {
     name: "key-auth",
@@ -292,7 +292,7 @@ fn passwords_are_hashed_unless_the_file_is_an_export() {
         );
         of_kind(&loaded(&text), Kind::BASICAUTH_CREDENTIALS)[0]["password"].clone()
     };
-    let hash = json!(crate::entity::basicauth_credential::password_hash("p", BOBO));
+    let hash = json!(crate::entity::kinds::credentials::basicauth_credential::password_hash("p", BOBO));
     assert_eq!(password(""), hash);
     assert_eq!(password("_transform: true,"), hash);
     assert_eq!(password("_transform: false,"), "p");
@@ -355,7 +355,7 @@ fn a_ttl_is_the_seconds_that_remain_or_a_time() {
         let text =
             format!("{{_format_version: '3.0', _transform: {transform}, consumers: [{{username: a, {credentials}}}]}}");
         let loaded = load(text.as_bytes(), &plugins(), 1_700_000_000).unwrap();
-        crate::entity::checked::expires_at(&loaded.checked[1].doc())
+        crate::entity::stored::checked::expires_at(&loaded.checked[1].doc())
     };
     assert_eq!((expiry(true, 3_600), expiry(false, 3_600)), (Some(3_600), Some(1_700_003_600)));
     assert_eq!(expiry(false, 100_000_000), Some(1_800_000_000));

@@ -10,11 +10,12 @@ use serde_saphyr::granit_parser::ErrorKind;
 use serde_saphyr::options::DuplicateKeyPolicy;
 use serde_saphyr::{Error, ExternalMessageSource, MessageFormatter, UserMessageFormatter};
 
-use crate::entity::bounded_tree::repeated_member;
 use crate::entity::declarative::errors::ConfigErrors;
 use crate::entity::declarative::outline::{Outline, OutlineReader};
 use crate::entity::doc::Doc;
-use crate::entity::{placeholders, saved_text};
+use crate::entity::syntax::bounded_tree::repeated_member;
+use crate::entity::syntax::saved_text;
+use crate::entity::write::placeholders;
 use crate::pace;
 
 /// Maximum size of a text in bytes; far above a configuration with 100,000 routes.

@@ -5,13 +5,18 @@
 //!
 //! Rejected: builders or derive macros on the entity structs. They can serve only one of these readers.
 
+pub mod check;
 mod constructors;
+pub mod fields;
+pub mod format;
+pub mod rules;
+pub mod violations;
 
 use serde_json::Value;
 use uuid::Uuid;
 
+use crate::entity::declare::violations::Violations;
 use crate::entity::doc::Doc;
-use crate::entity::violations::Violations;
 
 /// Declaration of one kind of entity.
 #[derive(Debug)]
@@ -354,7 +359,7 @@ pub enum Literal {
     ProcessSecret,
 }
 
-/// A check of one value. Null passes every check. `entity::check` implements the checks and their error texts.
+/// A check of one value. Null passes every check. `entity::declare::check` implements the checks and their error texts.
 #[derive(Clone, Copy, Debug)]
 pub enum Check {
     Uuid,
@@ -392,7 +397,7 @@ pub struct DescribedCheck {
     pub check: fn(&Value) -> Result<(), String>,
 }
 
-/// A named format of strings, such as `host` or `tag`. `entity::format` has all formats.
+/// A named format of strings, such as `host` or `tag`. `entity::declare::format` has all formats.
 #[derive(Debug)]
 pub struct StringFormat {
     pub name: &'static str,

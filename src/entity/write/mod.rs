@@ -6,6 +6,10 @@
 //! A `ttl` is stored as the time at which the entity expires. Rejected: storing the remaining seconds. They would need
 //! constant updates.
 
+pub mod child_list;
+pub mod foreign;
+pub(super) mod placeholders;
+
 use std::borrow::Cow;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -13,20 +17,18 @@ use serde_json::Value;
 use uuid::Uuid;
 
 use crate::entity::catalog::draft::Draft;
-use crate::entity::check;
-use crate::entity::checked::{Checked, EXPIRES_AT, expires_at};
+use crate::entity::declare::check;
+use crate::entity::declare::violations::Violations;
 use crate::entity::declare::{Auto, Field, PluginFields, ProposedWrite};
 use crate::entity::doc::Doc;
-use crate::entity::foreign;
 use crate::entity::kind::Kind;
-use crate::entity::placeholders;
-use crate::entity::plugin_declaration::{PluginDeclaration, Plugins};
-use crate::entity::recheck::recheck;
-use crate::entity::rejection::Rejection;
-use crate::entity::shorthand;
+use crate::entity::kind::plugin_declaration::{PluginDeclaration, Plugins};
 use crate::entity::stored::Entity;
+use crate::entity::stored::checked::{Checked, EXPIRES_AT, expires_at};
+use crate::entity::validate::recheck::recheck;
+use crate::entity::validate::rejection::Rejection;
+use crate::entity::validate::shorthand;
 use crate::entity::validate::{self, EffectiveSchema};
-use crate::entity::violations::Violations;
 
 const TTL: &str = "ttl";
 const UPDATED_AT: &str = "updated_at";

@@ -6,7 +6,7 @@ use rustls::RootCertStore;
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 
-use crate::entity::pem::certificates;
+use crate::entity::syntax::pem::certificates;
 use crate::listen::tls::pem;
 
 /// Returns a verifier that accepts certificates of the authorities in `source`: a path, PEM text, or base64-encoded

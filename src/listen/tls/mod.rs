@@ -26,7 +26,7 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{ClientHello, ResolvesServerCert, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
 
-use crate::entity::pem::{certificates, private_key};
+use crate::entity::syntax::pem::{certificates, private_key};
 use crate::listen::tls::certificate_set::{CertificateSet, choose_for_client, sort_by_cost};
 use crate::listen::tls::options::ServerTlsOptions;
 use crate::listen::tls::session_tickets::SessionTickets;

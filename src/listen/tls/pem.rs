@@ -8,7 +8,7 @@ use base64::Engine;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 
-use crate::entity::pem::{certificates, is_pem, private_key};
+use crate::entity::syntax::pem::{certificates, is_pem, private_key};
 
 /// Returns the PEM text that `value` contains or refers to.
 pub(super) fn fetch(value: &str) -> Result<Vec<u8>, String> {

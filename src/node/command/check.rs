@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use crate::entity::pem;
+use crate::entity::syntax::pem;
 use crate::listen::certificate_verifier::read_bundles;
 use crate::listen::tls;
 use crate::node::command::command_line::Invocation;

@@ -12,8 +12,8 @@ use tidegate_proto::Revision;
 use tokio::time::timeout;
 
 use crate::entity::catalog::Catalog;
-use crate::entity::kong_import::{KongImport, SkippedRows};
-use crate::entity::plugin_declaration::UnsupportedPlugins;
+use crate::entity::declarative::kong_import::{KongImport, SkippedRows};
+use crate::entity::kind::plugin_declaration::UnsupportedPlugins;
 use crate::entity::{Change, Entity, Kind};
 use crate::node::command::command_line::Invocation;
 use crate::node::command::database;

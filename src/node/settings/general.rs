@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::entity::misspelling;
-use crate::entity::plugin_declaration::{Plugins, UnsupportedPlugins};
+use crate::entity::kind::plugin_declaration::{Plugins, UnsupportedPlugins};
 use crate::entity::secrets::Secrets;
+use crate::entity::syntax::misspelling;
 use crate::listen::access_log::{LogFormat, LogTarget};
 use crate::node::settings::reader::SettingsReader;
 use crate::node::settings::tracing::trace_settings;

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::entity::saved_text;
+use crate::entity::syntax::saved_text;
 use crate::node::settings::conf_file::{self, ConfPair};
 use crate::node::settings::property::{Effect, Property};
 use crate::node::settings::table::{self, PROPERTIES};

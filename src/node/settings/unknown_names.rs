@@ -1,6 +1,6 @@
 //! Decides what to say about a name that is not a setting. Kong ignores such names, so a typo can turn off a guard.
 
-use crate::entity::misspelling;
+use crate::entity::syntax::misspelling;
 use crate::node::settings::table::PROPERTIES;
 
 /// Settings whose absence gives more access.

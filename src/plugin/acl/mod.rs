@@ -13,7 +13,7 @@ use http::{HeaderName, HeaderValue, StatusCode};
 use serde::Deserialize;
 
 use crate::entity::declare::{DocumentRule, Field, RecordSchema};
-use crate::entity::plugin_declaration::PluginDeclaration;
+use crate::entity::kind::plugin_declaration::PluginDeclaration;
 use crate::plugin::fields::{TEXT, flag};
 use crate::plugin::groups::{AuthenticatedGroups, GroupList};
 use crate::plugin::identity::{AUTHENTICATED_GROUPS, CONSUMER_GROUPS, remove_forged_headers};

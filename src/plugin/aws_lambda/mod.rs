@@ -25,10 +25,10 @@ use percent_encoding::{AsciiSet, utf8_percent_encode};
 use serde::Deserialize;
 use tokio::time::Instant;
 
+use crate::entity::declare::format;
+use crate::entity::declare::rules;
 use crate::entity::declare::{Check, DocumentRule, Field, Literal, RecordSchema, Violation};
-use crate::entity::format;
-use crate::entity::plugin_declaration::PluginDeclaration;
-use crate::entity::rules;
+use crate::entity::kind::plugin_declaration::PluginDeclaration;
 use crate::plugin::aws_lambda::credential_cache::CredentialCache;
 use crate::plugin::aws_lambda::credential_chain::{CredentialChain, CredentialSources};
 use crate::plugin::aws_lambda::credentials::AwsCredentials;

@@ -7,7 +7,7 @@ use http::header::{AUTHORIZATION, CONTENT_LENGTH, HOST, HeaderName, HeaderValue}
 use jiff::Timestamp;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 
-use crate::entity::x509::hex;
+use crate::entity::syntax::x509::hex;
 use crate::plugin::aws_lambda::credentials::AwsCredentials;
 use crate::plugin::header_config::header_value;
 use crate::plugin::tools::outbound::{HttpCall, secret_header_value};

@@ -6,9 +6,9 @@ use aws_lc_rs::constant_time::verify_slices_are_equal;
 use http::HeaderValue;
 use serde::Deserialize;
 
-use crate::entity::basicauth_credential::{BasicauthCredential, password_digest};
 use crate::entity::declare::{Field, Literal, RecordSchema};
-use crate::entity::plugin_declaration::PluginDeclaration;
+use crate::entity::kind::plugin_declaration::PluginDeclaration;
+use crate::entity::kinds::credentials::basicauth_credential::{BasicauthCredential, password_digest};
 use crate::entity::{Entity, Kind};
 use crate::plugin::authentication::{self, AUTHORIZATION_HEADERS, challenge, set_consumer, unauthorized};
 use crate::plugin::directory::{Credential, CredentialData, CredentialKind};

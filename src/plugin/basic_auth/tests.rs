@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::entity::basicauth_credential::password_hash;
+use crate::entity::kinds::credentials::basicauth_credential::password_hash;
 use crate::plugin::testing::{ExchangeFixture, build, describe, directory_of, principal};
 use crate::plugin::{PluginResponse, Scope};
 

@@ -12,10 +12,10 @@ use http::header::USER_AGENT;
 use regex::bytes::Regex;
 use serde::Deserialize;
 
-use crate::entity::bounded_regex::SearchBudget;
-use crate::entity::bounded_regex::pcre::PcrePattern;
 use crate::entity::declare::{Check, Field, Literal, RecordSchema};
-use crate::entity::plugin_declaration::PluginDeclaration;
+use crate::entity::kind::plugin_declaration::PluginDeclaration;
+use crate::entity::syntax::bounded_regex::SearchBudget;
+use crate::entity::syntax::bounded_regex::pcre::PcrePattern;
 use crate::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginResponse, Step};
 
 /// The definition of `bot-detection`.

@@ -16,9 +16,9 @@ use http::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::entity::bounded_regex::pcre::PcrePattern;
 use crate::entity::declare::{Check, Field, Literal, RecordSchema};
-use crate::entity::plugin_declaration::PluginDeclaration;
+use crate::entity::kind::plugin_declaration::PluginDeclaration;
+use crate::entity::syntax::bounded_regex::pcre::PcrePattern;
 use crate::http1::header_name::{StaticHeaderName, header_name};
 use crate::http1::response::ResponseHead;
 use crate::plugin::cors::origins::{AllowedOrigin, AllowedOrigins, pattern_message};

@@ -2,8 +2,8 @@
 
 use http::HeaderValue;
 
-use crate::entity::bounded_regex::SearchBudget;
-use crate::entity::bounded_regex::pcre::{PatternError, PcrePattern};
+use crate::entity::syntax::bounded_regex::SearchBudget;
+use crate::entity::syntax::bounded_regex::pcre::{PatternError, PcrePattern};
 use crate::plugin::header_config::header_value;
 
 /// The configured origins.

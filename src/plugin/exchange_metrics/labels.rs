@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use foldhash::fast::RandomState;
 
-use crate::entity::consumer::Consumer;
+use crate::entity::kinds::consumer::Consumer;
 use crate::entity::{Doc, Entity};
 
 /// Maximum number of pairs of a service and a route with series of their own. Further pairs share the labels `other`.

@@ -16,8 +16,8 @@ use http::{HeaderName, HeaderValue, header};
 use serde::Deserialize;
 
 use crate::entity::declare::{Check, Field, Literal, RecordSchema};
-use crate::entity::hmacauth_credential::HmacauthCredential;
-use crate::entity::plugin_declaration::PluginDeclaration;
+use crate::entity::kind::plugin_declaration::PluginDeclaration;
+use crate::entity::kinds::credentials::hmacauth_credential::HmacauthCredential;
 use crate::entity::{Entity, Kind};
 use crate::plugin::authentication::{self, AUTHORIZATION_HEADERS, challenge, set_consumer, unauthorized};
 use crate::plugin::directory::{Credential, CredentialData, CredentialKind};

@@ -16,11 +16,11 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use serde::Deserialize;
 
 use crate::entity::Doc;
+use crate::entity::declare::fields::PROTOCOLS;
+use crate::entity::declare::format;
 use crate::entity::declare::{Check, DescribedCheck, DocumentRule, Field, Literal, RecordSchema, Violation};
-use crate::entity::fields::PROTOCOLS;
-use crate::entity::format;
-use crate::entity::plugin_declaration::PluginDeclaration;
-use crate::entity::url::UrlParts;
+use crate::entity::kind::plugin_declaration::PluginDeclaration;
+use crate::entity::syntax::url::UrlParts;
 use crate::pace;
 use crate::plugin::entry::LogEntry;
 use crate::plugin::fields::CUSTOM_FIELDS_BY_LUA;

@@ -7,10 +7,10 @@ use http::StatusCode;
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use serde::Deserialize;
 
+use crate::entity::declare::fields::PROTOCOLS;
+use crate::entity::declare::format;
 use crate::entity::declare::{Check, DocumentRule, Field, RecordSchema};
-use crate::entity::fields::PROTOCOLS;
-use crate::entity::format;
-use crate::entity::plugin_declaration::PluginDeclaration;
+use crate::entity::kind::plugin_declaration::PluginDeclaration;
 use crate::plugin::{
     BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginResponse, Step, StreamSession,
 };

@@ -16,8 +16,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema};
-use crate::entity::jwt_secret::JwtSecret;
-use crate::entity::plugin_declaration::PluginDeclaration;
+use crate::entity::kind::plugin_declaration::PluginDeclaration;
+use crate::entity::kinds::credentials::jwt_secret::JwtSecret;
 use crate::entity::{Doc, Entity, Kind};
 use crate::plugin::authentication::{self, challenge, json_response, set_consumer};
 use crate::plugin::directory::{Credential, CredentialData, CredentialKind, Directory};

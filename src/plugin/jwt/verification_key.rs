@@ -13,8 +13,8 @@ use aws_lc_rs::signature::{
     RsaPublicKeyComponents,
 };
 
-use crate::entity::jwt_secret::{self, JwtSecret};
-use crate::entity::x509::PublicKeyValue;
+use crate::entity::kinds::credentials::jwt_secret::{self, JwtSecret};
+use crate::entity::syntax::x509::PublicKeyValue;
 use crate::plugin::lenient_base64::{self, URL_SAFE};
 
 /// The key of one credential.

@@ -7,10 +7,10 @@
 use http::{HeaderName, HeaderValue, Method, header};
 use serde::Deserialize;
 
+use crate::entity::declare::format;
 use crate::entity::declare::{Check, Field, Literal, RecordSchema};
-use crate::entity::format;
-use crate::entity::keyauth_credential::KeyauthCredential;
-use crate::entity::plugin_declaration::PluginDeclaration;
+use crate::entity::kind::plugin_declaration::PluginDeclaration;
+use crate::entity::kinds::credentials::keyauth_credential::KeyauthCredential;
 use crate::entity::{Entity, Kind};
 use crate::plugin::authentication::{self, challenge, set_consumer, unauthorized};
 use crate::plugin::body::{BodyFields, remove_field};

@@ -18,9 +18,9 @@ use serde::Deserialize;
 use smallvec::SmallVec;
 use uuid::Uuid;
 
+use crate::entity::declare::format;
 use crate::entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema};
-use crate::entity::format;
-use crate::entity::plugin_declaration::PluginDeclaration;
+use crate::entity::kind::plugin_declaration::PluginDeclaration;
 use crate::plugin::authentication::{
     AUTHORIZATION_HEADERS, challenge, continue_as_anonymous, set_identity, unauthorized,
 };

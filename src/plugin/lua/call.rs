@@ -6,7 +6,7 @@ use http::StatusCode;
 use http::header::HeaderMap;
 use uuid::Uuid;
 
-use crate::entity::bounded_regex::SearchBudget;
+use crate::entity::syntax::bounded_regex::SearchBudget;
 use crate::http1::response::ResponseHead;
 use crate::plugin::entry::LogEntry;
 use crate::plugin::tools::NodeIdentity;

@@ -9,7 +9,7 @@ use http::StatusCode;
 use serde_json::{Value, json};
 use smallvec::SmallVec;
 
-use crate::entity::oauth2_credential::Oauth2Credential;
+use crate::entity::kinds::credentials::oauth2_credential::Oauth2Credential;
 use crate::entity::{Doc, Kind};
 use crate::plugin::lenient_base64::{self, URL_SAFE};
 use crate::plugin::oauth2::error::{INVALID_CLIENT, INVALID_REDIRECT_URI, OauthError};

@@ -4,7 +4,7 @@ use aws_lc_rs::constant_time::verify_slices_are_equal;
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 
-use crate::entity::oauth2_credential::{ClientType, Oauth2Credential, verify_secret};
+use crate::entity::kinds::credentials::oauth2_credential::{ClientType, Oauth2Credential, verify_secret};
 use crate::plugin::Exchange;
 use crate::plugin::login::Login;
 use crate::plugin::oauth2::error::{INVALID_CLIENT, OauthError};

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use http::HeaderValue;
 use uuid::Uuid;
 
-use crate::entity::oauth2_authorization_code::Oauth2AuthorizationCode;
-use crate::entity::oauth2_credential::Oauth2Credential;
-use crate::entity::oauth2_token::Oauth2Token;
+use crate::entity::kinds::credentials::oauth2_authorization_code::Oauth2AuthorizationCode;
+use crate::entity::kinds::credentials::oauth2_credential::Oauth2Credential;
+use crate::entity::kinds::credentials::oauth2_token::Oauth2Token;
 use crate::entity::{Entity, Kind};
 use crate::plugin::directory::{CredentialData, Directory};
 use crate::plugin::tickets::{TicketData, TicketKind};

@@ -22,7 +22,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::entity::declare::{Auto, Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema, Violation};
-use crate::entity::plugin_declaration::PluginDeclaration;
+use crate::entity::kind::plugin_declaration::PluginDeclaration;
 use crate::entity::{Doc, Kind};
 use crate::plugin::authentication::challenge;
 use crate::plugin::directory::CredentialKind;

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use http::{HeaderValue, Method, StatusCode};
 
-use crate::entity::oauth2_token::Oauth2Token;
+use crate::entity::kinds::credentials::oauth2_token::Oauth2Token;
 use crate::plugin::authentication::{self, set_consumer};
 use crate::plugin::body::remove_field;
 use crate::plugin::identity::{AUTHENTICATED_SCOPE, AUTHENTICATED_USER_ID, accept_token};

@@ -10,7 +10,7 @@ use serde_json::Value;
 use uuid::Uuid;
 
 use crate::entity::Doc;
-use crate::entity::oauth2_credential::{ClientType, Oauth2Credential};
+use crate::entity::kinds::credentials::oauth2_credential::{ClientType, Oauth2Credential};
 use crate::plugin::authentication::json_response;
 use crate::plugin::oauth2::config::{Oauth2Config, PkcePolicy};
 use crate::plugin::oauth2::error::OauthError;

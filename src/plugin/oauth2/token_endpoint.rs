@@ -10,8 +10,8 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::StatusCode;
 
 use crate::entity::Kind;
-use crate::entity::oauth2_authorization_code::Oauth2AuthorizationCode;
-use crate::entity::oauth2_credential::{ClientType, Oauth2Credential};
+use crate::entity::kinds::credentials::oauth2_authorization_code::Oauth2AuthorizationCode;
+use crate::entity::kinds::credentials::oauth2_credential::{ClientType, Oauth2Credential};
 use crate::entity::write::random_secret;
 use crate::plugin::oauth2::client::{ClientLogin, hash_matches};
 use crate::plugin::oauth2::error::{INVALID_CLIENT, INVALID_CODE, INVALID_REDIRECT_URI, OauthError};

@@ -23,9 +23,9 @@ use serde_json::Value;
 
 use crate::KONG_VERSION;
 use crate::entity::Doc;
+use crate::entity::declare::format;
 use crate::entity::declare::{Check, DocumentRule, Field, FieldType, Literal, RecordSchema, Replacement, Shorthand};
-use crate::entity::format;
-use crate::entity::plugin_declaration::PluginDeclaration;
+use crate::entity::kind::plugin_declaration::PluginDeclaration;
 use crate::http1::response::ResponseHead;
 use crate::plugin::export_sink::{ExportSink, call_to};
 use crate::plugin::fields::{HEADER_NAME, PROPAGATION, TEXT, timeout};

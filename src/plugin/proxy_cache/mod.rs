@@ -23,9 +23,9 @@ use http::{Method, StatusCode};
 use serde::Deserialize;
 use tokio::time::Instant;
 
+use crate::entity::declare::fields::PROTOCOLS;
 use crate::entity::declare::{Check, Field, Literal, RecordSchema};
-use crate::entity::fields::PROTOCOLS;
-use crate::entity::plugin_declaration::PluginDeclaration;
+use crate::entity::kind::plugin_declaration::PluginDeclaration;
 use crate::http1::framing::is_bodiless;
 use crate::http1::response::ResponseHead;
 use crate::plugin::fields::{TEXT, flag};

@@ -135,7 +135,7 @@ mod tests {
 
     use super::*;
     use crate::entity::Kind;
-    use crate::entity::plugin_declaration::{PluginDeclaration, Plugins};
+    use crate::entity::kind::plugin_declaration::{PluginDeclaration, Plugins};
     use crate::entity::write::{Intent, prepare_standalone};
 
     fn options(config: Value) -> QueueOptions {

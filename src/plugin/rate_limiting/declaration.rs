@@ -7,11 +7,11 @@ use serde_json::Value;
 
 use crate::counter::Period;
 use crate::entity::Doc;
+use crate::entity::declare::format;
 use crate::entity::declare::{
     Check, DescribedCheck, DocumentRule, Field, FieldMatch, Literal, RecordSchema, Violation,
 };
-use crate::entity::format;
-use crate::entity::plugin_declaration::{ConfigNotice, PluginDeclaration};
+use crate::entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
 use crate::plugin::redis::{self, redis_aliases};
 
 pub(crate) static DECLARATION: PluginDeclaration = PluginDeclaration {

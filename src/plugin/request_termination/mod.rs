@@ -11,10 +11,10 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::entity::Doc;
-use crate::entity::check;
+use crate::entity::declare::check;
+use crate::entity::declare::format;
 use crate::entity::declare::{Check, DocumentRule, Field, Literal, RecordSchema, Violation};
-use crate::entity::format;
-use crate::entity::plugin_declaration::PluginDeclaration;
+use crate::entity::kind::plugin_declaration::PluginDeclaration;
 use crate::plugin::fields::flag;
 use crate::plugin::header_config::{final_status, header_name, header_value};
 use crate::plugin::parameter::{ParameterValue, form_value};

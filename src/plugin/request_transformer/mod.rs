@@ -22,10 +22,10 @@ use serde::Deserialize;
 use serde_json::Value;
 use uuid::Uuid;
 
+use crate::entity::declare::fields::PROTOCOLS;
+use crate::entity::declare::format;
 use crate::entity::declare::{Check, DescribedCheck, Field, Literal, RecordSchema};
-use crate::entity::fields::PROTOCOLS;
-use crate::entity::format;
-use crate::entity::plugin_declaration::PluginDeclaration;
+use crate::entity::kind::plugin_declaration::PluginDeclaration;
 use crate::plugin::fields::{IS_PAIR, RENAMED_HEADER, TEXT, check_header_name, list, split_pair};
 use crate::plugin::lua;
 use crate::plugin::lua::call::{LuaCall, LuaPhase};

@@ -15,7 +15,7 @@ use uuid::Uuid;
 use crate::counter::{Consistency, CounterName, Limit, Period};
 use crate::entity::Doc;
 use crate::entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema};
-use crate::entity::plugin_declaration::{ConfigNotice, PluginDeclaration};
+use crate::entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
 use crate::http1::response::ResponseHead;
 use crate::plugin::fields::{TEXT, flag};
 use crate::plugin::header_config::header_name;

@@ -21,7 +21,7 @@ use http::header::{CONTENT_ENCODING, CONTENT_LENGTH};
 use serde::Deserialize;
 
 use crate::entity::declare::{Check, Field, RecordSchema};
-use crate::entity::plugin_declaration::PluginDeclaration;
+use crate::entity::kind::plugin_declaration::PluginDeclaration;
 use crate::http1::framing::is_bodiless;
 use crate::http1::response::ResponseHead;
 use crate::plugin::fields::{PAIR, RENAMED_HEADER, TEXT, list};

@@ -19,10 +19,10 @@ use serde::Deserialize;
 use serde_json::Value;
 use uuid::Uuid;
 
+use crate::entity::declare::fields::PROTOCOLS;
 use crate::entity::declare::{Check, Field, FieldType, Literal, RecordSchema, Replacement, Shorthand};
-use crate::entity::fields::PROTOCOLS;
-use crate::entity::plugin_declaration::PluginDeclaration;
-use crate::entity::session::StoredSession;
+use crate::entity::kind::plugin_declaration::PluginDeclaration;
+use crate::entity::kinds::credentials::session::StoredSession;
 use crate::entity::{Doc, Entity, Kind};
 use crate::http1::response::ResponseHead;
 use crate::plugin::authentication::set_identity;

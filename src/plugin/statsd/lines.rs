@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-use crate::entity::consumer::Consumer;
+use crate::entity::kinds::consumer::Consumer;
 use crate::plugin::entry::{LogEntry, LoggedHttp, WORKSPACE};
 use crate::plugin::stat_line::{
     ConsumerIdentifier, ExchangeFigure, ServiceIdentity, StatType, value_and_type, without_delimiters,

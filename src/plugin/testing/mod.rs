@@ -16,8 +16,8 @@ use serde_json::Value;
 use uuid::Uuid;
 
 use crate::counter::{CounterOptions, Counters};
-use crate::entity::consumer::Consumer;
 use crate::entity::declare::{Field, Literal};
+use crate::entity::kinds::consumer::Consumer;
 use crate::entity::write::{Intent, prepare_standalone};
 use crate::entity::{Doc, Entity, Kind};
 use crate::http1::header_name::StaticHeaderName;

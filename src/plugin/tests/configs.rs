@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::prepare;
-use crate::entity::rejection::Rejection;
+use crate::entity::validate::rejection::Rejection;
 
 /// Requires that a config is rejected with these errors.
 #[track_caller]

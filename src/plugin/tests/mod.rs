@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::entity::Kind;
-use crate::entity::plugin_declaration::UnsupportedPlugins;
-use crate::entity::rejection::Rejection;
+use crate::entity::kind::plugin_declaration::UnsupportedPlugins;
+use crate::entity::validate::rejection::Rejection;
 use crate::entity::write::{Intent, prepare_standalone, present};
 use crate::plugin::bundled::{PLUGINS, declarations, definition};
 

@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
-use crate::entity::fields::PROTOCOLS;
-use crate::entity::plugin_declaration::PluginDeclaration;
+use crate::entity::declare::fields::PROTOCOLS;
+use crate::entity::kind::plugin_declaration::PluginDeclaration;
 use crate::entity::{Doc, Kind, schema};
 use crate::plugin::bundled::declarations;
 

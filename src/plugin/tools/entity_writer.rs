@@ -5,7 +5,7 @@ use std::fmt;
 use futures_util::future::BoxFuture;
 use uuid::Uuid;
 
-use crate::entity::rejection::Rejection;
+use crate::entity::validate::rejection::Rejection;
 use crate::entity::{Doc, Kind};
 
 /// Writes entities, with the validation of the Admin API. When a write's future completes, the write is durable and

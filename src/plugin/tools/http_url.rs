@@ -6,7 +6,7 @@ use http::HeaderValue;
 use http::uri::Authority;
 use percent_encoding::percent_decode_str;
 
-use crate::entity::path;
+use crate::entity::syntax::path;
 use crate::plugin::tools::outbound::RemoteServer;
 
 /// An `http` or `https` URL, in the parts that a call needs.

@@ -4,7 +4,7 @@
 use http::header::{HOST, HeaderMap, HeaderValue};
 use http::{Method, Version};
 
-use crate::entity::path;
+use crate::entity::syntax::path;
 use crate::http1::request::RequestHead;
 use crate::http1::{FIELDS_MAX, HeadLimits, InvalidHead};
 

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use http::StatusCode;
 
 use crate::balancer::selector::TargetLease;
-use crate::entity::path;
+use crate::entity::syntax::path;
 use crate::http1::fields::RequestFields;
 use crate::http1::request::RequestHead;
 use crate::plugin::directory::Principal;

@@ -11,7 +11,7 @@ use tidegate_proto::Revision;
 use uuid::Uuid;
 
 use crate::counter::Counters;
-use crate::entity::plugin_declaration::UnsupportedPlugins;
+use crate::entity::kind::plugin_declaration::UnsupportedPlugins;
 use crate::entity::{Entity, Kind};
 use crate::http1::HeadLimits;
 use crate::listen::access_log::{AccessLog, LogFormat, LogTarget, PROXY_QUEUE_LINES};

@@ -17,7 +17,7 @@ use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::CryptoProvider;
 use rustls::sign::SingleCertAndKey;
 
-use crate::entity::service::TlsSans;
+use crate::entity::kinds::service::TlsSans;
 use crate::listen::certificate_verifier::{CertificateVerifier, TrustedCertificates, read_bundles};
 use crate::listen::no_verification::NoCertificateVerification;
 use crate::proxy::upstream::options::UpstreamTlsDefaults;

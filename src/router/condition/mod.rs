@@ -10,8 +10,8 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use crate::entity::bounded_regex::BoundedRegex;
-use crate::entity::bounded_regex::SearchBudget;
+use crate::entity::syntax::bounded_regex::BoundedRegex;
+use crate::entity::syntax::bounded_regex::SearchBudget;
 use crate::router::condition::field::RequestField;
 use crate::router::header;
 use crate::router::rule::PathHit;

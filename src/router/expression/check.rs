@@ -5,7 +5,7 @@
 
 use std::cmp::Ordering;
 
-use crate::entity::bounded_regex::BoundedRegex;
+use crate::entity::syntax::bounded_regex::BoundedRegex;
 use crate::router::condition::Condition;
 use crate::router::condition::Predicate;
 use crate::router::condition::ValueTest;

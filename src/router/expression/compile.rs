@@ -6,7 +6,7 @@ use ipnet::IpNet;
 use smallvec::SmallVec;
 use uuid::Uuid;
 
-use crate::entity::route::RouteAddress;
+use crate::entity::kinds::route::RouteAddress;
 use crate::router::compiled::CompiledRule;
 use crate::router::compiled::MethodSet;
 use crate::router::compiled::PathGroup;

@@ -32,7 +32,7 @@ use crate::entity::catalog::Catalog;
 use crate::entity::catalog::conflicts::EntitiesInForce;
 use crate::entity::catalog::draft::Draft;
 use crate::entity::catalog::journal::JournalPosition;
-use crate::entity::rejection::Rejection;
+use crate::entity::validate::rejection::Rejection;
 use crate::entity::{Change, Entity, Kind};
 use crate::pace;
 use crate::store::ledger::group::{CHANGES_MAX, CommitOutcome, WriteGroup, WriteLock, WriteLockGuard};

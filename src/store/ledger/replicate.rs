@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use crate::cluster::core::registers::{Presence, Registers};
 use crate::entity::catalog::Catalog;
-use crate::entity::plugin_declaration::Plugins;
+use crate::entity::kind::plugin_declaration::Plugins;
 use crate::pace;
 use crate::plugin::bundled;
 use crate::store::ledger::merge::{MergeState, MergeStep};

@@ -2,7 +2,7 @@
 //!
 //! A change that cannot be decoded is left out and logged. Its transaction still counts as received; otherwise this
 //! node would request it from peers forever. Entities of kinds that only newer program versions support are kept
-//! unchanged (`entity::unknown_kind`).
+//! unchanged (`entity::kind::unknown_kind`).
 
 use std::sync::Arc;
 
@@ -13,8 +13,8 @@ use uuid::Uuid;
 use crate::cluster::core::hybrid_clock::TIMESTAMP_MAX;
 use crate::cluster::core::plausibility::span_violation;
 use crate::cluster::core::registers::RegisterEntry;
-use crate::entity::plugin_declaration::Plugins;
-use crate::entity::recheck::recheck;
+use crate::entity::kind::plugin_declaration::Plugins;
+use crate::entity::validate::recheck::recheck;
 use crate::entity::{Change, Entity, Kind, StampedChange};
 
 /// Maximum size in bytes of a transaction that is sent as a span. For a longer one only its position is sent, and peers

@@ -15,7 +15,7 @@ use tokio_postgres::config::SslMode;
 use tokio_postgres::{AsyncMessage, Client, Config};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
-use crate::entity::pem;
+use crate::entity::syntax::pem;
 use crate::listen::certificate_verifier::{CertificateVerifier, TrustedCertificates};
 use crate::listen::resolver;
 use crate::store::StoreError;

@@ -10,7 +10,7 @@ use tidegate::cluster::core::rights::{
     Now, PersistedShares, Promise, Rights, RightsIdentity, RightsInput, RightsOutput, ShareAssignment, StrictStatus,
 };
 use tidegate::counter::{Consistency, CounterOptions, Counters, Limit, Period, Window};
-use tidegate::entity::strict_weights::StrictWeights;
+use tidegate::entity::kinds::strict_weights::StrictWeights;
 use tidegate_proto::frame::Frame;
 
 use crate::random::Random;

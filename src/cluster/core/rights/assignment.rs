@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher13;
 
 use crate::counter::strict::share::{SHARE_PLACES, Share};
-use crate::entity::strict_weights::StrictWeights;
+use crate::entity::kinds::strict_weights::StrictWeights;
 
 /// If the weights add up to at least this, they are scaled to a sum of 1. So three equal weights can be written as
 /// 0.333.

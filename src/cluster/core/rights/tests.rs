@@ -2,7 +2,7 @@ use std::collections::BTreeMap;
 
 use super::*;
 use crate::counter::{Consistency, CounterOptions, Limit, Period};
-use crate::entity::strict_weights::StrictWeights;
+use crate::entity::kinds::strict_weights::StrictWeights;
 use tidegate_proto::frame::{Frame, RightsGrant, RightsRequest};
 
 /// Cluster time at which the tests begin, Unix ms.

@@ -1,8 +1,8 @@
 //! Validation of certificates, keys and vaults.
 
+use crate::entity::syntax::x509::certificate;
+use crate::entity::syntax::x509::test_keys::*;
 use crate::entity::write::tests::*;
-use crate::entity::x509::certificate;
-use crate::entity::x509::test_keys::*;
 
 #[test]
 fn old_and_expired_certificates_are_accepted() {

@@ -1,7 +1,7 @@
 //! Validation of credentials, and the hashes of their secrets.
 
+use crate::entity::syntax::x509::test_keys::OLD_PUBLIC_KEY;
 use crate::entity::write::tests::*;
-use crate::entity::x509::test_keys::OLD_PUBLIC_KEY;
 
 const BASIC: Kind = Kind::BASICAUTH_CREDENTIALS;
 const OTHER_ID: &str = "11111111-89ab-4cde-8f01-23456789abcd";

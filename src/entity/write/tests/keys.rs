@@ -1,6 +1,6 @@
 //! Validation of API keys (`keyauth_credentials`) and their `ttl`.
 
-use crate::entity::checked::expired;
+use crate::entity::stored::checked::expired;
 use crate::entity::write::tests::*;
 
 const KEYS: Kind = Kind::KEYAUTH_CREDENTIALS;

@@ -18,8 +18,8 @@ use serde_json::json;
 
 use super::*;
 use crate::entity::catalog::Catalog;
+use crate::entity::declare::format;
 use crate::entity::declare::{Check, DocumentRule, Field, FieldMatch, FieldType, Literal, RecordSchema, Shorthand};
-use crate::entity::format;
 
 /// Time of all inserts in Unix seconds. `update` runs 5 s later.
 const NOW: i64 = 1_700_000_000;

@@ -1,7 +1,7 @@
 //! Tests of `Declaration::rewrite`, with a kind that exists only here.
 
+use crate::entity::declare::fields::{CREATED_AT, ID as ID_FIELD};
 use crate::entity::declare::{Auto, Declaration, OnDelete};
-use crate::entity::fields::{CREATED_AT, ID as ID_FIELD};
 use crate::entity::write::tests::*;
 
 /// A simplified target of an upstream. `add_default_port` completes its address.

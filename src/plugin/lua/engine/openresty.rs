@@ -8,7 +8,7 @@ use md5::{Digest, Md5};
 use mlua::{Lua, Value};
 use percent_encoding::{percent_decode, percent_encode};
 
-use crate::entity::path;
+use crate::entity::syntax::path;
 use crate::plugin::lua::call::{LuaCall, LuaPhase};
 use crate::plugin::lua::engine::arguments::{
     LuaArguments, LuaResult, bytes, failure, nothing, one, optional_bytes, text_bytes,

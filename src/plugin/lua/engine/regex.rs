@@ -9,7 +9,7 @@ use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use mlua::{IntoLuaMulti, Lua, Value};
 
-use crate::entity::bounded_regex::BoundedRegex;
+use crate::entity::syntax::bounded_regex::BoundedRegex;
 use crate::plugin::lua::call::LuaCall;
 use crate::plugin::lua::engine::arguments::{LuaArguments, LuaResult, failure, nothing};
 use crate::plugin::lua::engine::host_function::{HostFunction, function};

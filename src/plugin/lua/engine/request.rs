@@ -7,7 +7,7 @@ use http::{Method, Version};
 use mlua::{Lua, Table, Value};
 use percent_encoding::percent_encode;
 
-use crate::entity::path;
+use crate::entity::syntax::path;
 use crate::plugin::Exchange;
 use crate::plugin::header_config::is_changeable;
 use crate::plugin::lua::call::LuaCall;

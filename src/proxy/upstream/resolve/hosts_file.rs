@@ -6,7 +6,7 @@ use std::path::Path;
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 
-use crate::entity::saved_text;
+use crate::entity::syntax::saved_text;
 
 /// Addresses by host name in lower case.
 #[derive(Default)]

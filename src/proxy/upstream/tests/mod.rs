@@ -24,7 +24,7 @@ use crate::balancer::pool::PoolTarget;
 use crate::balancer::resolved_hosts::HostAddress;
 use crate::balancer::shared_pool::SharedPool;
 use crate::entity::Kind;
-use crate::entity::upstream::Upstream;
+use crate::entity::kinds::upstream::Upstream;
 use crate::http1::body::Slices;
 use crate::http1::framing::Framing;
 use crate::http1::write::write_line;

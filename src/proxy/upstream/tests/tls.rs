@@ -7,7 +7,7 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair,
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
-use crate::entity::service::TlsSans;
+use crate::entity::kinds::service::TlsSans;
 use crate::listen::tls::stored_certificate::{ParsedCertificate, ParsedCertificates, StoredCertificate};
 use crate::proxy::upstream::tests::backend::{BackendConnection, OK, ScriptedBackend};
 use crate::proxy::upstream::tests::*;

@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use super::*;
 use crate::entity::Doc;
-use crate::entity::checked::Checked;
+use crate::entity::stored::checked::Checked;
 use crate::store::Transaction;
 use crate::store::ledger::group::COMMIT_LIMIT;
 

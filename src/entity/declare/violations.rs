@@ -1,0 +1,70 @@
+//! The schema violations of one document, as the tree and the text that Kong's Admin API returns.
+
+use serde_json::Value;
+
+use crate::entity::doc::Doc;
+use crate::entity::syntax::lua_table::{block, sorted};
+
+/// All schema violations of one document (Kong's error code 2).
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Violations {
+    /// Error texts of rules over several fields, in the order of the rules' declaration.
+    pub entity: Vec<String>,
+    /// Error texts of fields, in a tree of the document's structure: an object for a record or foreign key, and for a
+    /// list an array with null in place of valid elements.
+    pub fields: Doc,
+}
+
+impl Violations {
+    /// Returns the value of `fields` in Kong's error body: the tree, with the texts about the entity under `@entity`.
+    pub fn into_doc(self) -> Doc {
+        let mut doc = self.fields;
+        if !self.entity.is_empty() {
+            doc.insert("@entity".to_owned(), self.entity.into());
+        }
+        doc
+    }
+
+    /// Returns the error message: texts about the entity, then fields by name. Fields inside a record are written as
+    /// `record.field`; deeper levels are printed as a Lua table, as Kong does.
+    pub fn message(&self) -> String {
+        let mut items = self.entity.clone();
+        for (field, problem) in sorted(&self.fields) {
+            match problem {
+                Value::Object(subs) => {
+                    let subs = sorted(subs).into_iter();
+                    items.extend(subs.map(|(sub, text)| format!("{field}.{sub}: {}", problem_text(text))));
+                }
+                Value::Array(list) => {
+                    let bad = list.iter().enumerate().filter(|(_, item)| !item.is_null());
+                    items.extend(bad.map(|(at, item)| format!("{field}.{}: {}", at + 1, problem_text(item))));
+                }
+                text => items.push(format!("{field}: {}", problem_text(text))),
+            }
+        }
+        with_count(items, "schema violation", "schema violations")
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.entity.is_empty() && self.fields.is_empty()
+    }
+
+    /// Creates the violations of a document in which only one field is invalid.
+    pub fn field(name: &str, text: impl Into<String>) -> Self {
+        let mut fields = Doc::new();
+        fields.insert(name.to_owned(), Value::String(text.into()));
+        Self { entity: Vec::new(), fields }
+    }
+}
+
+fn problem_text(problem: &Value) -> String {
+    problem.as_str().map_or_else(|| block(problem), str::to_owned)
+}
+
+/// Joins error texts: `schema violation (a)` for one, `2 schema violations (a; b)` for two.
+pub(in crate::entity) fn with_count(items: Vec<String>, one: &str, many: &str) -> String {
+    match &items[..] {
+        [item] => format!("{one} ({item})"),
+        _ => format!("{} {many} ({})", items.len(), items.join("; ")),
+    }
+}

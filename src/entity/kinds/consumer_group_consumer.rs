@@ -1,0 +1,26 @@
+//! The kind `consumer_group_consumers`: the memberships of consumers in consumer groups. The Admin API shows them as
+//! lists below consumers and below groups, not as entities of their own.
+
+use crate::entity::declare::fields::{CREATED_AT, ID};
+use crate::entity::declare::{Declaration, Field, OnDelete};
+use crate::entity::doc::Reference;
+
+pub static DECLARATION: Declaration = Declaration {
+    name: "consumer_group_consumers",
+    fields: &[
+        ID,
+        CREATED_AT,
+        Field::foreign("consumer_group", "consumer_groups", OnDelete::Cascade).required(),
+        Field::foreign("consumer", "consumers", OnDelete::Cascade).required(),
+    ],
+    unique_together: &["consumer_group", "consumer"],
+    cache_key: &["consumer_group", "consumer"],
+    ..Declaration::EMPTY
+};
+
+/// The fields of a membership that the data plane uses.
+#[derive(Clone, Debug, serde::Deserialize)]
+pub struct GroupMembership {
+    pub consumer_group: Reference,
+    pub consumer: Reference,
+}

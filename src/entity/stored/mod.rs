@@ -1,0 +1,101 @@
+//! `Entity`, the immutable form in which entities are kept in memory, and `Change`, an entity's new state or deletion.
+
+pub mod batch;
+pub mod checked;
+pub(super) mod packed;
+
+use std::sync::Arc;
+
+use serde::de::DeserializeOwned;
+use tidegate_proto::Stamp;
+use uuid::Uuid;
+
+use crate::entity::declare::FieldType;
+use crate::entity::doc::Doc;
+use crate::entity::kind::Kind;
+
+/// An immutable entity. The document is kept in a packed encoding, since a JSON tree takes 50 times the memory.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Entity {
+    pub(super) kind: Kind,
+    pub(super) id: Uuid,
+    pub(super) packed: Box<[u8]>,
+}
+
+impl Entity {
+    /// Creates an entity from a document that was validated before: by `write::prepare`, or on the node that wrote it.
+    /// Returns `None` when `id` is not a UUID.
+    pub fn from_doc(kind: Kind, doc: &Doc) -> Option<Self> {
+        let id = doc.get("id")?.as_str()?.parse().ok()?;
+        Some(Self { kind, id, packed: packed::pack(kind, doc) })
+    }
+
+    /// Creates an entity from stored JSON text. Returns `None` when the text is not an object with a UUID as `id`.
+    pub fn from_text(kind: Kind, text: &str) -> Option<Self> {
+        Self::from_doc(kind, &serde_json::from_str::<Doc>(text).ok()?)
+    }
+
+    pub fn kind(&self) -> Kind {
+        self.kind
+    }
+
+    pub fn id(&self) -> Uuid {
+        self.id
+    }
+
+    /// Returns the document as JSON text.
+    pub fn text(&self) -> String {
+        packed::to_json(self.kind, &self.packed)
+    }
+
+    /// Deserialises the document into a struct such as `Route`. The error is serde's message.
+    pub fn read<T: DeserializeOwned>(&self) -> Result<T, Box<str>> {
+        serde_json::from_str(&self.text()).map_err(|error| error.to_string().into())
+    }
+
+    /// Returns only the members that the catalog indexes (unique fields, foreign keys, tags), and undeclared members.
+    pub fn indexed_members(&self) -> Doc {
+        let together = self.kind.unique_together;
+        packed::select(self.kind, &self.packed, |field| {
+            let is_foreign_key = matches!(field.field_type, FieldType::Foreign { .. });
+            field.unique || is_foreign_key || field.name == "tags" || together.contains(&field.name)
+        })
+    }
+
+    /// Whether the document may contain the character U+0000. False positives are possible, false negatives are not.
+    pub fn may_hold_null_character(&self) -> bool {
+        memchr::memmem::find(&self.packed, b"\\u0000").is_some()
+    }
+
+    /// Whether the document contains this text, which must not need escapes in JSON. False positives are possible.
+    pub fn contains(&self, text: &str) -> bool {
+        memchr::memmem::find(&self.packed, text.as_bytes()).is_some()
+    }
+
+    /// Returns a hash of the document. It is the same on all nodes with this version.
+    pub fn digest(&self) -> u128 {
+        packed::digest(self.kind, &self.packed)
+    }
+
+    /// Returns the document as a JSON tree.
+    pub fn doc(&self) -> Doc {
+        serde_json::from_str(&self.text()).unwrap_or_default()
+    }
+}
+
+/// The new state of one entity, or its deletion.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Change {
+    pub kind: Kind,
+    pub id: Uuid,
+    /// `None` when the entity was deleted.
+    pub entity: Option<Arc<Entity>>,
+}
+
+/// A change with the time and node of the write, for stores where several nodes write. Of two changes to one entity,
+/// the one with the greater stamp wins.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StampedChange {
+    pub change: Change,
+    pub stamp: Stamp,
+}
