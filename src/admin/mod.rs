@@ -6,42 +6,18 @@
 //! server stack for about thirty fixed paths.
 
 mod api;
-mod audit;
-pub mod audit_log;
-mod batch;
-mod body;
 mod clock;
-mod cluster;
-mod config;
-mod consumer_groups;
-mod cross_site;
-mod endpoint;
+pub(crate) mod endpoints;
 mod entities;
-mod explain;
-mod handles;
-pub(crate) mod info;
-mod kind_endpoints;
-mod limits;
-mod memory;
-mod metrics;
-mod node_answers;
-pub mod node_queries;
-mod proxy_cache;
-mod query;
-mod reply;
-mod reply_stream;
-mod schemas;
+pub(crate) mod handles;
+mod message;
+mod paths;
 mod server;
-mod service;
 pub(crate) mod status;
-mod tags;
-mod tail;
-mod token;
-mod traffic;
-mod unsent_responses;
-mod upstream_health;
-mod wait_for_all;
-mod write_timeout;
+
+// Paths of earlier releases.
+#[doc(hidden)]
+pub use crate::admin::handles::{audit_log, node_queries};
 
 #[cfg(test)]
 mod tests;
@@ -55,19 +31,19 @@ use http::HeaderValue;
 use rustls::server::danger::ClientCertVerifier;
 use tokio::sync::Semaphore;
 
-pub use crate::admin::cross_site::web_origin;
 pub use crate::admin::handles::{AdminHandles, LogLevel};
+pub use crate::admin::server::cross_site::web_origin;
 
 use crate::admin::api::AdminApi;
-use crate::admin::config::ConfigLoader;
-use crate::admin::cross_site::SitePolicy;
-use crate::admin::info::NodeInfo;
-use crate::admin::memory::MemoryBudget;
+use crate::admin::endpoints::config::ConfigLoader;
+use crate::admin::endpoints::info::NodeInfo;
+use crate::admin::server::cross_site::SitePolicy;
+use crate::admin::server::memory::MemoryBudget;
+use crate::admin::server::service::AdminHeaderOptions;
+use crate::admin::server::token::TokenAuth;
+use crate::admin::server::unsent_responses::UnsentResponses;
 use crate::admin::server::{ConnectionLimits, ServerContext, ServerShutdown, listen};
-use crate::admin::service::AdminHeaderOptions;
 use crate::admin::status::StatusApi;
-use crate::admin::token::TokenAuth;
-use crate::admin::unsent_responses::UnsentResponses;
 use crate::listen::access_log::AccessLog;
 use crate::listen::bind::ListenAddress;
 use crate::listen::tls::Certificates;

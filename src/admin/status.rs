@@ -12,18 +12,18 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use http::{HeaderMap, Method, Request, StatusCode};
 
-use crate::admin::body::{MediaType, ParsedBody};
-use crate::admin::cluster;
-use crate::admin::config::ConfigLoader;
+use crate::admin::endpoints::cluster;
+use crate::admin::endpoints::config::ConfigLoader;
+use crate::admin::endpoints::info;
+use crate::admin::endpoints::info::NodeInfo;
+use crate::admin::endpoints::limits;
+use crate::admin::endpoints::metrics;
 use crate::admin::handles::AdminHandles;
-use crate::admin::info;
-use crate::admin::info::NodeInfo;
-use crate::admin::limits;
-use crate::admin::metrics;
-use crate::admin::query::QueryArguments;
-use crate::admin::reply::{self, Reply};
-use crate::admin::service::{self, AdminHeaderOptions, AdminService};
-use crate::admin::token::TokenAuth;
+use crate::admin::message::body::{MediaType, ParsedBody};
+use crate::admin::message::query::QueryArguments;
+use crate::admin::message::reply::{self, Reply};
+use crate::admin::server::service::{self, AdminHeaderOptions, AdminService};
+use crate::admin::server::token::TokenAuth;
 
 /// The service behind the status listener.
 pub(crate) struct StatusApi {

@@ -14,7 +14,7 @@ use tidegate_proto::{Revision, VersionVector};
 use tokio::sync::{broadcast, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::admin::node_queries::NodeQueries;
+use crate::admin::handles::node_queries::NodeQueries;
 use crate::balancer::probe_sharing::ProbeSharing;
 use crate::cluster::core::replica_storage::ReplicaStorage;
 use crate::cluster::core::rights::ShareAssignment;

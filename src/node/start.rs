@@ -12,8 +12,8 @@ use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::admin::info::uuid_of_node;
-use crate::admin::node_queries::NodeQueries;
+use crate::admin::endpoints::info::uuid_of_node;
+use crate::admin::handles::node_queries::NodeQueries;
 use crate::admin::{Admin, AdminHandles};
 use crate::balancer::probe_sharing::ProbeSharing;
 use crate::cluster::core::view::Cluster;

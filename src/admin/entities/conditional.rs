@@ -12,11 +12,11 @@ use std::sync::Arc;
 use http::header::{ETAG, HeaderMap, HeaderName, HeaderValue, IF_MATCH, IF_NONE_MATCH};
 use http::{Method, StatusCode};
 
-use crate::admin::endpoint::AdminEndpoint;
 use crate::admin::entities::address::EntityAddress;
 use crate::admin::entities::linked::linked_entities;
 use crate::admin::entities::writer::{ChildInPath, ParentInPath};
-use crate::admin::reply::{self, Reply};
+use crate::admin::message::reply::{self, Reply};
+use crate::admin::paths::AdminEndpoint;
 use crate::entity::catalog::draft::Draft;
 use crate::entity::{Entity, Kind};
 

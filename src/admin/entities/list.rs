@@ -2,7 +2,7 @@
 
 use uuid::Uuid;
 
-use crate::admin::query::{QueryArguments, encode_offset, link};
+use crate::admin::message::query::{QueryArguments, encode_offset, link};
 use crate::entity::Kind;
 use crate::entity::catalog::TagFilter;
 use crate::entity::declare::check;

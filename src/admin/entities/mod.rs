@@ -18,13 +18,13 @@ use std::sync::Arc;
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 
-use crate::admin::body::ParsedBody;
-use crate::admin::endpoint::NestedCollection;
 use crate::admin::entities::address::{EntityAddress, addressing_list};
 use crate::admin::entities::list::{NextPage, PageRequest};
 use crate::admin::entities::writer::{ChildInPath, DraftWriter, ParentInPath};
-use crate::admin::query::QueryArguments;
-use crate::admin::reply::{self, Reply};
+use crate::admin::message::body::ParsedBody;
+use crate::admin::message::query::QueryArguments;
+use crate::admin::message::reply::{self, Reply};
+use crate::admin::paths::NestedCollection;
 use crate::entity::catalog::ListFilter;
 use crate::entity::catalog::draft::Draft;
 use crate::entity::declare::Nesting;

@@ -5,13 +5,13 @@
 
 use http::{Method, StatusCode};
 
-use crate::admin::body::ParsedBody;
-use crate::admin::endpoint::{AdminEndpoint, NestedCollection};
 use crate::admin::entities::address::EntityAddress;
 use crate::admin::entities::conditional;
 use crate::admin::entities::writer::{ChildInPath, DraftWriter, ParentInPath, WriteOutcome};
 use crate::admin::entities::{AdminRequest, EntityApi};
-use crate::admin::reply::{self, Reply};
+use crate::admin::message::body::ParsedBody;
+use crate::admin::message::reply::{self, Reply};
+use crate::admin::paths::{AdminEndpoint, NestedCollection};
 use crate::entity::catalog::draft::Draft;
 use crate::entity::declare::Nesting;
 use crate::entity::validate::rejection::Rejection;

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use crate::admin::endpoint::NestedCollection;
 use crate::admin::entities::address::EntityAddress;
+use crate::admin::paths::NestedCollection;
 use crate::entity::catalog::draft::Draft;
 use crate::entity::kind::plugin_declaration::Plugins;
 use crate::entity::stored::checked::Checked;

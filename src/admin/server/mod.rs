@@ -5,7 +5,13 @@
 //! protocol negotiated by ALPN. Rejected: the connection type of hyper-util that detects the HTTP version. It waits for
 //! the first byte without a timeout.
 
+pub(super) mod cross_site;
+pub(super) mod memory;
 mod open_connections;
+pub(super) mod service;
+pub(super) mod token;
+pub(super) mod unsent_responses;
+pub(super) mod write_timeout;
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -31,13 +37,13 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
-use crate::admin::memory::{MemoryBudget, MemoryLease};
-use crate::admin::reply::{self, Reply};
-use crate::admin::reply_stream::{ReplyBody, ReplyStream};
+use crate::admin::message::reply::{self, Reply};
+use crate::admin::message::reply_stream::{ReplyBody, ReplyStream};
+use crate::admin::server::memory::{MemoryBudget, MemoryLease};
 use crate::admin::server::open_connections::{AdminConnection, ConnectionPlaces};
-use crate::admin::service::{self, AdminService};
-use crate::admin::unsent_responses::{UnsentBody, UnsentResponses};
-use crate::admin::write_timeout::WriteTimeoutStream;
+use crate::admin::server::service::AdminService;
+use crate::admin::server::unsent_responses::{UnsentBody, UnsentResponses};
+use crate::admin::server::write_timeout::WriteTimeoutStream;
 use crate::listen::access_log::values::LineValues;
 use crate::listen::access_log::{AccessLine, AccessLog};
 use crate::listen::bind::{self, ListenAddress};

@@ -10,9 +10,9 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 use super::*;
-use crate::admin::cross_site::SitePolicy;
-use crate::admin::service::AdminHeaderOptions;
-use crate::admin::token::TokenAuth;
+use crate::admin::server::cross_site::SitePolicy;
+use crate::admin::server::service::AdminHeaderOptions;
+use crate::admin::server::token::TokenAuth;
 use crate::listen::access_log::{LogFormat, LogTarget};
 
 /// Memory budget in bytes for all requests of a test server, and for its unread responses.

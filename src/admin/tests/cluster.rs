@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tidegate_proto::{Revision, Stamp, VersionVector};
 use uuid::Uuid;
 
-use crate::admin::info::uuid_of_node;
+use crate::admin::endpoints::info::uuid_of_node;
 use crate::admin::tests::{AdminTestNode, request, send_to};
 use crate::balancer::manual_health::ManualHealth;
 use crate::cluster::core::view::{

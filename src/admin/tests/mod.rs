@@ -28,9 +28,9 @@ use tidegate_proto::Revision;
 use tokio_util::sync::CancellationToken;
 
 use crate::admin::api::AdminApi;
-use crate::admin::config::ConfigLoader;
-use crate::admin::node_queries::NodeQueries;
-use crate::admin::service::{self, AdminService};
+use crate::admin::endpoints::config::ConfigLoader;
+use crate::admin::handles::node_queries::NodeQueries;
+use crate::admin::server::service::{self, AdminService};
 use crate::admin::status::StatusApi;
 use crate::admin::tests::cluster::FakeCluster;
 use crate::admin::{AdminHandles, AdminOptions, LogLevel, api, node_info, status};

@@ -1,0 +1,85 @@
+//! The audit log: who changed what through the Admin API. `GET /audit` shows the last changes of all nodes, and each one
+//! is a line of the error log.
+//!
+//! Entries have the names of the fields in the request, but no values, because some are secrets. Requests that failed have
+//! no entry. A request to `/batch` or `/config` has one entry, which does not list the entities. The entries are in memory,
+//! so a restart of the node removes them; the log keeps them.
+
+use std::net::IpAddr;
+
+use http::Method;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::admin::handles::AdminHandles;
+use crate::admin::handles::audit_log::AuditEntry;
+use crate::admin::handles::node_answers;
+use crate::admin::handles::node_queries::Topic;
+use crate::admin::message::query::QueryArguments;
+use crate::admin::message::reply::{self, REVISION, Reply};
+use crate::admin::paths::AdminEndpoint;
+use crate::entity::Kind;
+
+/// Maximum number of characters of a path or a name in an entry.
+const TEXT_LEN_MAX: usize = 200;
+
+/// Returns the entry for a successful request; `None` if the request failed.
+pub(crate) fn entry(
+    (node, client, time_ms): (&str, Option<IpAddr>, u64),
+    (method, path): (&Method, &str),
+    endpoint: &AdminEndpoint<'_>,
+    fields: Vec<String>,
+    reply: &Reply,
+) -> Option<AuditEntry> {
+    #[derive(Deserialize)]
+    struct WithId {
+        id: Option<String>,
+    }
+    if !reply.status().is_success() {
+        return None;
+    }
+    let (kind, key) = entity_of(endpoint).map_or((None, None), |(kind, key)| (Some(kind), key));
+    let shown = kind.and_then(|_| serde_json::from_slice::<WithId>(reply.body()).ok()?.id);
+    Some(AuditEntry {
+        time_ms,
+        node: node.to_owned(),
+        client,
+        method: method.to_string(),
+        path: shortened(path),
+        kind: kind.map(|kind| kind.to_string()),
+        id: shown.or(key).map(|id| shortened(&id)),
+        fields,
+        revision: reply.headers().get(REVISION).and_then(|value| value.to_str().ok()).map(str::to_owned),
+    })
+}
+
+/// Returns the beginning of a text from a request. Without a bound, the entries would not fit into the answers to peers.
+fn shortened(text: &str) -> String {
+    text.chars().take(TEXT_LEN_MAX).collect()
+}
+
+/// Returns the kind of the entity that an endpoint writes, and its key in the path.
+fn entity_of(endpoint: &AdminEndpoint<'_>) -> Option<(Kind, Option<String>)> {
+    match endpoint {
+        AdminEndpoint::Collection(kind) => Some((*kind, None)),
+        AdminEndpoint::Single(kind, key) => Some((*kind, Some(key.to_string()))),
+        AdminEndpoint::Children(nested) => Some((nested.child, None)),
+        AdminEndpoint::Child(nested, key) => Some((nested.child, Some(key.to_string()))),
+        AdminEndpoint::Parent { parent, .. } => Some((*parent, None)),
+        _ => None,
+    }
+}
+
+/// `GET /audit`: the last `size` changes of all nodes, newest first.
+pub(crate) async fn show(handles: &AdminHandles, query: &QueryArguments) -> Reply {
+    let size = match query.size() {
+        Ok(size) => size,
+        Err(rejection) => return reply::rejected(&rejection),
+    };
+    let answers = node_answers::collect(handles, Topic::Audit, &Value::Null).await;
+    let parts = answers.parts.into_iter().filter_map(|(_, part)| serde_json::from_value::<Vec<AuditEntry>>(part).ok());
+    let mut entries: Vec<AuditEntry> = parts.flatten().collect();
+    entries.sort_by(|a, b| (b.time_ms, &b.node).cmp(&(a.time_ms, &a.node)));
+    entries.truncate(size);
+    reply::ok(&json!({ "data": entries, "missing": answers.missing }))
+}

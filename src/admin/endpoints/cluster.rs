@@ -1,0 +1,202 @@
+//! Endpoints that show the members of the cluster and their state, in tidegate's own format and in Kong's.
+//!
+//! Each response is built from a single `ClusterView`, so its parts are consistent.
+
+use std::collections::BTreeMap;
+
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use serde_json::{Value, json};
+use uuid::Uuid;
+
+use crate::admin::endpoints::info::uuid_of_node;
+use crate::admin::endpoints::limits::LimitMode;
+use crate::admin::entities::AdminRequest;
+use crate::admin::handles::AdminHandles;
+use crate::admin::message::query::{encode_offset, link};
+use crate::admin::message::reply::{self, Reply};
+use crate::admin::server::cross_site;
+use crate::cluster::core::view::{ClusterView, Member, MemberState};
+use crate::entity::Doc;
+use crate::entity::catalog::conflicts::{DanglingReference, KeyConflict};
+use crate::pace;
+
+const DEPRECATION: HeaderName = HeaderName::from_static("deprecation");
+
+/// `GET /cluster`: the members of the cluster as this node sees them.
+pub(crate) fn show(handles: &AdminHandles) -> Reply {
+    let view = handles.cluster.view();
+    let nodes: Vec<Value> = view.nodes.iter().map(|member| node(member, member.node_id == view.me)).collect();
+    reply::ok(&json!({
+        "cluster_id": view.cluster_id,
+        "self": view.me,
+        "converged": view.converged,
+        "revision": view.vector.revision(),
+        "nodes": nodes,
+        "limits": LimitMode::new(&view, &handles.cluster.stats().limits).to_json(),
+    }))
+}
+
+/// `GET /cluster/conflicts`: entities that were written on different nodes at the same time and contradict each other:
+/// unique keys that several entities claim, and references to deleted entities. They occur only with `database =
+/// embedded`, where every node accepts writes. The search reads all documents, so it runs in the background.
+pub(crate) async fn conflicts(handles: &AdminHandles) -> Reply {
+    let ledger = handles.ledger.clone();
+    let find = move || ledger.read(|catalog| (catalog.conflicts(), catalog.dangling()));
+    let (conflicts, dangling) = match pace::run_in_background(find).await {
+        Ok(found) => found,
+        Err(panic) => return reply::unexpected(&panic),
+    };
+    let conflict = |conflict: &KeyConflict| {
+        json!({
+            "kind": conflict.kind.name,
+            "key": conflict.key,
+            "winner": conflict.winner,
+            "losers": conflict.losers,
+        })
+    };
+    let reference = |dangling: &DanglingReference| {
+        json!({
+            "kind": dangling.kind.name,
+            "id": dangling.id,
+            "field": dangling.field,
+            "to": { "kind": dangling.to_kind, "id": dangling.to_id },
+        })
+    };
+    reply::ok(&json!({
+        "conflicts": conflicts.iter().map(conflict).collect::<Vec<_>>(),
+        "dangling": dangling.iter().map(reference).collect::<Vec<_>>(),
+    }))
+}
+
+/// `POST /cluster/leave`: the node drains, leaves the cluster and exits. Repeated requests have no further effect.
+///
+/// A body must have the member `node_id` with the node's id, or with the UUID that `GET /` shows. This prevents a request
+/// that reaches the wrong node from stopping it. A browser must send this body.
+pub(crate) fn leave(handles: &AdminHandles, headers: &HeaderMap, body: &Doc) -> Reply {
+    let own_id = handles.cluster.view().me;
+    match body.get("node_id").and_then(Value::as_str) {
+        None if body.is_empty() && !cross_site::is_from_browser(headers) => {}
+        None => {
+            return reply::bad_request(
+                "cannot leave the cluster: node_id is missing: send {\"node_id\": \"…\"} with the id of this node",
+            );
+        }
+        Some(node_id) if node_id == own_id || node_id.eq_ignore_ascii_case(&uuid_of_node(&own_id).to_string()) => {}
+        Some(node_id) => {
+            let text =
+                format!("cannot leave the cluster: node_id {node_id} is not this node: send the request to that node");
+            return reply::bad_request(&text);
+        }
+    }
+    tracing::info!("leaving the cluster: requested by POST /cluster/leave");
+    handles.leave.cancel();
+    reply::message(StatusCode::ACCEPTED, "this node drains, leaves the cluster and stops")
+}
+
+/// `GET /clustering/data-planes`: a page of the cluster's nodes, sorted by id, in Kong's format. In Kong only the
+/// control plane responds. Tidegate has no control plane, so every node of a mesh responds and also lists itself.
+pub(crate) fn data_planes(handles: &AdminHandles, request: &AdminRequest<'_>, now_s: i64) -> Reply {
+    let (size, after) = match request.query.size().and_then(|size| Ok((size, request.query.offset::<[Uuid; 1]>()?))) {
+        Ok(page) => page,
+        Err(rejection) => return reply::rejected(&rejection),
+    };
+    let view = handles.cluster.view();
+    if !view.has_mesh() {
+        return no_control_plane();
+    }
+    let planes: BTreeMap<Uuid, &Member> = planes(&view).map(|member| (uuid_of_node(&member.node_id), member)).collect();
+    let mut rest = planes.into_iter().filter(|(id, _)| after.is_none_or(|[after]| *id > after));
+    let page: Vec<(Uuid, &Member)> = rest.by_ref().take(size).collect();
+    let last = page.last().map(|(id, _)| *id).filter(|_| rest.next().is_some());
+    let next = last.map(|id| {
+        let offset = encode_offset(&[id]);
+        let next = link(request.path, &[("offset", Some(&offset)), ("size", request.query.first("size"))]);
+        (offset, next)
+    });
+    reply::page(page.into_iter().map(|(id, member)| data_plane(id, member, now_s)).collect(), next)
+}
+
+/// `GET /clustering/status`: the same nodes as a map from id to node, in Kong's older, deprecated format.
+pub(crate) fn status(handles: &AdminHandles, now_s: i64) -> Reply {
+    let view = handles.cluster.view();
+    if !view.has_mesh() {
+        return no_control_plane();
+    }
+    let entry = |member: &Member| {
+        json!({
+            "config_hash": config_hash(member),
+            "hostname": member.hostname,
+            "ip": ip(member),
+            "last_seen": last_seen_s(member, now_s),
+        })
+    };
+    let nodes: BTreeMap<Uuid, Value> =
+        planes(&view).map(|member| (uuid_of_node(&member.node_id), entry(member))).collect();
+    let mut reply = reply::ok(&nodes);
+    reply.headers_mut().insert(DEPRECATION, HeaderValue::from_static("true"));
+    reply
+}
+
+/// Returns a node as `GET /cluster` shows it. `rtt_ms` is 0 for this node, and null for a peer whose round trip was not
+/// measured yet.
+fn node(member: &Member, is_me: bool) -> Value {
+    let rtt_ms = if is_me { Some(0.0) } else { member.rtt_ms.map(|rtt_ms| (rtt_ms * 10.0).round() / 10.0) };
+    json!({
+        "node_id": member.node_id,
+        "region": member.region,
+        "address": member.address,
+        "state": member.state.name(),
+        "incarnation": member.incarnation,
+        "version": member.version,
+        "revision": member.revision,
+        "rtt_ms": rtt_ms,
+        "last_heard_ms": member.since_last_heard_ms,
+        "reachable": member.reachable.name(),
+    })
+}
+
+/// Returns the nodes that are shown as data planes: all that have not left the cluster. Kong, in contrast, removes a
+/// data plane after two weeks without contact.
+fn planes(view: &ClusterView) -> impl Iterator<Item = &Member> {
+    view.nodes.iter().filter(|member| member.state != MemberState::Left)
+}
+
+fn data_plane(id: Uuid, member: &Member, now_s: i64) -> Value {
+    let seen_s = last_seen_s(member, now_s);
+    json!({
+        "id": id,
+        "ip": ip(member),
+        "hostname": member.hostname,
+        "version": member.version,
+        "config_hash": config_hash(member),
+        "last_seen": seen_s,
+        "updated_at": seen_s,
+        "sync_status": if member.state == MemberState::Alive { "normal" } else { "unknown" },
+        "labels": { "region": member.region, "node_id": member.node_id },
+        "cert_details": {},
+        "rpc_capabilities": [],
+    })
+}
+
+/// Returns an opaque text that is equal for nodes with the same configuration. It has 32 characters, as in Kong.
+fn config_hash(member: &Member) -> String {
+    format!("{:016x}{:016x}", member.revision.number, member.digest)
+}
+
+/// Returns the IP address of a node, without port and brackets.
+fn ip(member: &Member) -> &str {
+    let host = member.address.rsplit_once(':').map_or(member.address.as_str(), |(host, _)| host);
+    host.trim_start_matches('[').trim_end_matches(']')
+}
+
+/// Returns the Unix time in seconds at which this node last received a frame from the member.
+fn last_seen_s(member: &Member, now_s: i64) -> i64 {
+    now_s.saturating_sub(i64::try_from(member.since_last_heard_ms / 1000).unwrap_or(i64::MAX))
+}
+
+/// Returns Kong's response for a node that is not a control plane. It is used if this node has no mesh.
+fn no_control_plane() -> Reply {
+    reply::bad_request(
+        "this endpoint is only available when Kong is configured to run as Control Plane for the cluster",
+    )
+}

@@ -1,0 +1,19 @@
+//! The handlers of all endpoints other than those that read and write entities.
+
+pub(super) mod audit;
+pub(super) mod batch;
+pub(super) mod cluster;
+pub(super) mod config;
+pub(super) mod consumer_groups;
+pub(super) mod explain;
+pub(crate) mod info;
+pub(super) mod kind_endpoints;
+pub(super) mod limits;
+pub(super) mod metrics;
+pub(super) mod proxy_cache;
+pub(super) mod schemas;
+pub(super) mod tags;
+pub(super) mod tail;
+pub(super) mod traffic;
+pub(super) mod upstream_health;
+pub(super) mod wait_for_all;

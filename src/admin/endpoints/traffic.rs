@@ -1,0 +1,114 @@
+//! `GET /cluster/traffic`: requests, errors and durations by route and region, over all nodes.
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+use serde_json::{Value, json};
+use uuid::Uuid;
+
+use crate::admin::clock::now_s;
+use crate::admin::handles::AdminHandles;
+use crate::admin::handles::node_answers;
+use crate::admin::handles::node_queries::{Topic, TrafficQuery};
+use crate::admin::message::query::QueryArguments;
+use crate::admin::message::reply::{self, Reply};
+use crate::entity::Kind;
+use crate::entity::catalog::draft::Draft;
+use crate::traffic::history::{RouteTraffic, SECONDS_MAX};
+
+/// Default length of the period in seconds.
+const WINDOW_S: u64 = 60;
+
+/// A part of a node's answer.
+#[derive(Deserialize)]
+struct NodeTraffic {
+    region: String,
+    routes: Vec<RouteTraffic>,
+}
+
+/// The traffic of a route, in total and by region.
+#[derive(Default)]
+struct RouteSum {
+    total: RouteTraffic,
+    regions: BTreeMap<String, RouteTraffic>,
+}
+
+/// Responds with the traffic of the last `window` seconds, at most 900. `route`: id or name of the only route to show;
+/// `size`: maximum number of routes. The routes with the most requests come first.
+pub(crate) async fn show(handles: &AdminHandles, query: &QueryArguments) -> Reply {
+    let window_s = match query.first("window").map(str::parse::<u64>) {
+        None => WINDOW_S,
+        Some(Ok(window_s)) if (1..=SECONDS_MAX).contains(&window_s) => window_s,
+        Some(_) => return reply::bad_request(&format!("window must be a number of seconds from 1 to {SECONDS_MAX}")),
+    };
+    let size = match query.size() {
+        Ok(size) => size,
+        Err(rejection) => return reply::rejected(&rejection),
+    };
+    let route = match query.first("route") {
+        None => None,
+        Some(key) => match route_id(handles, key) {
+            Some(id) => Some(id),
+            None => return reply::not_found(),
+        },
+    };
+    let answers = node_answers::collect(handles, Topic::Traffic, &json!(TrafficQuery { window_s, route })).await;
+    let parts = answers.parts.into_iter().filter_map(|(_, part)| serde_json::from_value::<NodeTraffic>(part).ok());
+    let mut sums: Vec<_> = sums(parts).into_iter().collect();
+    sums.sort_by_key(|(route, sum)| (std::cmp::Reverse(sum.total.requests), *route));
+    let rows = sums.into_iter().take(size).map(|(route, sum)| {
+        let regions = sum.regions.iter().map(|(region, traffic)| with(figures(traffic, window_s), "region", region));
+        let regions: Vec<Value> = regions.collect();
+        let mut row = figures(&sum.total, window_s);
+        row["route"] = route.map_or(Value::Null, |id| json!({ "id": id, "name": name(handles, id) }));
+        row["regions"] = regions.into();
+        row
+    });
+    reply::ok(&json!({ "window_s": window_s, "data": rows.collect::<Vec<_>>(), "missing": answers.missing }))
+}
+
+fn sums(parts: impl Iterator<Item = NodeTraffic>) -> BTreeMap<Option<Uuid>, RouteSum> {
+    let mut sums = BTreeMap::<_, RouteSum>::new();
+    for NodeTraffic { region, routes } in parts {
+        for traffic in routes {
+            let sum = sums.entry(traffic.route).or_default();
+            sum.total.merge(&traffic);
+            sum.regions.entry(region.clone()).or_default().merge(&traffic);
+        }
+    }
+    sums
+}
+
+/// Returns rates per second, and percentiles of the durations in milliseconds.
+fn figures(traffic: &RouteTraffic, window_s: u64) -> Value {
+    let rate = |count: u64| (count as f64 / window_s as f64 * 100.0).round() / 100.0;
+    let percentile = |part| traffic.durations.percentile(part);
+    json!({
+        "requests": traffic.requests,
+        "requests_per_s": rate(traffic.requests),
+        "client_errors_per_s": rate(traffic.client_errors),
+        "server_errors_per_s": rate(traffic.server_errors),
+        "p50_ms": percentile(0.5),
+        "p95_ms": percentile(0.95),
+        "p99_ms": percentile(0.99),
+    })
+}
+
+fn with(mut object: Value, name: &str, value: &str) -> Value {
+    object[name] = value.into();
+    object
+}
+
+/// Returns the id of a route, given its id or name.
+fn route_id(handles: &AdminHandles, key: &str) -> Option<Uuid> {
+    if let Ok(id) = key.parse() {
+        return Some(id);
+    }
+    handles.ledger.read(|catalog| Some(Draft::new(catalog, now_s()).by_key(Kind::ROUTES, "name", key)?.id()))
+}
+
+/// Returns the name of a route; `None` if it has none or was deleted.
+fn name(handles: &AdminHandles, id: Uuid) -> Option<String> {
+    let route = handles.ledger.read(|catalog| Draft::new(catalog, now_s()).get(Kind::ROUTES, id))?;
+    Some(route.doc().get("name")?.as_str()?.to_owned())
+}

@@ -1,0 +1,102 @@
+//! Data that only one node has, for the endpoints that show it for the whole cluster: its traffic, its requests, and the
+//! changes that it received. Peers ask for it over the connections between nodes.
+
+use std::sync::Arc;
+
+use futures_util::StreamExt;
+use futures_util::stream::{self, BoxStream};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::admin::clock::now_s;
+use crate::admin::handles::audit_log::AuditLog;
+use crate::cluster::core::view::QueryResponder;
+use crate::traffic::Traffic;
+use crate::traffic::requests::RequestFilter;
+
+/// Number of elements in one part of an answer, which is at most 1 MB.
+const PART_LEN: usize = 250;
+
+/// What a query is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Topic {
+    Traffic,
+    Requests,
+    Audit,
+}
+
+/// Arguments of `Topic::Traffic`.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct TrafficQuery {
+    pub window_s: u64,
+    /// `None`: all routes.
+    pub route: Option<uuid::Uuid>,
+}
+
+/// Answers queries with the data of this node.
+pub struct NodeQueries {
+    pub node_id: String,
+    pub region: String,
+    pub traffic: Arc<Traffic>,
+    pub audit: Arc<AuditLog>,
+}
+
+impl Topic {
+    /// Returns the name in queries between nodes.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Traffic => "traffic",
+            Self::Requests => "requests",
+            Self::Audit => "audit",
+        }
+    }
+}
+
+impl NodeQueries {
+    pub(crate) fn stream(&self, topic: &str, arguments: &[u8]) -> BoxStream<'static, Value> {
+        let topics = [Topic::Traffic, Topic::Requests, Topic::Audit];
+        match topics.into_iter().find(|known| known.name() == topic) {
+            Some(Topic::Traffic) => match serde_json::from_slice::<TrafficQuery>(arguments) {
+                Ok(query) => self.traffic(&query),
+                Err(_) => stream::empty().boxed(),
+            },
+            Some(Topic::Requests) => match serde_json::from_slice(arguments) {
+                Ok(filter) => self.requests(filter),
+                Err(_) => stream::empty().boxed(),
+            },
+            Some(Topic::Audit) => {
+                let entries = self.audit.all();
+                let parts: Vec<_> = entries.chunks(PART_LEN).map(|part| json!(part)).collect();
+                stream::iter(parts).boxed()
+            }
+            None => stream::empty().boxed(),
+        }
+    }
+
+    /// Returns the traffic by route, in parts of the form `{"region": …, "routes": […]}`.
+    fn traffic(&self, query: &TrafficQuery) -> BoxStream<'static, Value> {
+        let routes = self.traffic.history.routes(now_s().unsigned_abs(), query.window_s, query.route);
+        let part = |part: &[_]| json!({ "region": self.region, "routes": part });
+        let parts: Vec<_> = routes.chunks(PART_LEN).map(part).collect();
+        stream::iter(parts).boxed()
+    }
+
+    /// Returns requests as they end, each with the node and its region.
+    fn requests(&self, filter: RequestFilter) -> BoxStream<'static, Value> {
+        let mut events = self.traffic.feed.watch(filter);
+        let (node, region) = (self.node_id.clone(), self.region.clone());
+        let shown = stream::poll_fn(move |cx| events.poll_recv(cx)).map(move |event| {
+            let mut shown = json!(event);
+            shown["node"] = node.as_str().into();
+            shown["region"] = region.as_str().into();
+            shown
+        });
+        shown.boxed()
+    }
+}
+
+impl QueryResponder for NodeQueries {
+    fn answer(&self, topic: &str, arguments: &[u8]) -> BoxStream<'static, Vec<u8>> {
+        self.stream(topic, arguments).map(|part| part.to_string().into_bytes()).boxed()
+    }
+}
