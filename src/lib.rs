@@ -13,6 +13,7 @@
 
 pub mod admin;
 pub mod balancer;
+pub mod cli;
 pub mod cluster;
 pub mod counter;
 pub mod entity;
@@ -23,6 +24,7 @@ pub mod pace;
 pub mod plugin;
 pub mod proxy;
 pub mod router;
+pub mod settings;
 pub mod snapshot;
 pub mod store;
 pub mod traffic;

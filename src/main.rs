@@ -1,4 +1,4 @@
-//! The program `tidegate`. `node::command` parses the command line and runs the command.
+//! The program `tidegate`. `cli` parses the command line and runs the command.
 
 use std::process::ExitCode;
 

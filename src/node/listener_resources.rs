@@ -11,13 +11,13 @@ use crate::admin;
 use crate::listen::access_log::{ADMIN_QUEUE_LINES, AccessLog, LogFormat, LogTarget, PROXY_QUEUE_LINES};
 use crate::listen::bind::ListenAddress;
 use crate::listen::tls::{self, Certificates, client_verifier};
-use crate::node::identity;
-use crate::node::process_limits::{self, ConnectionShares};
-use crate::node::settings::Settings;
-use crate::node::settings::edge::ClientCertificates;
-use crate::node::settings::listen::ListenEntry;
+use crate::node::process::identity;
+use crate::node::process::process_limits::{self, ConnectionShares};
 use crate::proxy::options::{BodyOptions, ClientLimits, ProxyOptions};
 use crate::proxy::upstream::options::{UpstreamOptions, UpstreamTlsDefaults};
+use crate::settings::Settings;
+use crate::settings::edge::ClientCertificates;
+use crate::settings::listen::ListenEntry;
 
 /// Certificates and access logs of all listeners.
 pub struct ListenerResources {

@@ -19,23 +19,23 @@ use crate::balancer::probe_sharing::ProbeSharing;
 use crate::cluster::core::view::Cluster;
 use crate::counter::{CounterOptions, Counters};
 use crate::listen::access_log::LogTarget;
-use crate::node::follow::StoreFollower;
-use crate::node::identity::hostname;
 use crate::node::listener_resources::{ListenerResources, body_options};
 use crate::node::outbound::NodeOutbound;
 use crate::node::plugin_tools::LedgerEntityWriter;
-use crate::node::publisher::Publisher;
-use crate::node::settings::Settings;
-use crate::node::signals::{SignalAction, Signals};
+use crate::node::process::identity::hostname;
+use crate::node::process::private_files;
+use crate::node::process::signals::{SignalAction, Signals};
 use crate::node::stores::{self, OpenedStore};
+use crate::node::tasks::follow::StoreFollower;
+use crate::node::tasks::publisher::Publisher;
+use crate::node::tasks::{cache_purges, retire, session_tickets, snapshot_writer, sweep};
 use crate::node::telemetry::{self, Telemetry};
-use crate::node::{
-    cache_purges, cluster, plugin_tools, private_files, retire, session_tickets, snapshot_writer, sweep,
-};
+use crate::node::{cluster, plugin_tools};
 use crate::plugin::exchange_metrics::ExchangeMetrics;
 use crate::plugin::response_cache::ResponseCache;
 use crate::plugin::tools::{NodeIdentity, Tools};
 use crate::proxy::Proxy;
+use crate::settings::Settings;
 use crate::snapshot::live::LiveSnapshot;
 use crate::store::ledger::Ledger;
 use crate::traffic::Traffic;
@@ -364,12 +364,12 @@ async fn next_stop_signal(signals: &mut Signals) {
 /// Returns the id of this node: the one in the settings, else the one stored under `prefix`.
 fn node_id(settings: &Settings) -> Result<String, String> {
     let prefix = &settings.node.prefix;
-    let stored = || crate::node::identity::node_id(prefix);
+    let stored = || crate::node::process::identity::node_id(prefix);
     let node_id = settings.node.id.clone().map_or_else(stored, Ok);
     node_id.map_err(|error| format!("cannot write the file 'node_id' in {}: {error}", prefix.display()))
 }
 
-fn listeners(entries: &[crate::node::settings::listen::ListenEntry]) -> String {
+fn listeners(entries: &[crate::settings::listen::ListenEntry]) -> String {
     let texts: Vec<_> = entries.iter().map(ToString::to_string).collect();
     if texts.is_empty() { "off".to_owned() } else { texts.join(", ") }
 }

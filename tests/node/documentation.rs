@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use tempfile::TempDir;
-use tidegate::node::settings::table::PROPERTIES;
+use tidegate::settings::table::PROPERTIES;
 
 use crate::backend::Backend;
 use crate::demo::{Demo, wait_until_minute_has_20_s_left};

@@ -19,11 +19,11 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, Registry, reload};
 
 use crate::admin::LogLevel;
-use crate::node::settings::general::LogSettings;
 use crate::node::telemetry::error_log::ErrorLog;
 use crate::node::telemetry::feed_layer::FeedLayer;
 use crate::node::telemetry::kong_line::KongLineFormat;
 use crate::plugin::tools::log_feed::LogFeed;
+use crate::settings::general::LogSettings;
 
 /// Handles to the error log for the rest of the node.
 pub struct Telemetry {

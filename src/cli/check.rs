@@ -1,0 +1,86 @@
+//! `tidegate check`: finds the mistakes in the settings, and in the files that they name, with which a start would fail.
+
+use std::path::PathBuf;
+
+use crate::cli::command_line::Invocation;
+use crate::cli::failure::CommandFailure;
+use crate::cli::load::load_from;
+use crate::cli::terminal::{print, print_error};
+use crate::entity::syntax::pem;
+use crate::listen::certificate_verifier::read_bundles;
+use crate::listen::tls;
+use crate::node::stores;
+use crate::settings::Settings;
+use crate::settings::database::Database;
+use crate::settings::edge::ClientCertificates;
+use crate::settings::listen::ListenEntry;
+
+pub fn run(invocation: &Invocation) -> Result<(), CommandFailure> {
+    let file = invocation.arguments.first().map(String::as_str).or(invocation.option("--conf")).map(PathBuf::from);
+    let settings = load_from(file, invocation.option("--prefix").map(str::to_owned)).map_err(failure)?;
+    settings.log_warnings();
+    let problems = [listeners(&settings), certificates(&settings), declarative(&settings)].concat();
+    if !problems.is_empty() {
+        return Err(failure(problems));
+    }
+    print(&match settings.file {
+        Some(file) => format!("configuration at {} is valid\n", file.display()),
+        None => "configuration in the environment is valid; there is no configuration file\n".to_owned(),
+    });
+    Ok(())
+}
+
+fn failure(problems: Vec<String>) -> CommandFailure {
+    let now = jiff::Zoned::now().strftime("%Y/%m/%d %H:%M:%S").to_string();
+    problems.iter().for_each(|problem| print_error(&format!("{now} [error] {problem}\n")));
+    String::new().into()
+}
+
+/// Resolves the host names of all listeners, and loads the certificates of those with TLS.
+fn listeners(Settings { proxy, admin, .. }: &Settings) -> Vec<String> {
+    let mut problems = Vec::new();
+    for (name, entries, sources, prefix) in [
+        ("proxy_listen", &proxy.listen, &proxy.certificates, ""),
+        ("admin_listen", &admin.listen, &admin.certificates, "admin_"),
+        ("status_listen", &admin.status_listen, &admin.status_certificates, "status_"),
+    ] {
+        let unresolved =
+            |entry: &ListenEntry| Some(format!("{name}: cannot resolve '{entry}': {}", entry.addresses().err()?));
+        problems.extend(entries.iter().filter_map(unresolved));
+        if entries.iter().any(ListenEntry::ssl) {
+            problems.extend(tls::problems(sources, prefix));
+        }
+    }
+    problems
+}
+
+/// Loads the certificates and keys that are not those of listeners.
+fn certificates(Settings { proxy, admin, cluster, .. }: &Settings) -> Vec<String> {
+    let mut problems = tls::problems(&proxy.client_certificate, "client_");
+    let trusted = read_bundles(&proxy.upstream.trusted_certificates);
+    problems.extend(trusted.err().map(|why| format!("lua_ssl_trusted_certificate: {why}")));
+    if let ClientCertificates::Optional(source) | ClientCertificates::Required(source) = &admin.client_certificates {
+        let verifier = tls::client_verifier(source, true);
+        problems.extend(verifier.err().map(|why| format!("nginx_admin_ssl_client_certificate: {why}")));
+    }
+    let files = [
+        ("cluster_cert", &cluster.cert),
+        ("cluster_cert_key", &cluster.cert_key),
+        ("cluster_ca_cert", &cluster.ca_cert),
+    ];
+    for (name, path) in files.into_iter().filter(|_| cluster.listen.is_some()) {
+        let Some(path) = path else { continue };
+        let read = std::fs::read(path).map_err(|error| error.to_string()).and_then(|file| match name {
+            "cluster_cert_key" => pem::private_key(&file).map(drop),
+            _ => pem::certificates(&file).map(drop),
+        });
+        problems.extend(read.err().map(|why| format!("{name}: {}: {why}", path.display())));
+    }
+    problems
+}
+
+/// Loads the declarative configuration of a node without a database, and logs the warnings about it.
+fn declarative(settings: &Settings) -> Vec<String> {
+    let Database::Off(declarative) = &settings.database else { return Vec::new() };
+    Vec::from_iter(stores::initial_entities(declarative, &settings.node.enabled_plugins()).err())
+}

@@ -1,0 +1,26 @@
+//! Access to the store for commands that run without a node.
+
+use crate::cli::failure::CommandFailure;
+use crate::node::stores;
+use crate::settings::Settings;
+use crate::store::ledger::Ledger;
+
+/// Opens the store, loads its current contents into a ledger and runs `work` with it.
+pub fn with_ledger(
+    settings: &Settings,
+    work: impl AsyncFnOnce(&Ledger) -> Result<(), String>,
+) -> Result<(), CommandFailure> {
+    let plugins = settings.node.declarations();
+    block_on(async {
+        let opened = stores::open(settings, &plugins).await?;
+        opened.ledger.catch_up().await.map_err(|error| error.to_string())?;
+        work(&opened.ledger).await
+    })
+}
+
+/// Runs a future to completion on a new single-threaded runtime.
+pub fn block_on<T>(work: impl Future<Output = Result<T, String>>) -> Result<T, CommandFailure> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| format!("cannot start the runtime: {error}"))?;
+    Ok(runtime.block_on(work)?)
+}

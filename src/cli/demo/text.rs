@@ -1,0 +1,109 @@
+//! The entities that the demo creates, and the instructions that it prints.
+
+use std::fmt::Write;
+
+use crate::cli::demo::region::DemoRegion;
+
+/// The upstream `hello`. Nodes prefer the target in their own region, and check all targets every second.
+const UPSTREAM: &str = "name=hello&tags=locality:nearest\
+    &healthchecks.active.healthy.interval=1&healthchecks.active.healthy.successes=1\
+    &healthchecks.active.unhealthy.interval=1&healthchecks.active.unhealthy.tcp_failures=1";
+
+/// Returns the paths and forms of all POST requests, in order.
+pub fn entities(regions: &[DemoRegion]) -> Vec<(&'static str, String)> {
+    let targets = regions.iter().map(|region| {
+        ("/upstreams/hello/targets", format!("target={}&tags=region:{}", region.ports.app, region.ports.name))
+    });
+    let mut entities = vec![("/upstreams", UPSTREAM.to_owned())];
+    entities.extend(targets);
+    let rest = [
+        ("/services", "name=hello&url=http://hello"),
+        ("/services/hello/routes", "name=hello&paths[]=/"),
+        ("/services/hello/plugins", "name=key-auth&config.key_names[]=apikey"),
+        ("/consumers", "username=ann"),
+        ("/consumers/ann/key-auth", "key=key-of-ann"),
+        (
+            "/services/hello/plugins?wait=all&timeout_ms=30000",
+            "name=rate-limiting&instance_name=ann-limit&config.minute=10&config.policy=cluster",
+        ),
+    ];
+    entities.extend(rest.map(|(path, form)| (path, form.to_owned())));
+    entities
+}
+
+/// Returns the instructions for the user. Only shell commands are indented by four spaces.
+pub fn guide(regions: &[DemoRegion]) -> String {
+    let mut text = "\nThree regions, one cluster:\n\n".to_owned();
+    for region in regions {
+        let (ports, (node, app)) = (&region.ports, region.pids().unwrap_or_default());
+        let _ = writeln!(
+            text,
+            "  {}   proxy http://{}   Admin API http://{}   process {node}, its app {app}",
+            ports.name, ports.proxy, ports.admin
+        );
+    }
+    let [first, middle, last] = regions else { return text };
+    let proxies: Vec<String> = regions.iter().map(|region| region.ports.proxy.to_string()).collect();
+    let (proxies, key) = (proxies.join(" "), "-H 'apikey: key-of-ann'");
+    let (proxy, admin) = (first.ports.proxy, first.ports.admin);
+    let (far, far_admin) = (last.ports.proxy, last.ports.admin);
+    let (_, first_app) = first.pids().unwrap_or_default();
+    let (lost, (lost_pid, _)) = (middle.ports.name, middle.pids().unwrap_or_default());
+    let _ = write!(
+        text,
+        "
+Ann may send 10 requests per minute to all regions together. Run these commands in another terminal:
+
+1. Send 15 requests as Ann, in turn to each region. The first ten get status 200, the others 429 in every region.
+   (The limit applies to each minute of the clock. When the next minute begins, ten more are allowed.)
+
+    for i in 1 2 3 4 5; do for at in {proxies}; do curl -so /dev/null -w \"$at %{{http_code}}\\n\" http://$at/ {key}; done; done
+
+2. The response headers show how many requests are left in this minute. Without a key the status is 401.
+
+    curl -i http://{far}/ {key}
+    curl -i http://{proxy}/
+
+3. Show the counts that {last_name} uses: its own requests and those of the other regions.
+
+    curl -s http://{far_admin}/cluster/limits
+
+4. Change the limit to 100 requests per minute in {first_name}. The command returns when all regions use the new limit.
+
+    curl -s -X PATCH 'http://{admin}/plugins/ann-limit?wait=all' -d config.minute=100
+
+5. Each gateway forwards requests to the app in its region. Kill the app in {first_name}: the gateway in {first_name} now
+   uses the app in another region, and no request fails.
+
+    curl -s http://{proxy}/ {key}; kill -9 {first_app}; curl -s http://{proxy}/ {key}
+
+6. Kill the gateway in {lost}. The other regions continue to work and report that it is gone.
+
+    kill -9 {lost_pid}; sleep 10; curl -s http://{admin}/cluster
+
+Ctrl-C ends all of it and leaves nothing behind.
+",
+        first_name = first.ports.name,
+        last_name = last.ports.name,
+    );
+    text
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+    use crate::cli::demo::ports;
+
+    #[test]
+    fn shell_commands_are_indented_by_four_spaces() {
+        let regions = ports::pick().unwrap().map(|ports| DemoRegion::new(ports, Path::new("/")));
+        let text = guide(&regions);
+        let lines: Vec<&str> = text.lines().filter_map(|line| line.strip_prefix("    ")).collect();
+        let beginnings: Vec<&str> = lines.iter().filter_map(|line| line.split(' ').next()).collect();
+        assert_eq!(beginnings, ["for", "curl", "curl", "curl", "curl", "curl", "kill"], "{text}");
+        assert!(regions.iter().all(|region| lines[0].contains(&region.ports.proxy.to_string())), "{text}");
+    }
+}

@@ -1,0 +1,210 @@
+//! `tidegate migrations import-kong`: copies the configuration of a Kong from its own tables in PostgreSQL into
+//! tidegate's schema. Kong's tables are only read, so Kong can continue to run.
+//!
+//! By default, nothing is imported if one row cannot be imported. If that row were a plugin that restricts access, its
+//! service would be open to everybody.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidegate_proto::Revision;
+use tokio::time::timeout;
+
+use crate::cli::command_line::Invocation;
+use crate::cli::database;
+use crate::cli::failure::CommandFailure;
+use crate::cli::terminal::print;
+use crate::entity::catalog::Catalog;
+use crate::entity::declarative::kong_import::{KongImport, SkippedRows};
+use crate::entity::kind::plugin_declaration::UnsupportedPlugins;
+use crate::entity::{Change, Entity, Kind};
+use crate::node::stores::{self, now_s};
+use crate::plugin::bundled;
+use crate::settings::database::PostgresSettings;
+use crate::store::postgres::{self, KongTables, PostgresOptions, PostgresStore};
+use crate::store::{Store, StoreError, StoreUpdates};
+
+/// Options of `tidegate migrations` that only this subcommand has.
+pub const OPTIONS: [&str; 3] = ["--dry-run", "--partial", "--replace"];
+
+/// Schema that the configuration is copied to if `pg_schema` is Kong's own.
+const NEW_SCHEMA: &str = "tidegate";
+
+/// Number of rows of one table after which a line shows the progress.
+const PROGRESS_ROWS: usize = 10_000;
+
+/// Interval of the lines that show the progress of the writing transaction.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Prints a text, unless the command has the option `--quiet`.
+type Printer<'a> = &'a dyn Fn(&str);
+
+pub fn run(
+    invocation: &Invocation,
+    address: &PostgresSettings,
+    unsupported: UnsupportedPlugins,
+    print_unless_quiet: Printer<'_>,
+) -> Result<(), CommandFailure> {
+    let options = stores::postgres_options(address)?;
+    database::block_on(async {
+        let (tables, target) = open(options.clone()).await?;
+        let release = tables.release;
+        print_unless_quiet(&format!("Reading the tables of Kong {release}...\n"));
+        let plugins = bundled::declarations().with_policy(unsupported);
+        let catalog = Catalog::empty(Revision::default());
+        let mut import = KongImport::new(&catalog, &plugins, now_s(), release.major < 3);
+        read(&tables, &mut import, print_unless_quiet).await.map_err(text)?;
+        drop(tables);
+        report(&import, print_unless_quiet);
+        if !import.refused.is_empty() && !invocation.has("--partial") {
+            return Err("nothing was imported: change these rows in Kong, or leave them out with --partial".to_owned());
+        }
+        let entities = import.into_entities();
+        let schema = target.schema.clone();
+        write(target, entities, invocation, print_unless_quiet).await?;
+        if schema != options.schema && !invocation.has("--dry-run") {
+            let schema = schema.unwrap_or_default();
+            print_unless_quiet(&format!("Set pg_schema = {schema} before you start tidegate\n"));
+        }
+        Ok(())
+    })
+}
+
+/// Finds Kong's tables, in `pg_schema` or else in Kong's default schema. Also returns the connection options with the
+/// schema that the configuration is copied to.
+async fn open(options: PostgresOptions) -> Result<(KongTables, PostgresOptions), String> {
+    if let Some(tables) = KongTables::open(options.clone()).await.map_err(text)? {
+        let is_shared = postgres::status(options.clone()).await.map_err(text)?.is_bootstrapped();
+        let schema = if is_shared { options.schema.clone() } else { Some(NEW_SCHEMA.to_owned()) };
+        return Ok((tables, PostgresOptions { schema, ..options }));
+    }
+    let in_public = KongTables::open(PostgresOptions { schema: None, ..options.clone() }).await.map_err(text)?;
+    in_public.map(|tables| (tables, options.clone())).ok_or_else(|| {
+        let (database, schema) = (&options.database, options.schema.as_deref().unwrap_or("public"));
+        format!(
+            "the database '{database}' has no tables of Kong in the schema '{schema}' or 'public': \
+             set pg_host, pg_database and pg_schema as in Kong"
+        )
+    })
+}
+
+/// Reads and checks all rows. A table comes after the tables that it refers to.
+async fn read(
+    tables: &KongTables,
+    import: &mut KongImport<'_>,
+    print_unless_quiet: Printer<'_>,
+) -> Result<(), StoreError> {
+    tables.read(&["workspaces"], false, |row| import.add_workspace(&row)).await?;
+    for kind in Kind::all() {
+        let own_name = [kind.declaration().name];
+        let names: &[&str] = if kind.kong_tables.is_empty() { &own_name } else { kind.kong_tables };
+        let (mut rows, before) = (0, import.accepted);
+        let newest_first = import.needs_newest_first(*kind);
+        let receive = |row| {
+            import.add(*kind, row);
+            rows += 1;
+            if rows % PROGRESS_ROWS == 0 {
+                print_unless_quiet(&format!("  {kind}: {rows} rows so far\n"));
+            }
+        };
+        tables.read(names, newest_first, receive).await?;
+        if rows > 0 {
+            print_unless_quiet(&format!("  {kind}: {} of {rows}\n", import.accepted - before));
+        }
+    }
+    Ok(())
+}
+
+/// Prints which rows can be imported. Refused rows are printed even with `--quiet`.
+fn report(import: &KongImport<'_>, print_unless_quiet: Printer<'_>) {
+    let SkippedRows { expired, of_other_workspaces, superseded } = import.skipped;
+    let skipped = [
+        (expired, "have expired"),
+        (of_other_workspaces, "belong to another workspace than 'default'"),
+        (superseded, "are older states of a target"),
+    ];
+    for (count, reason) in skipped.into_iter().filter(|(count, _)| *count > 0) {
+        print_unless_quiet(&format!("Left out: {count} rows, which {reason}\n"));
+    }
+    if !import.refused.is_empty() {
+        print(&format!("Rows that cannot be imported: {}\n", import.refused.len()));
+        import.refused.iter().for_each(|row| print(&format!("  {row}\n")));
+    }
+}
+
+/// Replaces the contents of tidegate's schema in one transaction. Creates or updates the schema first.
+async fn write(
+    target: PostgresOptions,
+    entities: Vec<Arc<Entity>>,
+    invocation: &Invocation,
+    print_unless_quiet: Printer<'_>,
+) -> Result<(), String> {
+    let schema = target.schema.clone().unwrap_or_else(|| "public".to_owned());
+    let check_existing = |existing: usize| match existing {
+        1.. if !invocation.has("--replace") => {
+            Err(format!("the schema '{schema}' already has {existing} entities: replace all of them with --replace"))
+        }
+        _ => Ok(()),
+    };
+    let status = postgres::status(target.clone()).await.map_err(text)?;
+    if let Some(problem) = status.blocking_problem() {
+        return Err(problem);
+    }
+    let count = entities.len();
+    if invocation.has("--dry-run") {
+        // A dry run does not update the schema, so it can only read one that is up to date.
+        if status.problem().is_none() {
+            let contents = PostgresStore::new(target).map_err(text)?.load().await.map_err(text)?;
+            check_existing(contents.entities.len())?;
+        }
+        print_unless_quiet(&format!("Dry run: would import {count} entities into the schema '{schema}'\n"));
+        return Ok(());
+    }
+    postgres::bootstrap(target.clone()).await.map_err(text)?;
+    let store = PostgresStore::new(target).map_err(text)?;
+    let mut transaction = store.begin(Revision::default()).await.map_err(text)?;
+    // A caller that knows no revision always gets the complete contents.
+    let StoreUpdates::Full(contents) = transaction.updates() else {
+        return Err(format!("the schema '{schema}' has no revision: run `tidegate migrations status`"));
+    };
+    check_existing(contents.entities.len())?;
+    print_unless_quiet(&format!("Importing {count} entities into the schema '{schema}'...\n"));
+    let changes = difference(contents.entities, entities);
+    if !changes.is_empty() {
+        with_progress(transaction.commit(changes), print_unless_quiet).await.map_err(text)?;
+    }
+    print_unless_quiet("import successful\n");
+    Ok(())
+}
+
+/// Returns the changes that turn `existing` into `entities`. Entities of kinds that only newer program versions support
+/// are kept.
+fn difference(existing: Vec<Arc<Entity>>, entities: Vec<Arc<Entity>>) -> Vec<Change> {
+    let known = existing.into_iter().filter(|entity| !entity.kind().is_unknown());
+    let mut existing: HashMap<_, _> = known.map(|entity| ((entity.kind(), entity.id()), entity)).collect();
+    let mut changed = Vec::new();
+    for entity in entities {
+        let (kind, id) = (entity.kind(), entity.id());
+        if existing.remove(&(kind, id)).as_ref() != Some(&entity) {
+            changed.push(Change { kind, id, entity: Some(entity) });
+        }
+    }
+    let deleted = existing.into_keys().map(|(kind, id)| Change { kind, id, entity: None });
+    deleted.chain(changed).collect()
+}
+
+/// Waits for `work` and prints a line after each interval.
+async fn with_progress<T>(work: impl Future<Output = T>, print_unless_quiet: Printer<'_>) -> T {
+    let mut work = std::pin::pin!(work);
+    loop {
+        match timeout(PROGRESS_INTERVAL, work.as_mut()).await {
+            Ok(result) => return result,
+            Err(_) => print_unless_quiet("  still writing\n"),
+        }
+    }
+}
+
+fn text(error: StoreError) -> String {
+    error.to_string()
+}

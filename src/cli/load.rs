@@ -1,0 +1,33 @@
+//! Loads the settings for commands.
+
+use std::path::{Path, PathBuf};
+
+use crate::cli::command_line::Invocation;
+use crate::cli::failure::CommandFailure;
+use crate::proxy::upstream::node_resolver;
+use crate::settings::Settings;
+use crate::settings::raw::{self, SettingsSources};
+
+/// Loads the settings with the options `--conf` and `--prefix`. The error contains only the first mistake.
+pub(crate) fn load(invocation: &Invocation) -> Result<Settings, CommandFailure> {
+    let file = invocation.option("--conf").map(PathBuf::from);
+    let prefix = invocation.option("--prefix").map(str::to_owned);
+    load_from(file, prefix).map_err(|mut problems| CommandFailure::from(problems.swap_remove(0)))
+}
+
+/// Loads the settings, and installs the resolver that they describe. The error is the list of all mistakes, which is never empty.
+pub(crate) fn load_from(file: Option<PathBuf>, prefix: Option<String>) -> Result<Settings, Vec<String>> {
+    let (environment, mut problems) = raw::environment();
+    let read_file = |path: &Path| std::fs::read(path);
+    match Settings::load(&SettingsSources { environment, file, prefix, read_file: &read_file }) {
+        Ok(settings) if problems.is_empty() => {
+            node_resolver::install(settings.proxy.upstream.dns.clone());
+            Ok(settings)
+        }
+        Ok(_) => Err(problems),
+        Err(more) => {
+            problems.extend(more);
+            Err(problems)
+        }
+    }
+}

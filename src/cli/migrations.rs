@@ -1,0 +1,148 @@
+//! `tidegate migrations`: creates and updates the schema in PostgreSQL.
+//!
+//! With `database = embedded` or `off`, all subcommands do nothing and succeed, because Helm charts and container
+//! entrypoints always call them.
+
+use serde_json::json;
+
+use crate::cli::command_line::Invocation;
+use crate::cli::database;
+use crate::cli::failure::CommandFailure;
+use crate::cli::import_kong;
+use crate::cli::terminal::print;
+use crate::node::stores;
+use crate::settings::Settings;
+use crate::settings::database::{Database, PostgresSettings};
+use crate::store::StoreError;
+use crate::store::postgres::{self, MigrationStatus, PostgresOptions};
+
+pub fn run(invocation: &Invocation, settings: &Settings) -> Result<(), CommandFailure> {
+    let print_unless_quiet = |text: &str| {
+        if !invocation.has("--quiet") {
+            print(text);
+        }
+    };
+    let is_import = invocation.subcommand == Some("import-kong");
+    if let Some(option) = import_kong::OPTIONS.into_iter().find(|option| !is_import && invocation.has(option)) {
+        return Err(format!("{option} is an option of `tidegate migrations import-kong` only").into());
+    }
+    let Database::Postgres(address) = &settings.database else {
+        if is_import {
+            let database = settings.database.name();
+            return Err(format!(
+                "import-kong does not work with database = {database}: set database = postgres, or use \
+                 `kong config db_export` and `tidegate config db_import`"
+            )
+            .into());
+        }
+        print_unless_quiet(&format!("Nothing to migrate with database = {}\n", settings.database.name()));
+        return Ok(());
+    };
+    match invocation.subcommand {
+        Some("bootstrap") => bootstrap(address, &print_unless_quiet),
+        Some("up") => up(address, &print_unless_quiet),
+        Some("finish") => finish(address, &print_unless_quiet),
+        Some("list") => list(address, &print_unless_quiet),
+        Some("import-kong") => {
+            import_kong::run(invocation, address, settings.node.unsupported_plugins, &print_unless_quiet)
+        }
+        _ => print_status(address),
+    }
+}
+
+/// Creates or updates the schema for `tidegate start --run-migrations`.
+pub fn bring_up(settings: &Settings) -> Result<(), CommandFailure> {
+    match &settings.database {
+        Database::Postgres(address) => bootstrap(address, &print),
+        Database::Embedded | Database::Off(_) => Ok(()),
+    }
+}
+
+fn bootstrap(address: &PostgresSettings, print_unless_quiet: &dyn Fn(&str)) -> Result<(), CommandFailure> {
+    let status = status(address)?;
+    if let Some(problem) = status.blocking_problem() {
+        return Err(problem.into());
+    }
+    if status.problem().is_none() {
+        print_unless_quiet("Database already bootstrapped\n");
+        return Ok(());
+    }
+    print_unless_quiet("Bootstrapping database...\n");
+    let applied = apply(address, async |options| postgres::bootstrap(options).await)?;
+    print_applied(&applied, print_unless_quiet);
+    print_unless_quiet("Database is up-to-date\n");
+    Ok(())
+}
+
+fn up(address: &PostgresSettings, print_unless_quiet: &dyn Fn(&str)) -> Result<(), CommandFailure> {
+    let applied = apply(address, async |options| postgres::up(options).await)?;
+    if applied.is_empty() {
+        print_unless_quiet("Database is already up-to-date\n");
+        return Ok(());
+    }
+    print_applied(&applied, print_unless_quiet);
+    print_unless_quiet("Database is up-to-date\n");
+    Ok(())
+}
+
+/// Does nothing on an up-to-date schema. In Kong this command executes the second half of a migration. Here migrations
+/// have only one part, which old and new nodes both support.
+fn finish(address: &PostgresSettings, print_unless_quiet: &dyn Fn(&str)) -> Result<(), CommandFailure> {
+    if let Some(problem) = status(address)?.problem() {
+        return Err(problem.into());
+    }
+    print_unless_quiet("No pending migrations to finish\n");
+    Ok(())
+}
+
+/// Lists the migrations. As in Kong, the exit status is 3 if the schema does not exist, and 5 if there are pending
+/// migrations.
+fn list(address: &PostgresSettings, print_unless_quiet: &dyn Fn(&str)) -> Result<(), CommandFailure> {
+    let status = status(address)?;
+    if !status.is_bootstrapped() {
+        return Err(CommandFailure { message: problem(&status), status: 3 });
+    }
+    for (title, names) in [("Executed migrations", &status.applied), ("New migrations available", &status.pending)] {
+        if !names.is_empty() {
+            print_unless_quiet(&format!("{title}:\n  {}\n", names.join("\n  ")));
+        }
+    }
+    match status.problem() {
+        None => Ok(()),
+        Some(message) => Err(CommandFailure { message, status: 5 }),
+    }
+}
+
+fn print_status(address: &PostgresSettings) -> Result<(), CommandFailure> {
+    let status = status(address)?;
+    let document = json!({
+        "bootstrapped": status.is_bootstrapped(),
+        "executed_migrations": status.applied,
+        "new_migrations": status.pending,
+        "of_a_newer_version": status.newer,
+        "altered": status.altered,
+        "problem": status.problem(),
+    });
+    print(&format!("{document:#}\n"));
+    Ok(())
+}
+
+fn status(address: &PostgresSettings) -> Result<MigrationStatus, CommandFailure> {
+    apply(address, async |options| postgres::status(options).await)
+}
+
+fn apply<T>(
+    address: &PostgresSettings,
+    work: impl AsyncFnOnce(PostgresOptions) -> Result<T, StoreError>,
+) -> Result<T, CommandFailure> {
+    let options = stores::postgres_options(address)?;
+    database::block_on(async { work(options).await.map_err(|error| format!("[PostgreSQL error] {error}")) })
+}
+
+fn print_applied(applied: &[String], print_unless_quiet: &dyn Fn(&str)) {
+    applied.iter().for_each(|name| print_unless_quiet(&format!("  {name}\n")));
+}
+
+fn problem(status: &MigrationStatus) -> String {
+    status.problem().unwrap_or_default()
+}

@@ -1,0 +1,7 @@
+//! What belongs to the process: its files, signals, resource limits and identity.
+
+pub(super) mod identity;
+pub(crate) mod pid_file;
+pub(crate) mod private_files;
+pub(super) mod process_limits;
+pub(crate) mod signals;

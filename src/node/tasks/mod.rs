@@ -1,0 +1,9 @@
+//! The background tasks of a node.
+
+pub(super) mod cache_purges;
+pub(super) mod follow;
+pub(super) mod publisher;
+pub(super) mod retire;
+pub(super) mod session_tickets;
+pub(super) mod snapshot_writer;
+pub(super) mod sweep;

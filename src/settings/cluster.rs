@@ -1,0 +1,100 @@
+//! Settings of the cluster: addresses, seeds, and the credentials for connections between nodes.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use crate::cluster::transport::secret;
+use crate::settings::listen::{IpOrName, host_and_port, host_name};
+use crate::settings::reader::SettingsReader;
+
+/// Error for a secret that is easy to guess. It also says how to replace such a secret while the cluster runs: unlike
+/// `cluster_secret`, `cluster_secret_previous` is not checked.
+const WEAK_SECRET: &str = "cluster_secret is easy to guess: set it to the output of 'openssl rand -hex 32', the same on \
+                           all nodes; to change it while the cluster runs, set cluster_secret_previous to the present one";
+
+/// Settings `cluster_*`.
+#[derive(Clone, Debug)]
+pub struct ClusterSettings {
+    /// UDP address for connections between nodes. `None`: the node is not connected to others.
+    pub listen: Option<SocketAddr>,
+    /// The address that peers connect to. `None`: it is derived from `listen` and the seeds.
+    pub advertise: Option<(IpOrName, u16)>,
+    /// Initial peers. A seed without a port uses the port of `listen`.
+    pub seeds: Vec<(IpOrName, Option<u16>)>,
+    /// Time after which a new node without peers serves an empty configuration.
+    pub join_timeout: Duration,
+    /// Secret that all nodes share. `None`: nodes identify themselves by certificate files.
+    pub secret: Option<String>,
+    /// The secret before a change, which peers may still use.
+    pub secret_previous: Option<String>,
+    pub cert: Option<PathBuf>,
+    pub cert_key: Option<PathBuf>,
+    pub ca_cert: Option<PathBuf>,
+    /// Whether this is a Fly Machine. UDP segmentation offload is not used there: the kernel accepts the option, but
+    /// sending then fails.
+    pub on_fly: bool,
+}
+
+impl ClusterSettings {
+    pub fn read(reader: &mut SettingsReader, environment: &BTreeMap<String, String>) -> Self {
+        let fly = |name: &str| environment.get(name).filter(|value| !value.is_empty());
+        let (secret, cert) = (reader.text("cluster_secret"), reader.text("cluster_cert").map(PathBuf::from));
+        let configured = reader.parsed("cluster_listen", "off, or IP:PORT", |text| match text {
+            "off" => Some(None),
+            _ => text.parse().ok().map(Some),
+        });
+        let protected = secret.is_some() || cert.is_some();
+        let listen = configured.unwrap_or_else(|| protected.then_some(SocketAddr::from(([0u16; 8], 8005))));
+        if listen.is_some() && !protected {
+            reader.add_problem(
+                "cluster_listen needs cluster_secret, or cluster_cert with its key and authority".to_owned(),
+            );
+        }
+        let mut seeds = reader.each(
+            "cluster_seeds",
+            |item| format!("cluster_seeds must be a comma separated list of HOST[:PORT], got '{item}'"),
+            seed,
+        );
+        if let (true, Some(app)) = (seeds.is_empty() && listen.is_some(), fly("FLY_APP_NAME")) {
+            seeds.push((IpOrName::Name(format!("{app}.internal")), None));
+        }
+        let private = fly("FLY_PRIVATE_IP").and_then(|ip| Some((IpOrName::Ip(ip.parse().ok()?), listen?.port())));
+        let cluster = Self {
+            listen,
+            advertise: reader.parsed("cluster_advertise", "HOST:PORT", host_and_port).or(private),
+            seeds,
+            join_timeout: reader.seconds("cluster_join_timeout").unwrap_or(Duration::from_secs(10)),
+            secret,
+            secret_previous: reader.text("cluster_secret_previous"),
+            cert,
+            cert_key: reader.text("cluster_cert_key").map(PathBuf::from),
+            ca_cert: reader.text("cluster_ca_cert").map(PathBuf::from),
+            on_fly: fly("FLY_MACHINE_ID").is_some(),
+        };
+        cluster.check(reader);
+        cluster
+    }
+
+    fn check(&self, reader: &mut SettingsReader) {
+        let files = [&self.cert, &self.cert_key, &self.ca_cert].into_iter().flatten().count();
+        if files != 0 && files != 3 {
+            reader.add_problem("cluster_cert, cluster_cert_key and cluster_ca_cert must be given together".to_owned());
+        }
+        if self.secret.as_deref().is_some_and(secret::is_weak) {
+            reader.add_problem(WEAK_SECRET.to_owned());
+        }
+    }
+}
+
+/// Parses a seed: `HOST`, `HOST:PORT` or an IP address, also in brackets.
+fn seed(text: &str) -> Option<(IpOrName, Option<u16>)> {
+    if let Ok(ip) = text.trim_start_matches('[').trim_end_matches(']').parse() {
+        return Some((IpOrName::Ip(ip), None));
+    }
+    match host_and_port(text) {
+        Some((host, port)) => Some((host, Some(port))),
+        None => Some((IpOrName::Name(host_name(text)?.to_owned()), None)),
+    }
+}

@@ -1,0 +1,245 @@
+//! Settings of the node as a whole: identity, workers, plugins, drain and logs.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::entity::kind::plugin_declaration::{Plugins, UnsupportedPlugins};
+use crate::entity::secrets::Secrets;
+use crate::entity::syntax::misspelling;
+use crate::listen::access_log::{LogFormat, LogTarget};
+use crate::plugin::bundled;
+use crate::plugin::lua_policy::{LuaPolicy, UntrustedLua};
+use crate::plugin::trace::sampling::TraceSettings;
+use crate::router::flavor::RouterFlavor;
+use crate::settings::reader::SettingsReader;
+use crate::settings::tracing::trace_settings;
+
+/// Settings of the node.
+#[derive(Clone, Debug)]
+pub struct NodeSettings {
+    /// Directory of all files that the node writes.
+    pub prefix: PathBuf,
+    /// Id of the node. `None`: a UUID that is stored under `prefix`.
+    pub id: Option<String>,
+    pub region: String,
+    /// Number of worker threads of the proxy.
+    pub workers: usize,
+    /// Names of the enabled plugins. `None`: all bundled plugins.
+    pub plugins: Option<Vec<String>>,
+    /// Names in the setting `plugins` that are not plugins of this program.
+    absent_plugins: Vec<String>,
+    /// What happens to enabled plugins that this version cannot run.
+    pub unsupported_plugins: UnsupportedPlugins,
+    pub router_flavor: RouterFlavor,
+    pub drain: DrainSettings,
+    /// Maximum number of rate limit counters, one per limited subject and period. Each takes about 150 bytes; strict
+    /// limits take more.
+    pub limit_counters_max: usize,
+    /// What Lua code in plugin configs can use.
+    pub lua: Arc<LuaPolicy>,
+    pub traces: TraceSettings,
+    /// Resolves references to secrets in the configuration, which are environment variables.
+    pub secrets: Arc<Secrets>,
+}
+
+/// Times for stopping the node.
+#[derive(Clone, Copy, Debug)]
+pub struct DrainSettings {
+    /// Time for which the node accepts new requests after it began to report that it drains. Load balancers need this
+    /// time to notice; Fly's proxy takes some seconds.
+    pub delay: Duration,
+    /// Time limit after `delay` for running requests to complete.
+    pub timeout: Duration,
+}
+
+/// Log level, format and targets.
+#[derive(Clone, Debug)]
+pub struct LogSettings {
+    /// One of Kong's log levels.
+    pub level: String,
+    pub json: bool,
+    pub error: LogTarget,
+    pub proxy_access: LogTarget,
+    /// Format of the proxy's access log.
+    pub proxy_format: LogFormat,
+    pub admin_access: LogTarget,
+    pub status_access: LogTarget,
+}
+
+impl NodeSettings {
+    /// Returns the declarations of all bundled plugins, and of the routes of the router flavor.
+    pub fn declarations(&self) -> Plugins {
+        let plugins = bundled::declarations().with_policy(self.unsupported_plugins).with_review(self.lua.clone());
+        plugins.with_absent(self.absent_plugins.clone()).with_kind(self.router_flavor.route_kind())
+    }
+
+    /// Like `declarations`, with only the plugins that the setting `plugins` enables.
+    pub(crate) fn enabled_plugins(&self) -> Plugins {
+        match &self.plugins {
+            Some(enabled) => self.declarations().only(enabled),
+            None => self.declarations(),
+        }
+    }
+
+    /// Returns a warning for each name in the setting `plugins` that is not a plugin of this program.
+    pub(super) fn plugin_warnings(&self) -> impl Iterator<Item = String> {
+        self.absent_plugins.iter().map(|name| {
+            let known = bundled::PLUGINS.iter().map(|plugin| plugin.declaration.name).chain(["bundled"]);
+            let advice = match misspelling::nearest(name, known) {
+                Some(known) => format!("did you mean '{known}'?"),
+                None => "tidegate does not load custom plugins".to_owned(),
+            };
+            format!("unknown plugin in the setting plugins: {name}: {advice}")
+        })
+    }
+
+    pub fn read(reader: &mut SettingsReader, environment: &BTreeMap<String, String>) -> Self {
+        let on_fly = environment.contains_key("FLY_MACHINE_ID");
+        let fly = |name: &str| environment.get(name).filter(|value| !value.is_empty()).cloned();
+        Self {
+            prefix: reader.text("prefix").map_or_else(|| PathBuf::from("tidegate-data"), PathBuf::from),
+            id: reader
+                .parsed("node_id", "1 to 64 letters, digits, '-', '_' and '.'", valid_name)
+                .or_else(|| fly("FLY_MACHINE_ID").and_then(|id| valid_name(&id))),
+            region: reader
+                .parsed("region", "1 to 64 letters, digits, '-', '_' and '.'", valid_name)
+                .or_else(|| fly("FLY_REGION").and_then(|region| valid_name(&region)))
+                .unwrap_or_else(|| "local".to_owned()),
+            workers: reader
+                .parsed("nginx_worker_processes", "auto, or a whole number from 1 to 256", workers)
+                .unwrap_or(1),
+            plugins: plugins(reader),
+            absent_plugins: reader.list("plugins").into_iter().filter(|name| is_absent(name)).collect(),
+            unsupported_plugins: match reader.text("unsupported_plugins").as_deref() {
+                Some("store") => UnsupportedPlugins::Store,
+                _ => UnsupportedPlugins::Refuse,
+            },
+            router_flavor: match reader.text("router_flavor").as_deref() {
+                Some("expressions") => RouterFlavor::Expressions,
+                _ => RouterFlavor::TraditionalCompatible,
+            },
+            drain: DrainSettings {
+                delay: reader.seconds("drain_delay").unwrap_or(Duration::from_secs(if on_fly { 5 } else { 0 })),
+                timeout: reader.seconds("drain_timeout").unwrap_or(Duration::from_secs(30)),
+            },
+            limit_counters_max: reader
+                .whole("limit_counters_max", 1_000..=100_000_000)
+                .map_or(1 << 20, |counters| counters as usize),
+            lua: Arc::new(lua_policy(reader)),
+            traces: trace_settings(reader),
+            secrets: reader.secrets.clone(),
+        }
+    }
+}
+
+fn lua_policy(reader: &SettingsReader) -> LuaPolicy {
+    LuaPolicy {
+        access: match reader.text("untrusted_lua").as_deref() {
+            Some("off") => UntrustedLua::Off,
+            Some("on") => UntrustedLua::On,
+            _ => UntrustedLua::Sandbox,
+        },
+        requires: reader.list("untrusted_lua_sandbox_requires"),
+        globals: reader.list("untrusted_lua_sandbox_environment"),
+    }
+}
+
+impl LogSettings {
+    pub fn read(reader: &mut SettingsReader, prefix: &Path) -> Self {
+        let proxy_format = proxy_format(reader);
+        let target = |name| log_target(&reader.text(name).unwrap_or_default(), prefix);
+        Self {
+            level: reader.text("log_level").unwrap_or_default(),
+            json: reader.text("log_format").as_deref() == Some("json"),
+            error: target("proxy_error_log"),
+            proxy_access: target("proxy_access_log"),
+            proxy_format,
+            admin_access: target("admin_access_log"),
+            status_access: target("status_access_log"),
+        }
+    }
+}
+
+/// Reads the format of the proxy's access log: `proxy_access_log_format`, or as in Kong the name after the path in
+/// `proxy_access_log`, which `nginx_http_log_format` can define.
+fn proxy_format(reader: &mut SettingsReader) -> LogFormat {
+    let defined = reader.text("nginx_http_log_format").map(|text| LogFormat::parse_directive(&text));
+    let defined = match defined.transpose() {
+        Ok(defined) => defined,
+        Err(problem) => {
+            reader.add_problem(format!("nginx_http_log_format: {problem}"));
+            None
+        }
+    };
+    let format = reader.text("proxy_access_log_format").map(|text| LogFormat::parse(&text));
+    let target = reader.text("proxy_access_log").unwrap_or_default();
+    let name = target.split_whitespace().nth(1);
+    let format = format.or_else(|| match (name?, defined) {
+        (name, Some((defined, format))) if name == defined => Some(Ok(format)),
+        (name @ ("kong_log_format" | "combined"), _) => Some(LogFormat::parse(name)),
+        // Further words, such as `buffer=32k`, are options of nginx.
+        (name, _) if name.contains('=') => None,
+        (name, _) => Some(Err(format!("unknown log format '{name}': define it with nginx_http_log_format"))),
+    });
+    format.unwrap_or_else(|| Ok(LogFormat::default())).unwrap_or_else(|problem| {
+        reader.add_problem(format!("proxy_access_log_format: {problem}"));
+        LogFormat::default()
+    })
+}
+
+/// Parses a log target: `off`, `/dev/stdout`, `/dev/stderr`, or a path relative to `prefix`. The name of a log format may
+/// follow.
+fn log_target(text: &str, prefix: &Path) -> LogTarget {
+    match text.split_whitespace().next() {
+        None | Some("off") => LogTarget::Off,
+        Some("/dev/stdout") => LogTarget::Stdout,
+        Some("/dev/stderr") => LogTarget::Stderr,
+        Some(path) => LogTarget::File(prefix.join(path)),
+    }
+}
+
+/// Returns the names of the enabled plugins. `None`: all bundled plugins.
+fn plugins(reader: &SettingsReader) -> Option<Vec<String>> {
+    let names = reader.list("plugins");
+    match names.first().map(String::as_str) {
+        None | Some("off") => Some(Vec::new()),
+        _ if names.iter().any(|name| name == "bundled") => None,
+        Some(_) => Some(names),
+    }
+}
+
+/// Whether an item of the setting `plugins` names a plugin that this program does not have.
+fn is_absent(name: &str) -> bool {
+    !matches!(name, "bundled" | "off") && bundled::definition(name).is_none()
+}
+
+/// Parses the number of workers: a number, or `auto` for the number of available CPUs.
+fn workers(text: &str) -> Option<usize> {
+    if text == "auto" {
+        return Some(std::thread::available_parallelism().map_or(1, usize::from));
+    }
+    text.parse().ok().filter(|workers| (1..=256).contains(workers))
+}
+
+/// Accepts a text that is valid as the id or the region of a node.
+fn valid_name(text: &str) -> Option<String> {
+    let allowed = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+    ((1..=64).contains(&text.len()) && text.chars().all(allowed)).then(|| text.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn logs_go_to_devices_or_under_the_prefix() {
+        let check = |text, expected| assert_eq!(log_target(text, Path::new("/p")), expected, "{text}");
+        check("off", LogTarget::Off);
+        check("/dev/stdout", LogTarget::Stdout);
+        check("/dev/stderr basic", LogTarget::Stderr);
+        check("logs/access.log", LogTarget::File("/p/logs/access.log".into()));
+        check("/var/log/a.log", LogTarget::File("/var/log/a.log".into()));
+    }
+}

@@ -1,0 +1,133 @@
+//! The settings that the process starts with.
+//!
+//! `raw` collects the text of each setting from the command line, the environment and the configuration file. `table`
+//! declares all settings with their type and default. `reader` converts the texts to values, and `Settings` groups them
+//! by concern. Loading reports all mistakes at once, and accepts any input without panicking.
+
+pub mod cluster;
+pub mod database;
+pub mod dns;
+pub mod edge;
+pub mod general;
+mod gzip;
+pub mod listen;
+mod property;
+pub mod raw;
+pub mod reader;
+pub mod table;
+pub mod tls;
+mod tracing;
+pub mod value;
+
+mod conf_file;
+mod directives;
+mod stray_characters;
+mod unknown_names;
+mod vault;
+
+use std::path::PathBuf;
+
+use crate::settings::raw::{RawSettings, SettingsSources};
+use crate::settings::reader::SettingsReader;
+
+/// All settings, converted and validated.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    pub node: general::NodeSettings,
+    pub logs: general::LogSettings,
+    pub proxy: edge::ProxySettings,
+    pub admin: edge::AdminSettings,
+    pub database: database::Database,
+    pub cluster: cluster::ClusterSettings,
+    /// Whether `pg_host` is set but `database` is not. Kong would use PostgreSQL; tidegate uses the embedded store and
+    /// warns about it.
+    pg_host_ignored: bool,
+    /// Probable mistakes in the file and the variables, each with its place.
+    source_warnings: Vec<String>,
+    /// All settings as JSON with secrets masked, for the field `configuration` of `GET /`.
+    pub document: serde_json::Value,
+    /// Path of the configuration file, if one was read.
+    pub file: Option<PathBuf>,
+    /// Names of the given settings and nginx directives that tidegate ignores.
+    pub without_effect: Vec<String>,
+    /// Names of the given settings that neither Kong nor tidegate has, and invalid lines of the file.
+    pub unknown: Vec<String>,
+}
+
+impl Settings {
+    /// Loads the settings. The error is the list of all mistakes, which is never empty.
+    pub fn load(sources: &SettingsSources<'_>) -> Result<Self, Vec<String>> {
+        let (raw, problems) = RawSettings::collect(sources);
+        let problems = problems.into_iter().chain(unsupported(&raw)).collect();
+        let environment = &sources.environment;
+        let mut reader = SettingsReader::new(&raw, environment, problems);
+        let node = general::NodeSettings::read(&mut reader, environment);
+        let settings = Self {
+            logs: general::LogSettings::read(&mut reader, &node.prefix),
+            proxy: edge::ProxySettings::read(&mut reader),
+            admin: edge::AdminSettings::read(&mut reader),
+            database: database::Database::read(&mut reader),
+            cluster: cluster::ClusterSettings::read(&mut reader, environment),
+            document: reader.document(),
+            without_effect: raw::without_effect(&raw).into_iter().map(str::to_owned).collect(),
+            unknown: unknown(&raw),
+            pg_host_ignored: raw.text("pg_host").is_some() && raw.text("database").is_none(),
+            source_warnings: raw.warnings,
+            file: raw.file,
+            node,
+        };
+        if reader.has_problems() { Err(reader.into_problems()) } else { Ok(settings) }
+    }
+
+    /// Returns warnings about settings that are valid but probably not intended.
+    pub fn warnings(&self) -> Vec<String> {
+        let open = self.admin.is_open().then(|| {
+            let listeners: Vec<_> = self.admin.listen.iter().map(ToString::to_string).collect();
+            format!(
+                "the Admin API accepts connections from other machines ({}) without a token: set admin_token, or use \
+                 only loopback addresses in admin_listen",
+                listeners.join(", ")
+            )
+        });
+        let pg_host_ignored = self.pg_host_ignored.then(|| {
+            "pg_host is set but database is not, so the embedded store is used: set database = postgres to use PostgreSQL"
+                .to_owned()
+        });
+        let is_unverified = matches!(&self.database, database::Database::Postgres(pg) if pg.ssl_verify && !pg.ssl);
+        let unverified = is_unverified.then(|| "pg_ssl_verify has no effect without pg_ssl = on".to_owned());
+        let of_node = [open, pg_host_ignored, unverified, self.unreplicated_configuration()].into_iter().flatten();
+        self.source_warnings.iter().cloned().chain(of_node).chain(self.node.plugin_warnings()).collect()
+    }
+
+    /// Logs the warnings, and the names of the settings without effect.
+    pub(crate) fn log_warnings(&self) {
+        self.warnings().iter().for_each(|warning| ::tracing::warn!("{warning}"));
+        if !self.without_effect.is_empty() {
+            ::tracing::warn!("settings without effect in tidegate: {}", self.without_effect.join(", "));
+        }
+    }
+
+    /// Returns a warning if the node is part of a cluster but has no database, since its configuration is then not
+    /// replicated.
+    fn unreplicated_configuration(&self) -> Option<String> {
+        (self.cluster.listen.is_some() && matches!(self.database, database::Database::Off(_))).then(|| {
+            "the node is part of a cluster, but with database = off its configuration is not replicated".to_owned()
+        })
+    }
+}
+
+/// Returns Kong's error for the database Cassandra, which earlier versions supported.
+fn unsupported(raw: &RawSettings) -> Option<String> {
+    (raw.text("database") == Some("cassandra")).then(|| {
+        "Cassandra as a datastore for Kong is not supported in versions 3.4 and above. Please use Postgres.".to_owned()
+    })
+}
+
+/// Returns the value of `Settings::unknown`.
+fn unknown(raw: &RawSettings) -> Vec<String> {
+    let lines = raw.invalid_lines.iter().map(|line| format!("line {line}"));
+    raw.unknown.iter().cloned().chain(lines).collect()
+}
+
+#[cfg(test)]
+mod tests;

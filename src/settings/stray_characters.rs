@@ -1,0 +1,36 @@
+//! Removes the blanks and quotes that files and shells leave around the value of a setting.
+//!
+//! Where they could be part of the value, as in a password, they stay and cause a warning.
+
+use crate::settings::property::Property;
+use crate::settings::value::ValueType;
+
+/// Pairs of quotation marks, with those of word processors.
+const QUOTES: [(char, char); 4] = [('"', '"'), ('\'', '\''), ('“', '”'), ('‘', '’')];
+
+/// Returns the value of a setting without stray characters, and the end of a warning if some remain.
+pub(super) fn clean<'a>(property: &Property, text: &'a str) -> (&'a str, Option<&'static str>) {
+    let text = match property.name {
+        // All nodes of a cluster must derive the same key, whatever their version.
+        "cluster_secret" | "cluster_secret_previous" => text,
+        // A header cannot carry blanks around its value.
+        "admin_token" | "admin_token_readonly" => text.trim(),
+        _ if property.secret => text.trim_end_matches('\r'),
+        _ => text.trim(),
+    };
+    let is_free_text = matches!(property.value_type, ValueType::Text) && !property.name.starts_with("nginx_");
+    match unquoted(text) {
+        Some(inner) if !is_free_text => (inner, None),
+        Some(_) => (text, Some("is enclosed in quotes, which count as part of the value")),
+        None if text.trim() != text && !text.trim().contains('\n') && property.name != "declarative_config_string" => {
+            (text, Some("begins or ends with white space, which counts as part of the value"))
+        }
+        None => (text, None),
+    }
+}
+
+/// Returns the text between the quotes, if the whole text is enclosed in one pair.
+pub(super) fn unquoted(text: &str) -> Option<&str> {
+    let between = |(open, close)| text.strip_prefix(open)?.strip_suffix(close).filter(|inner| !inner.contains(close));
+    QUOTES.into_iter().find_map(between)
+}
