@@ -25,7 +25,7 @@ use crate::cluster::driver;
 use crate::cluster::driver::strict;
 use crate::cluster::transport;
 use crate::cluster::transport::Identity;
-use crate::cluster::transport::secret::ClusterSecret;
+use crate::cluster::transport::auth::secret::ClusterSecret;
 use crate::counter::{Counters, ScanCursor};
 use crate::entity::Kind;
 use crate::listen::resolver;

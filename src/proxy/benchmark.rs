@@ -17,9 +17,9 @@ use crate::http1::fields::{HopByHop, RequestFields};
 use crate::http1::request::{HeadScan, RequestHead};
 use crate::http1::write::{OutgoingRequestHeaders, write_request};
 use crate::http1::{HeadLimits, ParsedHead};
-use crate::proxy::exchange::admission::admit;
-use crate::proxy::exchange::forwarded::{ForwardedFacts, add_forwarded};
-use crate::proxy::exchange::request_id::RequestId;
+use crate::proxy::exchange::request::admission::admit;
+use crate::proxy::exchange::request::forwarded::{ForwardedFacts, add_forwarded};
+use crate::proxy::exchange::request::request_id::RequestId;
 use crate::snapshot::upstream_path::{self, RequestPath, UpstreamPath};
 
 /// Rewrites client request heads into upstream request heads. Reuses its buffers between heads, as a connection does.

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 
 use crate::proxy::client::accept::{self, HandshakePermits};
-use crate::proxy::exchange::context::{Listener, WorkerContext};
+use crate::proxy::exchange::connection::context::{Listener, WorkerContext};
 
 /// First pause after a failed accept, for example when no file descriptor is free. The pause doubles with each failure.
 const ACCEPT_BACKOFF_MIN: Duration = Duration::from_millis(10);

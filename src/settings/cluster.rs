@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::cluster::transport::secret;
+use crate::cluster::transport::auth::secret;
 use crate::settings::listen::{IpOrName, host_and_port, host_name};
 use crate::settings::reader::SettingsReader;
 

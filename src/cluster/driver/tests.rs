@@ -21,7 +21,7 @@ use crate::balancer::manual_health::ManualHealth;
 use crate::cluster::core::view::MemberState;
 use crate::cluster::driver::unix_time::unix_ms;
 use crate::cluster::transport::Identity;
-use crate::cluster::transport::secret::ClusterSecret;
+use crate::cluster::transport::auth::secret::ClusterSecret;
 use crate::counter::{self, Consistency, Limit, Period};
 use crate::entity::{Entity, Kind};
 use crate::snapshot::build::SnapshotBuilder;

@@ -20,11 +20,11 @@ use socket2::{Domain, Protocol, Socket, Type};
 use tokio::sync::Notify;
 
 use crate::cluster::transport::answer::ObservedClientConfig;
-use crate::cluster::transport::derivation::RootKey;
-use crate::cluster::transport::identity::Credentials;
-use crate::cluster::transport::identity::crypto_provider;
+use crate::cluster::transport::auth::derivation::RootKey;
+use crate::cluster::transport::auth::identity::Credentials;
+use crate::cluster::transport::auth::identity::crypto_provider;
+use crate::cluster::transport::auth::verify::PeerVerifier;
 use crate::cluster::transport::runtime::QuicRuntime;
-use crate::cluster::transport::verify::PeerVerifier;
 
 /// Time without received packets after which a connection is closed.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(8);

@@ -14,12 +14,12 @@ use tidegate_proto::close::CloseReason;
 use tidegate_proto::frame::{Frame, Hello, VERSION};
 use tidegate_proto::kind::FrameKind;
 
+use crate::cluster::transport::auth::identity::CertificateName;
+use crate::cluster::transport::auth::identity::certificate_name;
 use crate::cluster::transport::connections::PeerLink;
 use crate::cluster::transport::events::MeshEvent;
 use crate::cluster::transport::framing;
 use crate::cluster::transport::framing::FramingError;
-use crate::cluster::transport::identity::CertificateName;
-use crate::cluster::transport::identity::certificate_name;
 use crate::cluster::transport::liveness;
 use crate::cluster::transport::proof;
 use crate::cluster::transport::state::MeshState;

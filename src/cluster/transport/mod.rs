@@ -6,19 +6,17 @@
 //! specifies the protocol.
 
 mod answer;
+pub mod auth;
 mod channels;
 mod connection_lifecycle;
 mod connections;
-mod derivation;
 mod dial_window;
 mod dials;
 mod endpoint;
 mod events;
 mod framing;
 mod handshake;
-pub mod identity;
 mod inbound;
-mod key_exchange;
 mod liveness;
 mod metrics;
 mod multicast;
@@ -29,10 +27,8 @@ mod queries;
 mod reload;
 mod requests;
 mod runtime;
-pub mod secret;
 mod state;
 mod transfers;
-mod verify;
 
 use std::io;
 use std::net::SocketAddr;
@@ -50,9 +46,13 @@ use crate::cluster::core::view::{ClusterStats, QueryResponder};
 use crate::cluster::transport::connections::PeerLink;
 use crate::cluster::transport::state::MeshState;
 
+pub use crate::cluster::transport::auth::identity::Identity;
 pub use crate::cluster::transport::events::{EventSenders, MeshEvent};
-pub use crate::cluster::transport::identity::Identity;
 pub use crate::cluster::transport::options::MeshOptions;
+
+// Paths of earlier releases.
+#[doc(hidden)]
+pub use crate::cluster::transport::auth::{identity, secret};
 
 /// Maximum time for each of the two steps of `Mesh::close`: sending the queued frames, and closing the connections.
 const CLOSE_STEP_TIMEOUT: Duration = Duration::from_secs(1);

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use tidegate_proto::frame::Hello;
 
-use crate::cluster::transport::identity::Identity;
+use crate::cluster::transport::auth::identity::Identity;
 
 /// Options of the transport.
 pub struct MeshOptions {

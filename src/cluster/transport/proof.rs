@@ -12,8 +12,8 @@ use aws_lc_rs::rand;
 use quinn::{Connection, RecvStream, SendStream};
 use tidegate_proto::close::CloseReason;
 
-use crate::cluster::transport::identity::Credentials;
-use crate::cluster::transport::key_exchange::{
+use crate::cluster::transport::auth::identity::Credentials;
+use crate::cluster::transport::auth::key_exchange::{
     ConfirmationTags, ExchangeSession, KeyShare, SHARE_LEN, TAG_LEN, tags_are_equal,
 };
 

@@ -8,8 +8,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::cluster::transport::auth::identity::{Credentials, Identity};
 use crate::cluster::transport::endpoint::QuicConfigs;
-use crate::cluster::transport::identity::{Credentials, Identity};
 use crate::cluster::transport::state::MeshState;
 
 /// Interval at which the files are read and compared.

@@ -14,12 +14,12 @@ use tokio_util::task::TaskTracker;
 
 use crate::cluster::core::replica_storage::ReplicaStorage;
 use crate::cluster::core::view::QueryResponder;
+use crate::cluster::transport::auth::identity::{Credentials, Identity};
 use crate::cluster::transport::connections::{ConnectionTable, PeerLink};
 use crate::cluster::transport::dials::PendingDials;
 use crate::cluster::transport::endpoint;
 use crate::cluster::transport::endpoint::QuicConfigs;
 use crate::cluster::transport::events::EventSenders;
-use crate::cluster::transport::identity::{Credentials, Identity};
 use crate::cluster::transport::metrics::MeshMetrics;
 use crate::cluster::transport::options::MeshOptions;
 

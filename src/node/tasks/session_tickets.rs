@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use crate::cluster::core::view::Cluster;
 use crate::cluster::transport::Identity;
-use crate::cluster::transport::identity::ticket_secret;
+use crate::cluster::transport::auth::identity::ticket_secret;
 use crate::listen::tls::Certificates;
 
 /// Sets the secret for tickets, and sets it again whenever the id of the cluster changes. Returns if the nodes have

@@ -22,11 +22,11 @@ use tokio_rustls::server::TlsStream;
 use crate::proxy::client::proxy_header;
 use crate::proxy::client::tls_socket::{TLS_STATE_BYTES, TlsSocket};
 use crate::proxy::client::{http1, http2};
-use crate::proxy::exchange::admission::InvalidRequest;
-use crate::proxy::exchange::client_address::canonical;
+use crate::proxy::exchange::connection::context::{Listener, WorkerContext};
+use crate::proxy::exchange::connection::open_connections::OpenConnection;
 use crate::proxy::exchange::connection::{ClientAddress, ClientConnection, TlsSession};
-use crate::proxy::exchange::context::{Listener, WorkerContext};
-use crate::proxy::exchange::open_connections::OpenConnection;
+use crate::proxy::exchange::request::admission::InvalidRequest;
+use crate::proxy::exchange::request::client_address::canonical;
 use crate::traffic::Traffic;
 
 /// First bytes of an HTTP/2 connection (RFC 9113 §3.4). No HTTP/1 method begins with them.

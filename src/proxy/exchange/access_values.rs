@@ -10,8 +10,8 @@ use crate::listen::access_log::values::{ExchangeValue, LineValues};
 use crate::plugin::entry::TryFailureKind;
 use crate::plugin::entry::tls::LoggedTls;
 use crate::plugin::trace::report::TryRecord;
+use crate::proxy::exchange::finish::log_entry::upstream_uri;
 use crate::proxy::exchange::log_capture::{LogCapture, field_bytes};
-use crate::proxy::exchange::log_entry::upstream_uri;
 use crate::proxy::exchange::record::ExchangeRecord;
 use crate::proxy::header_names::AUTHORIZATION;
 

@@ -1,7 +1,7 @@
 //! The ends of an exchange before an upstream has responded.
 
-use crate::proxy::exchange::admission::InvalidRequest;
 use crate::proxy::exchange::local_response::LocalResponse;
+use crate::proxy::exchange::request::admission::InvalidRequest;
 use crate::proxy::upstream::body_source::ClientFault;
 
 /// Why an exchange ended without a response from an upstream.

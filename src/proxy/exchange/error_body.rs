@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use http::header::{ACCEPT, CONTENT_TYPE, HeaderMap, HeaderValue};
 
-use crate::proxy::exchange::request_id::RequestId;
+use crate::proxy::exchange::request::request_id::RequestId;
 
 /// The part of Kong that generates an error of this kind. It determines how the format is selected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

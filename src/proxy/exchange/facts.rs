@@ -12,7 +12,7 @@ use crate::http1::request::RequestHead;
 use crate::plugin::trace::report::ExchangeClock;
 use crate::proxy::exchange::connection::ClientConnection;
 use crate::proxy::exchange::error_body;
-use crate::proxy::exchange::request_id::RequestId;
+use crate::proxy::exchange::request::request_id::RequestId;
 use crate::proxy::header_names::DEBUG;
 
 /// The fixed properties of one exchange.

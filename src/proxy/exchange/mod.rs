@@ -4,32 +4,21 @@
 //! response of the gateway. `respond` then passes the response, from either source, through the response phases of the
 //! plugins and sends it to the client. This module is the only one that runs plugin chains.
 
-mod access_line;
 mod access_values;
-pub mod admission;
-pub mod body_allowance;
-pub mod buffered_body;
 pub mod client;
-pub mod client_address;
-pub mod client_memory;
 mod compressor;
 pub mod connection;
-pub mod context;
 mod early_end;
 mod error_body;
 pub mod facts;
 mod finish;
-pub mod forwarded;
 mod held_memory;
-pub mod identity_headers;
 mod local_response;
 pub mod log_capture;
-mod log_entry;
-pub mod open_connections;
 pub mod phase_state;
 mod plugin_run;
 pub mod record;
-pub mod request_id;
+pub mod request;
 mod request_view;
 mod respond;
 pub mod response_body;
@@ -42,11 +31,11 @@ use std::rc::Rc;
 
 use crate::http1::fields::RequestFields;
 use crate::http1::request::RequestHead;
-use crate::proxy::exchange::admission::InvalidRequest;
 use crate::proxy::exchange::client::ClientExchange;
 use crate::proxy::exchange::connection::ClientConnection;
 use crate::proxy::exchange::early_end::EarlyEnd;
 use crate::proxy::exchange::record::ExchangeRecord;
+use crate::proxy::exchange::request::admission::InvalidRequest;
 use crate::proxy::exchange::respond::StartedResponse;
 
 /// A request whose head was received.

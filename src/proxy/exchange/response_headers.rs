@@ -15,7 +15,7 @@ use smallvec::SmallVec;
 
 use crate::http1::added::{AddedHeaders, AddedValue, append_to_list};
 use crate::http1::fields::list_members;
-use crate::proxy::exchange::identity_headers::IdentityHeaders;
+use crate::proxy::exchange::request::identity_headers::IdentityHeaders;
 use crate::proxy::header_names::{PROXY_LATENCY, RESPONSE_LATENCY, SERVER, UPSTREAM_LATENCY, UPSTREAM_STATUS, VIA};
 use crate::proxy::options::EnabledHeaders;
 use crate::proxy::upstream::failure::UpstreamTiming;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quinn::ConnectionError;
 use tidegate::cluster::transport::MeshEvent;
-use tidegate::cluster::transport::identity::Credentials;
+use tidegate::cluster::transport::auth::identity::Credentials;
 use tidegate_proto::close::CloseReason;
 use tidegate_proto::frame::{FRAME_LEN_MAX, Frame, Hello, Pull};
 

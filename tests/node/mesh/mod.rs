@@ -20,7 +20,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream};
 use tidegate::cluster::core::replica_storage::ReplicaStorage;
 use tidegate::cluster::core::view::{ClusterStats, QueryResponder};
-use tidegate::cluster::transport::secret::ClusterSecret;
+use tidegate::cluster::transport::auth::secret::ClusterSecret;
 use tidegate::cluster::transport::{EventSenders, Identity, Mesh, MeshEvent, MeshOptions};
 use tidegate_proto::VersionVector;
 use tidegate_proto::frame::{

@@ -260,7 +260,7 @@ async fn a_certificate_for_another_node_id_is_rejected() {
     let folder = tempfile::tempdir().unwrap();
     authority.write(folder.path(), "somebody", &[&authority]);
     let Identity::Files { .. } = options_with_files("a", folder.path()).identity else { unreachable!() };
-    let error = tidegate::cluster::transport::identity::Credentials::load(
+    let error = tidegate::cluster::transport::auth::identity::Credentials::load(
         &options_with_files("a", folder.path()).identity,
         "a",
     );

@@ -9,8 +9,8 @@ use quinn::crypto::rustls::QuicClientConfig;
 use quinn::{Connection, ConnectionError, Endpoint, RecvStream, SendStream};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tidegate::cluster::transport::Identity;
-use tidegate::cluster::transport::identity;
-use tidegate::cluster::transport::identity::Credentials;
+use tidegate::cluster::transport::auth::identity;
+use tidegate::cluster::transport::auth::identity::Credentials;
 use tidegate::listen::no_verification::NoCertificateVerification;
 use tidegate_proto::frame::{Frame, Hello};
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quinn::Endpoint;
 use rustls::pki_types::CertificateDer;
-use tidegate::cluster::transport::identity::{Credentials, certificate_name};
+use tidegate::cluster::transport::auth::identity::{Credentials, certificate_name};
 use tidegate_proto::close::CloseReason;
 use tidegate_proto::frame::Frame;
 

@@ -15,8 +15,8 @@ use bytes::Bytes;
 
 use crate::proxy::client::client_stream::{ClientStream, Transport};
 use crate::proxy::client::http1::codec::{AfterResponse, Http1Client, NextRequest};
-use crate::proxy::exchange::admission::InvalidRequest;
 use crate::proxy::exchange::connection::ClientConnection;
+use crate::proxy::exchange::request::admission::InvalidRequest;
 use crate::proxy::exchange::{self, ReceivedRequest};
 
 /// Serves requests until the connection closes. `prefix`: bytes that were already read from `stream`; `rejection`: if

@@ -13,7 +13,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::proxy::client::client_stream::{ClientStream, Transport};
 use crate::proxy::client::http2::trailer_fields::FieldCounter;
-use crate::proxy::exchange::context::WorkerContext;
+use crate::proxy::exchange::connection::context::WorkerContext;
 use crate::proxy::io::slow_lane::SlowLaneTurn;
 
 /// Maximum number of entries in `TrailerCounts`; then the oldest is removed. Entries of refused requests are never

@@ -1,5 +1,9 @@
 //! Properties and counters of one client connection.
 
+pub mod client_memory;
+pub mod context;
+pub mod open_connections;
+
 use std::cell::Cell;
 use std::net::IpAddr;
 use std::rc::Rc;
@@ -10,8 +14,8 @@ use bytes::Bytes;
 use http::HeaderValue;
 use rustls::{CipherSuite, ProtocolVersion};
 
-use crate::proxy::exchange::context::{Listener, WorkerContext};
-use crate::proxy::exchange::open_connections::OpenConnection;
+use crate::proxy::exchange::connection::context::{Listener, WorkerContext};
+use crate::proxy::exchange::connection::open_connections::OpenConnection;
 
 /// Number of connections that were opened in this process.
 static OPENED: AtomicU64 = AtomicU64::new(0);

@@ -18,9 +18,9 @@ use rustls::server::{ClientHello, ParsedCertificate, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
-use crate::cluster::transport::identity::Credentials;
-use crate::cluster::transport::identity::certificate_name;
-use crate::cluster::transport::identity::crypto_provider;
+use crate::cluster::transport::auth::identity::Credentials;
+use crate::cluster::transport::auth::identity::certificate_name;
+use crate::cluster::transport::auth::identity::crypto_provider;
 
 /// Verifies the certificates of peers, and chooses the certificate that this node presents.
 #[derive(Debug)]
@@ -188,7 +188,7 @@ mod tests {
 
     use super::*;
     use crate::cluster::transport::Identity;
-    use crate::cluster::transport::secret::ClusterSecret;
+    use crate::cluster::transport::auth::secret::ClusterSecret;
 
     fn credentials(secret: &str, previous: Option<&str>) -> Arc<Credentials> {
         let identity = Identity::Secret {

@@ -12,7 +12,7 @@ use http::header::{HeaderMap, HeaderValue};
 use crate::http1::added::{AddedHeaders, AddedValue, append_to_list};
 use crate::http1::fields::{HopByHop, RequestFields};
 use crate::http1::header_name::StaticHeaderName;
-use crate::proxy::exchange::request_id::RequestId;
+use crate::proxy::exchange::request::request_id::RequestId;
 use crate::proxy::header_names::{
     CONNECTION, REQUEST_ID, TE, UPGRADE, VIA, X_FORWARDED_FOR, X_FORWARDED_HOST, X_FORWARDED_PATH, X_FORWARDED_PORT,
     X_FORWARDED_PREFIX, X_FORWARDED_PROTO, X_REAL_IP,

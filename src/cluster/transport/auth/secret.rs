@@ -11,7 +11,7 @@ use argon2::{Algorithm, Argon2, Params, Version};
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
 
-use crate::cluster::transport::derivation::{RootKey, invalid_input};
+use crate::cluster::transport::auth::derivation::{RootKey, invalid_input};
 
 /// Memory in KiB, and number of passes over it, that argon2id needs for one derivation. At least 50 ms on current
 /// processors; a node derives once at its start.

@@ -2,13 +2,16 @@
 //! access-log line, and returns memory to the worker's pools. This also happens if the client closed the connection
 //! early.
 
+pub(super) mod access_line;
+pub(super) mod log_entry;
+
 use std::sync::Arc;
 use std::time::Instant;
 
 use crate::plugin::trace::report::TraceReport;
-use crate::proxy::exchange::access_line::access_line;
 use crate::proxy::exchange::access_values::line_values;
-use crate::proxy::exchange::log_entry::{entry, milliseconds, summary};
+use crate::proxy::exchange::finish::access_line::access_line;
+use crate::proxy::exchange::finish::log_entry::{entry, milliseconds, summary};
 use crate::proxy::exchange::record::ExchangeRecord;
 use crate::proxy::exchange::request_view::host_name;
 use crate::traffic::requests::{FinishedRequest, NamedId};

@@ -29,8 +29,8 @@ use rustls::sign::CertifiedKey;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use crate::cluster::transport::derivation::{RootKey, invalid_input};
-use crate::cluster::transport::secret::ClusterSecret;
+use crate::cluster::transport::auth::derivation::{RootKey, invalid_input};
+use crate::cluster::transport::auth::secret::ClusterSecret;
 use crate::entity::syntax::pem;
 
 /// Start of an Ed25519 private key in PKCS#8 version 1 (RFC 8410). The 32 bytes of the key's seed follow.

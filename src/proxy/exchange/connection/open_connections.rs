@@ -21,7 +21,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 
-use crate::proxy::exchange::client_memory::ClientMemory;
+use crate::proxy::exchange::connection::client_memory::ClientMemory;
 use crate::traffic::Traffic;
 
 /// Estimated memory in bytes of an exchange: its future, its record, and the small buffers of both connections.

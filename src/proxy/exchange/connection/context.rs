@@ -16,12 +16,12 @@ use tokio_util::task::TaskTracker;
 
 use crate::counter::Counters;
 use crate::http1::request::RequestHead;
-use crate::proxy::exchange::client_address::RealIp;
-use crate::proxy::exchange::client_memory::ClientMemory;
-use crate::proxy::exchange::identity_headers::IdentityHeaders;
-use crate::proxy::exchange::open_connections::OpenConnections;
+use crate::proxy::exchange::connection::client_memory::ClientMemory;
+use crate::proxy::exchange::connection::open_connections::OpenConnections;
 use crate::proxy::exchange::phase_state::PhaseStateCell;
-use crate::proxy::exchange::request_id::RequestIdGenerator;
+use crate::proxy::exchange::request::client_address::RealIp;
+use crate::proxy::exchange::request::identity_headers::IdentityHeaders;
+use crate::proxy::exchange::request::request_id::RequestIdGenerator;
 use crate::proxy::gzip::GzipOptions;
 use crate::proxy::io::buffer::BufferPool;
 use crate::proxy::io::scratch::ScratchPool;
