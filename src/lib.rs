@@ -22,6 +22,7 @@ pub mod listen;
 pub mod node;
 pub mod pace;
 pub mod plugin;
+pub mod plugins;
 pub mod proxy;
 pub mod router;
 pub mod settings;

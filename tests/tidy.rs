@@ -37,7 +37,7 @@ const RESTRICTED_CRATES: &[(&str, &str)] = &[
     ("argon2", "src/cluster/transport/auth/secret"),
     ("curve25519_dalek", "src/cluster/transport/auth/key_exchange"),
     ("chitchat", "src/cluster/membership"),
-    ("mlua", "src/plugin/lua"),
+    ("mlua", "src/plugins/lua"),
 ];
 
 /// Maximum number of lines of a file without its tests.

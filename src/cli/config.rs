@@ -11,7 +11,7 @@ use crate::cli::load::load;
 use crate::cli::terminal::print;
 use crate::entity::declarative;
 use crate::node::stores::{now_s, read_declarative};
-use crate::plugin::bundled;
+use crate::plugins::bundled;
 use crate::settings::Settings;
 use crate::settings::database::Database;
 use crate::store::ledger::WriteError;

@@ -20,7 +20,7 @@ use crate::entity::declarative::kong_import::{KongImport, SkippedRows};
 use crate::entity::kind::plugin_declaration::UnsupportedPlugins;
 use crate::entity::{Change, Entity, Kind};
 use crate::node::stores::{self, now_s};
-use crate::plugin::bundled;
+use crate::plugins::bundled;
 use crate::settings::database::PostgresSettings;
 use crate::store::postgres::{self, KongTables, PostgresOptions, PostgresStore};
 use crate::store::{Store, StoreError, StoreUpdates};

@@ -31,7 +31,7 @@ use crate::entity::Kind;
 use crate::listen::resolver;
 use crate::node::join;
 use crate::node::process::identity;
-use crate::plugin::rate_limiting;
+use crate::plugins::traffic::rate_limiting;
 use crate::settings::Settings;
 use crate::settings::cluster::ClusterSettings;
 use crate::settings::database::Database;

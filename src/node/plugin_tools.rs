@@ -157,7 +157,7 @@ mod tests {
 
     use super::*;
     use crate::entity::validate::rejection::Rejection;
-    use crate::plugin::bundled;
+    use crate::plugins::bundled;
     use crate::store::Store;
     use crate::store::declarative::DeclarativeStore;
     use crate::store::embedded::EmbeddedStore;

@@ -6,101 +6,16 @@
 //! I/O returns `Step::Wait` with a future. The modules `scoped_instances` and `chain` determine which plugin instances
 //! run for an exchange, and in which order.
 
-pub mod acl;
-pub mod acme;
-pub mod ai_prompt_decorator;
-pub mod ai_prompt_guard;
-pub mod ai_prompt_template;
-pub mod ai_proxy;
-pub mod ai_request_transformer;
-pub mod ai_response_transformer;
-pub mod authentication;
-pub mod aws_lambda;
-pub mod azure_functions;
-pub mod basic_auth;
-pub mod body;
-pub mod bot_detection;
-pub mod broken;
-pub mod bundled;
 pub mod chain;
-mod content_coding;
-pub mod correlation_id;
-pub mod cors;
-pub mod custom_fields;
-pub mod datadog;
 pub mod directory;
 pub mod entry;
-pub mod exchange_details;
-pub mod exchange_metrics;
-pub mod exchange_summary;
-pub mod export_sink;
-pub mod extensions;
-pub mod fields;
-pub mod file_log;
-mod function_review;
-pub mod functions;
-pub mod groups;
-pub mod grpc_gateway;
-pub mod grpc_web;
-pub mod header_config;
-pub mod header_lines;
-pub mod hmac_auth;
-pub mod http_log;
-mod identity;
-pub mod ip_restriction;
-mod json_object;
-pub mod jwt;
-pub mod key_auth;
-pub mod ldap_auth;
-pub mod lenient_base64;
-pub mod llm;
-pub mod log_plugin;
-pub mod loggly;
-pub mod login;
-pub mod lua;
-pub mod lua_policy;
-pub mod oauth2;
-pub mod opentelemetry;
-pub mod parameter;
-pub mod post_function;
-pub mod pre_function;
-pub mod prometheus;
-pub mod proxy_cache;
-pub mod queue;
-pub mod queue_totals;
-pub mod rate_limiting;
-pub mod redirect;
-pub mod redis;
-pub mod request_edits;
-pub mod request_size_limiting;
-pub mod request_termination;
-pub mod request_transformer;
-pub mod response_cache;
-pub mod response_ratelimiting;
-pub mod response_transformer;
-pub mod scoped_instances;
-pub mod session;
-pub mod severity;
-pub mod sharded_map;
-pub mod short_value;
-pub mod standard_webhooks;
-pub mod stat_line;
-pub mod statsd;
-pub mod syslog;
-pub mod tcp_log;
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod test_plugins;
+pub mod exchange;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 pub(crate) mod testing;
-pub mod tickets;
 pub mod tools;
 pub mod trace;
-pub mod trace_ids;
-pub mod udp_log;
-pub mod unique_numbers;
-pub mod zipkin;
+pub mod values;
 
 use std::any::Any;
 use std::borrow::Cow;
@@ -125,13 +40,60 @@ use crate::http1::request::RequestHead;
 use crate::http1::response::ResponseHead;
 use crate::plugin::directory::{CredentialKind, CredentialRef, Directory, Principal};
 use crate::plugin::entry::LogEntry;
-use crate::plugin::exchange_details::ExchangeDetails;
-use crate::plugin::exchange_summary::ExchangeSummary;
-use crate::plugin::extensions::Extensions;
-use crate::plugin::request_edits::RequestEdits;
+use crate::plugin::exchange::details::ExchangeDetails;
+use crate::plugin::exchange::extensions::Extensions;
+use crate::plugin::exchange::request_edits::RequestEdits;
+use crate::plugin::exchange::summary::ExchangeSummary;
 use crate::plugin::tools::Tools;
 use crate::plugin::trace::recorder::TraceRecorder;
 use crate::plugin::trace::report::TraceReport;
+
+// Paths of earlier releases.
+#[doc(hidden)]
+pub use crate::plugin::chain::scoped_instances;
+#[doc(hidden)]
+pub use crate::plugin::directory::{groups, sharded_map, tickets};
+#[doc(hidden)]
+pub use crate::plugin::exchange::{
+    details as exchange_details, extensions, request_edits, summary as exchange_summary,
+};
+#[doc(hidden)]
+pub use crate::plugin::tools::{exchange_metrics, lua_policy, queue_totals, response_cache};
+#[doc(hidden)]
+pub use crate::plugin::values::{header_lines, parameter, short_value, trace_ids, unique_numbers};
+#[doc(hidden)]
+pub use crate::plugins::ai::{
+    ai_prompt_decorator, ai_prompt_guard, ai_prompt_template, ai_proxy, ai_request_transformer,
+    ai_response_transformer, llm,
+};
+#[doc(hidden)]
+pub use crate::plugins::auth::{
+    authentication, basic_auth, hmac_auth, jwt, key_auth, ldap_auth, login, oauth2, session,
+};
+#[doc(hidden)]
+pub use crate::plugins::decode::{body, header_config, lenient_base64};
+#[doc(hidden)]
+pub use crate::plugins::delivery::{custom_fields, export_sink, log_plugin, queue};
+#[doc(hidden)]
+pub use crate::plugins::fields::{self, redis};
+#[doc(hidden)]
+pub use crate::plugins::logging::{file_log, http_log, loggly, severity, syslog, tcp_log, udp_log};
+#[doc(hidden)]
+pub use crate::plugins::monitoring::{datadog, opentelemetry, prometheus, stat_line, statsd, zipkin};
+#[doc(hidden)]
+pub use crate::plugins::security::{acl, acme, bot_detection, cors, ip_restriction, standard_webhooks};
+#[doc(hidden)]
+pub use crate::plugins::serverless::{aws_lambda, azure_functions, functions, post_function, pre_function};
+#[doc(hidden)]
+pub use crate::plugins::traffic::{
+    proxy_cache, rate_limiting, redirect, request_size_limiting, request_termination, response_ratelimiting,
+};
+#[doc(hidden)]
+pub use crate::plugins::transform::{
+    correlation_id, grpc_gateway, grpc_web, request_transformer, response_transformer,
+};
+#[doc(hidden)]
+pub use crate::plugins::{broken, bundled, lua};
 
 /// An instance of a plugin, built from one plugin entity. Its phases are methods, which do nothing by default.
 pub trait Plugin: Send + Sync {
@@ -482,7 +444,3 @@ pub struct Scope {
     pub service: Option<Uuid>,
     pub consumer: Option<Uuid>,
 }
-
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod tests;

@@ -11,7 +11,7 @@ use crate::entity::kinds::consumer_group_consumer::GroupMembership;
 use crate::entity::kinds::credentials::acl::AclMembership;
 use crate::entity::{Entity, Kind};
 use crate::pace;
-use crate::plugin::groups::{GroupDirectory, GroupList};
+use crate::plugin::directory::groups::{GroupDirectory, GroupList};
 use crate::plugin::tools::Tools;
 use crate::snapshot::compile_cache::{CompileOutput, compile_output};
 use crate::snapshot::compiled_kind::CompiledKind;

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use crate::pace;
+use crate::plugin::directory::tickets::TicketData;
 use crate::plugin::directory::{Credential, Directory, Principal};
-use crate::plugin::tickets::TicketData;
 use crate::snapshot::compile::CompiledCredential;
 use crate::snapshot::compiled_kind::CompiledKind;
 

@@ -12,8 +12,8 @@ use crate::entity::Kind;
 use crate::entity::kinds::cache_purge;
 use crate::entity::write::{Intent, prepare};
 use crate::http1::header_name::capitalise;
-use crate::plugin::response_cache::StoredResponse;
-use crate::plugin::response_cache::key::CacheKey;
+use crate::plugin::tools::response_cache::StoredResponse;
+use crate::plugin::tools::response_cache::key::CacheKey;
 use crate::store::StoreError;
 use crate::store::ledger::WriteError;
 

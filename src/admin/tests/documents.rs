@@ -12,7 +12,7 @@ use crate::entity::declare::{Check, Field, FieldType};
 use crate::entity::kind::plugin_declaration::{Plugins, UnsupportedPlugins};
 use crate::entity::syntax::x509::test_keys::{EC_CERTIFICATE, EC_KEY};
 use crate::entity::{Doc, Kind};
-use crate::plugin::bundled;
+use crate::plugins::bundled;
 
 const ID: &str = "11111111-2222-4333-8444-555555555555";
 

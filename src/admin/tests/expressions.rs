@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::admin::tests::AdminTestNode;
-use crate::plugin::bundled;
+use crate::plugins::bundled;
 use crate::router::flavor::RouterFlavor;
 
 fn node() -> AdminTestNode {

@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use tidegate_proto::Revision;
 
 use crate::admin::tests::AdminTestNode;
-use crate::plugin::exchange_metrics::selection::MetricSelection;
 use crate::plugin::testing::log::{proxied_entry, summary};
+use crate::plugin::tools::exchange_metrics::selection::MetricSelection;
 use crate::snapshot::build::SnapshotBuilder;
 
 /// Publishes an empty snapshot, so that the node can serve requests.

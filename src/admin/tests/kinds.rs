@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use crate::admin::tests::AdminTestNode;
 use crate::entity::kind::plugin_declaration::UnsupportedPlugins;
 use crate::entity::syntax::x509::test_keys::{CA_CERTIFICATE, CA_KEY, EC_CERTIFICATE, EC_KEY};
-use crate::plugin::bundled;
+use crate::plugins::bundled;
 
 const ID: &str = "11111111-2222-4333-8444-555555555555";
 

@@ -37,7 +37,7 @@ use crate::admin::{AdminHandles, AdminOptions, LogLevel, api, node_info, status}
 use crate::entity::kind::plugin_declaration::Plugins;
 use crate::entity::{Change, Entity};
 use crate::listen::access_log::{AccessLog, LogFormat, LogTarget};
-use crate::plugin::bundled;
+use crate::plugins::bundled;
 use crate::snapshot::build::SnapshotBuilder;
 use crate::store::ledger::Ledger;
 use crate::store::{Store, StoreContents, StoreError, StoreUpdates, Transaction};

@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 
 use crate::admin::tests::AdminTestNode;
 use crate::entity::Kind;
-use crate::plugin::response_cache::key::CacheKey;
-use crate::plugin::response_cache::{CacheContent, StoredResponse};
+use crate::plugin::tools::response_cache::key::CacheKey;
+use crate::plugin::tools::response_cache::{CacheContent, StoredResponse};
 
 /// Stores a response and returns its key.
 fn store(node: &AdminTestNode) -> String {

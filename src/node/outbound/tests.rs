@@ -14,12 +14,12 @@ use tokio_rustls::TlsAcceptor;
 
 use super::*;
 use crate::node::outbound::connect::{OutboundConnector, OutboundStream};
-use crate::plugin::queue::driver::{DeliveryQueue, Sink};
-use crate::plugin::queue::options::QueueOptions;
-use crate::plugin::queue_totals::QueueTotals;
 use crate::plugin::testing::sink::LogServer;
 use crate::plugin::testing::tools::{FakeTools, ToolScript};
 use crate::plugin::tools::outbound::{HttpProxy, RemoteServer, Security, StartTls};
+use crate::plugin::tools::queue_totals::QueueTotals;
+use crate::plugins::delivery::queue::driver::{DeliveryQueue, Sink};
+use crate::plugins::delivery::queue::options::QueueOptions;
 
 const OK: &str = "HTTP/1.1 200 OK\r\nx-a: 1\r\nx-a: 2\r\ncontent-length: 4\r\n\r\nbody";
 

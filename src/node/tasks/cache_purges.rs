@@ -8,8 +8,8 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use crate::entity::{Entity, Kind};
-use crate::plugin::response_cache::ResponseCache;
-use crate::plugin::response_cache::key::CacheKey;
+use crate::plugin::tools::response_cache::ResponseCache;
+use crate::plugin::tools::response_cache::key::CacheKey;
 use crate::store::ledger::Ledger;
 
 /// Executes each new purge once, until `stop` is cancelled.

@@ -13,7 +13,7 @@ use crate::plugin::entry::{
     LogEntry, LogSource, LoggedCredential, LoggedHttp, LoggedRequest, LoggedResponse, LoggedSession, LoggedTraffic,
     LoggedTry, WORKSPACE,
 };
-use crate::plugin::parameter::arguments;
+use crate::plugin::values::parameter::arguments;
 
 /// Maximum number of header lines, and of query arguments, in the document; further ones are omitted. The default of
 /// Kong's settings `lua_max_req_headers`, `lua_max_resp_headers` and `lua_max_uri_args`.

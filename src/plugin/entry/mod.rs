@@ -21,7 +21,7 @@ use uuid::Uuid;
 
 use crate::entity::{Doc, Entity};
 use crate::plugin::entry::tls::LoggedTls;
-use crate::plugin::header_lines::HeaderLines;
+use crate::plugin::values::header_lines::HeaderLines;
 
 /// The id of the only workspace, `default`, which log documents contain as `workspace` and `ws_id`. Kong generates it
 /// with each new database; here it is constant, so that all nodes agree.

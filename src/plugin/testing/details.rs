@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use crate::entity::Entity;
-use crate::plugin::exchange_details::{ExchangeDetails, ResponseSource};
+use crate::plugin::exchange::details::{ExchangeDetails, ResponseSource};
 use crate::router::compiled::{CompiledRule, PathCaptures, compile};
 use crate::router::{RouteMatch, RouteRule};
 

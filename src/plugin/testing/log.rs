@@ -11,9 +11,9 @@ use crate::plugin::Plugin;
 use crate::plugin::entry::{
     HttpLatencies, LogEntry, LogSource, LoggedHttp, LoggedRequest, LoggedResponse, LoggedTraffic,
 };
-use crate::plugin::exchange_summary::ExchangeSummary;
-use crate::plugin::header_lines::HeaderLines;
+use crate::plugin::exchange::summary::ExchangeSummary;
 use crate::plugin::testing::ExchangeFixture;
+use crate::plugin::values::header_lines::HeaderLines;
 
 /// Creates the entry of a request without a route, changed by `change`.
 pub(crate) fn log_entry(change: impl FnOnce(&mut LoggedHttp)) -> LogEntry {

@@ -23,15 +23,15 @@ use crate::entity::{Doc, Entity, Kind};
 use crate::http1::header_name::StaticHeaderName;
 use crate::http1::request::RequestHead;
 use crate::http1::target::RequestTarget;
-use crate::plugin::bundled::{PLUGINS, declarations, definition};
 use crate::plugin::chain::Instance;
 use crate::plugin::directory::{Credential, CredentialIndex, Directory, Principal};
-use crate::plugin::extensions::Extensions;
-use crate::plugin::request_edits::RequestEdits;
+use crate::plugin::exchange::extensions::Extensions;
+use crate::plugin::exchange::request_edits::RequestEdits;
 use crate::plugin::testing::details::FixedDetails;
 use crate::plugin::tools::Tools;
 use crate::plugin::trace::recorder::TraceRecorder;
 use crate::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginResponse, Scope, Step};
+use crate::plugins::bundled::{PLUGINS, declarations, definition};
 
 /// Unix time of all fixtures: 2025-11-24T16:00:20Z.
 pub(crate) const NOW_S: u64 = 1_764_000_020;

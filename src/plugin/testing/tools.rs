@@ -13,7 +13,6 @@ use uuid::Uuid;
 
 use crate::entity::write::{Intent, prepare_standalone};
 use crate::entity::{Doc, Kind};
-use crate::plugin::bundled::{declarations, definition};
 use crate::plugin::tools::Tools;
 use crate::plugin::tools::entity_writer::{EntityWriteError, EntityWriter};
 use crate::plugin::tools::outbound::{
@@ -21,6 +20,7 @@ use crate::plugin::tools::outbound::{
 };
 use crate::plugin::tools::tasks::{BackgroundTask, Tasks, TasksEnded};
 use crate::plugin::{BuildContext, Plugin, PluginState, Scope};
+use crate::plugins::bundled::{declarations, definition};
 
 /// A recorded call.
 #[derive(Clone, Debug, PartialEq)]

@@ -6,9 +6,14 @@
 //! unless the trait says otherwise.
 
 pub mod entity_writer;
+pub mod exchange_metrics;
+pub(super) mod function_review;
 pub mod http_url;
 pub mod log_feed;
+pub mod lua_policy;
 pub mod outbound;
+pub mod queue_totals;
+pub mod response_cache;
 pub mod tasks;
 
 use std::sync::Arc;
@@ -19,13 +24,13 @@ use uuid::Uuid;
 
 use crate::entity::secrets::Secrets;
 use crate::entity::{Doc, Kind};
-use crate::plugin::exchange_metrics::ExchangeMetrics;
-use crate::plugin::lua_policy::LuaPolicy;
-use crate::plugin::queue_totals::QueueDirectory;
-use crate::plugin::response_cache::ResponseCache;
 use crate::plugin::tools::entity_writer::{EntityWriteError, EntityWriter};
+use crate::plugin::tools::exchange_metrics::ExchangeMetrics;
 use crate::plugin::tools::log_feed::LogFeed;
+use crate::plugin::tools::lua_policy::LuaPolicy;
 use crate::plugin::tools::outbound::{HttpCall, HttpReply, Outbound, OutboundError, TcpCall, TcpSend, UdpSend};
+use crate::plugin::tools::queue_totals::QueueDirectory;
+use crate::plugin::tools::response_cache::ResponseCache;
 use crate::plugin::tools::tasks::{BackgroundTask, Tasks, TasksEnded};
 use crate::plugin::trace::sampling::TraceSettings;
 

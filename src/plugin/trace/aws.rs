@@ -8,7 +8,7 @@ use http::{HeaderName, HeaderValue};
 use crate::http1::edits::HeaderEdits;
 use crate::plugin::trace::context::{ReceivedContext, SentContext};
 use crate::plugin::trace::request_headers::RequestHeaders;
-use crate::plugin::trace_ids::{SpanId, TraceId};
+use crate::plugin::values::trace_ids::{SpanId, TraceId};
 
 static HEADER: HeaderName = HeaderName::from_static("x-amzn-trace-id");
 

@@ -1,6 +1,6 @@
 //! The trace context: what the headers of a request say about its trace.
 
-use crate::plugin::trace_ids::{SpanId, TraceId};
+use crate::plugin::values::trace_ids::{SpanId, TraceId};
 
 /// The context in the headers of a client's request. A header format provides some of the fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -9,7 +9,7 @@ use crate::http1::edits::HeaderEdits;
 use crate::plugin::trace::context::{ReceivedContext, SentContext};
 use crate::plugin::trace::datadog::number;
 use crate::plugin::trace::request_headers::RequestHeaders;
-use crate::plugin::trace_ids::{SpanId, TraceId};
+use crate::plugin::values::trace_ids::{SpanId, TraceId};
 
 static HEADER: HeaderName = HeaderName::from_static("x-cloud-trace-context");
 

@@ -9,7 +9,7 @@ use http::{HeaderName, HeaderValue};
 use crate::http1::edits::HeaderEdits;
 use crate::plugin::trace::context::{ReceivedContext, SentContext};
 use crate::plugin::trace::request_headers::{RequestHeaders, set_baggage};
-use crate::plugin::trace_ids::{SpanId, TraceId};
+use crate::plugin::values::trace_ids::{SpanId, TraceId};
 
 static HEADER: HeaderName = HeaderName::from_static("uber-trace-id");
 const BAGGAGE: &str = "uberctx-";

@@ -8,7 +8,7 @@ use http::{HeaderName, HeaderValue};
 use crate::http1::edits::HeaderEdits;
 use crate::plugin::trace::context::{ReceivedContext, SentContext};
 use crate::plugin::trace::request_headers::{RequestHeaders, set_baggage};
-use crate::plugin::trace_ids::{SpanId, TraceId};
+use crate::plugin::values::trace_ids::{SpanId, TraceId};
 
 static TRACE: HeaderName = HeaderName::from_static("ot-tracer-traceid");
 static SPAN: HeaderName = HeaderName::from_static("ot-tracer-spanid");

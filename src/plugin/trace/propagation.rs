@@ -9,7 +9,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::entity::Doc;
-use crate::plugin::request_edits::RequestEdits;
+use crate::plugin::exchange::request_edits::RequestEdits;
 use crate::plugin::trace::context::{ReceivedContext, SentContext};
 use crate::plugin::trace::request_headers::RequestHeaders;
 use crate::plugin::trace::{aws, b3, datadog, gcp, jaeger, ot, w3c};
@@ -219,7 +219,7 @@ mod tests {
 
     use super::*;
     use crate::plugin::testing::tools::config_with_defaults;
-    use crate::plugin::trace_ids::{SpanId, TraceId};
+    use crate::plugin::values::trace_ids::{SpanId, TraceId};
 
     const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
 

@@ -6,7 +6,7 @@
 
 use std::time::Instant;
 
-use crate::plugin::trace_ids::TraceId;
+use crate::plugin::values::trace_ids::TraceId;
 
 /// Maximum number of steps; further ones are not recorded. No chain of the bundled plugins has so many.
 const STEPS_MAX: usize = 256;

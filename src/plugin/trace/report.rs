@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use crate::plugin::entry::TryFailureKind;
-use crate::plugin::exchange_summary::ExchangeSummary;
+use crate::plugin::exchange::summary::ExchangeSummary;
 use crate::plugin::trace::recorder::{ExchangePart, TracedStep};
 
 /// What is known about an exchange that has ended.

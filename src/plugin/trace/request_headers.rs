@@ -4,7 +4,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use percent_encoding::{percent_decode, utf8_percent_encode};
 
 use crate::http1::edits::HeaderEdits;
-use crate::plugin::parameter::ENCODED_ARGUMENT;
+use crate::plugin::values::parameter::ENCODED_ARGUMENT;
 
 /// The headers of a request, with the edits of earlier plugins.
 #[derive(Clone, Copy)]

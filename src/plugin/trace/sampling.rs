@@ -1,6 +1,6 @@
 //! Which traces are reported, and which of their spans.
 
-use crate::plugin::trace_ids::TraceId;
+use crate::plugin::values::trace_ids::TraceId;
 
 /// The settings `tracing_instrumentations` and `tracing_sampling_rate`.
 #[derive(Clone, Copy, Debug, PartialEq)]

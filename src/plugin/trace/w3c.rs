@@ -6,10 +6,10 @@
 use http::HeaderName;
 
 use crate::http1::edits::HeaderEdits;
-use crate::plugin::short_value;
 use crate::plugin::trace::context::{ReceivedContext, SentContext};
 use crate::plugin::trace::request_headers::RequestHeaders;
-use crate::plugin::trace_ids::{SpanId, TraceId};
+use crate::plugin::values::short_value;
+use crate::plugin::values::trace_ids::{SpanId, TraceId};
 
 static TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 pub(super) static TRACESTATE: HeaderName = HeaderName::from_static("tracestate");

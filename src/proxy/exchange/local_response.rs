@@ -8,8 +8,8 @@ use bytes::Bytes;
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, LOCATION, UPGRADE};
 use http::{StatusCode, header};
 
-use crate::plugin::exchange_details::ResponseSource;
-use crate::plugin::request_edits::BODY_LIMIT_EXCEEDED;
+use crate::plugin::exchange::details::ResponseSource;
+use crate::plugin::exchange::request_edits::BODY_LIMIT_EXCEEDED;
 use crate::plugin::{PluginResponse, ResponseStream};
 use crate::proxy::exchange::error_body::{ErrorFormat, ErrorSource, default_message};
 use crate::proxy::exchange::request::admission::InvalidRequest;

@@ -14,8 +14,8 @@ use crate::listen::access_log::AccessLog;
 use crate::plugin::BodyFilter;
 use crate::plugin::chain::BodyFilters;
 use crate::plugin::entry::LogSource;
-use crate::plugin::header_lines::HeaderLines;
 use crate::plugin::trace::report::TryRecord;
+use crate::plugin::values::header_lines::HeaderLines;
 
 /// Captured data of one exchange.
 #[derive(Default)]

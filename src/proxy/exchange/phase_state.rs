@@ -10,8 +10,8 @@ use crate::entity::Doc;
 use crate::http1::header_name::StaticHeaderName;
 use crate::plugin::chain::ChainRun;
 use crate::plugin::directory::CredentialRef;
-use crate::plugin::extensions::Extensions;
-use crate::plugin::request_edits::RequestEdits;
+use crate::plugin::exchange::extensions::Extensions;
+use crate::plugin::exchange::request_edits::RequestEdits;
 use crate::plugin::trace::recorder::TraceRecorder;
 
 /// A shared `PhaseState`. The cell allows the exchange's record to return the memory to the worker's pool when the

@@ -14,7 +14,7 @@ use crate::entity::syntax::path;
 use crate::http1::fields::RequestFields;
 use crate::http1::request::RequestHead;
 use crate::plugin::directory::Principal;
-use crate::plugin::request_edits::RequestEdits;
+use crate::plugin::exchange::request_edits::RequestEdits;
 use crate::proxy::exchange::connection::ClientConnection;
 use crate::proxy::exchange::facts::ExchangeFacts;
 use crate::proxy::exchange::log_capture::{CaptureNeeds, ResponseCapture};

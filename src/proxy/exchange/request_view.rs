@@ -7,7 +7,7 @@ use http::header::{HOST, HeaderValue};
 
 use crate::entity::Entity;
 use crate::http1::request::RequestHead;
-use crate::plugin::exchange_details::{ExchangeDetails, ResponseSource};
+use crate::plugin::exchange::details::{ExchangeDetails, ResponseSource};
 use crate::proxy::exchange::facts::ExchangeFacts;
 use crate::router::RouteMatch;
 use crate::router::compiled::PathCaptures;

@@ -12,7 +12,7 @@ use crate::http1::parse_decimal;
 use crate::http1::response::ResponseHead;
 use crate::plugin::chain::BodyFilters;
 use crate::plugin::entry::LogSource;
-use crate::plugin::exchange_details::ResponseSource;
+use crate::plugin::exchange::details::ResponseSource;
 use crate::proxy::exchange::client::{ClientExchange, ResponseParams};
 use crate::proxy::exchange::compressor::Compressor;
 use crate::proxy::exchange::facts::ExchangeFacts;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use foldhash::fast::RandomState;
 use hashbrown::HashTable;
 
-use crate::plugin::request_edits::{DestinationEdits, TargetEdit};
+use crate::plugin::exchange::request_edits::{DestinationEdits, TargetEdit};
 use crate::snapshot::plan::{Destination, ServiceBackend};
 use crate::snapshot::target_groups::TargetGroups;
 

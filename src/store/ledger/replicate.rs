@@ -16,7 +16,7 @@ use crate::cluster::core::registers::{Presence, Registers};
 use crate::entity::catalog::Catalog;
 use crate::entity::kind::plugin_declaration::Plugins;
 use crate::pace;
-use crate::plugin::bundled;
+use crate::plugins::bundled;
 use crate::store::ledger::merge::{MergeState, MergeStep};
 use crate::store::ledger::peers::Peers;
 use crate::store::ledger::spans::DecodedSpan;

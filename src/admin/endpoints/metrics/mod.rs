@@ -28,9 +28,9 @@ use crate::admin::endpoints::metrics::page::{MetricsFormat, MetricsPage, escaped
 use crate::admin::handles::AdminHandles;
 use crate::admin::message::reply::{self, Reply};
 use crate::admin::message::reply_stream::ReplyStream;
-use crate::plugin::exchange_metrics::ExchangeMetrics;
-use crate::plugin::exchange_metrics::families::{MetricFamily, MetricSample};
-use crate::plugin::queue_totals::QueueTotals;
+use crate::plugin::tools::exchange_metrics::ExchangeMetrics;
+use crate::plugin::tools::exchange_metrics::families::{MetricFamily, MetricSample};
+use crate::plugin::tools::queue_totals::QueueTotals;
 
 /// Length in bytes from which on a part is sent.
 const PART_LEN: usize = 64 * 1024;

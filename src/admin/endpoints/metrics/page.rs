@@ -5,7 +5,7 @@ use std::fmt::{Display, Write};
 use http::HeaderMap;
 use http::header::ACCEPT;
 
-use crate::plugin::exchange_metrics::families::MetricSample;
+use crate::plugin::tools::exchange_metrics::families::MetricSample;
 
 /// A format of metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -11,8 +11,8 @@ use crate::plugin::entry::{
     HttpLatencies, LogEntry, LogSource, LoggedCredential, LoggedHttp, LoggedRequest, LoggedResponse, LoggedTraffic,
     LoggedTry, TryFailure,
 };
-use crate::plugin::exchange_summary::ExchangeSummary;
-use crate::plugin::request_edits::RequestEdits;
+use crate::plugin::exchange::request_edits::RequestEdits;
+use crate::plugin::exchange::summary::ExchangeSummary;
 use crate::plugin::trace::report::{ExchangeClock, TryRecord, nanoseconds};
 use crate::proxy::exchange::log_capture::{LogCapture, field_bytes};
 use crate::proxy::exchange::record::ExchangeRecord;

@@ -2,7 +2,7 @@
 //! Rejected: a random UUID per request. Drawing random numbers and formatting costs more.
 
 use crate::http1::added::AddedValue;
-use crate::plugin::unique_numbers::{UniqueNumbers, hex};
+use crate::plugin::values::unique_numbers::{UniqueNumbers, hex};
 
 /// The id of one request, in lower-case hexadecimal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

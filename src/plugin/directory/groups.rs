@@ -1,0 +1,57 @@
+//! The groups of consumers, by which the plugin `acl` decides.
+
+use std::sync::Arc;
+
+use http::HeaderValue;
+use uuid::Uuid;
+
+use crate::plugin::directory::sharded_map::ShardedMap;
+
+/// The groups of each consumer in one configuration.
+#[derive(Clone, Default)]
+pub struct GroupDirectory {
+    /// Groups from `acls` entities, by consumer id. Consumers without such entities are missing.
+    pub acl_groups: ShardedMap<Uuid, Arc<GroupList>>,
+    /// Groups from `acls` entities together with the names of consumer groups, by consumer id. Has only the members of
+    /// consumer groups.
+    pub all_groups: ShardedMap<Uuid, Arc<GroupList>>,
+}
+
+impl GroupDirectory {
+    /// Returns the groups of a consumer, or `None` if it has none. With `include_consumer_groups`, the names of its
+    /// consumer groups are included.
+    pub fn find(&self, consumer: Uuid, include_consumer_groups: bool) -> Option<&GroupList> {
+        let all = include_consumer_groups.then(|| self.all_groups.get(&consumer)).flatten();
+        all.or_else(|| self.acl_groups.get(&consumer)).map(|groups| &**groups)
+    }
+}
+
+/// A list of group names, with the header value that contains it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GroupList {
+    names: Box<[Box<str>]>,
+    /// The names, separated by `, `. Empty if a name is not valid in a header.
+    header: HeaderValue,
+}
+
+impl GroupList {
+    /// Creates a list in alphabetical order without duplicates.
+    pub fn new(mut names: Vec<Box<str>>) -> Self {
+        names.sort_unstable();
+        names.dedup();
+        let header = HeaderValue::try_from(names.join(", ")).unwrap_or(HeaderValue::from_static(""));
+        Self { names: names.into(), header }
+    }
+
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.names.iter().map(AsRef::as_ref)
+    }
+
+    pub fn header(&self) -> &HeaderValue {
+        &self.header
+    }
+}
+
+/// Groups that were assigned to a request, instead of the groups of its consumer. `acl` reads them from
+/// `Exchange::extensions`. Lua functions set them, as in Kong by `kong.ctx.shared.authenticated_groups`.
+pub struct AuthenticatedGroups(pub GroupList);

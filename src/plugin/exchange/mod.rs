@@ -1,0 +1,6 @@
+//! What a plugin reads of an exchange, and the changes that it leaves.
+
+pub mod details;
+pub mod extensions;
+pub mod request_edits;
+pub mod summary;

@@ -1,0 +1,115 @@
+//! The Prometheus metrics of exchanges that Kong has. The plugin `prometheus` counts them, and `GET /metrics` shows
+//! them.
+//!
+//! Each worker thread counts in a shard of its own, and `GET /metrics` adds the shards up. So the lock of a shard is
+//! normally contended only while the metrics are read. As in Kong, the counts of deleted routes and consumers are kept.
+//! Upper bounds limit the number of series; further routes and consumers share one series.
+
+pub mod families;
+mod histogram;
+mod labels;
+pub mod selection;
+mod shard;
+
+use std::cell::Cell;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use crate::plugin::exchange::summary::ExchangeSummary;
+use crate::plugin::tools::exchange_metrics::families::{MetricFamily, families};
+use crate::plugin::tools::exchange_metrics::labels::Labels;
+use crate::plugin::tools::exchange_metrics::selection::MetricSelection;
+use crate::plugin::tools::exchange_metrics::shard::{Shard, Totals};
+
+/// Number of shards. If there are more threads, some share a shard.
+const SHARDS: usize = 64;
+
+/// The metrics of all exchanges of this node.
+pub struct ExchangeMetrics {
+    shards: Box<[Mutex<Shard>]>,
+    labels: Mutex<Labels>,
+    /// Cloned by each instance of the plugin, so that its reference count shows whether instances exist.
+    instance: Arc<()>,
+    /// Cloned by each instance whose config has `upstream_health`.
+    health_instance: Arc<()>,
+}
+
+/// Proof that an instance of the plugin exists; `GET /metrics` shows the counters only while there is one.
+#[derive(Debug)]
+pub struct ActiveInstance {
+    _instance: Arc<()>,
+    _health_instance: Option<Arc<()>>,
+}
+
+impl Default for ExchangeMetrics {
+    fn default() -> Self {
+        Self {
+            shards: (0..SHARDS).map(|_| Mutex::default()).collect(),
+            labels: Mutex::default(),
+            instance: Arc::default(),
+            health_instance: Arc::default(),
+        }
+    }
+}
+
+impl ExchangeMetrics {
+    /// Registers an instance of the plugin until the returned value is dropped.
+    pub fn activate(&self, selection: MetricSelection) -> ActiveInstance {
+        ActiveInstance {
+            _instance: self.instance.clone(),
+            _health_instance: selection.upstream_health.then(|| self.health_instance.clone()),
+        }
+    }
+
+    /// Whether an instance of the plugin exists.
+    pub fn is_active(&self) -> bool {
+        Arc::strong_count(&self.instance) > 1
+    }
+
+    /// Whether an instance of the plugin exists whose config has `upstream_health`.
+    pub fn shows_upstream_health(&self) -> bool {
+        Arc::strong_count(&self.health_instance) > 1
+    }
+
+    /// Counts an exchange in the metrics that `selection` enables. As in Kong, exchanges without a route are not
+    /// counted.
+    pub fn count(&self, exchange: &ExchangeSummary<'_>, selection: MetricSelection) {
+        if let Some(route) = exchange.route {
+            lock(&self.shards[shard_of_thread()]).count(route, exchange, selection, &self.labels);
+        }
+    }
+
+    /// Returns the counters and histograms of all threads, without metrics that have no series.
+    pub fn families(&self) -> Vec<MetricFamily> {
+        let mut totals = Totals::default();
+        self.shards.iter().for_each(|shard| totals.add(&lock(shard)));
+        families(totals, &lock(&self.labels))
+    }
+
+    /// Returns for `route` and `consumer` whether there are too many, so that further ones are counted as `other`.
+    pub fn full_labels(&self) -> [(&'static str, bool); 2] {
+        let labels = lock(&self.labels);
+        [("route", labels.routes.is_full()), ("consumer", labels.consumers.is_full())]
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Returns the index of this thread's shard. Threads are assigned to shards in turn.
+fn shard_of_thread() -> usize {
+    static NEXT: AtomicUsize = AtomicUsize::new(0);
+    thread_local! {
+        static SHARD: Cell<Option<usize>> = const { Cell::new(None) };
+    }
+    SHARD.get().unwrap_or_else(|| {
+        let shard = NEXT.fetch_add(1, Ordering::Relaxed) % SHARDS;
+        SHARD.set(Some(shard));
+        shard
+    })
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests;

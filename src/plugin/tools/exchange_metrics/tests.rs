@@ -1,0 +1,148 @@
+//! The series that result from counted exchanges.
+
+use serde_json::json;
+
+use super::*;
+use crate::entity::{Entity, Kind};
+use crate::plugin::entry::{LogEntry, LoggedTraffic};
+use crate::plugin::testing::log::{log_entry, logged_entity, proxied_entry, summary};
+use crate::plugin::tools::exchange_metrics::families::MetricSample;
+use crate::plugin::tools::exchange_metrics::labels::CONSUMERS_MAX;
+use crate::plugin::tools::exchange_metrics::shard::{KONG_BUCKETS, TOTAL_BUCKETS};
+
+const ALL: MetricSelection = MetricSelection {
+    per_consumer: true,
+    status_codes: true,
+    latencies: true,
+    bandwidth: true,
+    upstream_health: false,
+};
+
+/// Returns the samples of a metric as lines of the text format.
+fn samples(metrics: &ExchangeMetrics, name: &str) -> Vec<String> {
+    let family = metrics.families().into_iter().find(|family| family.name == name);
+    let line = |sample: MetricSample| format!("{name}{}{{{}}} {}", sample.suffix, sample.labels, sample.value);
+    family.map(|family| family.samples.map(line).collect()).unwrap_or_default()
+}
+
+fn with_status(status: u16) -> LogEntry {
+    let mut entry = proxied_entry();
+    if let LoggedTraffic::Http(http) = &mut entry.traffic {
+        http.response.status = status;
+    }
+    entry
+}
+
+fn consumer(id: u32, username: Option<&str>) -> Option<Arc<Entity>> {
+    let id = format!("0123abcd-0000-4000-8000-{id:012}");
+    Some(logged_entity(Kind::CONSUMERS, json!({"id": id, "username": username, "custom_id": "c"})))
+}
+
+#[test]
+fn requests_are_counted_by_route_status_source_and_consumer() {
+    let metrics = ExchangeMetrics::default();
+    let only = MetricSelection { status_codes: true, ..MetricSelection::default() };
+    metrics.count(&summary(&proxied_entry()), only);
+    metrics.count(&summary(&LogEntry { consumer: consumer(1, Some("bob")), ..proxied_entry() }), only);
+    metrics.count(&summary(&LogEntry { consumer: consumer(1, Some("bob")), ..proxied_entry() }), ALL);
+    metrics.count(&summary(&with_status(404)), only);
+    metrics.count(&summary(&LogEntry { service: None, ..proxied_entry() }), only);
+    metrics.count(&summary(&log_entry(|_| ())), ALL);
+    let series = |service: &str, status: u16, consumer: &str, count: u64| {
+        format!(
+            "kong_http_requests_total{{service=\"{service}\",route=\"r\",code=\"{status}\",source=\"service\",\
+             workspace=\"default\",consumer=\"{consumer}\"}} {count}"
+        )
+    };
+    let expected = [
+        series("s.test", 200, "", 2),
+        series("s.test", 404, "", 1),
+        series("s.test", 200, "bob", 1),
+        series("", 200, "", 1),
+    ];
+    assert_eq!(samples(&metrics, "kong_http_requests_total"), expected);
+}
+
+#[test]
+fn latencies_are_counted_in_histograms() {
+    let metrics = ExchangeMetrics::default();
+    metrics.count(&summary(&proxied_entry()), ALL);
+    let lines = samples(&metrics, "kong_upstream_latency_ms");
+    let labels = "service=\"s.test\",route=\"r\",workspace=\"default\"";
+    assert_eq!(lines[0], format!("kong_upstream_latency_ms_bucket{{{labels},le=\"25\"}} 1"));
+    assert_eq!(lines[TOTAL_BUCKETS.len()], format!("kong_upstream_latency_ms_bucket{{{labels},le=\"+Inf\"}} 1"));
+    let last = ["count", "sum"].map(|suffix| format!("kong_upstream_latency_ms_{suffix}{{{labels}}}"));
+    assert_eq!(lines[lines.len() - 2..], [format!("{} 1", last[0]), format!("{} 20", last[1])]);
+    assert_eq!(samples(&metrics, "kong_kong_latency_ms").len(), KONG_BUCKETS.len() + 3);
+}
+
+#[test]
+fn bytes_are_counted_by_direction() {
+    let metrics = ExchangeMetrics::default();
+    metrics.count(&summary(&proxied_entry()), ALL);
+    metrics.count(&summary(&proxied_entry()), ALL);
+    let series = |direction: &str, bytes: u64| {
+        format!(
+            "kong_bandwidth_bytes{{service=\"s.test\",route=\"r\",direction=\"{direction}\",workspace=\"default\",\
+             consumer=\"\"}} {bytes}"
+        )
+    };
+    assert_eq!(samples(&metrics, "kong_bandwidth_bytes"), [series("egress", 600), series("ingress", 440)]);
+}
+
+#[test]
+fn a_renamed_route_has_a_new_series() {
+    let metrics = ExchangeMetrics::default();
+    let entry = proxied_entry();
+    metrics.count(&summary(&entry), ALL);
+    let renamed = json!({"id": entry.route.as_ref().unwrap().id(), "name": "new \"r\"\n"});
+    metrics.count(&summary(&LogEntry { route: Some(logged_entity(Kind::ROUTES, renamed)), ..entry }), ALL);
+    let lines = samples(&metrics, "kong_http_requests_total");
+    assert!(lines[0].contains("route=\"r\"") && lines[1].contains(r#"route="new \"r\"\n""#), "{lines:?}");
+}
+
+#[test]
+fn consumers_beyond_the_bound_share_one_series() {
+    let metrics = ExchangeMetrics::default();
+    let only = MetricSelection { per_consumer: true, status_codes: true, ..MetricSelection::default() };
+    for id in 0..CONSUMERS_MAX as u32 + 5 {
+        metrics.count(&summary(&LogEntry { consumer: consumer(id, Some(&id.to_string())), ..proxied_entry() }), only);
+    }
+    let lines = samples(&metrics, "kong_http_requests_total");
+    assert_eq!(lines.len(), CONSUMERS_MAX + 1);
+    assert!(lines.iter().any(|line| line.ends_with("consumer=\"other\"} 5")));
+}
+
+#[test]
+fn counts_of_all_threads_are_summed() {
+    let metrics = ExchangeMetrics::default();
+    std::thread::scope(|scope| {
+        for _ in 0..4 {
+            scope.spawn(|| (0..100).for_each(|_| metrics.count(&summary(&proxied_entry()), ALL)));
+        }
+    });
+    assert!(samples(&metrics, "kong_http_requests_total")[0].ends_with(" 400"));
+}
+
+#[test]
+fn the_plugin_is_active_while_an_instance_exists() {
+    let metrics = ExchangeMetrics::default();
+    let states = || (metrics.is_active(), metrics.shows_upstream_health());
+    assert_eq!(states(), (false, false));
+    let one = metrics.activate(ALL);
+    let other = metrics.activate(MetricSelection { upstream_health: true, ..ALL });
+    assert_eq!(states(), (true, true));
+    drop(other);
+    assert_eq!(states(), (true, false));
+    drop(one);
+    assert_eq!(states(), (false, false));
+}
+
+#[test]
+fn a_name_cannot_add_labels_or_samples() {
+    let metrics = ExchangeMetrics::default();
+    let consumer = consumer(1, Some("a\\\",b=\"c\"} 1\nforged 9"));
+    metrics.count(&summary(&LogEntry { consumer, ..proxied_entry() }), ALL);
+    let [line] = &samples(&metrics, "kong_http_requests_total")[..] else { panic!("not one sample") };
+    assert!(line.ends_with(r#",consumer="a\\\",b=\"c\"} 1\nforged 9"} 1"#), "{line}");
+}

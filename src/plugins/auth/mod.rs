@@ -1,0 +1,11 @@
+//! Plugins that identify the consumer of a request.
+
+pub mod authentication;
+pub mod basic_auth;
+pub mod hmac_auth;
+pub mod jwt;
+pub mod key_auth;
+pub mod ldap_auth;
+pub mod login;
+pub mod oauth2;
+pub mod session;

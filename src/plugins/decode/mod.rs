@@ -1,0 +1,7 @@
+//! Decoders of bodies and config values that several plugins share.
+
+pub mod body;
+pub(crate) mod content_coding;
+pub mod header_config;
+pub(crate) mod json_object;
+pub mod lenient_base64;

@@ -1,0 +1,9 @@
+//! Plugins that write a log entry for each exchange.
+
+pub mod file_log;
+pub mod http_log;
+pub mod loggly;
+pub mod severity;
+pub mod syslog;
+pub mod tcp_log;
+pub mod udp_log;

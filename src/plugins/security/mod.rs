@@ -1,0 +1,8 @@
+//! Plugins that decide who may send a request.
+
+pub mod acl;
+pub mod acme;
+pub mod bot_detection;
+pub mod cors;
+pub mod ip_restriction;
+pub mod standard_webhooks;

@@ -1,0 +1,8 @@
+//! Plugins that limit requests, or answer them in place of the service.
+
+pub mod proxy_cache;
+pub mod rate_limiting;
+pub mod redirect;
+pub mod request_size_limiting;
+pub mod request_termination;
+pub mod response_ratelimiting;

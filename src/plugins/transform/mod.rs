@@ -1,0 +1,7 @@
+//! Plugins that change requests and responses.
+
+pub mod correlation_id;
+pub mod grpc_gateway;
+pub mod grpc_web;
+pub mod request_transformer;
+pub mod response_transformer;
