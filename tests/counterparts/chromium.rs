@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 
 use tempfile::TempDir;
 
-use crate::skip;
+use crate::harness::skip;
 
 /// The installed browser.
 pub struct Chromium(PathBuf);

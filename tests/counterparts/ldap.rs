@@ -11,11 +11,11 @@ use base64::prelude::BASE64_STANDARD;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::backend::Backend;
-use crate::process::{Node, START_LIMIT, free_address};
+use crate::harness::backend::Backend;
+use crate::harness::process::{Node, START_LIMIT, free_address};
+use crate::harness::skip;
+use crate::harness::time_limits::in_time;
 use crate::scenario::client::Client;
-use crate::skip;
-use crate::time_limits::in_time;
 
 /// A name with all characters that are special in a distinguished name.
 const SPECIAL_USER: &str = "#a,b+c\"d\\e<f>g;h=\u{e4}";

@@ -6,10 +6,10 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::{Value, json};
 
-use crate::backend::Backend;
 use crate::counterparts::python;
-use crate::log_receivers::recorder::{RecordedRequest, Recorder};
-use crate::process::{Node, START_LIMIT};
+use crate::harness::backend::Backend;
+use crate::harness::process::{Node, START_LIMIT};
+use crate::plugins::log_receivers::recorder::{RecordedRequest, Recorder};
 use crate::scenario::client::Client;
 
 const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";

@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
-use crate::skip;
+use crate::harness::skip;
 
 /// Returns a command that runs a script with the packages of `requirements.txt`, or skips the running test.
 pub fn script(name: &str) -> Option<Command> {

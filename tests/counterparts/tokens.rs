@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::backend::Backend;
 use crate::counterparts::python;
-use crate::process::Node;
+use crate::harness::backend::Backend;
+use crate::harness::process::Node;
 use crate::scenario::client::Client;
 
 const SECRET_ALGORITHMS: [&str; 3] = ["HS256", "HS384", "HS512"];

@@ -6,10 +6,10 @@ use std::path::PathBuf;
 
 use serde_json::json;
 
-use crate::backend::{Backend, read_head};
 use crate::counterparts::python;
-use crate::curl;
-use crate::process::{Node, START_LIMIT};
+use crate::harness::backend::{Backend, read_head};
+use crate::harness::curl;
+use crate::harness::process::{Node, START_LIMIT};
 
 /// Length in bytes of a large upload; more than the socket buffers of both sides hold.
 const LARGE_BYTES: usize = 30_000_000;

@@ -2,9 +2,9 @@
 
 use serde_json::json;
 
-use crate::backend::Backend;
 use crate::counterparts::python;
-use crate::process::Node;
+use crate::harness::backend::Backend;
+use crate::harness::process::Node;
 
 #[test]
 fn messages_pass_if_the_reference_library_accepts_them() {

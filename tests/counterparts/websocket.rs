@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 
 use crate::counterparts::chromium::Chromium;
 use crate::counterparts::python;
-use crate::process::Node;
-use crate::time_limits::scaled;
+use crate::harness::process::Node;
+use crate::harness::time_limits::scaled;
 
 const SCRIPT: &str = "websocket_peers.py";
 /// Maximum time until the servers listen, and until a page has finished all its cases.

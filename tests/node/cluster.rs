@@ -10,13 +10,13 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::fleet::{Fleet, PortForwarder, idle_time_limit, node_name, time_limit};
-use crate::postgres::{Database, Server};
-use crate::process::{Node, OnDrop, settings_of};
-use crate::relay::Link;
+use crate::harness::fleet::{Fleet, PortForwarder, idle_time_limit, node_name, time_limit};
+use crate::harness::postgres::{Database, Server};
+use crate::harness::process::{Node, OnDrop, settings_of};
+use crate::harness::relay::Link;
+use crate::harness::signal::Signal;
+use crate::harness::time_limits::slowdown_of_process;
 use crate::scenario::client::Client;
-use crate::signal::Signal;
-use crate::time_limits::slowdown_of_process;
 
 /// Maximum time for each wait.
 const WAIT_MAX: Duration = Duration::from_secs(60);

@@ -11,12 +11,12 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::postgres::Server;
-use crate::process::{Node, START_LIMIT, free_address, settings_of};
+use crate::harness::postgres::Server;
+use crate::harness::process::{Node, START_LIMIT, free_address, settings_of};
+use crate::harness::time_limits::in_time;
 use crate::scenario::client::Client;
 use crate::scenario::player::{Player, listeners_of};
 use crate::scenario::upstream::Upstream;
-use crate::time_limits::in_time;
 
 /// Number of scenario files that are played in parallel, each against its own node. Most of their time is spent waiting
 /// for windows of rate limits.

@@ -16,7 +16,7 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 PKI = HERE.parent / "scenarios" / "pki"
-# A local snapshot belongs to the address of its database. tests/node/releases/mod.rs has the same address.
+# A local snapshot belongs to the address of its database. tests/node/storage/releases/mod.rs has the same address.
 PG_HOST, PG_PORT = "127.0.9.9", "15432"
 TTL_MAX_S = 100_000_000
 SHORT_TTL_S = 8

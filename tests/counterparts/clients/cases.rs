@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::counterparts::clients::program::{Changes, Deck, DeckOfNode, module};
 use crate::counterparts::clients::{UNCHANGED, store_all};
-use crate::process::Node;
+use crate::harness::process::Node;
 use crate::scenario::matching::matches;
 
 const COMMANDS: [&str; 4] = ["sync", "diff", "apply", "validate"];

@@ -12,10 +12,10 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use serde_json::{Value, json};
 
-use crate::fleet::Fleet;
-use crate::postgres::Server;
-use crate::process::{Node, free_address, settings_of};
-use crate::time_limits::in_time;
+use crate::harness::fleet::Fleet;
+use crate::harness::postgres::Server;
+use crate::harness::process::{Node, free_address, settings_of};
+use crate::harness::time_limits::in_time;
 
 use program::{Changes, Deck};
 

@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
-use crate::process::Node;
+use crate::harness::process::Node;
 
 /// Values, as JSON, of fields that do not accept an arbitrary value.
 const VALUES: &[(&str, &str)] = &[

@@ -7,8 +7,8 @@ use std::sync::OnceLock;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
 use tempfile::TempDir;
 
-use crate::process::Node;
-use crate::skip;
+use crate::harness::process::Node;
+use crate::harness::skip;
 
 /// The program that manages a gateway as decK does, and a folder for its state files.
 pub struct Deck {

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use crate::counterparts::clients::program::built;
 use crate::counterparts::clients::store_all;
-use crate::process::Node;
+use crate::harness::process::Node;
 
 /// Tests that fail with every gateway, Kong included, and the reason.
 const EXPECTED_FAILURES: &[(&str, &str)] =

@@ -6,12 +6,12 @@ use bytes::Bytes;
 use tidegate_proto::close::CloseReason;
 use tidegate_proto::frame::{Counts, CountsPull, Frame, Hello, RightsGrant, RightsRequest, Slot, SlotGroup, VERSION};
 
+use crate::harness::process::free_addresses;
+use crate::harness::relay::{Link, Relay};
+use crate::harness::time_limits::in_time;
 use crate::mesh::hostile::{expect_close, hello};
 use crate::mesh::raw_peer::RawPeer;
 use crate::mesh::{Node, NodeOptions, SECRET, connect, gossip, heartbeat, kind_counts, secret, spans, start_connected};
-use crate::process::free_addresses;
-use crate::relay::{Link, Relay};
-use crate::time_limits::in_time;
 
 /// Returns `slots` slots of one minute, all with the same count.
 fn counts(slots: u64, count: u64) -> Counts {

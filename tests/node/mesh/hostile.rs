@@ -9,13 +9,13 @@ use tidegate::cluster::transport::auth::identity::Credentials;
 use tidegate_proto::close::CloseReason;
 use tidegate_proto::frame::{FRAME_LEN_MAX, Frame, Hello, Pull};
 
+use crate::harness::process::free_addresses;
+use crate::harness::relay::Relay;
+use crate::harness::time_limits::in_time;
 use crate::mesh::raw_peer::{self, RawPeer};
 use crate::mesh::{
     Node, NodeOptions, SECRET, connect, fetch, gossip, heartbeat, secret, spans, start_connected, until,
 };
-use crate::process::free_addresses;
-use crate::relay::Relay;
-use crate::time_limits::in_time;
 
 /// Returns the Hello frame of a valid peer `id` of an earlier version, whose certificate is derived from the secret.
 pub fn hello(id: &str) -> Hello {

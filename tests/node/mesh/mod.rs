@@ -29,9 +29,9 @@ use tidegate_proto::frame::{
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use crate::process::free_addresses;
-use crate::relay::{Link, Relay};
-use crate::time_limits::in_time;
+use crate::harness::process::free_addresses;
+use crate::harness::relay::{Link, Relay};
+use crate::harness::time_limits::in_time;
 
 /// Maximum time for each wait.
 const WAIT_MAX: Duration = Duration::from_secs(60);

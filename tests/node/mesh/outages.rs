@@ -9,12 +9,12 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, 
 use tidegate::cluster::transport::Identity;
 use tidegate::cluster::transport::MeshEvent;
 
+use crate::harness::process::free_addresses;
+use crate::harness::relay::{Link, Relay};
+use crate::harness::time_limits::in_time;
 use crate::mesh::{
     Node, NodeOptions, connect, heartbeat, heartbeat_with_echo_age, secret, spans, start_connected, until,
 };
-use crate::process::free_addresses;
-use crate::relay::{Link, Relay};
-use crate::time_limits::in_time;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_secret_can_be_rotated_one_node_at_a_time() {

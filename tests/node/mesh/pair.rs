@@ -9,10 +9,10 @@ use tidegate_proto::VersionVector;
 use tidegate_proto::codec::Decoded;
 use tidegate_proto::frame::{EntityChange, Extensions, Frame, Hello, Span, Spans};
 
+use crate::harness::process::{Node, free_addresses};
 use crate::mesh::hostile::hello;
 use crate::mesh::raw_peer::RawPeer;
 use crate::mesh::{SECRET, secret, secret_text, until};
-use crate::process::{Node, free_addresses};
 
 const WAIT_MAX: Duration = Duration::from_secs(60);
 /// Node id of the third member.

@@ -5,11 +5,11 @@ use serde_json::{Value, json};
 use tidegate::cluster::core::hybrid_clock::TIMESTAMP_MAX;
 use tidegate_proto::frame::{Frame, Hello};
 
+use crate::harness::postgres::Server;
+use crate::harness::process::settings_of;
 use crate::mesh::hostile::hello;
 use crate::mesh::pair::{Pair, ROUTE, change, route, send};
 use crate::mesh::{SECRET, secret, until};
-use crate::postgres::Server;
-use crate::process::settings_of;
 
 /// The version of the nodes. They validate documents of members with the same version.
 const VERSION: &str = env!("CARGO_PKG_VERSION");

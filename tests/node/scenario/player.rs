@@ -13,6 +13,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use serde_json::{Map, Value};
 use uuid::Uuid;
 
+use crate::harness::time_limits::in_time;
 use crate::scenario::client::{Client, RequestError, Response};
 use crate::scenario::expectations::{
     check_any_request, check_last_request, check_log_file, check_request_counts, check_response,
@@ -22,7 +23,6 @@ use crate::scenario::request::headers_and_body;
 use crate::scenario::saved::save;
 use crate::scenario::text::{http_date, sign, substitute, text_of};
 use crate::scenario::upstream::Upstream;
-use crate::time_limits::in_time;
 
 /// Time limit for each request.
 const REQUEST_LIMIT: Duration = Duration::from_secs(10);

@@ -11,7 +11,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use rustls::ServerConfig;
 use serde_json::{Value, json};
 
-use crate::backend::Backend;
+use crate::harness::backend::Backend;
 use crate::scenario::stream::Stream;
 use crate::scenario::upstream::log::Log;
 use crate::scenario::upstream::{otlp, tls};

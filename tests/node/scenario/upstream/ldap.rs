@@ -7,7 +7,7 @@ use std::sync::Arc;
 use rustls::ServerConfig;
 use serde_json::json;
 
-use crate::backend::Backend;
+use crate::harness::backend::Backend;
 use crate::scenario::stream::Stream;
 use crate::scenario::upstream::log::Log;
 

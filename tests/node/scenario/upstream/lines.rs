@@ -7,7 +7,7 @@ use std::thread;
 
 use rustls::ServerConfig;
 
-use crate::backend::Backend;
+use crate::harness::backend::Backend;
 use crate::scenario::stream::Stream;
 use crate::scenario::upstream::log::Log;
 use crate::scenario::upstream::tls;

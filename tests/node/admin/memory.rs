@@ -1,0 +1,185 @@
+//! Hostile request bodies to the Admin API take little memory. Without limits in the parsers, they would take hundreds
+//! of times their length.
+
+use std::time::Duration;
+
+use crate::harness::process::Node;
+use crate::harness::time_limits::scaled;
+use crate::scenario::client::Client;
+
+/// Length of each body in bytes.
+const LEN: usize = 1_000_000;
+
+/// Maximum memory in MB that a request may take. All bodies of this test are rejected; an accepted configuration also
+/// takes memory for its entities.
+const REQUEST_MB_MAX: f64 = 64.0;
+
+/// Upper bound in MB of the resident memory of an idle release build.
+const IDLE_MB: f64 = 30.0;
+
+const JSON: &str = "application/json";
+const YAML: &str = "text/yaml";
+const FORM: &str = "application/x-www-form-urlencoded";
+const MULTIPART: &str = "multipart/form-data; boundary=b";
+
+/// Returns `start`, as many repetitions of `part` as fit, and `end`.
+fn repeated(start: &str, part: &str, end: &str) -> String {
+    format!("{start}{}{end}", part.repeat((LEN - start.len() - end.len()) / part.len()))
+}
+
+/// Returns lists or objects that are nested as deeply as the length allows.
+fn nested(open: &str, close: &str) -> String {
+    let depth = LEN / (open.len() + close.len());
+    format!("{}1{}", open.repeat(depth), close.repeat(depth))
+}
+
+/// Returns `start` and as many members as fit. Each consists of `before`, a number that makes it unique, and `after`.
+fn named(start: &str, before: &str, after: &str) -> String {
+    let mut text = start.to_owned();
+    for number in 0.. {
+        if text.len() + before.len() + after.len() + 9 > LEN {
+            return text;
+        }
+        text += &format!("{before}{number}{after}");
+    }
+    text
+}
+
+/// Returns YAML whose anchors refer to each other, so that each line doubles the number of elements.
+fn aliases() -> String {
+    let lines = (1..40).map(|at| format!("a{at}: &a{at} [*a{}, *a{}]\n", at - 1, at - 1));
+    repeated(&format!("a0: &a0 [x, x]\n{}", lines.collect::<String>()), "# x\n", "")
+}
+
+/// Returns media types and bodies of requests that create an entity.
+fn entity_bodies() -> Vec<(&'static str, String)> {
+    let members = |value: &str| named("{\"a\":1", ",\"", &format!("\":{value}")) + "}";
+    vec![
+        (JSON, repeated("{\"tags\":[0", ",0", "]}")),
+        (JSON, repeated("{\"tags\":[{}", ",{}", "]}")),
+        (JSON, repeated("{\"tags\":[\"\"", ",\"\"", "]}")),
+        (JSON, repeated("{\"tags\":[{\"\":0}", ",{\"\":0}", "]}")),
+        (JSON, repeated("{\"tags\":[\"\\u0000", "\\u0000", "\"]}")),
+        (JSON, nested("[", "]")),
+        (JSON, nested("{\"a\":", "}")),
+        (JSON, members("0")),
+        (JSON, members("{}")),
+        (JSON, repeated("{\"", "a", "\":1}")),
+        (FORM, repeated("a", "[1]", "=1")),
+        (FORM, repeated("a", ".a", "=1")),
+        (FORM, named("a=1", "&tags[", "]=1")),
+        (FORM, repeated("config=", "%00", "")),
+        (MULTIPART, repeated("--b\r\n", "Content-Disposition: form-data; name=\"a\"\r\n\r\n1\r\n--b\r\n", "")),
+        (MULTIPART, repeated("--b\r\nContent-Disposition: form-data; name=\"", "a.", "\"\r\n\r\n1\r\n--b--\r\n")),
+    ]
+}
+
+/// Returns media types and bodies of requests that load a declarative configuration.
+fn config_bodies() -> Vec<(&'static str, String)> {
+    let version = "_format_version: '3.0'\n";
+    let list = |kind: &str, entity: &str| {
+        let start = format!("{{\"_format_version\":\"3.0\",\"{kind}\":[{entity}");
+        repeated(&start, &format!(",{entity}"), "]}")
+    };
+    let json = [
+        list("services", "{}"),
+        list("services", "0"),
+        list("services", "{\"host\":\"a\",\"routes\":[{},{}]}"),
+        list("consumers", "{\"username\":\"a\"}"),
+        list("plugins", "{\"name\":\"rate-limiting\"}"),
+        named("{\"_format_version\":\"3.0\",\"consumers\":[{}", ",{\"username\":\"", "\"}") + "]}",
+    ];
+    let yaml = [
+        aliases(),
+        repeated(version, "? ", ""),
+        repeated(version, "- ", ""),
+        repeated(version, "a:\n", ""),
+        repeated(version, "--- 1\n", ""),
+        repeated(&format!("{version}services:\n"), "- {}\n", ""),
+        repeated(&format!("{version}services: &a [1]\nroutes: [*a"), ",*a", "]"),
+        named(&format!("{version}consumers:\n"), "- username: ", "\n"),
+        named(version, "a", ": 1\n"),
+        nested("[", "]"),
+        nested("{a: ", "}"),
+    ];
+    let texts = json.iter().map(|text| (YAML, format!("# YAML\n{text}"))).collect::<Vec<_>>();
+    let json = json.into_iter().map(|text| (JSON, text));
+    json.chain(texts).chain(yaml.map(|text| (YAML, text))).collect()
+}
+
+/// Returns a value from `/proc/PID/status` of the node in MB: `VmRSS` is its resident memory, `VmHWM` the maximum of
+/// that.
+fn memory_mb(node: &Node, name: &str) -> f64 {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid())).expect("the node runs");
+    let line = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).expect("the line exists");
+    line.trim().trim_end_matches(" kB").parse::<f64>().unwrap() / 1024.0
+}
+
+/// Starts a node that returns freed memory to the system at once, so that its resident memory is what it uses.
+fn start(database: &str) -> Node {
+    let config = "{_format_version: '3.0', consumers: [{username: first}]}";
+    let mut node = Node::new([("database", database), ("declarative_config_string", config)]);
+    node.limits = Some("export MALLOC_CONF=dirty_decay_ms:0,muzzy_decay_ms:0".to_owned());
+    node.start();
+    node.wait_ready(Duration::from_secs(60));
+    node
+}
+
+/// Sends the bodies, one after the other, with the method and path in `line`. Checks the memory and the form of the
+/// responses.
+fn check(node: &Node, line: &str, bodies: &[(&'static str, String)]) {
+    let (method, path) = line.split_once(' ').unwrap();
+    for (media, body) in bodies {
+        // Sets VmHWM to the present value.
+        std::fs::write(format!("/proc/{}/clear_refs", node.pid()), "5").expect("the process belongs to this user");
+        let before = memory_mb(node, "VmRSS");
+        let headers = [("Content-Type".to_owned(), (*media).to_owned())];
+        let mut client = Client::new(node.admin, false);
+        let response =
+            client.request(method, path, &headers, body.as_bytes(), scaled(Duration::from_secs(120))).unwrap();
+        let taken = memory_mb(node, "VmHWM") - before;
+        let name = format!("{line} with {media} {}", body[..60].escape_debug());
+        println!("{taken:5.1} MB, status {}: {name}", response.status);
+        assert!(taken <= REQUEST_MB_MAX, "{taken} MB for {name}");
+        let has_message = response.json().is_some_and(|json| json["message"].is_string());
+        assert!((400..500).contains(&response.status) && has_message, "{name}: {}", response.text());
+    }
+}
+
+#[test]
+fn a_refused_configuration_of_the_largest_size_fits_a_small_machine() {
+    let list =
+        |start: &str, element: &str, end: &str| format!("{start}{}{end}", element.repeat(9_000_000 / element.len()));
+    let json = |member: &str, element: &str| {
+        (JSON, list(&format!("{{\"_format_version\":\"3.0\",\"{member}\":["), &format!("{element},"), "0]}"))
+    };
+    for (media, body) in [
+        json("services", "[]"),
+        json("services", "{}"),
+        json("services", r#"{"name":"no-host-in-here"}"#),
+        json("unknown", "[]    "),
+        (YAML, list("_format_version: '3.0'\nservices: &a\n", "- []\n", "")),
+    ] {
+        let node = start("off");
+        let before = memory_mb(&node, "VmHWM");
+        let headers = [("Content-Type".to_owned(), media.to_owned())];
+        let limit = scaled(Duration::from_secs(120));
+        let response =
+            Client::new(node.admin, false).request("POST", "/config", &headers, body.as_bytes(), limit).unwrap();
+        // The code of a debug build is larger than all that an idle release build holds.
+        let peak = memory_mb(&node, "VmHWM") - before + IDLE_MB;
+        println!("{peak:5.1} MB: {}", body[..60].escape_debug());
+        assert!(response.status == 400 && peak <= 160.0, "status {}, {peak} MB: {}", response.status, &body[..60]);
+    }
+}
+
+#[test]
+fn large_bodies_take_little_memory() {
+    let node = start("off");
+    check(&node, "POST /config?flatten_errors=1", &config_bodies());
+    let node = start("embedded");
+    check(&node, "POST /services", &entity_bodies());
+    let operations = ["0", r#"{"method":"DELETE","path":"/a"}"#];
+    let batches = operations.map(|operation| (JSON, repeated(&format!("[{operation}"), &format!(",{operation}"), "]")));
+    check(&node, "POST /batch", &batches);
+}

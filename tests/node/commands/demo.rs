@@ -1,0 +1,284 @@
+//! `tidegate demo`: the printed commands must work, and no process, file or port may remain after it ends.
+
+use std::io::{BufRead, BufReader};
+use std::net::{TcpListener, UdpSocket};
+use std::path::Path;
+use std::process::{Child, ChildStdout, Command, Stdio};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::thread::sleep;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::harness::signal::{self, Signal};
+use crate::harness::time_limits::{in_time, scaled};
+
+/// Maximum time for each wait.
+const WAIT_MAX: Duration = Duration::from_secs(90);
+/// Text in the last line of the guide. The demo prints it when all regions are ready.
+const GUIDE_END: &str = "Ctrl-C ends all of it";
+
+/// Held while a demo runs. Two demos that start at the same time may select the same ports.
+static RUNNING_DEMO: Mutex<()> = Mutex::new(());
+
+/// A demo that creates its files in a temporary folder of the test.
+pub struct Demo {
+    child: Child,
+    stdout: BufReader<ChildStdout>,
+    folder: TempDir,
+    /// Lines of its output that were read so far.
+    output: Vec<String>,
+    _running: MutexGuard<'static, ()>,
+}
+
+impl Demo {
+    fn start() -> Self {
+        let running = RUNNING_DEMO.lock().unwrap_or_else(PoisonError::into_inner);
+        let folder = tempfile::tempdir().unwrap();
+        let mut command = Command::new(env!("CARGO_BIN_EXE_tidegate"));
+        // Settings as for another node on this machine. The demo must ignore them.
+        command.env("TMPDIR", folder.path()).env("KONG_DATABASE", "postgres").env("TIDEGATE_NODE_ID", "other");
+        let mut child = command.arg("demo").stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        let stdout = BufReader::new(child.stdout.take().unwrap());
+        Self { child, stdout, folder, output: Vec::new(), _running: running }
+    }
+
+    /// Starts a demo and waits until all regions are ready.
+    pub fn started() -> Self {
+        let mut demo = Self::start();
+        demo.read_until(GUIDE_END);
+        demo
+    }
+
+    /// Returns the ports of the proxy and the Admin API of each region.
+    pub fn ports(&self) -> Vec<u16> {
+        ports_of(&self.output)
+    }
+
+    /// Reads output until a line contains `text`.
+    fn read_until(&mut self, text: &str) {
+        loop {
+            let mut line = String::new();
+            let length = self.stdout.read_line(&mut line).unwrap();
+            assert!(length > 0, "the demo ended before it printed {text:?}:\n{}", self.output.concat());
+            self.output.push(line);
+            if self.output.last().unwrap().contains(text) {
+                return;
+            }
+        }
+    }
+
+    /// Returns the shell commands in the output, which are indented by four spaces.
+    fn shell_commands(&self) -> Vec<String> {
+        let lines = self.output.iter().filter_map(|line| line.strip_prefix("    "));
+        lines.map(|line| line.trim_end().to_owned()).collect()
+    }
+
+    fn signal(&self, signal: Signal) {
+        signal::send(self.child.id(), signal);
+    }
+
+    /// Waits for the process to end. Returns its exit code and its error output.
+    fn wait(&mut self) -> (Option<i32>, String) {
+        let status = self.child.wait().unwrap();
+        let stderr = std::io::read_to_string(self.child.stderr.take().unwrap()).unwrap();
+        (status.code(), stderr)
+    }
+
+    /// Waits until all processes and files of the demo are gone, and all `ports` are free.
+    fn assert_cleaned_up(&self, ports: &[u16]) {
+        let start = Instant::now();
+        let left = |folder: &Path| {
+            let files = std::fs::read_dir(folder).unwrap().count();
+            let taken = ports.iter().filter(|port| {
+                TcpListener::bind(("127.0.0.1", **port)).is_err() || UdpSocket::bind(("127.0.0.1", **port)).is_err()
+            });
+            (processes_of(folder), files, taken.count())
+        };
+        loop {
+            let left = left(self.folder.path());
+            if left == (Vec::new(), 0, 0) {
+                return;
+            }
+            assert!(in_time(start.elapsed(), WAIT_MAX), "the demo left (processes, files, ports): {left:?}");
+            sleep(Duration::from_millis(10));
+        }
+    }
+}
+
+impl Drop for Demo {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+/// Returns the ids of processes with `folder` on their command line, which are the regions of a demo.
+fn processes_of(folder: &Path) -> Vec<String> {
+    let folder = folder.to_string_lossy().into_owned();
+    let mut found = Vec::new();
+    for entry in std::fs::read_dir("/proc").unwrap().flatten() {
+        let line = std::fs::read(entry.path().join("cmdline")).unwrap_or_default();
+        if String::from_utf8_lossy(&line).contains(&folder) {
+            found.push(entry.file_name().to_string_lossy().into_owned());
+        }
+    }
+    found
+}
+
+/// Runs a command in a shell and returns its output.
+fn run_shell(line: &str) -> String {
+    let output = Command::new("sh").args(["-c", line]).output().unwrap();
+    let err = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{line}: {} {err}", output.status);
+    String::from_utf8(output.stdout).unwrap()
+}
+
+fn json(line: &str) -> Value {
+    let text = run_shell(line);
+    serde_json::from_str(&text).unwrap_or_else(|error| panic!("{line}: {error}: {text}"))
+}
+
+/// Returns the value of a header from the output of `curl -i`.
+fn header(response: &str, name: &str) -> String {
+    let mut lines = response.lines().filter_map(|line| line.split_once(": "));
+    let found = lines.find(|(found, _)| found.eq_ignore_ascii_case(name));
+    found.map(|(_, value)| value.trim().to_owned()).unwrap_or_default()
+}
+
+/// Returns the loopback ports in `lines`, in the order of their first occurrence.
+fn ports_of(lines: &[String]) -> Vec<u16> {
+    let mut ports = Vec::new();
+    for part in lines.iter().flat_map(|line| line.split("127.0.0.1:").skip(1)) {
+        let digits: String = part.chars().take_while(char::is_ascii_digit).collect();
+        let port = digits.parse().unwrap();
+        if !ports.contains(&port) {
+            ports.push(port);
+        }
+    }
+    ports
+}
+
+/// Waits until the current minute has at least 20 s left, so that one window of the rate limit contains all requests.
+pub fn wait_until_minute_has_20_s_left() {
+    if seconds_left_in_minute() < 20.0 {
+        wait_for_next_minute();
+    }
+}
+
+fn seconds_left_in_minute() -> f64 {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs_f64();
+    60.0 - now % 60.0
+}
+
+fn wait_for_next_minute() {
+    sleep(Duration::from_secs_f64(seconds_left_in_minute() + 0.05));
+}
+
+/// Sends the 15 requests of the command `load`, which use up a limit of 10 requests per minute. Returns the number of
+/// responses with status 200 and with status 429.
+///
+/// On a busy machine, a region may admit a request before it has received the latest counts of the others. Then the
+/// requests are repeated in the next minute, at most twice.
+fn use_up_the_limit(load: &str) -> (usize, usize) {
+    wait_until_minute_has_20_s_left();
+    let mut attempts = 0;
+    loop {
+        attempts += 1;
+        let statuses = run_shell(load);
+        println!("15 requests over three regions, minute=10:\n{statuses}");
+        let count = |status: &str| statuses.lines().filter(|line| line.ends_with(status)).count();
+        let machine_is_busy = scaled(WAIT_MAX) > WAIT_MAX;
+        if count(" 200") == 10 || attempts == 3 || !machine_is_busy {
+            return (count(" 200"), count(" 429"));
+        }
+        wait_for_next_minute();
+    }
+}
+
+#[test]
+fn the_printed_commands_work() {
+    let mut demo = Demo::start();
+    demo.read_until(GUIDE_END);
+    let shell_commands = demo.shell_commands();
+    let [load, limited_request, request_without_key, list_limits, change_limit, lose_app, lose_region] =
+        &shell_commands[..]
+    else {
+        panic!("{shell_commands:?}")
+    };
+
+    assert_eq!(use_up_the_limit(load), (10, 5));
+    let refused = run_shell(limited_request);
+    assert!(refused.starts_with("HTTP/1.1 429 "), "{refused}");
+    assert_eq!(header(&refused, "ratelimit-remaining"), "0", "{refused}");
+    assert!(run_shell(request_without_key).starts_with("HTTP/1.1 401 "));
+
+    let listed = json(list_limits);
+    let row = &listed["data"][0];
+    assert_eq!((&row["limit"], &row["period"]), (&10.into(), &"minute".into()), "{listed}");
+    assert_eq!(row["own"].as_u64().unwrap() + row["remote"].as_u64().unwrap(), 10, "{listed}");
+    assert_eq!(row["identifier"], "ann", "{listed}");
+
+    assert_eq!(json(change_limit)["config"]["minute"], 100);
+    // The change applies at once on the node that received the write, and shortly afterwards on the other nodes.
+    let start = Instant::now();
+    while header(&run_shell(limited_request), "x-ratelimit-limit-minute") != "100" {
+        assert!(in_time(start.elapsed(), WAIT_MAX), "the change is not applied on the other nodes");
+    }
+
+    let answers = run_shell(lose_app);
+    let apps: Vec<Value> = answers.lines().map(|line| serde_json::from_str(line).unwrap_or_default()).collect();
+    assert!(apps.len() == 2 && apps[0]["app"] == "fra", "{answers}");
+    assert!(apps[1]["app"] == "iad" || apps[1]["app"] == "syd", "{answers}");
+    demo.read_until("the app in fra has ended (signal: 9 (SIGKILL))");
+
+    run_shell(lose_region.split(';').next().unwrap());
+    demo.read_until("iad has ended (signal: 9 (SIGKILL)). Its last lines:");
+    let view = json(lose_region.split("; ").last().unwrap());
+    assert_eq!(view["nodes"].as_array().unwrap().len(), 3, "{view}");
+
+    demo.signal(Signal::INT);
+    demo.read_until("Nothing is left of them.");
+    assert_eq!(demo.wait(), (Some(0), String::new()));
+    demo.assert_cleaned_up(&ports_of(&demo.output));
+}
+
+#[test]
+fn a_demo_terminated_during_startup_cleans_up() {
+    for signal in [Signal::TERM, Signal::INT, Signal::HUP] {
+        let mut demo = Demo::start();
+        demo.read_until("Starting three regions");
+        demo.signal(signal);
+        assert_eq!(demo.wait(), (Some(0), String::new()), "{signal:?}");
+        demo.assert_cleaned_up(&[]);
+    }
+}
+
+#[test]
+fn a_killed_demo_cleans_up() {
+    for point in ["Starting three regions", GUIDE_END] {
+        let mut demo = Demo::start();
+        demo.read_until(point);
+        while processes_of(demo.folder.path()).is_empty() {}
+        demo.signal(Signal::KILL);
+        demo.wait();
+        demo.assert_cleaned_up(&ports_of(&demo.output));
+    }
+}
+
+#[test]
+fn a_region_that_exits_during_startup_ends_the_demo_with_a_reason() {
+    let mut demo = Demo::start();
+    demo.read_until("Starting three regions");
+    let region = loop {
+        if let Some(pid) = processes_of(demo.folder.path()).pop() {
+            break pid;
+        }
+    };
+    signal::send(region.parse().unwrap(), Signal::KILL);
+    let (code, stderr) = demo.wait();
+    assert_eq!(code, Some(1), "{stderr}");
+    assert!(stderr.contains("has ended (signal: 9 (SIGKILL)). Its last lines:"), "{stderr}");
+    demo.assert_cleaned_up(&[]);
+}

@@ -1,0 +1,241 @@
+//! README.md, ARCHITECTURE.md and docs/: the commands must work, links must resolve, and settings and names must exist.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use tempfile::TempDir;
+use tidegate::settings::table::PROPERTIES;
+
+use crate::commands::demo::{Demo, wait_until_minute_has_20_s_left};
+use crate::harness::backend::Backend;
+use crate::harness::postgres::Server;
+use crate::harness::process::{Node, free_address, settings_of};
+
+/// Commands that are not executed, by their beginning, with the reason.
+const NOT_EXECUTED: &[(&str, &str)] = &[
+    ("cargo ", "Cargo has built the program, and other tests start it"),
+    ("./target/release/tidegate start", "the same program as a release build"),
+    ("./tests/run.sh", "runs this test"),
+    ("docker ", "needs Docker"),
+    ("fly ", "needs an account at Fly.io"),
+    ("TOKEN=$(openssl ", "needs OpenSSL, which is not installed everywhere"),
+    ("openssl ", "needs OpenSSL, which is not installed everywhere"),
+    ("tidegate migrations import-kong", "needs the database of a Kong; `import_kong.rs` tests it"),
+    ("TIDEGATE_PROXY_LISTEN=", "starts a second node with fixed ports"),
+];
+
+/// Programs that the test does not have, and their replacements. Both commands write a file in Kong's declarative
+/// format.
+const REPLACEMENTS: &[(&str, &str)] = &[("kong config db_export", "tidegate config init")];
+
+/// Ports of the demo on a machine where all of them are free: proxy and Admin API of each region.
+const DEMO_PORTS: [u16; 6] = [8000, 8001, 8010, 8011, 8020, 8021];
+
+/// The node on which the commands of one page are executed, in order.
+struct PageRun {
+    node: Node,
+    backend: Backend,
+    /// Started by the first command that uses its ports.
+    demo: Option<Demo>,
+    /// Working directory of the commands.
+    folder: TempDir,
+}
+
+impl PageRun {
+    fn start(page: &str) -> Self {
+        let settings = match page {
+            "docs/operations.md" | "docs/from-kong.md" => settings_of(&Server::shared().create_database()),
+            "docs/cluster.md" => vec![
+                ("cluster_secret".to_owned(), "secret of the documentation".to_owned()),
+                ("cluster_listen".to_owned(), free_address().to_string()),
+            ],
+            _ => Vec::new(),
+        };
+        let folder = tempfile::tempdir().unwrap();
+        // Makes curl fail on status 400 and above.
+        std::fs::write(folder.path().join(".curlrc"), "fail-with-body\n").unwrap();
+        Self { node: Node::started(settings), backend: Backend::responding_ok(), demo: None, folder }
+    }
+
+    /// Executes a command. It must succeed, unless its comment contains HTTP statuses: these must then occur in the
+    /// output, in the same order.
+    fn execute(&mut self, command: &str) {
+        if command == "tidegate start" {
+            self.node.kill();
+            self.node.start();
+            self.node.wait_ready(Duration::from_secs(60));
+            return;
+        }
+        let comment = command.rsplit_once(" # ").map_or("", |(_, comment)| comment);
+        let expected: Vec<&str> = comment.split([' ', ',']).filter(is_status).collect();
+        if expected.contains(&"429") {
+            wait_until_minute_has_20_s_left();
+        }
+        let localized = self.localized(command);
+        let output = self.shell(&localized).output().unwrap();
+        let text = [output.stdout, output.stderr].concat();
+        let text = String::from_utf8_lossy(&text);
+        let mut statuses = text.split_whitespace().filter(is_status);
+        let all_occur = expected.iter().all(|expected| statuses.any(|status| status == *expected));
+        let succeeded = output.status.success() || !expected.is_empty();
+        assert!(succeeded && all_occur, "{command}: {}\n{text}", output.status);
+    }
+
+    /// Replaces documented addresses by those of this test.
+    fn localized(&mut self, command: &str) -> String {
+        let node = [(8000, self.node.proxy), (8001, self.node.admin), (8007, self.node.status)];
+        let mut command = command.replace("http://httpbin.org", &self.backend.url());
+        if command.contains("127.0.0.1:80") {
+            let ports = self.demo.get_or_insert_with(Demo::started).ports();
+            // The highest port first, because the actual port of one region may be the documented port of the next.
+            for (documented, actual) in DEMO_PORTS.iter().zip(ports).rev() {
+                command = command.replace(&format!("127.0.0.1:{documented}"), &format!("127.0.0.1:{actual}"));
+            }
+        }
+        for (port, address) in node {
+            command = command.replace(&format!("localhost:{port}"), &address.to_string());
+        }
+        REPLACEMENTS.iter().fold(command, |command, (from, to)| command.replace(from, to))
+    }
+
+    /// Returns a shell with the settings of the node, and with the program `tidegate` in its search path.
+    fn shell(&self, command: &str) -> Command {
+        let programs = Path::new(env!("CARGO_BIN_EXE_tidegate")).parent().unwrap().display();
+        let node = self.node.command("");
+        let variables = node.get_envs().filter_map(|(name, value)| Some((name, value?)));
+        let mut shell = Command::new("sh");
+        shell.args(["-c", &format!("PATH={programs}:$PATH\n{command}")]).env_clear().envs(variables);
+        shell.env("CURL_HOME", self.folder.path()).current_dir(self.folder.path());
+        shell
+    }
+}
+
+fn is_status(word: &&str) -> bool {
+    word.len() == 3 && word.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+fn root() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+}
+
+fn read(page: &str) -> String {
+    std::fs::read_to_string(root().join(page)).unwrap_or_else(|error| panic!("{page}: {error}"))
+}
+
+/// Returns the paths of all pages for users, from the root of the repository.
+fn pages() -> Vec<String> {
+    let docs = std::fs::read_dir(root().join("docs")).unwrap().flatten();
+    let docs = docs.map(|entry| format!("docs/{}", entry.file_name().to_string_lossy()));
+    let mut pages: Vec<String> = docs.filter(|path| path.ends_with(".md")).collect();
+    pages.sort();
+    pages.push("README.md".to_owned());
+    pages
+}
+
+/// Returns all commands in the code blocks of a page. A configuration file (`ini`) becomes a command that checks it.
+/// Functions of plugins (`lua`) are left out.
+fn commands(page: &str) -> Vec<String> {
+    let text = read(page);
+    let mut found = Vec::new();
+    for block in text.split("```").skip(1).step_by(2) {
+        let mut lines: Vec<&str> = block.lines().map(str::trim).collect();
+        match lines.remove(0) {
+            "sh" => found.extend(lines.join("\n").replace("\\\n", " ").lines().map(str::to_owned)),
+            "console" => found.extend(lines.iter().filter_map(|line| line.strip_prefix("$ ")).map(str::to_owned)),
+            "ini" => found.push(format!("tidegate check /dev/stdin <<'END'\n{}\nEND", lines.join("\n"))),
+            "lua" => {}
+            other => panic!("{page}: code block with the language {other:?}, which this test does not support"),
+        }
+    }
+    found.retain(|command| !command.is_empty());
+    found
+}
+
+#[test]
+fn documented_commands_work() {
+    let mut unused: BTreeSet<&str> = NOT_EXECUTED.iter().map(|(beginning, _)| *beginning).collect();
+    for page in pages() {
+        let mut run = None;
+        for command in commands(&page) {
+            match NOT_EXECUTED.iter().find(|(beginning, _)| command.starts_with(beginning)) {
+                Some((beginning, _)) => {
+                    unused.remove(beginning);
+                }
+                None => {
+                    println!("{page}: {command}");
+                    run.get_or_insert_with(|| PageRun::start(&page)).execute(&command);
+                }
+            }
+        }
+    }
+    assert!(unused.is_empty(), "no page contains these commands any more: {unused:?}");
+}
+
+#[test]
+fn links_resolve() {
+    let mut broken = Vec::new();
+    for page in pages().into_iter().chain(["ARCHITECTURE.md".to_owned()]) {
+        let text = read(&page);
+        let targets = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
+        for target in targets.filter(|target| !target.contains("://")) {
+            let (path, anchor) = target.split_once('#').unwrap_or((target, ""));
+            let this = root().join(&page);
+            let file = if path.is_empty() { this } else { this.with_file_name(path) };
+            if !file.exists() || !(anchor.is_empty() || anchors(&file).contains(anchor)) {
+                broken.push(format!("{page}: {target}"));
+            }
+        }
+    }
+    assert!(broken.is_empty(), "broken links: {broken:#?}");
+}
+
+/// Returns the anchors of all headings of a page, as GitHub derives them.
+fn anchors(file: &Path) -> BTreeSet<String> {
+    let text = std::fs::read_to_string(file).unwrap();
+    let outside_code = text.split("```").step_by(2).flat_map(str::lines);
+    let headings = outside_code.filter(|line| line.starts_with('#')).filter_map(|line| line.split_once(' '));
+    let kept = |c: &char| c.is_alphanumeric() || " -_".contains(*c);
+    headings.map(|(_, title)| title.to_lowercase().chars().filter(kept).collect::<String>().replace(' ', "-")).collect()
+}
+
+#[test]
+fn pages_are_short() {
+    for (page, lines_max) in [("README.md", 150), ("ARCHITECTURE.md", 200)] {
+        assert!(read(page).lines().count() <= lines_max, "{page} has more than {lines_max} lines");
+    }
+}
+
+#[test]
+fn all_settings_are_documented_with_their_defaults() {
+    let declared: BTreeSet<String> = PROPERTIES
+        .iter()
+        .map(|property| match property.default {
+            "" => format!("| `{}` | – |", property.name),
+            default => format!("| `{}` | `{default}` |", property.name),
+        })
+        .collect();
+    let text = read("docs/configuration.md");
+    let rows = text.lines().filter(|line| line.starts_with("| `"));
+    let documented = rows.filter_map(|row| Some(row[..=row.match_indices('|').nth(2)?.0].to_owned())).collect();
+    let different: Vec<_> = declared.symmetric_difference(&documented).collect();
+    assert!(different.is_empty(), "docs/configuration.md and the table of settings differ: {different:#?}");
+}
+
+/// Everything that ARCHITECTURE.md sets in code type must be a path in the repository or occur in the source code.
+#[test]
+fn names_in_the_architecture_exist() {
+    let mut sources = Vec::new();
+    let mut folders: Vec<PathBuf> = ["src", "proto/src"].map(|folder| root().join(folder)).into();
+    while let Some(folder) = folders.pop() {
+        for path in std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
+            if path.is_dir() { folders.push(path) } else { sources.push(std::fs::read_to_string(path).unwrap()) }
+        }
+    }
+    let text = read("ARCHITECTURE.md");
+    let names = text.split('`').skip(1).step_by(2);
+    let exists = |name: &&str| root().join(name).exists() || sources.iter().any(|source| source.contains(*name));
+    let unknown: Vec<&str> = names.filter(|name| !exists(name)).collect();
+    assert!(unknown.is_empty(), "ARCHITECTURE.md names things that do not exist: {unknown:?}");
+}

@@ -1,0 +1,209 @@
+//! Start, signals and shutdown of a node: which ports are open, and what happens to running requests.
+
+use std::io::{BufReader, Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::process::Stdio;
+use std::sync::{Mutex, mpsc};
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+
+use crate::harness::backend::{Backend, read_head};
+use crate::harness::postgres::Server;
+use crate::harness::process::{Node, free_address, settings_of};
+use crate::harness::signal::Signal;
+use crate::harness::time_limits::in_time;
+
+/// Maximum time for each wait.
+const WAIT_MAX: Duration = Duration::from_secs(60);
+const NO_SETTINGS: [(&str, &str); 0] = [];
+
+/// A backend that reports each request and holds its response until the test releases it.
+struct PausedBackend {
+    backend: Backend,
+    requests: mpsc::Receiver<()>,
+    release: mpsc::Sender<()>,
+}
+
+impl PausedBackend {
+    fn start() -> Self {
+        let ((request_sender, requests), (release, released)) = (mpsc::channel(), mpsc::channel::<()>());
+        let (request_sender, released) = (Mutex::new(request_sender), Mutex::new(released));
+        let backend = Backend::with_handler(move |mut stream| {
+            let mut reader = BufReader::new(stream.try_clone().unwrap());
+            while read_head(&mut reader).is_some() {
+                let _ = request_sender.lock().unwrap().send(());
+                if released.lock().unwrap().recv().is_err() {
+                    return;
+                }
+                let _ = stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok");
+            }
+        });
+        Self { backend, requests, release }
+    }
+}
+
+/// Starts a node whose route `/r` leads to a [`PausedBackend`], and sends one request that waits for its response.
+fn node_with_running_request() -> (Node, PausedBackend, TcpStream) {
+    let (node, backend) = (Node::started(NO_SETTINGS), PausedBackend::start());
+    add_route(&node, &backend.backend.url());
+    let mut running = connect(node.proxy).unwrap();
+    running.write_all(b"GET /r HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n").unwrap();
+    backend.requests.recv_timeout(WAIT_MAX).unwrap();
+    (node, backend, running)
+}
+
+fn add_route(node: &Node, url: &str) {
+    node.admin_ok("POST", "/services", &json!({"name": "s", "url": url}));
+    node.admin_ok("POST", "/services/s/routes", &json!({"name": "r", "paths": ["/r"]}));
+}
+
+fn connect(address: SocketAddr) -> std::io::Result<TcpStream> {
+    let stream = TcpStream::connect_timeout(&address, WAIT_MAX)?;
+    stream.set_read_timeout(Some(WAIT_MAX))?;
+    Ok(stream)
+}
+
+fn status(node: &Node, address: SocketAddr, path: &str) -> Option<u16> {
+    node.get(address, path).ok().map(|response| response.status)
+}
+
+fn wait_until_proxy_closed(node: &mut Node) {
+    node.wait_for("the proxy still accepts", WAIT_MAX, |node| connect(node.proxy).is_err());
+}
+
+#[test]
+fn a_prefix_can_run_one_node_and_health_reports_it() {
+    let mut node = Node::new(NO_SETTINGS);
+    let run = |node: &Node, words: &str| {
+        let output = node.command(words).output().unwrap();
+        (output.status.code(), String::from_utf8_lossy(&output.stderr).into_owned())
+    };
+    assert_eq!(run(&node, "health").0, Some(1));
+    node.start();
+    node.wait_ready(WAIT_MAX);
+    assert_eq!(run(&node, "health").0, Some(0));
+    let (code, again) = run(&node, "start");
+    assert!(code == Some(1) && again.starts_with("Error: tidegate is already running in "), "{again}");
+    let (code, export) = run(&node, "config db_export never.yml");
+    assert!(code == Some(1) && export.contains("in use"), "{export}");
+    assert_eq!(run(&node, "stop").0, Some(0));
+    assert_eq!(node.wait_for_exit(WAIT_MAX), Some(0));
+    assert_eq!(run(&node, "health").0, Some(1));
+}
+
+#[test]
+fn sigterm_finishes_running_requests_and_accepts_no_new_ones() {
+    let (mut node, backend, mut running) = node_with_running_request();
+    node.signal(Signal::TERM);
+    wait_until_proxy_closed(&mut node);
+    backend.release.send(()).unwrap();
+    let mut response = String::new();
+    running.read_to_string(&mut response).unwrap();
+    assert!(response.starts_with("HTTP/1.1 200 OK") && response.ends_with("ok"), "{response}");
+    assert_eq!(node.wait_for_exit(WAIT_MAX), Some(0));
+}
+
+#[test]
+fn a_second_signal_ends_the_node_at_once() {
+    let (mut node, _backend, _running) = node_with_running_request();
+    node.signal(Signal::TERM);
+    wait_until_proxy_closed(&mut node);
+    node.signal(Signal::INT);
+    assert_eq!(
+        node.wait_for_exit(WAIT_MAX),
+        Some(0),
+        "the second signal must end the node although a request is running"
+    );
+}
+
+#[test]
+fn a_draining_node_serves_requests_and_reports_not_ready() {
+    let mut node = Node::started([("drain_delay", "600")]);
+    node.signal(Signal::QUIT);
+    node.wait_for("the node does not report that it is draining", WAIT_MAX, |node| {
+        status(node, node.status, "/status/ready") == Some(503)
+    });
+    assert_eq!(status(&node, node.proxy, "/nothing"), Some(404));
+    assert_eq!(node.stop(WAIT_MAX), Some(0));
+}
+
+#[test]
+fn log_files_are_reopened_on_sighup() {
+    let logs = [("proxy_error_log", "logs/error.log"), ("proxy_access_log", "logs/access.log")];
+    let mut node = Node::started(logs);
+    let folder = node.prefix().join("logs");
+    for name in ["access.log", "error.log"] {
+        std::fs::rename(folder.join(name), folder.join(format!("{name}.1"))).unwrap();
+    }
+    node.signal(Signal::HUP);
+    node.wait_for("the log files are not created again", WAIT_MAX, |node| {
+        let _ = node.get(node.proxy, "/after");
+        let text = |name| std::fs::read_to_string(folder.join(name)).unwrap_or_default();
+        text("error.log").contains("opened again") && text("access.log").contains("GET /after")
+    });
+}
+
+#[test]
+fn a_declarative_configuration_survives_a_restart() {
+    let mut node = Node::new([("database", "off")]);
+    let text = "_format_version: '3.0'\nservices:\n- {name: s, url: 'http://127.0.0.1:1', routes: [{paths: [/r]}]}\n";
+    let mut first = node.command("start");
+    let mut first = first.env("TIDEGATE_DECLARATIVE_CONFIG_STRING", text).stderr(Stdio::null()).spawn().unwrap();
+    node.wait_ready(WAIT_MAX);
+    assert_eq!(status(&node, node.proxy, "/r"), Some(502));
+    assert_eq!(node.admin("POST", "/consumers", &json!({"username": "a"})).unwrap().status, 405);
+    first.kill().unwrap();
+    first.wait().unwrap();
+
+    node.start();
+    node.wait_ready(WAIT_MAX);
+    assert_eq!(status(&node, node.proxy, "/r"), Some(502), "the last configuration must be served again");
+}
+
+#[test]
+fn the_proxy_stays_closed_without_a_configuration() {
+    let unused_port = free_address().port().to_string();
+    let mut node = Node::new([("database", "postgres"), ("pg_port", &unused_port)]);
+    node.start();
+    node.wait_for("the log does not name the reason", WAIT_MAX, |node| node.log().contains("the database is away"));
+    assert_eq!(status(&node, node.status, "/status/ready"), Some(503));
+    assert!(connect(node.proxy).is_err());
+    let start = Instant::now();
+    assert_eq!(node.admin("POST", "/consumers", &json!({"username": "a"})).unwrap().status, 503);
+    assert!(in_time(start.elapsed(), Duration::from_secs(2)));
+    assert_eq!(node.stop(WAIT_MAX), Some(0));
+}
+
+#[test]
+fn a_route_written_on_one_node_is_served_by_another() {
+    let settings = settings_of(&Server::shared().create_database());
+    let (one, mut two) = (Node::started(settings.clone()), Node::started(settings));
+    add_route(&one, &Backend::responding_ok().url());
+    two.wait_for("the route is not active", WAIT_MAX, |two| status(two, two.proxy, "/r") == Some(200));
+}
+
+#[test]
+fn secrets_are_neither_logged_nor_returned() {
+    let secret = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(secret.path(), "hush-hush\n").unwrap();
+    let path = secret.path().to_str().unwrap();
+    let settings = [("admin_token", "a-token-of-mine"), ("pg_password_file", path), ("log_level", "debug")];
+    let mut node = Node::started(settings);
+    assert_eq!(node.admin("GET", "/", &Value::Null).unwrap().status, 401);
+    let mut stream = connect(node.admin).unwrap();
+    stream
+        .write_all(
+            b"GET / HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nKong-Admin-Token: a-token-of-mine\r\n\r\n",
+        )
+        .unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
+    assert!(
+        response.contains("\"pg_password\":\"******\"") && response.contains("\"admin_token\":\"******\""),
+        "{response}"
+    );
+    node.wait_for("nothing is logged", WAIT_MAX, |node| node.log().contains("serves"));
+    let log = node.log();
+    assert!(!log.contains("hush-hush") && !log.contains("a-token-of-mine"), "{log}");
+}

@@ -1,0 +1,10 @@
+//! The commands of the program, the files that they read, and the start and stop of a node.
+
+pub mod command;
+pub mod demo;
+mod documentation;
+mod import_kong;
+mod kong_files;
+mod lifecycle;
+mod private_files;
+mod saved_files;

@@ -1,0 +1,217 @@
+//! A cluster of several node processes, connected by a simulated network with delay, loss and cuts.
+
+use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use serde_json::Value;
+
+use crate::harness::process::{Node, free_addresses};
+use crate::harness::relay::{Link, Relay};
+use crate::harness::time_limits::{in_time, scaled};
+use crate::scenario::client::{Client, Response};
+
+/// The cluster secret of the nodes. It has the form of 32 random bytes. From any other secret, each node would derive
+/// its keys with a slow password hash.
+pub const SECRET: &str = "6f0d5a3b91c2e87446d1f0a9b35c7e2880e4d7165fb2c39a1d68f7053ea4b9c2";
+
+/// Maximum time for waits without a limit of their own.
+const WAIT_MAX: Duration = Duration::from_secs(60);
+
+/// Held while a fleet runs, so that fleets of parallel tests do not distort each other's measurements.
+static RUNNING_FLEET: Mutex<()> = Mutex::new(());
+
+/// Nodes 0, 1, … on the addresses 127.0.1.1, 127.0.1.2, …, with all traffic between them passing through the relay.
+/// Node 0 is the seed of all nodes.
+pub struct Fleet {
+    pub relay: Relay,
+    pub nodes: Vec<Node>,
+    _running: MutexGuard<'static, ()>,
+}
+
+impl Fleet {
+    /// Creates `count` nodes without starting them. `extra_settings` returns additional settings for a node number.
+    pub fn new(count: usize, extra_settings: impl Fn(usize) -> Vec<(String, String)>) -> Self {
+        let running = RUNNING_FLEET.lock().unwrap_or_else(PoisonError::into_inner);
+        let addresses = free_addresses(count);
+        let relay = Relay::new(&addresses, 7);
+        let node = |number: usize| {
+            let mut settings = vec![
+                ("node_id".to_owned(), node_name(number)),
+                ("region".to_owned(), format!("region-{number}")),
+                ("nginx_worker_processes".to_owned(), "1".to_owned()),
+                ("cluster_listen".to_owned(), addresses[number].to_string()),
+                ("cluster_advertise".to_owned(), relay.address(number).to_string()),
+                ("cluster_seeds".to_owned(), relay.address(0).to_string()),
+                ("cluster_secret".to_owned(), SECRET.to_owned()),
+            ];
+            settings.extend(extra_settings(number));
+            Node::new(settings)
+        };
+        let nodes = (0..count).map(node).collect();
+        Self { relay, nodes, _running: running }
+    }
+
+    /// Creates and starts `count` nodes, and waits until they have formed one cluster with the same revision.
+    pub fn start(count: usize, extra_settings: impl Fn(usize) -> Vec<(String, String)>) -> Self {
+        Self::new(count, extra_settings).started()
+    }
+
+    /// Like [`Fleet::start`], with a delay of `one_way_ms` on all links. It is set before the start, because QUIC's
+    /// estimate of the round trip follows a change only after many packets.
+    pub fn start_delayed(count: usize, one_way_ms: u64) -> Self {
+        let fleet = Self::new(count, |_| Vec::new());
+        fleet.relay.set_all(Link::delayed(one_way_ms));
+        fleet.started()
+    }
+
+    fn started(mut self) -> Self {
+        self.nodes.iter_mut().for_each(Node::start);
+        self.until("the nodes do not form one cluster", |fleet| fleet.is_converged(fleet.nodes.len()));
+        self.nodes.iter_mut().for_each(|node| _ = node.wait_ready(WAIT_MAX));
+        self
+    }
+
+    /// Returns the response to `GET /cluster` on a node's status listener, or null if the node does not respond.
+    pub fn cluster_view(&self, node: usize) -> Value {
+        let node = &self.nodes[node];
+        node.get(node.status, "/cluster").ok().and_then(|response| response.json()).unwrap_or_default()
+    }
+
+    /// Returns the state of `other` according to `node`, or an empty string if `node` does not list it.
+    pub fn member_state(&self, node: usize, other: usize) -> String {
+        let view = self.cluster_view(node);
+        let nodes = view["nodes"].as_array().map(Vec::as_slice).unwrap_or_default();
+        let seen = nodes.iter().find(|member| member["node_id"] == node_name(other).as_str());
+        seen.and_then(|member| member["state"].as_str()).unwrap_or_default().to_owned()
+    }
+
+    /// Whether each of the first `count` nodes reports exactly `count` alive members and the same revision.
+    pub fn is_converged(&self, count: usize) -> bool {
+        let views: Vec<Value> = (0..count).map(|node| self.cluster_view(node)).collect();
+        let sees_all = |view: &Value| {
+            let nodes = view["nodes"].as_array().map(Vec::as_slice).unwrap_or_default();
+            let alive = nodes.iter().filter(|member| member["state"] == "alive").count();
+            view["converged"] == true && nodes.len() == count && alive == count
+        };
+        views.iter().all(|view| sees_all(view) && view["revision"] == views[0]["revision"])
+    }
+
+    /// Sends a request to the Admin API of a node. A `null` body means no body.
+    pub fn admin(&self, node: usize, method: &str, target: &str, body: Value) -> Response {
+        let admin = Client::new(self.nodes[node].admin, false);
+        send(admin, method, target, &body).unwrap_or_else(|reason| panic!("{}: {reason}", node_name(node)))
+    }
+
+    /// Returns the value of a metric, or 0 if `/metrics` does not contain it. `sample`: its name with its labels, such
+    /// as `frames_total{kind="spans"}`.
+    pub fn metric(&self, node: usize, sample: &str) -> f64 {
+        let node = &self.nodes[node];
+        let page = node.get(node.status, "/metrics").unwrap().text();
+        let value = page.lines().find_map(|line| line.strip_prefix(sample)?.strip_prefix(' '));
+        value.and_then(|value| value.parse().ok()).unwrap_or_default()
+    }
+
+    /// Waits until `condition` is true and returns the time taken. Panics with `complaint` after [`WAIT_MAX`].
+    pub fn until(&self, complaint: &str, condition: impl FnMut(&Self) -> bool) -> Duration {
+        self.until_within(WAIT_MAX, complaint, condition)
+    }
+
+    /// Like [`Fleet::until`], with another time limit.
+    pub fn until_within(&self, limit: Duration, complaint: &str, mut condition: impl FnMut(&Self) -> bool) -> Duration {
+        let start = Instant::now();
+        while !condition(self) {
+            assert!(in_time(start.elapsed(), limit), "{complaint}\n{}", self.diagnostics());
+            sleep(Duration::from_millis(5));
+        }
+        start.elapsed()
+    }
+
+    /// Returns the cluster view and the last log lines of each node, for failure messages.
+    fn diagnostics(&self) -> String {
+        let one = |(number, node): (usize, &Node)| {
+            let log = node.log();
+            let lines: Vec<&str> = log.lines().collect();
+            let tail = lines[lines.len().saturating_sub(12)..].join("\n");
+            format!("{}: {}\n{tail}\n", node_name(number), self.cluster_view(number))
+        };
+        self.nodes.iter().enumerate().map(one).collect()
+    }
+}
+
+/// A TCP forwarder to a port on this machine that tests can close and open.
+pub struct PortForwarder {
+    pub port: u16,
+    open: Arc<AtomicBool>,
+    streams: Arc<Mutex<Vec<TcpStream>>>,
+}
+
+impl PortForwarder {
+    /// Starts an open forwarder to `port`. Its threads run until the test process ends.
+    pub fn to(port: u16) -> Self {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        let listen_port = listener.local_addr().unwrap().port();
+        let forwarder = Self { port: listen_port, open: Arc::new(AtomicBool::new(true)), streams: Arc::default() };
+        let (open, streams) = (forwarder.open.clone(), forwarder.streams.clone());
+        thread::spawn(move || {
+            for client in listener.incoming().flatten() {
+                let Ok(server) = TcpStream::connect((Ipv4Addr::LOCALHOST, port)) else { continue };
+                if open.load(Ordering::SeqCst) {
+                    let both = [&client, &server].map(|stream| stream.try_clone().unwrap());
+                    streams.lock().unwrap().extend(both);
+                    copy_stream(&client, &server);
+                    copy_stream(&server, &client);
+                }
+            }
+        });
+        forwarder
+    }
+
+    /// Closes all connections, and closes new ones immediately.
+    pub fn close(&self) {
+        self.open.store(false, Ordering::SeqCst);
+        for stream in self.streams.lock().unwrap().drain(..) {
+            let _ = stream.shutdown(Shutdown::Both);
+        }
+    }
+
+    pub fn open(&self) {
+        self.open.store(true, Ordering::SeqCst);
+    }
+}
+
+fn copy_stream(from: &TcpStream, to: &TcpStream) {
+    let (mut from, mut to) = (from.try_clone().unwrap(), to.try_clone().unwrap());
+    thread::spawn(move || {
+        let _ = std::io::copy(&mut from, &mut to);
+        let _ = to.shutdown(Shutdown::Both);
+    });
+}
+
+fn send(mut client: Client, method: &str, target: &str, body: &Value) -> Result<Response, String> {
+    let json = [("Content-Type".to_owned(), "application/json".to_owned())];
+    let (headers, body) = match body {
+        Value::Null => (&[][..], Vec::new()),
+        body => (&json[..], body.to_string().into_bytes()),
+    };
+    client.request(method, target, headers, &body, WAIT_MAX).map_err(|none| none.text)
+}
+
+pub fn node_name(node: usize) -> String {
+    format!("node-{node}")
+}
+
+/// Returns the time limit for a measured time: `release_ms` for a release build on an idle machine, more for a debug
+/// build or a busy machine.
+pub fn time_limit(release_ms: u64) -> Duration {
+    scaled(idle_time_limit(release_ms))
+}
+
+/// Returns the time limit on an idle machine: `release_ms` for a release build, more for a debug build.
+pub fn idle_time_limit(release_ms: u64) -> Duration {
+    let factor = if cfg!(debug_assertions) { 6 } else { 1 };
+    Duration::from_millis(release_ms * factor)
+}

@@ -1,0 +1,12 @@
+//! Starts nodes, databases, backends and networks for the tests.
+
+pub mod backend;
+pub mod curl;
+pub mod fleet;
+pub mod http2_frames;
+pub mod postgres;
+pub mod process;
+pub mod relay;
+pub mod signal;
+pub mod skip;
+pub mod time_limits;

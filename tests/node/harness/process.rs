@@ -1,0 +1,293 @@
+//! A tidegate node as a child process, on free loopback ports.
+
+use std::ffi::OsString;
+use std::fs::File;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicU16, Ordering};
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use tempfile::TempDir;
+
+use crate::harness::postgres::Database;
+use crate::harness::signal::{self, Signal};
+use crate::harness::time_limits::in_time;
+use crate::scenario::client::{Client, RequestError, Response};
+
+/// Environment variable with the path of another build of the program, such as a release build. Nodes then run it
+/// instead of the build that belongs to the tests.
+const PROGRAM: &str = "NODE_PROGRAM";
+/// Maximum time until a started node is ready.
+pub const START_LIMIT: Duration = Duration::from_secs(60);
+/// Maximum time from an effect to its line in the log.
+const LOG_LIMIT: Duration = Duration::from_secs(10);
+
+/// Returns the program that the environment names, if any.
+pub fn other_program() -> Option<OsString> {
+    std::env::var_os(PROGRAM)
+}
+
+/// A node with its settings and ports. Its process may be stopped.
+pub struct Node {
+    settings: Vec<(String, String)>,
+    pub admin: SocketAddr,
+    pub proxy: SocketAddr,
+    /// The proxy's TLS listener.
+    pub proxytls: SocketAddr,
+    pub status: SocketAddr,
+    /// A shell command such as `ulimit -n 256` that limits the process's resources.
+    pub limits: Option<String>,
+    /// The node's directory.
+    prefix: TempDir,
+    child: Option<Child>,
+}
+
+impl Node {
+    /// Creates a node without starting it. `settings` are names and values of settings.
+    pub fn new<N: Into<String>, V: Into<String>>(settings: impl IntoIterator<Item = (N, V)>) -> Self {
+        let settings = settings.into_iter().map(|(name, value)| (name.into(), value.into())).collect();
+        let prefix = tempfile::tempdir().expect("a temporary directory");
+        Self {
+            settings,
+            admin: free_address(),
+            proxy: free_address(),
+            proxytls: free_address(),
+            status: free_address(),
+            limits: None,
+            prefix,
+            child: None,
+        }
+    }
+
+    /// Creates and starts a node, and waits until it is ready.
+    pub fn started<N: Into<String>, V: Into<String>>(settings: impl IntoIterator<Item = (N, V)>) -> Self {
+        let mut node = Self::new(settings);
+        node.start();
+        node.wait_ready(START_LIMIT);
+        node
+    }
+
+    /// Stops the node, changes a setting that `new` received, and starts the node again.
+    pub fn restart_with(&mut self, name: &str, value: &str) {
+        self.stop(START_LIMIT);
+        self.settings.retain(|(other, _)| other != name);
+        self.settings.push((name.to_owned(), value.to_owned()));
+        self.start();
+        self.wait_ready(START_LIMIT);
+    }
+
+    pub fn prefix(&self) -> &Path {
+        self.prefix.path()
+    }
+
+    pub fn log_path(&self) -> PathBuf {
+        self.prefix.path().join("test.log")
+    }
+
+    /// Returns the output of all processes of this node so far.
+    pub fn log(&self) -> String {
+        std::fs::read_to_string(self.log_path()).unwrap_or_default()
+    }
+
+    /// Starts the process. Call [`Node::wait_ready`] to wait until it serves requests.
+    pub fn start(&mut self) {
+        assert!(self.child.is_none(), "the node runs already");
+        let log = File::options().create(true).append(true).open(self.log_path()).expect("a log file");
+        let child = self.command("start").stdout(log.try_clone().expect("a log file")).stderr(log).spawn();
+        self.child = Some(child.expect("the program starts"));
+    }
+
+    /// Returns a command of the `tidegate` program with this node's settings.
+    pub fn command(&self, words: &str) -> Command {
+        let program = other_program().unwrap_or_else(|| env!("CARGO_BIN_EXE_tidegate").into());
+        let mut command = Command::new(if self.limits.is_some() { "sh".into() } else { program.clone() });
+        if let Some(limits) = &self.limits {
+            command.args(["-c", &format!("{limits}; exec \"$0\" \"$@\"")]).arg(program);
+        }
+        command.env_clear().envs(std::env::vars().filter(|(name, _)| !name.starts_with("KONG_")));
+        command.args(words.split(' ')).stdin(Stdio::null());
+        let defaults = [
+            ("prefix", self.prefix.path().display().to_string()),
+            ("admin_listen", self.admin.to_string()),
+            ("proxy_listen", format!("{}, {} ssl http2", self.proxy, self.proxytls)),
+            ("status_listen", self.status.to_string()),
+            ("nginx_worker_processes", "2".to_owned()),
+            ("proxy_access_log", "off".to_owned()),
+            ("admin_access_log", "off".to_owned()),
+        ];
+        for (name, value) in defaults {
+            command.env(format!("TIDEGATE_{}", name.to_uppercase()), value);
+        }
+        for (name, value) in &self.settings {
+            command.env(format!("TIDEGATE_{}", name.to_uppercase()), value);
+        }
+        command
+    }
+
+    /// Waits until the node reports that it is ready and its proxy port is open. Returns the time taken.
+    pub fn wait_ready(&mut self, limit: Duration) -> Duration {
+        let start = Instant::now();
+        loop {
+            let ready = self.get(self.status, "/status/ready").is_ok_and(|response| response.status == 200);
+            if ready && std::net::TcpStream::connect_timeout(&self.proxy, Duration::from_secs(1)).is_ok() {
+                return start.elapsed();
+            }
+            let ended = self.child.as_mut().is_some_and(|child| matches!(child.try_wait(), Ok(Some(_))));
+            assert!(!ended, "the node ended:\n{}", self.log());
+            assert!(in_time(start.elapsed(), limit), "the node is not ready within {limit:?}:\n{}", self.log());
+            sleep(Duration::from_millis(5));
+        }
+    }
+
+    /// Sends a GET request on a new connection.
+    pub fn get(&self, address: SocketAddr, path: &str) -> Result<Response, RequestError> {
+        Client::new(address, false).request("GET", path, &[], b"", Duration::from_secs(5))
+    }
+
+    /// Sends an Admin API request with a JSON body on a new connection.
+    pub fn admin(&self, method: &str, path: &str, body: &serde_json::Value) -> Result<Response, RequestError> {
+        let kind = [("Content-Type".to_owned(), "application/json".to_owned())];
+        let (headers, body) = match body {
+            serde_json::Value::Null => (&[][..], Vec::new()),
+            body => (&kind[..], body.to_string().into_bytes()),
+        };
+        Client::new(self.admin, false).request(method, path, headers, &body, Duration::from_secs(10))
+    }
+
+    /// Like [`Node::admin`], but panics unless the status is 2xx.
+    pub fn admin_ok(&self, method: &str, path: &str, body: &serde_json::Value) -> serde_json::Value {
+        let response = self.admin(method, path, body).expect("the Admin API responds");
+        assert!((200..300).contains(&response.status), "{method} {path}: {} {}", response.status, response.text());
+        response.json().unwrap_or_default()
+    }
+
+    pub fn pid(&self) -> u32 {
+        self.child.as_ref().expect("the node runs").id()
+    }
+
+    /// Returns a size in MB from the process's status: `VmRSS:` for the memory that the process occupies, and `RssAnon:`
+    /// for that without the program's code, which is much larger in a debug build.
+    pub fn memory_mb(&self, field: &str) -> f64 {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid())).expect("the node runs");
+        let line = status.lines().find_map(|line| line.strip_prefix(field)).expect("the process has memory");
+        line.trim().trim_end_matches(" kB").parse::<f64>().expect("a size in kB") / 1024.0
+    }
+
+    /// Kills the process (SIGKILL) and waits for its end.
+    pub fn kill(&mut self) {
+        if let Some(mut child) = self.child.take() {
+            let _ = child.kill();
+            let _ = child.wait();
+        }
+    }
+
+    /// Kills the process through a shared reference. Call [`Node::reap`] afterwards.
+    pub fn kill_by_pid(&self) {
+        self.signal(Signal::KILL);
+    }
+
+    /// Waits for the end of a process that was killed by [`Node::kill_by_pid`].
+    pub fn reap(&mut self) {
+        self.kill();
+    }
+
+    pub fn signal(&self, signal: Signal) {
+        signal::send(self.pid(), signal);
+    }
+
+    /// Sends SIGTERM, waits for the end of the process, and returns its exit code.
+    pub fn stop(&mut self, limit: Duration) -> Option<i32> {
+        self.signal(Signal::TERM);
+        self.wait_for_exit(limit)
+    }
+
+    /// Waits for the end of the process and returns its exit code.
+    pub fn wait_for_exit(&mut self, limit: Duration) -> Option<i32> {
+        let mut status = None;
+        self.wait_for("the node did not stop", limit, |node| {
+            status = node.child.as_mut().expect("the node runs").try_wait().expect("the process can be asked");
+            status.is_some()
+        });
+        self.child = None;
+        status?.code()
+    }
+
+    /// Waits until the log contains `text`, and returns the log. A node writes its log in a thread of its own, so a line
+    /// may appear later than what it reports.
+    pub fn wait_for_log(&self, text: &str) -> String {
+        let start = Instant::now();
+        loop {
+            let log = self.log();
+            if log.contains(text) {
+                return log;
+            }
+            assert!(
+                in_time(start.elapsed(), LOG_LIMIT),
+                "the log does not contain {text:?} within {LOG_LIMIT:?}:\n{log}"
+            );
+            sleep(Duration::from_millis(5));
+        }
+    }
+
+    /// Waits until `condition` is true. Panics with `complaint` and the node's log after `limit`.
+    pub fn wait_for(&mut self, complaint: &str, limit: Duration, mut condition: impl FnMut(&mut Self) -> bool) {
+        let start = Instant::now();
+        while !condition(self) {
+            assert!(in_time(start.elapsed(), limit), "{complaint} within {limit:?}:\n{}", self.log());
+            sleep(Duration::from_millis(5));
+        }
+    }
+}
+
+impl Drop for Node {
+    fn drop(&mut self) {
+        self.kill();
+    }
+}
+
+/// Returns the settings of a node that uses this database.
+pub fn settings_of(database: &Database) -> Vec<(String, String)> {
+    let bare = |name: &str| name.trim_start_matches("KONG_").to_lowercase();
+    database.env().into_iter().map(|(name, value)| (bare(name), value)).collect()
+}
+
+/// Returns a free loopback address that no other test of this process uses. Its port is below the range from which
+/// Linux assigns ports to outgoing connections.
+pub fn free_address() -> SocketAddr {
+    static NEXT: AtomicU16 = AtomicU16::new(0);
+    loop {
+        let step = NEXT.fetch_add(1, Ordering::Relaxed);
+        let start = (std::process::id() % 100) as u16 * 97;
+        let port = 20_000 + (start + step) % 12_000;
+        if is_free(port).is_ok() {
+            return SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+        }
+    }
+}
+
+/// Returns UDP addresses for `count` nodes, 127.0.1.1 and following, whose ports no other test of this process uses.
+pub fn free_addresses(count: usize) -> Vec<SocketAddr> {
+    let free = |node: usize| {
+        let ip = IpAddr::from([127, 0, 1, u8::try_from(node + 1).unwrap()]);
+        let mut addresses = std::iter::repeat_with(|| SocketAddr::new(ip, free_address().port()));
+        addresses.find(|address| UdpSocket::bind(address).is_ok()).unwrap()
+    };
+    (0..count).map(free).collect()
+}
+
+fn is_free(port: u16) -> io::Result<()> {
+    TcpListener::bind((Ipv4Addr::LOCALHOST, port)).map(drop)
+}
+
+/// Calls a function when it is dropped, also if a test panics. Used to stop the threads of a scope, which would block
+/// the test forever otherwise.
+pub struct OnDrop<F: Fn()>(pub F);
+
+impl<F: Fn()> Drop for OnDrop<F> {
+    fn drop(&mut self) {
+        (self.0)();
+    }
+}

@@ -1,0 +1,250 @@
+//! A real Prometheus reads the metrics of two nodes under traffic: the queries of Kong's Grafana dashboard and of
+//! `dashboards/` must have results.
+
+use std::fs;
+use std::io::{BufReader, Write};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use form_urlencoded::Serializer;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::harness::backend::{Backend, read_head};
+use crate::harness::fleet::{Fleet, time_limit};
+use crate::harness::process::{Node, free_address, other_program};
+use crate::harness::time_limits::in_time;
+use crate::scenario::client::Client;
+
+const NODES: usize = 2;
+/// Maximum time for each wait.
+const WAIT_MAX: Duration = Duration::from_secs(90);
+/// Number of statuses of each route in the test of many series.
+const STATUSES: usize = 20;
+/// Environment variable with the path of a file with further queries, one per line.
+const QUERIES: &str = "PROMETHEUS_QUERIES";
+
+/// A Prometheus server that reads the metrics of a fleet each second.
+struct Prometheus {
+    child: Child,
+    client: Client,
+    _folder: TempDir,
+}
+
+impl Prometheus {
+    fn start(fleet: &Fleet) -> Self {
+        let (folder, address) = (tempfile::tempdir().unwrap(), free_address());
+        let nodes: Vec<_> = fleet.nodes.iter().map(|node| node.status.to_string()).collect();
+        // JSON is valid YAML.
+        let config = json!({
+            "global": { "scrape_interval": "1s" },
+            "scrape_configs": [{ "job_name": "tidegate", "static_configs": [{ "targets": nodes }] }],
+        });
+        let file = folder.path().join("prometheus.yml");
+        fs::write(&file, config.to_string()).unwrap();
+        let mut command = Command::new("prometheus");
+        command.arg(format!("--config.file={}", file.display()));
+        command.arg(format!("--storage.tsdb.path={}", folder.path().join("data").display()));
+        command.arg(format!("--web.listen-address={address}"));
+        command.args(["--enable-feature=exemplar-storage", "--log.level=error"]).stdin(Stdio::null());
+        let child = command.spawn().expect("the Debian package `prometheus` is installed");
+        Self { child, client: Client::new(address, false), _folder: folder }
+    }
+
+    /// Returns the member `data` of an API response, or null if the server is not ready.
+    fn get(&mut self, path: &str, arguments: &[(&str, &str)]) -> Value {
+        let target = format!("{path}?{}", Serializer::new(String::new()).extend_pairs(arguments).finish());
+        let Ok(response) = self.client.request("GET", &target, &[], b"", WAIT_MAX) else { return Value::Null };
+        match response.status {
+            200 => response.json().unwrap()["data"].take(),
+            503 => Value::Null,
+            status => panic!("{status} for {arguments:?}: {}", response.text()),
+        }
+    }
+
+    /// Whether a query has a result that is a number.
+    fn has_data(&mut self, query: &str) -> bool {
+        let data = self.get("/api/v1/query", &[("query", query)]);
+        let results = data["result"].as_array().map(Vec::as_slice).unwrap_or_default();
+        results.iter().any(|result| result["value"][1] != "NaN")
+    }
+}
+
+impl Drop for Prometheus {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+/// Returns queries with the metrics, labels and functions of Kong's dashboard.
+fn queries_of_kong() -> Vec<String> {
+    let mut queries = Vec::new();
+    for metric in ["kong", "request", "upstream"] {
+        for labels in ["le", "service, le", "route, le"] {
+            let rate = format!("sum by ({labels}) (rate(kong_{metric}_latency_ms_bucket[1m]))");
+            queries.extend(["0.9", "0.95", "0.99"].map(|part| format!("histogram_quantile({part}, {rate})")));
+        }
+    }
+    for labels in ["", "service", "route", "service, code", "route, code"] {
+        queries.push(format!("sum by ({labels}) (rate(kong_http_requests_total[1m]))"));
+    }
+    for direction in ["egress", "ingress"] {
+        queries.push(format!("sum by (service) (irate(kong_bandwidth_bytes{{direction=\"{direction}\"}}[1m]))"));
+    }
+    for state in ["active", "reading", "writing", "waiting", "total", "handled", "accepted"] {
+        queries.push(format!("kong_nginx_connections_total{{state=\"{state}\"}}"));
+    }
+    let others = [
+        "kong_memory_lua_shared_dict_bytes / kong_memory_lua_shared_dict_total_bytes",
+        "kong_memory_workers_lua_vms_bytes",
+        "sum by (upstream, target, address) (kong_upstream_target_health{state=\"healthy\"})",
+        "sum by (upstream, target, address) (kong_upstream_target_health{state=~\"unhealthy|dns_error\"})",
+    ];
+    queries.extend(others.map(str::to_owned));
+    queries
+}
+
+/// Returns the queries of the dashboards of this project.
+fn queries_of_dashboards() -> Vec<String> {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("dashboards");
+    let mut queries = Vec::new();
+    for file in fs::read_dir(folder).unwrap() {
+        let board: Value = serde_json::from_slice(&fs::read(file.unwrap().path()).unwrap()).unwrap();
+        let targets = board["panels"].as_array().unwrap().iter().filter_map(|panel| panel["targets"].as_array());
+        queries.extend(targets.flatten().map(|target| {
+            target["expr"].as_str().unwrap().replace("$instance", ".*").replace("$__rate_interval", "1m")
+        }));
+    }
+    assert!(queries.len() > 10, "{queries:?}");
+    queries
+}
+
+/// Adds a route whose requests pass plugins of each group.
+fn configure(fleet: &Fleet, backend: &Backend) {
+    let add = |path: &str, document: Value| {
+        let response = fleet.admin(0, "POST", &format!("{path}?wait=all&timeout_ms=20000"), document);
+        assert_eq!(response.status, 201, "{path}: {}", response.text());
+    };
+    add("/upstreams", json!({ "name": "u", "healthchecks": { "passive": { "unhealthy": { "http_failures": 3 } } } }));
+    add("/upstreams/u/targets", json!({ "target": backend.address.to_string() }));
+    add("/services", json!({ "name": "s", "host": "u" }));
+    add("/services/s/routes", json!({ "name": "r", "paths": ["/"] }));
+    add("/consumers", json!({ "username": "a" }));
+    add("/consumers/a/key-auth", json!({ "key": "secret" }));
+    add("/consumers/a/acls", json!({ "group": "g" }));
+    let log = fleet.nodes[0].prefix().join("requests.log");
+    let plugins = [
+        ("key-auth", json!({})),
+        ("acl", json!({ "allow": ["g"] })),
+        ("cors", json!({})),
+        ("correlation-id", json!({})),
+        ("rate-limiting", json!({ "minute": 50, "policy": "cluster" })),
+        ("request-transformer", json!({ "add": { "headers": ["X-A:1"] } })),
+        ("response-transformer", json!({ "add": { "headers": ["X-B:1"] } })),
+        ("file-log", json!({ "path": log })),
+        ("http-log", json!({ "http_endpoint": backend.url() })),
+        ("opentelemetry", json!({ "traces_endpoint": backend.url(), "sampling_rate": 1.0 })),
+        (
+            "prometheus",
+            json!({
+                "per_consumer": true, "status_code_metrics": true, "latency_metrics": true, "bandwidth_metrics": true,
+                "upstream_health_metrics": true,
+            }),
+        ),
+    ];
+    for (name, config) in plugins {
+        add("/services/s/plugins", json!({ "name": name, "config": config }));
+    }
+}
+
+#[test]
+fn all_queries_of_the_dashboards_have_results() {
+    let backend = Backend::responding_ok();
+    let settings = [("tracing_instrumentations", "all"), ("tracing_sampling_rate", "1")];
+    let fleet =
+        Fleet::start(NODES, |_| settings.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect());
+    configure(&fleet, &backend);
+    let mut prometheus = Prometheus::start(&fleet);
+    let mut clients: Vec<_> = fleet.nodes.iter().map(|node| Client::new(node.proxy, false)).collect();
+    let mut queries = [queries_of_kong(), queries_of_dashboards()].concat();
+    if let Ok(file) = std::env::var(QUERIES) {
+        queries.extend(fs::read_to_string(file).unwrap().lines().map(str::to_owned));
+    }
+    let count = queries.len();
+    let start = Instant::now();
+    while !queries.is_empty() {
+        assert!(in_time(start.elapsed(), WAIT_MAX), "no results of {queries:#?}");
+        let key = [("apikey".to_owned(), "secret".to_owned())];
+        for client in &mut clients {
+            let response = client.request("GET", "/", &key, b"", WAIT_MAX).unwrap();
+            assert!(matches!(response.status, 200 | 429), "{}: {}", response.status, response.text());
+        }
+        queries.retain(|query| !prometheus.has_data(query));
+    }
+    println!("{count} queries have results");
+
+    let mut exemplars = Value::Null;
+    fleet.until_within(WAIT_MAX, "there are no trace ids", |_| {
+        let arguments = [("query", "kong_request_latency_ms_bucket"), ("start", "0"), ("end", "9999999999")];
+        exemplars = prometheus.get("/api/v1/query_exemplars", &arguments);
+        exemplars[0]["exemplars"][0]["labels"]["trace_id"].as_str().is_some_and(|id| id.len() == 32)
+    });
+}
+
+/// Starts a backend that responds with the status at the end of the path.
+fn backend_with_statuses() -> Backend {
+    Backend::with_handler(|mut stream| {
+        let mut reader = BufReader::new(stream.try_clone().unwrap());
+        while let Some(head) = read_head(&mut reader) {
+            let status = head.text.split(' ').nth(1).and_then(|path| path.rsplit('/').next()).unwrap_or_default();
+            let response = format!("HTTP/1.1 {status} -\r\nContent-Length: 0\r\n\r\n");
+            if stream.write_all(response.as_bytes()).is_err() {
+                return;
+            }
+        }
+    })
+}
+
+#[test]
+fn many_series_are_read_quickly_and_with_little_memory() {
+    const CLIENTS: usize = 8;
+    // A debug build would need minutes for all routes.
+    let routes = if other_program().is_some() { 10_000 } else { 200 };
+    let backend = backend_with_statuses();
+    let flags = json!({ "per_consumer": true, "status_code_metrics": true });
+    let route = |number| json!({ "name": format!("route-{number}"), "paths": [format!("/{number}/")] });
+    let configuration = json!({
+        "_format_version": "3.0",
+        "services": [{ "name": "s", "url": backend.url(), "routes": (0..routes).map(route).collect::<Vec<_>>() }],
+        "plugins": [{ "name": "prometheus", "config": flags }],
+    });
+    let mut file = tempfile::NamedTempFile::new().unwrap();
+    file.write_all(configuration.to_string().as_bytes()).unwrap();
+    let node = Node::started([("database", "off"), ("declarative_config", file.path().to_str().unwrap())]);
+    thread::scope(|scope| {
+        for first in 0..CLIENTS {
+            let mut client = Client::new(node.proxy, false);
+            scope.spawn(move || {
+                for number in (first..routes).step_by(CLIENTS) {
+                    for status in 400..400 + STATUSES {
+                        let response = client.request("GET", &format!("/{number}/{status}"), &[], b"", WAIT_MAX);
+                        assert_eq!(response.unwrap().status as usize, status);
+                    }
+                }
+                // An exchange is counted after its response was sent, but before the next request of the connection is
+                // read. This request has no route, so it adds no series.
+                assert_eq!(client.request("GET", "/", &[], b"", WAIT_MAX).unwrap().status, 404);
+            });
+        }
+    });
+    let (memory_before, start) = (node.memory_mb("VmRSS:"), Instant::now());
+    let page = node.get(node.status, "/metrics").unwrap();
+    let (took, grown) = (start.elapsed(), node.memory_mb("VmHWM:") - memory_before);
+    let series = page.text().lines().filter(|line| line.starts_with("kong_http_requests_total{")).count();
+    println!("{series} series, {} bytes, {took:?}, {grown:.0} MB more", page.body.len());
+    assert_eq!(series, routes * STATUSES);
+    assert!(took <= time_limit(300) && grown <= 40.0, "{took:?}, {grown} MB more");
+}

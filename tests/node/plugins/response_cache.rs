@@ -1,0 +1,128 @@
+//! The plugin `proxy-cache` on a real node: requests at once for a missing response, and the memory of stored ones.
+//!
+//! To send the full number of requests to a release build:
+//!
+//!     NODE_PROGRAM=$PWD/target/release/tidegate cargo test --test node -- response_cache --nocapture
+
+use std::io::{BufReader, Write};
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Condvar, Mutex};
+use std::time::Duration;
+
+use serde_json::json;
+
+use crate::harness::backend::{Backend, read_head};
+use crate::harness::http2_frames::{END_HEADERS, END_STREAM, FrameClient, HEADERS, frame, request, status};
+use crate::harness::process::{Node, free_address, other_program};
+
+/// Number of connections to the build that belongs to the tests, and to the build that `NODE_PROGRAM` names.
+const CONNECTIONS: [usize; 2] = [20, 100];
+/// Number of requests at once on each connection.
+const STREAMS: u32 = 100;
+/// Memory in MB that the responses in the cache may occupy.
+const CACHE_MB: f64 = 64.0;
+
+/// Starts a node that stores the responses of `backend`. Returns its address for HTTP/2 too.
+fn caching_node(backend: &Backend) -> (Node, SocketAddr) {
+    let (plain, http2) = (free_address(), free_address());
+    let mut node = Node::new([
+        ("database", "embedded".to_owned()),
+        ("nginx_worker_processes", "2".to_owned()),
+        ("proxy_listen", format!("{plain}, {http2} http2")),
+    ]);
+    node.proxy = plain;
+    node.start();
+    node.wait_ready(Duration::from_secs(60));
+    node.admin_ok("POST", "/services", &json!({"name": "s", "url": backend.url()}));
+    let config = json!({"strategy": "memory", "content_type": ["text/plain"]});
+    node.admin_ok("POST", "/services/s/plugins", &json!({"name": "proxy-cache", "config": config}));
+    node.admin_ok("POST", "/services/s/routes", &json!({"paths": ["/"]}));
+    (node, http2)
+}
+
+#[test]
+fn requests_at_once_for_a_missing_response_cause_one_upstream_request() {
+    let connections = CONNECTIONS[usize::from(other_program().is_some())];
+    // The backend responds when all requests were sent.
+    let (upstream_requests, all_sent) = (Arc::new(AtomicUsize::new(0)), Arc::new((Mutex::new(false), Condvar::new())));
+    let (received, released) = (upstream_requests.clone(), all_sent.clone());
+    let backend = Backend::with_handler(move |stream| {
+        let (mut reader, mut stream) = (BufReader::new(stream.try_clone().unwrap()), stream);
+        while read_head(&mut reader).is_some() {
+            received.fetch_add(1, Ordering::SeqCst);
+            drop(released.1.wait_while(released.0.lock().unwrap(), |released| !*released).unwrap());
+            let response = b"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: 2\r\n\r\nok";
+            if stream.write_all(response).is_err() {
+                return;
+            }
+        }
+    });
+    let (_node, address) = caching_node(&backend);
+    let send = |_| {
+        let mut client = FrameClient::connect(address, &[]).unwrap();
+        let request = |stream| frame(HEADERS, END_HEADERS | END_STREAM, 2 * stream + 1, &request("GET", "/cold"));
+        client.send(&(0..STREAMS).flat_map(request).collect::<Vec<_>>()).unwrap();
+        client
+    };
+    let clients: Vec<FrameClient> = (0..connections).map(send).collect();
+    *all_sent.0.lock().unwrap() = true;
+    all_sent.1.notify_all();
+    for mut client in clients {
+        let responses = std::iter::from_fn(|| client.read().ok()).filter(|frame| frame.kind == HEADERS);
+        let ok = responses.take(STREAMS as usize).filter(|frame| status(&frame.payload) == Some(200)).count();
+        assert_eq!(ok, STREAMS as usize);
+    }
+    let upstream_requests = upstream_requests.load(Ordering::SeqCst);
+    let requests = connections * STREAMS as usize;
+    println!("{requests} requests at once for a missing response: {upstream_requests} upstream request");
+    assert_eq!(upstream_requests, 1);
+}
+
+#[test]
+fn stored_responses_stay_within_the_memory_of_the_cache() {
+    const BODY_LEN: usize = 100_000;
+    /// Twice as many as the cache can store.
+    const RESPONSES: usize = 1_400;
+    let backend = Backend::with_handler(|stream| {
+        let (mut reader, mut stream) = (BufReader::new(stream.try_clone().unwrap()), stream);
+        let head = format!("HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: {BODY_LEN}\r\n\r\n");
+        let response = [head.into_bytes(), vec![b'x'; BODY_LEN]].concat();
+        while read_head(&mut reader).is_some() && stream.write_all(&response).is_ok() {}
+    });
+    let (node, _) = caching_node(&backend);
+    let request = |number: usize| {
+        let response = node.get(node.proxy, &format!("/{number}")).unwrap();
+        assert_eq!((response.status, response.body.len()), (200, BODY_LEN));
+        response.header("x-cache-status").map(str::to_owned)
+    };
+    assert_eq!([request(0), request(0)], ["Miss", "Hit"].map(|status| Some(status.to_owned())));
+    let before = node.memory_mb("RssAnon:");
+    (1..RESPONSES).for_each(|number| drop(request(number)));
+    let occupied = node.memory_mb("RssAnon:") - before;
+    println!("{RESPONSES} responses of {BODY_LEN} bytes: {occupied:.1} MB occupied, {CACHE_MB} MB allowed");
+    assert!((0.9 * CACHE_MB..=1.1 * CACHE_MB).contains(&occupied), "{occupied} MB");
+}
+
+#[test]
+fn a_response_that_a_transformer_cannot_edit_is_aborted_and_not_stored() {
+    let backend = Backend::with_handler(|mut stream| {
+        let body = r#"{"admin":true,"cut":"#;
+        let head = format!("HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: {}", body.len());
+        if read_head(&mut BufReader::new(stream.try_clone().unwrap())).is_some() {
+            let _ = stream.write_all(format!("{head}\r\nConnection: close\r\n\r\n{body}").as_bytes());
+        }
+    });
+    let node = Node::started([("database", "embedded")]);
+    node.admin_ok("POST", "/services", &json!({"name": "s", "url": backend.url()}));
+    node.admin_ok("POST", "/services/s/routes", &json!({"paths": ["/"]}));
+    node.admin_ok(
+        "POST",
+        "/plugins",
+        &json!({"name": "response-transformer", "config": {"remove": {"json": ["admin"]}}}),
+    );
+    node.admin_ok("POST", "/plugins", &json!({"name": "proxy-cache", "config": {"strategy": "memory"}}));
+    for _ in 0..2 {
+        assert!(node.get(node.proxy, "/").is_err(), "the client got a complete response");
+    }
+}

@@ -1,0 +1,11 @@
+//! The proxy, with its clients and services.
+
+mod access_log;
+mod bad_input;
+mod compression;
+mod expressions;
+mod hostile_clients;
+mod names;
+mod regions;
+mod tls;
+mod upstreams;

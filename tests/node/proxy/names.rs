@@ -1,0 +1,135 @@
+//! Host names of services and targets, resolved by a name server whose records the tests change.
+
+use std::collections::HashMap;
+use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
+use std::sync::{Arc, Mutex};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use hickory_resolver::proto::op::{Message, OpCode, ResponseCode};
+use hickory_resolver::proto::rr::rdata::{A, SRV};
+use hickory_resolver::proto::rr::{Name, RData, Record};
+use serde_json::json;
+
+use crate::harness::backend::Backend;
+use crate::harness::process::Node;
+use crate::harness::time_limits::in_time;
+
+/// TTL of all records in seconds.
+const TTL_S: u32 = 1;
+/// Time for which names do not exist.
+const MISSING: Duration = Duration::from_secs(3);
+
+/// The record of each name. Other names do not exist.
+type Records = Arc<Mutex<HashMap<&'static str, RData>>>;
+
+/// A name server on a loopback port. Its thread runs until the test process ends.
+struct NameServer {
+    address: SocketAddr,
+    records: Records,
+}
+
+impl NameServer {
+    fn start() -> Self {
+        let (socket, records) = (UdpSocket::bind("127.0.0.1:0").unwrap(), Records::default());
+        let server = Self { address: socket.local_addr().unwrap(), records: records.clone() };
+        thread::spawn(move || {
+            let mut query = [0; 512];
+            while let Ok((len, client)) = socket.recv_from(&mut query) {
+                let _ = socket.send_to(&respond(&query[..len], &records), client);
+            }
+        });
+        server
+    }
+
+    /// Gives a name an A record with a loopback address.
+    fn add(&self, name: &'static str) {
+        self.add_record(name, RData::A(A(Ipv4Addr::LOCALHOST)));
+    }
+
+    fn add_record(&self, name: &'static str, record: RData) {
+        self.records.lock().unwrap().insert(name, record);
+    }
+
+    fn remove(&self, name: &str) {
+        self.records.lock().unwrap().remove(name);
+    }
+
+    /// Starts a node that uses this name server.
+    fn node(&self) -> Node {
+        Node::started([("dns_resolver", self.address.to_string())])
+    }
+}
+
+fn respond(query: &[u8], records: &Records) -> Vec<u8> {
+    let request = Message::from_vec(query).unwrap();
+    let question = request.queries[0].clone();
+    let name = question.name().to_ascii().to_ascii_lowercase();
+    let mut response = Message::response(request.metadata.id, OpCode::Query);
+    match records.lock().unwrap().get(name.trim_end_matches('.')) {
+        None => response.metadata.response_code = ResponseCode::NXDomain,
+        Some(record) if record.record_type() == question.query_type() => {
+            response.add_answer(Record::from_rdata(question.name().clone(), TTL_S, record.clone()));
+        }
+        Some(_) => {}
+    }
+    response.add_query(question);
+    response.to_vec().unwrap()
+}
+
+/// Adds a service with a route at `/{name}`.
+fn add_service(node: &Node, name: &str, host: &str, port: u16) {
+    node.admin_ok("POST", "/services", &json!({"name": name, "host": host, "port": port}));
+    node.admin_ok("POST", &format!("/services/{name}/routes"), &json!({"paths": [format!("/{name}")]}));
+}
+
+fn status(node: &Node, path: &str) -> u16 {
+    node.get(node.proxy, path).unwrap_or_else(|error| panic!("{path}: {}", error.text)).status
+}
+
+#[test]
+fn requests_succeed_within_two_seconds_after_a_missing_name_appears() {
+    let (server, backend) = (NameServer::start(), Backend::responding_ok());
+    let (node, port) = (server.node(), backend.address.port());
+    server.add("known.test");
+    add_service(&node, "known", "known.test", port);
+    assert_eq!(status(&node, "/known"), 200);
+    server.remove("known.test");
+    add_service(&node, "new", "new.test", port);
+    node.admin_ok("POST", "/upstreams", &json!({"name": "app"}));
+    node.admin_ok("POST", "/upstreams/app/targets", &json!({"target": format!("new.test:{port}")}));
+    add_service(&node, "group", "app", port);
+    let start = Instant::now();
+    while start.elapsed() < MISSING {
+        assert_eq!(["/known", "/new", "/group"].map(|path| status(&node, path)), [200, 503, 503]);
+        thread::sleep(Duration::from_millis(20));
+    }
+    server.add("new.test");
+    let start = Instant::now();
+    for path in ["/new", "/group"] {
+        while status(&node, path) != 200 {
+            assert!(in_time(start.elapsed(), Duration::from_secs(2)), "{path}: {:?}", start.elapsed());
+            thread::sleep(Duration::from_millis(5));
+        }
+        println!("{path}: first response {:?} after the name server has the name", start.elapsed());
+    }
+}
+
+#[test]
+fn requests_have_the_host_name_of_an_srv_record_if_the_upstream_asks_for_it() {
+    let (server, backend) = (NameServer::start(), Backend::responding_ok());
+    let (node, port) = (server.node(), backend.address.port());
+    let host = Name::from_ascii("one.web.test.").unwrap();
+    server.add_record("web.test", RData::SRV(SRV::new(1, 1, port, host)));
+    server.add("one.web.test");
+    for (name, expected) in [("target", "web.test"), ("srv", "one.web.test")] {
+        node.admin_ok("POST", "/upstreams", &json!({"name": name, "use_srv_name": name == "srv"}));
+        node.admin_ok("POST", &format!("/upstreams/{name}/targets"), &json!({"target": "web.test"}));
+        add_service(&node, name, name, 80);
+        assert_eq!(status(&node, &format!("/{name}")), 200);
+        let head = backend.last_head().to_ascii_lowercase();
+        assert!(head.contains(&format!("\r\nhost: {expected}:{port}\r\n")), "{name}: {head}");
+        let health = node.admin_ok("GET", &format!("/upstreams/{name}/health"), &json!(null));
+        assert_eq!(health["data"][0]["data"]["dns"], "SRV");
+    }
+}

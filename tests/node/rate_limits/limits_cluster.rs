@@ -1,0 +1,367 @@
+//! Rate limits shared by five nodes with a round trip of 150 ms: accuracy, partitions and crashes.
+//!
+//! The tests print their measurements: `cargo test --release --test node limits_cluster -- --nocapture`, with
+//! `--include-ignored` for the partition of one minute.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::thread;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use serde_json::{Value, json};
+
+use crate::cluster::is_reached_indirectly;
+use crate::harness::backend::Backend;
+use crate::harness::fleet::{Fleet, node_name, time_limit};
+use crate::harness::process::OnDrop;
+use crate::harness::relay::Link;
+use crate::scenario::client::Client;
+
+const NODES: usize = 5;
+/// Maximum time for each wait.
+const WAIT_MAX: Duration = Duration::from_secs(60);
+/// Delay of each link in ms, in one direction.
+const ONE_WAY_DELAY_MS: u64 = 75;
+/// Counters with at most this many requests are ignored. They count the requests that [`start_limited_fleet`] sends.
+const SETUP_REQUESTS_MAX: u64 = 10;
+/// Encoded size in bytes of one slot, which is one node's part of a counter.
+const SLOT_LEN: f64 = 12.0;
+
+/// Number of requests by result.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct RequestCounts {
+    pub admitted: u64,
+    pub refused: u64,
+    /// Requests without a response, because the node was not running or was killed.
+    pub lost: u64,
+}
+
+/// Starts `count` nodes that limit requests to `backend` with this configuration of the rate-limiting plugin.
+pub fn start_limited_fleet(count: usize, backend: &Backend, config: Value) -> Fleet {
+    let fleet = Fleet::start(count, |_| vec![("nginx_worker_processes".to_owned(), "1".to_owned())]);
+    fleet.relay.set_all(Link::delayed(ONE_WAY_DELAY_MS));
+    with_limit(fleet, backend, config)
+}
+
+/// Adds a route to `backend` with this configuration of the rate-limiting plugin.
+fn with_limit(fleet: Fleet, backend: &Backend, config: Value) -> Fleet {
+    let add = |target: &str, body: Value| {
+        let response = fleet.admin(0, "POST", &format!("{target}?wait=all&timeout_ms=20000"), body);
+        assert_eq!(response.status, 201, "{}", response.text());
+    };
+    add("/services", json!({ "name": "s", "url": backend.url() }));
+    add("/services/s/plugins", json!({ "name": "rate-limiting", "config": config }));
+    add("/services/s/routes", json!({ "paths": ["/"] }));
+    for node in &fleet.nodes {
+        let live = || node.get(node.proxy, "/").is_ok_and(|response| response.header("ratelimit-limit").is_some());
+        fleet.until_within(WAIT_MAX, "the limit is not active", |_| live());
+    }
+    fleet
+}
+
+/// Returns a plugin configuration with one counter per value of the header `X-Who`. Requests without the header are
+/// counted by client address.
+pub fn limit_by_header(period: &str, limit: u64) -> Value {
+    json!({ period: limit, "policy": "cluster", "limit_by": "header", "header_name": "X-Who" })
+}
+
+pub fn unix_time() -> Duration {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap()
+}
+
+/// Waits for the next window of this length. Returns its start as Unix time.
+pub fn next_window(length: Duration) -> Duration {
+    let start = Duration::from_secs((unix_time().as_secs() / length.as_secs() + 1) * length.as_secs());
+    thread::sleep(start.saturating_sub(unix_time()) + Duration::from_millis(2));
+    start
+}
+
+/// Sends `per_s` requests per second to each node until `until` (Unix time). The nodes receive their requests at evenly
+/// spaced times.
+fn send_load(fleet: &Fleet, per_s: f64, until: Duration) -> Vec<RequestCounts> {
+    send_load_to(fleet, &Vec::from_iter(0..fleet.nodes.len()), "all", per_s, until)
+}
+
+/// Like [`send_load`], for some of the nodes and with this value of `X-Who`.
+fn send_load_to(fleet: &Fleet, nodes: &[usize], who: &str, per_s: f64, until: Duration) -> Vec<RequestCounts> {
+    let pause = Duration::from_secs_f64(1.0 / per_s);
+    thread::scope(|scope| {
+        let one = |node: usize| {
+            move || {
+                let mut client = Client::new(fleet.nodes[node].proxy, false);
+                let (mut counts, mut due) =
+                    (RequestCounts::default(), unix_time() + pause.mul_f64(node as f64 / NODES as f64));
+                while due < until {
+                    thread::sleep(due.saturating_sub(unix_time()));
+                    send_request(&mut client, who, &mut counts);
+                    due += pause;
+                }
+                counts
+            }
+        };
+        let threads: Vec<_> = nodes.iter().map(|node| scope.spawn(one(*node))).collect();
+        threads.into_iter().map(|thread| thread.join().unwrap()).collect()
+    })
+}
+
+pub fn send_request(client: &mut Client, header_value: &str, counts: &mut RequestCounts) {
+    let headers = [("X-Who".to_owned(), header_value.to_owned())];
+    match client.request("GET", "/", &headers, b"", WAIT_MAX).map(|response| response.status) {
+        Ok(200) => counts.admitted += 1,
+        Ok(429) => counts.refused += 1,
+        Ok(other) => panic!("status {other}"),
+        Err(_) => counts.lost += 1,
+    }
+}
+
+pub fn sum(results: &[RequestCounts]) -> RequestCounts {
+    results.iter().fold(RequestCounts::default(), |sum, one| RequestCounts {
+        admitted: sum.admitted + one.admitted,
+        refused: sum.refused + one.refused,
+        lost: sum.lost + one.lost,
+    })
+}
+
+/// Returns how many requests each counter has according to a node, by key. Omits counters with at most
+/// [`SETUP_REQUESTS_MAX`].
+fn usage(fleet: &Fleet, node: usize) -> BTreeMap<String, u64> {
+    let page = fleet.admin(node, "GET", "/cluster/limits?size=1000", Value::Null).json().unwrap();
+    let row = |row: &Value| {
+        (row["key"].as_str().unwrap().to_owned(), row["own"].as_u64().unwrap() + row["remote"].as_u64().unwrap())
+    };
+    page["data"].as_array().unwrap().iter().map(row).filter(|(_, used)| *used > SETUP_REQUESTS_MAX).collect()
+}
+
+/// Returns the number of requests of a node's fullest counter.
+fn highest_usage(fleet: &Fleet, node: usize) -> u64 {
+    usage(fleet, node).into_values().max().unwrap_or_default()
+}
+
+/// Returns how many bytes all nodes have sent so far in frames with rate-limit counts.
+fn counts_bytes_sent(fleet: &Fleet) -> f64 {
+    let sample = "tidegate_cluster_frame_bytes_total{kind=\"counts\",direction=\"sent\"}";
+    (0..fleet.nodes.len()).map(|node| fleet.metric(node, sample)).sum()
+}
+
+#[test]
+fn five_nodes_admit_600_per_minute_of_ten_times_as_many_requests() {
+    let backend = Backend::responding_ok();
+    let fleet = start_limited_fleet(NODES, &backend, limit_by_header("minute", 600));
+    // Waits for a new minute, so that requests from the setup do not count in the window under test.
+    let start = next_window(Duration::from_secs(60));
+    let length = Duration::from_secs(if cfg!(debug_assertions) { 25 } else { 58 });
+    let results = send_load(&fleet, 20.0, start + length);
+    let RequestCounts { admitted, refused, lost } = sum(&results);
+    println!("minute=600, {admitted} of {} admitted on five nodes, 150 ms round trip", admitted + refused);
+    assert_eq!(lost, 0);
+    assert!((594..=606).contains(&admitted), "{results:?}");
+}
+
+#[test]
+#[ignore = "takes more than a minute"]
+fn a_limit_holds_between_two_nodes_without_a_connection() {
+    let backend = Backend::responding_ok();
+    let fleet = start_limited_fleet(NODES, &backend, limit_by_header("minute", 600));
+    fleet.relay.cut(0, 2);
+    let are_indirect = |fleet: &Fleet| is_reached_indirectly(fleet, 0, 2) && is_reached_indirectly(fleet, 2, 0);
+    fleet.until("the cut is not detected", are_indirect);
+    let end = next_window(Duration::from_secs(60)) + Duration::from_secs(58);
+    let results = thread::scope(|scope| {
+        let load = scope.spawn(|| send_load_to(&fleet, &[0, 2], "all", 50.0, end));
+        while !load.is_finished() {
+            assert!(are_indirect(&fleet), "{}\n{}", fleet.cluster_view(0), fleet.cluster_view(2));
+            thread::sleep(Duration::from_millis(100));
+        }
+        load.join().unwrap()
+    });
+    let RequestCounts { admitted, refused, lost } = sum(&results);
+    println!("minute=600 at both ends of a cut link: {admitted} of {} admitted", admitted + refused);
+    assert_eq!(lost, 0);
+    assert!((594..=606).contains(&admitted), "{results:?}");
+
+    let (start, other) = (Instant::now(), &fleet.nodes[2]);
+    let plugin = json!({ "name": "request-termination", "config": { "status_code": 418 } });
+    assert_eq!(fleet.admin(0, "POST", "/plugins", plugin).status, 201);
+    fleet.until("the change does not arrive", |_| other.get(other.proxy, "/").unwrap().status == 418);
+    println!("a write at one end was in effect at the other after {:?}", start.elapsed());
+    assert!(start.elapsed() <= time_limit(400));
+}
+
+/// Starts three nodes with a round trip of 100 ms and a limit per hour, in a window that lasts for another minute.
+fn start_hourly_fleet(backend: &Backend, limit: u64) -> Fleet {
+    let fleet = with_limit(Fleet::start_delayed(3, 50), backend, limit_by_header("hour", limit));
+    if unix_time().as_secs() % 3_600 >= 3_540 {
+        next_window(Duration::from_secs(3_600));
+    }
+    fleet
+}
+
+#[test]
+#[cfg_attr(debug_assertions, ignore = "needs a release build")]
+fn a_rush_on_three_nodes_hardly_exceeds_an_unused_limit() {
+    let backend = Backend::responding_ok();
+    let fleet = start_hourly_fleet(&backend, 100);
+    let rush = |run: usize| {
+        let end = next_window(Duration::from_secs(2)) + Duration::from_millis(502);
+        sum(&send_load_to(&fleet, &[0, 1, 2], &format!("rush-{run}"), 200.0, end)).admitted
+    };
+    let admitted: Vec<u64> = (0..10).map(rush).collect();
+    println!("hour=100, 300 requests within 0.5 s at three nodes: admitted {admitted:?}");
+    assert!((970..=1_040).contains(&admitted.iter().sum::<u64>()) && admitted.iter().all(|count| *count <= 108));
+}
+
+#[test]
+fn a_node_that_stops_reports_every_admitted_request() {
+    let backend = Backend::responding_ok();
+    let mut fleet = start_hourly_fleet(&backend, 1_000_000);
+    let (mut client, mut counts) = (Client::new(fleet.nodes[2].proxy, false), RequestCounts::default());
+    (0..50).for_each(|_| send_request(&mut client, "all", &mut counts));
+    assert_eq!(fleet.admin(2, "POST", "/cluster/leave", json!({ "node_id": node_name(2) })).status, 202);
+    while counts.lost == 0 {
+        send_request(&mut client, "all", &mut counts);
+    }
+    assert_eq!(fleet.nodes[2].wait_for_exit(WAIT_MAX), Some(0));
+    fleet.until("requests are missing", |fleet| (0..2).all(|node| highest_usage(fleet, node) == counts.admitted));
+    println!("both peers of a stopped node count all its {} requests", counts.admitted);
+}
+
+#[test]
+fn the_remaining_requests_are_right_on_other_nodes_within_a_second() {
+    let backend = Backend::responding_ok();
+    let fleet = start_hourly_fleet(&backend, 100);
+    let (mut client, mut counts) = (Client::new(fleet.nodes[0].proxy, false), RequestCounts::default());
+    let mut slowest = Duration::ZERO;
+    for requests in [SETUP_REQUESTS_MAX + 1, 3, 3, 3] {
+        (0..requests).for_each(|_| send_request(&mut client, "all", &mut counts));
+        slowest = slowest.max(fleet.until("counts do not arrive", |fleet| highest_usage(fleet, 1) == counts.admitted));
+    }
+    let headers = [("X-Who".to_owned(), "all".to_owned())];
+    let response = Client::new(fleet.nodes[1].proxy, false).request("GET", "/", &headers, b"", WAIT_MAX).unwrap();
+    assert_eq!(response.header("ratelimit-remaining"), Some(&*(99 - counts.admitted).to_string()));
+    println!("hour=100: 3 % of the limit were counted on another node after at most {slowest:?}");
+    assert!(slowest <= time_limit(1_000));
+}
+
+/// Ignored in debug builds: five of them cannot serve 2,000 requests per second on a small machine.
+#[test]
+#[cfg_attr(debug_assertions, ignore = "needs a release build")]
+fn five_nodes_admit_200_per_second_of_ten_times_as_many_requests() {
+    let backend = Backend::responding_ok();
+    let fleet = start_limited_fleet(NODES, &backend, limit_by_header("second", 200));
+    // Forecasts need one or two windows of history.
+    send_load(&fleet, 400.0, unix_time() + Duration::from_secs(3));
+    let (start, windows) = (next_window(Duration::from_secs(1)), 30);
+    let results = send_load(&fleet, 400.0, start + Duration::from_secs(windows));
+    let RequestCounts { admitted, refused, lost } = sum(&results);
+    let mean = admitted as f64 / windows as f64;
+    println!("second=200, mean of {windows} windows {mean:.1}, offered {:.0}", (admitted + refused) as f64 / 30.0);
+    assert_eq!(lost, 0);
+    assert!((180.0..=220.0).contains(&mean), "{results:?}");
+}
+
+/// Both sides of a partition count separately for `length`. Afterwards all nodes must have equal counts within a
+/// second, for at most twice the bytes of the state.
+fn partition(length: Duration) {
+    const NAMES: u64 = 100;
+    const PER_NAME: u64 = 8;
+    let backend = Backend::responding_ok();
+    let fleet = start_limited_fleet(NODES, &backend, limit_by_header("day", 200));
+    fleet.relay.partition(&[&[0, 1], &[2, 3, 4]]);
+    // Each node receives requests for each name, for some names more than for others.
+    let round = |per_name: u64| {
+        thread::scope(|scope| {
+            for node in &fleet.nodes {
+                scope.spawn(move || {
+                    let (mut client, mut counts) = (Client::new(node.proxy, false), RequestCounts::default());
+                    for name in 0..NAMES {
+                        (0..per_name + name % 3)
+                            .for_each(|_| send_request(&mut client, &format!("n{name}"), &mut counts));
+                    }
+                    assert_eq!((counts.refused, counts.lost), (0, 0));
+                });
+            }
+        });
+    };
+    round(PER_NAME);
+    let each: u64 = (0..NAMES).map(|name| PER_NAME + name % 3).sum();
+    let agree = |fleet: &Fleet, nodes: std::ops::Range<usize>| {
+        let expected = nodes.len() as u64 * each;
+        let mut views = nodes.map(|node| usage(fleet, node));
+        let first = views.next().unwrap_or_default();
+        first.values().sum::<u64>() == expected && views.all(|view| view == first)
+    };
+    fleet.until("the nodes on one side have different counts", |fleet| agree(fleet, 0..2) && agree(fleet, 2..NODES));
+    thread::sleep(length);
+    let before = counts_bytes_sent(&fleet);
+    fleet.relay.heal();
+    let took =
+        fleet.until_within(WAIT_MAX, "the counts of the two sides do not converge", |fleet| agree(fleet, 0..NODES));
+    let sent = counts_bytes_sent(&fleet) - before;
+    // The partition cuts six pairs of nodes, and each node of a pair lacks the slots of the other.
+    let state = 6.0 * 2.0 * NAMES as f64 * SLOT_LEN;
+    println!(
+        "partition of at least {length:?}: equal counts {took:?} after it healed, {sent} bytes sent, state of {state} bytes"
+    );
+    assert!(took <= time_limit(1_000), "{took:?}");
+    assert!(sent <= 2.0 * state, "{sent} bytes for a state of {state}");
+}
+
+#[test]
+fn counts_converge_after_a_partition() {
+    partition(Duration::from_secs(9));
+}
+
+#[test]
+#[ignore = "takes more than a minute"]
+fn counts_converge_after_a_partition_of_one_minute() {
+    partition(Duration::from_secs(60));
+}
+
+#[test]
+fn a_crash_within_a_window_counts_no_request_twice() {
+    let backend = Backend::responding_ok();
+    let mut fleet = start_limited_fleet(3, &backend, limit_by_header("day", 3_000));
+    let before = (highest_usage(&fleet, 0), fleet.nodes[2].proxy);
+    let mut counts = RequestCounts::default();
+    let mut client = Client::new(fleet.nodes[2].proxy, false);
+    (0..500).for_each(|_| send_request(&mut client, "all", &mut counts));
+    fleet.until("the other nodes do not receive the counts", |fleet| {
+        highest_usage(fleet, 0) >= before.0 + 400 && highest_usage(fleet, 1) >= before.0 + 400
+    });
+    // The node is killed while it serves requests.
+    let (over, request_count) = (AtomicBool::new(false), AtomicU64::new(0));
+    let (counted_before_kill, during) = thread::scope(|scope| {
+        let _over = OnDrop(|| over.store(true, Ordering::Relaxed));
+        let counting = scope.spawn(|| {
+            let (mut client, mut counts) = (Client::new(before.1, false), RequestCounts::default());
+            while !over.load(Ordering::Relaxed) && counts.lost == 0 {
+                send_request(&mut client, "all", &mut counts);
+                request_count.fetch_add(1, Ordering::Relaxed);
+                thread::sleep(Duration::from_millis(1));
+            }
+            counts
+        });
+        while request_count.load(Ordering::Relaxed) < 200 && !counting.is_finished() {
+            thread::sleep(Duration::from_millis(1));
+        }
+        let counted_before_kill = highest_usage(&fleet, 0);
+        fleet.nodes[2].kill_by_pid();
+        (counted_before_kill, counting.join().unwrap())
+    });
+    fleet.nodes[2].reap();
+    fleet.nodes[2].start();
+    fleet.nodes[2].wait_ready(Duration::from_secs(60));
+    let mut after = RequestCounts::default();
+    (0..200).for_each(|_| send_request(&mut client, "all", &mut after));
+    // The restarted node receives its earlier counts from its peers, and reports its new ones to them.
+    let least = counted_before_kill + after.admitted;
+    fleet.until_within(WAIT_MAX, "the nodes do not have equal counts", |fleet| {
+        let views: Vec<_> = (0..3).map(|node| highest_usage(fleet, node)).collect();
+        views[0] >= least && views.iter().all(|view| *view == views[0])
+    });
+    let admitted = before.0 + counts.admitted + during.admitted + after.admitted;
+    let found = highest_usage(&fleet, 0);
+    println!("crash: {admitted} admitted, {found} counted; peers had {counted_before_kill} at the time of the kill");
+    // A request that was counted may have lost its response in the crash.
+    assert!(found <= admitted + during.lost, "{found} counted, but {admitted} admitted");
+}

@@ -1,0 +1,6 @@
+//! Rate limits on one node and in a cluster.
+
+mod limits;
+pub mod limits_cluster;
+mod limits_policy;
+mod strict;

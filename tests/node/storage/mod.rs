@@ -1,0 +1,8 @@
+//! The stores: durability, outages, restores, and what earlier releases stored.
+
+mod crash;
+mod history;
+mod outage;
+mod releases;
+mod restore;
+pub mod store;
