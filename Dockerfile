@@ -8,6 +8,8 @@ WORKDIR /src
 COPY Cargo.toml Cargo.lock rustfmt.toml ./
 COPY .cargo .cargo
 COPY proto proto
+COPY core core
+COPY plugins plugins
 COPY bench bench
 COPY migrations migrations
 COPY src src

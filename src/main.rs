@@ -8,5 +8,5 @@ use tikv_jemallocator::Jemalloc;
 static ALLOCATOR: Jemalloc = Jemalloc;
 
 fn main() -> ExitCode {
-    tidegate::node::command::run()
+    tidegate::cli::run()
 }

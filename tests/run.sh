@@ -347,7 +347,7 @@ lint_other_languages
 # The ring "node" has real sockets and time limits, and mostly waits. The other rings only compute; their lower
 # priority keeps the processors free for "node" whenever it needs them.
 start_ring node 0 --test node
-start_ring unit 9 --lib --bins --test tidy --test http1 --test memory
+start_ring unit 9 --lib --bins --test tidy --test released_paths --test http1 --test memory
 start_ring sim 9 --test sim
 install_cargo_deny
 await_rings

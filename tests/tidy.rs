@@ -27,9 +27,9 @@ const RESTRICTED_CRATES: &[(&str, &str)] = &[
     ("tokio_postgres_rustls", "src/store/postgres"),
     ("redb", "src/store/embedded"),
     ("multer", "src/admin/"),
-    ("serde_saphyr", "src/entity/declarative/"),
+    ("serde_saphyr", "core/src/entity/declarative/"),
     ("hickory_resolver", "src/proxy/upstream/"),
-    ("rcgen", "src/listen/tls"),
+    ("rcgen", "core/src/listen/tls"),
     ("rcgen", "src/cluster/transport/auth/identity"),
     ("rcgen", "bench/src/gateway/"),
     ("quinn", "src/cluster/transport"),
@@ -37,7 +37,7 @@ const RESTRICTED_CRATES: &[(&str, &str)] = &[
     ("argon2", "src/cluster/transport/auth/secret"),
     ("curve25519_dalek", "src/cluster/transport/auth/key_exchange"),
     ("chitchat", "src/cluster/membership"),
-    ("mlua", "src/plugins/lua"),
+    ("mlua", "plugins/src/lua"),
 ];
 
 /// Maximum number of lines of a file without its tests.
@@ -78,7 +78,7 @@ impl Source {
         self.path.starts_with("src/") && self.is_test_code
     }
 
-    /// Returns the module of a file, for example `router` for `src/router/list.rs` and `src/router.rs`. `cluster/core`
+    /// Returns the module of a file, for example `router` for `core/src/router/list.rs` and `src/router.rs`. `cluster/core`
     /// is a module of its own, because it is in a lower layer than the rest of `cluster`.
     fn module(&self) -> Option<&str> {
         if self.path.starts_with("src/cluster/core/") {
@@ -293,7 +293,7 @@ fn the_data_plane_uses_json_only_in_plugins() {
 
 #[test]
 fn generic_code_names_no_entity_kind() {
-    let generic = ["src/entity/", "src/store/", "src/admin/entities/"];
+    let generic = ["core/src/entity/", "src/store/", "src/admin/entities/"];
     let kinds = [
         "acl",
         "acme_storage",
@@ -324,7 +324,7 @@ fn generic_code_names_no_entity_kind() {
     ];
     let is_kinds_own_file = |path: &str| {
         // `mod.rs` has the table of all kinds.
-        path == "src/entity/mod.rs" || kinds.iter().any(|kind| path == format!("src/entity/{kind}.rs"))
+        path == "core/src/entity/mod.rs" || kinds.iter().any(|kind| path == format!("core/src/entity/{kind}.rs"))
     };
     let constant = |rest: &str| rest.chars().take(2).filter(char::is_ascii_uppercase).count() == 2;
     let named = ["\"services\"", "\"routes\"", "\"consumers\"", "\"plugins\"", "\"config\""];
@@ -344,7 +344,7 @@ fn generic_code_names_no_entity_kind() {
 
 #[test]
 fn only_the_exchange_runs_plugin_chains() {
-    let allowed = ["src/plugin/", "src/snapshot/", "src/proxy/exchange/"];
+    let allowed = ["core/src/plugin/", "src/snapshot/", "src/proxy/exchange/"];
     let mut violations = Vec::new();
     for source in rust_files() {
         if !source.path.starts_with("src/") || allowed.iter().any(|folder| source.path.starts_with(folder)) {
@@ -506,8 +506,8 @@ fn imports_by_folder(base: &str, sources: &[Source]) -> BTreeMap<ModulePath, Chi
     folders
 }
 
-/// Returns the module of a path, for example `["router", "list"]` for `src/router/list.rs` and `["router"]` for
-/// `src/router/mod.rs`. `None` for paths outside of `base`.
+/// Returns the module of a path, for example `["router", "list"]` for `core/src/router/list.rs` and `["router"]` for
+/// `core/src/router/mod.rs`. `None` for paths outside of `base`.
 fn module_path(base: &str, path: &str) -> Option<ModulePath> {
     let inside = path.strip_prefix(base)?.strip_prefix('/')?.strip_suffix(".rs")?;
     let mut names: ModulePath = inside.split('/').map(str::to_owned).collect();

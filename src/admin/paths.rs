@@ -9,11 +9,11 @@
 use std::borrow::Cow;
 
 use percent_encoding::percent_decode_str;
+use tidegate_plugins::bundled;
 
 use crate::entity::Kind;
 use crate::entity::declare::{FieldType, KindEndpoint};
 use crate::entity::kind::plugin_declaration::Plugins;
-use crate::plugins::bundled;
 
 /// A percent-decoded path segment that identifies something, such as an entity by its id or name.
 pub(crate) type PathKey<'a> = Cow<'a, str>;

@@ -4,6 +4,8 @@ use std::fs::{self, OpenOptions};
 use std::io::Write;
 use std::path::Path;
 
+use tidegate_plugins::bundled;
+
 use crate::cli::command_line::Invocation;
 use crate::cli::database;
 use crate::cli::failure::CommandFailure;
@@ -11,7 +13,6 @@ use crate::cli::load::load;
 use crate::cli::terminal::print;
 use crate::entity::declarative;
 use crate::node::stores::{now_s, read_declarative};
-use crate::plugins::bundled;
 use crate::settings::Settings;
 use crate::settings::database::Database;
 use crate::store::ledger::WriteError;

@@ -8,6 +8,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidegate_plugins::bundled;
 use tidegate_proto::Revision;
 use tokio::time::timeout;
 
@@ -20,7 +21,6 @@ use crate::entity::declarative::kong_import::{KongImport, SkippedRows};
 use crate::entity::kind::plugin_declaration::UnsupportedPlugins;
 use crate::entity::{Change, Entity, Kind};
 use crate::node::stores::{self, now_s};
-use crate::plugins::bundled;
 use crate::settings::database::PostgresSettings;
 use crate::store::postgres::{self, KongTables, PostgresOptions, PostgresStore};
 use crate::store::{Store, StoreError, StoreUpdates};

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures_util::future::BoxFuture;
+use tidegate_plugins::traffic::rate_limiting;
 use tidegate_proto::frame::{EntityRecord, Hello, Span};
 use tidegate_proto::{Revision, VersionVector};
 use tokio::sync::{broadcast, watch};
@@ -31,7 +32,6 @@ use crate::entity::Kind;
 use crate::listen::resolver;
 use crate::node::join;
 use crate::node::process::identity;
-use crate::plugins::traffic::rate_limiting;
 use crate::settings::Settings;
 use crate::settings::cluster::ClusterSettings;
 use crate::settings::database::Database;

@@ -154,10 +154,10 @@ fn write_failed(error: WriteError) -> EntityWriteError {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use serde_json::json;
+    use tidegate_plugins::bundled;
 
     use super::*;
     use crate::entity::validate::rejection::Rejection;
-    use crate::plugins::bundled;
     use crate::store::Store;
     use crate::store::declarative::DeclarativeStore;
     use crate::store::embedded::EmbeddedStore;

@@ -5,13 +5,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidegate_plugins::bundled;
+
 use crate::entity::kind::plugin_declaration::{Plugins, UnsupportedPlugins};
 use crate::entity::secrets::Secrets;
 use crate::entity::syntax::misspelling;
 use crate::listen::access_log::{LogFormat, LogTarget};
 use crate::plugin::tools::lua_policy::{LuaPolicy, UntrustedLua};
 use crate::plugin::trace::sampling::TraceSettings;
-use crate::plugins::bundled;
 use crate::router::flavor::RouterFlavor;
 use crate::settings::reader::SettingsReader;
 use crate::settings::tracing::trace_settings;

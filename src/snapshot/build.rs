@@ -15,6 +15,7 @@ use std::sync::Arc;
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use rustls::pki_types::CertificateDer;
+use tidegate_plugins::bundled;
 use tidegate_proto::Revision;
 
 use crate::entity::Kind;
@@ -29,7 +30,6 @@ use crate::plugin::chain::scoped_instances::{RouteScope, ScopedInstances};
 use crate::plugin::directory::tickets::TicketData;
 use crate::plugin::directory::{Directory, Principal};
 use crate::plugin::tools::Tools;
-use crate::plugins::bundled;
 use crate::router::Router;
 use crate::router::chunked_vec::ChunkedVec;
 use crate::router::compiled::CompiledRule;

@@ -5,6 +5,8 @@
 use std::sync::Arc;
 
 use http::StatusCode;
+use tidegate_plugins::broken;
+use tidegate_plugins::bundled::definition;
 use uuid::Uuid;
 
 use crate::entity::kind::plugin_declaration::UnsupportedPlugins;
@@ -17,8 +19,6 @@ use crate::plugin::chain::{Instance, PluginChain};
 use crate::plugin::directory::{CredentialData, Principal};
 use crate::plugin::tools::Tools;
 use crate::plugin::{BuildContext, Scope};
-use crate::plugins::broken;
-use crate::plugins::bundled::definition;
 use crate::router::compiled::{CompiledRule, compile};
 use crate::router::expression::compile::ExpressionRule;
 use crate::router::flavor::RouterFlavor;

@@ -6,6 +6,8 @@ use std::time::Instant;
 
 use http::{HeaderMap, StatusCode};
 use serde_json::{Value, json};
+use tidegate_plugins::bundled;
+use tidegate_plugins::testing::{ExchangeFixture, describe};
 use tidegate_proto::Revision;
 use uuid::Uuid;
 
@@ -15,9 +17,7 @@ use crate::entity::write::{Intent, prepare_standalone};
 use crate::entity::{Entity, Kind};
 use crate::plugin::chain::ChainRun;
 use crate::plugin::directory::Credential;
-use crate::plugin::testing::{ExchangeFixture, describe};
 use crate::plugin::tools::Tools;
-use crate::plugins::bundled;
 use crate::router::RouteQuery;
 use crate::router::flavor::RouterFlavor;
 use crate::snapshot::build::SnapshotBuilder;

@@ -1,9 +1,9 @@
 //! Tests of routes with the setting `router_flavor = expressions`.
 
 use serde_json::{Value, json};
+use tidegate_plugins::bundled;
 
 use crate::admin::tests::AdminTestNode;
-use crate::plugins::bundled;
 use crate::router::flavor::RouterFlavor;
 
 fn node() -> AdminTestNode {

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use serde_json::{Value, json};
+use tidegate_plugins::testing::log::{proxied_entry, summary};
 use tidegate_proto::Revision;
 
 use crate::admin::tests::AdminTestNode;
-use crate::plugin::testing::log::{proxied_entry, summary};
 use crate::plugin::tools::exchange_metrics::selection::MetricSelection;
 use crate::snapshot::build::SnapshotBuilder;
 

@@ -24,6 +24,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, Request, Response};
 use serde_json::{Value, json};
+use tidegate_plugins::bundled;
 use tidegate_proto::Revision;
 use tokio_util::sync::CancellationToken;
 
@@ -37,7 +38,6 @@ use crate::admin::{AdminHandles, AdminOptions, LogLevel, api, node_info, status}
 use crate::entity::kind::plugin_declaration::Plugins;
 use crate::entity::{Change, Entity};
 use crate::listen::access_log::{AccessLog, LogFormat, LogTarget};
-use crate::plugins::bundled;
 use crate::snapshot::build::SnapshotBuilder;
 use crate::store::ledger::Ledger;
 use crate::store::{Store, StoreContents, StoreError, StoreUpdates, Transaction};

@@ -7,6 +7,10 @@ use ::http::{HeaderValue, StatusCode};
 use bytes::Bytes;
 use rcgen::{CertificateParams, KeyPair};
 use rustls::pki_types::PrivateKeyDer;
+use tidegate_plugins::delivery::queue::driver::{DeliveryQueue, Sink};
+use tidegate_plugins::delivery::queue::options::QueueOptions;
+use tidegate_plugins::testing::sink::LogServer;
+use tidegate_plugins::testing::tools::{FakeTools, ToolScript};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::mpsc;
@@ -14,12 +18,8 @@ use tokio_rustls::TlsAcceptor;
 
 use super::*;
 use crate::node::outbound::connect::{OutboundConnector, OutboundStream};
-use crate::plugin::testing::sink::LogServer;
-use crate::plugin::testing::tools::{FakeTools, ToolScript};
 use crate::plugin::tools::outbound::{HttpProxy, RemoteServer, Security, StartTls};
 use crate::plugin::tools::queue_totals::QueueTotals;
-use crate::plugins::delivery::queue::driver::{DeliveryQueue, Sink};
-use crate::plugins::delivery::queue::options::QueueOptions;
 
 const OK: &str = "HTTP/1.1 200 OK\r\nx-a: 1\r\nx-a: 2\r\ncontent-length: 4\r\n\r\nbody";
 

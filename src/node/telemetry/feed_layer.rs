@@ -13,7 +13,7 @@ use crate::node::telemetry::kong_line::level_name;
 use crate::plugin::tools::log_feed::{LogFeed, LogLine};
 
 /// The module whose lines are not passed on. Each failure to export a line would otherwise create another one.
-const EXCLUDED: &str = "tidegate::plugin::queue";
+const EXCLUDED: &str = "tidegate_plugins::delivery::queue";
 
 /// Passes each event to the receivers of a feed.
 pub struct FeedLayer(pub Arc<LogFeed>);

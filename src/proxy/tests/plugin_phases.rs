@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use http::Request;
 use serde_json::{Value, json};
+use tidegate_plugins::testing::sink::{LogServer, TcpOnly};
+use tidegate_plugins::testing::tools::{FakeTools, ToolScript};
 use uuid::Uuid;
 
 use crate::entity::{Entity, Kind};
-use crate::plugin::testing::sink::{LogServer, TcpOnly};
-use crate::plugin::testing::tools::{FakeTools, ToolScript};
 use crate::plugin::tools::Tools;
 use crate::proxy::tests::backend::TestBackend;
 use crate::proxy::tests::gateway::{Gateway, entity, plain_route, plain_service};

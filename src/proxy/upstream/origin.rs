@@ -371,9 +371,10 @@ fn tls_name(host: &[u8]) -> Box<str> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use tidegate_plugins::testing::empty_entity;
+
     use super::*;
     use crate::entity::Kind;
-    use crate::plugin::testing::empty_entity;
 
     fn destination(tls: bool, host: &str, port: u16) -> Destination {
         let id = uuid::Uuid::nil();

@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use tidegate_plugins::bundled;
 use tidegate_proto::VersionVector;
 use tidegate_proto::frame::{EntityRecord, Span};
 use tokio::sync::broadcast;
@@ -16,7 +17,6 @@ use crate::cluster::core::registers::{Presence, Registers};
 use crate::entity::catalog::Catalog;
 use crate::entity::kind::plugin_declaration::Plugins;
 use crate::pace;
-use crate::plugins::bundled;
 use crate::store::ledger::merge::{MergeState, MergeStep};
 use crate::store::ledger::peers::Peers;
 use crate::store::ledger::spans::DecodedSpan;

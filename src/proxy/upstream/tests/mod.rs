@@ -17,6 +17,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use http::{HeaderMap, HeaderValue, Method};
+use tidegate_plugins::testing::empty_entity;
 use tokio::task::LocalSet;
 use tokio::time::{Instant, Sleep};
 
@@ -28,7 +29,6 @@ use crate::entity::kinds::upstream::Upstream;
 use crate::http1::body::Slices;
 use crate::http1::framing::Framing;
 use crate::http1::write::write_line;
-use crate::plugin::testing::empty_entity;
 use crate::proxy::io::buffer::BufferPool;
 use crate::proxy::io::deadline::Deadline;
 use crate::proxy::io::write_buffer::WriteBuffer;

@@ -1,0 +1,13 @@
+//! Parsers of the texts that entities contain or come in: paths, URLs, patterns, certificates, and whole files.
+
+pub mod bounded_regex;
+pub mod bounded_tree;
+pub(super) mod jwk;
+pub mod lua_table;
+pub mod misspelling;
+pub(super) mod older_path;
+pub mod path;
+pub mod pem;
+pub mod saved_text;
+pub mod url;
+pub mod x509;

@@ -1,0 +1,135 @@
+//! Header names that the gateway writes itself, prepared at compile time.
+//!
+//! This module also computes the 64-bit Bloom filters with which the codec tests whether a header name is in a small
+//! set.
+
+use http::HeaderName;
+
+/// A header name that is known at compile time, in every form in which it is needed.
+#[derive(Debug)]
+pub struct StaticHeaderName {
+    pub header: HeaderName,
+    /// Lower case, as sent to upstreams.
+    pub lower: &'static str,
+    /// First letter of each word in upper case, as sent to HTTP/1 clients: `X-Real-Ip`.
+    pub capitalised: &'static str,
+    /// The bit that stands for the name in Bloom filters.
+    pub bloom_bit: u64,
+}
+
+/// Creates a `StaticHeaderName` from a lower-case string literal at compile time.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! header_name {
+    ($lower:expr) => {
+        $crate::http1::header_name::StaticHeaderName {
+            header: http::HeaderName::from_static($lower),
+            lower: $lower,
+            capitalised: {
+                const TEXT: [u8; $lower.len()] = $crate::http1::header_name::capitalised($lower);
+                match str::from_utf8(&TEXT) {
+                    Ok(text) => text,
+                    // Unreachable: header names are ASCII.
+                    Err(_) => $lower,
+                }
+            },
+            bloom_bit: $crate::http1::header_name::bloom_bit($lower.as_bytes()),
+        }
+    };
+}
+
+pub use header_name;
+
+/// Returns the Bloom filter bit of a header name: one of 64 bits, chosen by length and first letter, ignoring case.
+///
+/// A set of names stores the bitwise OR of its members' bits. If a name's bit is missing there, the name is not in the
+/// set, and the search is skipped.
+pub const fn bloom_bit(name: &[u8]) -> u64 {
+    let first = if name.is_empty() { 0 } else { name[0] | 0x20 };
+    1 << ((name.len() + 29 * first as usize) % 64)
+}
+
+/// Whether `text` is the name `lower` in any letter case. Compares eight bytes at a time, because this function runs
+/// for every forwarded header.
+pub(crate) fn is_spelling_of(text: &[u8], lower: &[u8]) -> bool {
+    if text.len() != lower.len() {
+        return false;
+    }
+    let (Some(text_start), Some(text_end)) = (text.first_chunk(), text.last_chunk()) else {
+        return text.eq_ignore_ascii_case(lower);
+    };
+    let (Some(lower_start), Some(lower_end)) = (lower.first_chunk(), lower.last_chunk()) else { return false };
+    let is_equal = |text: &[u8; 8], lower: &[u8; 8]| to_lowercase(*text) == u64::from_ne_bytes(*lower);
+    let between = || 8..text.len() - 8;
+    is_equal(text_start, lower_start)
+        && is_equal(text_end, lower_end)
+        && (text.len() <= 16 || text[between()].eq_ignore_ascii_case(&lower[between()]))
+}
+
+/// Returns the bytes as one integer, with the ASCII letters in lower case.
+const fn to_lowercase(text: [u8; 8]) -> u64 {
+    const EACH_BYTE: u64 = 0x0101_0101_0101_0101;
+    let word = u64::from_ne_bytes(text);
+    let seven_bits = word & (0x7f * EACH_BYTE);
+    // These sums have the high bit set in each byte that is at least `A`, and in each that is greater than `Z`.
+    let from_a = seven_bits + (0x80 - b'A' as u64) * EACH_BYTE;
+    let after_z = seven_bits + (0x7f - b'Z' as u64) * EACH_BYTE;
+    let upper = !word & (from_a ^ after_z) & (0x80 * EACH_BYTE);
+    // Upper and lower case differ by 0x20.
+    word | (upper >> 2)
+}
+
+/// `x-real-ip` becomes `X-Real-Ip`.
+pub const fn capitalise(name: &mut [u8]) {
+    let mut at = 0;
+    while at < name.len() {
+        if at == 0 || name[at - 1] == b'-' {
+            name[at].make_ascii_uppercase();
+        }
+        at += 1;
+    }
+}
+
+/// Returns the capitalised form of a lower-case name of `N` bytes.
+pub const fn capitalised<const N: usize>(lower: &str) -> [u8; N] {
+    let (lower, mut text, mut at) = (lower.as_bytes(), [0; N], 0);
+    while at < N {
+        text[at] = lower[at];
+        at += 1;
+    }
+    capitalise(&mut text);
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    static NAMES: [StaticHeaderName; 3] =
+        [header_name!("te"), header_name!("x-real-ip"), header_name!(concat!("x-kong", "-proxy-latency"))];
+
+    #[test]
+    fn only_letters_are_compared_without_their_case() {
+        for lower in ["te", "x-real-ip", "accept-encoding", "x-forwarded-for-client"] {
+            assert!(is_spelling_of(lower.to_uppercase().as_bytes(), lower.as_bytes()), "{lower}");
+            for position in 0..lower.len() {
+                for byte in 0..=255_u8 {
+                    let mut text = lower.as_bytes().to_vec();
+                    text[position] = byte;
+                    let expected = text.eq_ignore_ascii_case(lower.as_bytes());
+                    assert_eq!(is_spelling_of(&text, lower.as_bytes()), expected, "{lower}, {position}, {byte}");
+                }
+            }
+        }
+        assert!(!is_spelling_of(b"accept", b"accept-encoding"));
+    }
+
+    #[test]
+    fn all_forms_of_a_name_agree() {
+        let capitalised: Vec<_> = NAMES.iter().map(|name| name.capitalised).collect();
+        assert_eq!(capitalised, ["Te", "X-Real-Ip", "X-Kong-Proxy-Latency"]);
+        for name in &NAMES {
+            assert_eq!((name.header.as_str(), name.bloom_bit), (name.lower, bloom_bit(name.capitalised.as_bytes())));
+        }
+    }
+}

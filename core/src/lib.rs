@@ -1,0 +1,13 @@
+//! The parts of tidegate that do not depend on its plugins, stores or servers: entities, the HTTP/1 codec, routing,
+//! balancing, counting, and the plugin interface. `ARCHITECTURE.md` in the repository describes their layers.
+
+pub mod balancer;
+pub mod counter;
+pub mod entity;
+pub mod http1;
+pub mod listen;
+pub mod pace;
+pub mod plugin;
+pub mod router;
+pub mod traffic;
+pub mod version;

@@ -1,0 +1,219 @@
+//! Variables of the access log whose values the exchange supplies as text. They are computed only for formats that have
+//! them.
+
+use base64::Engine;
+use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+use http::HeaderMap;
+use http::header::AUTHORIZATION;
+
+/// The values of one line in addition to `AccessLine`, before escaping. `None`: the exchange has no such value.
+#[derive(Debug, Default)]
+pub struct LineValues {
+    /// The user name in `Authorization: Basic`, whether or not a plugin has verified it.
+    pub(crate) remote_user: Option<Vec<u8>>,
+    /// The values of `LogFormat::values`.
+    pub values: Vec<Option<Vec<u8>>>,
+}
+
+/// A variable, named after that of nginx. Names of headers, cookies and arguments are in lower case.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ExchangeValue {
+    Arg(Box<str>),
+    Cookie(Box<str>),
+    IsArgs,
+    RequestBody,
+    Connection,
+    ConnectionRequests,
+    Pipe,
+    Http2,
+    Https,
+    ServerAddr,
+    RealipRemoteAddr,
+    RealipRemotePort,
+    ProxyProtocolAddr,
+    ProxyAddXForwardedFor,
+    SslProtocol,
+    SslCipher,
+    SslServerName,
+    SslSessionReused,
+    ProxyHost,
+    UpstreamHost,
+    UpstreamScheme,
+    UpstreamUri,
+    UpstreamConnectTime,
+    UpstreamHeaderTime,
+    UpstreamResponseLength,
+    UpstreamBytesSent,
+    UpstreamBytesReceived,
+    UpstreamHttp(Box<str>),
+    UpstreamCookie(Box<str>),
+    UpstreamCacheStatus,
+    SentHttp(Box<str>),
+    GzipRatio,
+}
+
+/// The data that must be captured while an exchange is in progress.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ValueNeeds {
+    /// The requests to the upstream.
+    pub(crate) tries: bool,
+    pub request_body: bool,
+    /// The headers of the response as the upstream sent them.
+    pub upstream_headers: bool,
+    /// The headers of the response as the client received them.
+    pub sent_headers: bool,
+    /// The sizes of the response's body before filters and compression.
+    pub body_sizes: bool,
+}
+
+const NAMES: &[(&str, ExchangeValue)] = &[
+    ("is_args", ExchangeValue::IsArgs),
+    ("request_body", ExchangeValue::RequestBody),
+    ("connection", ExchangeValue::Connection),
+    ("connection_requests", ExchangeValue::ConnectionRequests),
+    ("pipe", ExchangeValue::Pipe),
+    ("http2", ExchangeValue::Http2),
+    ("https", ExchangeValue::Https),
+    ("server_addr", ExchangeValue::ServerAddr),
+    ("realip_remote_addr", ExchangeValue::RealipRemoteAddr),
+    ("realip_remote_port", ExchangeValue::RealipRemotePort),
+    ("proxy_protocol_addr", ExchangeValue::ProxyProtocolAddr),
+    ("proxy_add_x_forwarded_for", ExchangeValue::ProxyAddXForwardedFor),
+    ("ssl_protocol", ExchangeValue::SslProtocol),
+    ("ssl_cipher", ExchangeValue::SslCipher),
+    ("ssl_server_name", ExchangeValue::SslServerName),
+    ("ssl_session_reused", ExchangeValue::SslSessionReused),
+    ("proxy_host", ExchangeValue::ProxyHost),
+    ("upstream_host", ExchangeValue::UpstreamHost),
+    ("upstream_scheme", ExchangeValue::UpstreamScheme),
+    ("upstream_uri", ExchangeValue::UpstreamUri),
+    ("upstream_connect_time", ExchangeValue::UpstreamConnectTime),
+    ("upstream_header_time", ExchangeValue::UpstreamHeaderTime),
+    ("upstream_response_length", ExchangeValue::UpstreamResponseLength),
+    ("upstream_bytes_sent", ExchangeValue::UpstreamBytesSent),
+    ("upstream_bytes_received", ExchangeValue::UpstreamBytesReceived),
+    ("upstream_cache_status", ExchangeValue::UpstreamCacheStatus),
+    ("gzip_ratio", ExchangeValue::GzipRatio),
+];
+
+/// Returns the variable for the name of a header, a cookie or an argument.
+type Family = fn(Box<str>) -> ExchangeValue;
+
+/// The variables whose name is a prefix and the name of a header, a cookie or an argument.
+const PREFIXES: &[(&str, Family)] = &[
+    ("arg_", ExchangeValue::Arg),
+    ("cookie_", ExchangeValue::Cookie),
+    ("sent_http_", ExchangeValue::SentHttp),
+    ("upstream_http_", ExchangeValue::UpstreamHttp),
+    ("upstream_cookie_", ExchangeValue::UpstreamCookie),
+];
+
+/// Decodes base64 as leniently as nginx does. The caller removes the padding.
+const BASE64: GeneralPurpose = GeneralPurpose::new(
+    &base64::alphabet::STANDARD,
+    GeneralPurposeConfig::new()
+        .with_decode_allow_trailing_bits(true)
+        .with_decode_padding_mode(DecodePaddingMode::RequireNone),
+);
+
+impl LineValues {
+    /// Returns the values of a line that has only the user of a request; `None` if there is no user.
+    pub fn of_user(request: &HeaderMap) -> Option<Box<Self>> {
+        let user = basic_user(request.get(AUTHORIZATION)?.as_bytes())?;
+        Some(Box::new(Self { remote_user: Some(user), values: Vec::new() }))
+    }
+}
+
+impl ExchangeValue {
+    /// Returns the variable with this lower-case name.
+    pub(super) fn named(name: &str) -> Option<Self> {
+        let exact = NAMES.iter().find(|(known, _)| *known == name).map(|(_, value)| value.clone());
+        exact.or_else(|| {
+            let rest = |prefix: &str| name.strip_prefix(prefix).filter(|rest| !rest.is_empty());
+            PREFIXES.iter().find_map(|(prefix, family)| Some(family(rest(prefix)?.into())))
+        })
+    }
+
+    /// Returns the names of all variables, for error messages.
+    pub(super) fn names() -> impl Iterator<Item = String> {
+        let families = PREFIXES.iter().map(|(prefix, _)| format!("{prefix}NAME"));
+        NAMES.iter().map(|(name, _)| (*name).to_owned()).chain(families)
+    }
+}
+
+impl ValueNeeds {
+    pub(super) fn of(values: &[ExchangeValue]) -> Self {
+        let mut needs = Self::default();
+        for value in values {
+            match value {
+                ExchangeValue::RequestBody => (needs.tries, needs.request_body) = (true, true),
+                ExchangeValue::ProxyHost
+                | ExchangeValue::UpstreamHost
+                | ExchangeValue::UpstreamScheme
+                | ExchangeValue::UpstreamConnectTime
+                | ExchangeValue::UpstreamHeaderTime
+                | ExchangeValue::UpstreamBytesSent => needs.tries = true,
+                ExchangeValue::UpstreamResponseLength | ExchangeValue::UpstreamBytesReceived => {
+                    (needs.tries, needs.upstream_headers, needs.body_sizes) = (true, true, true);
+                }
+                ExchangeValue::UpstreamHttp(_) | ExchangeValue::UpstreamCookie(_) => {
+                    (needs.tries, needs.upstream_headers) = (true, true);
+                }
+                ExchangeValue::UpstreamCacheStatus | ExchangeValue::SentHttp(_) => needs.sent_headers = true,
+                ExchangeValue::GzipRatio => needs.body_sizes = true,
+                ExchangeValue::Arg(_)
+                | ExchangeValue::Cookie(_)
+                | ExchangeValue::IsArgs
+                | ExchangeValue::Connection
+                | ExchangeValue::ConnectionRequests
+                | ExchangeValue::Pipe
+                | ExchangeValue::Http2
+                | ExchangeValue::Https
+                | ExchangeValue::ServerAddr
+                | ExchangeValue::RealipRemoteAddr
+                | ExchangeValue::RealipRemotePort
+                | ExchangeValue::ProxyProtocolAddr
+                | ExchangeValue::ProxyAddXForwardedFor
+                | ExchangeValue::SslProtocol
+                | ExchangeValue::SslCipher
+                | ExchangeValue::SslServerName
+                | ExchangeValue::SslSessionReused
+                | ExchangeValue::UpstreamUri => {}
+            }
+        }
+        needs
+    }
+}
+
+/// Returns the user name in a value of `Authorization`. Credentials without a colon have none: they may be a token.
+fn basic_user(authorization: &[u8]) -> Option<Vec<u8>> {
+    let (scheme, encoded) = authorization.split_at_checked("Basic ".len())?;
+    if !scheme.eq_ignore_ascii_case(b"Basic ") {
+        return None;
+    }
+    let decoded = BASE64.decode(encoded.trim_ascii_start().split(|byte| *byte == b'=').next()?).ok()?;
+    let colon = decoded.iter().position(|byte| *byte == b':').filter(|colon| *colon > 0)?;
+    Some(decoded[..colon].to_vec())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_user_is_the_text_before_the_first_colon() {
+        for (authorization, user) in [
+            ("Basic YWw6cDpx", Some("al")),
+            ("bASIC   YWw6cA", Some("al")),
+            ("Basic YWw6cA=====", Some("al")),
+            ("Basic YWw6", Some("al")),
+            ("Basic dG9rZW4=", None),
+            ("Basic OnA=", None),
+            ("Basic !", None),
+            ("Basic", None),
+            ("Bearer YWw6cA==", None),
+        ] {
+            assert_eq!(basic_user(authorization.as_bytes()).as_deref(), user.map(str::as_bytes), "{authorization}");
+        }
+    }
+}

@@ -1,0 +1,219 @@
+//! Verifies the certificates of all servers that the node calls: upstreams, the servers of plugins, and PostgreSQL.
+//!
+//! As in Kong, a certificate that is itself trusted needs no authority, and a host name may be in the common name if
+//! the certificate has no alternative DNS name.
+
+use std::collections::HashSet;
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, LazyLock};
+
+use aws_lc_rs::digest::{SHA256, digest};
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::ParsedCertificate;
+use rustls::{CertificateError, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use x509_parser::extensions::GeneralName;
+use x509_parser::prelude::{FromDer, X509Certificate};
+
+use crate::entity::kinds::service::TlsSans;
+use crate::entity::syntax::pem;
+
+/// The certificate authorities of the system. Read once for all threads, because there are hundreds of files.
+static SYSTEM_CERTIFICATES: LazyLock<Arc<TrustedCertificates>> = LazyLock::new(|| {
+    let mut trusted = TrustedCertificates::none();
+    trusted.add(rustls_native_certs::load_native_certs().certs);
+    Arc::new(trusted)
+});
+
+/// Trusted certificates. Each can sign certificates of servers or be one itself.
+#[derive(Clone)]
+pub struct TrustedCertificates {
+    authorities: RootCertStore,
+    /// SHA-256 of each certificate. A server may present one of them as its own.
+    digests: HashSet<Vec<u8>>,
+}
+
+impl TrustedCertificates {
+    pub fn none() -> Self {
+        Self { authorities: RootCertStore::empty(), digests: HashSet::new() }
+    }
+
+    /// Returns the certificate authorities of the system, and `more`.
+    pub fn of_system_and(more: Vec<CertificateDer<'static>>) -> Arc<Self> {
+        let mut trusted = Arc::clone(&SYSTEM_CERTIFICATES);
+        if !more.is_empty() {
+            Arc::make_mut(&mut trusted).add(more);
+        }
+        trusted
+    }
+
+    /// Adds certificates. Invalid ones are skipped.
+    pub fn add(&mut self, certificates: impl IntoIterator<Item = CertificateDer<'static>>) {
+        for certificate in certificates {
+            self.digests.insert(digest(&SHA256, &certificate).as_ref().to_vec());
+            self.authorities.add_parsable_certificates([certificate]);
+        }
+    }
+}
+
+/// Returns the certificates in PEM files. The error names the file.
+pub fn read_bundles(bundles: &[PathBuf]) -> Result<Vec<CertificateDer<'static>>, String> {
+    let read = |path: &Path| match std::fs::read(path).map_err(|error| error.to_string())? {
+        // Containers mount an empty file where a bundle is optional.
+        file if file.trim_ascii().is_empty() => Ok(Vec::new()),
+        file => pem::certificates(&file),
+    };
+    let named =
+        |path: &PathBuf| read(path).map_err(|why| format!("cannot read certificates from {}: {why}", path.display()));
+    Ok(bundles.iter().map(named).collect::<Result<Vec<_>, _>>()?.concat())
+}
+
+/// Verifies the certificates of servers with one set of options.
+pub struct CertificateVerifier {
+    pub trusted: Arc<TrustedCertificates>,
+    /// Maximum number of intermediate certificates between the server's certificate and the authority.
+    pub depth: usize,
+    /// Names that are accepted in place of the server name.
+    pub names: TlsSans,
+    pub algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl CertificateVerifier {
+    /// Returns a verifier for chains of any length, which accepts only the server name.
+    pub fn new(trusted: Arc<TrustedCertificates>, algorithms: WebPkiSupportedAlgorithms) -> Self {
+        Self { trusted, depth: usize::MAX, names: TlsSans::default(), algorithms }
+    }
+
+    /// Checks that the certificate is trusted itself, or that a trusted authority has issued it.
+    fn verify_chain(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<(), rustls::Error> {
+        if self.trusted.digests.contains(digest(&SHA256, end_entity).as_ref()) {
+            return verify_time(end_entity, now);
+        }
+        // Servers send their chain in order, so the certificates that are cut off could only lengthen the chain.
+        let intermediates = &intermediates[..self.depth.min(intermediates.len())];
+        let certificate = ParsedCertificate::try_from(end_entity)?;
+        let authorities = &self.trusted.authorities;
+        verify_server_cert_signed_by_trust_anchor(&certificate, authorities, intermediates, now, self.algorithms.all)
+            .map_err(|error| if is_self_signed(end_entity) { CertificateError::UnknownIssuer.into() } else { error })
+    }
+
+    /// Checks that the certificate is for the server name or one of the other accepted names.
+    fn verify_name(&self, end_entity: &CertificateDer<'_>, server_name: &ServerName<'_>) -> Result<(), rustls::Error> {
+        let certificate = ParsedCertificate::try_from(end_entity)?;
+        let of_server = verify_server_name(&certificate, server_name);
+        let is_for = |name: &String| {
+            ServerName::try_from(name.as_str()).is_ok_and(|name| verify_server_name(&certificate, &name).is_ok())
+        };
+        if of_server.is_err()
+            && (self.names.dnsnames.iter().flatten().any(is_for)
+                || has_uri(end_entity, self.names.uris.as_deref().unwrap_or_default())
+                || is_common_name(end_entity, server_name))
+        {
+            return Ok(());
+        }
+        of_server
+    }
+}
+
+fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, rustls::Error> {
+    let parsed = X509Certificate::from_der(certificate);
+    parsed.map(|(_, parsed)| parsed).map_err(|_| CertificateError::BadEncoding.into())
+}
+
+/// Whether a certificate names itself as its issuer. If it is also an authority, rustls would report only that.
+fn is_self_signed(certificate: &CertificateDer<'_>) -> bool {
+    parse(certificate).is_ok_and(|certificate| certificate.issuer() == certificate.subject())
+}
+
+/// Checks the validity period.
+fn verify_time(certificate: &CertificateDer<'_>, now: UnixTime) -> Result<(), rustls::Error> {
+    let validity = parse(certificate)?.validity().clone();
+    let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
+    if now < validity.not_before.timestamp() {
+        return Err(CertificateError::NotValidYet.into());
+    }
+    if now > validity.not_after.timestamp() { Err(CertificateError::Expired.into()) } else { Ok(()) }
+}
+
+/// Whether one of the certificate's alternative names is an accepted URI.
+fn has_uri(certificate: &CertificateDer<'_>, accepted: &[String]) -> bool {
+    !accepted.is_empty()
+        && parse(certificate).is_ok_and(|certificate| {
+            alternative_names(&certificate)
+                .any(|name| matches!(name, GeneralName::URI(uri) if accepted.iter().any(|accepted| accepted == uri)))
+        })
+}
+
+/// Whether a host name is the common name of a certificate that has no alternative DNS name.
+fn is_common_name(certificate: &CertificateDer<'_>, server_name: &ServerName<'_>) -> bool {
+    let (ServerName::DnsName(host), Ok(certificate)) = (server_name, parse(certificate)) else { return false };
+    if alternative_names(&certificate).any(|name| matches!(name, GeneralName::DNSName(_))) {
+        return false;
+    }
+    let matches = |pattern: &str| {
+        let host = host.as_ref();
+        let rest = || Some((pattern.strip_prefix("*.")?, host.split_once('.')?.1));
+        pattern.eq_ignore_ascii_case(host) || rest().is_some_and(|(rest, of_host)| rest.eq_ignore_ascii_case(of_host))
+    };
+    let subject = certificate.subject();
+    subject.iter_common_name().any(|name| name.as_str().is_ok_and(matches))
+}
+
+fn alternative_names<'a>(certificate: &'a X509Certificate<'_>) -> impl Iterator<Item = &'a GeneralName<'a>> {
+    let extension = certificate.subject_alternative_name().ok().flatten();
+    extension.into_iter().flat_map(|extension| &extension.value.general_names)
+}
+
+impl ServerCertVerifier for CertificateVerifier {
+    fn verify_server_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        server_name: &ServerName<'_>,
+        _: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        self.verify_chain(end_entity, intermediates, now)?;
+        self.verify_name(end_entity, server_name)?;
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls12_signature(message, cert, signed, &self.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls13_signature(message, cert, signed, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}
+
+impl fmt::Debug for CertificateVerifier {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("CertificateVerifier")
+            .field("depth", &self.depth)
+            .field("names", &self.names)
+            .finish_non_exhaustive()
+    }
+}

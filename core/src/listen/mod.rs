@@ -1,0 +1,13 @@
+//! Parts that the proxy and the Admin API both need to serve clients: listening sockets, TLS certificates, access logs.
+//! Also what all outgoing connections share: the resolver and the verifier of certificates.
+//!
+//! They are in a module of their own, because `proxy` and `admin` must not import each other.
+
+pub mod access_log;
+pub mod bind;
+pub mod certificate_verifier;
+pub mod directive;
+pub mod log_interval;
+pub mod no_verification;
+pub mod resolver;
+pub mod tls;

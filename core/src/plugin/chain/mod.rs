@@ -1,0 +1,324 @@
+//! The plugins of one route in execution order, and the instances that one exchange selected from them.
+//!
+//! A chain has one `Candidates` entry per plugin name, highest priority first. An exchange selects at most one instance
+//! of each entry: the one with the most specific scope. `scoped_instances` builds the chain for the route and its
+//! service. The consumer is known only while `access` runs, because authentication plugins set it.
+//!
+//! A `ChainRun` stores positions in the chain, not references, so it does not borrow the snapshot. Rejected: storing
+//! the instances as `Arc`s. Every request would then write to reference counts that all workers share.
+
+pub mod scoped_instances;
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use smallvec::SmallVec;
+use uuid::Uuid;
+
+use crate::http1::response::ResponseHead;
+use crate::plugin::entry::LogEntry;
+use crate::plugin::exchange::summary::ExchangeSummary;
+use crate::plugin::trace::recorder::{ExchangePart, TracedPhase};
+use crate::plugin::trace::report::TraceReport;
+use crate::plugin::{BodyFilter, Exchange, Phases, Plugin, Resume, Step, StreamSession};
+
+/// The plugins of one route, highest priority first, each with its candidate instances.
+#[derive(Default)]
+pub struct PluginChain {
+    /// In execution order: descending priority, then descending name.
+    plugins: Box<[Candidates]>,
+    /// The phases that at least one instance implements.
+    phases: Phases,
+}
+
+/// A plugin instance that is ready to run.
+pub struct Instance {
+    pub id: Uuid,
+    pub name: Box<str>,
+    pub priority: i32,
+    pub plugin: Box<dyn Plugin>,
+}
+
+/// The instances of one plugin name that may run on a route. The fields are ordered by precedence, highest first.
+#[derive(Clone, Default)]
+pub(crate) struct Candidates {
+    /// Instances scoped to a consumer and to the route, the service or both.
+    pub(crate) route_and_consumer: ConsumerInstances,
+    /// Instances scoped to a consumer only. All chains share this table.
+    pub(crate) consumer_only: Option<Arc<ConsumerInstances>>,
+    /// The instance that runs when none of the consumer-scoped instances applies.
+    pub(crate) any_consumer: Option<Arc<Instance>>,
+}
+
+/// Instances and the id of the consumer that each is scoped to, in ascending order of this id.
+#[derive(Clone, Default)]
+pub(crate) struct ConsumerInstances(pub(crate) Box<[(Uuid, Arc<Instance>)]>);
+
+/// The instances that one exchange selected from its chain.
+#[derive(Clone, Debug, Default)]
+pub struct ChainRun {
+    selected: SmallVec<[Selected; 8]>,
+    /// Position in the chain at which `access` continues.
+    next: usize,
+}
+
+/// The filters for the body of one response, in the order in which they are applied.
+pub type BodyFilters = SmallVec<[Box<dyn BodyFilter>; 2]>;
+
+/// The position of a selected instance in a chain.
+#[derive(Clone, Copy, Debug)]
+struct Selected {
+    /// Position of the plugin's `Candidates` in the chain.
+    plugin: usize,
+    scope: SelectedScope,
+}
+
+/// The field of `Candidates` that contains the instance, and the instance's position there.
+#[derive(Clone, Copy, Debug)]
+enum SelectedScope {
+    AnyConsumer,
+    RouteAndConsumer(usize),
+    ConsumerOnly(usize),
+}
+
+impl ChainRun {
+    /// Resets the run, so that another exchange can use its memory.
+    pub fn clear(&mut self) {
+        self.selected.clear();
+        self.next = 0;
+    }
+}
+
+impl PluginChain {
+    /// Returns the key that sorts instances in execution order: by priority, then by name, both descending.
+    pub(crate) fn sort_key(instance: &Instance) -> (Reverse<i32>, Reverse<&str>) {
+        (Reverse(instance.priority), Reverse(&instance.name))
+    }
+
+    /// Creates a chain from candidates that are already in execution order.
+    pub(crate) fn new(plugins: Vec<Candidates>) -> Self {
+        let instances = plugins.iter().flat_map(Candidates::instances).map(|instance| instance.plugin.phases());
+        let phases = instances.reduce(Phases::union).unwrap_or_default();
+        Self { plugins: plugins.into_boxed_slice(), phases }
+    }
+
+    /// Whether the chain has no plugins.
+    pub fn is_empty(&self) -> bool {
+        self.plugins.is_empty()
+    }
+
+    /// Returns the union of the phases of all instances in the chain.
+    pub fn phases(&self) -> Phases {
+        self.phases
+    }
+
+    /// Runs `rewrite` of the instances that are not scoped to a consumer, starting at position `next` of the chain.
+    /// After `Step::Wait`, the caller awaits the future and calls the `Resume` that it returns. If the result is
+    /// `Step::Continue`, the caller calls this method again with the same `next`.
+    pub fn rewrite(&self, exchange: &mut Exchange<'_>, next: &mut usize) -> Step {
+        while let Some(plugin) = self.plugins.get(*next) {
+            let position = *next;
+            *next += 1;
+            let Some(instance) = plugin.any_consumer.as_ref().filter(|instance| instance.plugin.phases().rewrite)
+            else {
+                continue;
+            };
+            exchange.trace.begin(ExchangePart::Plugin(TracedPhase::Rewrite, position));
+            match instance.plugin.rewrite(exchange) {
+                Step::Continue => exchange.trace.end(),
+                ended => return ended,
+            }
+        }
+        Step::Continue
+    }
+
+    /// Runs `access` of the chain's plugins in order and records the selected instances in `run`. When an instance ends
+    /// the exchange, the remaining instances are selected for the later phases, but their `access` does not run. After
+    /// `Step::Wait`, call `resume`.
+    pub fn access(&self, exchange: &mut Exchange<'_>, run: &mut ChainRun) -> Step {
+        while let Some(plugin) = self.plugins.get(run.next) {
+            let position = run.next;
+            run.next += 1;
+            let Some((scope, instance)) = plugin.select(exchange.consumer.map(|consumer| consumer.id)) else {
+                continue;
+            };
+            run.selected.push(Selected { plugin: position, scope });
+            exchange.trace.begin(ExchangePart::Plugin(TracedPhase::Access, position));
+            match instance.plugin.access(exchange) {
+                Step::Continue => exchange.trace.end(),
+                step => return self.select_rest(step, exchange, run),
+            }
+        }
+        Step::Continue
+    }
+
+    /// Continues `access` after `Step::Wait`. `resume`: the result of the future.
+    pub fn resume(&self, resume: Resume, exchange: &mut Exchange<'_>, run: &mut ChainRun) -> Step {
+        match resume(exchange) {
+            Step::Continue => {
+                exchange.trace.end();
+                self.access(exchange, run)
+            }
+            step => self.select_rest(step, exchange, run),
+        }
+    }
+
+    /// Handles a step that interrupts `access`. Unless it is `Step::Wait`, selects the remaining instances. Returns
+    /// `step`.
+    fn select_rest(&self, step: Step, exchange: &mut Exchange<'_>, run: &mut ChainRun) -> Step {
+        if let Step::Wait(_) = step {
+            return step;
+        }
+        exchange.trace.end();
+        let consumer = exchange.consumer.map(|consumer| consumer.id);
+        for (position, plugin) in self.plugins.iter().enumerate().skip(run.next) {
+            run.selected.extend(plugin.select(consumer).map(|(scope, _)| Selected { plugin: position, scope }));
+        }
+        run.next = self.plugins.len();
+        step
+    }
+
+    /// Runs `header_filter` of the selected instances that implement it. Each one sees the headers that earlier plugins
+    /// have requested in `Exchange::response_headers`. Those of the last one remain there.
+    pub fn header_filter(&self, run: &ChainRun, exchange: &mut Exchange<'_>, head: &mut ResponseHead) {
+        for selected in &run.selected {
+            let Some(instance) = self.instance(*selected).filter(|instance| instance.plugin.phases().header_filter)
+            else {
+                continue;
+            };
+            for (name, value) in exchange.response_headers.drain(..) {
+                head.headers.insert(&name.header, value);
+            }
+            exchange.trace.begin(ExchangePart::Plugin(TracedPhase::HeaderFilter, selected.plugin));
+            instance.plugin.header_filter(exchange, head);
+            exchange.trace.end();
+        }
+    }
+
+    /// Returns the body filters of the selected instances for one response.
+    pub fn body_filters(&self, run: &ChainRun, exchange: &mut Exchange<'_>, head: &ResponseHead) -> BodyFilters {
+        self.selected_instances(run).filter_map(|instance| instance.plugin.body_filter(exchange, head)).collect()
+    }
+
+    /// Runs `trace` of the selected instances.
+    pub fn trace(&self, run: &ChainRun, exchange: &mut Exchange<'_>, report: &TraceReport<'_>) {
+        self.selected_instances(run).for_each(|instance| instance.plugin.trace(exchange, report));
+    }
+
+    /// Returns the name of the plugin at a position of the chain, with which its steps are recorded.
+    pub fn plugin_name(&self, position: usize) -> &str {
+        let instance = self.plugins.get(position).and_then(|plugin| plugin.instances().next());
+        instance.map_or("", |instance| &instance.name)
+    }
+
+    /// Runs `measure` of the selected instances.
+    pub fn measure(&self, run: &ChainRun, summary: &ExchangeSummary<'_>) {
+        self.selected_instances(run).for_each(|instance| instance.plugin.measure(summary));
+    }
+
+    /// Runs `log` of the selected instances that implement it.
+    pub fn log(&self, run: &ChainRun, exchange: &mut Exchange<'_>, entry: &mut Arc<LogEntry>) {
+        let instances = self.selected_instances(run).filter(|instance| instance.plugin.phases().log);
+        instances.for_each(|instance| instance.plugin.log(exchange, entry));
+    }
+
+    /// Runs `preread` of the instances that are not scoped to a consumer, until one ends the session. Not called yet,
+    /// because the proxying of TCP and TLS connections is not implemented.
+    pub fn preread(&self, session: &mut StreamSession<'_>) -> Step {
+        for instance in self.plugins.iter().filter_map(|plugin| plugin.any_consumer.as_ref()) {
+            match instance.plugin.preread(session) {
+                Step::Continue => {}
+                ended => return ended,
+            }
+        }
+        Step::Continue
+    }
+
+    /// Returns the instances that run for a consumer, in execution order. `None`: for requests without a consumer.
+    pub fn applicable(&self, consumer: Option<Uuid>) -> impl Iterator<Item = &Instance> {
+        self.plugins.iter().filter_map(move |plugin| plugin.select(consumer).map(|(_, instance)| instance))
+    }
+
+    /// Selects the instance of each plugin that is not scoped to a consumer, without running `access`. Used for
+    /// exchanges that end before `access`, for example because no route matched, and for chains without a plugin that
+    /// implements it, because only such a plugin identifies a consumer.
+    pub fn select_without_access(&self) -> ChainRun {
+        let plugins = self.plugins.iter().enumerate().filter(|(_, plugin)| plugin.any_consumer.is_some());
+        ChainRun {
+            selected: plugins.map(|(plugin, _)| Selected { plugin, scope: SelectedScope::AnyConsumer }).collect(),
+            next: self.plugins.len(),
+        }
+    }
+
+    fn selected_instances<'c>(&'c self, run: &'c ChainRun) -> impl Iterator<Item = &'c Instance> {
+        run.selected.iter().filter_map(|selected| self.instance(*selected))
+    }
+
+    /// Whether both chains have the same instances, compared by `Arc` pointer, for the same scopes.
+    pub fn has_same_instances(&self, other: &PluginChain) -> bool {
+        self.plugins.len() == other.plugins.len()
+            && self.plugins.iter().zip(&other.plugins).all(|(a, b)| a.has_same_instances(b))
+    }
+
+    fn instance(&self, selected: Selected) -> Option<&Instance> {
+        let plugin = self.plugins.get(selected.plugin)?;
+        match selected.scope {
+            SelectedScope::AnyConsumer => plugin.any_consumer.as_deref(),
+            SelectedScope::RouteAndConsumer(position) => plugin.route_and_consumer.at(position),
+            SelectedScope::ConsumerOnly(position) => plugin.consumer_only.as_ref()?.at(position),
+        }
+    }
+}
+
+impl Candidates {
+    /// Returns the instance with the most specific scope that applies to `consumer`, and its position. `consumer` is
+    /// `None` for a request without a consumer.
+    fn select(&self, consumer: Option<Uuid>) -> Option<(SelectedScope, &Instance)> {
+        if let Some(consumer) = consumer {
+            if let Some((position, instance)) = self.route_and_consumer.find(consumer) {
+                return Some((SelectedScope::RouteAndConsumer(position), instance));
+            }
+            if let Some((position, instance)) = self.consumer_only.as_ref().and_then(|all| all.find(consumer)) {
+                return Some((SelectedScope::ConsumerOnly(position), instance));
+            }
+        }
+        Some((SelectedScope::AnyConsumer, self.any_consumer.as_deref()?))
+    }
+
+    /// Returns all instances, of any scope.
+    fn instances(&self) -> impl Iterator<Item = &Arc<Instance>> {
+        let consumers = self.consumer_only.iter().flat_map(|all| &all.0);
+        let scoped = self.route_and_consumer.0.iter().chain(consumers).map(|(_, instance)| instance);
+        scoped.chain(&self.any_consumer)
+    }
+
+    /// Whether both have the same instances, compared by `Arc` pointer.
+    fn has_same_instances(&self, other: &Candidates) -> bool {
+        let consumers = match (&self.consumer_only, &other.consumer_only) {
+            (Some(mine), Some(others)) => Arc::ptr_eq(mine, others) || mine.has_same_instances(others),
+            (mine, others) => mine.is_none() && others.is_none(),
+        };
+        let any_consumer = match (&self.any_consumer, &other.any_consumer) {
+            (Some(mine), Some(others)) => Arc::ptr_eq(mine, others),
+            (mine, others) => mine.is_none() && others.is_none(),
+        };
+        consumers && any_consumer && self.route_and_consumer.has_same_instances(&other.route_and_consumer)
+    }
+}
+
+impl ConsumerInstances {
+    /// Returns the instance that is scoped to `consumer`, and its position.
+    fn find(&self, consumer: Uuid) -> Option<(usize, &Instance)> {
+        let position = self.0.binary_search_by_key(&consumer, |(id, _)| *id).ok()?;
+        Some((position, self.at(position)?))
+    }
+
+    /// Returns the instance at `position`.
+    fn at(&self, position: usize) -> Option<&Instance> {
+        self.0.get(position).map(|(_, instance)| instance.as_ref())
+    }
+
+    fn has_same_instances(&self, other: &ConsumerInstances) -> bool {
+        self.0.len() == other.0.len() && self.0.iter().zip(&other.0).all(|(a, b)| a.0 == b.0 && Arc::ptr_eq(&a.1, &b.1))
+    }
+}

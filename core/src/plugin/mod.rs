@@ -1,0 +1,399 @@
+//! The plugin interface: how a plugin is declared and built, the phases in which it runs, and its view of an exchange.
+//!
+//! Each plugin is a file or a folder. For each request, the phases `rewrite`, `access`, `header_filter`, `body_filter`
+//! and `log` run in this order, as in Kong 3.9. A phase must not block its worker thread: consumers and credentials are
+//! looked up in the in-memory `Directory`, and `Counters` decides rate limits in memory. A plugin that has to wait for
+//! I/O returns `Step::Wait` with a future. The modules `scoped_instances` and `chain` determine which plugin instances
+//! run for an exchange, and in which order.
+
+pub mod chain;
+pub mod directory;
+pub mod entry;
+pub mod exchange;
+#[cfg(any(test, feature = "testing"))]
+#[allow(clippy::unwrap_used)]
+pub mod testing;
+pub mod tools;
+pub mod trace;
+pub mod values;
+
+use std::any::Any;
+use std::borrow::Cow;
+use std::fmt;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::LocalBoxFuture;
+use futures_util::stream::LocalBoxStream;
+use http::header::CONTENT_TYPE;
+use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
+use serde_json::Value;
+use uuid::Uuid;
+
+use crate::counter::Counters;
+use crate::entity::Doc;
+use crate::entity::kind::plugin_declaration::PluginDeclaration;
+use crate::http1::header_name::StaticHeaderName;
+use crate::http1::request::RequestHead;
+use crate::http1::response::ResponseHead;
+use crate::plugin::directory::{CredentialKind, CredentialRef, Directory, Principal};
+use crate::plugin::entry::LogEntry;
+use crate::plugin::exchange::details::ExchangeDetails;
+use crate::plugin::exchange::extensions::Extensions;
+use crate::plugin::exchange::request_edits::RequestEdits;
+use crate::plugin::exchange::summary::ExchangeSummary;
+use crate::plugin::tools::Tools;
+use crate::plugin::trace::recorder::TraceRecorder;
+use crate::plugin::trace::report::TraceReport;
+
+/// An instance of a plugin, built from one plugin entity. Its phases are methods, which do nothing by default.
+pub trait Plugin: Send + Sync {
+    /// Returns the phases that this instance implements besides `access`, and how much of the request body it reads.
+    /// Must return the same value each time.
+    fn phases(&self) -> Phases {
+        Phases::default()
+    }
+
+    /// Runs before routing. Only instances that are not scoped to a route, service or consumer run.
+    fn rewrite(&self, exchange: &mut Exchange<'_>) -> Step {
+        let _ = exchange;
+        Step::Continue
+    }
+
+    /// Runs after routing. May edit the request for the upstream, set the consumer, respond, or wait.
+    fn access(&self, exchange: &mut Exchange<'_>) -> Step {
+        let _ = exchange;
+        Step::Continue
+    }
+
+    /// Runs before the response head is sent, whether the response is the upstream's or the gateway's own. May change
+    /// the head.
+    fn header_filter(&self, exchange: &mut Exchange<'_>, head: &mut ResponseHead) {
+        let _ = (exchange, head);
+    }
+
+    /// Returns a filter for the body of this response; `None` leaves the body unchanged.
+    fn body_filter(&self, exchange: &mut Exchange<'_>, head: &ResponseHead) -> Option<Box<dyn BodyFilter>> {
+        let _ = (exchange, head);
+        None
+    }
+
+    /// Reports the trace of an exchange after the last byte of the response was sent. Runs only if a plugin called
+    /// `TraceRecorder::keep`, or if the exchange ended before `access`. Must not block.
+    fn trace(&self, exchange: &mut Exchange<'_>, report: &TraceReport<'_>) {
+        let _ = (exchange, report);
+    }
+
+    /// Runs after the last byte of the response was sent, before `log`. Must not block.
+    fn measure(&self, summary: &ExchangeSummary<'_>) {
+        let _ = summary;
+    }
+
+    /// Runs after the last byte of the response was sent. Must not block. `entry` is built once per exchange and shared
+    /// by its log plugins. A plugin that replaces it changes what the following plugins receive.
+    fn log(&self, exchange: &mut Exchange<'_>, entry: &mut Arc<LogEntry>) {
+        let _ = (exchange, entry);
+    }
+
+    /// Reserved for the proxying of TCP and TLS connections (stream sessions), which is not implemented: nothing runs
+    /// this phase yet. It is to run before a session is connected to its upstream.
+    fn preread(&self, session: &mut StreamSession<'_>) -> Step {
+        let _ = session;
+        Step::Continue
+    }
+
+    /// Returns state, such as caches and queues, that the next build of the same instance receives in
+    /// `BuildContext::previous_state`.
+    fn state(&self) -> Option<PluginState> {
+        None
+    }
+}
+
+/// State of an instance that survives a configuration reload.
+pub type PluginState = Arc<dyn Any + Send + Sync>;
+
+/// The phases that an instance implements, besides `access`, which runs unless `skips_access` is set.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Phases {
+    /// Whether `access` does nothing. A chain of such instances saves the preparation of the phase.
+    pub skips_access: bool,
+    pub rewrite: bool,
+    pub header_filter: bool,
+    pub body_filter: bool,
+    pub trace: bool,
+    pub measure: bool,
+    pub log: bool,
+    pub preread: bool,
+    /// Maximum length in bytes of a request body that `access` reads from `Exchange::body`; 0 if it reads none.
+    /// `Exchange::body` is `None` for longer bodies.
+    pub request_body_max: usize,
+}
+
+impl Phases {
+    /// Returns the phases that a chain of instances with the phases `self` and `other` has.
+    #[must_use]
+    pub fn union(self, other: Self) -> Self {
+        Self {
+            skips_access: self.skips_access && other.skips_access,
+            rewrite: self.rewrite || other.rewrite,
+            header_filter: self.header_filter || other.header_filter,
+            body_filter: self.body_filter || other.body_filter,
+            trace: self.trace || other.trace,
+            measure: self.measure || other.measure,
+            log: self.log || other.log,
+            preread: self.preread || other.preread,
+            request_body_max: self.request_body_max.max(other.request_body_max),
+        }
+    }
+}
+
+/// Transforms the body of one response, chunk by chunk.
+pub trait BodyFilter {
+    /// Transforms the next chunk and appends the result to `out`. `is_last` marks the final chunk, which may be empty.
+    /// A filter that buffers chunks has to limit its buffer itself.
+    fn filter(&mut self, chunk: &[u8], is_last: bool, out: &mut Vec<u8>);
+
+    /// Whether the output is always as long as the input, so that the response keeps its `Content-Length`.
+    fn keeps_length(&self) -> bool {
+        false
+    }
+
+    /// Returns the reason if the filter withholds the rest of the body. The response must then be aborted, so that the
+    /// client and later filters do not take it for complete.
+    fn failure(&self) -> Option<&'static str> {
+        None
+    }
+
+    /// Returns the size in bytes of the filter's buffer, which counts as memory of the client connection.
+    fn buffered_bytes(&self) -> usize {
+        0
+    }
+}
+
+/// Result of a phase.
+pub enum Step {
+    Continue,
+    /// Ends the phase: the client receives this response. The `access` of later plugins does not run, but their
+    /// `header_filter`, `body_filter` and `log` do.
+    Respond(PluginResponse),
+    /// The plugin failed. The client receives 500 `An unexpected error occurred`; the text is logged.
+    Fail(Cow<'static, str>),
+    /// Suspends the exchange until the future completes; its result continues the phase. The worker serves other
+    /// exchanges meanwhile. The future is dropped if the client disconnects.
+    Wait(LocalBoxFuture<'static, Resume>),
+}
+
+/// The result of the future in `Step::Wait`. It is called with the exchange and returns the next step of the phase.
+pub type Resume = Box<dyn FnOnce(&mut Exchange<'_>) -> Step>;
+
+impl Step {
+    /// Returns a `Wait` for a future that computes the result of the phase without access to the exchange.
+    pub fn wait_for(step: impl Future<Output = Step> + 'static) -> Self {
+        Self::Wait(Box::pin(async move {
+            let step = step.await;
+            let resume: Resume = Box::new(move |_| step);
+            resume
+        }))
+    }
+}
+
+/// A response made by a plugin.
+pub enum PluginResponse {
+    /// An error message. The body is JSON, HTML, XML or plain text, depending on the request's `Accept` header, and
+    /// contains the request id.
+    Error { status: StatusCode, message: Cow<'static, str>, headers: Vec<(HeaderName, HeaderValue)> },
+    /// A complete body, sent unchanged and without a request id.
+    Exit { status: StatusCode, headers: Vec<(HeaderName, HeaderValue)>, body: Bytes },
+    /// The response of a server that the plugin called in place of the upstream, such as AWS Lambda. The gateway adds
+    /// itself to `Via`.
+    Relayed {
+        status: StatusCode,
+        headers: Vec<(HeaderName, HeaderValue)>,
+        body: Bytes,
+        /// Duration of the call, which counts as latency of the upstream.
+        waited: Duration,
+    },
+    /// A cached response of the upstream. The gateway adds the headers that it adds to proxied responses, such as the
+    /// latency of the upstream.
+    Stored { status: StatusCode, headers: Vec<(HeaderName, HeaderValue)>, body: Bytes },
+    /// A body that is produced while it is sent. An error of the stream aborts the response.
+    Stream { status: StatusCode, headers: Vec<(HeaderName, HeaderValue)>, body: ResponseStream },
+}
+
+impl PluginResponse {
+    /// Returns an `Exit` with a JSON document.
+    pub fn json(status: StatusCode, document: &Value) -> Self {
+        let headers = vec![(CONTENT_TYPE, HeaderValue::from_static("application/json; charset=utf-8"))];
+        Self::Exit { status, headers, body: document.to_string().into() }
+    }
+
+    /// Returns a `Relayed` with these headers.
+    pub fn relayed(status: StatusCode, headers: &HeaderMap, body: Bytes, waited: Duration) -> Self {
+        let headers = headers.iter().map(|(name, value)| (name.clone(), value.clone())).collect();
+        Self::Relayed { status, headers, body, waited }
+    }
+}
+
+/// The chunks of a streamed body. The next chunk is requested after the client has received the previous one.
+pub type ResponseStream = LocalBoxStream<'static, Result<Bytes, Cow<'static, str>>>;
+
+impl fmt::Debug for Step {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Continue => f.write_str("Continue"),
+            Self::Respond(answer) => f.debug_tuple("Respond").field(answer).finish(),
+            Self::Fail(reason) => f.debug_tuple("Fail").field(reason).finish(),
+            Self::Wait(_) => f.write_str("Wait"),
+        }
+    }
+}
+
+impl fmt::Debug for PluginResponse {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Error { status, message, .. } => write!(f, "Error({status}, {message:?})"),
+            Self::Exit { status, body, .. } => write!(f, "Exit({status}, {} bytes)", body.len()),
+            Self::Relayed { status, body, .. } => write!(f, "Relayed({status}, {} bytes)", body.len()),
+            Self::Stored { status, body, .. } => write!(f, "Stored({status}, {} bytes)", body.len()),
+            Self::Stream { status, .. } => write!(f, "Stream({status})"),
+        }
+    }
+}
+
+/// One request and its response, as plugins see it.
+pub struct Exchange<'a> {
+    /// The request as received from the client, without the edits of plugins.
+    pub request: &'a RequestHead,
+    /// The normalised path of the request, without the query: unreserved characters are percent-decoded, `.` and `..`
+    /// segments are resolved, and repeated slashes are merged.
+    pub path: &'a [u8],
+    /// The request body, if a plugin of the chain reads it and it is not longer than `Phases::request_body_max`.
+    pub body: Option<Bytes>,
+    /// `None`: no route matched.
+    pub route_id: Option<Uuid>,
+    /// `None`: the route has no service.
+    pub service_id: Option<Uuid>,
+    /// The client's address, after the settings `trusted_ips` and `real_ip_header` were applied.
+    pub client_ip: IpAddr,
+    /// Current Unix time in seconds, read once per exchange.
+    pub now_s: u64,
+    /// The same time in milliseconds.
+    pub now_ms: u64,
+    /// The consumer that an authentication plugin identified; may be the anonymous consumer.
+    pub consumer: Option<&'a Principal>,
+    /// The credential that authenticated the request; `None` for the anonymous consumer.
+    pub credential: Option<CredentialRef>,
+    /// Edits to the request that is sent to the upstream.
+    pub request_edits: &'a mut RequestEdits,
+    /// Headers for the response to the client, proxied or not. They are set in this order; each one replaces a header
+    /// of the same name. In `header_filter`, this costs less than a change of the head.
+    pub response_headers: &'a mut Vec<(&'static StaticHeaderName, HeaderValue)>,
+    /// Data that plugins pass from one phase to a later phase of the same exchange.
+    pub extensions: &'a mut Extensions,
+    /// The times of the exchange, for the plugins that report traces.
+    pub trace: &'a mut TraceRecorder,
+    /// Members that plugins add to the exchange's log document; see `LogEntry::set_member`.
+    pub log_members: &'a mut Doc,
+    /// Whether a plugin of the chain logs the exchange, so that `log_members` are read.
+    pub is_logged: bool,
+    /// Index of the consumers, their credentials and their groups.
+    pub directory: &'a Directory,
+    /// Counters of rate limits.
+    pub counters: &'a Arc<Counters>,
+    /// Properties that few plugins read, such as the entity of the matched route.
+    pub details: &'a dyn ExchangeDetails,
+}
+
+/// Number of header fields of a message that plugins see. The proxy forwards further ones, too.
+const VISIBLE_FIELDS_MAX: usize = 100;
+
+/// Whether a message may have further header fields than these, which plugins do not see.
+pub fn may_hide_fields(headers: &HeaderMap) -> bool {
+    headers.len() >= VISIBLE_FIELDS_MAX
+}
+
+impl Exchange<'_> {
+    /// Returns the query string for the upstream, with the edits of earlier plugins; empty if there is none.
+    pub fn query(&self) -> &[u8] {
+        match &self.request_edits.query {
+            Some(query) => query.as_bytes(),
+            None => self.request.target.query().unwrap_or_default(),
+        }
+    }
+
+    /// Returns the method of the request, with the edits of earlier plugins.
+    pub fn method(&self) -> &Method {
+        self.request_edits.method.as_ref().unwrap_or(&self.request.method)
+    }
+
+    /// Returns all request headers, with the edits of earlier plugins. A request by HTTP/2 has its `:authority` as
+    /// `Host`.
+    pub fn headers(&self) -> HeaderMap {
+        self.request_edits.headers_of(self.request)
+    }
+
+    /// Returns the values of a request header, with the edits of earlier plugins.
+    pub fn header_values<'e>(&'e self, name: &'e HeaderName) -> impl Iterator<Item = &'e HeaderValue> {
+        self.request_edits.headers.values(&self.request.headers, name)
+    }
+}
+
+/// A proxied TCP or TLS connection, as plugins see it.
+pub struct StreamSession<'a> {
+    pub client_ip: IpAddr,
+    /// Port of the listener that accepted the session.
+    pub port: u16,
+    /// TLS server name (SNI) that the client sent.
+    pub server_name: Option<&'a str>,
+    /// Current Unix time in milliseconds.
+    pub now_ms: u64,
+}
+
+/// A plugin that is compiled into this program: its declaration and the function that builds instances.
+pub struct PluginDefinition {
+    pub declaration: &'static PluginDeclaration,
+    /// The kind of credentials that the plugin accepts; `None` for a plugin without authentication.
+    pub credentials: Option<&'static CredentialKind>,
+    /// `None`: this version accepts and stores entities of the plugin, but cannot run it.
+    pub build: Option<fn(BuildContext<'_>) -> BuildResult>,
+}
+
+impl PluginDefinition {
+    /// Returns the definition of a plugin that this version cannot run.
+    pub const fn declared(declaration: &'static PluginDeclaration) -> Self {
+        Self { declaration, credentials: None, build: None }
+    }
+}
+
+/// Input for building an instance.
+pub struct BuildContext<'a> {
+    /// Id of the plugin entity.
+    pub id: Uuid,
+    /// The plugin config, already validated against the declaration.
+    pub config: &'a Doc,
+    pub scope: Scope,
+    /// Access to other servers, entity writes and background tasks.
+    pub tools: &'a Tools,
+    /// `Plugin::state` of the instance that was built before from the same entity and for the same plugin name.
+    pub previous_state: Option<PluginState>,
+}
+
+impl BuildContext<'_> {
+    /// Returns `previous_state` if it has the type `T`.
+    pub fn previous_state<T: Any + Send + Sync>(&self) -> Option<Arc<T>> {
+        self.previous_state.clone()?.downcast().ok()
+    }
+}
+
+/// The built instance, or the reason why its config cannot be used.
+pub type BuildResult = Result<Box<dyn Plugin>, String>;
+
+/// The entities that an instance is scoped to. A global instance has none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Scope {
+    pub route: Option<Uuid>,
+    pub service: Option<Uuid>,
+    pub consumer: Option<Uuid>,
+}

@@ -1,0 +1,225 @@
+//! The plugin `hmac-auth`: identifies the consumer by a signature of the request (HMAC with a shared secret).
+//!
+//! The client signs a list of headers. The header `Authorization` contains the list, the user name and the signature.
+//! With `validate_request_body`, the header `Digest` must contain the hash of the body.
+
+mod signature;
+
+use std::any::Any;
+use std::sync::Arc;
+use std::time::UNIX_EPOCH;
+
+use aws_lc_rs::digest;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use http::{HeaderName, HeaderValue, header};
+use serde::Deserialize;
+use tidegate_core::entity::declare::{Check, Field, Literal, RecordSchema};
+use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_core::entity::kinds::credentials::hmacauth_credential::HmacauthCredential;
+use tidegate_core::entity::{Entity, Kind};
+use tidegate_core::plugin::directory::{Credential, CredentialData, CredentialKind};
+use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
+
+use crate::auth::authentication::{self, AUTHORIZATION_HEADERS, challenge, set_consumer, unauthorized};
+use crate::auth::hmac_auth::signature::{SignatureAlgorithm, SignatureHeader};
+use crate::fields::{TEXT, flag};
+use crate::identity::SignedIn;
+
+/// The definition of `hmac-auth`.
+pub static PLUGIN: PluginDefinition =
+    PluginDefinition { declaration: &DECLARATION, credentials: Some(&CREDENTIALS), build: Some(build) };
+
+static CREDENTIALS: CredentialKind = CredentialKind { kind: Kind::HMACAUTH_CREDENTIALS, read: read_credential };
+
+static DECLARATION: PluginDeclaration = PluginDeclaration {
+    name: "hmac-auth",
+    priority: 1030,
+    config: RecordSchema::of(&[
+        flag("hide_credentials", false).required(),
+        Field::number("clock_skew").default(Literal::Int(300)).checks(&[Check::GreaterThan(0)]),
+        Field::string("anonymous"),
+        flag("validate_request_body", false).required(),
+        Field::array("enforce_headers", &TEXT).default(Literal::Strs(&[])),
+        Field::array(
+            "algorithms",
+            &Field::string("").checks(&[Check::OneOf(&["hmac-sha1", "hmac-sha256", "hmac-sha384", "hmac-sha512"])]),
+        )
+        .default(Literal::Strs(&["hmac-sha1", "hmac-sha256", "hmac-sha384", "hmac-sha512"])),
+        Field::string("realm"),
+    ]),
+    scopes: PluginDeclaration::NO_CONSUMER,
+    ..PluginDeclaration::EMPTY
+};
+
+static X_DATE: HeaderName = HeaderName::from_static("x-date");
+static DIGEST: HeaderName = HeaderName::from_static("digest");
+
+/// Maximum length in bytes of a request body whose digest is verified. Requests with longer bodies are rejected.
+const BODY_MAX: usize = 1 << 20;
+
+#[derive(Deserialize)]
+struct Config {
+    hide_credentials: bool,
+    clock_skew: Option<f64>,
+    anonymous: Option<Box<str>>,
+    validate_request_body: bool,
+    enforce_headers: Option<Vec<Box<str>>>,
+    algorithms: Option<Vec<SignatureAlgorithm>>,
+    realm: Option<Box<str>>,
+}
+
+/// An instance of the plugin.
+struct HmacAuth {
+    /// Whether credentials are removed from the request before it is sent to the upstream.
+    hide_credentials: bool,
+    /// Maximum difference in seconds between the date of the request and the current time.
+    clock_skew_s: f64,
+    /// Id or username of the consumer as which rejected requests continue. `None`: they get a 401 response.
+    anonymous: Option<Box<str>>,
+    /// Whether the header `Digest` must contain the hash of the body.
+    validate_body: bool,
+    /// Names of headers that the signature must cover.
+    enforce_headers: Vec<Box<str>>,
+    algorithms: Vec<SignatureAlgorithm>,
+    /// Value of `WWW-Authenticate` in the response to a rejected request.
+    challenge: HeaderValue,
+}
+
+/// The secret that a consumer shares with the gateway.
+struct HmacSecret(Box<str>);
+
+/// Why a request was not authenticated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum HmacError {
+    /// The request has no header for credentials.
+    NoCredentials,
+    /// No date, or one that differs too much from the current time.
+    InvalidDate,
+    /// The signature's parameters are invalid, do not satisfy the config, or name an unknown user.
+    NotVerifiable,
+    /// The signature, or the digest of the body, is wrong.
+    WrongSignature,
+}
+
+fn read_credential(entity: &Entity) -> Result<CredentialData, Box<str>> {
+    let credential: HmacauthCredential = entity.read()?;
+    Ok(CredentialData {
+        identifier: HeaderValue::from_str(&credential.username).ok(),
+        lookup_key: credential.username.into(),
+        consumer: credential.consumer.id,
+        expires_at_s: None,
+        is_referenced: false,
+        verification_data: credential
+            .secret
+            .map(|secret| -> Arc<dyn Any + Send + Sync> { Arc::new(HmacSecret(secret)) }),
+    })
+}
+
+fn build(build: BuildContext<'_>) -> BuildResult {
+    let config = Config::deserialize(build.config).map_err(|error| error.to_string())?;
+    Ok(Box::new(HmacAuth {
+        hide_credentials: config.hide_credentials,
+        clock_skew_s: config.clock_skew.unwrap_or(300.0),
+        anonymous: config.anonymous,
+        validate_body: config.validate_request_body,
+        enforce_headers: config.enforce_headers.unwrap_or_default(),
+        algorithms: config.algorithms.unwrap_or_default(),
+        challenge: challenge("hmac", config.realm.as_deref())?,
+    }))
+}
+
+impl Plugin for HmacAuth {
+    fn phases(&self) -> Phases {
+        Phases { request_body_max: if self.validate_body { BODY_MAX } else { 0 }, ..Phases::default() }
+    }
+
+    fn access(&self, exchange: &mut Exchange<'_>) -> Step {
+        authentication::run(
+            exchange,
+            self.anonymous.as_deref(),
+            |exchange| self.authenticate(exchange).map(|credential| set_consumer(exchange, credential)),
+            |error| unauthorized(error.message(), &self.challenge),
+        )
+    }
+}
+
+impl HmacAuth {
+    /// Verifies the signature and returns the credential of the user. With `hide_credentials`, removes the header with
+    /// the signature.
+    fn authenticate<'a>(&self, exchange: &mut Exchange<'a>) -> Result<&'a Credential, HmacError> {
+        let value = |name| exchange.header_values(name).next().cloned();
+        let [proxy, own] = AUTHORIZATION_HEADERS.each_ref().map(value);
+        if proxy.is_none() && own.is_none() {
+            return Err(HmacError::NoCredentials);
+        }
+        if !self.has_valid_date(exchange) {
+            return Err(HmacError::InvalidDate);
+        }
+        let [proxy_name, own_name] = &AUTHORIZATION_HEADERS;
+        let in_proxy = proxy.as_ref().and_then(SignatureHeader::parse);
+        let name = if in_proxy.is_some() { proxy_name } else { own_name };
+        if self.hide_credentials {
+            exchange.request_edits.headers.remove(name);
+        }
+        let signature = in_proxy.or_else(|| SignatureHeader::parse(own.as_ref()?)).ok_or(HmacError::NotVerifiable)?;
+        let credential = self.verify(&signature, exchange)?;
+        exchange.extensions.insert(SignedIn(name));
+        Ok(credential)
+    }
+
+    /// Whether `X-Date` or `Date` is close enough to the current time.
+    fn has_valid_date(&self, exchange: &Exchange<'_>) -> bool {
+        [&X_DATE, &header::DATE].into_iter().any(|name| {
+            let date = exchange.header_values(name).next().and_then(|date| date.to_str().ok());
+            let time = date.and_then(|date| httpdate::parse_http_date(date).ok());
+            let time_s = time.and_then(|time| time.duration_since(UNIX_EPOCH).ok()).map(|time| time.as_secs());
+            time_s.is_some_and(|time_s| time_s.abs_diff(exchange.now_s) as f64 <= self.clock_skew_s)
+        })
+    }
+
+    /// Returns the credential of the user that `signature` names, if the signature is valid.
+    fn verify<'a>(
+        &self,
+        signature: &SignatureHeader<'_>,
+        exchange: &Exchange<'a>,
+    ) -> Result<&'a Credential, HmacError> {
+        let is_signed = |name: &str| signature.header_names().any(|signed| signed == name);
+        let algorithm = self.algorithms.iter().find(|algorithm| algorithm.name() == signature.algorithm);
+        let algorithm = algorithm.filter(|_| self.enforce_headers.iter().all(|name| is_signed(name)));
+        let algorithm = algorithm.ok_or(HmacError::NotVerifiable)?;
+        let credential = exchange.directory.credentials.find(CREDENTIALS.kind, signature.username);
+        let credential = credential.ok_or(HmacError::NotVerifiable)?;
+        let secret = credential.verification::<HmacSecret>().ok_or(HmacError::NotVerifiable)?;
+        let is_valid = signature.is_valid(*algorithm, secret.0.as_bytes(), exchange.request)
+            && (!self.validate_body || has_valid_digest(exchange));
+        if is_valid { Ok(credential) } else { Err(HmacError::WrongSignature) }
+    }
+}
+
+impl HmacError {
+    /// Returns Kong's text for the client.
+    fn message(self) -> &'static str {
+        match self {
+            HmacError::NoCredentials => "Unauthorized",
+            HmacError::InvalidDate => {
+                "HMAC signature cannot be verified, a valid date or x-date header is required for HMAC Authentication"
+            }
+            HmacError::NotVerifiable => "HMAC signature cannot be verified",
+            HmacError::WrongSignature => "HMAC signature does not match",
+        }
+    }
+}
+
+/// Whether the header `Digest` is `SHA-256=` and the base64 hash of the body. Without the header, only an empty body is
+/// valid. A body longer than `BODY_MAX` is not available and never valid.
+fn has_valid_digest(exchange: &Exchange<'_>) -> bool {
+    let Some(body) = &exchange.body else { return false };
+    let Some(received) = exchange.header_values(&DIGEST).next() else { return body.is_empty() };
+    let expected = STANDARD.encode(digest::digest(&digest::SHA256, body));
+    received.as_bytes().strip_prefix(b"SHA-256=") == Some(expected.as_bytes())
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests;

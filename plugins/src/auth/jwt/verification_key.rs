@@ -1,0 +1,120 @@
+//! The secret or public key with which the tokens of a credential are verified, and their algorithm (RFC 7518 §3).
+//!
+//! As in Kong, a credential has one algorithm. So the sender of a token cannot choose another one, for example HS256
+//! with the public key in place of the secret.
+
+use std::sync::OnceLock;
+
+use aws_lc_rs::hmac::{self, HMAC_SHA256, HMAC_SHA384, HMAC_SHA512};
+use aws_lc_rs::signature::{
+    ECDSA_P256_SHA256_FIXED, ECDSA_P384_SHA384_FIXED, ECDSA_P521_SHA512_FIXED, ED25519, EcdsaVerificationAlgorithm,
+    ParsedPublicKey, RSA_PKCS1_2048_8192_SHA256, RSA_PKCS1_2048_8192_SHA384, RSA_PKCS1_2048_8192_SHA512,
+    RSA_PSS_2048_8192_SHA256, RSA_PSS_2048_8192_SHA384, RSA_PSS_2048_8192_SHA512, RsaParameters,
+    RsaPublicKeyComponents,
+};
+use tidegate_core::entity::kinds::credentials::jwt_secret::{self, JwtSecret};
+use tidegate_core::entity::syntax::x509::PublicKeyValue;
+
+use crate::decode::lenient_base64::{self, URL_SAFE};
+
+/// The key of one credential.
+pub(super) struct VerificationKey {
+    /// Name of the algorithm as in the header of tokens, such as `RS256`.
+    algorithm: Box<str>,
+    /// `None`: the credential has no valid key for the algorithm. As in Kong, keys for ES256, ES384 and ES512 are not
+    /// checked when a credential is created.
+    material: Option<KeyMaterial>,
+}
+
+/// A key in the form that the verification needs.
+enum KeyMaterial {
+    /// For HS256, HS384 and HS512.
+    Secret(Box<HmacSecret>),
+    /// For all other algorithms.
+    PublicKey(Box<ParsedPublicKey>),
+}
+
+/// A secret with its HMAC keys. To create a key hashes the secret, which takes half of the time of a verification. So a
+/// key is created once, when the first token needs it: most nodes verify the tokens of few credentials.
+struct HmacSecret {
+    algorithm: hmac::Algorithm,
+    text: Box<str>,
+    /// The key made of the text.
+    key: OnceLock<Box<hmac::Key>>,
+    /// The key made of the text decoded from base64, for plugin instances with `secret_is_base64`. `None`: it is not
+    /// valid base64.
+    decoded_key: OnceLock<Option<Box<hmac::Key>>>,
+}
+
+impl HmacSecret {
+    fn new(algorithm: hmac::Algorithm, text: &str) -> Box<Self> {
+        Box::new(Self { algorithm, text: text.into(), key: OnceLock::new(), decoded_key: OnceLock::new() })
+    }
+
+    fn key(&self, is_base64: bool) -> Option<&hmac::Key> {
+        let new_key = |secret: &[u8]| Box::new(hmac::Key::new(self.algorithm, secret));
+        if !is_base64 {
+            return Some(self.key.get_or_init(|| new_key(self.text.as_bytes())));
+        }
+        let decode = || lenient_base64::decode::<[u8; 128]>(&URL_SAFE, self.text.as_bytes());
+        self.decoded_key.get_or_init(|| Some(new_key(&decode()?))).as_deref()
+    }
+}
+
+impl VerificationKey {
+    pub(super) fn new(credential: JwtSecret) -> Self {
+        let algorithm = credential.algorithm.as_deref().unwrap_or("HS256");
+        let hmac = |algorithm| Some(KeyMaterial::Secret(HmacSecret::new(algorithm, credential.secret.as_deref()?)));
+        let public_key = |parse: fn(PublicKeyValue) -> Option<ParsedPublicKey>| {
+            let value = jwt_secret::public_key(credential.rsa_public_key.as_deref()?)?;
+            Some(KeyMaterial::PublicKey(Box::new(parse(value)?)))
+        };
+        let material = match algorithm {
+            "HS256" => hmac(HMAC_SHA256),
+            "HS384" => hmac(HMAC_SHA384),
+            "HS512" => hmac(HMAC_SHA512),
+            "RS256" => public_key(|key| rsa(&key, &RSA_PKCS1_2048_8192_SHA256)),
+            "RS384" => public_key(|key| rsa(&key, &RSA_PKCS1_2048_8192_SHA384)),
+            "RS512" => public_key(|key| rsa(&key, &RSA_PKCS1_2048_8192_SHA512)),
+            "PS256" => public_key(|key| rsa(&key, &RSA_PSS_2048_8192_SHA256)),
+            "PS384" => public_key(|key| rsa(&key, &RSA_PSS_2048_8192_SHA384)),
+            "PS512" => public_key(|key| rsa(&key, &RSA_PSS_2048_8192_SHA512)),
+            "ES256" => public_key(|key| ecdsa(&key, &ECDSA_P256_SHA256_FIXED)),
+            "ES384" => public_key(|key| ecdsa(&key, &ECDSA_P384_SHA384_FIXED)),
+            "ES512" => public_key(|key| ecdsa(&key, &ECDSA_P521_SHA512_FIXED)),
+            "EdDSA" => public_key(|key| ed25519(&key)),
+            _ => None,
+        };
+        Self { algorithm: algorithm.into(), material }
+    }
+
+    pub(super) fn algorithm(&self) -> &str {
+        &self.algorithm
+    }
+
+    /// Whether the signature of `message` is valid; `None` if the credential has no usable key. With
+    /// `secret_is_base64`, the secrets of HS256, HS384 and HS512 are decoded first.
+    pub(super) fn verify(&self, message: &[u8], signature: &[u8], secret_is_base64: bool) -> Option<bool> {
+        match self.material.as_ref()? {
+            KeyMaterial::Secret(secret) => {
+                Some(hmac::verify(secret.key(secret_is_base64)?, message, signature).is_ok())
+            }
+            KeyMaterial::PublicKey(key) => Some(key.verify_sig(message, signature).is_ok()),
+        }
+    }
+}
+
+fn rsa(key: &PublicKeyValue, algorithm: &'static RsaParameters) -> Option<ParsedPublicKey> {
+    let PublicKeyValue::Rsa { modulus, exponent } = key else { return None };
+    RsaPublicKeyComponents { n: modulus, e: exponent }.to_parsed_public_key(algorithm).ok()
+}
+
+fn ecdsa(key: &PublicKeyValue, algorithm: &'static EcdsaVerificationAlgorithm) -> Option<ParsedPublicKey> {
+    let PublicKeyValue::EllipticCurve(point) = key else { return None };
+    ParsedPublicKey::new(algorithm, point).ok()
+}
+
+fn ed25519(key: &PublicKeyValue) -> Option<ParsedPublicKey> {
+    let PublicKeyValue::Ed25519(bytes) = key else { return None };
+    ParsedPublicKey::new(&ED25519, bytes).ok()
+}

@@ -1,0 +1,245 @@
+//! The plugin `key-auth`: identifies the consumer by an API key in a header, the query string or the body.
+//!
+//! Keys are looked up in the snapshot, the compiled configuration, so a deleted key is rejected as soon as the next
+//! snapshot is published. A key whose `ttl` has passed can still be in the snapshot, so the expiry time is checked at
+//! each use.
+
+use http::{HeaderName, HeaderValue, Method, header};
+use serde::Deserialize;
+use tidegate_core::entity::declare::format;
+use tidegate_core::entity::declare::{Check, Field, Literal, RecordSchema};
+use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_core::entity::kinds::credentials::keyauth_credential::KeyauthCredential;
+use tidegate_core::entity::{Entity, Kind};
+use tidegate_core::plugin::directory::{Credential, CredentialData, CredentialKind, uuid_header};
+use tidegate_core::plugin::values::parameter::{ParameterValue, form_value, form_without, header_value};
+use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
+
+use crate::auth::authentication::{self, challenge, set_consumer, unauthorized};
+use crate::decode::body::{BodyFields, remove_field};
+use crate::identity::remove_forged_headers;
+
+/// The definition of `key-auth`.
+pub static PLUGIN: PluginDefinition =
+    PluginDefinition { declaration: &DECLARATION, credentials: Some(&CREDENTIALS), build: Some(build) };
+
+static CREDENTIALS: CredentialKind = CredentialKind { kind: Kind::KEYAUTH_CREDENTIALS, read: read_credential };
+
+fn read_credential(entity: &Entity) -> Result<CredentialData, Box<str>> {
+    let key: KeyauthCredential = entity.read()?;
+    Ok(CredentialData {
+        lookup_key: key.key.into(),
+        consumer: key.consumer.id,
+        expires_at_s: key.expires_at,
+        is_referenced: false,
+        identifier: Some(uuid_header(key.id)),
+        verification_data: None,
+    })
+}
+
+static DECLARATION: PluginDeclaration = PluginDeclaration {
+    name: "key-auth",
+    priority: 1250,
+    config: RecordSchema::of(FIELDS),
+    scopes: PluginDeclaration::NO_CONSUMER,
+    ..PluginDeclaration::EMPTY
+};
+
+static FIELDS: &[Field] = &[
+    Field::array("key_names", &KEY_NAME).required().default(Literal::Strs(&["apikey"])),
+    Field::boolean("hide_credentials").required().default(Literal::Bool(false)),
+    Field::string("anonymous"),
+    Field::boolean("key_in_header").required().default(Literal::Bool(true)),
+    Field::boolean("key_in_query").required().default(Literal::Bool(true)),
+    Field::boolean("key_in_body").required().default(Literal::Bool(false)),
+    Field::boolean("run_on_preflight").required().default(Literal::Bool(true)),
+    Field::string("realm"),
+];
+
+static KEY_NAME: Field = Field::string("").checks(&[Check::Format(&format::HEADER_NAME)]);
+
+/// Maximum length in bytes of a request body that is searched for a key, and from which a key is removed.
+const BODY_MAX: usize = 1 << 20;
+
+#[derive(Deserialize)]
+struct Config {
+    key_names: Vec<String>,
+    hide_credentials: bool,
+    anonymous: Option<String>,
+    key_in_header: bool,
+    key_in_query: bool,
+    key_in_body: bool,
+    run_on_preflight: bool,
+    realm: Option<String>,
+}
+
+/// An instance of the plugin, with its config in the form that requests need.
+struct KeyAuth {
+    /// Names of the parameters that can contain a key, in the order in which they are tried.
+    names: Vec<KeyName>,
+    /// Whether credentials are removed from the request before it is sent to the upstream.
+    hide_credentials: bool,
+    /// Id or username of the consumer as which rejected requests continue. `None`: they get a 401 response.
+    anonymous: Option<Box<str>>,
+    /// Whether keys are read from headers.
+    in_header: bool,
+    /// Whether keys are read from the query string.
+    in_query: bool,
+    /// Whether keys are read from the body.
+    in_body: bool,
+    /// Whether `OPTIONS` requests are authenticated, too.
+    run_on_preflight: bool,
+    /// Value of `WWW-Authenticate` in the response to a rejected request.
+    challenge: HeaderValue,
+}
+
+/// One of the configured `key_names`.
+struct KeyName {
+    /// The name as configured, for the query string and the body.
+    text: Box<str>,
+    header: HeaderName,
+    /// The name with `-` in place of `_`; `None` if it has no `_`. As in Kong, the name `api_key` also matches the
+    /// header `Api-Key`.
+    dashed: Option<HeaderName>,
+}
+
+/// Why a request was not authenticated.
+#[derive(Debug, PartialEq, Eq)]
+enum AuthenticationError {
+    /// The request has no key, or an empty one.
+    Missing,
+    /// The request has several keys under one name, or the key in a JSON body is a list or an object.
+    Duplicated,
+    /// There is no such key, or it has expired.
+    Unknown,
+}
+
+fn build(build: BuildContext<'_>) -> BuildResult {
+    let config = Config::deserialize(build.config).map_err(|error| error.to_string())?;
+    Ok(Box::new(KeyAuth {
+        names: config.key_names.iter().map(|name| KeyName::new(name)).collect::<Result<_, _>>()?,
+        hide_credentials: config.hide_credentials,
+        anonymous: config.anonymous.map(String::into_boxed_str),
+        in_header: config.key_in_header,
+        in_query: config.key_in_query,
+        in_body: config.key_in_body,
+        run_on_preflight: config.run_on_preflight,
+        challenge: challenge("Key", config.realm.as_deref())?,
+    }))
+}
+
+impl Plugin for KeyAuth {
+    fn access(&self, exchange: &mut Exchange<'_>) -> Step {
+        if !self.run_on_preflight && exchange.request.method == Method::OPTIONS {
+            remove_forged_headers(exchange);
+            return Step::Continue;
+        }
+        authentication::run(
+            exchange,
+            self.anonymous.as_deref(),
+            |exchange| self.authenticate(exchange).map(|credential| set_consumer(exchange, credential)),
+            |error| unauthorized(error.message(), &self.challenge),
+        )
+    }
+
+    fn phases(&self) -> Phases {
+        Phases { request_body_max: if self.in_body { BODY_MAX } else { 0 }, ..Phases::default() }
+    }
+}
+
+impl KeyAuth {
+    /// Returns the credential for the request's key. With `hide_credentials`, removes the key from the request, even if
+    /// no credential matches it.
+    fn authenticate<'a>(&self, exchange: &mut Exchange<'a>) -> Result<&'a Credential, AuthenticationError> {
+        let fields = self.fields(exchange);
+        for name in &self.names {
+            let credential = match self.parameter(name, exchange, fields.as_ref()) {
+                ParameterValue::Missing | ParameterValue::NotText => continue,
+                ParameterValue::Multiple => return Err(AuthenticationError::Duplicated),
+                ParameterValue::Text(key) => find_credential(exchange, &key),
+            };
+            if self.hide_credentials {
+                remove_key(name, exchange);
+                if self.in_body {
+                    remove_field(exchange, &name.text);
+                }
+            }
+            return credential;
+        }
+        Err(AuthenticationError::Missing)
+    }
+
+    /// Returns the fields of the request's body, if the plugin reads keys from bodies.
+    fn fields(&self, exchange: &Exchange<'_>) -> Option<BodyFields> {
+        let body = exchange.body.as_ref().filter(|_| self.in_body)?;
+        BodyFields::parse(exchange.request.headers.get(header::CONTENT_TYPE)?.as_bytes(), body)
+    }
+
+    /// Returns the value of the parameter `name`: from the header, otherwise from the query string, otherwise from the
+    /// body.
+    fn parameter<'e>(
+        &self,
+        name: &'e KeyName,
+        exchange: &'e Exchange<'_>,
+        fields: Option<&'e BodyFields>,
+    ) -> ParameterValue<'e> {
+        let header = if self.in_header { name.header_value(exchange) } else { ParameterValue::Missing };
+        let query = || if self.in_query { form_value(exchange.query(), &name.text) } else { ParameterValue::Missing };
+        let body = || fields.map_or(ParameterValue::Missing, |fields| fields.value(&name.text));
+        header.or_else(query).or_else(body)
+    }
+}
+
+impl AuthenticationError {
+    fn message(&self) -> &'static str {
+        match self {
+            AuthenticationError::Missing => "No API key found in request",
+            AuthenticationError::Duplicated => "Duplicate API key found",
+            AuthenticationError::Unknown => "Unauthorized",
+        }
+    }
+}
+
+impl KeyName {
+    fn new(text: &str) -> Result<Self, String> {
+        let header = |text: &str| HeaderName::try_from(text).map_err(|_| format!("{text:?} cannot name a header"));
+        let dashed = text.contains('_').then(|| header(&text.replace('_', "-"))).transpose()?;
+        Ok(Self { text: text.into(), header: header(text)?, dashed })
+    }
+
+    /// Returns the value of the header with this name, or of the one with `-` in place of `_`.
+    fn header_value<'e>(&'e self, exchange: &'e Exchange<'_>) -> ParameterValue<'e> {
+        let parameter = |name| header_value(exchange.header_values(name));
+        parameter(&self.header).or_else(|| self.dashed.as_ref().map_or(ParameterValue::Missing, parameter))
+    }
+}
+
+/// Returns the credential with this key, unless it has expired.
+fn find_credential<'a>(exchange: &Exchange<'a>, key: &[u8]) -> Result<&'a Credential, AuthenticationError> {
+    if key.is_empty() {
+        return Err(AuthenticationError::Missing);
+    }
+    let directory = exchange.directory;
+    let credential = str::from_utf8(key).ok().and_then(|key| directory.credentials.find(CREDENTIALS.kind, key));
+    let now_s = i64::try_from(exchange.now_s).unwrap_or(i64::MAX);
+    let valid = credential.filter(|credential| credential.expires_at_s.is_none_or(|end_s| end_s > now_s));
+    valid.ok_or(AuthenticationError::Unknown)
+}
+
+/// Removes the parameter `name` from the headers and the query string, wherever the key was found.
+///
+/// As in Kong, this re-encodes the other arguments of the query string, even if the key was in a header.
+fn remove_key(name: &KeyName, exchange: &mut Exchange<'_>) {
+    let headers = &mut exchange.request_edits.headers;
+    headers.remove(&name.header);
+    if let Some(dashed) = &name.dashed {
+        headers.remove(dashed);
+    }
+    if !exchange.query().is_empty() {
+        exchange.request_edits.query = Some(form_without(exchange.query(), &name.text));
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests;

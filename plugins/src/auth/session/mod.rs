@@ -1,0 +1,472 @@
+//! The plugin `session`: keeps an authenticated consumer in a session cookie.
+//!
+//! `access` runs before the authentication plugins. With a valid cookie it sets the consumer, so that plugins with the
+//! option `anonymous` are skipped. When one of them has identified a consumer, `header_filter` starts a session.
+//!
+//! The cookie contains the encrypted ticket of the session. Its format differs from Kong's, so sessions that Kong
+//! started are not accepted. With `storage: kong`, a session also needs an entity of the kind `sessions`, so that a
+//! logout ends it for every copy of the cookie.
+
+mod cookie;
+mod seal;
+mod ticket;
+
+use std::sync::Arc;
+
+use http::header::SET_COOKIE;
+use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
+use serde::Deserialize;
+use serde_json::Value;
+use tidegate_core::entity::declare::fields::PROTOCOLS;
+use tidegate_core::entity::declare::{Check, Field, FieldType, Literal, RecordSchema, Replacement, Shorthand};
+use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_core::entity::kinds::credentials::session::StoredSession;
+use tidegate_core::entity::{Doc, Entity, Kind};
+use tidegate_core::http1::response::ResponseHead;
+use tidegate_core::plugin::directory::tickets::{TicketData, TicketKind};
+use tidegate_core::plugin::directory::{CredentialRef, Principal, uuid_header};
+use tidegate_core::plugin::tools::Tools;
+use tidegate_core::plugin::values::parameter::{ParameterValue, cookie_value, form_value};
+use tidegate_core::plugin::{
+    BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginResponse, Step,
+};
+use uuid::Uuid;
+
+use crate::auth::authentication::set_identity;
+use crate::auth::session::cookie::{CookieOptions, CookieTemplate};
+use crate::auth::session::seal::Sealer;
+use crate::auth::session::ticket::{SessionTicket, SessionUse, Timeouts};
+use crate::decode::body::BodyFields;
+use crate::fields::flag;
+use crate::identity::{accept_token, remove_forged_headers};
+
+/// The definition of `session`.
+pub static PLUGIN: PluginDefinition =
+    PluginDefinition { declaration: &DECLARATION, credentials: None, build: Some(build) };
+
+/// The sessions of plugins with `storage: kong`. Their key is the id of the session.
+pub static SESSIONS: TicketKind = TicketKind { kind: Kind::SESSIONS, read: read_session };
+
+static DECLARATION: PluginDeclaration = PluginDeclaration {
+    name: "session",
+    priority: 1900,
+    config: RecordSchema {
+        shorthands: OLD_NAMES,
+        ..RecordSchema::of(&[
+            Field::string("secret").default(Literal::ProcessSecret).referenceable().encrypted(),
+            Field::string("storage").default(Literal::Str("cookie")).checks(&[Check::OneOf(&["cookie", "kong"])]),
+            Field::string("audience").default(Literal::Str("default")),
+            Field::number("idling_timeout").default(Literal::Int(900)),
+            Field::number("rolling_timeout").default(Literal::Int(3600)),
+            Field::number("absolute_timeout").default(Literal::Int(86_400)),
+            Field::number("stale_ttl").default(Literal::Int(10)),
+            Field::string("cookie_name").default(Literal::Str("session")),
+            Field::string("cookie_path").default(Literal::Str("/")),
+            Field::string("cookie_domain"),
+            Field::string("cookie_same_site")
+                .default(Literal::Str("Strict"))
+                .checks(&[Check::OneOf(&["Strict", "Lax", "None", "Default"])]),
+            flag("cookie_http_only", true),
+            flag("cookie_secure", true),
+            flag("remember", false),
+            Field::string("remember_cookie_name").default(Literal::Str("remember")),
+            Field::number("remember_rolling_timeout").default(Literal::Int(604_800)),
+            Field::number("remember_absolute_timeout").default(Literal::Int(2_592_000)),
+            Field::set("response_headers", &SESSION_PROPERTY),
+            Field::set("request_headers", &SESSION_PROPERTY),
+            flag("read_body_for_logout", false),
+            Field::set("logout_methods", &Field::string("").checks(&[Check::OneOf(&["GET", "POST", "DELETE"])]))
+                .default(Literal::Strs(&["POST", "DELETE"])),
+            Field::string("logout_query_arg").default(Literal::Str("session_logout")),
+            Field::string("logout_post_arg").default(Literal::Str("session_logout")),
+        ])
+    },
+    scopes: PluginDeclaration::NO_CONSUMER,
+    protocols: PROTOCOLS,
+    ..PluginDeclaration::EMPTY
+};
+
+/// A property of the session that is sent in a header, such as `Session-Id`.
+static SESSION_PROPERTY: Field = Field::string("").checks(&[Check::OneOf(&[
+    "id",
+    "audience",
+    "subject",
+    "timeout",
+    "idling-timeout",
+    "rolling-timeout",
+    "absolute-timeout",
+])]);
+
+/// Field names of earlier versions of Kong. They take precedence over the current names.
+static OLD_NAMES: &[Shorthand] = &[
+    old_name("cookie_lifetime", FieldType::Number, |value, config| set(config, "rolling_timeout", value)),
+    old_name("cookie_idletime", FieldType::Number, |value, config| set(config, "idling_timeout", value)),
+    old_name("cookie_renew", FieldType::Number, |_, _| {}),
+    old_name("cookie_discard", FieldType::Number, |value, config| set(config, "stale_ttl", value)),
+    old_name("cookie_samesite", FieldType::String, |value, config| {
+        set(config, "cookie_same_site", value);
+        if value == "off" {
+            set(config, "cookie_same_site", &"Lax".into());
+        }
+    }),
+    old_name("cookie_httponly", FieldType::Boolean, |value, config| set(config, "cookie_http_only", value)),
+    old_name("cookie_persistent", FieldType::Boolean, |value, config| set(config, "remember", value)),
+];
+
+const fn old_name(name: &'static str, field_type: FieldType, replace: fn(&Value, &mut Doc)) -> Shorthand {
+    Shorthand { name, field_type, replacement: Replacement::Expand(replace) }
+}
+
+fn set(config: &mut Doc, name: &str, value: &Value) {
+    config.insert(name.to_owned(), value.clone());
+}
+
+/// Maximum length in bytes of a request body that is searched for the logout parameter.
+const BODY_MAX: usize = 1 << 20;
+/// Maximum lifetime of a cookie in seconds. Browsers limit it to 400 days.
+const COOKIE_AGE_MAX_S: f64 = 400.0 * 86_400.0;
+
+#[derive(Deserialize)]
+struct Config {
+    secret: Option<Box<str>>,
+    storage: Option<Box<str>>,
+    audience: Option<Box<str>>,
+    idling_timeout: Option<f64>,
+    rolling_timeout: Option<f64>,
+    absolute_timeout: Option<f64>,
+    stale_ttl: Option<f64>,
+    cookie_name: Option<Box<str>>,
+    cookie_path: Option<Box<str>>,
+    cookie_domain: Option<Box<str>>,
+    cookie_same_site: Option<Box<str>>,
+    cookie_http_only: Option<bool>,
+    cookie_secure: Option<bool>,
+    remember: Option<bool>,
+    remember_cookie_name: Option<Box<str>>,
+    remember_rolling_timeout: Option<f64>,
+    remember_absolute_timeout: Option<f64>,
+    response_headers: Option<Vec<SessionProperty>>,
+    request_headers: Option<Vec<SessionProperty>>,
+    read_body_for_logout: Option<bool>,
+    logout_methods: Option<Vec<Box<str>>>,
+    logout_query_arg: Option<Box<str>>,
+    logout_post_arg: Option<Box<str>>,
+}
+
+/// A property of a session that is sent in a header.
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq)]
+#[serde(rename_all = "kebab-case")]
+enum SessionProperty {
+    Id,
+    Audience,
+    /// The name of the consumer.
+    Subject,
+    /// Time in seconds until the session ends.
+    Timeout,
+    IdlingTimeout,
+    RollingTimeout,
+    AbsoluteTimeout,
+}
+
+/// Purpose for which the text in the session cookie is encrypted.
+const SESSION: &str = "session";
+/// Purpose for which the text in the cookie `remember` is encrypted.
+const REMEMBER: &str = "remember";
+
+/// An instance of the plugin.
+struct Session {
+    sealer: Sealer,
+    audience: Box<str>,
+    timeouts: Timeouts,
+    cookie: CookieTemplate,
+    /// The second cookie, which survives a restart of the browser; `None` without the option `remember`.
+    remember: Option<(CookieTemplate, Timeouts)>,
+    /// Whether sessions are stored as entities (`storage: kong`). A session without its entity is then invalid.
+    is_stored: bool,
+    /// Time in seconds for which a renewed session remains valid under its old id.
+    stale_ttl_s: u64,
+    request_headers: Vec<SessionProperty>,
+    response_headers: Vec<SessionProperty>,
+    logout_methods: Vec<Method>,
+    logout_query_arg: Option<Box<str>>,
+    logout_post_arg: Option<Box<str>>,
+    tools: Tools,
+}
+
+/// The session of an exchange, passed from `access` to `header_filter`.
+enum SessionState {
+    Active {
+        ticket: SessionTicket,
+        /// Whether the client needs a new cookie.
+        is_changed: bool,
+    },
+    /// The request had a session that is no longer valid. The client's cookies are deleted.
+    Ended,
+}
+
+fn read_session(entity: &Entity) -> Result<TicketData, Box<str>> {
+    let session: StoredSession = entity.read()?;
+    Ok(TicketData { keys: vec![session.session_id.into()], expires_at_s: session.expires_at, content: Arc::new(()) })
+}
+
+fn build(build: BuildContext<'_>) -> BuildResult {
+    let config = Config::deserialize(build.config).map_err(|error| error.to_string())?;
+    let secret = config.secret.as_deref().filter(|secret| !secret.is_empty()).ok_or("the option secret is missing")?;
+    let limit = |seconds: Option<f64>| seconds.filter(|seconds| *seconds > 0.0);
+    let options = CookieOptions {
+        domain: config.cookie_domain.as_deref(),
+        path: config.cookie_path.as_deref(),
+        same_site: config.cookie_same_site.as_deref().unwrap_or("Strict"),
+        secure: config.cookie_secure.unwrap_or(true),
+        http_only: config.cookie_http_only.unwrap_or(true),
+    };
+    let remember = || {
+        let name = config.remember_cookie_name.as_deref().unwrap_or("remember");
+        let rolling = limit(config.remember_rolling_timeout);
+        let timeouts = Timeouts { idling: None, rolling, absolute: limit(config.remember_absolute_timeout) };
+        (CookieTemplate::new(name, options), timeouts)
+    };
+    let audience = config.audience.unwrap_or_else(|| "default".into());
+    let methods = config.logout_methods.iter().flatten().filter_map(|method| method.parse().ok());
+    Ok(Box::new(Session {
+        sealer: Sealer::new(secret, &audience),
+        audience,
+        timeouts: Timeouts {
+            idling: limit(config.idling_timeout),
+            rolling: limit(config.rolling_timeout),
+            absolute: limit(config.absolute_timeout),
+        },
+        cookie: CookieTemplate::new(config.cookie_name.as_deref().unwrap_or("session"), options),
+        remember: config.remember.unwrap_or(false).then(remember),
+        is_stored: config.storage.as_deref() == Some("kong"),
+        stale_ttl_s: config.stale_ttl.unwrap_or(10.0) as u64,
+        request_headers: config.request_headers.unwrap_or_default(),
+        response_headers: config.response_headers.unwrap_or_default(),
+        logout_methods: methods.collect(),
+        logout_query_arg: config.logout_query_arg,
+        logout_post_arg: config.logout_post_arg.filter(|_| config.read_body_for_logout == Some(true)),
+        tools: build.tools.clone(),
+    }))
+}
+
+impl Plugin for Session {
+    fn phases(&self) -> Phases {
+        let request_body_max = if self.logout_post_arg.is_some() { BODY_MAX } else { 0 };
+        Phases { header_filter: true, request_body_max, ..Phases::default() }
+    }
+
+    fn access(&self, exchange: &mut Exchange<'_>) -> Step {
+        // Also without a session, the upstream must not get these headers from the client.
+        remove_forged_headers(exchange);
+        for property in &self.request_headers {
+            exchange.request_edits.headers.set_trusted(&property.header(), None);
+        }
+        let Some((ticket, session_use)) = self.open(exchange) else { return Step::Continue };
+        if self.is_logout(exchange) {
+            exchange.extensions.insert(SessionState::Ended);
+            return self.end(ticket);
+        }
+        let Some(consumer) = exchange.directory.consumers.get(&ticket.consumer).map(Arc::as_ref) else {
+            exchange.extensions.insert(SessionState::Ended);
+            return Step::Continue;
+        };
+        let now_s = exchange.now_s;
+        let current = match session_use {
+            SessionUse::Unchanged => ticket,
+            SessionUse::Touched => SessionTicket { used_s: now_s, ..ticket },
+            SessionUse::Renewed => ticket.renewed(now_s),
+        };
+        if session_use == SessionUse::Renewed {
+            self.store(&current, Some(ticket.id), now_s);
+        }
+        self.set_request_headers(exchange, &current, consumer);
+        let credential = CredentialRef { id: current.credential };
+        set_identity(exchange, Some(consumer), credential, Some(uuid_header(current.credential)));
+        accept_token(exchange, current.id.as_bytes()[..].into());
+        let is_changed = session_use != SessionUse::Unchanged;
+        exchange.extensions.insert(SessionState::Active { ticket: current, is_changed });
+        Step::Continue
+    }
+
+    fn header_filter(&self, exchange: &mut Exchange<'_>, head: &mut ResponseHead) {
+        let state = exchange.extensions.find::<SessionState>();
+        let known = match state {
+            Some(SessionState::Active { ticket, is_changed }) => Some((*ticket, *is_changed)),
+            Some(SessionState::Ended) | None => None,
+        };
+        let (Some(consumer), Some(credential)) = (exchange.consumer, exchange.credential) else {
+            if matches!(state, Some(SessionState::Ended)) {
+                self.delete_cookies(&mut head.headers);
+            }
+            return;
+        };
+        let same = known.filter(|(ticket, _)| ticket.consumer == consumer.id && ticket.credential == credential.id);
+        let (ticket, is_changed) = same.unwrap_or_else(|| {
+            let ticket = SessionTicket::new(consumer.id, credential.id, exchange.now_s);
+            self.store(&ticket, known.map(|(old, _)| old.id), exchange.now_s);
+            (ticket, true)
+        });
+        if is_changed {
+            self.set_cookies(&mut head.headers, &ticket, exchange.now_s);
+        }
+        for property in &self.response_headers {
+            if let Some(value) = self.property(*property, &ticket, consumer, exchange.now_s) {
+                head.headers.insert(property.header(), value);
+            }
+        }
+    }
+}
+
+impl Session {
+    /// Returns the session of the request's cookie, or else that of the cookie `remember`, which has to be renewed.
+    fn open(&self, exchange: &Exchange<'_>) -> Option<(SessionTicket, SessionUse)> {
+        let open = |purpose, cookie: &CookieTemplate, timeouts: &Timeouts| {
+            let text = cookie_value(&exchange.request.headers, &cookie.name)?;
+            let ticket = SessionTicket::decode(&self.sealer.open(purpose, text)?)?;
+            let session_use = timeouts.check(&ticket, exchange.now_s)?;
+            self.is_known(&ticket, exchange).then_some((ticket, session_use))
+        };
+        open(SESSION, &self.cookie, &self.timeouts).or_else(|| {
+            let (cookie, timeouts) = self.remember.as_ref()?;
+            open(REMEMBER, cookie, timeouts).map(|(ticket, _)| (ticket, SessionUse::Renewed))
+        })
+    }
+
+    /// Whether the session's entity exists, or sessions are not stored. A logout deletes the entity.
+    fn is_known(&self, ticket: &SessionTicket, exchange: &Exchange<'_>) -> bool {
+        let mut key = [0; 32];
+        let key: &str = ticket.id.simple().encode_lower(&mut key);
+        !self.is_stored || exchange.directory.tickets.find::<()>(SESSIONS.kind, key, exchange.now_s).is_some()
+    }
+
+    /// Whether the request has a method for logouts, and the logout parameter in its query or body.
+    fn is_logout(&self, exchange: &Exchange<'_>) -> bool {
+        let is_sent = |value: ParameterValue<'_>| value != ParameterValue::Missing;
+        let in_query = |name: &str| is_sent(form_value(exchange.query(), name));
+        let in_body = |name: &str| {
+            let content_type = exchange.request.headers.get(header::CONTENT_TYPE);
+            let body = exchange.body.as_ref().zip(content_type);
+            let fields = body.and_then(|(body, content_type)| BodyFields::parse(content_type.as_bytes(), body));
+            fields.is_some_and(|fields| is_sent(fields.value(name)))
+        };
+        self.logout_methods.contains(&exchange.request.method)
+            && (self.logout_query_arg.as_deref().is_some_and(in_query)
+                || self.logout_post_arg.as_deref().is_some_and(in_body))
+    }
+
+    /// Ends a session and responds with status 200.
+    fn end(&self, ticket: SessionTicket) -> Step {
+        let response = PluginResponse::Exit { status: StatusCode::OK, headers: Vec::new(), body: Default::default() };
+        if !self.is_stored {
+            return Step::Respond(response);
+        }
+        let deleted = self.tools.entity_writer.delete(SESSIONS.kind, ticket.id);
+        Step::wait_for(async move {
+            match deleted.await {
+                Ok(_) => Step::Respond(response),
+                Err(error) => Step::Fail(format!("the session was not ended: {error}").into()),
+            }
+        })
+    }
+
+    /// Stores a session in the background, if sessions are stored. The session `replaced` ends after `stale_ttl`.
+    fn store(&self, ticket: &SessionTicket, replaced: Option<Uuid>, now_s: u64) {
+        if !self.is_stored {
+            return;
+        }
+        let remembered = self.remember.as_ref().and_then(|(_, timeouts)| timeouts.rolling);
+        let ttl_s =
+            self.timeouts.rolling.or(self.timeouts.absolute).map(|ttl| ttl.max(remembered.unwrap_or(0.0)) as u64);
+        let stale = replaced.map(|id| (id, Some(self.stale_ttl_s.max(1))));
+        let writer = Arc::clone(&self.tools.entity_writer);
+        let sessions = [Some((ticket.id, ttl_s)), stale];
+        let write = async move {
+            for (id, ttl_s) in sessions.into_iter().flatten() {
+                if let Err(error) = writer.replace(SESSIONS.kind, id, session_doc(id, ttl_s, now_s)).await {
+                    tracing::warn!("a session was not stored: {error}");
+                }
+            }
+        };
+        if self.tools.tasks.spawn("session", Box::new(|_| Box::pin(write))).is_err() {
+            tracing::warn!("a session was not stored: the node is stopping");
+        }
+    }
+
+    fn set_cookies(&self, headers: &mut HeaderMap, ticket: &SessionTicket, now_s: u64) {
+        let seal = |purpose| self.sealer.seal(purpose, &ticket.encode());
+        let session = seal(SESSION).and_then(|text| self.cookie.set(&text, None));
+        let remembered = self.remember.as_ref().and_then(|(cookie, timeouts)| {
+            let max_age_s = timeouts.rolling.or(timeouts.absolute).unwrap_or(COOKIE_AGE_MAX_S).min(COOKIE_AGE_MAX_S);
+            cookie.set(&seal(REMEMBER)?, Some((now_s, max_age_s as u64)))
+        });
+        for value in [session, remembered].into_iter().flatten() {
+            headers.append(SET_COOKIE, value);
+        }
+    }
+
+    fn delete_cookies(&self, headers: &mut HeaderMap) {
+        let remembered = self.remember.as_ref().map(|(cookie, _)| cookie);
+        for value in [Some(&self.cookie), remembered].into_iter().flatten().filter_map(CookieTemplate::delete) {
+            headers.append(SET_COOKIE, value);
+        }
+    }
+
+    fn set_request_headers(&self, exchange: &mut Exchange<'_>, ticket: &SessionTicket, consumer: &Principal) {
+        for property in &self.request_headers {
+            let value = self.property(*property, ticket, consumer, exchange.now_s);
+            exchange.request_edits.headers.set_trusted(&property.header(), value);
+        }
+    }
+
+    /// Returns the value of a property as a header; `None` for a timeout that is unlimited.
+    fn property(
+        &self,
+        property: SessionProperty,
+        ticket: &SessionTicket,
+        consumer: &Principal,
+        now_s: u64,
+    ) -> Option<HeaderValue> {
+        let [idling, rolling, absolute] = self.timeouts.remaining(ticket, now_s);
+        let seconds = |time: Option<f64>| Some(HeaderValue::from(time? as u64));
+        match property {
+            SessionProperty::Id => HeaderValue::try_from(ticket.id.simple().to_string()).ok(),
+            SessionProperty::Audience => HeaderValue::from_str(&self.audience).ok(),
+            SessionProperty::Subject => {
+                let name = consumer.username_header.as_ref().or(consumer.custom_id_header.as_ref());
+                Some(name.unwrap_or(&consumer.id_header).clone())
+            }
+            SessionProperty::Timeout => seconds([idling, rolling, absolute].into_iter().flatten().reduce(f64::min)),
+            SessionProperty::IdlingTimeout => seconds(idling),
+            SessionProperty::RollingTimeout => seconds(rolling),
+            SessionProperty::AbsoluteTimeout => seconds(absolute),
+        }
+    }
+}
+
+impl SessionProperty {
+    fn header(self) -> HeaderName {
+        HeaderName::from_static(match self {
+            SessionProperty::Id => "session-id",
+            SessionProperty::Audience => "session-audience",
+            SessionProperty::Subject => "session-subject",
+            SessionProperty::Timeout => "session-timeout",
+            SessionProperty::IdlingTimeout => "session-idling-timeout",
+            SessionProperty::RollingTimeout => "session-rolling-timeout",
+            SessionProperty::AbsoluteTimeout => "session-absolute-timeout",
+        })
+    }
+}
+
+/// Returns the document of a session's entity.
+fn session_doc(id: Uuid, ttl_s: Option<u64>, now_s: u64) -> Doc {
+    let members: [(&str, Value); 3] = [
+        ("session_id", id.simple().to_string().into()),
+        ("expires", ttl_s.map(|ttl_s| now_s.saturating_add(ttl_s)).into()),
+        ("ttl", ttl_s.into()),
+    ];
+    members.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests;

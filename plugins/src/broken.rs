@@ -1,0 +1,33 @@
+//! A placeholder for a plugin instance that could not be built. It fails every exchange in which the instance would
+//! have run.
+//!
+//! The placeholder has the scope and the priority of the instance, so an instance with a more specific scope still runs
+//! in its place. Rejected: omitting the instance, because routes that it protects would be open; failing the whole
+//! route, because requests to which the instance does not apply would fail too.
+
+use std::borrow::Cow;
+
+use tidegate_core::plugin::chain::Instance;
+use tidegate_core::plugin::{Exchange, Plugin, Step};
+use uuid::Uuid;
+
+use crate::bundled::definition;
+
+struct BrokenPlugin {
+    /// Why the instance could not be built, for the log.
+    reason: Box<str>,
+}
+
+impl Plugin for BrokenPlugin {
+    fn access(&self, _: &mut Exchange<'_>) -> Step {
+        Step::Fail(Cow::Owned(self.reason.clone().into_string()))
+    }
+}
+
+/// Returns the placeholder for instance `id` of plugin `name`. If this program has no such plugin, the placeholder runs
+/// first in the chain, so that no other plugin handles the request before it fails.
+pub fn instance(id: Uuid, name: &str, reason: &str) -> Instance {
+    let priority = definition(name).map_or(i32::MAX, |definition| definition.declaration.priority);
+    let reason = format!("plugin instance {id} cannot run: {reason}").into();
+    Instance { id, name: name.into(), priority, plugin: Box::new(BrokenPlugin { reason }) }
+}

@@ -1,0 +1,88 @@
+//! The plugins that are compiled into this program.
+
+use tidegate_core::entity::kind::plugin_declaration::Plugins;
+use tidegate_core::plugin::PluginDefinition;
+use tidegate_core::plugin::directory::tickets::TicketKind;
+
+use crate::ai::{
+    ai_prompt_decorator, ai_prompt_guard, ai_prompt_template, ai_proxy, ai_request_transformer, ai_response_transformer,
+};
+use crate::auth::{basic_auth, hmac_auth, jwt, key_auth, ldap_auth, oauth2, session};
+use crate::logging::{file_log, http_log, loggly, syslog, tcp_log, udp_log};
+use crate::monitoring::{datadog, opentelemetry, prometheus, statsd, zipkin};
+use crate::security::{acl, acme, bot_detection, cors, ip_restriction, standard_webhooks};
+use crate::serverless::{aws_lambda, azure_functions, post_function, pre_function};
+#[cfg(any(test, feature = "testing"))]
+use crate::test_plugins;
+use crate::traffic::{
+    proxy_cache, rate_limiting, redirect, request_size_limiting, request_termination, response_ratelimiting,
+};
+use crate::transform::{correlation_id, grpc_gateway, grpc_web, request_transformer, response_transformer};
+
+/// All plugins, in descending order of priority, then of name.
+pub static PLUGINS: &[&PluginDefinition] = &[
+    &pre_function::PLUGIN,
+    &correlation_id::PLUGIN,
+    &zipkin::PLUGIN,
+    &bot_detection::PLUGIN,
+    &cors::PLUGIN,
+    &session::PLUGIN,
+    &acme::PLUGIN,
+    &jwt::PLUGIN,
+    &oauth2::PLUGIN,
+    &key_auth::PLUGIN,
+    &ldap_auth::PLUGIN,
+    &basic_auth::PLUGIN,
+    &hmac_auth::PLUGIN,
+    &grpc_gateway::PLUGIN,
+    &ip_restriction::PLUGIN,
+    &request_size_limiting::PLUGIN,
+    &acl::PLUGIN,
+    &rate_limiting::PLUGIN,
+    &response_ratelimiting::PLUGIN,
+    &request_transformer::PLUGIN,
+    &response_transformer::PLUGIN,
+    &redirect::PLUGIN,
+    &ai_request_transformer::PLUGIN,
+    &ai_prompt_template::PLUGIN,
+    &ai_prompt_decorator::PLUGIN,
+    &ai_prompt_guard::PLUGIN,
+    &ai_proxy::PLUGIN,
+    &ai_response_transformer::PLUGIN,
+    &standard_webhooks::PLUGIN,
+    &aws_lambda::PLUGIN,
+    &azure_functions::PLUGIN,
+    &proxy_cache::PLUGIN,
+    &opentelemetry::PLUGIN,
+    &prometheus::PLUGIN,
+    &http_log::PLUGIN,
+    &statsd::PLUGIN,
+    &datadog::PLUGIN,
+    &file_log::PLUGIN,
+    &udp_log::PLUGIN,
+    &tcp_log::PLUGIN,
+    &loggly::PLUGIN,
+    &syslog::PLUGIN,
+    &grpc_web::PLUGIN,
+    &request_termination::PLUGIN,
+    &post_function::PLUGIN,
+];
+
+/// The kinds of tickets: entities that plugins create for their clients, such as OAuth 2 tokens and sessions.
+pub static TICKETS: &[&TicketKind] = &[&oauth2::TOKENS, &oauth2::AUTHORIZATION_CODES, &session::SESSIONS];
+
+/// Returns the plugin with this name, or `None` if this program does not have it.
+pub fn definition(name: &str) -> Option<&'static PluginDefinition> {
+    let plugins = PLUGINS.iter();
+    #[cfg(any(test, feature = "testing"))]
+    let plugins = plugins.chain(test_plugins::PLUGINS);
+    plugins.copied().find(|definition| definition.declaration.name == name)
+}
+
+/// Returns the declarations of all plugins, for the validation of plugin entities. Plugins that this version cannot run
+/// are marked as unsupported.
+pub fn declarations() -> Plugins {
+    let unsupported = PLUGINS.iter().filter(|definition| definition.build.is_none());
+    Plugins::new(PLUGINS.iter().map(|definition| definition.declaration))
+        .with_unsupported(unsupported.map(|definition| definition.declaration.name))
+}

@@ -1,0 +1,94 @@
+//! Who sent a request: the headers that state it to the upstream, and the tokens that tell the users of one credential
+//! apart.
+
+use http::{HeaderName, HeaderValue};
+use tidegate_core::http1::edits::HeaderEdits;
+use tidegate_core::plugin::{Exchange, may_hide_fields};
+
+pub(crate) static CONSUMER_ID: HeaderName = HeaderName::from_static("x-consumer-id");
+pub(crate) static CONSUMER_CUSTOM_ID: HeaderName = HeaderName::from_static("x-consumer-custom-id");
+pub(crate) static CONSUMER_USERNAME: HeaderName = HeaderName::from_static("x-consumer-username");
+pub(crate) static CONSUMER_GROUPS: HeaderName = HeaderName::from_static("x-consumer-groups");
+pub(crate) static CREDENTIAL_IDENTIFIER: HeaderName = HeaderName::from_static("x-credential-identifier");
+pub(crate) static ANONYMOUS: HeaderName = HeaderName::from_static("x-anonymous-consumer");
+pub(crate) static AUTHENTICATED_GROUPS: HeaderName = HeaderName::from_static("x-authenticated-groups");
+pub(crate) static AUTHENTICATED_SCOPE: HeaderName = HeaderName::from_static("x-authenticated-scope");
+pub(crate) static AUTHENTICATED_USER_ID: HeaderName = HeaderName::from_static("x-authenticated-userid");
+
+/// The headers that upstreams trust, because only the gateway sets them. All begin with `x`.
+pub(crate) static IDENTITY_HEADERS: [&HeaderName; 9] = [
+    &CONSUMER_ID,
+    &CONSUMER_CUSTOM_ID,
+    &CONSUMER_USERNAME,
+    &CONSUMER_GROUPS,
+    &CREDENTIAL_IDENTIFIER,
+    &ANONYMOUS,
+    &AUTHENTICATED_GROUPS,
+    &AUTHENTICATED_SCOPE,
+    &AUTHENTICATED_USER_ID,
+];
+
+/// The tokens that plugins accepted for a request, in `Exchange::extensions`. Many users can share a credential, each
+/// with a token of their own, so `proxy-cache` stores responses by token. A token in `Authorization` need not be listed.
+pub(crate) struct AcceptedTokens(pub(crate) Vec<Box<[u8]>>);
+
+/// The request header whose first value is a verified signature, in `Exchange::extensions`. The signature differs with
+/// each request and identifies nothing but the credential, so `proxy-cache` ignores it.
+pub(crate) struct SignedIn(pub(crate) &'static HeaderName);
+
+/// Adds a token to the `AcceptedTokens` of the exchange.
+pub(crate) fn accept_token(exchange: &mut Exchange<'_>, token: Box<[u8]>) {
+    match exchange.extensions.find_mut::<AcceptedTokens>() {
+        Some(tokens) => tokens.0.push(token),
+        None => exchange.extensions.insert(AcceptedTokens(vec![token])),
+    }
+}
+
+/// Removes the identity headers that the client sent, also those with `_` in place of `-`. Values that plugins have set
+/// remain. Every path on which an authentication plugin lets a request pass must call this function.
+pub(crate) fn remove_forged_headers(exchange: &mut Exchange<'_>) {
+    let (received, edits) = (&exchange.request.headers, &mut exchange.request_edits.headers);
+    for name in received.keys() {
+        if name.as_str().starts_with('x') && is_identity_header(name) {
+            remove_received(edits, name);
+        }
+    }
+    if may_hide_fields(received) {
+        IDENTITY_HEADERS.iter().for_each(|name| remove_received(edits, name));
+    }
+}
+
+fn is_identity_header(received: &HeaderName) -> bool {
+    let dashed = || received.as_str().bytes().map(|byte| if byte == b'_' { b'-' } else { byte });
+    IDENTITY_HEADERS
+        .iter()
+        .any(|name| name.as_str().len() == received.as_str().len() && name.as_str().bytes().eq(dashed()))
+}
+
+#[cold]
+fn remove_received(edits: &mut HeaderEdits, name: &HeaderName) {
+    let own: Vec<HeaderValue> =
+        edits.lines().filter(|(other, _)| *other == name).map(|(_, value)| value.clone()).collect();
+    edits.set_trusted(name, None);
+    own.into_iter().for_each(|value| edits.append(name, value));
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+    use crate::testing::ExchangeFixture;
+
+    #[test]
+    fn values_of_plugins_remain_and_those_of_the_client_do_not() {
+        let names = ["x-authenticated-groups", "x_authenticated-groups", "x-consumer-id", "x-consumer-ip"];
+        let mut fixture =
+            names.iter().fold(ExchangeFixture::get("/"), |fixture, name| fixture.with_header(name, "sent"));
+        fixture.request_edits.headers.append(&AUTHENTICATED_GROUPS, HeaderValue::from_static("staff"));
+        remove_forged_headers(&mut fixture.exchange());
+        let headers = fixture.exchange().headers();
+        let mut left: Vec<_> = headers.iter().map(|(name, value)| (name.as_str(), value.to_str().unwrap())).collect();
+        left.sort_unstable();
+        assert_eq!(left, [("x-authenticated-groups", "staff"), ("x-consumer-ip", "sent")]);
+    }
+}

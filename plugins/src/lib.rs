@@ -1,0 +1,26 @@
+//! The plugins that come with tidegate, by category, and the code that several of them share. `bundled` lists them.
+
+pub mod ai;
+pub mod auth;
+pub mod broken;
+pub mod bundled;
+pub mod decode;
+pub mod delivery;
+pub mod fields;
+pub(crate) mod identity;
+pub mod logging;
+pub mod lua;
+pub mod monitoring;
+pub mod security;
+pub mod serverless;
+#[cfg(any(test, feature = "testing"))]
+#[allow(clippy::unwrap_used)]
+mod test_plugins;
+#[cfg(any(test, feature = "testing"))]
+#[allow(clippy::unwrap_used)]
+pub mod testing;
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests;
+pub mod traffic;
+pub mod transform;

@@ -1,0 +1,72 @@
+//! The plugin `udp-log`: sends log documents as UDP datagrams.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use serde::Deserialize;
+use tidegate_core::entity::declare::fields::PROTOCOLS;
+use tidegate_core::entity::declare::format;
+use tidegate_core::entity::declare::{Check, Field, Literal, RecordSchema};
+use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_core::plugin::entry::LogEntry;
+use tidegate_core::plugin::tools::outbound::{Outbound, UdpSend};
+use tidegate_core::plugin::{BuildContext, BuildResult, PluginDefinition};
+
+use crate::delivery::log_plugin::{LogBatch, LogPlugin, timeout_ms, without_retries};
+use crate::delivery::queue::driver::Sink;
+use crate::fields::{CUSTOM_FIELDS_BY_LUA, port};
+
+/// The definition of `udp-log`.
+pub static PLUGIN: PluginDefinition =
+    PluginDefinition { declaration: &DECLARATION, credentials: None, build: Some(build) };
+
+static DECLARATION: PluginDeclaration = PluginDeclaration {
+    name: "udp-log",
+    priority: 8,
+    config: RecordSchema::of(&[
+        Field::string("host").required().checks(&[Check::Format(&format::HOST)]),
+        port("port").required(),
+        Field::number("timeout").default(Literal::Int(10_000)),
+        CUSTOM_FIELDS_BY_LUA,
+    ]),
+    protocols: PROTOCOLS,
+    ..PluginDeclaration::EMPTY
+};
+
+/// The server that datagrams are sent to; also part of other plugins' configs.
+#[derive(Deserialize)]
+pub struct UdpServer {
+    host: String,
+    port: u16,
+    #[serde(deserialize_with = "timeout_ms")]
+    timeout: Duration,
+}
+
+impl UdpServer {
+    /// Sends each item as a datagram.
+    pub fn send(&self, outbound: &dyn Outbound, datagrams: Vec<Bytes>) -> BoxFuture<'static, Result<(), String>> {
+        let Self { host, port, timeout } = self;
+        let sending = outbound.udp(UdpSend { host: host.as_str().into(), port: *port, datagrams, timeout: *timeout });
+        Box::pin(async move { sending.await.map_err(|error| error.to_string()) })
+    }
+}
+
+fn build(build: BuildContext<'_>) -> BuildResult {
+    let server = UdpServer::deserialize(build.config).map_err(|error| error.to_string())?;
+    let sink = UdpSink { outbound: build.tools.outbound.clone(), server };
+    Ok(Box::new(LogPlugin::new("udp-log", &build, without_retries(), Ok(Arc::new(sink)))))
+}
+
+/// Sends each document as a datagram.
+struct UdpSink {
+    outbound: Arc<dyn Outbound>,
+    server: UdpServer,
+}
+
+impl Sink<Arc<LogEntry>> for UdpSink {
+    fn deliver(&self, batch: LogBatch) -> BoxFuture<'static, Result<(), String>> {
+        self.server.send(&*self.outbound, batch.iter().map(|entry| entry.to_json().into()).collect())
+    }
+}

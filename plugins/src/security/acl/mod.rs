@@ -1,0 +1,127 @@
+//! The plugin `acl`: allows or denies consumers by group.
+//!
+//! The groups of a consumer come from its `acls` entities. With `include_consumer_groups`, an option of newer Kong
+//! versions, the names of its consumer groups count as well. Lua functions can also assign groups to the request itself
+//! (`AuthenticatedGroups`). These replace the consumer's groups if the request has no consumer or no credential, or with
+//! `always_use_authenticated_groups`.
+
+use std::borrow::Cow;
+
+use foldhash::fast::RandomState;
+use hashbrown::HashSet;
+use http::{HeaderName, HeaderValue, StatusCode};
+use serde::Deserialize;
+use tidegate_core::entity::declare::{DocumentRule, Field, RecordSchema};
+use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_core::plugin::directory::groups::{AuthenticatedGroups, GroupList};
+use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginResponse, Step};
+
+use crate::fields::{TEXT, flag};
+use crate::identity::{AUTHENTICATED_GROUPS, CONSUMER_GROUPS, remove_forged_headers};
+
+/// The definition of `acl`.
+pub static PLUGIN: PluginDefinition =
+    PluginDefinition { declaration: &DECLARATION, credentials: None, build: Some(build) };
+
+static DECLARATION: PluginDeclaration = PluginDeclaration {
+    name: "acl",
+    priority: 950,
+    config: RecordSchema::of(&[
+        Field::array("allow", &TEXT),
+        Field::array("deny", &TEXT),
+        flag("hide_groups_header", false).required(),
+        flag("always_use_authenticated_groups", false).required(),
+        Field::boolean("include_consumer_groups").tidegate_only(),
+    ]),
+    rules: &[
+        DocumentRule::OnlyOneOf(&["config.allow", "config.deny"]),
+        DocumentRule::AtLeastOneOf(&["config.allow", "config.deny"]),
+    ],
+    scopes: PluginDeclaration::NO_CONSUMER,
+    ..PluginDeclaration::EMPTY
+};
+
+#[derive(Deserialize)]
+struct Config {
+    allow: Option<Vec<Box<str>>>,
+    deny: Option<Vec<Box<str>>>,
+    hide_groups_header: bool,
+    always_use_authenticated_groups: bool,
+    #[serde(default)]
+    include_consumer_groups: Option<bool>,
+}
+
+/// An instance of the plugin.
+struct Acl {
+    /// The groups in `allow` or `deny`.
+    listed: HashSet<Box<str>, RandomState>,
+    /// Whether `listed` comes from `allow`. Otherwise it comes from `deny`.
+    is_allow_list: bool,
+    hide_groups_header: bool,
+    always_use_authenticated_groups: bool,
+    include_consumer_groups: bool,
+}
+
+fn build(build: BuildContext<'_>) -> BuildResult {
+    let config = Config::deserialize(build.config).map_err(|error| error.to_string())?;
+    let deny = config.deny.filter(|groups| !groups.is_empty());
+    Ok(Box::new(Acl {
+        is_allow_list: deny.is_none(),
+        listed: deny.or(config.allow).unwrap_or_default().into_iter().collect(),
+        hide_groups_header: config.hide_groups_header,
+        always_use_authenticated_groups: config.always_use_authenticated_groups,
+        include_consumer_groups: config.include_consumer_groups.unwrap_or(false),
+    }))
+}
+
+impl Plugin for Acl {
+    fn access(&self, exchange: &mut Exchange<'_>) -> Step {
+        let (header_name, groups) = self.groups(exchange);
+        let is_identified = exchange.consumer.is_some() || groups.is_some();
+        let is_listed = groups.is_some_and(|groups| groups.names().any(|name| self.listed.contains(name)));
+        if !is_identified || is_listed != self.is_allow_list {
+            return Step::Respond(refusal(groups.is_some() || exchange.credential.is_some()));
+        }
+        // This also removes group headers that the client sent, of either name.
+        let header = (!self.hide_groups_header)
+            .then(|| groups.map_or(HeaderValue::from_static(""), |groups| groups.header().clone()));
+        let other_name = if *header_name == CONSUMER_GROUPS { &AUTHENTICATED_GROUPS } else { &CONSUMER_GROUPS };
+        exchange.request_edits.headers.set_trusted(header_name, header);
+        exchange.request_edits.headers.set_trusted(other_name, None);
+        // With groups from Lua code, no authentication plugin needs to have run.
+        if exchange.consumer.is_none() {
+            remove_forged_headers(exchange);
+        }
+        Step::Continue
+    }
+}
+
+impl Acl {
+    /// Returns the groups by which the request is allowed or denied, and the name of the header that passes them to the
+    /// upstream.
+    fn groups<'e>(&self, exchange: &'e Exchange<'_>) -> (&'static HeaderName, Option<&'e GroupList>) {
+        let use_authenticated =
+            exchange.consumer.is_none() || exchange.credential.is_none() || self.always_use_authenticated_groups;
+        let authenticated = use_authenticated.then(|| exchange.extensions.find::<AuthenticatedGroups>()).flatten();
+        match (authenticated, exchange.consumer) {
+            (Some(groups), _) => (&AUTHENTICATED_GROUPS, Some(&groups.0)),
+            (None, Some(consumer)) => {
+                (&CONSUMER_GROUPS, exchange.directory.groups.find(consumer.id, self.include_consumer_groups))
+            }
+            (None, None) => (&CONSUMER_GROUPS, None),
+        }
+    }
+}
+
+/// Returns the response to a request that is not allowed: 403 if the client is authenticated, otherwise 401.
+fn refusal(is_authenticated: bool) -> PluginResponse {
+    let (status, message) = match is_authenticated {
+        true => (StatusCode::FORBIDDEN, "You cannot consume this service"),
+        false => (StatusCode::UNAUTHORIZED, "Unauthorized"),
+    };
+    PluginResponse::Error { status, message: Cow::Borrowed(message), headers: Vec::new() }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests;

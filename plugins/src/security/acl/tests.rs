@@ -1,0 +1,114 @@
+//! Decisions by the groups of consumers and of requests, and the group headers that the upstream receives.
+
+use std::sync::Arc;
+
+use serde_json::{Value, json};
+use tidegate_core::plugin::Scope;
+use tidegate_core::plugin::directory::CredentialRef;
+use tidegate_core::plugin::directory::groups::GroupDirectory;
+
+use super::*;
+use crate::testing::{ExchangeFixture, build, describe, directory_of, principal};
+
+fn list(names: &str) -> GroupList {
+    GroupList::new(names.split(' ').map(Box::from).collect())
+}
+
+/// Runs the plugin for a request of a consumer. The consumer `gold` is in the groups `gold` and `all`, `crew` only in
+/// the consumer group `crew`, and `none` in no group; `""` is a request without a consumer. `authenticated`: groups of
+/// the request itself. Returns the result and the value of the group header for the upstream.
+fn run(config: Value, consumer: &str, has_credential: bool, authenticated: Option<&str>) -> (String, Option<String>) {
+    let [gold, crew, none] = [(1, "gold"), (2, "crew"), (3, "none")].map(|(id, name)| principal(id, Some(name), None));
+    let mut directory = directory_of(&[&gold, &crew, &none], &[]);
+    directory.groups = Arc::new(GroupDirectory {
+        acl_groups: [(gold.id, Arc::new(list("gold all")))].into_iter().collect(),
+        all_groups: [(crew.id, Arc::new(list("crew")))].into_iter().collect(),
+    });
+    let directory = Arc::new(directory);
+    let mut fixture = ExchangeFixture::get("/").with_directory(&directory).with_header("x-consumer-groups", "forged");
+    let mut exchange = fixture.exchange();
+    exchange.consumer = directory.consumer(consumer);
+    exchange.credential = has_credential.then(|| CredentialRef { id: uuid::Uuid::nil() });
+    if let Some(names) = authenticated {
+        exchange.extensions.insert(AuthenticatedGroups(list(names)));
+    }
+    let step = build("acl", config, Scope::default()).unwrap().access(&mut exchange);
+    let name =
+        if fixture.header("x-authenticated-groups").is_some() { "x-authenticated-groups" } else { "x-consumer-groups" };
+    (describe(&step), fixture.header(name))
+}
+
+const FORBIDDEN: &str = "403 You cannot consume this service";
+const UNAUTHORIZED: &str = "401 Unauthorized";
+
+#[test]
+fn consumers_are_allowed_or_denied_by_their_groups() {
+    let check = |config: Value, consumer: &str, expected: &str| {
+        assert_eq!(run(config.clone(), consumer, true, None).0, expected, "{config} {consumer}");
+    };
+    let allow = json!({"allow": ["gold", "platinum"]});
+    check(allow.clone(), "gold", "continue");
+    check(allow.clone(), "crew", FORBIDDEN);
+    check(allow.clone(), "none", FORBIDDEN);
+    check(allow, "", FORBIDDEN);
+    let deny = json!({"deny": ["all"]});
+    check(deny.clone(), "gold", FORBIDDEN);
+    check(deny.clone(), "none", "continue");
+    check(deny, "", FORBIDDEN);
+}
+
+#[test]
+fn requests_without_a_credential_and_groups_are_unauthorized() {
+    let check = |config: Value, consumer: &str, expected: &str| {
+        assert_eq!(run(config.clone(), consumer, false, None).0, expected, "{config} {consumer}");
+    };
+    check(json!({"allow": ["gold"]}), "", UNAUTHORIZED);
+    check(json!({"deny": ["gold"]}), "", UNAUTHORIZED);
+    check(json!({"allow": ["gold"]}), "none", UNAUTHORIZED);
+    check(json!({"deny": ["gold"]}), "none", "continue");
+    check(json!({"allow": ["other"]}), "gold", FORBIDDEN);
+    check(json!({"allow": ["gold"]}), "gold", "continue");
+}
+
+#[test]
+fn consumer_groups_count_only_with_include_consumer_groups() {
+    assert_eq!(run(json!({"allow": ["crew"]}), "crew", true, None).0, FORBIDDEN);
+    let with_groups = |names: &str| json!({"allow": [names], "include_consumer_groups": true});
+    assert_eq!(run(with_groups("crew"), "crew", true, None), ("continue".into(), Some("crew".into())));
+    assert_eq!(run(with_groups("gold"), "gold", true, None), ("continue".into(), Some("all, gold".into())));
+}
+
+#[test]
+fn the_upstream_receives_all_groups_of_the_consumer_instead_of_a_forged_header() {
+    let header = |config: Value, consumer: &str| run(config, consumer, true, None).1;
+    assert_eq!(header(json!({"allow": ["gold"]}), "gold").as_deref(), Some("all, gold"));
+    assert_eq!(header(json!({"deny": ["x"]}), "none").as_deref(), Some(""));
+    assert_eq!(header(json!({"allow": ["gold"], "hide_groups_header": true}), "gold"), None);
+}
+
+#[test]
+fn groups_of_the_request_replace_those_of_an_anonymous_consumer() {
+    let check = |config: Value, consumer: &str, has_credential: bool, expected: (&str, &str)| {
+        let (found, header) = run(config.clone(), consumer, has_credential, Some("admin"));
+        assert_eq!((found.as_str(), header.unwrap().as_str()), expected, "{config} {consumer}");
+    };
+    let allow = json!({"allow": ["admin"]});
+    check(allow.clone(), "", true, ("continue", "admin"));
+    check(allow.clone(), "gold", false, ("continue", "admin"));
+    check(allow, "gold", true, (FORBIDDEN, "forged"));
+    let always = json!({"allow": ["admin"], "always_use_authenticated_groups": true});
+    check(always, "gold", true, ("continue", "admin"));
+}
+
+#[test]
+fn forged_group_headers_of_either_name_are_removed() {
+    let mut fixture = ExchangeFixture::get("/")
+        .with_header("x-consumer-groups", "forged")
+        .with_header("x-authenticated-groups", "forged");
+    let mut exchange = fixture.exchange();
+    exchange.extensions.insert(AuthenticatedGroups(list("admin")));
+    let step = build("acl", json!({"allow": ["admin"]}), Scope::default()).unwrap().access(&mut exchange);
+    assert_eq!(describe(&step), "continue");
+    assert_eq!(fixture.header("x-authenticated-groups").as_deref(), Some("admin"));
+    assert_eq!(fixture.header("x-consumer-groups"), None);
+}

@@ -1,0 +1,90 @@
+//! The plugin `bot-detection`: rejects requests of bots, which it recognizes by their `User-Agent`.
+//!
+//! A `User-Agent` that matches a regular expression in `allow` is accepted. Otherwise it is rejected if it matches one
+//! in `deny` or belongs to a known bot.
+
+mod known_bots;
+
+use std::borrow::Cow;
+
+use http::StatusCode;
+use http::header::USER_AGENT;
+use regex::bytes::Regex;
+use serde::Deserialize;
+use tidegate_core::entity::declare::{Check, Field, Literal, RecordSchema};
+use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_core::entity::syntax::bounded_regex::SearchBudget;
+use tidegate_core::entity::syntax::bounded_regex::pcre::PcrePattern;
+use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginResponse, Step};
+
+/// The definition of `bot-detection`.
+pub static PLUGIN: PluginDefinition =
+    PluginDefinition { declaration: &DECLARATION, credentials: None, build: Some(build) };
+
+static DECLARATION: PluginDeclaration = PluginDeclaration {
+    name: "bot-detection",
+    priority: 2500,
+    config: RecordSchema::of(&[
+        Field::array("allow", &Field::string("").checks(&[Check::Regex])).default(Literal::Strs(&[])),
+        Field::array("deny", &Field::string("").checks(&[Check::Regex])).default(Literal::Strs(&[])),
+    ]),
+    scopes: PluginDeclaration::NO_CONSUMER,
+    ..PluginDeclaration::EMPTY
+};
+
+#[derive(Deserialize)]
+struct Config {
+    allow: Option<Vec<String>>,
+    deny: Option<Vec<String>>,
+}
+
+/// An instance of the plugin.
+struct BotDetection {
+    allow: Vec<PcrePattern>,
+    deny: Vec<PcrePattern>,
+    known_bots: &'static Regex,
+}
+
+fn build(build: BuildContext<'_>) -> BuildResult {
+    let config = Config::deserialize(build.config).map_err(|error| error.to_string())?;
+    let compile = |patterns: Option<Vec<String>>| -> Result<Vec<_>, _> {
+        let compile = |text: &String| {
+            PcrePattern::anywhere(text).map_err(|error| error.message(text, format!("not a valid regex: {text}")))
+        };
+        patterns.unwrap_or_default().iter().map(compile).collect()
+    };
+    Ok(Box::new(BotDetection {
+        allow: compile(config.allow)?,
+        deny: compile(config.deny)?,
+        known_bots: known_bots::regex()?,
+    }))
+}
+
+impl Plugin for BotDetection {
+    fn access(&self, exchange: &mut Exchange<'_>) -> Step {
+        let mut agents = exchange.header_values(&USER_AGENT);
+        let Some(agent) = agents.next() else { return Step::Continue };
+        if agents.next().is_some() {
+            return reject(StatusCode::BAD_REQUEST, "Only one User-Agent header allowed");
+        }
+        if self.is_bot(agent.as_bytes()) { reject(StatusCode::FORBIDDEN, "Forbidden") } else { Step::Continue }
+    }
+}
+
+impl BotDetection {
+    /// Whether a `User-Agent` is rejected. It is also rejected if the configured patterns would take too long to
+    /// search.
+    fn is_bot(&self, agent: &[u8]) -> bool {
+        let budget = SearchBudget::default();
+        let matches = |patterns: &[PcrePattern]| patterns.iter().any(|pattern| pattern.is_match(agent, &budget));
+        !matches(&self.allow) && (matches(&self.deny) || budget.is_exceeded() || self.known_bots.is_match(agent))
+    }
+}
+
+fn reject(status: StatusCode, message: &'static str) -> Step {
+    Step::Respond(PluginResponse::Error { status, message: Cow::Borrowed(message), headers: Vec::new() })
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests;

@@ -1,0 +1,79 @@
+//! Runs the functions of the phase `body_filter` for each piece of a response's body.
+
+use std::sync::Arc;
+
+use tidegate_core::http1::response::ResponseHead;
+use tidegate_core::plugin::{BodyFilter, Exchange};
+
+use crate::lua::call::{FilteredChunk, LuaPhase};
+use crate::lua::context::LuaContext;
+use crate::serverless::functions::phase_functions::PhaseFunctions;
+use crate::serverless::functions::stored_exchange::StoredExchange;
+
+/// Maximum length in bytes of a body that is kept for the phase `log`. Pieces that exceed it are left out.
+const KEPT_BYTES_MAX: usize = 1 << 20;
+
+/// Filters the body of one response.
+pub(super) struct FunctionFilter {
+    functions: Arc<PhaseFunctions>,
+    /// Set if the filter keeps a copy of the body for the phase `log`.
+    context: Option<LuaContext>,
+    exchange: StoredExchange,
+    chunk: FilteredChunk,
+    state: FilterState,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum FilterState {
+    Running,
+    /// A function failed. The rest of the body is sent unchanged.
+    Failed,
+    /// The last piece was sent, or a function ended the body early. Further pieces are dropped.
+    Ended,
+}
+
+impl FunctionFilter {
+    /// `context`: where the filter keeps a copy of the body.
+    pub(super) fn new(
+        functions: Arc<PhaseFunctions>,
+        context: Option<LuaContext>,
+        exchange: &mut Exchange<'_>,
+        head: &ResponseHead,
+    ) -> Self {
+        let chunk = FilteredChunk { status: head.status, headers: head.headers.clone(), ..FilteredChunk::default() };
+        Self { functions, context, exchange: StoredExchange::new(exchange), chunk, state: FilterState::Running }
+    }
+}
+
+impl BodyFilter for FunctionFilter {
+    fn filter(&mut self, data: &[u8], is_last: bool, out: &mut Vec<u8>) {
+        if let Some(context) = &self.context {
+            context.extend_response_body(data, KEPT_BYTES_MAX);
+        }
+        match self.state {
+            FilterState::Running if self.functions.body_filter.is_empty() => return out.extend_from_slice(data),
+            FilterState::Running => {}
+            FilterState::Failed => return out.extend_from_slice(data),
+            FilterState::Ended => return,
+        }
+        let Self { functions, exchange, chunk, state, .. } = self;
+        (chunk.data, chunk.is_last) = (data.to_vec(), is_last);
+        let phase = LuaPhase::BodyFilter(chunk);
+        if !functions.run_later(&functions.body_filter, &mut exchange.exchange(), phase) {
+            *state = FilterState::Failed;
+            out.append(&mut std::mem::take(&mut chunk.collected));
+        } else if chunk.is_last {
+            *state = FilterState::Ended;
+        }
+        out.append(&mut chunk.data);
+    }
+
+    fn keeps_length(&self) -> bool {
+        self.functions.body_filter.is_empty()
+    }
+
+    fn buffered_bytes(&self) -> usize {
+        let kept = self.context.as_ref().and_then(|context| Some(context.response_body()?.len()));
+        self.chunk.collected.capacity() + kept.unwrap_or_default()
+    }
+}

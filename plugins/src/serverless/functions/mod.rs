@@ -1,0 +1,121 @@
+//! The plugins `pre-function` and `post-function`: run Lua code in each phase of an exchange.
+//!
+//! They differ only in their name and priority. `plugin::lua` describes what the code can use.
+//!
+//! Departures from Kong: functions of the phase `certificate` do not run. An error in a phase after `access` is logged,
+//! and the response is sent unchanged.
+
+mod body_filter;
+mod phase_functions;
+mod stored_exchange;
+
+use std::sync::Arc;
+
+use serde_json::Value;
+use tidegate_core::entity::declare::{DocumentRule, Field};
+use tidegate_core::http1::response::ResponseHead;
+use tidegate_core::plugin::entry::LogEntry;
+use tidegate_core::plugin::{BodyFilter, BuildContext, BuildResult, Exchange, Phases, Plugin, Step};
+
+use crate::fields::list;
+use crate::lua;
+use crate::lua::call::LuaPhase;
+use crate::lua::context::LuaContext;
+use crate::serverless::functions::body_filter::FunctionFilter;
+use crate::serverless::functions::phase_functions::PhaseFunctions;
+
+/// Maximum length in bytes of a request body that functions can read.
+const BODY_BYTES_MAX: usize = 1 << 20;
+
+/// Declares the fields of the config, one list per phase. `code` declares the elements of the lists.
+pub const fn phase_fields(code: &'static Field) -> [Field; 6] {
+    [
+        list("certificate", code),
+        list("rewrite", code),
+        list("access", code),
+        list("header_filter", code),
+        list("body_filter", code),
+        list("log", code),
+    ]
+}
+
+pub const AT_LEAST_ONE_PHASE: DocumentRule = DocumentRule::AtLeastOneOf(&[
+    "config.certificate",
+    "config.rewrite",
+    "config.access",
+    "config.header_filter",
+    "config.body_filter",
+    "config.log",
+]);
+
+/// Checks the syntax of one function, and that the members of `kong` and `ngx` exist that it calls. `plugin` is the plugin's name, for the error text.
+pub fn check_code(plugin: &str, code: &Value) -> Result<(), String> {
+    let code = code.as_str().unwrap_or_default();
+    lua::check_syntax(code, code).map_err(|error| format!("error parsing {plugin}: {error}"))?;
+    lua::check_functions(code)
+}
+
+/// An instance of one of the plugins.
+struct FunctionPlugin(Arc<PhaseFunctions>);
+
+pub fn build(build: BuildContext<'_>) -> BuildResult {
+    Ok(Box::new(FunctionPlugin(Arc::new(PhaseFunctions::new(&build)?))))
+}
+
+impl Plugin for FunctionPlugin {
+    fn phases(&self) -> Phases {
+        let functions = &self.0;
+        // Functions can set response headers before there is a response. The phase `header_filter` adds them to it.
+        let sets_headers = !(functions.rewrite.is_empty() && functions.access.is_empty());
+        let filters_body = !functions.body_filter.is_empty() || functions.keep_response_body();
+        Phases {
+            rewrite: !functions.rewrite.is_empty(),
+            header_filter: sets_headers || !functions.header_filter.is_empty(),
+            body_filter: filters_body,
+            // The phase `log` also adds the members that functions set in `body_filter`.
+            log: filters_body || !functions.log.is_empty(),
+            request_body_max: if functions.use_request_body() { BODY_BYTES_MAX } else { 0 },
+            ..Phases::default()
+        }
+    }
+
+    fn rewrite(&self, exchange: &mut Exchange<'_>) -> Step {
+        if self.0.rewrite.is_empty() {
+            return Step::Continue;
+        }
+        self.0.run(&self.0.rewrite, exchange, LuaPhase::Rewrite)
+    }
+
+    fn access(&self, exchange: &mut Exchange<'_>) -> Step {
+        if self.0.access.is_empty() {
+            return Step::Continue;
+        }
+        self.0.run(&self.0.access, exchange, LuaPhase::Access)
+    }
+
+    fn header_filter(&self, exchange: &mut Exchange<'_>, head: &mut ResponseHead) {
+        LuaContext::move_response_headers(exchange.extensions, &mut head.headers);
+        if !self.0.header_filter.is_empty() {
+            self.0.run_later(&self.0.header_filter, exchange, LuaPhase::HeaderFilter(head));
+        }
+    }
+
+    fn body_filter(&self, exchange: &mut Exchange<'_>, head: &ResponseHead) -> Option<Box<dyn BodyFilter>> {
+        let context = exchange.extensions.find::<LuaContext>().filter(|context| context.begin_response_body()).cloned();
+        if self.0.body_filter.is_empty() && context.is_none() {
+            return None;
+        }
+        Some(Box::new(FunctionFilter::new(Arc::clone(&self.0), context, exchange, head)))
+    }
+
+    fn log(&self, exchange: &mut Exchange<'_>, entry: &mut Arc<LogEntry>) {
+        LuaContext::move_log_members(exchange.extensions, entry);
+        if !self.0.log.is_empty() {
+            self.0.run_later(&self.0.log, exchange, LuaPhase::Log(entry));
+        }
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests;

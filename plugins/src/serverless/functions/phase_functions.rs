@@ -1,0 +1,79 @@
+//! The functions of one plugin instance.
+
+use std::sync::Arc;
+
+use serde_json::Value;
+use tidegate_core::entity::Doc;
+use tidegate_core::plugin::tools::NodeIdentity;
+use tidegate_core::plugin::tools::lua_policy::LuaPolicy;
+use tidegate_core::plugin::{BuildContext, Exchange, Step};
+use uuid::Uuid;
+
+use crate::lua;
+use crate::lua::call::{LuaCall, LuaEnd, LuaPhase};
+use crate::lua::chunk::LuaChunk;
+
+/// The functions of an instance, by phase.
+pub(super) struct PhaseFunctions {
+    pub(super) rewrite: Box<[LuaChunk]>,
+    pub(super) access: Box<[LuaChunk]>,
+    pub(super) header_filter: Box<[LuaChunk]>,
+    pub(super) body_filter: Box<[LuaChunk]>,
+    pub(super) log: Box<[LuaChunk]>,
+    plugin: Uuid,
+    node: Arc<NodeIdentity>,
+}
+
+impl PhaseFunctions {
+    pub(super) fn new(build: &BuildContext<'_>) -> Result<Self, String> {
+        let functions = |phase| chunks(build.config, phase, &build.tools.lua);
+        if !functions("certificate")?.is_empty() {
+            tracing::warn!(plugin = %build.id, "functions of the phase 'certificate' are not supported and do not run");
+        }
+        Ok(Self {
+            rewrite: functions("rewrite")?,
+            access: functions("access")?,
+            header_filter: functions("header_filter")?,
+            body_filter: functions("body_filter")?,
+            log: functions("log")?,
+            plugin: build.id,
+            node: Arc::clone(&build.tools.node),
+        })
+    }
+
+    /// Whether the Lua code may read or replace the request's body. If so, it contains the word `body`, since the names
+    /// of all functions for this do.
+    pub(super) fn use_request_body(&self) -> bool {
+        self.access.iter().any(|chunk| chunk.code().contains("body"))
+    }
+
+    /// Whether the Lua code may read the response's body in the phase `log`, which requires this function.
+    pub(super) fn keep_response_body(&self) -> bool {
+        self.rewrite.iter().chain(&self.access).any(|chunk| chunk.code().contains("enable_buffering"))
+    }
+
+    /// Runs the functions of a phase that can end the request.
+    pub(super) fn run(&self, functions: &[LuaChunk], exchange: &mut Exchange<'_>, phase: LuaPhase<'_>) -> Step {
+        let mut call = LuaCall::new(exchange, phase, &self.node, self.plugin);
+        match (lua::run(functions, &mut call), call.ended) {
+            (Err(reason), _) => Step::Fail(format!("the function of plugin {} failed: {reason}", self.plugin).into()),
+            (Ok(()), Some(LuaEnd::Respond(response))) => Step::Respond(response),
+            (Ok(()), Some(LuaEnd::Continue) | None) => Step::Continue,
+        }
+    }
+
+    /// Runs the functions of a phase that cannot end the request. Returns whether they succeeded.
+    pub(super) fn run_later(&self, functions: &[LuaChunk], exchange: &mut Exchange<'_>, phase: LuaPhase<'_>) -> bool {
+        let name = phase.name();
+        let result = lua::run(functions, &mut LuaCall::new(exchange, phase, &self.node, self.plugin));
+        if let Err(reason) = &result {
+            tracing::error!(plugin = %self.plugin, phase = name, "a function failed: {reason}");
+        }
+        result.is_ok()
+    }
+}
+
+fn chunks(config: &Doc, phase: &str, policy: &Arc<LuaPolicy>) -> Result<Box<[LuaChunk]>, String> {
+    let codes = config.get(phase).and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str);
+    codes.map(|code| lua::function(code, policy)).collect()
+}

@@ -1,0 +1,182 @@
+//! The data of an exchange that functions read while the response's body is sent, when its `Exchange` is gone.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use http::HeaderValue;
+use tidegate_core::counter::Counters;
+use tidegate_core::entity::{Doc, Entity};
+use tidegate_core::http1::header_name::StaticHeaderName;
+use tidegate_core::http1::request::RequestHead;
+use tidegate_core::plugin::Exchange;
+use tidegate_core::plugin::directory::{CredentialRef, Directory};
+use tidegate_core::plugin::exchange::details::{ExchangeDetails, ResponseSource};
+use tidegate_core::plugin::exchange::extensions::Extensions;
+use tidegate_core::plugin::exchange::request_edits::RequestEdits;
+use tidegate_core::plugin::trace::recorder::TraceRecorder;
+use tidegate_core::router::compiled::PathCaptures;
+use uuid::Uuid;
+
+use crate::lua::context::LuaContext;
+
+/// A copy of an exchange without the request's body.
+pub(super) struct StoredExchange {
+    request: RequestHead,
+    path: Vec<u8>,
+    client_ip: IpAddr,
+    now_ms: u64,
+    consumer: Option<Uuid>,
+    credential: Option<CredentialRef>,
+    request_edits: RequestEdits,
+    response_headers: Vec<(&'static StaticHeaderName, HeaderValue)>,
+    /// Contains only the `LuaContext`, which the original exchange shares.
+    extensions: Extensions,
+    /// Contains only the trace id.
+    trace: TraceRecorder,
+    log_members: Doc,
+    directory: Directory,
+    counters: Arc<Counters>,
+    details: StoredDetails,
+}
+
+struct StoredDetails {
+    scheme: &'static str,
+    peer_ip: IpAddr,
+    peer_port: u16,
+    is_peer_trusted: bool,
+    host: String,
+    external_port: u16,
+    local_ip: Option<IpAddr>,
+    connection_and_request_numbers: (u64, u32),
+    request_id: String,
+    route: Option<Arc<Entity>>,
+    service: Option<Arc<Entity>>,
+    response_source: Option<ResponseSource>,
+}
+
+impl StoredExchange {
+    pub(super) fn new(exchange: &mut Exchange<'_>) -> Self {
+        let mut extensions = Extensions::default();
+        extensions.insert(LuaContext::of(exchange.extensions));
+        let details = exchange.details;
+        Self {
+            request: exchange.request.clone(),
+            path: exchange.path.to_vec(),
+            client_ip: exchange.client_ip,
+            now_ms: exchange.now_ms,
+            consumer: exchange.consumer.map(|consumer| consumer.id),
+            credential: exchange.credential,
+            request_edits: RequestEdits { body: None, ..exchange.request_edits.clone() },
+            response_headers: Vec::new(),
+            extensions,
+            trace: TraceRecorder::of_trace(exchange.trace.trace_id),
+            log_members: Doc::new(),
+            directory: exchange.directory.clone(),
+            counters: Arc::clone(exchange.counters),
+            details: StoredDetails {
+                scheme: details.scheme(),
+                peer_ip: details.peer_ip(),
+                peer_port: details.peer_port(),
+                is_peer_trusted: details.is_peer_trusted(),
+                host: details.host(),
+                external_port: details.external_port(),
+                local_ip: details.local_ip(),
+                connection_and_request_numbers: details.connection_and_request_numbers(),
+                request_id: details.request_id().to_owned(),
+                route: details.route().cloned(),
+                service: details.service().cloned(),
+                response_source: details.response_source(),
+            },
+        }
+    }
+
+    pub(super) fn exchange(&mut self) -> Exchange<'_> {
+        let consumer = self.consumer.and_then(|id| self.directory.consumers.get(&id));
+        Exchange {
+            request: &self.request,
+            path: &self.path,
+            body: None,
+            route_id: self.details.route.as_ref().map(|route| route.id()),
+            service_id: self.details.service.as_ref().map(|service| service.id()),
+            client_ip: self.client_ip,
+            now_s: self.now_ms / 1000,
+            now_ms: self.now_ms,
+            consumer: consumer.map(|consumer| &**consumer),
+            credential: self.credential,
+            request_edits: &mut self.request_edits,
+            response_headers: &mut self.response_headers,
+            extensions: &mut self.extensions,
+            trace: &mut self.trace,
+            log_members: &mut self.log_members,
+            is_logged: false,
+            directory: &self.directory,
+            counters: &self.counters,
+            details: &self.details,
+        }
+    }
+}
+
+impl ExchangeDetails for StoredDetails {
+    fn scheme(&self) -> &'static str {
+        self.scheme
+    }
+
+    fn peer_ip(&self) -> IpAddr {
+        self.peer_ip
+    }
+
+    fn peer_port(&self) -> u16 {
+        self.peer_port
+    }
+
+    fn is_peer_trusted(&self) -> bool {
+        self.is_peer_trusted
+    }
+
+    fn host(&self) -> String {
+        self.host.clone()
+    }
+
+    fn external_port(&self) -> u16 {
+        self.external_port
+    }
+
+    fn local_ip(&self) -> Option<IpAddr> {
+        self.local_ip
+    }
+
+    fn connection_and_request_numbers(&self) -> (u64, u32) {
+        self.connection_and_request_numbers
+    }
+
+    fn request_id(&self) -> &str {
+        &self.request_id
+    }
+
+    /// Not stored: the request was sent already.
+    fn upstream_path(&self) -> Option<Vec<u8>> {
+        None
+    }
+
+    fn route(&self) -> Option<&Arc<Entity>> {
+        self.route.as_ref()
+    }
+
+    fn service(&self) -> Option<&Arc<Entity>> {
+        self.service.as_ref()
+    }
+
+    /// Not stored: the request was sent already.
+    fn has_upstream(&self, _: &str) -> bool {
+        false
+    }
+
+    fn response_source(&self) -> Option<ResponseSource> {
+        self.response_source
+    }
+
+    /// As in Kong, the groups of the route's path are not available.
+    fn captures(&self) -> Option<PathCaptures<'_>> {
+        None
+    }
+}

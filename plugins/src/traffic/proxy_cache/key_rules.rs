@@ -1,0 +1,143 @@
+//! Computes the key under which the response to a request is stored.
+
+use http::header::{AUTHORIZATION, COOKIE, HeaderName, HeaderValue, PROXY_AUTHORIZATION};
+use tidegate_core::plugin::Exchange;
+use tidegate_core::plugin::exchange::request_edits::TargetEdit;
+use tidegate_core::plugin::tools::response_cache::key::{CacheKey, KeyHasher};
+use tidegate_core::plugin::values::parameter::arguments;
+
+use crate::identity::{AcceptedTokens, IDENTITY_HEADERS, SignedIn};
+
+/// The headers in which services usually receive the credentials of their users.
+static CREDENTIAL_HEADERS: [HeaderName; 7] = [
+    AUTHORIZATION,
+    PROXY_AUTHORIZATION,
+    HeaderName::from_static("apikey"),
+    HeaderName::from_static("api-key"),
+    HeaderName::from_static("x-api-key"),
+    HeaderName::from_static("x-auth-token"),
+    HeaderName::from_static("x-access-token"),
+];
+
+/// The keys of one request, without the request headers that `Vary` names.
+#[derive(Clone, Copy)]
+pub(super) struct RequestKeys {
+    /// The key with the request's cookies.
+    pub(super) own: CacheKey,
+    /// The key without cookies, for responses with `Cache-Control: public`. Equals `own` if the request has none.
+    pub(super) public: CacheKey,
+}
+
+/// The options that select the properties of a request that are part of the key.
+pub(super) struct KeyRules {
+    pub(super) ignore_path_case: bool,
+    /// Names of the query arguments that are part of the key; empty: all.
+    pub(super) arguments: Box<[Box<str>]>,
+    /// The request headers that are part of the key.
+    pub(super) headers: Box<[HeaderName]>,
+}
+
+impl KeyRules {
+    /// Returns the keys of a request. As in Kong, requests of different routes and consumers have different keys.
+    ///
+    /// Departures from Kong: the HTTP version is not part of the key, but the host, the body, the destination that
+    /// plugins chose, and everything that identifies a user are. Kong returns the response for one user to all other
+    /// users of the consumer.
+    pub(super) fn keys(&self, exchange: &Exchange<'_>) -> RequestKeys {
+        let mut key = KeyHasher::default();
+        key.add(exchange.route_id.unwrap_or_default().as_bytes());
+        add_user(&mut key, exchange);
+        key.add(exchange.request.method.as_str().as_bytes());
+        key.add(exchange.details.host().as_bytes());
+        add_destination(&mut key, exchange);
+        for path in [exchange.request.target.path(), exchange.request_edits.path.as_deref().unwrap_or_default()] {
+            match self.ignore_path_case {
+                true => key.add(&path.to_ascii_lowercase()),
+                false => key.add(path),
+            }
+        }
+        key.add(exchange.body.as_deref().unwrap_or_default());
+        self.headers.iter().for_each(|name| add_headers(&mut key, exchange, name));
+        self.add_arguments(&mut key, exchange.query());
+        let public = key.finish();
+        if !exchange.request.headers.contains_key(COOKIE) && set_values(exchange, &COOKIE).next().is_none() {
+            return RequestKeys { own: public, public };
+        }
+        let mut own = KeyHasher::default();
+        own.add(public.as_bytes());
+        add_list(&mut own, exchange.request.headers.get_all(COOKIE).iter());
+        add_list(&mut own, set_values(exchange, &COOKIE));
+        RequestKeys { own: own.finish(), public }
+    }
+
+    /// Adds the selected arguments in sorted order, so that their order in the request does not matter.
+    fn add_arguments(&self, key: &mut KeyHasher, query: &[u8]) {
+        let is_selected = |name: &[u8]| {
+            self.arguments.is_empty()
+                || name == b"access_token"
+                || self.arguments.iter().any(|selected| selected.as_bytes() == name)
+        };
+        let mut selected: Vec<_> = arguments(query).filter(|(name, _)| is_selected(name)).collect();
+        selected.sort();
+        for (name, value) in selected {
+            key.add(&name);
+            key.add(&[u8::from(value.is_some())]);
+            key.add(&value.unwrap_or_default());
+        }
+    }
+}
+
+/// Returns the key of the response for this request, if the upstream's responses depend on the request headers `names`.
+/// `key`: the key without these headers.
+pub(super) fn variant(key: CacheKey, names: &[HeaderName], exchange: &Exchange<'_>) -> CacheKey {
+    let mut variant = KeyHasher::default();
+    variant.add(key.as_bytes());
+    names.iter().for_each(|name| add_headers(&mut variant, exchange, name));
+    variant.finish()
+}
+
+/// Adds what identifies the user, except cookies. Credentials count as the client sent them, because plugins may have
+/// removed them.
+fn add_user(key: &mut KeyHasher, exchange: &Exchange<'_>) {
+    key.add(exchange.consumer.map(|consumer| consumer.id).unwrap_or_default().as_bytes());
+    key.add(exchange.credential.map(|credential| credential.id).unwrap_or_default().as_bytes());
+    add_list(key, exchange.extensions.find::<AcceptedTokens>().into_iter().flat_map(|tokens| &tokens.0));
+    let signed_in = exchange.extensions.find::<SignedIn>().map(|signed_in| signed_in.0);
+    for name in &CREDENTIAL_HEADERS {
+        let received = exchange.request.headers.get_all(name).iter().skip(usize::from(signed_in == Some(name)));
+        add_list(key, received);
+        add_list(key, set_values(exchange, name));
+    }
+    IDENTITY_HEADERS.iter().for_each(|name| add_headers(key, exchange, name));
+}
+
+/// Adds the method, the host and the target with which plugins have replaced those of the request and its service.
+fn add_destination(key: &mut KeyHasher, exchange: &Exchange<'_>) {
+    let edits = &*exchange.request_edits;
+    add_list(key, edits.method.iter().map(|method| method.as_str()));
+    add_list(key, edits.host.iter());
+    match edits.destination.as_ref().and_then(|destination| destination.target.as_ref()) {
+        Some(TargetEdit::Host { host, port }) => add_list(key, [host.as_bytes(), &port.to_le_bytes()].into_iter()),
+        Some(TargetEdit::Upstream(name)) => add_list(key, [name.as_bytes()].into_iter()),
+        None => add_list(key, std::iter::empty::<&[u8]>()),
+    }
+}
+
+/// Returns the values that plugins have set for a header.
+fn set_values<'e>(exchange: &'e Exchange<'_>, name: &'e HeaderName) -> impl Iterator<Item = &'e HeaderValue> {
+    exchange.request_edits.headers.lines().filter(move |(other, _)| *other == name).map(|(_, value)| value)
+}
+
+/// Adds the values of a header as the upstream receives them.
+fn add_headers(key: &mut KeyHasher, exchange: &Exchange<'_>, name: &HeaderName) {
+    add_list(key, exchange.header_values(name));
+}
+
+/// Adds a list. Each value follows a marker, and an empty property ends the list.
+fn add_list(key: &mut KeyHasher, values: impl Iterator<Item = impl AsRef<[u8]>>) {
+    for value in values {
+        key.add(b"+");
+        key.add(value.as_ref());
+    }
+    key.add(b"");
+}

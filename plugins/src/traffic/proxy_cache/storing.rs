@@ -1,0 +1,155 @@
+//! Stores a response of the upstream while it is sent to the client.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http::header::{
+    AGE, CONNECTION, CONTENT_LENGTH, HeaderMap, HeaderName, HeaderValue, PROXY_AUTHENTICATE, PROXY_AUTHORIZATION,
+    SET_COOKIE, TE, TRANSFER_ENCODING, UPGRADE, VARY,
+};
+use tidegate_core::http1::header_name::{StaticHeaderName, header_name};
+use tidegate_core::plugin::BodyFilter;
+use tidegate_core::plugin::tools::response_cache::key::CacheKey;
+use tidegate_core::plugin::tools::response_cache::{
+    BODY_BYTES_MAX, CacheContent, FetchGuard, ResponseCache, StoredResponse,
+};
+
+use crate::traffic::proxy_cache::directives::CacheDirectives;
+use crate::traffic::proxy_cache::key_rules::RequestKeys;
+
+pub(super) static CACHE_STATUS: StaticHeaderName = header_name!("x-cache-status");
+pub(super) static CACHE_KEY: StaticHeaderName = header_name!("x-cache-key");
+
+/// Maximum number of header names in `Vary`; a response with more is not stored.
+const VARY_MAX: usize = 16;
+
+/// State of a request that goes to the upstream and whose response may be stored.
+pub(super) struct PendingResponse {
+    pub(super) keys: RequestKeys,
+    /// The key of the missing response, for which other requests may wait. It includes the request headers in `Vary` if
+    /// an earlier response had that header.
+    pub(super) fetched_key: CacheKey,
+    /// Number of purges of the cache before the request was sent. If it has changed, the response is not stored.
+    pub(super) purges: u64,
+    /// Version of the resource before the request was sent.
+    pub(super) version: u32,
+    /// Other requests wait until this guard is dropped. `None`: no request waits for this one.
+    pub(super) guard: Option<FetchGuard>,
+}
+
+impl PendingResponse {
+    /// Returns the key for a response with these headers, without the request headers that `Vary` names.
+    pub(super) fn key(&self, headers: &HeaderMap) -> CacheKey {
+        // A response that sets a cookie is about the user, whatever it declares.
+        let is_public = CacheDirectives::read(headers).is_public() && !headers.contains_key(SET_COOKIE);
+        if is_public { self.keys.public } else { self.keys.own }
+    }
+}
+
+/// Returns the header names in `Vary`, sorted. Returns `None` if the response cannot be stored, because `Vary` is `*`,
+/// is invalid or has more than `VARY_MAX` names.
+pub(super) fn vary(headers: &HeaderMap) -> Option<Arc<[HeaderName]>> {
+    let mut names = Vec::new();
+    for value in headers.get_all(VARY) {
+        for name in value.to_str().ok()?.split(',').map(str::trim).filter(|name| !name.is_empty()) {
+            names.push(HeaderName::try_from(name).ok().filter(|_| name != "*")?);
+        }
+    }
+    names.sort_by(|one, other| one.as_str().cmp(other.as_str()));
+    names.dedup();
+    (names.len() <= VARY_MAX).then(|| names.into())
+}
+
+/// Returns the headers of a response without those that apply only to one connection, client or moment.
+pub(super) fn storable_headers(headers: &HeaderMap) -> Box<[(HeaderName, HeaderValue)]> {
+    const DROPPED: [HeaderName; 11] = [
+        AGE,
+        CONNECTION,
+        CONTENT_LENGTH,
+        HeaderName::from_static("keep-alive"),
+        PROXY_AUTHENTICATE,
+        PROXY_AUTHORIZATION,
+        SET_COOKIE,
+        TE,
+        HeaderName::from_static("trailers"),
+        TRANSFER_ENCODING,
+        UPGRADE,
+    ];
+    let is_kept = |name: &HeaderName| {
+        !DROPPED.contains(name)
+            && ![&CACHE_STATUS.header, &CACHE_KEY.header].contains(&name)
+            && !name.as_str().contains("ratelimit-remaining")
+    };
+    let kept = headers.iter().filter(|(name, _)| is_kept(name));
+    kept.map(|(name, value)| (name.clone(), detached(value))).collect()
+}
+
+/// Copies a value into memory of its own. Otherwise, the stored response would keep the whole received head in memory.
+fn detached(value: &HeaderValue) -> HeaderValue {
+    HeaderValue::from_bytes(value.as_bytes()).unwrap_or_else(|_| value.clone())
+}
+
+/// Passes a body on unchanged, and stores the response at its end.
+pub(super) struct StoreFilter {
+    pub(super) cache: Arc<ResponseCache>,
+    pub(super) pending: PendingResponse,
+    /// The key without the request headers in `vary`.
+    pub(super) key: CacheKey,
+    /// The header names in `Vary` of the response.
+    pub(super) vary: Arc<[HeaderName]>,
+    /// The key that includes the values of the request headers in `vary`.
+    pub(super) variant: CacheKey,
+    /// The response without its body.
+    pub(super) response: StoredResponse,
+    /// Unix time of the request in seconds.
+    pub(super) now_s: u64,
+    /// Unix time in seconds at which the cache removes the response.
+    pub(super) kept_until_s: u64,
+    /// The body so far; `None` if it is too long to be stored.
+    pub(super) body: Option<Vec<u8>>,
+}
+
+impl BodyFilter for StoreFilter {
+    fn filter(&mut self, chunk: &[u8], is_last: bool, out: &mut Vec<u8>) {
+        out.extend_from_slice(chunk);
+        let Some(body) = &mut self.body else { return };
+        if body.len() + chunk.len() > BODY_BYTES_MAX {
+            self.body = None;
+            self.cache.stop_waiting(self.pending.fetched_key, self.now_s);
+            self.pending.guard = None;
+            return;
+        }
+        body.extend_from_slice(chunk);
+        if is_last {
+            self.store();
+        }
+    }
+
+    fn keeps_length(&self) -> bool {
+        true
+    }
+
+    fn buffered_bytes(&self) -> usize {
+        self.body.as_ref().map_or(0, Vec::capacity)
+    }
+}
+
+impl StoreFilter {
+    fn store(&mut self) {
+        let Some(body) = self.body.take() else { return };
+        let StoredResponse { status, stored_at_s, ttl_s, .. } = self.response;
+        let headers = std::mem::take(&mut self.response.headers);
+        let body = Bytes::from(body.into_boxed_slice());
+        let response = Arc::new(StoredResponse { status, headers, body, stored_at_s, ttl_s });
+        let (key, PendingResponse { purges, version, .. }) = (self.key, &self.pending);
+        let insert =
+            |key, content| self.cache.insert_with_version(key, (content, *version), self.kept_until_s, *purges);
+        if self.vary.is_empty() {
+            insert(key, CacheContent::Response(response));
+        } else {
+            insert(self.variant, CacheContent::Response(response));
+            insert(key, CacheContent::Variants(Arc::clone(&self.vary)));
+        }
+        self.pending.guard = None;
+    }
+}

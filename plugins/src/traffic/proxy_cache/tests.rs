@@ -1,0 +1,350 @@
+//! Which requests and responses are stored, and what later requests get.
+
+use futures_util::FutureExt;
+use http::HeaderMap;
+use serde_json::{Value, json};
+use tidegate_core::plugin::directory::CredentialRef;
+
+use super::*;
+use crate::testing::{ExchangeFixture, NOW_S, build_validated, principal};
+
+fn cache(config: Value) -> Box<dyn Plugin> {
+    let mut whole = json!({"strategy": "memory", "content_type": ["text/plain"]});
+    whole.as_object_mut().unwrap().extend(config.as_object().unwrap().clone());
+    build_validated("proxy-cache", whole).unwrap()
+}
+
+/// A response of the upstream: status and headers. The body is the request's target.
+type Upstream<'a> = (u16, &'a [(&'static str, &'a str)]);
+
+const PLAIN: Upstream<'static> = (200, &[("content-type", "text/plain"), ("x-own", "v"), ("set-cookie", "a=1")]);
+
+fn value(headers: &HeaderMap, name: &str) -> String {
+    headers.get(name).map(|value| value.to_str().unwrap().to_owned()).unwrap_or_default()
+}
+
+/// Sends a request through the plugin and returns the value of `X-Cache-Status` and the body.
+fn fetch_at(
+    plugin: &dyn Plugin,
+    fixture: &mut ExchangeFixture,
+    upstream: Upstream<'_>,
+    now_s: u64,
+) -> (String, String) {
+    let body = String::from_utf8(fixture.request.target.path_and_query().to_vec()).unwrap();
+    let mut exchange = fixture.exchange();
+    exchange.now_s = now_s;
+    match plugin.access(&mut exchange) {
+        Step::Continue => {}
+        Step::Respond(PluginResponse::Stored { headers, body, .. }) => {
+            let headers: HeaderMap = headers.into_iter().collect();
+            return (value(&headers, "x-cache-status"), String::from_utf8(body.to_vec()).unwrap());
+        }
+        Step::Respond(PluginResponse::Exit { status, .. }) => return (status.as_u16().to_string(), String::new()),
+        other => panic!("{other:?}"),
+    }
+    let mut head = ResponseHead::default();
+    head.status = StatusCode::from_u16(upstream.0).unwrap();
+    for (name, value) in exchange.response_headers.drain(..) {
+        head.headers.insert(&name.header, value);
+    }
+    for (name, value) in upstream.1 {
+        head.headers.append(*name, value.parse().unwrap());
+    }
+    plugin.header_filter(&mut exchange, &mut head);
+    let mut out = Vec::new();
+    if let Some(mut filter) = plugin.body_filter(&mut exchange, &head) {
+        filter.filter(body.as_bytes(), false, &mut out);
+        filter.filter(&[], true, &mut out);
+        assert_eq!(out, body.as_bytes());
+    }
+    (value(&head.headers, "x-cache-status"), body)
+}
+
+fn fetch(plugin: &dyn Plugin, fixture: &mut ExchangeFixture, upstream: Upstream<'_>) -> String {
+    fetch_at(plugin, fixture, upstream, NOW_S).0
+}
+
+fn get(target: &str) -> ExchangeFixture {
+    ExchangeFixture::get(target)
+}
+
+#[test]
+fn the_second_request_gets_the_stored_response() {
+    let plugin = cache(json!({}));
+    assert_eq!(fetch(&*plugin, &mut get("/a?x=1&y=2"), PLAIN), "Miss");
+    let hit = fetch_at(&*plugin, &mut get("/a?y=2&x=1"), PLAIN, NOW_S + 7);
+    assert_eq!(hit, ("Hit".to_owned(), "/a?x=1&y=2".to_owned()));
+    for target in ["/a?x=1", "/a?x=1&y=2&x=1", "/a?x=1:y=2", "/b?x=1&y=2", "/a"] {
+        assert_eq!(fetch(&*plugin, &mut get(target), PLAIN), "Miss", "{target}");
+    }
+    let mut exchange = get("/a");
+    let mut exchange = exchange.exchange();
+    exchange.now_s += 7;
+    let Step::Respond(PluginResponse::Stored { headers, status, .. }) = plugin.access(&mut exchange) else { panic!() };
+    let headers: HeaderMap = headers.into_iter().collect();
+    assert_eq!(
+        (status.as_u16(), value(&headers, "age"), value(&headers, "x-own")),
+        (200, "7".to_owned(), "v".to_owned())
+    );
+    assert_eq!((value(&headers, "x-cache-key").len(), value(&headers, "set-cookie")), (64, String::new()));
+}
+
+#[test]
+fn only_configured_requests_and_responses_are_stored() {
+    let check = |config: Value, method: Method, upstream: Upstream<'_>, expected: [&str; 2]| {
+        let plugin = cache(config.clone());
+        let statuses = [(); 2].map(|()| {
+            let mut fixture = get("/");
+            (fixture.request.method, fixture.body) = (method.clone(), Some(Bytes::new()));
+            fetch(&*plugin, &mut fixture, upstream)
+        });
+        assert_eq!(statuses, expected, "{config} {method} {upstream:?}");
+    };
+    let plain = ("content-type", "text/plain");
+    check(json!({}), Method::POST, PLAIN, ["Bypass", "Bypass"]);
+    check(json!({"request_method": ["POST"]}), Method::POST, PLAIN, ["Miss", "Hit"]);
+    check(json!({}), Method::HEAD, PLAIN, ["Miss", "Miss"]);
+    check(json!({}), Method::GET, (404, &[plain]), ["Miss", "Hit"]);
+    check(json!({}), Method::GET, (500, &[plain]), ["Bypass", "Bypass"]);
+    check(json!({}), Method::GET, (200, &[]), ["Bypass", "Bypass"]);
+    check(json!({}), Method::GET, (200, &[("content-type", "text/plain; charset=utf-8")]), ["Bypass", "Bypass"]);
+    check(json!({}), Method::GET, (200, &[plain, ("cache-control", "no-store")]), ["Miss", "Hit"]);
+    check(json!({}), Method::GET, (200, &[plain, ("vary", "*")]), ["Bypass", "Bypass"]);
+    let control = || json!({"cache_control": true});
+    check(control(), Method::GET, (200, &[plain]), ["Bypass", "Bypass"]);
+    check(control(), Method::GET, (200, &[plain, ("cache-control", "max-age=5")]), ["Miss", "Hit"]);
+    check(control(), Method::GET, (200, &[plain, ("cache-control", "private, max-age=5")]), ["Bypass", "Bypass"]);
+}
+
+#[test]
+fn requests_can_restrict_the_use_of_the_cache() {
+    let fresh: Upstream<'_> = (200, &[("content-type", "text/plain"), ("cache-control", "max-age=5")]);
+    let plugin = cache(json!({"cache_control": true, "storage_ttl": 60}));
+    let check = |control: &str, after_s: u64, expected: &str| {
+        let mut fixture = get("/").with_header("cache-control", control);
+        assert_eq!(fetch_at(&*plugin, &mut fixture, fresh, NOW_S + after_s).0, expected, "{control} {after_s}");
+    };
+    check("only-if-cached", 0, "504");
+    check("", 0, "Miss");
+    check("no-cache", 0, "Bypass");
+    check("only-if-cached", 0, "Hit");
+    check("max-stale=10", 15, "Hit");
+    check("max-age=1", 2, "Refresh");
+    check("", 8, "Refresh");
+    check("", 8, "Hit");
+}
+
+#[test]
+fn stored_responses_expire() {
+    let plugin = cache(json!({"cache_ttl": 5}));
+    let kept = cache(json!({"cache_ttl": 5, "storage_ttl": 60}));
+    for (after_s, expected, expected_kept) in
+        [(0, "Miss", "Miss"), (4, "Hit", "Hit"), (6, "Miss", "Refresh"), (7, "Hit", "Hit")]
+    {
+        let status = |plugin: &dyn Plugin| fetch_at(plugin, &mut get("/"), PLAIN, NOW_S + after_s).0;
+        assert_eq!((&*status(&*plugin), &*status(&*kept)), (expected, expected_kept), "{after_s}");
+    }
+}
+
+#[test]
+fn users_do_not_share_responses() {
+    let plugin = cache(json!({}));
+    let (ann, bob) = (principal(10, Some("ann"), None), principal(11, Some("bob"), None));
+    for (consumer, expected) in [(&ann, true), (&bob, true), (&ann, false)] {
+        let mut fixture = get("/");
+        let mut exchange = fixture.exchange();
+        (exchange.consumer, exchange.credential) = (Some(&**consumer), Some(CredentialRef { id: consumer.id }));
+        let is_missing = matches!(plugin.access(&mut exchange), Step::Continue);
+        if expected {
+            let mut head = ResponseHead::default();
+            head.headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
+            plugin.header_filter(&mut exchange, &mut head);
+            plugin.body_filter(&mut exchange, &head).unwrap().filter(b"x", true, &mut Vec::new());
+        }
+        assert_eq!(is_missing, expected);
+    }
+    for (authorization, expected) in [("one", "Miss"), ("other", "Miss"), ("one", "Hit")] {
+        let mut fixture = get("/").with_header("authorization", authorization);
+        assert_eq!(fetch(&*plugin, &mut fixture, PLAIN), expected, "{authorization}");
+    }
+}
+
+#[test]
+fn cookies_separate_responses_that_are_not_public() {
+    let check = |headers: &[(&'static str, &str)], expected: [&str; 5]| {
+        let (plugin, headers) = (cache(json!({})), [&[("content-type", "text/plain")], headers].concat());
+        let statuses = ["sid=ann", "sid=bob", "", "sid=ann", "sid=eve"].map(|cookie| {
+            let mut fixture = if cookie.is_empty() { get("/") } else { get("/").with_header("cookie", cookie) };
+            fetch(&*plugin, &mut fixture, (200, &headers))
+        });
+        assert_eq!(statuses, expected, "{headers:?}");
+    };
+    let (separate, public) = (["Miss", "Miss", "Miss", "Hit", "Miss"], ("cache-control", "public"));
+    check(&[], separate);
+    check(&[public, ("vary", "cookie")], separate);
+    check(&[("cache-control", "public, private")], separate);
+    check(&[public], ["Miss", "Hit", "Hit", "Hit", "Hit"]);
+    check(&[public, ("set-cookie", "sid=new")], ["Miss", "Miss", "Miss", "Hit", "Hit"]);
+}
+
+#[test]
+fn bodies_and_the_edits_of_plugins_separate_responses() {
+    let plugin = cache(json!({"request_method": ["GET", "POST"], "vary_query_params": ["a"]}));
+    let changes: [fn(&mut ExchangeFixture, &'static str); 5] = [
+        |fixture, user| (fixture.request.method, fixture.body) = (Method::POST, Some(user.into())),
+        |fixture, user| fixture.request_edits.path = Some(user.into()),
+        |fixture, user| fixture.request_edits.host = Some(HeaderValue::from_static(user)),
+        |fixture, user| fixture.request_edits.query = Some(format!("access_token={user}")),
+        |fixture, user| fixture.request_edits.headers.set(&http::header::AUTHORIZATION, HeaderValue::from_static(user)),
+    ];
+    for (number, change) in changes.iter().enumerate() {
+        let statuses = ["ann", "bob", "ann"].map(|user| {
+            let mut fixture = get("/");
+            change(&mut fixture, user);
+            fetch(&*plugin, &mut fixture, PLAIN)
+        });
+        assert_eq!(statuses, ["Miss", "Miss", "Hit"], "{number}");
+    }
+    assert_eq!(fetch(&*plugin, &mut get("/").with_header("content-length", "9999999"), PLAIN), "Bypass");
+    let mut crowded = (0..100).fold(get("/"), |fixture, _| fixture.with_header("x-a", "1"));
+    assert_eq!(fetch(&*plugin, &mut crowded, PLAIN), "Bypass");
+}
+
+#[test]
+fn the_age_from_other_caches_counts() {
+    let check = |cache_control: bool, age: &str, after_s: u64, expected: Option<&str>| {
+        let plugin = cache(json!({"cache_control": cache_control}));
+        let headers = [("content-type", "text/plain"), ("cache-control", "max-age=60"), ("age", age)];
+        fetch(&*plugin, &mut get("/"), (200, &headers));
+        let mut fixture = get("/");
+        let mut exchange = fixture.exchange();
+        exchange.now_s += after_s;
+        let found = match plugin.access(&mut exchange) {
+            Step::Respond(PluginResponse::Stored { headers, .. }) => Some(value(&headers.into_iter().collect(), "age")),
+            _ => None,
+        };
+        assert_eq!(found.as_deref(), expected, "{cache_control} {age} {after_s}");
+    };
+    check(true, "100", 0, None);
+    check(true, "60", 0, None);
+    check(true, "99999999999999999999999", 0, None);
+    check(true, "50", 9, Some("59"));
+    check(true, "50, 1", 10, None);
+    check(true, "soon", 9, Some("9"));
+    check(false, "1000", 299, Some("1299"));
+    check(false, "1000", 300, None);
+}
+
+#[test]
+fn responses_can_forbid_their_use_when_stale() {
+    for (control, accepted, expected) in [
+        ("max-age=5", "max-stale", "Hit"),
+        ("max-age=5, must-revalidate", "max-stale", "Refresh"),
+        ("max-age=5, proxy-revalidate", "max-stale", "Refresh"),
+        ("s-maxage=5", "max-stale", "Refresh"),
+        ("max-age=5, must-revalidate", "max-stale, only-if-cached", "504"),
+        ("max-age=9, must-revalidate", "max-stale", "Hit"),
+    ] {
+        let plugin = cache(json!({"cache_control": true, "storage_ttl": 60}));
+        let headers = [("content-type", "text/plain"), ("cache-control", control)];
+        fetch(&*plugin, &mut get("/"), (200, &headers));
+        let mut fixture = get("/").with_header("cache-control", accepted);
+        assert_eq!(fetch_at(&*plugin, &mut fixture, (200, &headers), NOW_S + 8).0, expected, "{control}");
+    }
+}
+
+#[test]
+fn a_successful_write_outdates_the_responses_of_all_users() {
+    let headers = [("content-type", "text/plain"), ("cache-control", "max-age=60"), ("vary", "accept")];
+    for (cache_control, method, status, expected) in [
+        (true, Method::PUT, 204, "Miss"),
+        (true, Method::POST, 303, "Miss"),
+        (true, Method::DELETE, 200, "Miss"),
+        (true, Method::PUT, 403, "Hit"),
+        (true, Method::OPTIONS, 200, "Hit"),
+        (false, Method::PUT, 204, "Hit"),
+    ] {
+        let plugin = cache(json!({"cache_control": cache_control}));
+        let read = || {
+            ["ann", "bob"]
+                .map(|user| fetch(&*plugin, &mut get("/").with_header("authorization", user), (200, &headers)))
+        };
+        assert_eq!(read(), ["Miss"; 2]);
+        let mut write = get("/");
+        write.request.method = method.clone();
+        fetch(&*plugin, &mut write, (status, &[]));
+        assert_eq!([read(), read()], [[expected; 2], ["Hit"; 2]], "{cache_control} {method} {status}");
+    }
+}
+
+#[test]
+fn request_headers_in_vary_distinguish_responses() {
+    let plugin = cache(json!({}));
+    let vary: Upstream<'_> = (200, &[("content-type", "text/plain"), ("vary", "Accept-Language, Accept-Encoding")]);
+    for (language, expected) in [("de", "Miss"), ("en", "Miss"), ("de", "Hit"), ("en", "Hit"), ("fr", "Miss")] {
+        let mut fixture = get("/").with_header("accept-language", language);
+        assert_eq!(fetch(&*plugin, &mut fixture, vary), expected, "{language}");
+    }
+    let configured = cache(json!({"vary_headers": ["X-A"], "vary_query_params": ["a"]}));
+    for (target, header, expected) in
+        [("/?a=1&b=1", "1", "Miss"), ("/?a=1&b=2", "1", "Hit"), ("/?a=1", "2", "Miss"), ("/?a=2", "1", "Miss")]
+    {
+        assert_eq!(
+            fetch(&*configured, &mut get(target).with_header("x-a", header), PLAIN),
+            expected,
+            "{target} {header}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_wait_for_the_response_to_an_earlier_request() {
+    let plugin = cache(json!({}));
+    let mut first = get("/");
+    let mut exchange = first.exchange();
+    assert!(matches!(plugin.access(&mut exchange), Step::Continue));
+    let wait = || match plugin.access(&mut get("/").exchange()) {
+        Step::Wait(wait) => wait,
+        other => panic!("{other:?}"),
+    };
+    let (mut waits, mut times_out) = (wait(), wait());
+    assert!((&mut waits).now_or_never().is_none());
+    let resume = (&mut times_out).await;
+    assert!(matches!(resume(&mut get("/").exchange()), Step::Continue), "the request waits too long");
+    assert!(matches!(plugin.access(&mut get("/").exchange()), Step::Continue), "others still wait");
+
+    let mut head = ResponseHead::default();
+    head.headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
+    plugin.header_filter(&mut exchange, &mut head);
+    plugin.body_filter(&mut exchange, &head).unwrap().filter(b"x", true, &mut Vec::new());
+    let resume = waits.await;
+    assert!(matches!(resume(&mut get("/").exchange()), Step::Respond(PluginResponse::Stored { .. })));
+}
+
+#[tokio::test]
+async fn after_an_aborted_request_a_waiting_one_goes_to_the_upstream() {
+    let plugin = cache(json!({}));
+    let mut aborted = get("/");
+    assert!(matches!(plugin.access(&mut aborted.exchange()), Step::Continue));
+    let Step::Wait(wait) = plugin.access(&mut get("/").exchange()) else { panic!("does not wait") };
+    drop(aborted);
+    let resume = wait.await;
+    assert!(matches!(resume(&mut get("/").exchange()), Step::Continue));
+}
+
+proptest::proptest! {
+    #[test]
+    fn arbitrary_headers_do_not_panic(
+        control in "[a-z=0-9, \"-]{0,40}",
+        vary in "[a-z*, -]{0,20}",
+        content_type in "[a-z/;= *\"]{0,20}",
+        target in "[!-\"$-~]{0,20}",
+    ) {
+        let plugin = cache(json!({"cache_control": true, "content_type": ["*/*"]}));
+        let headers = [("cache-control", &*control), ("vary", &*vary), ("content-type", &*content_type)];
+        for _ in 0..2 {
+            let mut fixture = get(&format!("/{target}")).with_header("cache-control", &control);
+            fetch(&*plugin, &mut fixture, (200, &headers));
+        }
+    }
+}

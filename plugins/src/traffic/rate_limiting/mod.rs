@@ -1,0 +1,171 @@
+//! The plugin `rate-limiting`: limits the number of requests that a subject, such as a consumer, may make in fixed
+//! windows.
+//!
+//! `Counters` checks and counts a request in one atomic step, so concurrent requests cannot exceed a limit together.
+//! The option `policy` selects whose requests count: `local` only those to this node, `cluster` those to all nodes.
+//! With `cluster`, the option `guarantee` selects how this node accounts for requests to other nodes that were not
+//! reported yet. `forecast` estimates their number. `strict` divides the limit among the nodes in advance, and each
+//! node admits only its own part.
+//!
+//! Departures from Kong: Kong's policy `cluster` queries the database for each request, and `redis` a Redis server.
+//! Here neither is contacted, and `redis` means `cluster`. Reading a counter cannot fail, so `fault_tolerant` has no
+//! effect.
+
+pub(crate) mod declaration;
+pub(crate) mod response_headers;
+pub(crate) mod subject;
+
+use std::borrow::Cow;
+
+use http::{HeaderValue, StatusCode};
+use serde::Deserialize;
+use smallvec::SmallVec;
+use tidegate_core::counter::{Consistency, CounterName, Limit, Period};
+use tidegate_core::entity::Entity;
+use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginResponse, Step};
+use uuid::Uuid;
+
+use crate::traffic::rate_limiting::declaration::DECLARATION;
+use crate::traffic::rate_limiting::subject::LimitBy;
+
+/// The definition of `rate-limiting`.
+pub static PLUGIN: PluginDefinition =
+    PluginDefinition { declaration: &DECLARATION, credentials: None, build: Some(build) };
+
+/// Whether a plugin entity has `guarantee: strict`, even if the instance is disabled.
+pub fn is_strict(plugin: &Entity) -> bool {
+    plugin.doc().get("config").is_some_and(|config| config["guarantee"] == "strict")
+}
+
+#[derive(Deserialize)]
+struct Config {
+    second: Option<f64>,
+    minute: Option<f64>,
+    hour: Option<f64>,
+    day: Option<f64>,
+    month: Option<f64>,
+    year: Option<f64>,
+    limit_by: Option<String>,
+    header_name: Option<String>,
+    path: Option<String>,
+    policy: Option<String>,
+    guarantee: Option<String>,
+    hide_client_headers: bool,
+    error_code: Option<f64>,
+    error_message: Option<String>,
+}
+
+/// An instance of the plugin, with its config in the form that requests need.
+struct RateLimiting {
+    /// Shortest period first.
+    limits: SmallVec<[Limit; 6]>,
+    /// The values of `limits` for response headers, in the same order.
+    limit_headers: SmallVec<[HeaderValue; 1]>,
+    limit_by: LimitBy,
+    consistency: Consistency,
+    /// The route that the instance is scoped to; nil if none. Instances with the same route and service share their
+    /// counters.
+    route: Uuid,
+    /// The service that the instance is scoped to; nil if none.
+    service: Uuid,
+    hide_client_headers: bool,
+    /// `None` if the configured `error_code` is not an HTTP status; refused requests then fail with 500.
+    error_code: Option<StatusCode>,
+    error_message: Cow<'static, str>,
+}
+
+fn build(build: BuildContext<'_>) -> BuildResult {
+    let scope = build.scope;
+    let config = Config::deserialize(build.config).map_err(|error| error.to_string())?;
+    let limits = config.limits();
+    Ok(Box::new(RateLimiting {
+        limit_headers: response_headers::limit_headers(&limits),
+        limits,
+        limit_by: config.limit_by()?,
+        consistency: config.consistency(),
+        route: scope.route.unwrap_or_default(),
+        service: scope.service.unwrap_or_default(),
+        hide_client_headers: config.hide_client_headers,
+        error_code: config.error_code(),
+        error_message: config.error_message.map_or(Cow::Borrowed("API rate limit exceeded"), Cow::Owned),
+    }))
+}
+
+impl Plugin for RateLimiting {
+    fn access(&self, exchange: &mut Exchange<'_>) -> Step {
+        let subject = exchange.counters.subject(self.route, self.service, &self.limit_by.identifier(exchange));
+        let verdict = exchange.counters.hit(subject, self.consistency, &self.limits, exchange.now_ms);
+        if verdict.needs_name {
+            exchange.counters.set_name(subject, &self.limits, || self.name(exchange));
+        }
+        if !self.hide_client_headers {
+            response_headers::add(&self.limits, &self.limit_headers, &verdict, exchange.response_headers);
+        }
+        match (verdict.admitted, self.error_code) {
+            (true, _) => Step::Continue,
+            (false, Some(status)) => Step::Respond(PluginResponse::Error {
+                status,
+                message: self.error_message.clone(),
+                headers: Vec::new(),
+            }),
+            (false, None) => Step::Fail(Cow::Borrowed("error_code is not an HTTP status")),
+        }
+    }
+}
+
+impl RateLimiting {
+    /// Returns the name under which the Admin API shows the counter: that of the subject, and the scope of the limit.
+    fn name(&self, exchange: &Exchange<'_>) -> CounterName {
+        let (limit_by, identifier) = self.limit_by.display_name(exchange);
+        let scope = |id: Uuid| Some(id).filter(|id| !id.is_nil());
+        CounterName { limit_by, identifier, route: scope(self.route), service: scope(self.service) }
+    }
+}
+
+impl Config {
+    fn limits(&self) -> SmallVec<[Limit; 6]> {
+        let limits = Period::ALL.map(|period| match period {
+            Period::Second => self.second,
+            Period::Minute => self.minute,
+            Period::Hour => self.hour,
+            Period::Day => self.day,
+            Period::Month => self.month,
+            Period::Year => self.year,
+        });
+        let configured = Period::ALL.into_iter().zip(limits);
+        configured.filter_map(|(period, limit)| Some(Limit { period, limit: limit? })).collect()
+    }
+
+    fn limit_by(&self) -> Result<LimitBy, String> {
+        Ok(match (self.limit_by.as_deref(), &self.header_name, &self.path) {
+            (Some("consumer"), _, _) => LimitBy::Consumer,
+            (Some("credential"), _, _) => LimitBy::Credential,
+            (Some("service"), _, _) => LimitBy::Service,
+            (Some("header"), Some(name), _) => {
+                LimitBy::Header(name.parse().map_err(|_| format!("{name:?} cannot name a header"))?)
+            }
+            (Some("path"), _, Some(path)) => LimitBy::Path(path.as_str().into()),
+            (None | Some("ip"), _, _) => LimitBy::Address,
+            (Some(other), _, _) => return Err(format!("cannot limit by {other}")),
+        })
+    }
+
+    fn consistency(&self) -> Consistency {
+        match (self.policy.as_deref(), self.guarantee.as_deref()) {
+            (Some("cluster" | "redis"), Some("strict")) => Consistency::Strict,
+            (Some("cluster" | "redis"), _) => Consistency::Cluster,
+            _ => Consistency::Local,
+        }
+    }
+
+    /// Returns `error_code` as an HTTP status; `None` if it is not a whole number between 100 and 599.
+    fn error_code(&self) -> Option<StatusCode> {
+        let code = self.error_code.unwrap_or(429.0);
+        let code = Some(code as u16).filter(|whole| f64::from(*whole) == code)?;
+        StatusCode::from_u16(code).ok().filter(|status| status.as_u16() < 600)
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests;

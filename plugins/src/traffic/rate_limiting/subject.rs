@@ -1,0 +1,128 @@
+//! The subject of a rate limit: the requests that are counted together. Each subject has an identifier, which selects
+//! the counter, and a display name.
+
+use std::net::IpAddr;
+
+use http::HeaderName;
+use http::header::{AUTHORIZATION, COOKIE, PROXY_AUTHORIZATION};
+use smallvec::SmallVec;
+use tidegate_core::plugin::Exchange;
+use uuid::Uuid;
+
+/// The bytes that identify a subject. Up to 64 bytes are stored inline; a longer identifier, from a long header value,
+/// is allocated.
+type Identifier = SmallVec<[u8; 64]>;
+
+/// Maximum number of characters of a subject's name.
+const NAME_LEN_MAX: usize = 128;
+/// Maximum number of characters that are shown of a header value. At most a quarter of a value is shown, because the
+/// value may be an API key.
+const HEADER_PREFIX_LEN: usize = 8;
+
+/// The attribute of a request that identifies its subject: the option `limit_by`.
+pub(crate) enum LimitBy {
+    Consumer,
+    Credential,
+    /// The client's IP address.
+    Address,
+    Service,
+    Header(HeaderName),
+    /// All requests for this path are one subject.
+    Path(Box<str>),
+}
+
+impl LimitBy {
+    /// Returns the identifier of the request's subject; if the request lacks the attribute, that of the client's
+    /// address. The first byte is the kind of the identifier, so that a client cannot send a header value that equals
+    /// another client's address or id.
+    pub(crate) fn identifier(&self, exchange: &Exchange<'_>) -> Identifier {
+        let id = |id: Option<Uuid>| id.map(|id| tagged(b'i', id.as_bytes()));
+        let credential = || exchange.credential.map(|credential| credential.id);
+        let found = match self {
+            LimitBy::Consumer => id(exchange.consumer.map(|consumer| consumer.id).or_else(credential)),
+            LimitBy::Credential => id(credential()),
+            LimitBy::Address => None,
+            LimitBy::Service => id(exchange.service_id),
+            LimitBy::Header(name) => exchange.header_values(name).next().map(|value| tagged(b't', value.as_bytes())),
+            LimitBy::Path(path) => (path.as_bytes() == exchange.path).then(|| tagged(b't', path.as_bytes())),
+        };
+        found.unwrap_or_else(|| match exchange.client_ip.to_canonical() {
+            IpAddr::V4(address) => tagged(b'a', &address.octets()),
+            IpAddr::V6(address) => tagged(b'a', &address.octets()),
+        })
+    }
+
+    /// Returns the kind and the name of the request's subject, for the Admin API's list of limits.
+    ///
+    /// Header values may be secret. Those of `Authorization`, `Cookie` and `Proxy-Authorization` are not shown, and of
+    /// other values only the first characters are.
+    pub(crate) fn display_name(&self, exchange: &Exchange<'_>) -> (&'static str, String) {
+        let credential = || exchange.credential.map(|credential| credential.id.to_string());
+        let found = match self {
+            LimitBy::Consumer => {
+                let consumer = exchange.consumer.map(|consumer| match &consumer.username {
+                    Some(name) => printable(name),
+                    None => consumer.id.to_string(),
+                });
+                consumer.map(|name| ("consumer", name)).or_else(|| Some(("credential", credential()?)))
+            }
+            LimitBy::Credential => credential().map(|id| ("credential", id)),
+            LimitBy::Address => None,
+            LimitBy::Service => exchange.service_id.map(|id| ("service", id.to_string())),
+            LimitBy::Header(name) => {
+                exchange.header_values(name).next().map(|value| ("header", masked_header_value(name, value.as_bytes())))
+            }
+            LimitBy::Path(path) => (path.as_bytes() == exchange.path).then(|| ("path", printable(path))),
+        };
+        found.unwrap_or_else(|| ("ip", exchange.client_ip.to_canonical().to_string()))
+    }
+}
+
+/// Returns an identifier: the kind `tag`, then `bytes`.
+fn tagged(tag: u8, bytes: &[u8]) -> Identifier {
+    let mut identifier = Identifier::with_capacity(1 + bytes.len());
+    identifier.push(tag);
+    identifier.extend_from_slice(bytes);
+    identifier
+}
+
+/// Returns the part of a header value that may be shown, followed by an ellipsis.
+fn masked_header_value(name: &HeaderName, value: &[u8]) -> String {
+    let text = printable(&String::from_utf8_lossy(value));
+    let shown = match [AUTHORIZATION, COOKIE, PROXY_AUTHORIZATION].contains(name) {
+        true => 0,
+        false => HEADER_PREFIX_LEN.min(text.chars().count() / 4),
+    };
+    text.chars().take(shown).chain(['\u{2026}']).collect()
+}
+
+/// Returns at most `NAME_LEN_MAX` characters of the text, without control characters, which could corrupt a terminal.
+fn printable(text: &str) -> String {
+    let mut characters = text.chars().filter(|c| !c.is_control());
+    let mut printable: String = characters.by_ref().take(NAME_LEN_MAX).collect();
+    if characters.next().is_some() {
+        printable.push('\u{2026}');
+    }
+    printable
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_are_bounded_and_secrets_are_not_shown() {
+        let check = |name: HeaderName, value: &str, expected: &str| {
+            assert_eq!(masked_header_value(&name, value.as_bytes()), expected, "{name}: {value}");
+        };
+        let tenant = HeaderName::from_static("x-tenant");
+        check(tenant.clone(), "acme", "a\u{2026}");
+        check(tenant.clone(), "key", "\u{2026}");
+        check(tenant.clone(), "", "\u{2026}");
+        check(tenant.clone(), "a\u{1b}[2Jb", "a\u{2026}");
+        check(tenant.clone(), "sk_live_short", "sk_\u{2026}");
+        check(tenant, &"0123456789".repeat(9), "01234567\u{2026}");
+        check(AUTHORIZATION, "Basic YQ==", "\u{2026}");
+        assert_eq!(printable(&"x".repeat(200)).chars().count(), NAME_LEN_MAX + 1);
+    }
+}

@@ -1,0 +1,279 @@
+//! The plugin `response-ratelimiting`: limits requests by units that the service counts and returns in a header, such
+//! as `X-Kong-Limit: video=2`.
+//!
+//! The option `policy` selects whose requests count, as for `rate-limiting`. As in Kong, a reached limit does not stop
+//! requests: only the responses that use more of the unit are replaced by status 429. With `block_on_first_violation`,
+//! requests are refused as well.
+
+use http::StatusCode;
+use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue};
+use serde::Deserialize;
+use serde_json::Value;
+use smallvec::SmallVec;
+use tidegate_core::counter::{Consistency, CounterName, Limit, Period};
+use tidegate_core::entity::Doc;
+use tidegate_core::entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema};
+use tidegate_core::entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
+use tidegate_core::http1::response::ResponseHead;
+use tidegate_core::plugin::{
+    BodyFilter, BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginResponse, Step,
+};
+use uuid::Uuid;
+
+use crate::decode::header_config::header_name;
+use crate::fields::redis::{self, redis_aliases};
+use crate::fields::{TEXT, flag};
+use crate::traffic::rate_limiting::declaration::decreasing_limit;
+use crate::traffic::rate_limiting::response_headers::number_header;
+use crate::traffic::rate_limiting::subject::LimitBy;
+
+/// The definition of `response-ratelimiting`.
+pub static PLUGIN: PluginDefinition =
+    PluginDefinition { declaration: &DECLARATION, credentials: None, build: Some(build) };
+
+static DECLARATION: PluginDeclaration = PluginDeclaration {
+    name: "response-ratelimiting",
+    priority: 900,
+    config: RecordSchema {
+        shorthands: redis_aliases!("response-ratelimiting"),
+        ..RecordSchema::of(&[
+            Field::string("header_name").default(Literal::Str("x-kong-limit")),
+            Field::string("limit_by").default(Literal::Str("consumer")).checks(&[Check::OneOf(&[
+                "consumer",
+                "credential",
+                "ip",
+            ])]),
+            Field::string("policy")
+                .default(Literal::Str("local"))
+                .checks(&[Check::OneOf(&["local", "cluster", "redis"])]),
+            flag("fault_tolerant", true).required(),
+            Field::record("redis", &redis::RECORD).required(),
+            flag("block_on_first_violation", false).required(),
+            flag("hide_client_headers", false).required(),
+            Field::map("limits", &TEXT, &Field::record("", &LIMITS).checks(&[Check::Custom(check_order)]))
+                .required()
+                .checks(&[Check::LenMin(1)]),
+        ])
+    },
+    rules: &[
+        DocumentRule::when("config.policy", FieldMatch::Eq("redis"), "config.redis.host", FieldMatch::Required),
+        DocumentRule::when("config.policy", FieldMatch::Eq("redis"), "config.redis.port", FieldMatch::Required),
+        DocumentRule::when("config.policy", FieldMatch::Eq("redis"), "config.redis.timeout", FieldMatch::Required),
+    ],
+    notices: &[ConfigNotice {
+        field: "policy",
+        when: FieldMatch::Eq("redis"),
+        text: "response-ratelimiting: redis is not contacted, the policy redis works like cluster",
+    }],
+    ..PluginDeclaration::EMPTY
+};
+
+/// The limits of one unit, by period.
+static LIMITS: RecordSchema = RecordSchema {
+    rules: &[DocumentRule::AtLeastOneOf(&["second", "minute", "hour", "day", "month", "year"])],
+    ..RecordSchema::of(&[
+        Field::number("second").checks(&[Check::GreaterThan(0)]),
+        Field::number("minute").checks(&[Check::GreaterThan(0)]),
+        Field::number("hour").checks(&[Check::GreaterThan(0)]),
+        Field::number("day").checks(&[Check::GreaterThan(0)]),
+        Field::number("month").checks(&[Check::GreaterThan(0)]),
+        Field::number("year").checks(&[Check::GreaterThan(0)]),
+    ])
+};
+
+/// Rejects a limit that is lower than the limit of a shorter period.
+fn check_order(limits: &Value) -> Result<(), String> {
+    let decreasing = limits.as_object().and_then(decreasing_limit);
+    decreasing.map_or(Ok(()), |text| Err(format!("the {text}")))
+}
+
+#[derive(Deserialize)]
+struct Config {
+    header_name: Option<String>,
+    limit_by: Option<String>,
+    policy: Option<String>,
+    block_on_first_violation: bool,
+    hide_client_headers: bool,
+    limits: Doc,
+}
+
+/// An instance of the plugin, with its config in the form that requests need.
+struct ResponseRateLimiting {
+    /// The response header in which the service reports the units that a request used.
+    header: HeaderName,
+    limit_by: LimitBy,
+    consistency: Consistency,
+    /// The route that the instance is scoped to; nil if none.
+    route: Uuid,
+    /// The service that the instance is scoped to; nil if none.
+    service: Uuid,
+    block_on_first_violation: bool,
+    hide_client_headers: bool,
+    limits: Box<[UnitLimits]>,
+}
+
+/// The limits of one unit, such as `video`.
+struct UnitLimits {
+    unit: Box<str>,
+    /// The request header in which the service receives the number of remaining units.
+    upstream_header: HeaderName,
+    /// Shortest period first.
+    limits: SmallVec<[Limit; 2]>,
+    /// The names of the response headers for the limit and for the remaining units, in the order of `limits`.
+    headers: SmallVec<[[HeaderName; 2]; 2]>,
+}
+
+/// The remaining units of all limits before the request, in the order of the config.
+struct RemainingBefore(Vec<f64>);
+
+/// Marks an exchange whose response is replaced, because it exceeds a limit.
+struct LimitExceeded;
+
+fn build(build: BuildContext<'_>) -> BuildResult {
+    let config = Config::deserialize(build.config).map_err(|error| error.to_string())?;
+    Ok(Box::new(ResponseRateLimiting {
+        header: header_name(config.header_name.as_deref().unwrap_or("x-kong-limit"))?,
+        limit_by: match config.limit_by.as_deref() {
+            Some("credential") => LimitBy::Credential,
+            Some("ip") => LimitBy::Address,
+            _ => LimitBy::Consumer,
+        },
+        consistency: match config.policy.as_deref() {
+            Some("cluster" | "redis") => Consistency::Cluster,
+            _ => Consistency::Local,
+        },
+        route: build.scope.route.unwrap_or_default(),
+        service: build.scope.service.unwrap_or_default(),
+        block_on_first_violation: config.block_on_first_violation,
+        hide_client_headers: config.hide_client_headers,
+        limits: config.limits.iter().map(|(unit, limits)| UnitLimits::new(unit, limits)).collect::<Result<_, _>>()?,
+    }))
+}
+
+impl UnitLimits {
+    fn new(unit: &str, config: &Value) -> Result<Self, String> {
+        let periods = [
+            (Period::Second, "second"),
+            (Period::Minute, "minute"),
+            (Period::Hour, "hour"),
+            (Period::Day, "day"),
+            (Period::Month, "month"),
+            (Period::Year, "year"),
+        ];
+        let (mut limits, mut headers) = (SmallVec::new(), SmallVec::new());
+        for (period, name) in periods {
+            let Some(limit) = config.get(name).and_then(Value::as_f64) else { continue };
+            limits.push(Limit { period, limit });
+            headers.push([
+                header_name(&format!("x-ratelimit-limit-{unit}-{name}"))?,
+                header_name(&format!("x-ratelimit-remaining-{unit}-{name}"))?,
+            ]);
+        }
+        let upstream_header = header_name(&format!("x-ratelimit-remaining-{unit}"))?;
+        Ok(Self { unit: unit.into(), upstream_header, limits, headers })
+    }
+}
+
+impl Plugin for ResponseRateLimiting {
+    fn phases(&self) -> Phases {
+        Phases { header_filter: true, body_filter: true, ..Phases::default() }
+    }
+
+    fn access(&self, exchange: &mut Exchange<'_>) -> Step {
+        let mut remaining = Vec::new();
+        for unit in &self.limits {
+            let subject = self.subject(exchange, &unit.unit);
+            let usage = exchange.counters.usage(subject, self.consistency, &unit.limits, exchange.now_ms);
+            let available = unit.limits.iter().zip(usage).map(|(limit, usage)| limit.limit - usage as f64);
+            let available: SmallVec<[f64; 2]> = available.collect();
+            if self.block_on_first_violation && available.iter().any(|available| *available <= 0.0) {
+                let message = format!("API rate limit exceeded for '{}'", unit.unit).into();
+                let status = StatusCode::TOO_MANY_REQUESTS;
+                return Step::Respond(PluginResponse::Error { status, message, headers: Vec::new() });
+            }
+            let least = available.iter().copied().fold(f64::INFINITY, f64::min).max(0.0);
+            exchange.request_edits.headers.set(&unit.upstream_header, number_header(least));
+            remaining.extend(available);
+        }
+        exchange.extensions.insert(RemainingBefore(remaining));
+        Step::Continue
+    }
+
+    fn header_filter(&self, exchange: &mut Exchange<'_>, head: &mut ResponseHead) {
+        let Some(RemainingBefore(remaining)) = exchange.extensions.remove() else { return };
+        let used: SmallVec<[u64; 4]> = self.limits.iter().map(|unit| used(head, &self.header, &unit.unit)).collect();
+        head.headers.remove(&self.header);
+        let (mut remaining, mut is_exceeded) = (remaining.into_iter(), false);
+        for (unit, used) in self.limits.iter().zip(&used) {
+            for ((limit, [limit_name, remaining_name]), available) in
+                unit.limits.iter().zip(&unit.headers).zip(&mut remaining)
+            {
+                is_exceeded |= *used > 0 && available <= 0.0;
+                if !self.hide_client_headers {
+                    head.headers.insert(limit_name, number_header(limit.limit));
+                    head.headers.insert(remaining_name, number_header((available - *used as f64).max(0.0)));
+                }
+            }
+        }
+        if is_exceeded {
+            head.status = StatusCode::TOO_MANY_REQUESTS;
+            head.reason.clear();
+            [CONTENT_TYPE, CONTENT_LENGTH, CONTENT_ENCODING].iter().for_each(|name| _ = head.headers.remove(name));
+            exchange.extensions.insert(LimitExceeded);
+        } else {
+            self.count(exchange, &used);
+        }
+    }
+
+    fn body_filter(&self, exchange: &mut Exchange<'_>, _: &ResponseHead) -> Option<Box<dyn BodyFilter>> {
+        exchange.extensions.remove::<LimitExceeded>().map(|_| Box::new(EmptyBody) as Box<dyn BodyFilter>)
+    }
+}
+
+impl ResponseRateLimiting {
+    /// Returns the subject of the counters for one unit. Its first byte differs from those of `rate-limiting`, so the
+    /// plugins do not share counters.
+    fn subject(&self, exchange: &Exchange<'_>, unit: &str) -> u64 {
+        let identifier = [&b"u"[..], unit.as_bytes(), b"\0", self.limit_by.identifier(exchange).as_slice()].concat();
+        exchange.counters.subject(self.route, self.service, &identifier)
+    }
+
+    /// Counts the units that a request used. `used`: their numbers, in the order of `limits`.
+    fn count(&self, exchange: &Exchange<'_>, used: &[u64]) {
+        for (unit, used) in self.limits.iter().zip(used).filter(|(_, used)| **used > 0) {
+            let (subject, now_ms) = (self.subject(exchange, &unit.unit), exchange.now_ms);
+            if exchange.counters.add(subject, self.consistency, &unit.limits, *used, now_ms) {
+                exchange.counters.set_name(subject, &unit.limits, || self.name(exchange, &unit.unit));
+            }
+        }
+    }
+
+    /// Returns the name under which the Admin API shows the counters of a unit.
+    fn name(&self, exchange: &Exchange<'_>, unit: &str) -> CounterName {
+        let (limit_by, identifier) = self.limit_by.display_name(exchange);
+        let scope = |id: Uuid| Some(id).filter(|id| !id.is_nil());
+        let identifier = format!("{identifier} ({unit})");
+        CounterName { limit_by, identifier, route: scope(self.route), service: scope(self.service) }
+    }
+}
+
+/// Returns how many units of this name the request used, according to the response's header. If the header has several
+/// values for the unit, the last valid one counts.
+fn used(head: &ResponseHead, header: &HeaderName, unit: &str) -> u64 {
+    let values = head.headers.get_all(header).iter().filter_map(|value| HeaderValue::to_str(value).ok());
+    let pairs = values.flat_map(|value| value.split(',')).filter_map(|pair| pair.split_once('='));
+    let mut numbers =
+        pairs.filter(|(name, _)| name.trim() == unit).filter_map(|(_, number)| number.trim().parse().ok());
+    numbers.next_back().unwrap_or(0)
+}
+
+/// Removes the whole body.
+struct EmptyBody;
+
+impl BodyFilter for EmptyBody {
+    fn filter(&mut self, _: &[u8], _: bool, _: &mut Vec<u8>) {}
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests;

@@ -1,0 +1,219 @@
+//! Changes the members of a request body.
+//!
+//! If members are to be removed, renamed or replaced, a body that may have them and cannot be edited is refused. If
+//! members are only added, such a body is sent unchanged.
+
+use bytes::Bytes;
+use http::StatusCode;
+use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
+use serde_json::Value;
+use tidegate_core::plugin::{Exchange, PluginResponse, may_hide_fields};
+
+use crate::decode::content_coding::{ContentCoding, DecodingError};
+use crate::decode::json_object::{JsonObject, has_json_suffix, may_have_member};
+use crate::transform::request_transformer::arguments::ArgumentList;
+use crate::transform::request_transformer::changes::{EditableMembers, MemberChanges};
+use crate::transform::request_transformer::multipart::MultipartForm;
+
+/// Maximum length in bytes of a body that is changed, also after it was decompressed.
+pub(super) const BODY_BYTES_MAX: usize = 1 << 20;
+
+/// The beginnings of the names of charsets in which ASCII characters have no other encoding and no other meaning.
+const CHARSETS: [&str; 8] = ["utf-8", "utf8", "us-ascii", "ascii", "iso-8859-", "iso8859", "latin", "windows-125"];
+
+/// The formats whose members can be changed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum BodyFormat {
+    Form,
+    Json,
+    /// A type such as `application/merge-patch+json`. Kong does not change it, so no members are added.
+    JsonBased,
+    Multipart,
+}
+
+/// Why a body cannot be edited.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum BodyRefusal {
+    TooLong,
+    Malformed,
+    UnknownCoding,
+    UnknownCharset,
+    /// The upstream might take the body for another format than this plugin does.
+    AmbiguousHeaders,
+}
+
+impl BodyRefusal {
+    pub(super) fn response(self) -> PluginResponse {
+        let (status, message) = match self {
+            Self::TooLong => (StatusCode::PAYLOAD_TOO_LARGE, "The request body must not be longer than 1 MiB"),
+            Self::Malformed => {
+                (StatusCode::BAD_REQUEST, "The request body does not match its Content-Type or Content-Encoding")
+            }
+            Self::UnknownCoding => (
+                StatusCode::UNSUPPORTED_MEDIA_TYPE,
+                "The Content-Encoding of the request must be gzip, deflate or none",
+            ),
+            Self::UnknownCharset => {
+                (StatusCode::UNSUPPORTED_MEDIA_TYPE, "The charset of the request body must be UTF-8")
+            }
+            Self::AmbiguousHeaders => {
+                (StatusCode::BAD_REQUEST, "A request with a body must have one Content-Type and less than 100 headers")
+            }
+        };
+        PluginResponse::Error { status, message: message.into(), headers: Vec::new() }
+    }
+}
+
+impl From<DecodingError> for BodyRefusal {
+    fn from(error: DecodingError) -> Self {
+        match error {
+            DecodingError::TooLong => Self::TooLong,
+            DecodingError::Corrupt => Self::Malformed,
+        }
+    }
+}
+
+/// Changes the body for the upstream. `values`: the rendered values of `changes`.
+pub(super) fn change(
+    changes: &MemberChanges,
+    values: &[Vec<u8>],
+    exchange: &mut Exchange<'_>,
+) -> Result<(), BodyRefusal> {
+    let restricts = changes.restricted_names().next().is_some();
+    if restricts && body(exchange).is_none_or(|body| !body.is_empty()) {
+        check_headers(exchange)?;
+    }
+    match changed(changes, values, exchange) {
+        Ok(Some(body)) => {
+            exchange.request_edits.body = Some(body);
+            if exchange.header_values(&CONTENT_ENCODING).next().is_some() {
+                exchange.request_edits.headers.remove(&CONTENT_ENCODING);
+            }
+        }
+        Ok(None) => {}
+        Err(refusal) if restricts => return Err(refusal),
+        Err(BodyRefusal::TooLong) => {
+            tracing::warn!(bytes_max = BODY_BYTES_MAX, "request-transformer: the body is too long to be changed");
+        }
+        Err(_) => {}
+    }
+    Ok(())
+}
+
+/// Returns the fields of the body if it is a form that is not empty.
+pub(super) fn form(exchange: &Exchange<'_>) -> Option<ArgumentList> {
+    let is_form = BodyFormat::of(&content_type(exchange)) == Some(BodyFormat::Form);
+    let body = is_form.then(|| decoded_body(exchange).ok())??;
+    Some(ArgumentList::parse(&body)).filter(|arguments| !arguments.is_empty())
+}
+
+/// Checks that the upstream reads the body as this plugin does.
+fn check_headers(exchange: &Exchange<'_>) -> Result<(), BodyRefusal> {
+    let mut types = exchange.header_values(&CONTENT_TYPE);
+    let first = types.next();
+    if types.any(|other| Some(other) != first) || may_hide_fields(&exchange.request.headers) {
+        return Err(BodyRefusal::AmbiguousHeaders);
+    }
+    let content_type = content_type(exchange).to_ascii_lowercase();
+    let stated = content_type.split(';').filter_map(|parameter| parameter.split_once('='));
+    let mut charsets =
+        stated.filter(|(name, _)| name.trim() == "charset").map(|(_, value)| value.trim().trim_matches('"'));
+    let is_known = charsets.all(|charset| CHARSETS.iter().any(|known| charset.starts_with(known)));
+    if is_known || BodyFormat::of(&content_type).is_none() { Ok(()) } else { Err(BodyRefusal::UnknownCharset) }
+}
+
+/// Returns the changed body, which is not compressed; `None` if no change applies. An empty body has no members.
+fn changed(changes: &MemberChanges, values: &[Vec<u8>], exchange: &Exchange<'_>) -> Result<Option<Bytes>, BodyRefusal> {
+    let content_type = content_type(exchange);
+    let Some(format) = BodyFormat::of(&content_type) else { return Ok(None) };
+    let body = decoded_body(exchange)?;
+    let apply = |members: &mut dyn EditableMembers| match format {
+        BodyFormat::JsonBased => changes.restrict(values, members),
+        BodyFormat::Form | BodyFormat::Json | BodyFormat::Multipart => changes.apply(values, members),
+    };
+    match format {
+        BodyFormat::Form => {
+            let mut form = ArgumentList::parse(&body);
+            Ok(apply(&mut form).then(|| form.encode().into()))
+        }
+        BodyFormat::Multipart => match MultipartForm::parse(&content_type, &body) {
+            Some(mut form) => Ok(apply(&mut form).then(|| form.encode().into())),
+            None if body.is_empty() => Ok(None),
+            None => Err(BodyRefusal::Malformed),
+        },
+        BodyFormat::Json | BodyFormat::JsonBased => {
+            match if body.is_empty() { Some(JsonObject::default()) } else { JsonObject::parse(&body) } {
+                Some(mut object) => Ok(apply(&mut object).then(|| object.encode().into())),
+                None if may_have_member(&body, changes.restricted_names()) => Err(BodyRefusal::Malformed),
+                None => Ok(None),
+            }
+        }
+    }
+}
+
+fn content_type(exchange: &Exchange<'_>) -> String {
+    let first = exchange.header_values(&CONTENT_TYPE).next();
+    first.map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned()).unwrap_or_default()
+}
+
+/// Returns the body with the edits of earlier plugins; `None` if it is too long.
+fn body<'e>(exchange: &'e Exchange<'_>) -> Option<&'e Bytes> {
+    exchange.request_edits.body.as_ref().or(exchange.body.as_ref())
+}
+
+fn decoded_body(exchange: &Exchange<'_>) -> Result<Bytes, BodyRefusal> {
+    let body = body(exchange).ok_or(BodyRefusal::TooLong)?;
+    if body.is_empty() {
+        return Ok(Bytes::new());
+    }
+    let coding = ContentCoding::of(exchange.header_values(&CONTENT_ENCODING)).ok_or(BodyRefusal::UnknownCoding)?;
+    Ok(coding.decode(body, BODY_BYTES_MAX)?.map_or_else(|| body.clone(), Bytes::from))
+}
+
+impl BodyFormat {
+    /// Returns the format that a `Content-Type` names first. As in Kong, the name may be anywhere in the header.
+    fn of(content_type: &str) -> Option<Self> {
+        let lower = content_type.to_ascii_lowercase();
+        if has_json_suffix(lower.split([';', ',']).next().unwrap_or_default().trim().as_bytes()) {
+            return Some(if lower.starts_with("application/json") { Self::Json } else { Self::JsonBased });
+        }
+        let formats = [
+            ("application/json", Self::Json),
+            ("text/json", Self::JsonBased),
+            ("multipart/form-data", Self::Multipart),
+            ("application/x-www-form-urlencoded", Self::Form),
+        ];
+        let named = formats.into_iter().filter_map(|(name, format)| Some((lower.find(name)?, format)));
+        named.min_by_key(|(position, _)| *position).map(|(_, format)| format)
+    }
+}
+
+fn text(value: &[u8]) -> Value {
+    String::from_utf8_lossy(value).into()
+}
+
+impl EditableMembers for JsonObject<'_> {
+    fn has(&self, name: &str) -> bool {
+        JsonObject::has(self, name)
+    }
+
+    fn is_vacant(&self, name: &str) -> bool {
+        JsonObject::is_vacant(self, name)
+    }
+
+    fn remove(&mut self, name: &str) {
+        JsonObject::remove(self, name);
+    }
+
+    fn rename(&mut self, old: &str, new: &str) {
+        JsonObject::rename(self, old, new);
+    }
+
+    fn set(&mut self, name: &str, value: &[u8]) {
+        JsonObject::set(self, name, &text(value));
+    }
+
+    fn append(&mut self, name: &str, value: &[u8]) {
+        JsonObject::append(self, name, &text(value));
+    }
+}

@@ -1,0 +1,110 @@
+//! Changes of request headers.
+
+use std::borrow::Cow;
+
+use http::header::{HOST, HeaderName, HeaderValue};
+use tidegate_core::plugin::Exchange;
+
+use crate::decode::header_config::changeable_header;
+use crate::fields::split_pair;
+use crate::lua::call::LuaCall;
+use crate::transform::request_transformer::changes::ChangeType;
+use crate::transform::request_transformer::config::RequestTransformerConfig;
+use crate::transform::request_transformer::template::{Template, TemplateValues};
+
+/// The changes of one instance, by kind and in the order in which they are made.
+pub(super) struct HeaderChanges {
+    remove: Box<[HeaderName]>,
+    /// Old and new names.
+    rename: Box<[(HeaderName, HeaderName)]>,
+    /// The headers that are replaced, added or appended.
+    set: Box<[(ChangeType, HeaderName)]>,
+    /// The value of each header in `set`, in the same order.
+    values: TemplateValues<HeaderValue>,
+}
+
+impl HeaderChanges {
+    pub(super) fn new(config: &RequestTransformerConfig) -> Result<Self, String> {
+        let (mut remove, mut rename, mut set, mut templates) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        for name in &config.remove.headers {
+            remove.extend(changeable_header(split_pair(name).0)?.filter(|name| *name != HOST));
+        }
+        for (old, new) in config.rename.headers.iter().map(|pair| split_pair(pair)) {
+            let names = changeable_header(old)?.zip(changeable_header(new)?);
+            rename.extend(names.filter(|(old, new)| *old != HOST && *new != HOST));
+        }
+        let (replace, add, append) = (&config.replace.headers, &config.add.headers, &config.append.headers);
+        for (change_type, pairs) in
+            [(ChangeType::Replace, replace), (ChangeType::Add, add), (ChangeType::Append, append)]
+        {
+            for (name, value) in pairs.iter().map(|pair| split_pair(pair)) {
+                let Some(name) = changeable_header(name)? else { continue };
+                if !value.is_empty() && (name != HOST || change_type == ChangeType::Replace) {
+                    set.push((change_type, name));
+                    templates.push(Template::new(value));
+                } else if change_type == ChangeType::Replace {
+                    // As in Kong, a replacement by nothing removes the header.
+                    remove.push(name);
+                }
+            }
+        }
+        let values = TemplateValues::new(templates, |text| {
+            HeaderValue::from_bytes(text)
+                .map_err(|_| format!("{:?} cannot be the value of a header", String::from_utf8_lossy(text)))
+        })?;
+        Ok(Self { remove: remove.into(), rename: rename.into(), set: set.into(), values })
+    }
+
+    /// Whether a value is computed by Lua code.
+    pub(super) fn use_lua(&self) -> bool {
+        self.values.use_lua()
+    }
+
+    /// Renders the templates of the changes for one request.
+    pub(super) fn values(&self, call: &mut LuaCall<'_, '_>) -> Result<Cow<'_, [HeaderValue]>, String> {
+        self.values.render(call)
+    }
+
+    /// Makes the changes. `values`: the result of the function `values`.
+    pub(super) fn apply(&self, values: &[HeaderValue], exchange: &mut Exchange<'_>) {
+        for name in &self.remove {
+            if has(exchange, name) {
+                exchange.request_edits.headers.remove(name);
+            }
+        }
+        for (old, new) in &self.rename {
+            rename(exchange, old, new);
+        }
+        for ((change_type, name), value) in self.set.iter().zip(values) {
+            let edits = &mut exchange.request_edits;
+            match change_type {
+                ChangeType::Replace if *name == HOST => edits.host = Some(value.clone()),
+                ChangeType::Append => edits.headers.append(name, value.clone()),
+                ChangeType::Replace | ChangeType::Add => {
+                    if has(exchange, name) == (*change_type == ChangeType::Replace) {
+                        exchange.request_edits.headers.set(name, value.clone());
+                    }
+                }
+                // `new` keeps these changes in their own lists.
+                ChangeType::Remove | ChangeType::Rename => {}
+            }
+        }
+    }
+}
+
+fn has(exchange: &Exchange<'_>, name: &HeaderName) -> bool {
+    exchange.header_values(name).next().is_some()
+}
+
+fn rename(exchange: &mut Exchange<'_>, old: &HeaderName, new: &HeaderName) {
+    let values: Vec<HeaderValue> = exchange.header_values(old).cloned().collect();
+    if values.is_empty() {
+        return;
+    }
+    let headers = &mut exchange.request_edits.headers;
+    headers.remove(old);
+    headers.remove(new);
+    for value in values {
+        headers.append(new, value);
+    }
+}

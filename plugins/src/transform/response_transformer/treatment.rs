@@ -1,0 +1,86 @@
+//! Decides by the head of a response whether its body is edited, and refuses bodies that must be edited but cannot be.
+
+use http::StatusCode;
+use http::header::{ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_RANGE, CONTENT_TYPE, ETAG, HeaderValue};
+use tidegate_core::http1::response::ResponseHead;
+use tidegate_core::plugin::{BodyFilter, Exchange, may_hide_fields};
+
+use crate::decode::content_coding::ContentCoding;
+use crate::decode::json_object::has_json_suffix;
+use crate::transform::response_transformer::json::JsonPlan;
+
+/// What happens to the body of a response. Passed from `header_filter` to `body_filter`.
+#[derive(Clone, Copy)]
+pub(super) enum BodyTreatment {
+    Edit(JsonPlan),
+    /// The client gets an error instead. The text is the reason, for the log.
+    Refuse(&'static str),
+}
+
+impl BodyTreatment {
+    /// Returns `None` if the body is sent unchanged. `restricts`: whether members are removed, renamed or replaced.
+    pub(super) fn of(head: &ResponseHead, restricts: bool) -> Option<Self> {
+        let has_type = |is_wanted: fn(&[u8]) -> bool| {
+            let listed =
+                head.headers.get_all(CONTENT_TYPE).iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b','));
+            listed.map(without_parameters).any(is_wanted)
+        };
+        let is_json = has_type(|name| name.eq_ignore_ascii_case(b"application/json"));
+        let coding = ContentCoding::of(head.headers.get_all(CONTENT_ENCODING).iter());
+        if !restricts {
+            let coding = coding.filter(|coding| is_json && *coding == ContentCoding::Identity)?;
+            return Some(Self::Edit(JsonPlan { coding, adds: true }));
+        }
+        // Kong does not change types such as `application/problem+json`, so no members are added to them.
+        let has_members = is_json || has_type(has_json_suffix);
+        if head.status == StatusCode::PARTIAL_CONTENT
+            && (has_members || has_type(|name| name.eq_ignore_ascii_case(b"multipart/byteranges")))
+        {
+            return Some(Self::Refuse("it is a range of a body"));
+        }
+        if !head.headers.contains_key(CONTENT_TYPE) && may_hide_fields(&head.headers) {
+            return Some(Self::Refuse("its Content-Type is not among its first 100 headers"));
+        }
+        let unknown = Self::Refuse("its Content-Encoding is neither gzip nor deflate");
+        has_members.then(|| coding.map_or(unknown, |coding| Self::Edit(JsonPlan { coding, adds: is_json })))
+    }
+}
+
+/// Limits `Accept-Encoding` of the request to the codings that can be decoded.
+pub(super) fn accept_known_codings(exchange: &mut Exchange<'_>) {
+    let lines = || exchange.header_values(&ACCEPT_ENCODING);
+    let listed = || lines().flat_map(|line| line.as_bytes().split(|byte| *byte == b','));
+    let is_known = |item: &&[u8]| ContentCoding::named(without_parameters(item)).is_some();
+    if listed().all(|item| is_known(&item)) {
+        return;
+    }
+    let known = listed().filter(is_known).map(<[u8]>::trim_ascii).collect::<Vec<_>>().join(&b", "[..]);
+    let value = HeaderValue::from_bytes(&known).ok().filter(|value| !value.is_empty());
+    exchange.request_edits.headers.set(&ACCEPT_ENCODING, value.unwrap_or(HeaderValue::from_static("identity")));
+}
+
+/// Turns a head into that of the error response whose body `RefusalBody` writes.
+pub(super) fn refuse(head: &mut ResponseHead, reason: &'static str) {
+    tracing::warn!(reason, "response-transformer: the response cannot be edited; responding with status 502");
+    head.status = StatusCode::BAD_GATEWAY;
+    for name in [CONTENT_ENCODING, CONTENT_RANGE, ETAG] {
+        head.headers.remove(name);
+    }
+    head.headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    head.headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json; charset=utf-8"));
+}
+
+/// Replaces a body with an error message.
+pub(super) struct RefusalBody;
+
+impl BodyFilter for RefusalBody {
+    fn filter(&mut self, _: &[u8], is_last: bool, out: &mut Vec<u8>) {
+        if is_last {
+            out.extend_from_slice(br#"{"message":"The response of the upstream server cannot be transformed"}"#);
+        }
+    }
+}
+
+fn without_parameters(item: &[u8]) -> &[u8] {
+    item.split(|byte| *byte == b';').next().unwrap_or_default().trim_ascii()
+}
