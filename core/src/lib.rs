@@ -2,10 +2,13 @@
 //! balancing, counting, and the plugin interface. `ARCHITECTURE.md` in the repository describes their layers.
 
 pub mod balancer;
+pub mod clock;
 pub mod counter;
 pub mod entity;
+pub mod hex;
 pub mod http1;
 pub mod listen;
+pub mod lock;
 pub mod pace;
 pub mod plugin;
 pub mod router;

@@ -9,9 +9,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{Method, Request, StatusCode};
 use serde_json::json;
+use tidegate_core::clock::{unix_ms, unix_s};
 use tokio::sync::Semaphore;
 
-use crate::admin::clock::{now_ms, now_s};
 use crate::admin::endpoints::audit;
 use crate::admin::endpoints::batch;
 use crate::admin::endpoints::cluster;
@@ -143,7 +143,7 @@ impl AdminService for AdminApi {
         drop(permit);
         if is_audited {
             let queries = &self.handles.queries;
-            let received = (queries.node_id.as_str(), client, now_ms());
+            let received = (queries.node_id.as_str(), client, unix_ms());
             if let Some(entry) = audit::entry(received, (&method, &path), &endpoint, fields, &reply) {
                 queries.audit.add(entry);
             }
@@ -194,7 +194,7 @@ impl AdminApi {
         }
         // The tag is determined before the response, so it never belongs to a later state than the response shows.
         let (refusal, tag) = self.handles.ledger.read(|catalog| {
-            let draft = Draft::new(catalog, now_s());
+            let draft = Draft::new(catalog, unix_s());
             (conditions.check(&Method::GET, endpoint, &draft), conditional::current_tag(endpoint, &draft))
         });
         if let Some(refusal) = refusal {
@@ -217,7 +217,7 @@ impl AdminApi {
             AdminEndpoint::Parent { child, key, field, parent } => entities.parent(*child, key, field, *parent),
             AdminEndpoint::SetLogLevel(level) => self.set_log_level(level, &request.query),
             AdminEndpoint::Validate(kind) => {
-                schemas::validate(kind, request.body.into_doc(), &self.handles.plugins, now_s())
+                schemas::validate(kind, request.body.into_doc(), &self.handles.plugins, unix_s())
             }
             AdminEndpoint::Extra(endpoint, keys) => {
                 let context = EndpointContext { node_id: self.node_info.node_uuid(), cluster: &*self.handles.cluster };
@@ -228,9 +228,9 @@ impl AdminApi {
             AdminEndpoint::Audit => audit::show(&self.handles, &request.query).await,
             AdminEndpoint::Explain => explain::explain(&self.handles, &request.query).await,
             AdminEndpoint::Conflicts => cluster::conflicts(&self.handles).await,
-            AdminEndpoint::ResponseCache => proxy_cache::clear(&self.handles, now_s()).await,
+            AdminEndpoint::ResponseCache => proxy_cache::clear(&self.handles, unix_s()).await,
             AdminEndpoint::StoredResponse { plugin, key } => {
-                proxy_cache::entry(&self.handles, (plugin.as_deref(), key), &request.method, now_s()).await
+                proxy_cache::entry(&self.handles, (plugin.as_deref(), key), &request.method, unix_s()).await
             }
             AdminEndpoint::Tags if request.method == Method::POST => tags::refuse_write(),
             AdminEndpoint::Tags => tags::list(&self.handles.ledger, None, &request),
@@ -265,8 +265,8 @@ impl AdminApi {
             }
             AdminEndpoint::Cluster => cluster::show(&self.handles),
             AdminEndpoint::ClusterLimits => limits::list(&self.handles, &request.query, true),
-            AdminEndpoint::ClusteringStatus => cluster::status(&self.handles, now_s()),
-            AdminEndpoint::DataPlanes => cluster::data_planes(&self.handles, request, now_s()),
+            AdminEndpoint::ClusteringStatus => cluster::status(&self.handles, unix_s()),
+            AdminEndpoint::DataPlanes => cluster::data_planes(&self.handles, request, unix_s()),
             _ => reply::not_found(),
         }
     }
@@ -277,7 +277,7 @@ impl AdminApi {
             ledger: &self.handles.ledger,
             live: &self.handles.live,
             plugins: &self.handles.plugins,
-            now_s: now_s(),
+            now_s: unix_s(),
         }
     }
 
@@ -301,7 +301,7 @@ impl AdminApi {
         }
         let (loader, handles) = (self.loader.clone(), self.handles.clone());
         let (headers, query) = (head.headers.clone(), query.clone());
-        let load = async move { loader.load(&handles, media, &headers, &query, body, now_s()).await };
+        let load = async move { loader.load(&handles, media, &headers, &query, body, unix_s()).await };
         pace::run_async_in_background(load).await.unwrap_or_else(|panic| reply::unexpected(&panic))
     }
 

@@ -6,7 +6,6 @@
 //! server stack for about thirty fixed paths.
 
 mod api;
-mod clock;
 pub(crate) mod endpoints;
 mod entities;
 pub(crate) mod handles;

@@ -4,6 +4,7 @@ use std::fs::{self, OpenOptions};
 use std::io::Write;
 use std::path::Path;
 
+use tidegate_core::clock::unix_s;
 use tidegate_plugins::bundled;
 
 use crate::cli::command_line::Invocation;
@@ -12,7 +13,7 @@ use crate::cli::failure::CommandFailure;
 use crate::cli::load::load;
 use crate::cli::terminal::print;
 use crate::entity::declarative;
-use crate::node::stores::{now_s, read_declarative};
+use crate::node::stores::read_declarative;
 use crate::settings::Settings;
 use crate::settings::database::Database;
 use crate::store::ledger::WriteError;
@@ -60,7 +61,7 @@ fn db_import(file: &Path, settings: &Settings) -> Result<(), CommandFailure> {
     let loaded = parse(file, settings)?;
     print("parse successful, beginning import\n");
     database::with_ledger(settings, async |ledger| {
-        let imported = ledger.write(now_s(), |draft| loaded.import(draft)).await;
+        let imported = ledger.write(unix_s(), |draft| loaded.import(draft)).await;
         imported.map(|_| ()).map_err(|error| match error {
             WriteError::Rejected(rejection) => format!("Failed importing:\n{}", rejection.message()),
             WriteError::Store(error) => error.to_string(),

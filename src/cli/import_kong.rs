@@ -8,6 +8,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidegate_core::clock::unix_s;
 use tidegate_plugins::bundled;
 use tidegate_proto::Revision;
 use tokio::time::timeout;
@@ -20,7 +21,7 @@ use crate::entity::catalog::Catalog;
 use crate::entity::declarative::kong_import::{KongImport, SkippedRows};
 use crate::entity::kind::plugin_declaration::UnsupportedPlugins;
 use crate::entity::{Change, Entity, Kind};
-use crate::node::stores::{self, now_s};
+use crate::node::stores::{self};
 use crate::settings::database::PostgresSettings;
 use crate::store::postgres::{self, KongTables, PostgresOptions, PostgresStore};
 use crate::store::{Store, StoreError, StoreUpdates};
@@ -53,7 +54,7 @@ pub fn run(
         print_unless_quiet(&format!("Reading the tables of Kong {release}...\n"));
         let plugins = bundled::declarations().with_policy(unsupported);
         let catalog = Catalog::empty(Revision::default());
-        let mut import = KongImport::new(&catalog, &plugins, now_s(), release.major < 3);
+        let mut import = KongImport::new(&catalog, &plugins, unix_s(), release.major < 3);
         read(&tables, &mut import, print_unless_quiet).await.map_err(text)?;
         drop(tables);
         report(&import, print_unless_quiet);

@@ -6,9 +6,10 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use tidegate_core::clock::unix_ms;
 use tidegate_plugins::traffic::rate_limiting;
 use tidegate_proto::frame::{EntityRecord, Hello, Span};
 use tidegate_proto::{Revision, VersionVector};
@@ -332,11 +333,6 @@ async fn route_address(cluster: &ClusterSettings, listen: SocketAddr) -> Option<
 
 async fn resolve(name: &str, port: u16) -> Option<SocketAddr> {
     tokio::time::timeout(LOOKUP_TIMEOUT, resolver::addresses(name, port)).await.ok()?.ok()?.first().copied()
-}
-
-fn unix_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Receives the transactions that this node commits, to send them to peers.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use tidegate_core::clock::unix_s;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -14,7 +15,6 @@ use crate::entity::kind::plugin_declaration::Plugins;
 use crate::entity::write::{Intent, prepare, present};
 use crate::entity::{Doc, Kind};
 use crate::node::outbound::NodeOutbound;
-use crate::node::stores::now_s;
 use crate::plugin::tools::entity_writer::{EntityWriteError, EntityWriter};
 use crate::plugin::tools::tasks::{BackgroundTask, Tasks, TasksEnded};
 use crate::plugin::tools::{BODY_BUFFER_BYTES, NodeIdentity, Tools};
@@ -120,7 +120,7 @@ impl EntityWriter for LedgerEntityWriter {
     fn delete(&self, kind: Kind, id: Uuid) -> BoxFuture<'static, Result<bool, EntityWriteError>> {
         let shared = self.shared.clone();
         self.write(async move {
-            let written = shared.ledger.write(now_s(), |draft| draft.delete(kind, id)).await;
+            let written = shared.ledger.write(unix_s(), |draft| draft.delete(kind, id)).await;
             let (deleted, revision) = written.map_err(write_failed)?;
             shared.live.wait_for(revision).await;
             Ok(deleted)
@@ -131,7 +131,7 @@ impl EntityWriter for LedgerEntityWriter {
 impl WriterState {
     /// Creates an entity. With an id, replaces the existing entity with that id.
     async fn put(&self, kind: Kind, id: Option<Uuid>, doc: Doc) -> Result<Doc, EntityWriteError> {
-        let now_s = now_s();
+        let now_s = unix_s();
         let written = self.ledger.write(now_s, |draft| {
             let intent = if id.is_some() { Intent::Replace { id } } else { Intent::Insert };
             let checked = prepare(kind, doc, intent, draft, &self.plugins, now_s)?;

@@ -2,7 +2,9 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
+
+use tidegate_core::clock::unix_s;
 
 use crate::entity::Entity;
 use crate::entity::declarative::{self, LoadedConfig};
@@ -127,17 +129,11 @@ pub fn initial_entities(
 
 /// Checks a declarative configuration and logs the warnings about it. The error is a report for the terminal.
 pub fn read_declarative(file: &[u8], plugins: &Plugins) -> Result<LoadedConfig, String> {
-    let loaded = declarative::load(file, plugins, now_s()).map_err(|invalid| invalid.report_on(file))?;
+    let loaded = declarative::load(file, plugins, unix_s()).map_err(|invalid| invalid.report_on(file))?;
     loaded.warnings(plugins).iter().for_each(|warning| tracing::warn!("{warning}"));
     Ok(loaded)
 }
 
 fn ledger(store: impl Store, contents: StoreContents) -> Arc<Ledger> {
     Arc::new(Ledger::new(Arc::new(store), contents))
-}
-
-/// Returns the current Unix time in seconds.
-pub fn now_s() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_secs()).unwrap_or(i64::MAX)
 }

@@ -4,9 +4,9 @@
 //! keys. They are reported when they are compiled, and handshakes for their names fail.
 
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use rustls::pki_types::CertificateDer;
+use tidegate_core::clock::unix_s;
 use uuid::Uuid;
 
 use crate::entity::Entity;
@@ -71,10 +71,7 @@ fn parse(pairs: &CertificatePairs) -> Result<(ParsedCertificate, Option<Box<str>
 
 /// Logs a warning about an expired certificate. It is served all the same: clients decide whether they accept it.
 fn warn_if_expired(id: Uuid, cert: &str) {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    if x509::certificate(cert)
-        .is_ok_and(|certificate| u64::try_from(certificate.not_after_s).is_ok_and(|end| end < now))
-    {
+    if x509::certificate(cert).is_ok_and(|certificate| certificate.not_after_s < unix_s()) {
         tracing::warn!(certificate = %id, "the certificate has expired: replace it");
     }
 }

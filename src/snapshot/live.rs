@@ -2,11 +2,12 @@
 
 use std::ops::Deref;
 use std::rc::Rc;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use arc_swap::cache::Cache;
+use tidegate_core::lock::Lock;
 use tidegate_proto::Revision;
 use tokio::sync::watch;
 
@@ -59,7 +60,7 @@ impl LiveSnapshot {
         if !replaced.as_ref().is_some_and(|replaced| Arc::ptr_eq(&replaced.upstreams, &upstreams)) {
             self.upstreams_changed.send_replace(());
         }
-        let mut previous = self.previous.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut previous = self.previous.locked();
         previous.retain(|old| Arc::strong_count(old) > 1);
         previous.extend(replaced);
         drop(previous);

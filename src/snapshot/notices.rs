@@ -1,7 +1,9 @@
 //! Logs warnings about fields of entities that have no effect in this version.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
+
+use tidegate_core::lock::Lock;
 
 use crate::entity::Entity;
 
@@ -12,7 +14,7 @@ static LOGGED: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
 pub(crate) fn log(entity: &Entity) {
     let Some(notices) = entity.kind().notices else { return };
     for notice in notices(&entity.doc()) {
-        if LOGGED.lock().unwrap_or_else(PoisonError::into_inner).insert(notice) {
+        if LOGGED.locked().insert(notice) {
             tracing::warn!(kind = entity.kind().name, id = %entity.id(), "{notice}");
         }
     }

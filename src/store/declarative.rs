@@ -5,9 +5,10 @@
 //! counts replacements.
 
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use futures_util::future::BoxFuture;
+use tidegate_core::lock::Lock;
 use tidegate_proto::Revision;
 
 use crate::entity::Entity;
@@ -46,7 +47,7 @@ impl DeclarativeStore {
     }
 
     fn contents(&self) -> StoreContents {
-        self.contents.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.contents.locked().clone()
     }
 }
 
@@ -81,7 +82,7 @@ impl Store for DeclarativeStore {
         Box::pin(async move {
             let saved = pace::clone_all(&entities);
             let (revision, old) = {
-                let mut contents = self.contents.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut contents = self.contents.locked();
                 let revision = next_revision(contents.revision);
                 let new = StoreContents { revision, entities: saved, ..StoreContents::default() };
                 (revision, std::mem::replace(&mut *contents, new))

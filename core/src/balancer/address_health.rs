@@ -2,11 +2,12 @@
 
 use std::sync::atomic::Ordering::{AcqRel, Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use crate::balancer::circuit_breaker::CircuitBreaker;
 use crate::balancer::health::{HealthEvent, HealthLimits, HealthState};
+use crate::lock::Lock;
 
 /// Health of one address of an upstream. All worker threads read and change it.
 #[derive(Debug)]
@@ -114,13 +115,13 @@ impl AddressHealth {
     /// Records the result of a request for the circuit breaker. Returns whether the breaker makes the address
     /// unavailable now. `failures_max`: accepted percentage of failures.
     pub fn record_result(&self, is_failure: bool, failures_max: u8, now: Instant) -> bool {
-        let opens = self.breaker.lock().unwrap_or_else(PoisonError::into_inner).record(is_failure, failures_max, now);
+        let opens = self.breaker.locked().record(is_failure, failures_max, now);
         opens && self.update(|state| state.paused(true)).is_some()
     }
 
     /// Ends the pause of the circuit breaker if it is over. Returns whether the address is available again.
     pub fn resume(&self, now: Instant) -> bool {
-        let resumes = self.breaker.lock().unwrap_or_else(PoisonError::into_inner).resume(now);
+        let resumes = self.breaker.locked().resume(now);
         resumes && self.update(|state| state.paused(false)).is_some()
     }
 

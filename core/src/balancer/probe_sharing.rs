@@ -7,10 +7,12 @@
 
 use std::hash::Hasher;
 use std::net::SocketAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use siphasher::sip::SipHasher13;
 use uuid::Uuid;
+
+use crate::lock::Lock;
 
 /// Number of nodes per region that check an address regularly.
 const PROBERS: usize = 2;
@@ -69,7 +71,7 @@ impl ProbeSharing {
     }
 
     fn state(&self) -> MutexGuard<'_, SharingState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.locked()
     }
 }
 

@@ -7,7 +7,7 @@
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicU64, AtomicUsize};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
@@ -20,6 +20,7 @@ use crate::balancer::manual_health::ManualHealth;
 use crate::balancer::pool::{AddressPool, PoolAddress, PoolOptions, PoolTarget};
 use crate::balancer::region;
 use crate::balancer::resolved_hosts::{HostResult, PoolSources, SourceAddress};
+use crate::lock::Lock;
 
 /// Time for which the health of an address is kept after the address has left the pool, as in Kong.
 const KEPT_UNUSED: Duration = Duration::from_secs(300);
@@ -63,7 +64,7 @@ impl SharedPool {
 
     /// Changes the configuration. Keeps the addresses of host names that were resolved before.
     pub fn configure(&self, options: PoolOptions, targets: Arc<[PoolTarget]>, now: Instant) {
-        let mut sources = lock(&self.sources);
+        let mut sources = self.sources.locked();
         (sources.options, sources.targets) = (options, targets);
         let names: hashbrown::HashSet<Box<str>> = sources.names().map(Box::from).collect();
         sources.hosts.retain(|name, _| names.contains(name));
@@ -74,7 +75,7 @@ impl SharedPool {
 
     /// Returns the host names of the targets, each once.
     pub fn names(&self) -> Vec<Box<str>> {
-        let mut names: Vec<Box<str>> = lock(&self.sources).names().map(Box::from).collect();
+        let mut names: Vec<Box<str>> = self.sources.locked().names().map(Box::from).collect();
         names.sort_unstable();
         names.dedup();
         names
@@ -84,7 +85,7 @@ impl SharedPool {
     /// in ascending order. Returns the names that could be resolved until now, or are new, and cannot be resolved; with
     /// the reasons.
     pub fn set_addresses(&self, results: Vec<(Box<str>, HostResult)>, now: Instant) -> Vec<(Box<str>, Arc<str>)> {
-        let mut sources = lock(&self.sources);
+        let mut sources = self.sources.locked();
         let (mut has_changed, mut failures) = (false, Vec::new());
         for (name, result) in results {
             let is_needed = sources.names().any(|needed| *needed == *name);
@@ -145,7 +146,7 @@ impl SharedPool {
 
     /// Orders the regions again if the measured connect times have changed their distances.
     pub fn update_distances(&self, now: Instant) {
-        let (sources, pool) = (lock(&self.sources), self.current());
+        let (sources, pool) = (self.sources.locked(), self.current());
         if region::by_distance(&pool.options, &pool.targets, &pool.addresses) != pool.regions {
             self.replace(self.build(&sources, now));
         }
@@ -154,7 +155,7 @@ impl SharedPool {
     /// Applies a change by an operator, unless the upstream does not have the target or a later change is known.
     /// Returns the addresses whose availability changed, and whether they are available now.
     pub fn set_health(&self, change: ManualHealth) -> Vec<(SocketAddr, bool)> {
-        let mut sources = lock(&self.sources);
+        let mut sources = self.sources.locked();
         let Some(target) = sources.targets.iter().position(|target| target.id == change.target) else {
             return Vec::new();
         };
@@ -172,19 +173,19 @@ impl SharedPool {
 
     /// Makes all addresses healthy, because the upstream has no health checks any more.
     pub fn reset_health(&self) {
-        lock(&self.sources).manual_changes.retain(|_| false);
-        lock(&self.known).values().for_each(|address| address.health.reset());
+        self.sources.locked().manual_changes.retain(|_| false);
+        self.known.locked().values().for_each(|address| address.health.reset());
     }
 
     /// Returns the latest changes by operators for all targets.
     pub fn manual_changes(&self) -> Vec<ManualHealth> {
-        lock(&self.sources).manual_changes.iter().copied().collect()
+        self.sources.locked().manual_changes.iter().copied().collect()
     }
 
     /// Returns the Unix time in ms for a new change by an operator: `now_ms`, or later if another node, whose clock is
     /// ahead, has changed the target before.
     pub fn next_change_ms(&self, target: Uuid, now_ms: u64) -> u64 {
-        now_ms.max(lock(&self.sources).manual_changes.latest_ms(target) + 1)
+        now_ms.max(self.sources.locked().manual_changes.latest_ms(target) + 1)
     }
 
     pub(super) fn replace(&self, pool: AddressPool) {
@@ -207,7 +208,7 @@ impl SharedPool {
         addresses: impl IntoIterator<Item = AddressKey>,
         now: Instant,
     ) -> Vec<Arc<AddressHealth>> {
-        let mut known = lock(&self.known);
+        let mut known = self.known.locked();
         for address in known.values_mut() {
             address.unused_since.get_or_insert(now);
         }
@@ -227,10 +228,6 @@ impl SharedPool {
         }
         found
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -8,13 +8,14 @@
 use std::sync::Arc;
 use std::sync::Mutex;
 use std::sync::OnceLock;
-use std::sync::PoisonError;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::AcqRel;
 use std::sync::atomic::Ordering::Acquire;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::Ordering::SeqCst;
+
+use crate::lock::Lock;
 
 pub(crate) struct DirtyQueue {
     /// The upper half of a cell is the position of its push plus one (the low 32 bits), the lower half the number of a
@@ -69,7 +70,7 @@ impl DirtyQueue {
 
     /// Passes at most `max` table entries to `take`. Returns whether entries were overwritten since the last call.
     pub(crate) fn drain(&self, max: usize, mut take: impl FnMut(u32)) -> bool {
-        let mut tail = self.tail.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tail = self.tail.locked();
         let mut overflowed = false;
         for _ in 0..max {
             let head = self.head.load(SeqCst);
@@ -97,7 +98,7 @@ impl DirtyQueue {
     /// Makes the next push call the callback of `on_wakeup`. Returns `false`, and arms nothing, if the queue is not
     /// empty.
     pub(crate) fn arm_wakeup(&self) -> bool {
-        let tail = self.tail.lock().unwrap_or_else(PoisonError::into_inner);
+        let tail = self.tail.locked();
         self.sleeping.store(true, SeqCst);
         // Checked after the store, so that a push which read `sleeping` before it is seen here.
         let empty = self.head.load(SeqCst) == *tail && !self.overflowed.load(SeqCst);

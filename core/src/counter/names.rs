@@ -6,9 +6,9 @@
 use std::collections::HashMap;
 use std::sync::Mutex;
 use std::sync::MutexGuard;
-use std::sync::PoisonError;
 
 use crate::counter::view::CounterName;
+use crate::lock::Lock;
 
 const NAMES_MAX: usize = 4_096;
 
@@ -39,6 +39,6 @@ impl CounterNames {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<u64, CounterName>> {
-        self.by_key.lock().unwrap_or_else(PoisonError::into_inner)
+        self.by_key.locked()
     }
 }

@@ -19,7 +19,6 @@
 use std::sync::Mutex;
 use std::sync::MutexGuard;
 use std::sync::OnceLock;
-use std::sync::PoisonError;
 use std::sync::atomic::AtomicU32;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::AtomicUsize;
@@ -36,6 +35,7 @@ use crate::counter::names::CounterNames;
 use crate::counter::period::Consistency;
 use crate::counter::view::CounterHandle;
 use crate::counter::view::ScanCursor;
+use crate::lock::Lock;
 
 /// Maximum number of shards.
 const SHARDS_MAX: usize = 64;
@@ -418,6 +418,6 @@ impl TableShard {
 
     /// Locks the shard for one operation. A panic while it is held would leave at most an entry that no lookup finds.
     fn lock(&self) -> MutexGuard<'_, Allocator> {
-        self.allocator.lock().unwrap_or_else(PoisonError::into_inner)
+        self.allocator.locked()
     }
 }

@@ -4,7 +4,7 @@
 //! for. A second is stored without empty buckets. Beyond `BYTES_MAX` the oldest seconds are dropped earlier.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use foldhash::fast::RandomState;
@@ -12,6 +12,7 @@ use hashbrown::HashMap;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use crate::lock::Lock;
 use crate::traffic::durations::{self, BUCKETS, Durations};
 
 /// Number of seconds that are kept.
@@ -82,7 +83,7 @@ impl TrafficHistory {
     /// Returns the recorder for a new worker thread.
     pub fn recorder(&self) -> HistoryRecorder {
         let worker = Arc::default();
-        lock(&self.0).push(Arc::clone(&worker));
+        self.0.locked().push(Arc::clone(&worker));
         HistoryRecorder(worker)
     }
 
@@ -91,9 +92,9 @@ impl TrafficHistory {
     pub fn routes(&self, now_s: u64, window_s: u64, route: Option<Uuid>) -> Vec<RouteTraffic> {
         let seconds = now_s.saturating_sub(window_s.min(SECONDS_MAX))..now_s;
         let mut routes = BTreeMap::<Uuid, RouteTraffic>::new();
-        let workers = lock(&self.0).clone();
+        let workers = self.0.locked().clone();
         for worker in workers {
-            let mut worker = lock(&worker);
+            let mut worker = worker.locked();
             worker.begin_second(now_s);
             for second in worker.past.iter().filter(|past| seconds.contains(&past.second)) {
                 for cell in second.cells.iter().filter(|cell| route.is_none_or(|wanted| wanted == cell.route)) {
@@ -126,7 +127,7 @@ impl RouteTraffic {
 impl HistoryRecorder {
     /// Records an exchange that ended at `now_s`.
     pub fn record(&self, route: Option<Uuid>, status: u16, duration: Duration, now_s: u64) {
-        let mut worker = lock(&self.0);
+        let mut worker = self.0.locked();
         if worker.second != now_s {
             worker.begin_second(now_s);
         }
@@ -182,10 +183,6 @@ impl PastSecond {
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -220,7 +217,7 @@ mod tests {
                 recorder.record(Some(Uuid::from_u128(route + 1)), 200, MS, second);
             }
         }
-        let worker = lock(&recorder.0);
+        let worker = recorder.0.locked();
         assert!(worker.bytes <= BYTES_MAX && worker.past.len() <= SECONDS_MAX as usize, "{}", worker.bytes);
         assert_eq!(worker.bytes, worker.past.iter().map(PastSecond::bytes).sum::<usize>());
     }

@@ -5,13 +5,15 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 use uuid::Uuid;
+
+use crate::lock::Lock;
 
 /// Maximum number of requests per second that a watcher gets from this node.
 const EVENTS_PER_S: u32 = 200;
@@ -189,7 +191,7 @@ impl RequestFilter {
 impl Watcher {
     /// Sends a request, unless the watcher has got too many in this second.
     fn offer(&self, request: &FinishedRequest<'_>) {
-        let mut pace = self.pace.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pace = self.pace.locked();
         let sampled = pace.sampled + self.filter.sample.unwrap_or(1.0).clamp(0.0, 1.0);
         pace.sampled = sampled.fract();
         if sampled < 1.0 {

@@ -7,7 +7,7 @@
 use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use futures_util::future::BoxFuture;
 use serde::Deserialize;
@@ -15,6 +15,7 @@ use tidegate_core::entity::declare::fields::PROTOCOLS;
 use tidegate_core::entity::declare::{Check, DescribedCheck, Field, Literal, RecordSchema};
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::listen::access_log::{LogOutput, LogTarget};
+use tidegate_core::lock::Lock;
 use tidegate_core::plugin::entry::LogEntry;
 use tidegate_core::plugin::{BuildContext, BuildResult, PluginDefinition};
 use tokio::task::spawn_blocking;
@@ -65,7 +66,7 @@ impl Sink<Arc<LogEntry>> for FileSink {
         Box::pin(async move {
             let write = move || {
                 let lines = batch.iter().map(|entry| entry.to_json() + "\n").collect::<String>();
-                file.lock().unwrap_or_else(PoisonError::into_inner).append(lines.as_bytes())
+                file.locked().append(lines.as_bytes())
             };
             spawn_blocking(write).await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
         })

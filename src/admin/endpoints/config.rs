@@ -5,13 +5,15 @@
 
 use std::fmt::Write;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use aws_lc_rs::digest::{Context, SHA256};
 use bytes::Bytes;
 use http::header::{HeaderMap, HeaderValue, RETRY_AFTER};
 use http::{Response, StatusCode};
 use serde_json::{Value, json};
+use tidegate_core::hex::hex;
+use tidegate_core::lock::Lock;
 use tidegate_proto::Revision;
 
 use crate::admin::handles::AdminHandles;
@@ -62,7 +64,7 @@ impl ConfigLoader {
     /// Kong returns the MD5 of the submitted text, tidegate the first half of a SHA-256. Clients only compare hashes.
     pub(crate) fn hash(&self, ledger: &Ledger) -> String {
         let revision = ledger.read(|catalog| catalog.revision());
-        let mut cached_hash = self.cached_hash.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cached_hash = self.cached_hash.locked();
         if let Some((_, hash)) = cached_hash.as_ref().filter(|(cached_revision, _)| *cached_revision == revision) {
             return hash.clone();
         }
@@ -148,7 +150,7 @@ impl ConfigLoader {
     ) -> Result<(Reply, Revision), StoreError> {
         let hash = if loaded.checked.is_empty() { EMPTY_HASH.to_owned() } else { hash };
         let revision = handles.ledger.replace_all(loaded.entities()).await?;
-        *self.cached_hash.lock().unwrap_or_else(PoisonError::into_inner) = Some((revision, hash));
+        *self.cached_hash.locked() = Some((revision, hash));
         // The response is written while another thread builds the snapshot.
         let response = reply::created(entities_by_id(&loaded.entities(), &handles.plugins));
         Ok((response, revision))
@@ -261,14 +263,5 @@ fn hashed(write: impl FnOnce(&mut dyn io::Write) -> io::Result<()>) -> String {
     let _ = write(&mut out);
     let _ = io::Write::flush(&mut out);
     drop(out);
-    hex(hashing.0)
-}
-
-/// Returns the first 16 bytes of a digest as 32 hexadecimal characters.
-fn hex(context: Context) -> String {
-    let mut hash = String::with_capacity(32);
-    for byte in context.finish().as_ref().iter().take(16) {
-        let _ = write!(hash, "{byte:02x}");
-    }
-    hash
+    hex(&hashing.0.finish().as_ref()[..16])
 }

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::process;
+use std::sync::Mutex;
 use std::sync::atomic::Ordering;
-use std::sync::{Mutex, PoisonError};
 
 use http::StatusCode;
 use serde_json::{Value, json};
+use tidegate_core::lock::Lock;
 use tidegate_proto::Revision;
 use uuid::Uuid;
 
@@ -139,7 +140,7 @@ impl NodeInfo {
 
     fn plugins_in_use(&self, handles: &AdminHandles) -> Vec<String> {
         let revision = handles.ledger.read(|catalog| catalog.revision());
-        let mut cached = self.cached_plugins.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cached = self.cached_plugins.locked();
         if let Some((_, names)) = cached.as_ref().filter(|(cached_revision, _)| *cached_revision == revision) {
             return names.clone();
         }

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tidegate_core::clock::unix_s;
 use uuid::Uuid;
 
-use crate::admin::clock::now_s;
 use crate::admin::handles::AdminHandles;
 use crate::admin::handles::node_answers;
 use crate::admin::handles::node_queries::{Topic, TrafficQuery};
@@ -104,11 +104,11 @@ fn route_id(handles: &AdminHandles, key: &str) -> Option<Uuid> {
     if let Ok(id) = key.parse() {
         return Some(id);
     }
-    handles.ledger.read(|catalog| Some(Draft::new(catalog, now_s()).by_key(Kind::ROUTES, "name", key)?.id()))
+    handles.ledger.read(|catalog| Some(Draft::new(catalog, unix_s()).by_key(Kind::ROUTES, "name", key)?.id()))
 }
 
 /// Returns the name of a route; `None` if it has none or was deleted.
 fn name(handles: &AdminHandles, id: Uuid) -> Option<String> {
-    let route = handles.ledger.read(|catalog| Draft::new(catalog, now_s()).get(Kind::ROUTES, id))?;
+    let route = handles.ledger.read(|catalog| Draft::new(catalog, unix_s()).get(Kind::ROUTES, id))?;
     Some(route.doc().get("name")?.as_str()?.to_owned())
 }

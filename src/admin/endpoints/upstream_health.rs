@@ -3,10 +3,10 @@
 use std::borrow::Cow;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use http::StatusCode;
 use serde_json::{Map, Value, json};
+use tidegate_core::clock::unix_ms;
 use uuid::Uuid;
 
 use crate::admin::entities::address::EntityAddress;
@@ -94,7 +94,7 @@ pub(crate) fn set(
         Some(Ok(address)) if view.addresses(target).any(|listed| listed.socket == address) => Some(address),
         Some(_) => return reply::not_found(),
     };
-    let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64);
+    let now_ms = unix_ms();
     let change = ManualHealth { target, address, is_healthy, at_ms: group.pool.next_change_ms(target, now_ms) };
     group.set_health(change);
     cluster.send_health_change(upstream.id(), change);

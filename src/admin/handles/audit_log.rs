@@ -2,9 +2,10 @@
 
 use std::collections::VecDeque;
 use std::net::IpAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use serde::{Deserialize, Serialize};
+use tidegate_core::lock::Lock;
 
 /// Number of entries that a node keeps.
 const ENTRIES_MAX: usize = 1_000;
@@ -60,6 +61,6 @@ impl AuditLog {
     }
 
     fn entries(&self) -> MutexGuard<'_, VecDeque<AuditEntry>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.locked()
     }
 }

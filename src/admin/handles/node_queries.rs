@@ -7,8 +7,8 @@ use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use tidegate_core::clock::unix_s;
 
-use crate::admin::clock::now_s;
 use crate::admin::handles::audit_log::AuditLog;
 use crate::cluster::core::view::QueryResponder;
 use crate::traffic::Traffic;
@@ -75,7 +75,7 @@ impl NodeQueries {
 
     /// Returns the traffic by route, in parts of the form `{"region": …, "routes": […]}`.
     fn traffic(&self, query: &TrafficQuery) -> BoxStream<'static, Value> {
-        let routes = self.traffic.history.routes(now_s().unsigned_abs(), query.window_s, query.route);
+        let routes = self.traffic.history.routes(unix_s().unsigned_abs(), query.window_s, query.route);
         let part = |part: &[_]| json!({ "region": self.region, "routes": part });
         let parts: Vec<_> = routes.chunks(PART_LEN).map(part).collect();
         stream::iter(parts).boxed()

@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 
 use bytes::{Buf, Bytes};
@@ -10,6 +10,7 @@ use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::Full;
+use tidegate_core::lock::Lock;
 
 /// The parts of a body, in the extensions of a response. They replace the body of the response itself.
 #[derive(Clone)]
@@ -34,7 +35,7 @@ impl ReplyStream {
 
     /// Returns the stream. It can be taken once.
     pub(crate) fn take(&self) -> Option<BoxStream<'static, Bytes>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.0.locked().take()
     }
 }
 

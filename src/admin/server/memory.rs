@@ -5,8 +5,9 @@
 //! `Content-Length` at the start. A client that announces a large body and sends nothing would use up the budget.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
+use tidegate_core::lock::Lock;
 use tokio_util::sync::CancellationToken;
 
 /// The memory that the requests of a listener may take.
@@ -59,7 +60,7 @@ impl MemoryBudget {
     }
 
     fn lock(&self) -> MutexGuard<'_, HeldMemory> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+        self.held.locked()
     }
 }
 

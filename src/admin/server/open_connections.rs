@@ -5,9 +5,10 @@
 //! progress.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use tidegate_core::lock::Lock;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
@@ -64,7 +65,7 @@ impl ConnectionPlaces {
             if let Ok(place) = self.free.clone().try_acquire_owned() {
                 break place;
             }
-            lock(&self.idle).close_first();
+            self.idle.locked().close_first();
             tokio::select! {
                 () = stop.cancelled() => return None,
                 place = self.free.clone().acquire_owned() => break place.ok()?,
@@ -72,7 +73,7 @@ impl ConnectionPlaces {
             }
         };
         let close = stop.child_token();
-        let order = lock(&self.idle).add(close.clone());
+        let order = self.idle.locked().add(close.clone());
         let activity = Mutex::new(Activity { requests: 0, order });
         Some(AdminConnection {
             close,
@@ -101,9 +102,9 @@ impl IdleConnections {
 impl AdminConnection {
     /// Marks the connection as busy until the result is dropped.
     pub(super) fn begin_request(&self) -> OpenRequest<'_> {
-        let mut activity = lock(&self.activity);
+        let mut activity = self.activity.locked();
         activity.requests += 1;
-        lock(&self.idle).by_order.remove(&activity.order);
+        self.idle.locked().by_order.remove(&activity.order);
         OpenRequest(self)
     }
 }
@@ -111,21 +112,17 @@ impl AdminConnection {
 impl Drop for OpenRequest<'_> {
     fn drop(&mut self) {
         let AdminConnection { close, idle, activity, .. } = self.0;
-        let mut activity = lock(activity);
+        let mut activity = activity.locked();
         activity.requests -= 1;
         if activity.requests == 0 {
-            activity.order = lock(idle).add(close.clone());
+            activity.order = idle.locked().add(close.clone());
         }
     }
 }
 
 impl Drop for AdminConnection {
     fn drop(&mut self) {
-        let order = lock(&self.activity).order;
-        lock(&self.idle).by_order.remove(&order);
+        let order = self.activity.locked().order;
+        self.idle.locked().by_order.remove(&order);
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

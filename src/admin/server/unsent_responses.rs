@@ -5,9 +5,10 @@
 //! for a response. The largest response is not counted, so a single response may have any size.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::{Buf, Bytes};
+use tidegate_core::lock::Lock;
 use tokio_util::sync::CancellationToken;
 
 /// The responses of a listener that are being sent.
@@ -60,7 +61,7 @@ impl UnsentResponses {
     }
 
     fn lock(&self) -> MutexGuard<'_, HeldResponses> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+        self.held.locked()
     }
 }
 

@@ -1,12 +1,13 @@
 //! State of the cluster layer that its tasks share with the rest of the program.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::poll_fn;
+use tidegate_core::lock::Lock;
 use tidegate_proto::VersionVector;
 use tidegate_proto::frame::{Frame, Query, TargetHealth};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -73,7 +74,7 @@ impl ClusterHandle {
     }
 
     pub fn with_state<T>(&self, f: impl FnOnce(&mut ClusterState) -> T) -> T {
-        f(&mut self.state.lock().unwrap_or_else(PoisonError::into_inner))
+        f(&mut self.state.locked())
     }
 
     pub fn notify_changed(&self) {

@@ -4,8 +4,10 @@
 //! time. Requests to the proxy never take these locks; they only use `Counters`.
 
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
+use tidegate_core::clock::unix_ms;
+use tidegate_core::lock::Lock;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -14,7 +16,6 @@ use crate::cluster::core::rights::{Now, PersistedShares, Promise, Rights};
 use crate::cluster::core::tally::{Tally, TallyIdentity, TallyInput, TallyOptions};
 use crate::cluster::core::view::{CounterUsage, LimitStats, keep_most_used};
 use crate::cluster::driver::strict;
-use crate::cluster::driver::unix_time::unix_ms;
 use crate::counter::Counters;
 
 /// Shared state of the exchange of counts (`tally`) and of the strict limits (`rights`).
@@ -101,10 +102,10 @@ impl LimitSync {
     }
 
     pub(super) fn with_rights<T>(&self, f: impl FnOnce(&mut Rights) -> T) -> T {
-        f(&mut self.rights.lock().unwrap_or_else(PoisonError::into_inner))
+        f(&mut self.rights.locked())
     }
 
     pub(super) fn with_tally<T>(&self, f: impl FnOnce(&mut Tally) -> T) -> T {
-        f(&mut self.tally.lock().unwrap_or_else(PoisonError::into_inner))
+        f(&mut self.tally.locked())
     }
 }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use tidegate_core::clock::unix_ms;
 use tidegate_proto::frame::Frame;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
@@ -22,7 +23,6 @@ use crate::cluster::core::view::{Cluster, MemberState};
 use crate::cluster::driver::handle::ClusterHandle;
 use crate::cluster::driver::limit_sync::LimitSync;
 use crate::cluster::driver::strict;
-use crate::cluster::driver::unix_time::unix_ms;
 use crate::cluster::transport::{Mesh, MeshEvent};
 
 /// Interval at which the clock correction, the round-trip times and the list of peers are updated.

@@ -13,7 +13,6 @@ mod peer_positions;
 mod storage_queue;
 pub mod strict;
 mod target_health;
-mod unix_time;
 
 #[cfg(test)]
 mod tests;

@@ -10,13 +10,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidegate_core::clock::unix_ms;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::cluster::core::rights::{
     Now, PersistedShares, Rights, RightsIdentity, RightsInput, RightsOutput, ShareAssignment, StrictStatus,
 };
-use crate::cluster::driver::unix_time::unix_ms;
 use crate::counter::Counters;
 
 /// Interval at which a node without peers checks for changed strict limits, and renews its rights to admit requests.

@@ -11,6 +11,7 @@ use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream};
 use serde_json::{Value, json};
+use tidegate_core::clock::unix_ms;
 use tidegate_proto::{Revision, VersionVector};
 use uuid::Uuid;
 
@@ -19,7 +20,6 @@ use tidegate_proto::frame::{EntityChange, EntityRecord, Hello, Span, VERSION, VE
 use super::*;
 use crate::balancer::manual_health::ManualHealth;
 use crate::cluster::core::view::MemberState;
-use crate::cluster::driver::unix_time::unix_ms;
 use crate::cluster::transport::Identity;
 use crate::cluster::transport::auth::secret::ClusterSecret;
 use crate::counter::{self, Consistency, Limit, Period};

@@ -6,11 +6,12 @@
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
 use chitchat::ChitchatMessage;
 use chitchat::transport::{Socket, Transport};
+use tidegate_core::lock::Lock;
 use tidegate_proto::frame::{Frame, Gossip};
 use tokio::sync::mpsc;
 
@@ -78,7 +79,7 @@ impl AddressBook {
     }
 
     fn with<T>(&self, f: impl FnOnce(&mut HashMap<SocketAddr, String>) -> T) -> T {
-        f(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        f(&mut self.0.locked())
     }
 }
 
@@ -89,7 +90,7 @@ impl MeshTransport {
 
     /// Passes an envelope to the protocol. Drops it if the protocol is not running or too many envelopes wait.
     pub fn receive(&self, received: ReceivedEnvelope) {
-        if let Some(inbox) = &*self.inbox.lock().unwrap_or_else(PoisonError::into_inner) {
+        if let Some(inbox) = &*self.inbox.locked() {
             let _ = inbox.try_send(received);
         }
     }
@@ -99,7 +100,7 @@ impl MeshTransport {
 impl Transport for MeshTransport {
     async fn open(&self, _: SocketAddr) -> anyhow::Result<Box<dyn Socket>> {
         let (sender, envelopes) = mpsc::channel(WAITING_ENVELOPES_MAX);
-        *self.inbox.lock().unwrap_or_else(PoisonError::into_inner) = Some(sender);
+        *self.inbox.locked() = Some(sender);
         Ok(Box::new(MeshSocket { mesh: self.mesh.clone(), addresses: self.addresses.clone(), envelopes }))
     }
 }

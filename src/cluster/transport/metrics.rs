@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
-use std::sync::PoisonError;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use quinn::ConnectionStats;
+use tidegate_core::lock::Lock;
 use tidegate_proto::kind::FrameKind;
 
 use crate::cluster::core::view::ClusterStats;
@@ -102,9 +102,9 @@ impl MeshMetrics {
 }
 
 fn increment(counts: &Mutex<BTreeMap<&'static str, u64>>, reason: &'static str) {
-    *counts.lock().unwrap_or_else(PoisonError::into_inner).entry(reason).or_default() += 1;
+    *counts.locked().entry(reason).or_default() += 1;
 }
 
 fn to_rows(counts: &Mutex<BTreeMap<&'static str, u64>>) -> Vec<(&'static str, u64)> {
-    counts.lock().unwrap_or_else(PoisonError::into_inner).iter().map(|(reason, count)| (*reason, *count)).collect()
+    counts.locked().iter().map(|(reason, count)| (*reason, *count)).collect()
 }

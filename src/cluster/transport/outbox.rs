@@ -4,9 +4,10 @@
 //! delays no other peer and uses a bounded amount of memory.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use bytes::Bytes;
+use tidegate_core::lock::Lock;
 use tidegate_proto::kind::FrameKind;
 use tokio::sync::Notify;
 
@@ -140,7 +141,7 @@ impl SendQueue {
     }
 
     fn state(&self) -> MutexGuard<'_, QueueState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.locked()
     }
 }
 

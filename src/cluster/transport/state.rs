@@ -2,10 +2,11 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use arc_swap::ArcSwap;
 use quinn::Endpoint;
+use tidegate_core::lock::Lock;
 use tidegate_proto::close::CloseReason;
 use tidegate_proto::frame::{Frame, Hello};
 use tokio::sync::Semaphore;
@@ -108,11 +109,11 @@ impl MeshState {
     }
 
     pub fn table(&self) -> MutexGuard<'_, ConnectionTable> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+        self.table.locked()
     }
 
     pub fn dials(&self) -> MutexGuard<'_, PendingDials> {
-        self.dials.lock().unwrap_or_else(PoisonError::into_inner)
+        self.dials.locked()
     }
 
     /// Closes a connection because its peer violated the protocol. `reason` becomes a label in the metrics.

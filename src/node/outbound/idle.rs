@@ -1,8 +1,9 @@
 //! A pool of idle connections for reuse by later calls to the same server.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use tidegate_core::lock::Lock;
 use tokio::time::Instant;
 
 use crate::plugin::tools::outbound::RemoteServer;
@@ -61,7 +62,7 @@ impl<C> IdlePool<C> {
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<IdleConnection<C>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.locked()
     }
 }
 

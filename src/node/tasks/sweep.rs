@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidegate_core::clock::unix_s;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use crate::entity::Kind;
 use crate::entity::stored::checked::expired;
-use crate::node::stores::now_s;
 use crate::pace;
 use crate::store::ledger::{Ledger, WriteError};
 
@@ -24,7 +24,7 @@ pub async fn run(ledger: Arc<Ledger>, stop: CancellationToken) {
             () = stop.cancelled() => return,
             () = tokio::time::sleep(PAUSE) => {}
         }
-        match sweep(&ledger, now_s()).await {
+        match sweep(&ledger, unix_s()).await {
             Ok(0) => {}
             Ok(deleted) => tracing::info!(deleted, "deleted expired entities"),
             // The store is unavailable or busy. The next run tries again.

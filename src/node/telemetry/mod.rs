@@ -8,9 +8,10 @@ mod error_log;
 mod feed_layer;
 mod kong_line;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use tidegate_core::lock::Lock;
 use tokio::runtime::Handle;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::filter::Targets;
@@ -94,7 +95,7 @@ impl ErrorLogLevel {
     /// Changes the level and returns the number of the change. If that fails, returns the number of the previous
     /// change.
     fn change_to(&self, level: &str) -> u64 {
-        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.current.locked();
         if let Err(error) = self.filter.reload(targets(level)) {
             tracing::error!(%error, "cannot change the log level");
             return current.change;
@@ -106,13 +107,13 @@ impl ErrorLogLevel {
 
     /// Whether the level was not changed after the change with this number.
     fn is_latest(&self, change: u64) -> bool {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner).change == change
+        self.current.locked().change == change
     }
 }
 
 impl LogLevel for Arc<ErrorLogLevel> {
     fn current(&self) -> String {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner).level.clone()
+        self.current.locked().level.clone()
     }
 
     fn set(&self, level: &str, hold: Duration) {

@@ -2,12 +2,12 @@
 //! who sent which transaction.
 
 use std::collections::VecDeque;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::sync::{Mutex, PoisonError};
 
+use tidegate_core::clock::unix_ms;
+use tidegate_core::lock::Lock;
 use tidegate_proto::frame::Span;
-
-use crate::store::ledger::clock::unix_ms;
 
 /// Maximum number of transactions whose sender is stored. Log messages do not name the senders of older ones.
 const SENDERS_MAX: usize = 2_048;
@@ -42,7 +42,7 @@ impl Peers {
 
     /// Records the sender of transactions.
     pub fn record_sender(&self, peer: &str, spans: &[Span]) {
-        let mut senders = self.senders.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut senders = self.senders.locked();
         senders.extend(spans.iter().map(|span| (span.origin.clone(), span.upto, peer.to_owned())));
         let surplus = senders.len().saturating_sub(SENDERS_MAX);
         senders.drain(..surplus);
@@ -50,7 +50,7 @@ impl Peers {
 
     /// Returns the member that first sent transaction `number` of `origin`; an empty name if it is not known any more.
     pub fn sender(&self, origin: &str, number: u64) -> String {
-        let senders = self.senders.lock().unwrap_or_else(PoisonError::into_inner);
+        let senders = self.senders.locked();
         let sender = senders.iter().find(|(other, upto, _)| other == origin && *upto == number);
         sender.map(|(_, _, peer)| peer.clone()).unwrap_or_default()
     }

@@ -2,8 +2,9 @@
 //! fingerprint than before, the database has another history, for example of an older backup.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
+use tidegate_core::lock::Lock;
 use tidegate_proto::Revision;
 use uuid::Uuid;
 
@@ -16,7 +17,7 @@ pub struct RevisionFingerprints(Mutex<VecDeque<(Revision, Uuid)>>);
 
 impl RevisionFingerprints {
     pub fn insert(&self, revision: Revision, fingerprint: Uuid) {
-        let mut fingerprints = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut fingerprints = self.0.locked();
         fingerprints.retain(|(known, _)| *known != revision);
         fingerprints.push_back((revision, fingerprint));
         if fingerprints.len() > FINGERPRINTS_MAX {
@@ -25,7 +26,7 @@ impl RevisionFingerprints {
     }
 
     pub fn find(&self, revision: Revision) -> Option<Uuid> {
-        let fingerprints = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let fingerprints = self.0.locked();
         fingerprints.iter().find(|(known, _)| *known == revision).map(|(_, fingerprint)| *fingerprint)
     }
 }

@@ -7,6 +7,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use tidegate_core::lock::Lock;
 use tidegate_proto::Revision;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -61,8 +62,8 @@ impl RevisionNotifications {
 
     /// Records the use of the connection, and starts its task if necessary.
     fn mark_used(&self) {
-        *self.last_used.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
-        let mut listening = self.listening.lock().unwrap_or_else(PoisonError::into_inner);
+        *self.last_used.locked() = Instant::now();
+        let mut listening = self.listening.locked();
         if listening.as_ref().is_none_or(JoinHandle::is_finished) {
             let (connector, announced, last_used) =
                 (self.connector.clone(), self.announced.clone(), self.last_used.clone());
@@ -85,7 +86,7 @@ async fn listen(
     announced: Arc<watch::Sender<Revision>>,
     last_used: Arc<Mutex<Instant>>,
 ) {
-    let is_used = || last_used.lock().unwrap_or_else(PoisonError::into_inner).elapsed() < UNUSED_MAX;
+    let is_used = || last_used.locked().elapsed() < UNUSED_MAX;
     let mut pause = PAUSE_MIN;
     while is_used() {
         match receive(&connector, &announced, &is_used).await {

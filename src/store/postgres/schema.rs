@@ -1,6 +1,7 @@
 //! The migrations of this program, and their comparison with those of a database.
 
 use aws_lc_rs::digest;
+use tidegate_core::hex::hex;
 use tokio_postgres::Client;
 use tokio_postgres::types::{ToSql, Type};
 
@@ -139,7 +140,7 @@ impl Migration {
     /// Returns the SHA-256 of the file in hexadecimal.
     pub fn checksum(&self) -> String {
         let sum = digest::digest(&digest::SHA256, self.sql.as_bytes());
-        sum.as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
+        hex(sum.as_ref())
     }
 }
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use aws_lc_rs::digest;
 use futures_util::future::{BoxFuture, try_join, try_join_all};
+use tidegate_core::hex::hex;
 use tidegate_proto::Revision;
 use tokio_postgres::Client;
 use tokio_postgres::types::{ToSql, Type};
@@ -350,6 +351,6 @@ fn limited(key: String) -> String {
         return key;
     }
     let checksum = digest::digest(&digest::SHA256, key.as_bytes());
-    let hex: String = checksum.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = hex(checksum.as_ref());
     format!("sha256={hex}")
 }

@@ -25,7 +25,6 @@ use std::sync::Arc;
 use std::sync::Mutex;
 use std::sync::MutexGuard;
 use std::sync::OnceLock;
-use std::sync::PoisonError;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::AtomicI64;
 use std::sync::atomic::AtomicU64;
@@ -48,6 +47,7 @@ use crate::counter::period::Period;
 use crate::counter::strict::shard::StrictShard;
 use crate::counter::strict::share::Share;
 use crate::counter::view::CounterName;
+use crate::lock::Lock;
 
 /// Number of shards. A lock is held for tens of nanoseconds, so with 64 shards two threads seldom need the same one.
 const SHARDS: usize = 64;
@@ -102,7 +102,7 @@ impl StrictCounters {
     /// shares as the current one: they may be open already.
     pub fn set_schedule(&self, schedule: &ShareSchedule) {
         for shard in &self.shards {
-            lock(shard).schedule = schedule.clone();
+            shard.locked().schedule = schedule.clone();
         }
     }
 
@@ -110,13 +110,13 @@ impl StrictCounters {
     /// of the other nodes. Its rights remain and can be given to peers.
     pub fn suspend(&self, suspended: bool) {
         for shard in &self.shards {
-            lock(shard).suspended = suspended;
+            shard.locked().suspended = suspended;
         }
     }
 
     /// Returns this node's share in windows that start at `start_s`.
     pub fn share(&self, start_s: u64) -> Share {
-        self.shards.first().map_or(Share::EMPTY, |shard| lock(shard).schedule.share(start_s))
+        self.shards.first().map_or(Share::EMPTY, |shard| shard.locked().schedule.share(start_s))
     }
 
     /// Returns whether a request was refused since the last call because its window may not be opened yet.
@@ -131,7 +131,7 @@ impl StrictCounters {
             return true;
         }
         for shard in &self.shards {
-            if !lock(shard).drain_changed(into, max) {
+            if !shard.locked().drain_changed(into, max) {
                 self.has_changes.store(true, Ordering::Release);
                 return false;
             }
@@ -171,7 +171,7 @@ impl StrictCounters {
     /// Frees the counters whose windows all ended at least 10 s ago. `now_ms` is cluster time.
     pub fn expire(&self, now_ms: u64) {
         for shard in &self.shards {
-            let dropped_names = lock(shard).expire(now_ms);
+            let dropped_names = shard.locked().expire(now_ms);
             self.names.fetch_sub(dropped_names, Ordering::Relaxed);
         }
     }
@@ -180,7 +180,7 @@ impl StrictCounters {
     /// calls.
     pub fn for_each(&self, mut visit: impl FnMut(&StrictReading) -> bool) {
         for shard in &self.shards {
-            let readings = lock(shard).all();
+            let readings = shard.locked().all();
             if !readings.iter().all(&mut visit) {
                 return;
             }
@@ -190,7 +190,7 @@ impl StrictCounters {
     pub fn stats(&self) -> StrictStats {
         let mut sum = StrictStats::default();
         for shard in &self.shards {
-            let shard = lock(shard);
+            let shard = shard.locked();
             sum.admitted += shard.stats.admitted;
             sum.refused += shard.stats.refused;
             sum.table_full += shard.stats.table_full;
@@ -248,17 +248,12 @@ impl StrictCounters {
 
     fn shard_of(&self, subject: u64) -> MutexGuard<'_, StrictShard> {
         // Not the lowest bits: they select a counter's place in the hash table of its shard.
-        lock(&self.shards[(subject >> 40) as usize % SHARDS])
+        self.shards[(subject >> 40) as usize % SHARDS].locked()
     }
 
     fn shard_by(&self, key: u64, period: Period) -> MutexGuard<'_, StrictShard> {
         self.shard_of(keys::subject_of(key, period))
     }
-}
-
-/// Locks a shard. A panic while the lock is held would leave at most one count too many.
-fn lock(shard: &Mutex<StrictShard>) -> MutexGuard<'_, StrictShard> {
-    shard.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -11,11 +11,11 @@ pub mod foreign;
 pub(super) mod placeholders;
 
 use std::borrow::Cow;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde_json::Value;
 use uuid::Uuid;
 
+use crate::clock::unix_ms;
 use crate::entity::catalog::draft::Draft;
 use crate::entity::declare::check;
 use crate::entity::declare::violations::Violations;
@@ -281,7 +281,7 @@ fn generate_values(fields: &[Field], doc: &mut Doc, now_s: i64) {
 /// Returns `now_s` with the milliseconds of the system's clock as the fraction. The fraction only orders entities that
 /// were created within the same second, so tests need not control it, unlike all other times in this module.
 fn with_milliseconds(now_s: i64) -> Value {
-    let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64);
+    let now_ms = unix_ms() as i64;
     // The request may have arrived in an earlier second.
     let fraction_ms = now_ms.saturating_sub(now_s.saturating_mul(1000)).clamp(0, 999);
     if fraction_ms == 0 { now_s.into() } else { ((now_s * 1000 + fraction_ms) as f64 / 1000.0).into() }

@@ -5,13 +5,14 @@
 
 use std::collections::VecDeque;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 use arc_swap::ArcSwapOption;
 use aws_lc_rs::digest::{Context, SHA256};
 use rustls::sign::CertifiedKey;
 
 use crate::listen::tls::certificate_set::CertificateSet;
+use crate::lock::Lock;
 
 /// Maximum number of certificates that are kept in parsed form.
 const PARSED_MAX: usize = 1_024;
@@ -86,7 +87,7 @@ impl fmt::Debug for StoredCertificate {
 impl ParsedCertificates {
     /// Adds a certificate that was just parsed. Drops the parsed form of the oldest one if there are too many.
     fn add(&self, certificate: &Arc<StoredCertificate>) {
-        let mut certificates = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut certificates = self.0.locked();
         certificates.push_back(Arc::downgrade(certificate));
         let oldest = if certificates.len() > PARSED_MAX { certificates.pop_front() } else { None };
         drop(certificates);

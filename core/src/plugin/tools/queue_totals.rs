@@ -1,7 +1,9 @@
 //! The numbers of entries in the queues of all plugin instances, for the metrics of the node.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
+
+use crate::lock::Lock;
 
 /// Numbers of entries since the queue started. `pushed` is the sum of the other numbers and of the entries that the
 /// queue still holds.
@@ -59,14 +61,14 @@ struct Queues {
 
 impl QueueDirectory {
     pub fn add(&self, queue: Arc<dyn CountedQueue>) {
-        let mut queues = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queues = self.0.locked();
         queues.forget_ended();
         queues.running.push(queue);
     }
 
     /// Returns the totals of all queues since the start of the node, by plugin.
     pub fn totals(&self) -> BTreeMap<String, QueueTotals> {
-        let mut queues = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queues = self.0.locked();
         queues.forget_ended();
         let mut totals = queues.ended.clone();
         for queue in &queues.running {

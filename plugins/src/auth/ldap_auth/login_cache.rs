@@ -1,10 +1,11 @@
 //! Caches which logins the directory server accepted or rejected, so that it is not asked for every request.
 
 use std::mem;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
+use tidegate_core::lock::Lock;
 
 /// Maximum number of entries of one generation. The cache has two generations and needs about 64 bytes per entry.
 const GENERATION_MAX: usize = 10_000;
@@ -34,7 +35,7 @@ struct CachedResult {
 impl LoginCache {
     /// Returns whether the directory server accepted a login; `None` if there is no result or it has expired.
     pub(super) fn find(&self, login: &LoginDigest, now_ms: u64) -> Option<bool> {
-        let mut generations = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut generations = self.0.locked();
         let found = match generations.current.get(login) {
             Some(found) => *found,
             None => {
@@ -47,7 +48,7 @@ impl LoginCache {
     }
 
     pub(super) fn insert(&self, login: LoginDigest, is_accepted: bool, end_ms: u64) {
-        let mut generations = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut generations = self.0.locked();
         generations.insert(login, CachedResult { is_accepted, end_ms });
     }
 }
@@ -87,7 +88,7 @@ mod tests {
             cache.insert(digest(number), true, 10);
             assert_eq!(cache.find(&digest(0), 0), Some(true), "{number}");
         }
-        let generations = cache.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let generations = cache.0.locked();
         assert!(generations.current.len() + generations.previous.len() <= 2 * GENERATION_MAX);
     }
 }

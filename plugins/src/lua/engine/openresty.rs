@@ -8,6 +8,7 @@ use md5::{Digest, Md5};
 use mlua::{Lua, Value};
 use percent_encoding::{percent_decode, percent_encode};
 use tidegate_core::entity::syntax::path;
+use tidegate_core::hex::hex;
 use tidegate_core::plugin::values::parameter::{ENCODED_ARGUMENT, cookie_value, raw_arguments};
 
 use crate::lua::call::{LuaCall, LuaPhase};
@@ -55,7 +56,7 @@ pub(super) const FUNCTIONS: &[HostFunction] = &[
     }),
     function("ngx.md5", |lua, _, arguments| {
         let digest = Md5::digest(arguments.bytes(0, "str")?);
-        one(lua, digest.iter().map(|byte| format!("{byte:02x}")).collect::<String>())
+        one(lua, hex(&digest))
     }),
     function("ngx.md5_bin", |lua, _, arguments| bytes(lua, &Md5::digest(arguments.bytes(0, "str")?))),
     function("ngx.crc32_short", |lua, _, arguments| one(lua, crc32(&arguments.bytes(0, "str")?))),

@@ -1,10 +1,11 @@
 //! Keeps temporary credentials until they expire.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
+use tidegate_core::lock::Lock;
 
 use crate::serverless::aws_lambda::credential_chain::CredentialChain;
 use crate::serverless::aws_lambda::credentials::{AwsCredentials, EXPIRY_MARGIN_S};
@@ -33,7 +34,7 @@ impl CredentialCache {
     /// Returns valid credentials. Concurrent calls share one search. After an error the next call starts a new one.
     /// `now_s`: the current Unix time in seconds.
     pub(super) fn credentials(&self, now_s: u64) -> impl Future<Output = CredentialResult> + use<> {
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last.locked();
         let reusable = last.clone().filter(|search| match search.peek() {
             None => true,
             Some(Ok((_, due_s))) => now_s.cast_signed() < *due_s,

@@ -14,9 +14,9 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use serde_json::{Value, json};
+use tidegate_core::clock::unix_s;
 use uuid::Uuid;
 
-use crate::admin::clock::now_s;
 use crate::admin::endpoints::explain::request::ExplainedRequest;
 use crate::admin::handles::AdminHandles;
 use crate::admin::message::query::QueryArguments;
@@ -126,7 +126,7 @@ fn candidates(snapshot: &Snapshot, matched: Option<&RoutePlan>, request: &Explai
 
 /// Returns a plugin instance with its scope, such as `route and consumer`.
 fn plugin((name, id, priority): (&str, Uuid, i32), ledger: &Ledger) -> Value {
-    let entity = ledger.read(|catalog| Draft::new(catalog, now_s()).get(Kind::PLUGINS, id));
+    let entity = ledger.read(|catalog| Draft::new(catalog, unix_s()).get(Kind::PLUGINS, id));
     let doc = entity.map(|entity| entity.doc()).unwrap_or_default();
     let is_set = |field: &&str| doc.get(*field).is_some_and(|reference| !reference.is_null());
     let scope: Vec<_> = ["route", "service", "consumer", "consumer_group"].into_iter().filter(is_set).collect();

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use tidegate_core::clock::unix_ms;
 use tidegate_proto::frame::{Frame, Heartbeat, Hello, Leave, Span, extension};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{broadcast, mpsc, oneshot};
@@ -27,7 +28,6 @@ use crate::cluster::driver::config_transfer::{ConfigTransfers, TransferOutcome, 
 use crate::cluster::driver::handle::ClusterHandle;
 use crate::cluster::driver::storage_queue::{StorageJob, StorageQueue, StorageResult};
 use crate::cluster::driver::target_health::HealthExchange;
-use crate::cluster::driver::unix_time::unix_ms;
 use crate::cluster::membership::Membership;
 use crate::cluster::membership::seeds::{Seeds, look_up};
 use crate::cluster::transport::{Mesh, MeshEvent};

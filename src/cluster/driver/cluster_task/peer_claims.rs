@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use tidegate_core::clock::unix_ms;
 use tidegate_proto::VersionVector;
 use tidegate_proto::frame::Spans;
 
@@ -11,7 +12,6 @@ use crate::cluster::core::plausibility::{RETRY_MS, remove_future_spans};
 use crate::cluster::core::replica::ReplicaInput;
 use crate::cluster::driver::cluster_task::ClusterTask;
 use crate::cluster::driver::storage_queue::StorageJob;
-use crate::cluster::driver::unix_time::unix_ms;
 
 /// Minimum time between two log lines about changes with timestamps in the future.
 const FUTURE_LOG_INTERVAL: Duration = Duration::from_secs(60);

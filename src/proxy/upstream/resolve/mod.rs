@@ -15,9 +15,10 @@ pub(super) mod name_service;
 
 use std::cell::RefCell;
 use std::rc::Rc;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use tidegate_core::lock::Lock;
 use tokio::sync::watch;
 
 use crate::balancer::resolved_hosts::HostAddress;
@@ -175,7 +176,7 @@ impl SharedNameCache {
 
     fn lock(&self) -> std::sync::MutexGuard<'_, NameCache> {
         // A panic while the lock was held leaves the cache consistent, because each change is a single assignment.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.locked()
     }
 }
 

@@ -11,7 +11,7 @@ use crate::entity::declare::rules::value_at;
 use crate::entity::declare::violations::Violations;
 use crate::entity::declare::{Declaration, DocumentRule, Field, OnDelete, Violation};
 use crate::entity::doc::{Doc, Reference};
-use crate::entity::syntax::x509::hex;
+use crate::hex::hex;
 
 const INCOMPLETE: &str = "all or none of these fields must be set: 'password', 'consumer.id'";
 

@@ -23,6 +23,10 @@ use x509_parser::x509::SubjectPublicKeyInfo;
 
 use crate::entity::syntax::pem::{self, PemBlock};
 
+// The path of earlier releases.
+#[doc(hidden)]
+pub use crate::hex::hex;
+
 /// The elliptic curves whose private keys are supported.
 const CURVES: [&EcdsaSigningAlgorithm; 4] = [
     &ECDSA_P256_SHA256_ASN1_SIGNING,
@@ -114,11 +118,6 @@ pub fn check_certificate(value: &Value) -> Result<(), String> {
 pub fn check_private_key(value: &Value) -> Result<(), String> {
     let text = value.as_str().unwrap_or_default();
     private_key(text).map(drop).map_err(|reason| format!("invalid key: {reason}"))
-}
-
-/// Returns the bytes in lower-case hexadecimal.
-pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 fn public_key_of(key: &SubjectPublicKeyInfo<'_>) -> Result<PublicKeyValue, String> {

@@ -13,8 +13,9 @@ mod shard;
 
 use std::cell::Cell;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
+use crate::lock::Lock;
 use crate::plugin::exchange::summary::ExchangeSummary;
 use crate::plugin::tools::exchange_metrics::families::{MetricFamily, families};
 use crate::plugin::tools::exchange_metrics::labels::Labels;
@@ -75,26 +76,22 @@ impl ExchangeMetrics {
     /// counted.
     pub fn count(&self, exchange: &ExchangeSummary<'_>, selection: MetricSelection) {
         if let Some(route) = exchange.route {
-            lock(&self.shards[shard_of_thread()]).count(route, exchange, selection, &self.labels);
+            self.shards[shard_of_thread()].locked().count(route, exchange, selection, &self.labels);
         }
     }
 
     /// Returns the counters and histograms of all threads, without metrics that have no series.
     pub fn families(&self) -> Vec<MetricFamily> {
         let mut totals = Totals::default();
-        self.shards.iter().for_each(|shard| totals.add(&lock(shard)));
-        families(totals, &lock(&self.labels))
+        self.shards.iter().for_each(|shard| totals.add(&shard.locked()));
+        families(totals, &self.labels.locked())
     }
 
     /// Returns for `route` and `consumer` whether there are too many, so that further ones are counted as `other`.
     pub fn full_labels(&self) -> [(&'static str, bool); 2] {
-        let labels = lock(&self.labels);
+        let labels = self.labels.locked();
         [("route", labels.routes.is_full()), ("consumer", labels.consumers.is_full())]
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Returns the index of this thread's shard. Threads are assigned to shards in turn.

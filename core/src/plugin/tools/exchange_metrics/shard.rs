@@ -1,12 +1,13 @@
 //! The counts of one thread, and their sum over all threads.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use foldhash::fast::RandomState;
 use uuid::Uuid;
 
 use crate::entity::Entity;
+use crate::lock::Lock;
 use crate::plugin::entry::{HttpLatencies, LogSource};
 use crate::plugin::exchange::summary::ExchangeSummary;
 use crate::plugin::tools::exchange_metrics::histogram::{Exemplar, Histogram};
@@ -157,7 +158,7 @@ impl Shard {
             return known.position;
         }
         let text = route_labels(route, service.map(|service| &**service));
-        let label = labels.lock().unwrap_or_else(PoisonError::into_inner).routes.id(&text);
+        let label = labels.locked().routes.id(&text);
         let position = *self.positions.entry(label).or_insert_with(|| {
             self.routes.push(RouteCounts { label, latencies: RouteLatencies::default(), traffic: Default::default() });
             self.routes.len() - 1
@@ -177,7 +178,7 @@ impl Shard {
             return known.label;
         }
         let text = consumer_label(consumer);
-        let label = text.map(|text| labels.lock().unwrap_or_else(PoisonError::into_inner).consumers.id(&text));
+        let label = text.map(|text| labels.locked().consumers.id(&text));
         if self.known_consumers.len() >= CONSUMERS_MAX {
             self.known_consumers.clear();
         }

@@ -11,7 +11,7 @@ mod versions;
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 use foldhash::fast::RandomState;
@@ -20,6 +20,7 @@ use http::StatusCode;
 use http::header::{HeaderName, HeaderValue};
 use tokio::sync::watch;
 
+use crate::lock::Lock;
 use crate::plugin::tools::response_cache::fetches::{FetchTable, FetchTurn};
 use crate::plugin::tools::response_cache::key::CacheKey;
 use crate::plugin::tools::response_cache::versions::ResourceVersions;
@@ -148,7 +149,7 @@ impl ResponseCache {
     pub fn clear(&self) {
         self.purges.fetch_add(1, Relaxed);
         for shard in &self.shards {
-            let mut shard = lock(shard);
+            let mut shard = shard.locked();
             (shard.entries, shard.order, shard.bytes) = (HashMap::default(), VecDeque::new(), 0);
         }
     }
@@ -199,12 +200,8 @@ impl ResponseCache {
     }
 
     fn shard(&self, key: CacheKey) -> MutexGuard<'_, CacheShard> {
-        lock(&self.shards[key.shard(self.shards.len())])
+        self.shards[key.shard(self.shards.len())].locked()
     }
-}
-
-fn lock(shard: &Mutex<CacheShard>) -> MutexGuard<'_, CacheShard> {
-    shard.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl CacheShard {
@@ -310,7 +307,7 @@ mod tests {
     }
 
     fn stored(cache: &ResponseCache) -> Vec<u8> {
-        (0..20).filter(|number| lock(&cache.shards[0]).entries.contains_key(&key(*number))).collect()
+        (0..20).filter(|number| cache.shards[0].locked().entries.contains_key(&key(*number))).collect()
     }
 
     #[test]
@@ -335,7 +332,7 @@ mod tests {
         let cache = ResponseCache::new(SHARDS * 10_000);
         for number in 0..20_000_u32 {
             cache.insert(key((number % 20) as u8), response((number as usize * 7_919) % 9_000), 10, 0);
-            let shard = lock(&cache.shards[0]);
+            let shard = cache.shards[0].locked();
             let bytes: usize = shard.entries.values().map(|entry| entry.bytes).sum();
             assert!(bytes == shard.bytes && bytes <= 10_000 && shard.order.len() <= 2 * shard.entries.len() + 65);
         }
@@ -353,6 +350,6 @@ mod tests {
         cache.insert(key(1), response(1), 10, cache.purges());
         assert_eq!(stored(&cache), [1]);
         cache.clear();
-        assert_eq!((stored(&cache), lock(&cache.shards[0]).bytes), (vec![], 0));
+        assert_eq!((stored(&cache), cache.shards[0].locked().bytes), (vec![], 0));
     }
 }

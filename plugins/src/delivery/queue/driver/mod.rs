@@ -1,12 +1,13 @@
 //! Runs a delivery queue: worker threads push entries through a handle, and one background task delivers them.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
+use tidegate_core::lock::Lock;
 use tidegate_core::plugin::tools::queue_totals::{CountedQueue, QueueTotals};
 use tidegate_core::plugin::tools::tasks::Tasks;
 use tokio::sync::Notify;
@@ -131,7 +132,7 @@ impl<T: Send + Sync + 'static> DeliveryQueue<T> {
     /// Replaces the sink. All attempts from now on use the new sink, also those for waiting entries, because Kong
     /// delivers with the newest config.
     pub fn set_sink(&self, sink: Arc<dyn Sink<T>>) {
-        *self.0.0.sink.lock().unwrap_or_else(PoisonError::into_inner) = sink;
+        *self.0.0.sink.locked() = sink;
     }
 
     pub fn totals(&self) -> QueueTotals {
@@ -173,11 +174,11 @@ impl<T: Send + Sync> CountedQueue for Shared<T> {
 
 impl<T> Shared<T> {
     fn core(&self) -> MutexGuard<'_, QueueCore<T>> {
-        self.core.lock().unwrap_or_else(PoisonError::into_inner)
+        self.core.locked()
     }
 
     fn sink(&self) -> Arc<dyn Sink<T>> {
-        self.sink.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.sink.locked().clone()
     }
 
     /// Passes the outcome of an attempt to the state machine.
