@@ -1,7 +1,7 @@
-//! Maps request paths to endpoints of the Admin API.
+//! Maps request paths to the endpoints for entities. `endpoints::table` has all other endpoints.
 //!
-//! The paths of entities are derived from the declarations of the entity kinds, so a new kind needs no code here.
-//! Rejected: a router crate. Every path of every kind would have to be registered.
+//! The paths are derived from the declarations of the kinds, so a new kind needs no code here. Not a router crate,
+//! because every path of every kind would have to be registered.
 //!
 //! As in Kong, fixed segments must match literally (`/%73ervices` is unknown), only keys are percent-decoded, and an
 //! unknown path gets status 404 for every method.
@@ -18,51 +18,15 @@ use crate::entity::kind::plugin_declaration::Plugins;
 /// A percent-decoded path segment that identifies something, such as an entity by its id or name.
 pub(crate) type PathKey<'a> = Cow<'a, str>;
 
-/// An endpoint of the Admin API, with the keys from its path.
+/// The beginning of paths that name the workspace. Clients of Kong's Enterprise edition send it; no other exists.
+pub(crate) const WORKSPACE: &str = "/default/";
+
+/// Number of segments of the longest paths, with the workspace.
+const SEGMENTS_MAX: usize = 7;
+
+/// An endpoint for entities, with the keys from its path.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum AdminEndpoint<'a> {
-    Root,
-    Robots,
-    Status,
-    StatusDns,
-    Endpoints,
-    Timers,
-    Metrics,
-    PluginSchema(PathKey<'a>),
-    VaultSchema(PathKey<'a>),
-    FilterSchema(PathKey<'a>),
-    /// `/default/workspaces/default`
-    DefaultWorkspace,
-    Schema(PathKey<'a>),
-    Validate(PathKey<'a>),
-    Tags,
-    Tag(PathKey<'a>),
-    /// `/debug/match`
-    Explain,
-    LogLevel,
-    SetLogLevel(PathKey<'a>),
-    Cache,
-    CacheEntry,
-    /// `/proxy-cache`
-    ResponseCache,
-    /// `/proxy-cache/{key}`, or `/proxy-cache/{plugin}/caches/{key}`
-    StoredResponse {
-        plugin: Option<PathKey<'a>>,
-        key: PathKey<'a>,
-    },
-    Cluster,
-    ClusterLimits,
-    /// `/cluster/traffic`
-    Traffic,
-    /// `/cluster/tail`
-    Tail,
-    Audit,
-    Conflicts,
-    LeaveCluster,
-    ClusteringStatus,
-    DataPlanes,
-    Config,
-    Batch,
     /// `/services`
     Collection(Kind),
     /// `/services/{service}`
@@ -74,12 +38,7 @@ pub(crate) enum AdminEndpoint<'a> {
     /// An additional endpoint that a kind declares, with the keys in its path.
     Extra(&'static KindEndpoint, Vec<PathKey<'a>>),
     /// `/routes/{route}/service`
-    Parent {
-        child: Kind,
-        key: PathKey<'a>,
-        field: &'static str,
-        parent: Kind,
-    },
+    Parent { child: Kind, key: PathKey<'a>, field: &'static str, parent: Kind },
 }
 
 /// The entities of kind `child` that belong to one entity of kind `parent`, as in `/services/{service}/routes`.
@@ -92,124 +51,62 @@ pub(crate) struct NestedCollection<'a> {
     pub field: &'static str,
 }
 
-/// The methods of endpoints that only read, in the format of the header `Allow`.
-const READ: &str = "GET, HEAD, OPTIONS";
-const COLLECTION: &str = "GET, HEAD, OPTIONS, POST";
-const SINGLE: &str = "DELETE, GET, HEAD, OPTIONS, PATCH, PUT";
-
 impl AdminEndpoint<'_> {
     /// Returns the supported methods in alphabetical order, as in the header `Allow`.
     pub(crate) fn methods(&self) -> &'static str {
         match self {
-            Self::Root
-            | Self::Robots
-            | Self::Status
-            | Self::StatusDns
-            | Self::Endpoints
-            | Self::Timers
-            | Self::Metrics
-            | Self::PluginSchema(_)
-            | Self::VaultSchema(_)
-            | Self::FilterSchema(_)
-            | Self::DefaultWorkspace
-            | Self::Schema(_)
-            | Self::Tag(_)
-            | Self::Explain
-            | Self::LogLevel
-            | Self::Cluster
-            | Self::ClusterLimits
-            | Self::Traffic
-            | Self::Tail
-            | Self::Audit
-            | Self::Conflicts
-            | Self::ClusteringStatus
-            | Self::DataPlanes => READ,
-            Self::Collection(_) | Self::Children(_) | Self::Config | Self::Tags => COLLECTION,
-            Self::Single(..) | Self::Child(..) | Self::Parent { .. } => SINGLE,
+            Self::Collection(_) | Self::Children(_) => "GET, HEAD, OPTIONS, POST",
+            Self::Single(..) | Self::Child(..) | Self::Parent { .. } => "DELETE, GET, HEAD, OPTIONS, PATCH, PUT",
             Self::Extra(endpoint, _) => endpoint.methods,
-            Self::Validate(_) | Self::LeaveCluster | Self::Batch => "OPTIONS, POST",
-            Self::SetLogLevel(_) => "OPTIONS, PUT",
-            Self::Cache | Self::ResponseCache => "DELETE, OPTIONS",
-            Self::CacheEntry | Self::StoredResponse { .. } => "DELETE, GET, HEAD, OPTIONS",
         }
     }
+}
 
-    pub(crate) fn allows(&self, method: &http::Method) -> bool {
-        self.methods().split(", ").any(|name| name == method.as_str())
-    }
+/// Whether `methods`, in the format of the header `Allow`, has `method`.
+pub(crate) fn allows(methods: &str, method: &http::Method) -> bool {
+    methods.split(", ").any(|name| name == method.as_str())
 }
 
 /// Returns the endpoint of a path, or `None` if there is none. The endpoints of a plugin exist only if the plugin is
 /// enabled.
 pub(crate) fn find<'a>(path: &'a str, plugins: &Plugins) -> Option<AdminEndpoint<'a>> {
-    let path = path.strip_prefix('/')?;
-    let path = path.strip_suffix('/').unwrap_or(path);
-    // Clients of Kong's Enterprise edition begin all paths with the workspace. Only the workspace `default` exists.
-    match path.strip_prefix("default/") {
-        Some("kong") => Some(AdminEndpoint::Root),
-        Some("workspaces/default") => Some(AdminEndpoint::DefaultWorkspace),
-        Some("") => None,
-        in_workspace => find_in_workspace(in_workspace.unwrap_or(path), plugins),
-    }
+    entity_endpoint(&segments_in_workspace(path).or_else(|| segments(path))?, plugins)
 }
 
-fn find_in_workspace<'a>(path: &'a str, plugins: &Plugins) -> Option<AdminEndpoint<'a>> {
-    let mut parts = path.split('/');
-    let mut segments = [""; 6];
-    let count = segments.iter_mut().zip(&mut parts).map(|(slot, part)| *slot = part).count();
-    if parts.next().is_some() {
+/// Returns the segments of a path; `/` has one empty segment. `None` if no endpoint has so many.
+pub(crate) fn segments(path: &str) -> Option<Vec<&str>> {
+    let path = path.strip_prefix('/')?;
+    let segments: Vec<_> = path.strip_suffix('/').unwrap_or(path).split('/').take(SEGMENTS_MAX + 1).collect();
+    (segments.len() <= SEGMENTS_MAX).then_some(segments)
+}
+
+/// Returns the segments that follow `WORKSPACE`. `None` if the path does not begin with it, or ends there.
+pub(crate) fn segments_in_workspace(path: &str) -> Option<Vec<&str>> {
+    let below = segments(path).filter(|_| path.starts_with(WORKSPACE))?.split_off(1);
+    below.first().is_some_and(|first| !first.is_empty()).then_some(below)
+}
+
+/// Returns the keys in a path if its segments match `pattern`, in which `*` and a name in braces match any key.
+pub(crate) fn keys<'a>(pattern: &[&str], segments: &[&'a str]) -> Option<Vec<PathKey<'a>>> {
+    if pattern.len() != segments.len() {
         return None;
     }
-    let segments = segments.get(..count)?;
-    fixed_endpoint(segments).or_else(|| entity_endpoint(segments, plugins))
-}
-
-fn fixed_endpoint<'a>(segments: &[&'a str]) -> Option<AdminEndpoint<'a>> {
-    Some(match *segments {
-        [""] => AdminEndpoint::Root,
-        ["robots.txt"] => AdminEndpoint::Robots,
-        ["status"] => AdminEndpoint::Status,
-        ["status", "dns"] => AdminEndpoint::StatusDns,
-        ["endpoints"] => AdminEndpoint::Endpoints,
-        ["timers"] => AdminEndpoint::Timers,
-        ["metrics"] => AdminEndpoint::Metrics,
-        ["schemas", name] => AdminEndpoint::Schema(key(name)?),
-        ["schemas", name, "validate"] => AdminEndpoint::Validate(key(name)?),
-        ["schemas", "plugins", name] => AdminEndpoint::PluginSchema(key(name)?),
-        ["schemas", "vaults", name] => AdminEndpoint::VaultSchema(key(name)?),
-        ["schemas", "filters", name] => AdminEndpoint::FilterSchema(key(name)?),
-        ["tags"] => AdminEndpoint::Tags,
-        ["tags", tag] => AdminEndpoint::Tag(key(tag)?),
-        ["debug", "match"] => AdminEndpoint::Explain,
-        ["debug", "node", "log-level"] => AdminEndpoint::LogLevel,
-        // Both paths change the level of this node only.
-        ["debug", "node" | "cluster", "log-level", level] => AdminEndpoint::SetLogLevel(key(level)?),
-        ["cache"] => AdminEndpoint::Cache,
-        ["cache", name] if !name.is_empty() => AdminEndpoint::CacheEntry,
-        ["proxy-cache"] => AdminEndpoint::ResponseCache,
-        ["proxy-cache", name] => AdminEndpoint::StoredResponse { plugin: None, key: key(name)? },
-        ["proxy-cache", plugin, "caches", name] => {
-            AdminEndpoint::StoredResponse { plugin: Some(key(plugin)?), key: key(name)? }
+    let mut keys = Vec::new();
+    for (word, segment) in pattern.iter().zip(segments) {
+        if word.starts_with(['*', '{']) {
+            keys.push(key(segment)?);
+        } else if word != segment {
+            return None;
         }
-        ["cluster"] => AdminEndpoint::Cluster,
-        ["cluster", "limits"] => AdminEndpoint::ClusterLimits,
-        ["cluster", "traffic"] => AdminEndpoint::Traffic,
-        ["cluster", "tail"] => AdminEndpoint::Tail,
-        ["audit"] => AdminEndpoint::Audit,
-        ["cluster", "conflicts"] => AdminEndpoint::Conflicts,
-        ["cluster", "leave"] => AdminEndpoint::LeaveCluster,
-        ["clustering", "status"] => AdminEndpoint::ClusteringStatus,
-        ["clustering", "data-planes"] => AdminEndpoint::DataPlanes,
-        ["config"] => AdminEndpoint::Config,
-        ["batch"] => AdminEndpoint::Batch,
-        _ => return None,
-    })
+    }
+    Some(keys)
 }
 
 fn entity_endpoint<'a>(segments: &[&'a str], plugins: &Plugins) -> Option<AdminEndpoint<'a>> {
     let (path, rest) = segments.split_first()?;
     let kind = enabled_kinds(plugins).find(|kind| kind.path == Some(*path))?;
-    if let Some(extra) = kind.declaration().endpoints.iter().find_map(|endpoint| match_declared(endpoint, rest)) {
+    let declared = |endpoint: &'static KindEndpoint| Some(AdminEndpoint::Extra(endpoint, keys(endpoint.path, rest)?));
+    if let Some(extra) = kind.declaration().endpoints.iter().find_map(declared) {
         return Some(extra);
     }
     Some(match *rest {
@@ -225,23 +122,6 @@ fn entity_endpoint<'a>(segments: &[&'a str], plugins: &Plugins) -> Option<AdminE
         [name, below, child] => AdminEndpoint::Child(nested_collection(kind, name, below, plugins)?, key(child)?),
         _ => return None,
     })
-}
-
-/// Returns the declared endpoint if its path matches `segments`, the path segments after that of the kind. `*` in the
-/// declared path matches any key.
-fn match_declared<'a>(endpoint: &'static KindEndpoint, segments: &[&'a str]) -> Option<AdminEndpoint<'a>> {
-    if endpoint.path.len() != segments.len() {
-        return None;
-    }
-    let mut keys = Vec::new();
-    for (pattern, segment) in endpoint.path.iter().zip(segments) {
-        match *pattern {
-            "*" => keys.push(key(segment)?),
-            word if word == *segment => {}
-            _ => return None,
-        }
-    }
-    Some(AdminEndpoint::Extra(endpoint, keys))
 }
 
 fn nested_collection<'a>(parent: Kind, name: &'a str, below: &str, plugins: &Plugins) -> Option<NestedCollection<'a>> {

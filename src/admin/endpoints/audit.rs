@@ -27,7 +27,7 @@ const TEXT_LEN_MAX: usize = 200;
 pub(crate) fn entry(
     (node, client, time_ms): (&str, Option<IpAddr>, u64),
     (method, path): (&Method, &str),
-    endpoint: &AdminEndpoint<'_>,
+    endpoint: Option<&AdminEndpoint<'_>>,
     fields: Vec<String>,
     reply: &Reply,
 ) -> Option<AuditEntry> {
@@ -38,7 +38,7 @@ pub(crate) fn entry(
     if !reply.status().is_success() {
         return None;
     }
-    let (kind, key) = entity_of(endpoint).map_or((None, None), |(kind, key)| (Some(kind), key));
+    let (kind, key) = endpoint.and_then(entity_of).map_or((None, None), |(kind, key)| (Some(kind), key));
     let shown = kind.and_then(|_| serde_json::from_slice::<WithId>(reply.body()).ok()?.id);
     Some(AuditEntry {
         time_ms,
@@ -66,7 +66,7 @@ fn entity_of(endpoint: &AdminEndpoint<'_>) -> Option<(Kind, Option<String>)> {
         AdminEndpoint::Children(nested) => Some((nested.child, None)),
         AdminEndpoint::Child(nested, key) => Some((nested.child, Some(key.to_string()))),
         AdminEndpoint::Parent { parent, .. } => Some((*parent, None)),
-        _ => None,
+        AdminEndpoint::Extra(..) => None,
     }
 }
 

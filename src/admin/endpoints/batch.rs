@@ -36,7 +36,11 @@ struct Operation {
 }
 
 /// Parses a batch and returns the write that executes it, or the error response if the body is invalid.
-pub(crate) fn plan<'a>(entities: EntityApi<'a>, body: &[u8]) -> Result<PlannedWrite<'a>, Reply> {
+pub(crate) fn plan<'a>(
+    entities: EntityApi<'a>,
+    body: &[u8],
+    methods_of: FixedMethods,
+) -> Result<PlannedWrite<'a>, Reply> {
     let value = body::json(body, LIST_BYTES_PER_BYTE).map_err(|error| error.reply())?;
     let operations: Vec<Operation> = serde_json::from_value(value)
         .map_err(|error| reply::bad_request(&format!("expected a list of operations: {error}")))?;
@@ -44,17 +48,22 @@ pub(crate) fn plan<'a>(entities: EntityApi<'a>, body: &[u8]) -> Result<PlannedWr
         let text = format!("a batch can have {OPERATIONS_MAX} operations, not {}: split it", operations.len());
         return Err(reply::bad_request(&text));
     }
-    Ok(Box::new(move |draft| Ok(execute_all(entities, operations, draft))))
+    Ok(Box::new(move |draft| Ok(execute_all(entities, operations, methods_of, draft))))
 }
 
 /// Executes all operations on the draft. If one fails, all changes are removed from the draft, and the response has the
 /// status of the failed operation.
-fn execute_all(entities: EntityApi<'_>, operations: Vec<Operation>, draft: &mut Draft<'_>) -> Reply {
+fn execute_all(
+    entities: EntityApi<'_>,
+    operations: Vec<Operation>,
+    methods_of: FixedMethods,
+    draft: &mut Draft<'_>,
+) -> Reply {
     let (mut results, mut notices) = (Vec::with_capacity(operations.len()), Vec::new());
     for (index, operation) in operations.into_iter().enumerate() {
         pace::yield_point();
         let name = format!("{} {}", operation.method, operation.path);
-        let reply = operation.execute(entities, draft);
+        let reply = operation.execute(entities, methods_of, draft);
         let (status, body) = (reply.status(), serde_json::from_slice(reply.body()).unwrap_or(Value::Null));
         if !status.is_success() {
             draft.reset();
@@ -73,17 +82,22 @@ fn failed(index: usize, name: &str, status: StatusCode, body: &Value) -> Reply {
     reply::json(status, &json!({ "message": message, "operation": index, "error": body }))
 }
 
+/// Returns the methods of a path that is not one of entities; `None` if there is no such endpoint.
+type FixedMethods = fn(&str) -> Option<&'static str>;
+
 impl Operation {
-    fn execute(self, entities: EntityApi<'_>, draft: &mut Draft<'_>) -> Reply {
-        let Some(endpoint) = paths::find(&self.path, entities.plugins) else { return reply::not_found() };
+    fn execute(self, entities: EntityApi<'_>, methods_of: FixedMethods, draft: &mut Draft<'_>) -> Reply {
+        let endpoint = paths::find(&self.path, entities.plugins);
+        let methods = endpoint.as_ref().map(|endpoint| endpoint.methods()).or_else(|| methods_of(&self.path));
+        let Some(methods) = methods else { return reply::not_found() };
         let method = Method::from_bytes(self.method.as_bytes()).unwrap_or(Method::TRACE);
         let is_write = matches!(method, Method::POST | Method::PUT | Method::PATCH | Method::DELETE);
-        if !is_write || !endpoint.allows(&method) {
+        if !is_write || !paths::allows(methods, &method) {
             return reply::method_not_allowed();
         }
-        if !kind_endpoints::writes_entities(&endpoint) {
+        let Some(endpoint) = endpoint.filter(kind_endpoints::writes_entities) else {
             return reply::bad_request("only writes of entities can be part of a batch");
-        }
+        };
         let conditions = self.if_match.as_deref().map(RequestConditions::if_match).unwrap_or_default();
         if let Some(refusal) = conditions.check(&method, &endpoint, draft) {
             return refusal;

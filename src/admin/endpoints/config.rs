@@ -10,12 +10,14 @@ use std::sync::{Arc, Mutex};
 use aws_lc_rs::digest::{Context, SHA256};
 use bytes::Bytes;
 use http::header::{HeaderMap, HeaderValue, RETRY_AFTER};
-use http::{Response, StatusCode};
+use http::{Method, Response, StatusCode};
 use serde_json::{Value, json};
+use tidegate_core::clock::unix_s;
 use tidegate_core::hex::hex;
 use tidegate_core::lock::Lock;
 use tidegate_proto::Revision;
 
+use crate::admin::entities::AdminRequest;
 use crate::admin::handles::AdminHandles;
 use crate::admin::message::body::{BodyError, MediaType, ParsedBody};
 use crate::admin::message::query::{QueryArguments, is_on};
@@ -57,6 +59,25 @@ struct Arguments {
     check_hash: bool,
     /// Add a list of errors by entity to the response if the configuration is invalid.
     flatten_errors: bool,
+}
+
+/// Responds to a request for `/config`, which exists only if the node has no database.
+pub(super) async fn respond(
+    loader: &Arc<ConfigLoader>,
+    handles: &AdminHandles,
+    headers: &HeaderMap,
+    request: AdminRequest<'_>,
+    (media, body): (MediaType, Bytes),
+) -> Reply {
+    if handles.ledger.store().writable() {
+        return reply::bad_request("this endpoint is only available when Kong is configured to not use a database");
+    }
+    if request.method == Method::GET {
+        return loader.export(handles);
+    }
+    let (loader, handles, headers, query) = (loader.clone(), handles.clone(), headers.clone(), request.query);
+    let load = async move { loader.load(&handles, media, &headers, &query, body, unix_s()).await };
+    pace::run_async_in_background(load).await.unwrap_or_else(|panic| reply::unexpected(&panic))
 }
 
 impl ConfigLoader {

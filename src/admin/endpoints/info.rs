@@ -27,49 +27,14 @@ use crate::listen::access_log::AccessLog;
 /// Namespace for deriving a version 5 UUID from a node id, since Kong's tools expect a UUID as `node_id`.
 const NODE_IDS: Uuid = Uuid::from_u128(0x6a9c_7f0a_1d6b_4a5e_9f3c_2b8d_0e47_51c2);
 
-/// Paths that `GET /endpoints` lists in addition to those derived from the kinds of entities.
-const FIXED_PATHS: &[&str] = &[
-    "/",
-    "/audit",
-    "/batch",
-    "/cache",
-    "/cache/{key}",
-    "/cluster",
-    "/cluster/conflicts",
-    "/cluster/leave",
-    "/cluster/limits",
-    "/cluster/tail",
-    "/cluster/traffic",
-    "/clustering/data-planes",
-    "/clustering/status",
-    "/config",
+/// How `GET /endpoints` lists the additional endpoints that kinds of entities declare.
+const KIND_PATHS: &[&str] = &[
     "/consumer_groups/{consumer_groups}/consumers",
     "/consumer_groups/{consumer_groups}/consumers/{consumers}",
     "/consumers/{consumers}/consumer_groups",
     "/consumers/{consumers}/consumer_groups/{consumer_groups}",
-    "/debug/cluster/log-level/{log_level}",
-    "/debug/match",
-    "/debug/node/log-level",
-    "/debug/node/log-level/{log_level}",
-    "/endpoints",
-    "/metrics",
     "/plugins/enabled",
     "/plugins/schema/{name}",
-    "/proxy-cache",
-    "/proxy-cache/{cache_key}",
-    "/proxy-cache/{plugin_id}/caches/{cache_key}",
-    "/robots.txt",
-    "/schemas/filters/{name}",
-    "/schemas/plugins/{name}",
-    "/schemas/plugins/validate",
-    "/schemas/vaults/{name}",
-    "/schemas/{db_entity_name}/validate",
-    "/schemas/{name}",
-    "/status",
-    "/status/dns",
-    "/tags",
-    "/tags/{tags}",
-    "/timers",
     "/upstreams/{upstreams}/health",
     "/upstreams/{upstreams}/targets/all",
     "/upstreams/{upstreams}/targets/{targets}/healthy",
@@ -220,8 +185,8 @@ pub(crate) fn plugins_enabled(plugins: &Plugins) -> Value {
 }
 
 /// `GET /endpoints`: the paths of the endpoints, sorted segment by segment, with kind names as placeholders.
-pub(crate) fn endpoints(plugins: &Plugins) -> Value {
-    let mut paths: Vec<String> = FIXED_PATHS.iter().map(|path| (*path).to_owned()).collect();
+pub(crate) fn endpoints(fixed: impl Iterator<Item = &'static str>, plugins: &Plugins) -> Value {
+    let mut paths: Vec<String> = fixed.chain(KIND_PATHS.iter().copied()).map(str::to_owned).collect();
     for kind in enabled_kinds(plugins) {
         let Some(path) = kind.path else { continue };
         paths.push(format!("/{path}"));

@@ -57,7 +57,6 @@ pub(crate) fn writes_entities(endpoint: &AdminEndpoint<'_>) -> bool {
         | AdminEndpoint::Children(_)
         | AdminEndpoint::Child(..)
         | AdminEndpoint::Parent { .. } => true,
-        _ => false,
     }
 }
 

@@ -119,7 +119,6 @@ pub(crate) fn current_tag(endpoint: &AdminEndpoint<'_>, draft: &Draft<'_>) -> Op
             let kind = Kind::named(declared.tag_of?)?;
             of(EntityAddress::parse(kind, keys.first()?).ok()?.find(kind, draft))
         }
-        _ => None,
     }
 }
 

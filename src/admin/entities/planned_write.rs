@@ -27,6 +27,11 @@ pub(crate) type PlannedWrite<'a> = Box<dyn FnOnce(&mut Draft<'_>) -> Result<Repl
 pub(crate) type PlanResult<'a> = Result<PlannedWrite<'a>, Reply>;
 
 impl<'a> EntityApi<'a> {
+    /// Commits a write, or executes it without storing anything for `?dry_run=1`.
+    pub(crate) async fn execute(self, write: PlannedWrite<'_>, is_dry_run: bool) -> Reply {
+        if is_dry_run { reply::with_dry_run(self.try_out(write)) } else { self.commit(write).await }
+    }
+
     /// Returns the write of a request. `None` if the endpoint is not one of the generic endpoints for entities.
     pub(crate) fn plan(self, endpoint: &AdminEndpoint<'_>, request: AdminRequest<'_>) -> Option<PlanResult<'a>> {
         Some(match endpoint {
@@ -37,7 +42,7 @@ impl<'a> EntityApi<'a> {
             AdminEndpoint::Parent { child, key, field, parent } => {
                 self.plan_parent(*child, key, field, *parent, request)
             }
-            _ => return None,
+            AdminEndpoint::Extra(..) => return None,
         })
     }
 

@@ -1,0 +1,223 @@
+//! The endpoints with fixed paths: one row for each, with its path, methods and handler. The dispatch, the header
+//! `Allow` and `GET /endpoints` all follow from this table. The paths of entities follow from their kinds (`paths`).
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use http::{HeaderMap, Method, StatusCode};
+use serde_json::json;
+
+use crate::admin::endpoints::config::{self, ConfigLoader};
+use crate::admin::endpoints::info::{self, NodeInfo};
+use crate::admin::endpoints::{
+    audit, batch, cluster, explain, limits, log_level, metrics, proxy_cache, schemas, tags, tail, traffic,
+};
+use crate::admin::entities::{AdminRequest, EntityApi};
+use crate::admin::handles::AdminHandles;
+use crate::admin::message::body::MediaType;
+use crate::admin::message::reply::{self, Reply};
+use crate::admin::paths::{self, PathKey};
+
+const READ: &str = "GET, HEAD, OPTIONS";
+const POST: &str = "OPTIONS, POST";
+const READ_OR_POST: &str = "GET, HEAD, OPTIONS, POST";
+const READ_OR_DELETE: &str = "DELETE, GET, HEAD, OPTIONS";
+
+/// If the paths of several rows match, the first one counts.
+static TABLE: &[FixedEndpoint] = &[
+    direct("/", READ, root),
+    awaited("/audit", READ, |call| async move { audit::show(call.handles, &call.request.query).await }.boxed()),
+    awaited("/batch", POST, write_batch).with(BodyUse::Raw, WriteEffect::ChangesUnlessDryRun),
+    direct("/cache", "DELETE, OPTIONS", cache),
+    direct("/cache/{key}", READ_OR_DELETE, cache),
+    direct("/cluster", READ, |call| cluster::show(call.handles)),
+    awaited("/cluster/conflicts", READ, |call| cluster::conflicts(call.handles).boxed()),
+    direct("/cluster/leave", POST, |call| cluster::leave(call.handles, call.headers, &call.request.body.into_doc())),
+    direct("/cluster/limits", READ, |call| limits::list(call.handles, &call.request.query, true)),
+    direct("/cluster/tail", READ, |call| tail::follow(call.handles, &call.request.query)),
+    awaited("/cluster/traffic", READ, |call| {
+        async move { traffic::show(call.handles, &call.request.query).await }.boxed()
+    }),
+    direct("/clustering/data-planes", READ, |call| {
+        cluster::data_planes(call.handles, &call.request, call.entities.now_s)
+    }),
+    direct("/clustering/status", READ, |call| cluster::status(call.handles, call.entities.now_s)),
+    awaited("/config", READ_OR_POST, configuration).with(BodyUse::Configuration, WriteEffect::ChangesUnlessDryRun),
+    // This changes the level of this node only, too.
+    direct("/debug/cluster/log-level/{log_level}", "OPTIONS, PUT", set_log_level),
+    awaited("/debug/match", READ, |call| {
+        async move { explain::explain(call.handles, &call.request.query).await }.boxed()
+    }),
+    direct("/debug/node/log-level", READ, |call| log_level::show(call.handles)),
+    direct("/debug/node/log-level/{log_level}", "OPTIONS, PUT", set_log_level),
+    direct("/default/kong", READ, root),
+    direct("/default/workspaces/default", READ, |_| reply::ok(&json!({ "name": "default" }))),
+    direct("/endpoints", READ, endpoints),
+    direct("/metrics", READ, |call| metrics::reply(call.node_info, call.handles, call.headers)),
+    awaited("/proxy-cache", "DELETE, OPTIONS", |call| proxy_cache::clear(call.handles, call.entities.now_s).boxed()),
+    awaited("/proxy-cache/{cache_key}", READ_OR_DELETE, stored_response),
+    awaited("/proxy-cache/{plugin_id}/caches/{cache_key}", READ_OR_DELETE, stored_response),
+    direct("/robots.txt", READ, |_| reply::text("User-agent: *\nDisallow: /")),
+    direct("/schemas/{name}", READ, |call| schemas::of_kind(call.key(), &call.handles.plugins)),
+    direct("/schemas/plugins/validate", POST, validate).with(BodyUse::Parsed, WriteEffect::ChangesNothing),
+    direct("/schemas/{db_entity_name}/validate", POST, validate).with(BodyUse::Parsed, WriteEffect::ChangesNothing),
+    direct("/schemas/filters/{name}", READ, |call| {
+        reply::message(StatusCode::NOT_FOUND, &format!("Filter '{}' not found", call.key()))
+    }),
+    direct("/schemas/plugins/{name}", READ, |call| schemas::of_plugin(call.key(), &call.handles.plugins)),
+    direct("/schemas/vaults/{name}", READ, |call| schemas::of_vault(call.key())),
+    direct("/status", READ, |call| info::status(call.handles, call.loader, &call.request.query)),
+    direct("/status/dns", READ, |_| info::status_dns()),
+    direct("/tags", READ_OR_POST, all_tags),
+    direct("/tags/{tags}", READ, |call| tags::list(&call.handles.ledger, Some(call.key()), &call.request)),
+    direct("/timers", READ, |_| reply::ok(&info::timers())),
+];
+
+/// An endpoint with a fixed path.
+pub(crate) struct FixedEndpoint {
+    /// A segment in braces matches any key.
+    path: &'static str,
+    /// In alphabetical order, as in the header `Allow`.
+    pub methods: &'static str,
+    handler: Handler,
+    pub body: BodyUse,
+    pub effect: WriteEffect,
+}
+
+/// What an endpoint needs of the body of a request.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum BodyUse {
+    /// The arguments in JSON or a form.
+    Parsed,
+    /// The bytes, which it parses itself.
+    Raw,
+    /// The bytes of a declarative configuration, which may be YAML. The endpoint limits the memory that they take.
+    Configuration,
+}
+
+/// What a request with another method than GET does.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum WriteEffect {
+    Changes,
+    /// It changes something, unless the request has `dry_run`.
+    ChangesUnlessDryRun,
+    ChangesNothing,
+}
+
+/// A request to an endpoint, and the parts of the node that handlers use.
+pub(crate) struct EndpointCall<'a> {
+    pub node_info: &'a NodeInfo,
+    pub handles: &'a AdminHandles,
+    pub loader: &'a Arc<ConfigLoader>,
+    pub entities: EntityApi<'a>,
+    /// The keys in the path, one for each segment in braces.
+    pub keys: &'a [PathKey<'a>],
+    pub headers: &'a HeaderMap,
+    /// Its body is empty unless the endpoint has `BodyUse::Parsed`.
+    pub request: AdminRequest<'a>,
+    pub raw_body: (MediaType, Bytes),
+}
+
+enum Handler {
+    Direct(fn(EndpointCall<'_>) -> Reply),
+    Awaited(fn(EndpointCall<'_>) -> BoxFuture<'_, Reply>),
+}
+
+impl FixedEndpoint {
+    pub(crate) async fn respond(&self, call: EndpointCall<'_>) -> Reply {
+        match self.handler {
+            Handler::Direct(handler) => handler(call),
+            Handler::Awaited(handler) => handler(call).await,
+        }
+    }
+
+    const fn with(mut self, body: BodyUse, effect: WriteEffect) -> Self {
+        (self.body, self.effect) = (body, effect);
+        self
+    }
+}
+
+impl EndpointCall<'_> {
+    /// Returns the last key in the path.
+    fn key(&self) -> &str {
+        self.keys.last().map_or("", |key| key)
+    }
+}
+
+/// Returns the endpoint of a request's path, and the keys in the path.
+pub(crate) fn find(path: &str) -> Option<(&'static FixedEndpoint, Vec<PathKey<'_>>)> {
+    let matching = |segments: Vec<_>| {
+        TABLE.iter().find_map(|endpoint| {
+            let pattern: Vec<&str> = endpoint.path.split('/').skip(1).collect();
+            Some((endpoint, paths::keys(&pattern, &segments)?))
+        })
+    };
+    matching(paths::segments(path)?).or_else(|| matching(paths::segments_in_workspace(path)?))
+}
+
+const fn direct(path: &'static str, methods: &'static str, handler: fn(EndpointCall<'_>) -> Reply) -> FixedEndpoint {
+    let handler = Handler::Direct(handler);
+    FixedEndpoint { path, methods, handler, body: BodyUse::Parsed, effect: WriteEffect::Changes }
+}
+
+const fn awaited(
+    path: &'static str,
+    methods: &'static str,
+    handler: fn(EndpointCall<'_>) -> BoxFuture<'_, Reply>,
+) -> FixedEndpoint {
+    let handler = Handler::Awaited(handler);
+    FixedEndpoint { path, methods, handler, body: BodyUse::Parsed, effect: WriteEffect::Changes }
+}
+
+fn root(call: EndpointCall<'_>) -> Reply {
+    reply::ok(&call.node_info.root(call.handles))
+}
+
+fn endpoints(call: EndpointCall<'_>) -> Reply {
+    let paths = TABLE.iter().map(|endpoint| endpoint.path).filter(|path| !path.starts_with(paths::WORKSPACE));
+    reply::ok(&info::endpoints(paths, &call.handles.plugins))
+}
+
+fn validate(call: EndpointCall<'_>) -> Reply {
+    let kind = call.keys.first().map_or("plugins", |kind| kind);
+    schemas::validate(kind, call.request.body.into_doc(), &call.handles.plugins, call.entities.now_s)
+}
+
+fn all_tags(call: EndpointCall<'_>) -> Reply {
+    match call.request.method {
+        Method::POST => tags::refuse_write(),
+        _ => tags::list(&call.handles.ledger, None, &call.request),
+    }
+}
+
+/// All entities are in memory, so there is no cache that could have an entry or be emptied.
+fn cache(call: EndpointCall<'_>) -> Reply {
+    if call.request.method == Method::DELETE { reply::empty(StatusCode::NO_CONTENT) } else { reply::not_found() }
+}
+
+fn set_log_level(call: EndpointCall<'_>) -> Reply {
+    log_level::set(call.handles, call.key(), &call.request.query)
+}
+
+fn stored_response(call: EndpointCall<'_>) -> BoxFuture<'_, Reply> {
+    Box::pin(async move {
+        let plugin = call.keys.iter().rev().nth(1).map(|plugin| &**plugin);
+        proxy_cache::entry(call.handles, (plugin, call.key()), &call.request.method, call.entities.now_s).await
+    })
+}
+
+fn configuration(call: EndpointCall<'_>) -> BoxFuture<'_, Reply> {
+    config::respond(call.loader, call.handles, call.headers, call.request, call.raw_body).boxed()
+}
+
+fn write_batch(call: EndpointCall<'_>) -> BoxFuture<'_, Reply> {
+    let methods_of = |path: &str| find(path).map(|(endpoint, _)| endpoint.methods);
+    Box::pin(async move {
+        match batch::plan(call.entities, &call.raw_body.1, methods_of) {
+            Ok(write) => call.entities.execute(write, call.request.query.is_on("dry_run")).await,
+            Err(reply) => reply,
+        }
+    })
+}
