@@ -9,12 +9,12 @@
 #![allow(clippy::unwrap_used, clippy::print_stderr, clippy::print_stdout)]
 #![allow(dead_code)]
 
-#[path = "../../tests/sim/limits/mod.rs"]
+#[path = "../shared/sim/limits/mod.rs"]
 pub mod limits;
 #[allow(clippy::should_implement_trait)]
-#[path = "../../tests/sim/random.rs"]
+#[path = "../shared/sim/random.rs"]
 pub mod random;
-#[path = "../../tests/sim/regions.rs"]
+#[path = "../shared/sim/regions.rs"]
 pub mod regions;
 
 use std::collections::VecDeque;

@@ -13,7 +13,7 @@ mod measurements;
 mod node;
 // The tests use the parts of the relay that this program does not.
 #[allow(dead_code, clippy::unwrap_used)]
-#[path = "../../../tests/node/harness/relay.rs"]
+#[path = "../../shared/harness/relay.rs"]
 mod relay;
 
 use std::path::PathBuf;
