@@ -1,0 +1,68 @@
+#!/usr/bin/env bash
+# The command `kong` of the image. It runs tidegate, and adds what Kong's Helm chart expects of two commands: `start`
+# returns when the node is ready unless KONG_NGINX_DAEMON is off, and `quit --wait SECONDS` waits before it stops.
+set -euo pipefail
+
+# Seconds that a node in the background has to become ready.
+start_limit=60
+
+fail() {
+    echo "Error: $*" >&2
+    exit 1
+}
+
+# start_in_background OPTIONS...: succeeds when the node is ready, and fails if it ends or is not ready in time.
+start_in_background() {
+    local node status=0 word previous='' health=(tidegate health)
+    for word in "$@"; do
+        case $previous in -c | --conf | -p | --prefix) health+=("$previous" "$word") ;; esac
+        case $word in
+            --conf=* | --prefix=* | -[cp]?*) health+=("$word") ;;
+            -h | --help) exec tidegate start "$@" ;;
+        esac
+        previous=$word
+    done
+    # The health of a node that runs already must not count as that of the new one.
+    ! "${health[@]}" >/dev/null 2>&1 || fail "tidegate is already running in this prefix"
+
+    tidegate start "$@" </dev/null &
+    node=$!
+    while sleep 0.2 && kill -0 "$node" 2>/dev/null; do
+        if "${health[@]}" >/dev/null 2>&1; then
+            echo "Tidegate started"
+            return
+        fi
+        if [ "$SECONDS" -ge "$start_limit" ]; then
+            "${health[@]}" >&2 || true
+            kill "$node"
+            wait "$node" || true
+            fail "tidegate was not ready after $start_limit s, and was stopped"
+        fi
+    done
+    wait "$node" || status=$?
+    return "$status"
+}
+
+# quit_after_wait OPTIONS...: the node serves requests during the wait, so that load balancers can remove it first.
+quit_after_wait() {
+    local seconds=0 options=()
+    while [ $# != 0 ]; do
+        case $1 in
+            --wait=*) seconds=${1#*=} ;;
+            -w | --wait) seconds=${2:-} && shift ;;
+            *) options+=("$1") ;;
+        esac
+        shift || true
+    done
+    [[ $seconds =~ ^[0-9]+$ ]] || fail "--wait has an invalid value: ${seconds@Q} (seconds)"
+    sleep "$seconds"
+    exec tidegate quit "${options[@]}"
+}
+
+[ "${0##*/}" != kong-health ] || set -- health "$@"
+daemon=${KONG_NGINX_DAEMON:-on}
+case ${1:-}:${daemon,,} in
+    start:on | start:true) start_in_background "${@:2}" ;;
+    quit:*) quit_after_wait "${@:2}" ;;
+    *) exec tidegate "$@" ;;
+esac
