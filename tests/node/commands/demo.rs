@@ -11,6 +11,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use serde_json::Value;
 use tempfile::TempDir;
 
+use crate::harness::process::program;
 use crate::harness::signal::{self, Signal};
 use crate::harness::time_limits::{in_time, scaled};
 
@@ -36,7 +37,7 @@ impl Demo {
     fn start() -> Self {
         let running = RUNNING_DEMO.lock().unwrap_or_else(PoisonError::into_inner);
         let folder = tempfile::tempdir().unwrap();
-        let mut command = Command::new(env!("CARGO_BIN_EXE_tidegate"));
+        let mut command = Command::new(program());
         // Settings as for another node on this machine. The demo must ignore them.
         command.env("TMPDIR", folder.path()).env("KONG_DATABASE", "postgres").env("TIDEGATE_NODE_ID", "other");
         let mut child = command.arg("demo").stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();

@@ -11,7 +11,7 @@ use tidegate::settings::table::PROPERTIES;
 use crate::commands::demo::{Demo, wait_until_minute_has_20_s_left};
 use crate::harness::backend::Backend;
 use crate::harness::postgres::Server;
-use crate::harness::process::{Node, free_address, settings_of};
+use crate::harness::process::{Node, free_address, program, settings_of};
 
 /// Commands that are not executed, by their beginning, with the reason.
 const NOT_EXECUTED: &[(&str, &str)] = &[
@@ -19,6 +19,11 @@ const NOT_EXECUTED: &[(&str, &str)] = &[
     ("./target/release/tidegate start", "the same program as a release build"),
     ("./tests/run.sh", "runs this test"),
     ("docker ", "needs Docker"),
+    ("AWS_LC_SYS_NO_JITTER_ENTROPY=1 cargo ", "`tests/packages/install.sh` tests it"),
+    ("for crate in ", "`tests/packages/install.sh` tests it"),
+    ("packaging/deb/build.sh ", "`tests/packages/install.sh` tests it"),
+    ("sudo ", "changes the system"),
+    ("helm ", "needs Kubernetes"),
     ("fly ", "needs an account at Fly.io"),
     ("TOKEN=$(openssl ", "needs OpenSSL, which is not installed everywhere"),
     ("openssl ", "needs OpenSSL, which is not installed everywhere"),
@@ -102,7 +107,8 @@ impl PageRun {
 
     /// Returns a shell with the settings of the node, and with the program `tidegate` in its search path.
     fn shell(&self, command: &str) -> Command {
-        let programs = Path::new(env!("CARGO_BIN_EXE_tidegate")).parent().unwrap().display();
+        let program = program();
+        let programs = Path::new(&program).parent().unwrap().display();
         let node = self.node.command("");
         let variables = node.get_envs().filter_map(|(name, value)| Some((name, value?)));
         let mut shell = Command::new("sh");

@@ -30,6 +30,11 @@ pub fn other_program() -> Option<OsString> {
     std::env::var_os(PROGRAM)
 }
 
+/// Returns the path of the program under test.
+pub fn program() -> OsString {
+    other_program().unwrap_or_else(|| env!("CARGO_BIN_EXE_tidegate").into())
+}
+
 /// A node with its settings and ports. Its process may be stopped.
 pub struct Node {
     settings: Vec<(String, String)>,
@@ -102,7 +107,7 @@ impl Node {
 
     /// Returns a command of the `tidegate` program with this node's settings.
     pub fn command(&self, words: &str) -> Command {
-        let program = other_program().unwrap_or_else(|| env!("CARGO_BIN_EXE_tidegate").into());
+        let program = program();
         let mut command = Command::new(if self.limits.is_some() { "sh".into() } else { program.clone() });
         if let Some(limits) = &self.limits {
             command.args(["-c", &format!("{limits}; exec \"$0\" \"$@\"")]).arg(program);
