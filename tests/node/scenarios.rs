@@ -1,7 +1,7 @@
 //! Plays all recorded scenarios against nodes with each store.
 //!
-//! `pending.txt` lists scenarios that need features which do not exist yet, with the reason. A listed scenario that
-//! passes is an error, so the list stays current.
+//! `pending.txt` lists scenarios that need a missing feature or differ on purpose, with the reason. A listed scenario
+//! that passes is an error, so the list stays current.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
