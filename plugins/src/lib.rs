@@ -6,6 +6,7 @@ pub mod broken;
 pub mod bundled;
 pub mod decode;
 pub mod delivery;
+pub mod descriptions;
 pub mod fields;
 pub(crate) mod identity;
 pub mod logging;

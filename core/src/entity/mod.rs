@@ -7,6 +7,7 @@
 pub mod catalog;
 pub mod declarative;
 pub mod declare;
+pub mod descriptions;
 pub mod doc;
 pub mod kind;
 pub mod kinds;

@@ -10,6 +10,9 @@ use crate::bundled::declarations;
 #[test]
 fn schemas_are_those_of_kong() {
     let expected = include_str!("schemas.txt").split_once("\n\n").unwrap().1;
+    let listed = expected.lines().filter_map(|line| Some(line.strip_prefix('[')?.split_once(']')?.0));
+    let declared: Vec<&str> = declarations().iter().map(|plugin| plugin.name).collect();
+    assert_eq!(listed.collect::<Vec<_>>(), declared, "schemas.txt has one section for each plugin, in the same order");
     let described: Vec<String> = declarations().iter().map(describe).collect();
     let mut differences = Vec::new();
     for (expected, described) in expected.trim_end().split("\n\n").zip(&described) {
@@ -21,8 +24,6 @@ fn schemas_are_those_of_kong() {
         }
     }
     assert!(differences.is_empty(), "{}", differences.join("\n\n"));
-    assert_eq!(described.len(), 45);
-    assert_eq!(expected.matches("\n\n").count(), 44);
 }
 
 /// Returns the schema of a plugin in the notation of `schemas.txt`.

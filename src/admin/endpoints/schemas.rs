@@ -1,10 +1,12 @@
 //! `/schemas/*`: returns the declarations of kinds and plugins as JSON, and validates entities without storing them.
 
 use http::StatusCode;
-use serde_json::json;
+use serde_json::{Value, json};
+use tidegate_core::entity::descriptions;
+use tidegate_plugins::descriptions::of_plugin as plugin_description;
 
 use crate::admin::message::reply::{self, Reply};
-use crate::entity::kind::plugin_declaration::Plugins;
+use crate::entity::kind::plugin_declaration::{PluginDeclaration, Plugins};
 use crate::entity::kinds::vault;
 use crate::entity::stored::checked::Checked;
 use crate::entity::validate::rejection::Rejection;
@@ -15,19 +17,33 @@ use crate::entity::{Doc, Kind, schema};
 pub(crate) fn of_kind(name: &str, plugins: &Plugins) -> Reply {
     if name == "tags" {
         // Kong also has a schema for the rows that `/tags` lists, although they are not entities.
-        let fields = ["tag", "entity_name", "entity_id"].map(|name| json!({ name: { "type": "string" } }));
+        let fields = [
+            ("tag", "One of the tags of an entity."),
+            ("entity_name", "Kind of the entity that has the tag."),
+            ("entity_id", "Id of the entity that has the tag."),
+        ];
+        let fields = fields.map(|(name, sentence)| json!({ name: { "type": "string", "description": sentence } }));
         return reply::ok(&json!({ "fields": fields, "entity_checks": [] }));
     }
-    Kind::named(name).map_or_else(|| no_entity(name), |kind| reply::ok(&schema::of_kind(plugins.declared(kind))))
+    let Some(kind) = Kind::named(name) else { return no_entity(name) };
+    described(schema::of_kind(plugins.declared(kind)), |path| descriptions::of_kind(name, path))
 }
 
 pub(crate) fn of_plugin(name: &str, plugins: &Plugins) -> Reply {
-    plugins.named(name).map_or_else(|| no_plugin(name), |plugin| reply::ok(&schema::of_plugin(Kind::PLUGINS, plugin)))
+    let Some(plugin) = plugins.named(name) else { return no_plugin(name) };
+    described(schema::of_plugin(Kind::PLUGINS, plugin), |path| match path.strip_prefix("config.") {
+        Some(path) => plugin_description(name, path),
+        None if path == "config" => plugin_description(name, ""),
+        // The schema lists only those scopes that the plugin does not allow.
+        None if PluginDeclaration::ANY_SCOPE.contains(&path) => Some("Must be null for this plugin."),
+        None => descriptions::of_kind(Kind::PLUGINS.name, path),
+    })
 }
 
 /// Returns the schema of a plugin's `config` in Kong's older format, which Kong Manager still requests.
 pub(crate) fn of_config(name: &str, plugins: &Plugins) -> Reply {
-    plugins.named(name).map_or_else(|| no_plugin(name), |plugin| reply::ok(&schema::of_config(&plugin.config)))
+    let Some(plugin) = plugins.named(name) else { return no_plugin(name) };
+    described(schema::of_config(&plugin.config), |path| plugin_description(name, path))
 }
 
 /// Returns the schema of a vault's entity, with the fields of its `config`.
@@ -35,7 +51,8 @@ pub(crate) fn of_vault(name: &str) -> Reply {
     if !vault::VAULTS.contains(&name) {
         return reply::message(StatusCode::NOT_FOUND, &format!("No vault named '{name}'"));
     }
-    reply::ok(&json!({ "fields": [{ "config": schema::of_required_record(&vault::ENVIRONMENT) }] }))
+    let schema = json!({ "fields": [{ "config": schema::of_required_record(&vault::ENVIRONMENT) }] });
+    described(schema, |path| descriptions::of_kind(Kind::VAULTS.name, path))
 }
 
 /// `POST /schemas/{kind}/validate`: checks an entity without storing it, and returns the warnings of a write. References
@@ -59,6 +76,29 @@ fn check_fields_first(kind: Kind, doc: Doc, plugins: &Plugins, now_s: i64) -> Re
         prepare_standalone(kind, doc.clone(), Intent::Document { hashes_secrets: false }, plugins, now_s)?;
     }
     prepare_standalone(kind, doc, Intent::Insert, plugins, now_s)
+}
+
+/// Responds with a schema in which each field has the `description` that `sentence` returns for its dotted path.
+fn described(mut schema: Value, sentence: impl Fn(&str) -> Option<&'static str>) -> Reply {
+    describe_fields(&mut schema, "", &sentence);
+    reply::ok(&schema)
+}
+
+/// Adds descriptions to the fields of a record, or of the records in a list or map. `prefix` begins their paths.
+fn describe_fields(schema: &mut Value, prefix: &str, sentence: &impl Fn(&str) -> Option<&'static str>) {
+    for part in ["elements", "values"] {
+        if let Some(inner) = schema.get_mut(part) {
+            describe_fields(inner, prefix, sentence);
+        }
+    }
+    let fields = schema.get_mut("fields").and_then(Value::as_array_mut).into_iter().flatten();
+    for (name, field) in fields.filter_map(Value::as_object_mut).flatten() {
+        let path = format!("{prefix}{name}");
+        describe_fields(field, &format!("{path}."), sentence);
+        if let Some((field, sentence)) = field.as_object_mut().zip(sentence(&path)) {
+            field.insert("description".to_owned(), sentence.into());
+        }
+    }
 }
 
 fn no_entity(name: &str) -> Reply {

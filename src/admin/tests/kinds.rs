@@ -222,13 +222,39 @@ async fn the_default_workspace_is_another_name_of_each_path() {
 }
 
 #[tokio::test]
+async fn every_field_of_every_schema_has_a_description() {
+    /// Returns the descriptions of all fields at any depth, by the name of the field.
+    fn sentences(schema: &Value) -> Vec<(&str, Option<&str>)> {
+        let fields = schema["fields"].as_array().into_iter().flatten().flat_map(|field| field.as_object().unwrap());
+        let mut found = Vec::new();
+        for (name, field) in fields {
+            found.push((name.as_str(), field["description"].as_str()));
+            found.extend(sentences(field));
+        }
+        found.extend(["elements", "values"].iter().filter_map(|part| schema.get(part)).flat_map(sentences));
+        found
+    }
+    let node = AdminTestNode::new();
+    let kinds = tidegate_core::entity::Kind::all().iter().map(|kind| kind.name).chain(["tags", "vaults/env"]);
+    let plugins = tidegate_plugins::bundled::PLUGINS.iter().map(|plugin| plugin.declaration.name);
+    let plugins = plugins.flat_map(|name| [format!("/schemas/plugins/{name}"), format!("/plugins/schema/{name}")]);
+    for path in kinds.map(|name| format!("/schemas/{name}")).chain(plugins) {
+        let schema = node.call(&format!("GET {path}"), Value::Null).await.json();
+        let found = sentences(&schema);
+        assert!(!found.is_empty() && found.iter().all(|(_, sentence)| sentence.is_some()), "{path}: {found:#?}");
+    }
+    let schema = node.call("GET /schemas/plugins/zipkin", Value::Null).await.json();
+    assert!(sentences(&schema).contains(&("value", Some("Value of the tag."))), "a field of the records in a list");
+}
+
+#[tokio::test]
 async fn schemas_of_vaults_and_filters_are_answered() {
     let node = AdminTestNode::new();
     let config = json!({ "type": "record", "required": true, "fields": [{ "prefix": { "type": "string" } }] });
     node.call("GET /schemas/vaults/env", Value::Null).await.check(200, json!({ "fields": [{ "config": config }] }));
     node.call("GET /schemas/vaults/hcv", Value::Null).await.check(404, json!({ "message": "No vault named 'hcv'" }));
     let tag = node.call("GET /schemas/tags", Value::Null).await.json();
-    assert_eq!(tag["fields"][0], json!({ "tag": { "type": "string" } }));
+    assert_eq!(tag["fields"][0]["tag"]["type"], "string");
     let service = node.call("GET /schemas/services", Value::Null).await.json();
     assert!(!service.to_string().contains("tls_sans"), "decK fills records of the schema");
     node.call("GET /schemas/filters/f", Value::Null).await.check(404, json!({ "message": "Filter 'f' not found" }));

@@ -73,7 +73,9 @@ pub fn all(node: &Node) -> String {
             of_service.push(json!({ "name": name, "config": full, "enabled": false, "tags": ["z", "a"] }));
         }
     }
-    assert_eq!(global.len(), 45, "plugins of Kong 3.9");
+    for bundled in tidegate_plugins::bundled::PLUGINS.iter().map(|plugin| plugin.declaration.name) {
+        assert!(global.iter().any(|plugin| plugin["name"] == bundled), "the node does not offer {bundled}");
+    }
     let service = json!({ "name": "all-plugins", "host": "backend.test", "plugins": of_service });
     json!({ "_format_version": "3.0", "plugins": global, "services": [service] }).to_string()
 }

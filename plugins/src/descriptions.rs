@@ -1,0 +1,53 @@
+//! One sentence about each plugin and each field of its `config`, from the file `descriptions.txt` of each category.
+
+use std::sync::LazyLock;
+
+use tidegate_core::entity::descriptions::Descriptions;
+
+static DESCRIPTIONS: LazyLock<Descriptions> = LazyLock::new(|| Descriptions::parse(FILES));
+
+const FILES: &[&str] = &[
+    include_str!("fields/descriptions.txt"),
+    include_str!("ai/descriptions.txt"),
+    include_str!("auth/descriptions.txt"),
+    include_str!("logging/descriptions.txt"),
+    include_str!("monitoring/descriptions.txt"),
+    include_str!("security/descriptions.txt"),
+    include_str!("serverless/descriptions.txt"),
+    include_str!("traffic/descriptions.txt"),
+    include_str!("transform/descriptions.txt"),
+];
+
+/// Returns the sentence about the field at the dotted `path` in the `config` of a plugin. Elements of lists and maps add
+/// no segment to a path. The empty path gives the sentence about the plugin itself.
+pub fn of_plugin(plugin_name: &str, path: &str) -> Option<&'static str> {
+    DESCRIPTIONS.find(plugin_name, path)
+}
+
+#[cfg(test)]
+mod tests {
+    use tidegate_core::entity::descriptions::nested_fields;
+
+    use super::*;
+    use crate::bundled::PLUGINS;
+
+    #[test]
+    fn each_field_of_each_plugin_has_exactly_one_description() {
+        let declared = PLUGINS.iter().map(|plugin| {
+            let fields = nested_fields(plugin.declaration.config.fields);
+            (plugin.declaration.name, fields.into_iter().map(|(path, _)| path).collect())
+        });
+        let problems = DESCRIPTIONS.problems(declared);
+        assert!(problems.is_empty(), "mend descriptions.txt in the folder of the plugin: {problems:#?}");
+    }
+
+    #[test]
+    fn the_fields_of_plugins_that_cannot_run_say_so() {
+        for plugin in PLUGINS.iter().filter(|plugin| plugin.build.is_none()).map(|plugin| plugin.declaration) {
+            for (path, _) in nested_fields(plugin.config.fields) {
+                let sentence = of_plugin(plugin.name, &path).unwrap_or_default();
+                assert!(sentence.starts_with("Stored without effect"), "{path} of {}: {sentence}", plugin.name);
+            }
+        }
+    }
+}
