@@ -5,4 +5,5 @@ pub mod log_receivers;
 mod plugin_calls;
 mod plugins_cluster;
 mod prometheus;
+mod reference;
 mod response_cache;

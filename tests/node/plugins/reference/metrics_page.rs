@@ -1,0 +1,198 @@
+//! docs/reference/metrics.md, from the names, types, help texts and labels that a node of a cluster serves.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::json;
+
+use crate::harness::backend::Backend;
+use crate::harness::fleet::Fleet;
+use crate::plugins::reference::{assert_current, code_list, in_repository, row, table_head};
+
+const PAGE: &str = "docs/reference/metrics.md";
+
+const INTRODUCTION: &str = "\
+# Metrics
+
+`GET /metrics` of the status listener and of the Admin API returns these metrics of the node, in Prometheus' text format
+or in OpenMetrics. [Observe your traffic](../observability.md) shows how to read them. Where a label has a fixed set of
+values, they follow its name in parentheses.
+";
+
+/// The sections of the page: the beginning of the names, the title and the first paragraph. A metric is in the last section
+/// that fits it.
+const SECTIONS: &[(&str, &str, &str)] = &[
+    (
+        "kong_",
+        "Metrics with Kong's names",
+        "Kong's dashboards and alerts work with these. Requests are counted only where the plugin\n\
+         [`prometheus`](plugins/monitoring.md#prometheus) applies, and only if the named field of its `config` is on.",
+    ),
+    ("tidegate_", "Node and proxy", "Every node has these, whichever plugins it runs."),
+    ("tidegate_cluster_", "Cluster", "[Cluster](../cluster.md) explains members, revisions and epochs."),
+    ("tidegate_limits_", "Rate limits", "[Rate limits](../limits.md) explains forecasts and strict limits."),
+];
+
+/// Meanings that replace the help text. Metrics with Kong's names keep Kong's help texts, which are about nginx and Lua.
+const MEANINGS: &[(&str, &str)] = &[
+    (
+        "kong_bandwidth_bytes",
+        "Bytes received from clients (`ingress`) and sent to them (`egress`); needs `bandwidth_metrics`.",
+    ),
+    ("kong_datastore_reachable", "1 while the database responds, otherwise 0."),
+    (
+        "kong_http_requests_total",
+        "Requests by status, and by whether the `service` or the gateway (`kong`) made the response; needs \
+         `status_code_metrics`.",
+    ),
+    (
+        "kong_kong_latency_ms",
+        "Milliseconds that a request spent in the gateway and its plugins; needs `latency_metrics`.",
+    ),
+    ("kong_memory_lua_shared_dict_bytes", "Resident memory of the process in bytes."),
+    ("kong_memory_lua_shared_dict_total_bytes", "Memory of the machine in bytes."),
+    ("kong_memory_workers_lua_vms_bytes", "Resident memory of the process in bytes."),
+    (
+        "kong_nginx_connections_total",
+        "Client connections by state; `accepted` and `handled` count since the start, and `total` counts requests.",
+    ),
+    ("kong_nginx_metric_errors_total", "Always 0; exists while `prometheus` is in use."),
+    ("kong_nginx_requests_total", "Requests since the start of the node."),
+    ("kong_nginx_timers", "Always 0, because there are no timers of nginx."),
+    ("kong_node_info", "Always 1; the labels have the UUID of the node and the version of Kong that it reproduces."),
+    (
+        "kong_request_latency_ms",
+        "Milliseconds from the start of a request to the end of its response, with trace ids as exemplars; needs \
+         `latency_metrics`.",
+    ),
+    ("kong_upstream_latency_ms", "Milliseconds that a request waited for its service; needs `latency_metrics`."),
+    (
+        "kong_upstream_target_health",
+        "1 for the state of each address of a target, 0 for the other states; needs `upstream_health_metrics`.",
+    ),
+    ("tidegate_info", "Always 1; the labels have the version of tidegate and the id of the node."),
+    (
+        "tidegate_metric_label_full",
+        "1 if further values of a label are counted as `other`; exists while `prometheus` is in use.",
+    ),
+    (
+        "tidegate_revision_epoch",
+        "Epoch of the latest configuration that the node has (`known`) and of the one that serves requests (`live`).",
+    ),
+    ("tidegate_revision_number", "Number of these two configurations within their epoch."),
+];
+
+/// Labels whose values are fixed. Their metrics always have a sample for each value.
+const FIXED_LABELS: &[&str] = &["direction", "label", "limit", "of", "result", "standing", "state"];
+
+/// Metrics that have no samples in a healthy cluster, with their only label.
+const WITHOUT_SAMPLES: &[(&str, &str)] =
+    &[("tidegate_cluster_misbehaved_total", "reason"), ("tidegate_cluster_refused_handshakes_total", "reason")];
+
+/// The folders whose code names metrics.
+const SOURCES: &[&str] = &["src/admin/endpoints/metrics", "core/src/plugin/tools/exchange_metrics"];
+
+/// A metric as `GET /metrics` shows it.
+#[derive(Default)]
+struct ServedMetric {
+    metric_type: String,
+    help: String,
+    has_samples: bool,
+    /// The values of each label.
+    labels: BTreeMap<String, BTreeSet<String>>,
+}
+
+#[test]
+fn the_reference_of_metrics_is_current_and_has_every_metric_of_the_code() {
+    let metrics = served_metrics();
+    let named = names_in_the_code();
+    assert_eq!(
+        metrics.keys().collect::<BTreeSet<_>>(),
+        named.iter().collect(),
+        "make `served_metrics` show all metrics"
+    );
+    assert!(MEANINGS.iter().all(|(name, _)| named.contains(*name)), "MEANINGS has a metric that does not exist");
+    let mut page = INTRODUCTION.to_owned();
+    for (prefix, title, paragraph) in SECTIONS {
+        page += &format!("\n## {title}\n\n{paragraph}\n\n{}", table_head(&["metric", "type", "labels", "meaning"]));
+        let is_in_section =
+            |name: &str| SECTIONS.iter().rfind(|section| name.starts_with(section.0)).unwrap().0 == *prefix;
+        for (name, metric) in metrics.iter().filter(|(name, _)| is_in_section(name)) {
+            let meaning = lookup(MEANINGS, name).unwrap_or(&metric.help);
+            page += &row(&[&format!("`{name}`"), &metric.metric_type, &labels(name, metric), meaning]);
+        }
+    }
+    assert_current(PAGE, &page);
+}
+
+/// Returns the metrics of a node that has a peer and has proxied and logged a request.
+fn served_metrics() -> BTreeMap<String, ServedMetric> {
+    let (backend, fleet) = (Backend::responding_ok(), Fleet::start(2, |_| Vec::new()));
+    let node = &fleet.nodes[0];
+    let all = json!({
+        "status_code_metrics": true, "latency_metrics": true, "bandwidth_metrics": true, "upstream_health_metrics": true,
+    });
+    for (path, entity) in [
+        ("/upstreams", json!({ "name": "pool" })),
+        ("/upstreams/pool/targets", json!({ "target": backend.address.to_string() })),
+        ("/services", json!({ "name": "orders", "host": "pool" })),
+        ("/services/orders/routes", json!({ "name": "orders", "paths": ["/"] })),
+        ("/plugins", json!({ "name": "prometheus", "config": all })),
+        ("/plugins", json!({ "name": "file-log", "config": { "path": node.prefix().join("requests.log") } })),
+    ] {
+        node.admin_ok("POST", path, &entity);
+    }
+    let mut metrics = BTreeMap::new();
+    fleet.until("a metric has no samples; give it some, or add it to WITHOUT_SAMPLES", |_| {
+        node.get(node.proxy, "/").unwrap();
+        metrics = parse(&node.get(node.status, "/metrics").unwrap().text());
+        metrics.contains_key("kong_upstream_latency_ms")
+            && metrics.iter().all(|(name, metric)| metric.has_samples || lookup(WITHOUT_SAMPLES, name).is_some())
+    });
+    metrics
+}
+
+/// Parses Prometheus' text format. No label of this test has a comma or a quote in its value.
+fn parse(text: &str) -> BTreeMap<String, ServedMetric> {
+    let family = |text: &str| {
+        let mut lines = text.lines();
+        let (name, help) = lines.next().unwrap().split_once(' ').unwrap();
+        let metric_type = lines.next().unwrap().rsplit(' ').next().unwrap().to_owned();
+        let mut metric = ServedMetric { metric_type, help: help.to_owned(), ..ServedMetric::default() };
+        for sample in lines {
+            metric.has_samples = true;
+            let labels = sample.split(['{', '}']).nth(1).unwrap_or_default().split(',');
+            for (label, value) in labels.filter_map(|label| label.split_once('=')).filter(|(label, _)| *label != "le") {
+                metric.labels.entry(label.to_owned()).or_default().insert(value.trim_matches('"').to_owned());
+            }
+        }
+        (name.to_owned(), metric)
+    };
+    text.split("# HELP ").skip(1).map(family).collect()
+}
+
+fn labels(name: &str, metric: &ServedMetric) -> String {
+    let with_values = |(label, values): (&String, &BTreeSet<String>)| match FIXED_LABELS.contains(&label.as_str()) {
+        true => format!("`{label}` ({})", values.iter().cloned().collect::<Vec<_>>().join(", ")),
+        false => format!("`{label}`"),
+    };
+    match lookup(WITHOUT_SAMPLES, name) {
+        Some(label) => code_list([label]),
+        None => metric.labels.iter().map(with_values).collect::<Vec<_>>().join(", "),
+    }
+}
+
+/// Returns the string literals in `SOURCES` that are names of metrics.
+fn names_in_the_code() -> BTreeSet<String> {
+    let files = SOURCES.iter().flat_map(|folder| std::fs::read_dir(in_repository(folder)).unwrap());
+    let files = files.map(|entry| entry.unwrap().path()).filter(|path| !path.ends_with("tests.rs"));
+    let code: String = files.map(|path| std::fs::read_to_string(path).unwrap()).collect();
+    let is_name = |text: &&str| {
+        SECTIONS.iter().any(|(prefix, ..)| text.starts_with(prefix))
+            && text.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
+    };
+    code.split('"').filter(is_name).map(str::to_owned).collect()
+}
+
+fn lookup(table: &[(&str, &'static str)], name: &str) -> Option<&'static str> {
+    table.iter().find(|(other, _)| *other == name).map(|(_, value)| *value)
+}
