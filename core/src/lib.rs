@@ -12,5 +12,6 @@ pub mod lock;
 pub mod pace;
 pub mod plugin;
 pub mod router;
+mod sharded_table;
 pub mod traffic;
 pub mod version;

@@ -5,7 +5,7 @@ use crate::router::host::NamePattern;
 use crate::router::inline_bytes::InlineBytes;
 use crate::router::path_index::PathIndex;
 use crate::router::prefix_hash::hash;
-use crate::router::sharded_table::ShardedTable;
+use crate::sharded_table::ShardedTable;
 
 /// Path indexes by host pattern.
 #[derive(Clone, Debug, Default)]

@@ -40,7 +40,6 @@ mod priority;
 #[allow(clippy::unwrap_used)]
 mod reference;
 mod rule;
-mod sharded_table;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests;

@@ -14,7 +14,7 @@ use crate::router::matcher::Matcher;
 use crate::router::order::CompiledRules;
 use crate::router::prefix_hash::PrefixHashes;
 use crate::router::prefix_hash::hash;
-use crate::router::sharded_table::ShardedTable;
+use crate::sharded_table::ShardedTable;
 
 /// Maximum number of prefixes that are compared one by one. Tests use a low value, so that random routes use both
 /// forms.

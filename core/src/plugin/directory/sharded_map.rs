@@ -1,29 +1,22 @@
-//! A copy-on-write hash map in shards: a clone shares all shards, and a change copies one of them.
-//!
-//! Each snapshot has maps of all consumers and credentials. With a plain `HashMap`, a change of one consumer would copy
-//! all of them. Rejected: a hash trie. A lookup, which is part of each authenticated request, would take several steps.
+//! A copy-on-write hash map, for the consumers and credentials of a snapshot.
 
 use std::borrow::Borrow;
 use std::hash::{BuildHasher, Hash};
-use std::sync::Arc;
 
 use foldhash::fast::RandomState;
-use hashbrown::HashTable;
 
-/// A map whose clones share their entries.
+use crate::sharded_table::ShardedTable;
+
+/// A map whose clones share their entries. A change copies only few of them.
 #[derive(Clone)]
 pub struct ShardedMap<K, V> {
-    /// The number of shards is a power of two, or 0 in an empty map.
-    shards: Arc<[Arc<Shard<K, V>>]>,
-    len: usize,
+    entries: ShardedTable<(K, V)>,
     hasher: RandomState,
 }
 
-type Shard<K, V> = HashTable<(K, V)>;
-
 impl<K, V> Default for ShardedMap<K, V> {
     fn default() -> Self {
-        Self { shards: Arc::default(), len: 0, hasher: RandomState::default() }
+        Self { entries: ShardedTable::default(), hasher: RandomState::default() }
     }
 }
 
@@ -32,29 +25,16 @@ impl<K: Hash + Eq, V> ShardedMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        let hash = self.hasher.hash_one(key);
-        let shard = self.shards.get(shard_of(hash, self.shards.len()))?;
-        shard.find(hash, |(found, _)| found.borrow() == key).map(|(_, value)| value)
+        self.entries.find(self.hasher.hash_one(key), |(found, _)| found.borrow() == key).map(|(_, value)| value)
     }
 }
 
 impl<K: Hash + Eq + Clone, V: Clone> ShardedMap<K, V> {
     /// Inserts a value, and replaces the one that the key had.
     pub fn insert(&mut self, key: K, value: V) {
-        // A change copies the list of shards and one shard. Their lengths are about equal, so that both are short.
-        if self.len >= self.shards.len().pow(2) {
-            self.split_shards();
-        }
-        let hash = self.hasher.hash_one(&key);
-        let shards = Arc::make_mut(&mut self.shards);
-        let position = shard_of(hash, shards.len());
-        let shard = Arc::make_mut(&mut shards[position]);
-        match shard.find_mut(hash, |(found, _)| *found == key) {
+        match self.entries.find_mut(self.hasher.hash_one(&key), |(found, _)| *found == key) {
             Some(entry) => entry.1 = value,
-            None => {
-                shard.insert_unique(hash, (key, value), |(key, _)| self.hasher.hash_one(key));
-                self.len += 1;
-            }
+            None => self.entries.insert((key, value), |(key, _)| self.hasher.hash_one(key)),
         }
     }
 
@@ -63,28 +43,9 @@ impl<K: Hash + Eq + Clone, V: Clone> ShardedMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        if !self.get(key).is_some_and(is_removed) {
-            return;
+        if self.get(key).is_some_and(is_removed) {
+            self.entries.remove(self.hasher.hash_one(key), |(found, _)| found.borrow() == key);
         }
-        let hash = self.hasher.hash_one(key);
-        let shards = Arc::make_mut(&mut self.shards);
-        let position = shard_of(hash, shards.len());
-        if let Ok(entry) = Arc::make_mut(&mut shards[position]).find_entry(hash, |(found, _)| found.borrow() == key) {
-            entry.remove();
-            self.len -= 1;
-        }
-    }
-
-    /// Doubles the number of shards.
-    fn split_shards(&mut self) {
-        let count = (self.shards.len() * 2).max(1);
-        let hash = |(key, _): &(K, V)| self.hasher.hash_one(key);
-        let mut split: Vec<Shard<K, V>> = (0..count).map(|_| HashTable::new()).collect();
-        for entry in self.shards.iter().flat_map(|shard| shard.iter()) {
-            let hash_of_key = hash(entry);
-            split[shard_of(hash_of_key, count)].insert_unique(hash_of_key, entry.clone(), hash);
-        }
-        self.shards = split.into_iter().map(Arc::new).collect();
     }
 }
 
@@ -96,19 +57,12 @@ impl<K: Hash + Eq + Clone, V: Clone> FromIterator<(K, V)> for ShardedMap<K, V> {
     }
 }
 
-/// Returns the position of the shard for a hash. Within a shard, `HashTable` uses the lowest and the highest bits of
-/// the hash, so the shard depends on others.
-fn shard_of(hash: u64, count: usize) -> usize {
-    (hash >> 32) as usize & count.wrapping_sub(1)
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
     use std::collections::HashMap;
 
     use proptest::prelude::*;
-    use uuid::Uuid;
 
     use super::*;
 
@@ -136,21 +90,9 @@ mod tests {
                 }
             }
             for (map, expected) in clone.into_iter().chain([(map, expected)]) {
-                prop_assert_eq!(map.len, expected.len());
+                prop_assert_eq!(map.entries.is_empty(), expected.is_empty());
                 prop_assert!((0..40).all(|key| map.get(&key) == expected.get(&key)));
             }
         }
-    }
-
-    #[test]
-    fn entries_are_distributed_evenly_and_a_change_copies_one_shard() {
-        let mut map: ShardedMap<_, _> = (0..10_000).map(|id| (Uuid::from_u128(id), id)).collect();
-        assert_eq!(map.shards.len(), 128);
-        let longest = map.shards.iter().map(|shard| shard.len()).max().unwrap();
-        assert!(longest < 2 * 10_000 / 128, "{longest}");
-        let before = map.clone();
-        map.insert(Uuid::nil(), 1);
-        let copied = map.shards.iter().zip(&*before.shards).filter(|(now, before)| !Arc::ptr_eq(now, before));
-        assert_eq!((copied.count(), before.get(&Uuid::nil()), map.get(&Uuid::nil())), (1, Some(&0), Some(&1)));
     }
 }
