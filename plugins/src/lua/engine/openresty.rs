@@ -59,8 +59,8 @@ pub(super) const FUNCTIONS: &[HostFunction] = &[
         one(lua, hex(&digest))
     }),
     function("ngx.md5_bin", |lua, _, arguments| bytes(lua, &Md5::digest(arguments.bytes(0, "str")?))),
-    function("ngx.crc32_short", |lua, _, arguments| one(lua, crc32(&arguments.bytes(0, "str")?))),
-    function("ngx.crc32_long", |lua, _, arguments| one(lua, crc32(&arguments.bytes(0, "str")?))),
+    function("ngx.crc32_short", |lua, _, arguments| one(lua, crc32fast::hash(&arguments.bytes(0, "str")?))),
+    function("ngx.crc32_long", |lua, _, arguments| one(lua, crc32fast::hash(&arguments.bytes(0, "str")?))),
     function("ngx.hmac_sha1", |lua, _, arguments| {
         let key = hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, &arguments.bytes(0, "secret_key")?);
         bytes(lua, hmac::sign(&key, &arguments.bytes(1, "str")?).as_ref())
@@ -89,13 +89,6 @@ pub(super) const FUNCTIONS: &[HostFunction] = &[
         nothing()
     }),
 ];
-
-/// Returns the CRC-32 checksum of ISO 3309, with the polynomial in reversed bit order.
-fn crc32(text: &[u8]) -> u32 {
-    const POLYNOMIAL: u32 = 0xedb8_8320;
-    let shift = |sum: u32| if sum & 1 == 1 { (sum >> 1) ^ POLYNOMIAL } else { sum >> 1 };
-    !text.iter().fold(!0, |sum, byte| (0..8).fold(sum ^ u32::from(*byte), |sum, _| shift(sum)))
-}
 
 /// Returns the value of a variable of nginx (`ngx.var`). Unknown variables are nil.
 fn read_variable(lua: &Lua, call: &mut LuaCall<'_, '_>, wanted: &LuaArguments) -> LuaResult {
