@@ -3,6 +3,7 @@
 use tidegate_core::entity::kind::plugin_declaration::Plugins;
 use tidegate_core::plugin::PluginDefinition;
 use tidegate_core::plugin::directory::tickets::TicketKind;
+use tidegate_core::plugin::endpoint::PluginEndpoint;
 
 use crate::ai::{
     ai_prompt_decorator, ai_prompt_guard, ai_prompt_template, ai_proxy, ai_request_transformer, ai_response_transformer,
@@ -70,6 +71,10 @@ pub static PLUGINS: &[&PluginDefinition] = &[
 
 /// The kinds of tickets: entities that plugins create for their clients, such as OAuth 2 tokens and sessions.
 pub static TICKETS: &[&TicketKind] = &[&oauth2::TOKENS, &oauth2::AUTHORIZATION_CODES, &session::SESSIONS];
+
+/// The endpoints that plugins add to the Admin API.
+pub static ENDPOINTS: &[&PluginEndpoint] =
+    &[&proxy_cache::endpoints::ALL, &proxy_cache::endpoints::ENTRY, &proxy_cache::endpoints::ENTRY_OF_PLUGIN];
 
 /// Returns the plugin with this name, or `None` if this program does not have it.
 pub fn definition(name: &str) -> Option<&'static PluginDefinition> {

@@ -8,6 +8,7 @@
 
 pub mod chain;
 pub mod directory;
+pub mod endpoint;
 pub mod entry;
 pub mod exchange;
 #[cfg(any(test, feature = "testing"))]
@@ -51,7 +52,8 @@ use crate::plugin::trace::report::TraceReport;
 /// An instance of a plugin, built from one plugin entity. Its phases are methods, which do nothing by default.
 pub trait Plugin: Send + Sync {
     /// Returns the phases that this instance implements besides `access`, and how much of the request body it reads.
-    /// Must return the same value each time.
+    /// Must return the same value each time. It names exactly the phases whose methods the type has; `tests/tidy.rs`
+    /// checks that for the bundled plugins.
     fn phases(&self) -> Phases {
         Phases::default()
     }
@@ -97,8 +99,8 @@ pub trait Plugin: Send + Sync {
         let _ = (exchange, entry);
     }
 
-    /// Reserved for the proxying of TCP and TLS connections (stream sessions), which is not implemented: nothing runs
-    /// this phase yet. It is to run before a session is connected to its upstream.
+    /// Reserved for proxied TCP and TLS connections. Nothing runs this phase.
+    #[doc(hidden)]
     fn preread(&self, session: &mut StreamSession<'_>) -> Step {
         let _ = session;
         Step::Continue
@@ -125,6 +127,7 @@ pub struct Phases {
     pub trace: bool,
     pub measure: bool,
     pub log: bool,
+    #[doc(hidden)]
     pub preread: bool,
     /// Maximum length in bytes of a request body that `access` reads from `Exchange::body`; 0 if it reads none.
     /// `Exchange::body` is `None` for longer bodies.
@@ -341,6 +344,7 @@ impl Exchange<'_> {
 }
 
 /// A proxied TCP or TLS connection, as plugins see it.
+#[doc(hidden)]
 pub struct StreamSession<'a> {
     pub client_ip: IpAddr,
     /// Port of the listener that accepted the session.

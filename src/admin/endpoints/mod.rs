@@ -11,7 +11,7 @@ pub(super) mod kind_endpoints;
 pub(super) mod limits;
 mod log_level;
 pub(super) mod metrics;
-pub(super) mod proxy_cache;
+pub(super) mod of_plugins;
 pub(super) mod schemas;
 pub(super) mod table;
 pub(super) mod tags;

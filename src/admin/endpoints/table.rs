@@ -1,24 +1,26 @@
 //! The endpoints with fixed paths: one row for each, with its path, methods and handler. The dispatch, the header
 //! `Allow` and `GET /endpoints` all follow from this table. The paths of entities follow from their kinds (`paths`).
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, Method, StatusCode};
 use serde_json::json;
+use tidegate_plugins::bundled;
 
 use crate::admin::endpoints::config::{self, ConfigLoader};
 use crate::admin::endpoints::info::{self, NodeInfo};
 use crate::admin::endpoints::{
-    audit, batch, cluster, explain, limits, log_level, metrics, proxy_cache, schemas, tags, tail, traffic,
+    audit, batch, cluster, explain, limits, log_level, metrics, of_plugins, schemas, tags, tail, traffic,
 };
 use crate::admin::entities::{AdminRequest, EntityApi};
 use crate::admin::handles::AdminHandles;
 use crate::admin::message::body::MediaType;
 use crate::admin::message::reply::{self, Reply};
 use crate::admin::paths::{self, PathKey};
+use crate::plugin::endpoint::PluginEndpoint;
 
 const READ: &str = "GET, HEAD, OPTIONS";
 const POST: &str = "OPTIONS, POST";
@@ -56,9 +58,6 @@ static TABLE: &[FixedEndpoint] = &[
     direct("/default/workspaces/default", READ, |_| reply::ok(&json!({ "name": "default" }))),
     direct("/endpoints", READ, endpoints),
     direct("/metrics", READ, |call| metrics::reply(call.node_info, call.handles, call.headers)),
-    awaited("/proxy-cache", "DELETE, OPTIONS", |call| proxy_cache::clear(call.handles, call.entities.now_s).boxed()),
-    awaited("/proxy-cache/{cache_key}", READ_OR_DELETE, stored_response),
-    awaited("/proxy-cache/{plugin_id}/caches/{cache_key}", READ_OR_DELETE, stored_response),
     direct("/robots.txt", READ, |_| reply::text("User-agent: *\nDisallow: /")),
     direct("/schemas/{name}", READ, |call| schemas::of_kind(call.key(), &call.handles.plugins)),
     direct("/schemas/plugins/validate", POST, validate).with(BodyUse::Parsed, WriteEffect::ChangesNothing),
@@ -74,6 +73,8 @@ static TABLE: &[FixedEndpoint] = &[
     direct("/tags/{tags}", READ, |call| tags::list(&call.handles.ledger, Some(call.key()), &call.request)),
     direct("/timers", READ, |_| reply::ok(&info::timers())),
 ];
+
+static OF_PLUGINS: LazyLock<Vec<FixedEndpoint>> = LazyLock::new(|| bundled::ENDPOINTS.iter().copied().map(of_plugin).collect());
 
 /// An endpoint with a fixed path.
 pub(crate) struct FixedEndpoint {
@@ -123,6 +124,7 @@ pub(crate) struct EndpointCall<'a> {
 enum Handler {
     Direct(fn(EndpointCall<'_>) -> Reply),
     Awaited(fn(EndpointCall<'_>) -> BoxFuture<'_, Reply>),
+    Plugin(&'static PluginEndpoint),
 }
 
 impl FixedEndpoint {
@@ -130,6 +132,7 @@ impl FixedEndpoint {
         match self.handler {
             Handler::Direct(handler) => handler(call),
             Handler::Awaited(handler) => handler(call).await,
+            Handler::Plugin(endpoint) => of_plugins::respond(endpoint, call.handles, call.keys, call.request, call.entities.now_s).await,
         }
     }
 
@@ -146,10 +149,15 @@ impl EndpointCall<'_> {
     }
 }
 
+/// Returns the rows of the table and the endpoints of plugins.
+fn all() -> impl Iterator<Item = &'static FixedEndpoint> {
+    TABLE.iter().chain(&*OF_PLUGINS)
+}
+
 /// Returns the endpoint of a request's path, and the keys in the path.
 pub(crate) fn find(path: &str) -> Option<(&'static FixedEndpoint, Vec<PathKey<'_>>)> {
     let matching = |segments: Vec<_>| {
-        TABLE.iter().find_map(|endpoint| {
+        all().find_map(|endpoint| {
             let pattern: Vec<&str> = endpoint.path.split('/').skip(1).collect();
             Some((endpoint, paths::keys(&pattern, &segments)?))
         })
@@ -171,12 +179,17 @@ const fn awaited(
     FixedEndpoint { path, methods, handler, body: BodyUse::Parsed, effect: WriteEffect::Changes }
 }
 
+fn of_plugin(endpoint: &'static PluginEndpoint) -> FixedEndpoint {
+    let (path, methods, handler) = (endpoint.path, endpoint.methods, Handler::Plugin(endpoint));
+    FixedEndpoint { path, methods, handler, body: BodyUse::Parsed, effect: WriteEffect::Changes }
+}
+
 fn root(call: EndpointCall<'_>) -> Reply {
     reply::ok(&call.node_info.root(call.handles))
 }
 
 fn endpoints(call: EndpointCall<'_>) -> Reply {
-    let paths = TABLE.iter().map(|endpoint| endpoint.path).filter(|path| !path.starts_with(paths::WORKSPACE));
+    let paths = all().map(|endpoint| endpoint.path).filter(|path| !path.starts_with(paths::WORKSPACE));
     reply::ok(&info::endpoints(paths, &call.handles.plugins))
 }
 
@@ -199,13 +212,6 @@ fn cache(call: EndpointCall<'_>) -> Reply {
 
 fn set_log_level(call: EndpointCall<'_>) -> Reply {
     log_level::set(call.handles, call.key(), &call.request.query)
-}
-
-fn stored_response(call: EndpointCall<'_>) -> BoxFuture<'_, Reply> {
-    Box::pin(async move {
-        let plugin = call.keys.iter().rev().nth(1).map(|plugin| &**plugin);
-        proxy_cache::entry(call.handles, (plugin, call.key()), &call.request.method, call.entities.now_s).await
-    })
 }
 
 fn configuration(call: EndpointCall<'_>) -> BoxFuture<'_, Reply> {

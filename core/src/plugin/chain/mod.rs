@@ -222,8 +222,8 @@ impl PluginChain {
         instances.for_each(|instance| instance.plugin.log(exchange, entry));
     }
 
-    /// Runs `preread` of the instances that are not scoped to a consumer, until one ends the session. Not called yet,
-    /// because the proxying of TCP and TLS connections is not implemented.
+    /// Runs `preread` of the instances that are not scoped to a consumer, until one ends the session.
+    #[doc(hidden)]
     pub fn preread(&self, session: &mut StreamSession<'_>) -> Step {
         for instance in self.plugins.iter().filter_map(|plugin| plugin.any_consumer.as_ref()) {
             match instance.plugin.preread(session) {

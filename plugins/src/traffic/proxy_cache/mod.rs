@@ -10,6 +10,7 @@
 //! responses for it on this node.
 
 mod directives;
+pub(crate) mod endpoints;
 mod key_rules;
 mod media_type;
 mod storing;
