@@ -15,11 +15,14 @@ pub(crate) mod gzip;
 mod header_names;
 mod io;
 pub mod options;
-pub mod stream;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests;
 pub mod upstream;
+
+/// A released path, without contents.
+#[doc(hidden)]
+pub mod stream {}
 mod worker;
 
 use std::io::{Error, Result};

@@ -74,7 +74,8 @@ static TABLE: &[FixedEndpoint] = &[
     direct("/timers", READ, |_| reply::ok(&info::timers())),
 ];
 
-static OF_PLUGINS: LazyLock<Vec<FixedEndpoint>> = LazyLock::new(|| bundled::ENDPOINTS.iter().copied().map(of_plugin).collect());
+static OF_PLUGINS: LazyLock<Vec<FixedEndpoint>> =
+    LazyLock::new(|| bundled::ENDPOINTS.iter().copied().map(of_plugin).collect());
 
 /// An endpoint with a fixed path.
 pub(crate) struct FixedEndpoint {
@@ -132,7 +133,9 @@ impl FixedEndpoint {
         match self.handler {
             Handler::Direct(handler) => handler(call),
             Handler::Awaited(handler) => handler(call).await,
-            Handler::Plugin(endpoint) => of_plugins::respond(endpoint, call.handles, call.keys, call.request, call.entities.now_s).await,
+            Handler::Plugin(endpoint) => {
+                of_plugins::respond(endpoint, call.handles, call.keys, call.request, call.entities.now_s).await
+            }
         }
     }
 

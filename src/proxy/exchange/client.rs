@@ -3,8 +3,8 @@
 use crate::http1::added::AddedHeaders;
 use crate::http1::framing::Framing;
 use crate::http1::response::ResponseHead;
+use crate::proxy::exchange::buffered_body::BufferedBody;
 use crate::proxy::exchange::record::ExchangeRecord;
-use crate::proxy::exchange::request::buffered_body::BufferedBody;
 use crate::proxy::exchange::response_body::ResponseBody;
 use crate::proxy::io::scratch::Scratch;
 use crate::proxy::upstream::body_source::{BodySource, ClientFault};

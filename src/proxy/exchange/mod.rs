@@ -4,7 +4,7 @@
 //! response of the gateway. `respond` then passes the response, from either source, through the response phases of the
 //! plugins and sends it to the client. This module is the only one that runs plugin chains.
 
-mod access_values;
+pub mod buffered_body;
 pub mod client;
 mod compressor;
 pub mod connection;

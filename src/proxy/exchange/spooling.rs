@@ -9,11 +9,11 @@ use std::task::{Context, Poll};
 use http::StatusCode;
 
 use crate::http1::body::Slices;
+use crate::proxy::exchange::buffered_body::BufferedBody;
 use crate::proxy::exchange::connection::ClientConnection;
 use crate::proxy::exchange::early_end::EarlyEnd;
 use crate::proxy::exchange::held_memory::HeldMemory;
 use crate::proxy::exchange::local_response::LocalResponse;
-use crate::proxy::exchange::request::buffered_body::BufferedBody;
 use crate::proxy::io::deadline::Deadline;
 use crate::proxy::io::spool::Spool;
 use crate::proxy::upstream::body_source::{BodySource, ClientFault};

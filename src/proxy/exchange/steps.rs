@@ -13,6 +13,7 @@ use crate::http1::framing::Framing;
 use crate::http1::write::{OutgoingRequestHeaders, write_line, write_request};
 use crate::plugin::trace::recorder::{ExchangePart, TracedPhase};
 use crate::plugin::{Resume, Step};
+use crate::proxy::exchange::buffered_body::{BUFFERED_BODY_BYTES_MAX, BufferedBody};
 use crate::proxy::exchange::client::ClientExchange;
 use crate::proxy::exchange::early_end::EarlyEnd;
 use crate::proxy::exchange::error_body;
@@ -20,7 +21,6 @@ use crate::proxy::exchange::local_response::{LocalResponse, grpc_tls_required, h
 use crate::proxy::exchange::log_capture::{LogCapture, SentRequest};
 use crate::proxy::exchange::record::ExchangeRecord;
 use crate::proxy::exchange::request::admission::{RequestHost, admit};
-use crate::proxy::exchange::request::buffered_body::{BUFFERED_BODY_BYTES_MAX, BufferedBody};
 use crate::proxy::exchange::request::forwarded::{self, ForwardedFacts, add_forwarded};
 use crate::proxy::exchange::spooling::spool_body;
 use crate::proxy::io::scratch::Scratch;

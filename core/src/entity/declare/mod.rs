@@ -18,6 +18,8 @@ use uuid::Uuid;
 use crate::entity::declare::violations::Violations;
 use crate::entity::doc::Doc;
 
+pub use violations::Violation;
+
 /// Declaration of one kind of entity.
 #[derive(Debug)]
 pub struct Declaration {
@@ -493,13 +495,4 @@ pub enum FieldMatch {
     Is(Check),
     /// Each element of the array or set passes the check.
     Each(Check),
-}
-
-/// Error text of a custom rule, with the part of the document that the text is about.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Violation {
-    /// The entity as a whole. Reported under `@entity`.
-    Entity(String),
-    /// The field at a dotted path.
-    Field(&'static str, String),
 }

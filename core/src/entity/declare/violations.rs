@@ -5,6 +5,15 @@ use serde_json::Value;
 use crate::entity::doc::Doc;
 use crate::entity::syntax::lua_table::{block, sorted};
 
+/// Error text of a custom rule, with the part of the document that the text is about.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Violation {
+    /// The entity as a whole. Reported under `@entity`.
+    Entity(String),
+    /// The field at a dotted path.
+    Field(&'static str, String),
+}
+
 /// All schema violations of one document (Kong's error code 2).
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Violations {

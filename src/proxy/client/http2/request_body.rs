@@ -14,9 +14,9 @@ use tokio::time::Instant;
 use crate::http1::body::{SEGMENTS_MAX, Slices};
 use crate::proxy::client::http2::connection::Http2Connection;
 use crate::proxy::client::http2::memory::StreamMemory;
+use crate::proxy::exchange::buffered_body::BufferedBody;
 use crate::proxy::exchange::request::admission::has_outer_blanks;
 use crate::proxy::exchange::request::body_allowance::BodyAllowance;
-use crate::proxy::exchange::request::buffered_body::BufferedBody;
 use crate::proxy::io::deadline::{Deadline, IdleTime};
 use crate::proxy::upstream::body_source::{BodySource, ClientFault};
 

@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use crate::listen::access_log::{AccessDetails, AccessLine, LogFormat, UpstreamTry};
 use crate::plugin::entry::LogSource;
-use crate::proxy::exchange::access_values::header_value;
+use crate::proxy::exchange::finish::access_values::header_value;
 use crate::proxy::exchange::finish::log_entry::summary;
 use crate::proxy::exchange::record::ExchangeRecord;
 use crate::proxy::exchange::request_view::host_name;

@@ -3,14 +3,15 @@
 //! early.
 
 pub(super) mod access_line;
+mod access_values;
 pub(super) mod log_entry;
 
 use std::sync::Arc;
 use std::time::Instant;
 
 use crate::plugin::trace::report::TraceReport;
-use crate::proxy::exchange::access_values::line_values;
 use crate::proxy::exchange::finish::access_line::access_line;
+use crate::proxy::exchange::finish::access_values::line_values;
 use crate::proxy::exchange::finish::log_entry::{entry, milliseconds, summary};
 use crate::proxy::exchange::record::ExchangeRecord;
 use crate::proxy::exchange::request_view::host_name;

@@ -2,7 +2,6 @@
 
 pub mod admission;
 pub mod body_allowance;
-pub mod buffered_body;
 pub mod client_address;
 pub mod forwarded;
 pub mod identity_headers;
