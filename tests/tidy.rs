@@ -8,17 +8,30 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Modules of `src/` by layer, from the lowest to the highest. A module may import from itself and from lower layers
-/// only.
+/// The source folders of the crates that the program consists of.
+const PRODUCT: [&str; 4] = ["proto/src", "core/src", "plugins/src", "src"];
+const BENCH: &str = "bench/src";
+
+/// Modules of `core/src` and `src` by layer, from the lowest to the highest. The crate of the plugins counts as one
+/// module. A module may import from itself and from lower layers only.
 const LAYERS: &[&[&str]] = &[
-    &["pace"],
+    &["clock", "hex", "lock", "pace", "sharded_table", "version"],
     &["entity"],
     &["http1", "router", "balancer", "counter", "listen", "traffic"],
-    &["plugin", "cluster/core"],
+    &["plugin"],
+    &["plugins", "cluster/core"],
     &["snapshot", "store"],
     &["proxy", "admin", "cluster"],
+    &["settings"],
     &["node"],
+    &["cli"],
 ];
+
+/// The folders of `plugins/src` that contain plugins. None imports from another.
+const CATEGORIES: &[&str] = &["ai", "auth", "logging", "monitoring", "security", "serverless", "traffic", "transform"];
+
+/// The methods of `Plugin` that run only if `Plugin::phases` names them.
+const OPTIONAL_PHASES: &[&str] = &["rewrite", "header_filter", "body_filter", "trace", "measure", "log", "preread"];
 
 /// Crates that may be used in a few places only, each with the start of the allowed paths.
 const RESTRICTED_CRATES: &[(&str, &str)] = &[
@@ -44,6 +57,8 @@ const RESTRICTED_CRATES: &[(&str, &str)] = &[
 const CODE_LINES_MAX: usize = 500;
 /// Maximum number of lines of a file with its tests.
 const FILE_LINES_MAX: usize = 800;
+/// Maximum number of files and folders in a folder of source code.
+const FOLDER_ENTRIES_MAX: usize = 30;
 /// Files that may exceed these limits, each with the reason.
 const LENGTH_EXCEPTIONS: &[(&str, &str)] = &[];
 
@@ -72,20 +87,38 @@ impl Source {
         numbered(&self.text)
     }
 
-    /// Whether the file has unit tests of a module in `src`. These files need no description, because the module has
-    /// one.
-    fn is_unit_test(&self) -> bool {
-        self.path.starts_with("src/") && self.is_test_code
+    /// Returns the path within the source folder of a crate of the program.
+    fn path_in_product(&self) -> Option<&str> {
+        PRODUCT.iter().find_map(|folder| self.path.strip_prefix(folder)?.strip_prefix('/'))
     }
 
-    /// Returns the module of a file, for example `router` for `core/src/router/list.rs` and `src/router.rs`. `cluster/core`
-    /// is a module of its own, because it is in a lower layer than the rest of `cluster`.
-    fn module(&self) -> Option<&str> {
-        if self.path.starts_with("src/cluster/core/") {
-            return Some("cluster/core");
-        }
-        self.path.strip_prefix("src/")?.split(['/', '.']).next()
+    /// Whether the file has unit tests of a module of the program. These files need no description, because the module
+    /// has one.
+    fn is_unit_test(&self) -> bool {
+        self.path_in_product().is_some() && self.is_test_code
     }
+
+    /// Returns the module of a file in `LAYERS`, for example `router` for `core/src/router/list.rs`. `cluster/core` is
+    /// a module of its own, because it is in a lower layer than the rest of `cluster`.
+    fn module(&self) -> Option<&str> {
+        match self.path.split('/').collect::<Vec<_>>()[..] {
+            ["src", "cluster", "core", ..] => Some("cluster/core"),
+            ["plugins", "src", ..] => Some("plugins"),
+            ["src", name, ..] | ["core", "src", name, ..] => name.split('.').next(),
+            _ => None,
+        }
+    }
+}
+
+/// Replaces the re-exports that keep released paths working with empty lines. They are no imports, and may name any
+/// module.
+fn without_released_paths(text: &str) -> String {
+    let mut parts = text.split("#[doc(hidden)]\npub use ");
+    let first = parts.next().unwrap_or_default().to_owned();
+    parts.fold(first, |kept, part| {
+        let (statement, rest) = part.split_once(';').unwrap_or_default();
+        kept + &"\n".repeat(statement.lines().count()) + rest
+    })
 }
 
 fn numbered(text: &str) -> impl Iterator<Item = (usize, &str)> {
@@ -135,6 +168,7 @@ fn rust_files() -> Vec<Source> {
             source.path.strip_prefix(module.as_str()).is_some_and(|rest| rest == ".rs" || rest.starts_with('/'))
         };
         source.is_test_code |= tests.iter().any(of_tests);
+        source.text = without_released_paths(&source.text);
     }
     sources
 }
@@ -143,9 +177,10 @@ fn rust_files() -> Vec<Source> {
 fn test_modules(source: &Source) -> Vec<String> {
     let root = source.path.strip_suffix("/mod.rs").or(source.path.strip_suffix("/lib.rs"));
     let folder = root.or(source.path.strip_suffix(".rs")).unwrap_or_default();
-    let declared = source.text.split("#[cfg(test)]\n").skip(1).filter_map(|rest| {
+    let text = source.text.replace("#[cfg(any(test, feature = \"testing\"))]", "#[cfg(test)]");
+    let declared = text.split("#[cfg(test)]\n").skip(1).filter_map(|rest| {
         let line = rest.lines().find(|line| !line.starts_with("#["))?;
-        line.trim_start_matches("pub(crate) ").strip_prefix("mod ")?.strip_suffix(';')
+        line.split_once("mod ")?.1.strip_suffix(';')
     });
     declared.map(|name| format!("{folder}/{name}")).collect()
 }
@@ -158,12 +193,18 @@ fn layer(module: &str) -> Option<usize> {
     LAYERS.iter().position(|layer| layer.contains(&module))
 }
 
-/// Returns the modules that a line names by `crate::` paths.
+/// Returns the first names of the paths in a line that start with `root`.
+fn names_after<'a>(line: &'a str, root: &'a str) -> impl Iterator<Item = &'a str> {
+    line.split(root).skip(1).map(|rest| match rest.starts_with("cluster::core") {
+        true => "cluster/core",
+        false => rest.split(|c| !is_name(c)).next().unwrap_or_default(),
+    })
+}
+
+/// Returns the modules of `LAYERS` that a line names.
 fn named_modules(line: &str) -> impl Iterator<Item = &str> {
-    let word = |rest: &str| rest.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(rest.len());
-    line.split("crate::")
-        .skip(1)
-        .map(move |rest| if rest.starts_with("cluster::core") { "cluster/core" } else { &rest[..word(rest)] })
+    let plugins = line.contains("tidegate_plugins::").then_some("plugins");
+    names_after(line, "crate::").chain(names_after(line, "tidegate_core::")).chain(plugins)
 }
 
 #[test]
@@ -192,6 +233,82 @@ fn every_module_has_a_layer() {
         .map(str::to_owned)
         .collect();
     assert_none("modules without a layer in tests/tidy.rs", &violations);
+}
+
+#[test]
+fn categories_of_plugins_do_not_import_from_each_other() {
+    let mut violations = Vec::new();
+    for source in rust_files() {
+        let own = source.path.strip_prefix("plugins/src/").and_then(|path| path.split('/').next());
+        let Some(own) = own.filter(|own| CATEGORIES.contains(own)) else { continue };
+        for (number, line) in source.code() {
+            let others = names_after(line, "crate::").filter(|other| *other != own && CATEGORIES.contains(other));
+            violations.extend(others.map(|other| format!("{}:{number}: {own} imports from {other}", source.path)));
+        }
+    }
+    assert_none("code that several categories use belongs beside them", &violations);
+}
+
+#[test]
+fn the_phases_of_plugins_agree_with_their_methods() {
+    let mut violations = Vec::new();
+    let mut plugins = 0;
+    for source in rust_files().iter().filter(|source| source.path.starts_with("plugins/src/")) {
+        let code = source.code().map(|(_, line)| line).collect::<Vec<_>>().join("\n");
+        for rest in code.split(" Plugin for ").skip(1) {
+            plugins += 1;
+            let methods = rest.split("\n}").next().unwrap_or_default();
+            violations.extend(disagreeing_phases(methods).iter().map(|phase| format!("{}: {phase}", source.path)));
+        }
+    }
+    assert!(plugins > 0, "no plugin was found");
+    assert_none("`Plugin::phases` must name the phases that have methods, and no others", &violations);
+}
+
+#[test]
+fn disagreeing_phases_are_found() {
+    let check = |flags: &str, methods: &[&str], expected: &[&str]| {
+        let methods: String = methods.iter().map(|name| format!("\n    fn {name}(&self) {{\n    }}")).collect();
+        let phases = format!("\n    fn phases(&self) -> Phases {{\n        Phases {{ {flags} }}\n    }}");
+        assert_eq!(disagreeing_phases(&(phases + &methods)), expected, "{flags}");
+    };
+    check("log: self.is_on, trace", &["access", "log", "trace"], &[]);
+    check("skips_access: true, log: true", &["log"], &[]);
+    check("trace: self.log", &["access", "log", "trace"], &["log"]);
+    check("log: false", &["access", "log"], &["log"]);
+    check("rewrite: true", &["access"], &["rewrite"]);
+    check("skips_access: true", &["access"], &["access"]);
+}
+
+/// Returns the phases that the method `phases` names and that have no method, and the other way round. `methods`: the
+/// text of an implementation of `Plugin`.
+fn disagreeing_phases(methods: &str) -> Vec<&'static str> {
+    let has = |name: &str| methods.contains(&format!("\n    fn {name}("));
+    let phases = methods.split("\n    fn phases(").nth(1).and_then(|rest| rest.split("\n    }").next());
+    let flags: Vec<&str> = phases.unwrap_or_default().split(['{', ',', '}']).map(str::trim).collect();
+    let sets = |name: &str| flags.iter().any(|flag| flag.split(':').next() == Some(name) && !flag.ends_with(": false"));
+    let optional = OPTIONAL_PHASES.iter().copied().filter(|phase| sets(phase) != has(phase));
+    optional.chain((has("access") && flags.contains(&"skips_access: true")).then_some("access")).collect()
+}
+
+#[test]
+fn folders_are_narrow_and_begin_with_their_module() {
+    let mut folders: BTreeMap<PathBuf, BTreeSet<PathBuf>> = BTreeMap::new();
+    let sources = rust_files();
+    for folder in sources.iter().filter_map(|source| Path::new(&source.path).parent()) {
+        let entries = fs::read_dir(root().join(folder)).unwrap().map(|entry| entry.unwrap().path());
+        folders.entry(folder.to_owned()).or_insert_with(|| entries.collect());
+    }
+    let mut violations = Vec::new();
+    for (folder, entries) in folders {
+        if entries.len() > FOLDER_ENTRIES_MAX {
+            violations.push(format!("{}: {} entries", folder.display(), entries.len()));
+        }
+        if sources.iter().any(|source| Path::new(&source.path) == folder.with_extension("rs")) {
+            violations.push(format!("{0}.rs: should be {0}/mod.rs", folder.display()));
+        }
+    }
+    assert_none("folders that are too wide, or whose module stands beside them", &violations);
 }
 
 #[test]
@@ -270,9 +387,9 @@ fn no_code_is_unfinished() {
 fn production_code_does_not_panic() {
     let words = [".unwrap()", ".expect(", "panic!(", "unreachable!(", "process::exit("];
     let mut violations = Vec::new();
-    for source in rust_files() {
+    for source in rust_files().into_iter().filter(|source| source.module().is_some()) {
         for (number, line) in source.code() {
-            if source.path.starts_with("src/") && words.iter().any(|word| line.contains(word)) {
+            if words.iter().any(|word| line.contains(word)) {
                 violations.push(format!("{}:{number}: {}", source.path, line.trim()));
             }
         }
@@ -294,38 +411,8 @@ fn the_data_plane_uses_json_only_in_plugins() {
 #[test]
 fn generic_code_names_no_entity_kind() {
     let generic = ["core/src/entity/", "src/store/", "src/admin/entities/"];
-    let kinds = [
-        "acl",
-        "acme_storage",
-        "basicauth_credential",
-        "ca_certificate",
-        "certificate",
-        "consumer",
-        "consumer_group",
-        "consumer_group_consumer",
-        "filter_chain",
-        "hmacauth_credential",
-        "jwt_secret",
-        "key",
-        "key_set",
-        "keyauth_credential",
-        "oauth2_authorization_code",
-        "oauth2_credential",
-        "oauth2_token",
-        "plugin",
-        "route",
-        "service",
-        "session",
-        "sni",
-        "strict_weights",
-        "target",
-        "upstream",
-        "vault",
-    ];
-    let is_kinds_own_file = |path: &str| {
-        // `mod.rs` has the table of all kinds.
-        path == "core/src/entity/mod.rs" || kinds.iter().any(|kind| path == format!("core/src/entity/{kind}.rs"))
-    };
+    // `mod.rs` has the table of all kinds.
+    let is_kinds_own_file = |path: &str| path == "core/src/entity/mod.rs" || path.starts_with("core/src/entity/kinds/");
     let constant = |rest: &str| rest.chars().take(2).filter(char::is_ascii_uppercase).count() == 2;
     let named = ["\"services\"", "\"routes\"", "\"consumers\"", "\"plugins\"", "\"config\""];
     let mut violations = Vec::new();
@@ -347,10 +434,10 @@ fn only_the_exchange_runs_plugin_chains() {
     let allowed = ["core/src/plugin/", "src/snapshot/", "src/proxy/exchange/"];
     let mut violations = Vec::new();
     for source in rust_files() {
-        if !source.path.starts_with("src/") || allowed.iter().any(|folder| source.path.starts_with(folder)) {
+        if source.module().is_none() || allowed.iter().any(|folder| source.path.starts_with(folder)) {
             continue;
         }
-        let named = source.code().filter(|(_, line)| line.contains("plugin::chain") || line.contains("Chain::"));
+        let named = source.code().filter(|(_, line)| line.contains("PluginChain") || line.contains("ChainRun"));
         violations.extend(named.map(|(number, line)| format!("{}:{number}: {}", source.path, line.trim())));
     }
     assert_none("plugin chains are used outside of proxy/exchange", &violations);
@@ -396,7 +483,7 @@ fn names_have_a_meaning() {
 fn public_type_names_are_unique_in_their_crate() {
     let keywords = ["struct", "enum", "trait", "type", "union"];
     let mut violations = Vec::new();
-    for crate_folder in ["src/", "proto/src/", "bench/src/"] {
+    for crate_folder in PRODUCT.into_iter().chain([BENCH]) {
         let mut types: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for source in rust_files().iter().filter(|source| source.path.starts_with(crate_folder)) {
             for (number, line) in source.code() {
@@ -439,11 +526,15 @@ type ChildImports = BTreeMap<String, BTreeMap<String, String>>;
 fn folders_have_no_import_cycles() {
     let sources = rust_files();
     let mut violations = Vec::new();
-    for base in ["src", "proto/src"] {
+    let programs = sources.iter().filter_map(|source| source.path.strip_suffix("/main.rs"));
+    let bench_programs: Vec<&str> = programs.filter(|folder| folder.starts_with(BENCH)).collect();
+    for base in PRODUCT.into_iter().chain([BENCH]).chain(bench_programs.iter().copied()) {
         for (folder, imports) in imports_by_folder(base, &sources) {
             let folder = if folder.is_empty() { base.to_owned() } else { format!("{base}/{}", folder.join("/")) };
-            // The modules of `src` itself are ordered by layers.
-            if folder != "src" {
+            // The modules at the top of these crates are ordered by layers.
+            let has_layers = folder == "src" || folder == "core/src";
+            let is_other_crate = folder != base && bench_programs.contains(&folder.as_str());
+            if !has_layers && !is_other_crate {
                 violations.extend(cycles(&imports).iter().map(|cycle| describe_cycle(&folder, cycle, &imports)));
             }
         }
@@ -525,7 +616,7 @@ fn imported_paths(module: &[String], source: &Source, modules: &BTreeMap<ModuleP
     for (at, _) in code.match_indices("::") {
         let start = code[..at].rfind(|c: char| !is_name(c)).map_or(0, |before| before + 1);
         let first = &code[start..at];
-        if first.is_empty() || code[..start].ends_with("::") {
+        if first.is_empty() || code[..start].ends_with("::") || code[..start].ends_with("pub(in ") {
             continue;
         }
         let child = [module, &[first.to_owned()]].concat();
