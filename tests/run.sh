@@ -266,6 +266,18 @@ await_rings() {
     done
 }
 
+# ---- Other builds ---------------------------------------------------------------------------------------------------
+
+# Builds the documentation, and the program without optional features. The selections include the targets of tests, so
+# that the dependencies have the features with which they are compiled already.
+check_other_builds() {
+    local minimal=(--workspace --exclude tidegate-bench --locked --no-default-features --quiet)
+    check "lints without default features" nice -n 9 cargo clippy "${minimal[@]}" --all-targets -- -D warnings
+    check "build without default features" nice -n 9 cargo test "${minimal[@]}" --bins --no-run
+    check "documentation (rustdoc)" env RUSTDOCFLAGS="-D warnings" \
+        nice -n 9 cargo doc --workspace --locked --no-deps --lib --quiet
+}
+
 # ---- Dependencies ---------------------------------------------------------------------------------------------------
 
 # Version of cargo-deny, and process id of its installation while that runs.
@@ -350,6 +362,9 @@ start_ring node 0 --test node
 start_ring unit 9 --lib --bins --test tidy --test released_paths --test http1 --test memory
 start_ring sim 9 --test sim
 install_cargo_deny
+# Other builds have to wait until the rings have started, because cargo locks the target folder.
+finish_ring unit
+check_other_builds
 await_rings
 check "documentation tests" cargo test --workspace --locked --doc
 
