@@ -49,10 +49,10 @@ enum Target<'a> {
 }
 
 impl Target<'_> {
-    fn methods(&self) -> &'static str {
+    fn methods(&self) -> String {
         match self {
-            Self::Fixed(endpoint, _) => endpoint.methods,
-            Self::Entities(endpoint) => endpoint.methods(),
+            Self::Fixed(endpoint, _) => endpoint.methods(),
+            Self::Entities(endpoint) => endpoint.methods().to_owned(),
         }
     }
 
@@ -104,9 +104,9 @@ impl AdminService for AdminApi {
         };
         let Some(target) = target else { return reply::not_found() };
         if head.method == Method::OPTIONS {
-            return service::options(target.methods(), &head.headers);
+            return service::options(&target.methods(), &head.headers);
         }
-        if !paths::allows(target.methods(), &head.method) {
+        if !paths::allows(&target.methods(), &head.method) {
             return reply::method_not_allowed();
         }
         if head.method == Method::HEAD {
@@ -152,7 +152,7 @@ impl AdminService for AdminApi {
             Target::Entities(endpoint) if is_write && kind_endpoints::writes_entities(endpoint) => {
                 self.write(endpoint, request, &conditions, is_dry_run).await
             }
-            Target::Entities(endpoint) => self.read(endpoint, request, &conditions).await,
+            Target::Entities(endpoint) => self.read(endpoint, request, &conditions),
         };
         drop(permit);
         if is_audited {
@@ -191,14 +191,9 @@ impl AdminApi {
     }
 
     /// Responds to a request that does not write entities. Adds the `ETag` of the shown entity or collection.
-    async fn read(
-        &self,
-        endpoint: &AdminEndpoint<'_>,
-        request: AdminRequest<'_>,
-        conditions: &RequestConditions,
-    ) -> Reply {
+    fn read(&self, endpoint: &AdminEndpoint<'_>, request: AdminRequest<'_>, conditions: &RequestConditions) -> Reply {
         if request.method != Method::GET {
-            return self.respond(endpoint, request).await;
+            return self.respond(endpoint, request);
         }
         // The tag is determined before the response, so it never belongs to a later state than the response shows.
         let (refusal, tag) = self.handles.ledger.read(|catalog| {
@@ -208,14 +203,14 @@ impl AdminApi {
         if let Some(refusal) = refusal {
             return refusal;
         }
-        let reply = with_request_id(endpoint, self.respond(endpoint, request).await);
+        let reply = with_request_id(endpoint, self.respond(endpoint, request));
         match tag.filter(|_| reply.status() == StatusCode::OK) {
             Some(tag) => conditional::with_tag(reply, &tag),
             None => reply,
         }
     }
 
-    async fn respond(&self, endpoint: &AdminEndpoint<'_>, request: AdminRequest<'_>) -> Reply {
+    fn respond(&self, endpoint: &AdminEndpoint<'_>, request: AdminRequest<'_>) -> Reply {
         let entities = self.entities();
         match endpoint {
             AdminEndpoint::Collection(kind) => entities.collection(*kind, &request),
@@ -225,7 +220,7 @@ impl AdminApi {
             AdminEndpoint::Parent { child, key, field, parent } => entities.parent(*child, key, field, *parent),
             AdminEndpoint::Extra(endpoint, keys) => {
                 let context = EndpointContext { node_id: self.node_info.node_uuid(), cluster: &*self.handles.cluster };
-                kind_endpoints::respond(endpoint.name, keys, &entities, &context, request).await
+                kind_endpoints::respond(endpoint, keys, entities, &context, request)
             }
         }
     }

@@ -6,10 +6,12 @@
 //! server stack for about thirty fixed paths.
 
 mod api;
+mod contract;
 pub(crate) mod endpoints;
 mod entities;
 pub(crate) mod handles;
 mod message;
+mod openapi;
 mod paths;
 mod server;
 pub(crate) mod status;
@@ -23,7 +25,7 @@ mod tests;
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use http::HeaderValue;
@@ -165,6 +167,7 @@ fn node_info(options: &AdminOptions) -> NodeInfo {
         exposed: beyond_loopback && options.token.is_none() && options.token_readonly.is_none(),
         logs: vec![options.admin_access_log.clone(), options.status_access_log.clone()],
         cached_plugins: Mutex::default(),
+        openapi: OnceLock::new(),
     }
 }
 

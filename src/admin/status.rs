@@ -10,8 +10,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use http::{HeaderMap, Method, Request, StatusCode};
 
+use crate::admin::contract;
+use crate::admin::contract::operation::{ApiOperation, allowed_methods};
 use crate::admin::endpoints::cluster;
 use crate::admin::endpoints::config::ConfigLoader;
 use crate::admin::endpoints::info;
@@ -24,6 +28,39 @@ use crate::admin::message::query::QueryArguments;
 use crate::admin::message::reply::{self, Reply};
 use crate::admin::server::service::{self, AdminHeaderOptions, AdminService};
 use crate::admin::server::token::TokenAuth;
+
+/// One row for each method of each path. The dispatch, the header `Allow` and the reference page follow from it.
+pub(super) static TABLE: &[StatusRow] = &[
+    read("/status", contract::node::STATUS, |api, query, _| info::status(&api.handles, &api.loader, query)),
+    read("/status/ready", contract::node::READINESS, |api, _, _| api.readiness()),
+    StatusRow {
+        path: "/status/ready",
+        operation: contract::node::DRAIN,
+        handler: StatusHandler::Write(|api, headers, body| api.set_draining(headers, body).boxed()),
+    },
+    read("/status/dns", contract::node::DNS_STATUS, |_, _, _| info::status_dns()),
+    read("/metrics", contract::node::METRICS, |api, _, headers| metrics::reply(&api.node_info, &api.handles, headers)),
+    read("/cluster", contract::cluster::SHOW, |api, _, _| cluster::show(&api.handles)),
+    read("/cluster/limits", contract::cluster::LIMITS, StatusApi::limits),
+];
+
+/// One method of one path of the status listener.
+pub(super) struct StatusRow {
+    pub path: &'static str,
+    pub operation: ApiOperation<'static>,
+    handler: StatusHandler,
+}
+
+enum StatusHandler {
+    Read(ReadHandler),
+    Write(for<'a> fn(&'a StatusApi, &'a HeaderMap, Bytes) -> BoxFuture<'a, Reply>),
+}
+
+type ReadHandler = fn(&StatusApi, &QueryArguments, &HeaderMap) -> Reply;
+
+const fn read(path: &'static str, operation: ApiOperation<'static>, show: ReadHandler) -> StatusRow {
+    StatusRow { path, operation, handler: StatusHandler::Read(show) }
+}
 
 /// The service behind the status listener.
 pub(crate) struct StatusApi {
@@ -55,34 +92,29 @@ impl AdminService for StatusApi {
         let (head, body) = request.into_parts();
         let path = head.uri.path();
         let path = if path.len() > 1 { path.strip_suffix('/').unwrap_or(path) } else { path };
-        let methods = match path {
-            "/status" | "/status/dns" | "/metrics" | "/cluster" | "/cluster/limits" => "GET, HEAD, OPTIONS",
-            "/status/ready" => "GET, HEAD, OPTIONS, POST",
-            _ => return reply::not_found(),
-        };
-        match (path, &head.method) {
-            (_, &Method::OPTIONS) => service::options(methods, &head.headers),
-            ("/status/ready", &Method::POST) => self.set_draining(&head.headers, body).await,
-            (_, &Method::GET | &Method::HEAD) => self.show(path, head.uri.query(), &head.headers),
-            _ => reply::method_not_allowed(),
+        let rows = || TABLE.iter().filter(|row| row.path == path);
+        if rows().next().is_none() {
+            return reply::not_found();
+        }
+        if head.method == Method::OPTIONS {
+            return service::options(&allowed_methods(rows().map(|row| &row.operation)), &head.headers);
+        }
+        let method = if head.method == Method::HEAD { "GET" } else { head.method.as_str() };
+        let Some(row) = rows().find(|row| row.operation.method == method) else { return reply::method_not_allowed() };
+        match row.handler {
+            StatusHandler::Read(show) => match QueryArguments::parse(head.uri.query()) {
+                Ok(query) => show(self, &query, &head.headers),
+                Err(_) => reply::bad_request("Too many arguments"),
+            },
+            StatusHandler::Write(change) => change(self, &head.headers, body).await,
         }
     }
 }
 
 impl StatusApi {
-    fn show(&self, path: &str, query: Option<&str>, headers: &HeaderMap) -> Reply {
-        let Ok(query) = QueryArguments::parse(query) else { return reply::bad_request("Too many arguments") };
-        match path {
-            "/status" => info::status(&self.handles, &self.loader, &query),
-            "/status/dns" => info::status_dns(),
-            "/cluster" => cluster::show(&self.handles),
-            // Clients on other machines see the consumers and addresses of counters only if they send a token.
-            "/cluster/limits" => {
-                limits::list(&self.handles, &query, self.is_private || self.admin_auth.accepts_token(headers))
-            }
-            "/metrics" => metrics::reply(&self.node_info, &self.handles, headers),
-            _ => self.readiness(),
-        }
+    /// Clients on other machines see the consumers and addresses of counters only if they send a token.
+    fn limits(&self, query: &QueryArguments, headers: &HeaderMap) -> Reply {
+        limits::list(&self.handles, query, self.is_private || self.admin_auth.accepts_token(headers))
     }
 
     fn readiness(&self) -> Reply {

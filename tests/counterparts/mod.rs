@@ -6,6 +6,7 @@
 pub mod chromium;
 mod clients;
 mod ldap;
+mod openapi;
 mod otlp;
 mod python;
 mod tokens;

@@ -83,16 +83,17 @@ fn failed(index: usize, name: &str, status: StatusCode, body: &Value) -> Reply {
 }
 
 /// Returns the methods of a path that is not one of entities; `None` if there is no such endpoint.
-type FixedMethods = fn(&str) -> Option<&'static str>;
+type FixedMethods = fn(&str) -> Option<String>;
 
 impl Operation {
     fn execute(self, entities: EntityApi<'_>, methods_of: FixedMethods, draft: &mut Draft<'_>) -> Reply {
         let endpoint = paths::find(&self.path, entities.plugins);
-        let methods = endpoint.as_ref().map(|endpoint| endpoint.methods()).or_else(|| methods_of(&self.path));
+        let methods =
+            endpoint.as_ref().map(|endpoint| endpoint.methods().to_owned()).or_else(|| methods_of(&self.path));
         let Some(methods) = methods else { return reply::not_found() };
         let method = Method::from_bytes(self.method.as_bytes()).unwrap_or(Method::TRACE);
         let is_write = matches!(method, Method::POST | Method::PUT | Method::PATCH | Method::DELETE);
-        if !is_write || !paths::allows(methods, &method) {
+        if !is_write || !paths::allows(&methods, &method) {
             return reply::method_not_allowed();
         }
         let Some(endpoint) = endpoint.filter(kind_endpoints::writes_entities) else {

@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::process;
-use std::sync::Mutex;
 use std::sync::atomic::Ordering;
+use std::sync::{Mutex, OnceLock};
 
+use bytes::Bytes;
 use http::StatusCode;
 use serde_json::{Value, json};
 use tidegate_core::lock::Lock;
@@ -27,22 +28,6 @@ use crate::listen::access_log::AccessLog;
 /// Namespace for deriving a version 5 UUID from a node id, since Kong's tools expect a UUID as `node_id`.
 const NODE_IDS: Uuid = Uuid::from_u128(0x6a9c_7f0a_1d6b_4a5e_9f3c_2b8d_0e47_51c2);
 
-/// How `GET /endpoints` lists the additional endpoints that kinds of entities declare.
-const KIND_PATHS: &[&str] = &[
-    "/consumer_groups/{consumer_groups}/consumers",
-    "/consumer_groups/{consumer_groups}/consumers/{consumers}",
-    "/consumers/{consumers}/consumer_groups",
-    "/consumers/{consumers}/consumer_groups/{consumer_groups}",
-    "/plugins/enabled",
-    "/plugins/schema/{name}",
-    "/upstreams/{upstreams}/health",
-    "/upstreams/{upstreams}/targets/all",
-    "/upstreams/{upstreams}/targets/{targets}/healthy",
-    "/upstreams/{upstreams}/targets/{targets}/unhealthy",
-    "/upstreams/{upstreams}/targets/{targets}/{address}/healthy",
-    "/upstreams/{upstreams}/targets/{targets}/{address}/unhealthy",
-];
-
 /// Facts about the node that come from its settings.
 pub(crate) struct NodeInfo {
     pub node_id: String,
@@ -58,6 +43,8 @@ pub(crate) struct NodeInfo {
     /// Names of the plugins that the configuration at this revision uses. Cached because collecting them reads all
     /// plugin entities. `None` until they are first requested.
     pub cached_plugins: Mutex<Option<(Revision, Vec<String>)>>,
+    /// The body of `GET /openapi.json`, generated when it is first requested.
+    pub openapi: OnceLock<Bytes>,
 }
 
 impl NodeInfo {
@@ -185,8 +172,8 @@ pub(crate) fn plugins_enabled(plugins: &Plugins) -> Value {
 }
 
 /// `GET /endpoints`: the paths of the endpoints, sorted segment by segment, with kind names as placeholders.
-pub(crate) fn endpoints(fixed: impl Iterator<Item = &'static str>, plugins: &Plugins) -> Value {
-    let mut paths: Vec<String> = fixed.chain(KIND_PATHS.iter().copied()).map(str::to_owned).collect();
+pub(crate) fn endpoints(declared: impl Iterator<Item = &'static str>, plugins: &Plugins) -> Value {
+    let mut paths: Vec<String> = declared.map(str::to_owned).collect();
     for kind in enabled_kinds(plugins) {
         let Some(path) = kind.path else { continue };
         paths.push(format!("/{path}"));
@@ -283,6 +270,7 @@ mod tests {
             exposed: false,
             logs: Vec::new(),
             cached_plugins: Mutex::default(),
+            openapi: OnceLock::new(),
         };
         let id = Uuid::from_u128(9);
         assert_eq!(node_info(&id.to_string()).node_uuid(), id);

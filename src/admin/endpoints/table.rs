@@ -1,5 +1,6 @@
-//! The endpoints with fixed paths: one row for each, with its path, methods and handler. The dispatch, the header
-//! `Allow` and `GET /endpoints` all follow from this table. The paths of entities follow from their kinds (`paths`).
+//! The endpoints with fixed paths: one row for each, with its path, operations and handler. The dispatch, the header
+//! `Allow`, `GET /endpoints` and the OpenAPI description all follow from this table. The paths of entities follow from
+//! their kinds (`paths`).
 
 use std::sync::{Arc, LazyLock};
 
@@ -10,68 +11,80 @@ use http::{HeaderMap, Method, StatusCode};
 use serde_json::json;
 use tidegate_plugins::bundled;
 
+use crate::admin::contract::operation::{PathOperations, allowed_methods};
+use crate::admin::contract::{cluster as of_cluster, configuration, node};
 use crate::admin::endpoints::config::{self, ConfigLoader};
 use crate::admin::endpoints::info::{self, NodeInfo};
 use crate::admin::endpoints::{
-    audit, batch, cluster, explain, limits, log_level, metrics, of_plugins, schemas, tags, tail, traffic,
+    audit, batch, cluster, explain, kind_endpoints, limits, log_level, metrics, of_plugins, schemas, tags, tail,
+    traffic,
 };
 use crate::admin::entities::{AdminRequest, EntityApi};
 use crate::admin::handles::AdminHandles;
 use crate::admin::message::body::MediaType;
 use crate::admin::message::reply::{self, Reply};
+use crate::admin::openapi;
 use crate::admin::paths::{self, PathKey};
 use crate::plugin::endpoint::PluginEndpoint;
 
-const READ: &str = "GET, HEAD, OPTIONS";
-const POST: &str = "OPTIONS, POST";
-const READ_OR_POST: &str = "GET, HEAD, OPTIONS, POST";
-const READ_OR_DELETE: &str = "DELETE, GET, HEAD, OPTIONS";
-
 /// If the paths of several rows match, the first one counts.
 static TABLE: &[FixedEndpoint] = &[
-    direct("/", READ, root),
-    awaited("/audit", READ, |call| async move { audit::show(call.handles, &call.request.query).await }.boxed()),
-    awaited("/batch", POST, write_batch).with(BodyUse::Raw, WriteEffect::ChangesUnlessDryRun),
-    direct("/cache", "DELETE, OPTIONS", cache),
-    direct("/cache/{key}", READ_OR_DELETE, cache),
-    direct("/cluster", READ, |call| cluster::show(call.handles)),
-    awaited("/cluster/conflicts", READ, |call| cluster::conflicts(call.handles).boxed()),
-    direct("/cluster/leave", POST, |call| cluster::leave(call.handles, call.headers, &call.request.body.into_doc())),
-    direct("/cluster/limits", READ, |call| limits::list(call.handles, &call.request.query, true)),
-    direct("/cluster/tail", READ, |call| tail::follow(call.handles, &call.request.query)),
-    awaited("/cluster/traffic", READ, |call| {
+    direct("/", node::ROOT, root),
+    awaited("/audit", configuration::AUDIT, |call| {
+        async move { audit::show(call.handles, &call.request.query).await }.boxed()
+    }),
+    awaited("/batch", configuration::BATCH, write_batch).with(BodyUse::Raw, WriteEffect::ChangesUnlessDryRun),
+    direct("/cache", node::CACHE, cache),
+    direct("/cache/{key}", node::CACHE_ENTRY, cache),
+    direct("/cluster", &[of_cluster::SHOW], |call| cluster::show(call.handles)),
+    awaited("/cluster/conflicts", of_cluster::CONFLICTS, |call| cluster::conflicts(call.handles).boxed()),
+    direct("/cluster/leave", of_cluster::LEAVE, |call| {
+        cluster::leave(call.handles, call.headers, &call.request.body.into_doc())
+    }),
+    direct("/cluster/limits", &[of_cluster::LIMITS], |call| limits::list(call.handles, &call.request.query, true)),
+    direct("/cluster/tail", of_cluster::TAIL, |call| tail::follow(call.handles, &call.request.query)),
+    awaited("/cluster/traffic", of_cluster::TRAFFIC, |call| {
         async move { traffic::show(call.handles, &call.request.query).await }.boxed()
     }),
-    direct("/clustering/data-planes", READ, |call| {
+    direct("/clustering/data-planes", of_cluster::DATA_PLANES, |call| {
         cluster::data_planes(call.handles, &call.request, call.entities.now_s)
     }),
-    direct("/clustering/status", READ, |call| cluster::status(call.handles, call.entities.now_s)),
-    awaited("/config", READ_OR_POST, configuration).with(BodyUse::Configuration, WriteEffect::ChangesUnlessDryRun),
-    // This changes the level of this node only, too.
-    direct("/debug/cluster/log-level/{log_level}", "OPTIONS, PUT", set_log_level),
-    awaited("/debug/match", READ, |call| {
+    direct("/clustering/status", of_cluster::DATA_PLANES_BY_ID, |call| {
+        cluster::status(call.handles, call.entities.now_s)
+    }),
+    awaited("/config", configuration::CONFIG, declarative)
+        .with(BodyUse::Configuration, WriteEffect::ChangesUnlessDryRun),
+    direct("/debug/cluster/log-level/{log_level}", node::SET_CLUSTER_LOG_LEVEL, set_log_level),
+    awaited("/debug/match", node::EXPLAIN, |call| {
         async move { explain::explain(call.handles, &call.request.query).await }.boxed()
     }),
-    direct("/debug/node/log-level", READ, |call| log_level::show(call.handles)),
-    direct("/debug/node/log-level/{log_level}", "OPTIONS, PUT", set_log_level),
-    direct("/default/kong", READ, root),
-    direct("/default/workspaces/default", READ, |_| reply::ok(&json!({ "name": "default" }))),
-    direct("/endpoints", READ, endpoints),
-    direct("/metrics", READ, |call| metrics::reply(call.node_info, call.handles, call.headers)),
-    direct("/robots.txt", READ, |_| reply::text("User-agent: *\nDisallow: /")),
-    direct("/schemas/{name}", READ, |call| schemas::of_kind(call.key(), &call.handles.plugins)),
-    direct("/schemas/plugins/validate", POST, validate).with(BodyUse::Parsed, WriteEffect::ChangesNothing),
-    direct("/schemas/{db_entity_name}/validate", POST, validate).with(BodyUse::Parsed, WriteEffect::ChangesNothing),
-    direct("/schemas/filters/{name}", READ, |call| {
+    direct("/debug/node/log-level", node::LOG_LEVEL, |call| log_level::show(call.handles)),
+    direct("/debug/node/log-level/{log_level}", node::SET_LOG_LEVEL, set_log_level),
+    direct("/default/kong", node::ROOT_OF_WORKSPACE, root),
+    direct("/default/workspaces/default", node::WORKSPACE, |_| reply::ok(&json!({ "name": "default" }))),
+    direct("/endpoints", node::ENDPOINTS, endpoints),
+    direct("/metrics", &[node::METRICS], |call| metrics::reply(call.node_info, call.handles, call.headers)),
+    direct("/openapi.json", node::OPENAPI, description),
+    direct("/robots.txt", node::ROBOTS, |_| reply::text("User-agent: *\nDisallow: /")),
+    direct("/schemas/{name}", configuration::KIND_SCHEMA, |call| schemas::of_kind(call.key(), &call.handles.plugins)),
+    direct("/schemas/plugins/validate", configuration::VALIDATE_PLUGIN, validate)
+        .with(BodyUse::Parsed, WriteEffect::ChangesNothing),
+    direct("/schemas/{db_entity_name}/validate", configuration::VALIDATE, validate)
+        .with(BodyUse::Parsed, WriteEffect::ChangesNothing),
+    direct("/schemas/filters/{name}", configuration::FILTER_SCHEMA, |call| {
         reply::message(StatusCode::NOT_FOUND, &format!("Filter '{}' not found", call.key()))
     }),
-    direct("/schemas/plugins/{name}", READ, |call| schemas::of_plugin(call.key(), &call.handles.plugins)),
-    direct("/schemas/vaults/{name}", READ, |call| schemas::of_vault(call.key())),
-    direct("/status", READ, |call| info::status(call.handles, call.loader, &call.request.query)),
-    direct("/status/dns", READ, |_| info::status_dns()),
-    direct("/tags", READ_OR_POST, all_tags),
-    direct("/tags/{tags}", READ, |call| tags::list(&call.handles.ledger, Some(call.key()), &call.request)),
-    direct("/timers", READ, |_| reply::ok(&info::timers())),
+    direct("/schemas/plugins/{name}", configuration::PLUGIN_SCHEMA, |call| {
+        schemas::of_plugin(call.key(), &call.handles.plugins)
+    }),
+    direct("/schemas/vaults/{name}", configuration::VAULT_SCHEMA, |call| schemas::of_vault(call.key())),
+    direct("/status", &[node::STATUS], |call| info::status(call.handles, call.loader, &call.request.query)),
+    direct("/status/dns", &[node::DNS_STATUS], |_| info::status_dns()),
+    direct("/tags", configuration::TAGS, all_tags),
+    direct("/tags/{tags}", configuration::TAG, |call| {
+        tags::list(&call.handles.ledger, Some(call.key()), &call.request)
+    }),
+    direct("/timers", node::TIMERS, |_| reply::ok(&info::timers())),
 ];
 
 static OF_PLUGINS: LazyLock<Vec<FixedEndpoint>> =
@@ -81,8 +94,8 @@ static OF_PLUGINS: LazyLock<Vec<FixedEndpoint>> =
 pub(crate) struct FixedEndpoint {
     /// A segment in braces matches any key.
     path: &'static str,
-    /// In alphabetical order, as in the header `Allow`.
-    pub methods: &'static str,
+    /// Empty for the endpoint of a plugin, which declares its methods itself.
+    operations: PathOperations,
     handler: Handler,
     pub body: BodyUse,
     pub effect: WriteEffect,
@@ -129,6 +142,14 @@ enum Handler {
 }
 
 impl FixedEndpoint {
+    /// Returns the methods in alphabetical order, as in the header `Allow`.
+    pub(crate) fn methods(&self) -> String {
+        match self.handler {
+            Handler::Direct(_) | Handler::Awaited(_) => allowed_methods(self.operations),
+            Handler::Plugin(endpoint) => endpoint.methods.to_owned(),
+        }
+    }
+
     pub(crate) async fn respond(&self, call: EndpointCall<'_>) -> Reply {
         match self.handler {
             Handler::Direct(handler) => handler(call),
@@ -157,6 +178,11 @@ fn all() -> impl Iterator<Item = &'static FixedEndpoint> {
     TABLE.iter().chain(&*OF_PLUGINS)
 }
 
+/// Returns the path and the operations of each endpoint that does not follow from the fields of a kind.
+pub(crate) fn declared() -> impl Iterator<Item = (&'static str, PathOperations)> {
+    all().map(|endpoint| (endpoint.path, endpoint.operations)).chain(kind_endpoints::declared())
+}
+
 /// Returns the endpoint of a request's path, and the keys in the path.
 pub(crate) fn find(path: &str) -> Option<(&'static FixedEndpoint, Vec<PathKey<'_>>)> {
     let matching = |segments: Vec<_>| {
@@ -168,23 +194,27 @@ pub(crate) fn find(path: &str) -> Option<(&'static FixedEndpoint, Vec<PathKey<'_
     matching(paths::segments(path)?).or_else(|| matching(paths::segments_in_workspace(path)?))
 }
 
-const fn direct(path: &'static str, methods: &'static str, handler: fn(EndpointCall<'_>) -> Reply) -> FixedEndpoint {
+const fn direct(
+    path: &'static str,
+    operations: PathOperations,
+    handler: fn(EndpointCall<'_>) -> Reply,
+) -> FixedEndpoint {
     let handler = Handler::Direct(handler);
-    FixedEndpoint { path, methods, handler, body: BodyUse::Parsed, effect: WriteEffect::Changes }
+    FixedEndpoint { path, operations, handler, body: BodyUse::Parsed, effect: WriteEffect::Changes }
 }
 
 const fn awaited(
     path: &'static str,
-    methods: &'static str,
+    operations: PathOperations,
     handler: fn(EndpointCall<'_>) -> BoxFuture<'_, Reply>,
 ) -> FixedEndpoint {
     let handler = Handler::Awaited(handler);
-    FixedEndpoint { path, methods, handler, body: BodyUse::Parsed, effect: WriteEffect::Changes }
+    FixedEndpoint { path, operations, handler, body: BodyUse::Parsed, effect: WriteEffect::Changes }
 }
 
 fn of_plugin(endpoint: &'static PluginEndpoint) -> FixedEndpoint {
-    let (path, methods, handler) = (endpoint.path, endpoint.methods, Handler::Plugin(endpoint));
-    FixedEndpoint { path, methods, handler, body: BodyUse::Parsed, effect: WriteEffect::Changes }
+    let (path, handler) = (endpoint.path, Handler::Plugin(endpoint));
+    FixedEndpoint { path, operations: &[], handler, body: BodyUse::Parsed, effect: WriteEffect::Changes }
 }
 
 fn root(call: EndpointCall<'_>) -> Reply {
@@ -192,8 +222,13 @@ fn root(call: EndpointCall<'_>) -> Reply {
 }
 
 fn endpoints(call: EndpointCall<'_>) -> Reply {
-    let paths = all().map(|endpoint| endpoint.path).filter(|path| !path.starts_with(paths::WORKSPACE));
+    let paths = declared().map(|(path, _)| path).filter(|path| !path.starts_with(paths::WORKSPACE));
     reply::ok(&info::endpoints(paths, &call.handles.plugins))
+}
+
+fn description(call: EndpointCall<'_>) -> Reply {
+    let generate = || Bytes::from(openapi::document(declared(), bundled::ENDPOINTS, &call.handles.plugins).to_string());
+    reply::serialised(call.node_info.openapi.get_or_init(generate).clone())
 }
 
 fn validate(call: EndpointCall<'_>) -> Reply {
@@ -217,12 +252,12 @@ fn set_log_level(call: EndpointCall<'_>) -> Reply {
     log_level::set(call.handles, call.key(), &call.request.query)
 }
 
-fn configuration(call: EndpointCall<'_>) -> BoxFuture<'_, Reply> {
+fn declarative(call: EndpointCall<'_>) -> BoxFuture<'_, Reply> {
     config::respond(call.loader, call.handles, call.headers, call.request, call.raw_body).boxed()
 }
 
 fn write_batch(call: EndpointCall<'_>) -> BoxFuture<'_, Reply> {
-    let methods_of = |path: &str| find(path).map(|(endpoint, _)| endpoint.methods);
+    let methods_of = |path: &str| find(path).map(|(endpoint, _)| endpoint.methods());
     Box::pin(async move {
         match batch::plan(call.entities, &call.raw_body.1, methods_of) {
             Ok(write) => call.entities.execute(write, call.request.query.is_on("dry_run")).await,

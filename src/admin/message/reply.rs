@@ -77,6 +77,11 @@ pub(crate) fn unsupported_media_type() -> Reply {
     of_type(StatusCode::UNSUPPORTED_MEDIA_TYPE, html, UNSUPPORTED_MEDIA_TYPE)
 }
 
+/// Returns a response with status 200 and a body that is already JSON.
+pub(crate) fn serialised(body: Bytes) -> Reply {
+    of_type(StatusCode::OK, JSON, body)
+}
+
 /// Returns a response with status 201 and a body that is already JSON.
 pub(crate) fn created(body: String) -> Reply {
     of_type(StatusCode::CREATED, JSON, body)

@@ -95,13 +95,15 @@ pub(crate) fn finish(
 }
 
 /// Returns the response to an OPTIONS request for an existing endpoint.
-pub(crate) fn options(methods: &'static str, request: &HeaderMap) -> Reply {
+pub(crate) fn options(methods: &str, request: &HeaderMap) -> Reply {
     let mut reply = reply::empty(StatusCode::NO_CONTENT);
     let content_type = HeaderValue::from_static("Content-Type");
     let requested_headers = request.get(ACCESS_CONTROL_REQUEST_HEADERS).cloned().unwrap_or(content_type);
     let headers = reply.headers_mut();
-    headers.insert(ALLOW, HeaderValue::from_static(methods));
-    headers.insert(ACCESS_CONTROL_ALLOW_METHODS, HeaderValue::from_static(methods));
+    if let Ok(methods) = HeaderValue::try_from(methods) {
+        headers.insert(ALLOW, methods.clone());
+        headers.insert(ACCESS_CONTROL_ALLOW_METHODS, methods);
+    }
     headers.insert(ACCESS_CONTROL_ALLOW_HEADERS, requested_headers);
     reply
 }
