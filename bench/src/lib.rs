@@ -1,8 +1,5 @@
 //! Code shared by the benchmark programs: other gateways, load generator and backend, an HTTP client, CPU time,
 //! and deterministic permutations.
-//!
-//! Rejected: including these files in each program as modules. Functions that a program does not use cause warnings
-//! about dead code.
 
 pub mod client;
 pub mod cpu;

@@ -1,10 +1,7 @@
 //! `tidegate-bench-limits`: simulates all scenarios of `tests/sim/limits/table.rs` and prints the accuracy of the rate
 //! limits as a table.
 //!
-//! A run of all scenarios also replaces the table in `bench/README.md`. `--quick` runs a few scenarios, and names
-//! select single ones. `--seed N` sets the seed, `--jobs N` the number of parallel simulations, and `TRACE=1` prints
-//! every window. The exit code is 1 if a scenario misses its required accuracy. The simulation is the code of the
-//! tests, included as modules.
+//! The simulation is the code of the tests, included as modules.
 
 #![allow(clippy::unwrap_used, clippy::print_stderr, clippy::print_stdout)]
 #![allow(dead_code)]
@@ -18,48 +15,49 @@ pub mod random;
 pub mod regions;
 
 use std::collections::VecDeque;
-use std::fs;
-use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Mutex;
+
+use clap::Parser;
+use clap::builder::PossibleValuesParser;
 
 use crate::limits::network::Delays;
 use crate::limits::scenario::{Disturbance, RequiredAccuracy, Scenario, ScenarioResult, TrafficPattern};
 use crate::limits::table::{QUICK, scenarios};
 use crate::limits::traffic::Distribution;
 
-/// With the system's allocator, allocations took a quarter of the time for 1,000 nodes.
+/// Large simulations allocate much, and the system's allocator is slower.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-const SECTION_TITLE: &str = "## Accuracy of shared rate limits";
 const TABLE_HEAD: &str = "\
 | scenario | nodes | load | mean overshoot | worst overshoot | limit used | bytes/s per node | required | met |
 |---|---|---|---|---|---|---|---|---|";
 
+/// Simulates nodes with shared rate limits, and prints the accuracy of each scenario
+#[derive(Parser)]
+#[command(name = "tidegate-bench-limits")]
+#[command(after_help = "TRACE=1 prints every window. The exit code is 1 if a scenario misses its required accuracy.")]
 struct Arguments {
+    /// Scenarios [default: all]
+    #[arg(value_name = "SCENARIO", value_parser = scenario_names())]
     names: Vec<String>,
+    /// Without names, run only a few scenarios
+    #[arg(long)]
     quick: bool,
+    /// Seed of the random numbers
+    #[arg(long, value_name = "N", default_value = "1")]
     seed: u64,
+    /// Number of parallel simulations, at most 64
+    #[arg(long, value_name = "N", default_value = "1")]
     jobs: usize,
 }
 
 pub fn main() -> ExitCode {
-    let arguments = match parse_arguments(std::env::args().skip(1)) {
-        Ok(arguments) => arguments,
-        Err(problem) => {
-            eprintln!("{problem}");
-            return ExitCode::from(2);
-        }
-    };
+    let arguments = Arguments::parse();
     let chosen: Vec<Scenario> = scenarios().into_iter().filter(|scenario| arguments.selects(scenario)).collect();
     println!("{TABLE_HEAD}");
-    let rows = run(&chosen, &arguments);
-    let violations: Vec<&str> = rows.iter().filter(|(_, violations, _)| *violations).map(|(name, ..)| *name).collect();
-    if arguments.names.is_empty() && !arguments.quick {
-        let rows: Vec<&str> = rows.iter().map(|(.., row)| row.as_str()).collect();
-        write_section(&format!("{TABLE_HEAD}\n{}", rows.join("\n")));
-    }
+    let violations = run(&chosen, &arguments);
     if violations.is_empty() {
         return ExitCode::SUCCESS;
     }
@@ -74,42 +72,23 @@ impl Arguments {
     }
 }
 
-fn parse_arguments(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
-    let mut arguments = Arguments { names: Vec::new(), quick: false, seed: 1, jobs: 1 };
-    while let Some(word) = words.next() {
-        let mut number = |name: &str| -> Result<u64, String> {
-            let value = words.next().and_then(|value| value.parse().ok());
-            value.ok_or(format!("{name} needs a number"))
-        };
-        match word.as_str() {
-            "--quick" => arguments.quick = true,
-            "--seed" => arguments.seed = number("--seed")?,
-            "--jobs" => arguments.jobs = number("--jobs")?.clamp(1, 64) as usize,
-            name if scenarios().iter().any(|scenario| scenario.name == name) => arguments.names.push(word),
-            other => {
-                let names: Vec<_> = scenarios().iter().map(|scenario| scenario.name).collect();
-                return Err(format!("unknown scenario {other}: use one of {}", names.join(" ")));
-            }
-        }
-    }
-    Ok(arguments)
+fn scenario_names() -> PossibleValuesParser {
+    PossibleValuesParser::new(scenarios().iter().map(|scenario| scenario.name))
 }
 
-/// Runs the scenarios. Returns, in the order of `chosen`, each name, whether the required accuracy was missed, and the
-/// table row.
-fn run(chosen: &[Scenario], arguments: &Arguments) -> Vec<(&'static str, bool, String)> {
+/// Runs the scenarios and prints a row for each. Returns the names of those that missed their required accuracy.
+fn run(chosen: &[Scenario], arguments: &Arguments) -> Vec<&'static str> {
     let waiting: Mutex<VecDeque<usize>> = Mutex::new((0..chosen.len()).collect());
-    let done = Mutex::new(Vec::new());
+    let missed = Mutex::new(Vec::new());
     std::thread::scope(|scope| {
-        for _ in 0..arguments.jobs {
+        for _ in 0..arguments.jobs.clamp(1, 64) {
             scope.spawn(|| {
                 loop {
                     let Some(at) = waiting.lock().unwrap().pop_front() else { break };
                     let scenario = &chosen[at];
                     let result = scenario.run(arguments.seed);
                     let violations = result.violations(&scenario.required);
-                    let row = row(scenario, &result, &violations);
-                    println!("{row}");
+                    println!("{}", row(scenario, &result, &violations));
                     eprintln!(
                         "{}: {} requests, {:.0} s simulated in {:.1} s, {:.0} frames/s per node, at most {:.0} bytes/s, {} unsent counts",
                         scenario.name,
@@ -120,14 +99,12 @@ fn run(chosen: &[Scenario], arguments: &Arguments) -> Vec<(&'static str, bool, S
                         result.bytes_per_s_max,
                         result.unsent,
                     );
-                    done.lock().unwrap().push((at, (scenario.name, !violations.is_empty(), row)));
+                    if !violations.is_empty() { missed.lock().unwrap().push(scenario.name); }
                 }
             });
         }
     });
-    let mut done = done.into_inner().unwrap();
-    done.sort_by_key(|(at, _)| *at);
-    done.into_iter().map(|(_, row)| row).collect()
+    missed.into_inner().unwrap()
 }
 
 fn row(scenario: &Scenario, result: &ScenarioResult, violations: &[String]) -> String {
@@ -206,22 +183,4 @@ fn grouped(value: f64) -> String {
         grouped.push(digit);
     }
     grouped
-}
-
-/// Replaces the table in its section of `bench/README.md`, and keeps the text before and after the table.
-fn write_section(table: &str) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("README.md");
-    let text = fs::read_to_string(&path).unwrap();
-    let Some(section) = text.find(SECTION_TITLE) else {
-        eprintln!("{} has no section {SECTION_TITLE}", path.display());
-        return;
-    };
-    let body = section + SECTION_TITLE.len();
-    let end = text[body..].find("\n## ").map_or(text.len(), |at| body + at + 1);
-    let begin = text[body..end].find("\n| ").map_or(end, |at| body + at + 1);
-    let after = if end < text.len() { "\n\n" } else { "\n" };
-    let rows_end = text[begin..end].rfind("|\n").map_or(begin, |at| begin + at + 2);
-    let rest = text[rows_end..end].trim();
-    let rest = if rest.is_empty() { String::new() } else { format!("\n\n{rest}") };
-    fs::write(&path, format!("{}{table}{rest}{after}{}", &text[..begin], &text[end..])).unwrap();
 }

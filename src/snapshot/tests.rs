@@ -2,7 +2,6 @@
 
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Instant;
 
 use http::{HeaderMap, StatusCode};
 use serde_json::{Value, json};
@@ -410,57 +409,6 @@ fn previous_snapshots_are_dropped_by_the_publisher() {
     assert!(first.upgrade().is_some() && second.upgrade().is_some(), "the worker that was last frees nothing");
     publish();
     assert!(first.upgrade().is_none() && second.upgrade().is_none());
-}
-
-/// Prints the time of builds with 100,000 routes: `cargo test --release --lib snapshot -- --ignored --nocapture`.
-#[test]
-#[ignore = "a measurement"]
-#[allow(clippy::print_stdout)]
-fn a_hundred_thousand_routes() {
-    let mut entities: EntityList = (0..1_000).map(|id| service(id, "origin.test", true)).collect();
-    entities.extend((0..100_000).map(|id| {
-        let path = format!("/group{}/route{id}", id % 300);
-        route(1_000_000 + id, &path, Some(id % 1_000), &["http", "https"])
-    }));
-    entities.extend((0..1_000).map(|id| key_auth(2_000_000 + id, json!({"service": reference(id)}))));
-    entities.extend((0..20_000).map(|id| consumer(3_000_000 + id, &format!("consumer{id}"))));
-    entities.extend((0..20_000).map(|id| key(4_000_000 + id, 3_000_000 + id, &format!("secret{id}"))));
-    let mut builder = SnapshotBuilder::default();
-    let mut timed = |what: &str, entities: EntityList| {
-        let start = Instant::now();
-        let (snapshot, errors) = build(&mut builder, entities);
-        println!("{what:<24} {:>7.1} ms", start.elapsed().as_secs_f64() * 1e3);
-        assert!(find(&snapshot, "/group7/route7").is_some() && errors.is_empty());
-        snapshot
-    };
-    let first = timed("first", entities.clone());
-    let same = timed("nothing changed", entities.clone());
-    let moved = timed("one route changed", with(entities.clone(), route(1_000_008, "/moved", Some(8), &["http"])));
-    let key = timed("one key changed", with(entities.clone(), key(4_000_008, 3_000_008, "changed")));
-    let auth = timed("one plugin changed", with(entities, key_auth(2_000_008, json!({"service": reference(9)}))));
-    drop((first, same, moved, key, auth));
-}
-
-/// Prints the time that key-auth and rate-limiting add to a request; run it like `a_hundred_thousand_routes`.
-#[test]
-#[ignore = "a measurement"]
-#[allow(clippy::print_stdout)]
-fn a_request_through_both_plugins() {
-    const ROUNDS: u32 = 1_000_000;
-    let config = json!({
-        "minute": 1e9, "limit_by": "consumer", "hide_client_headers": false, "error_code": 429, "error_message": "no"
-    });
-    let entities = with(configuration(), plugin(20, "rate-limiting", json!({"route": reference(ROUTE)}), config));
-    let (snapshot, _) = build(&mut SnapshotBuilder::default(), entities);
-    let chain = &find(&snapshot, "/a").unwrap().chain;
-    let mut fixture = ExchangeFixture::get("/").with_header("apikey", "secret").with_directory(&snapshot.directory);
-    let start = Instant::now();
-    for _ in 0..ROUNDS {
-        let mut exchange = fixture.exchange();
-        assert!(matches!(chain.access(&mut exchange, &mut ChainRun::default()), crate::plugin::Step::Continue));
-        assert_eq!(exchange.response_headers.len(), 5);
-    }
-    println!("{:.0} ns per request", start.elapsed().as_secs_f64() * 1e9 / f64::from(ROUNDS));
 }
 
 /// Returns a plugin for the route with a reference to a secret in `config.redis`.

@@ -5,12 +5,9 @@
 //! the gateway. The CPU time is the user and system time of the gateway's processes, divided by the number of
 //! successful requests.
 //!
-//! Rounds of the gateways are interleaved, and ratios are calculated within each round, because the speed of the test
-//! machines changes over time. Each round starts new processes.
-//!
-//! Rejected: all rounds of one gateway in a row. Another program that runs during these rounds makes the gateway look
-//! slower. Rejected: one process for all rounds. Depending on its memory layout, a process is up to 10 % faster or
-//! slower than another one of the same program, for its whole life.
+//! Rounds of the gateways are interleaved, and ratios are calculated within each round, because the speed of a machine
+//! changes over time. Each round starts new processes: depending on its memory layout, a process is up to 10 % faster
+//! or slower than another one of the same program, for its whole life.
 #![allow(clippy::print_stdout)]
 
 mod h2load;
@@ -21,12 +18,13 @@ mod table;
 
 use std::time::Duration;
 
+use clap::Parser;
 use tidegate_bench::event_loop::EventLoop;
 use tidegate_bench::gateway::{self, GatewayProgram};
 use tidegate_bench::workload::{WORKLOADS, Workload, WorkloadKind};
 use tidegate_bench::{BenchResult, cpu};
 
-use crate::options::{CompareOptions, USAGE};
+use crate::options::CompareOptions;
 use crate::results_file::ResultsFile;
 use crate::round::{RoundResult, WorkloadSender};
 use crate::table::GatewayResults;
@@ -41,14 +39,11 @@ const LATENCY_RATE_FRACTION: f64 = 0.5;
 
 fn main() -> BenchResult<()> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let Some(options) = CompareOptions::read(&arguments)? else {
-        println!("{USAGE}");
-        return Ok(());
-    };
+    let options = CompareOptions::parse();
     cpu::pin_to(1)?;
     let programs = programs(&options)?;
     let versions: Vec<_> = programs.iter().map(|program| (program.name.clone(), program.version.clone())).collect();
-    let mut results_file = ResultsFile::create(&options.runs, &arguments, &versions)?;
+    let mut results_file = ResultsFile::create(&options.runs_folder()?, &arguments, &versions)?;
     println!(
         "{} rounds, {:?} per measurement; raw results in {}",
         options.rounds,
@@ -58,7 +53,7 @@ fn main() -> BenchResult<()> {
     for (name, version) in versions {
         println!("  {name}: {version}");
     }
-    for workload in WORKLOADS.iter().filter(|workload| options.workloads.iter().any(|name| name == workload.name)) {
+    for workload in WORKLOADS.iter().filter(|workload| options.includes_workload(workload.name)) {
         compare(workload, &programs, &options, &mut results_file)?;
     }
     Ok(())
@@ -73,15 +68,14 @@ fn programs(options: &CompareOptions) -> BenchResult<Vec<GatewayProgram>> {
         ("envoy", gateway::envoy::find),
         ("pingora", gateway::pingora::find),
     ];
-    let selected = |name: &str| options.peers.as_ref().is_none_or(|peers| peers.iter().any(|peer| peer == name));
     let mut programs = Vec::new();
-    for (name, find) in finders.into_iter().filter(|(name, _)| selected(name)) {
+    for (name, find) in finders.into_iter().filter(|(name, _)| options.includes_gateway(name)) {
         match find() {
             Some(program) => programs.push(program),
             None => println!("{name} is not installed and will be omitted: see bench/README.md for the installation"),
         }
     }
-    if selected("tidegate") {
+    if options.includes_gateway("tidegate") {
         programs.push(gateway::tidegate::find("tidegate", options.tidegate.clone())?);
     }
     if let Some(before) = &options.before {
@@ -109,7 +103,7 @@ fn compare(
     let mut gateways: Vec<_> =
         programs.iter().map(|program| (program, GatewayResults { name: &program.name, rounds: Vec::new() })).collect();
     let mut rate = None;
-    for round in 0..options.rounds {
+    for round in 0..options.rounds.get() {
         let mut remaining = Vec::new();
         for (program, mut results) in gateways {
             match run_round(program, &sender, &mut rate, options.duration, &mut event_loop) {

@@ -1,83 +1,92 @@
 //! The command-line options.
 
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use tidegate_bench::BenchResult;
+use clap::Parser;
+use clap::builder::PossibleValuesParser;
 use tidegate_bench::workload::WORKLOADS;
 
-pub const USAGE: &str = "\
-tidegate-bench-compare: compares CPU time per request and latency of tidegate and other gateways
-
-  --quick              only nginx and tidegate, 3 rounds of 1 s, workloads plain, limited and routes
-  --works A,B          workloads: plain, limited, plugins, routes, h2, big, upload, chunked-64k, chunked-1m, chunked-answer,
-                       connect, http10, http10-keep (default: all)
-  --peers A,B          gateways: nginx, haproxy, caddy, envoy, pingora, tidegate (default: all that are installed)
-  --rounds N           number of interleaved rounds (default: 7)
-  --seconds S          duration of a measurement in seconds (default: 2); each round has two measurements: at the maximum
-                       rate, and at half of nginx's maximum rate
-  --tidegate PATH      tidegate program (default: the one in the folder of this program)
-  --before PATH        another build of tidegate, listed as `before`
-  --runs FOLDER        folder for the raw results (default: bench/runs of this repository)
-";
-
+/// Compares CPU time per request and latency of tidegate and other gateways
+#[derive(Parser)]
+#[command(name = "tidegate-bench-compare")]
 pub struct CompareOptions {
-    pub workloads: Vec<String>,
-    /// Names of the selected gateways; `None` for all that are installed.
-    pub peers: Option<Vec<String>>,
-    pub rounds: usize,
+    /// Other defaults: only nginx and tidegate, 3 rounds of 1 s, workloads plain, limited and routes
+    #[arg(long)]
+    quick: bool,
+    /// Workloads [default: all]
+    #[arg(long, value_name = "A,B", value_delimiter = ',', value_parser = workload_names())]
+    works: Option<Vec<String>>,
+    /// Gateways [default: all that are installed]
+    #[arg(long, value_name = "A,B", value_delimiter = ',', value_parser = GATEWAYS)]
+    peers: Option<Vec<String>>,
+    /// Number of interleaved rounds
+    #[arg(long, value_name = "N", default_value = "7", default_value_if("quick", "true", "3"))]
+    pub rounds: NonZeroUsize,
+    /// Duration of a measurement; each round has one at the maximum rate, and one at half of nginx's maximum rate
+    #[arg(long = "seconds", value_name = "S", value_parser = seconds)]
+    #[arg(default_value = "2", default_value_if("quick", "true", "1"))]
     pub duration: Duration,
+    /// The program to measure [default: tidegate in the folder of this program]
+    #[arg(long, value_name = "PROGRAM")]
     pub tidegate: Option<PathBuf>,
+    /// Another build of tidegate, listed as `before`
+    #[arg(long, value_name = "PROGRAM")]
     pub before: Option<PathBuf>,
-    pub runs: PathBuf,
+    /// Folder for the raw results [default: runs in the folder of this program]
+    #[arg(long, value_name = "FOLDER")]
+    runs: Option<PathBuf>,
 }
 
+const GATEWAYS: [&str; 6] = ["nginx", "haproxy", "caddy", "envoy", "pingora", "tidegate"];
+
 impl CompareOptions {
-    /// Parses the command line. Returns `None` if it asks for help.
-    pub fn read(arguments: &[String]) -> BenchResult<Option<CompareOptions>> {
-        let mut options = CompareOptions {
-            workloads: WORKLOADS.iter().map(|workload| workload.name.to_owned()).collect(),
-            peers: None,
-            rounds: 7,
-            duration: Duration::from_secs(2),
-            tidegate: None,
-            before: None,
-            runs: PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("runs"),
-        };
-        if arguments.iter().any(|argument| argument == "--quick") {
-            options.workloads = list("plain,limited,routes");
-            options.peers = Some(list("nginx,tidegate"));
-            options.rounds = 3;
-            options.duration = Duration::from_secs(1);
+    pub fn includes_workload(&self, name: &str) -> bool {
+        self.includes(self.works.as_deref(), &["plain", "limited", "routes"], name)
+    }
+
+    pub fn includes_gateway(&self, name: &str) -> bool {
+        self.includes(self.peers.as_deref(), &["nginx", "tidegate"], name)
+    }
+
+    /// Returns the folder for the raw results.
+    pub fn runs_folder(&self) -> std::io::Result<PathBuf> {
+        self.runs.clone().map_or_else(|| Ok(std::env::current_exe()?.with_file_name("runs")), Ok)
+    }
+
+    fn includes(&self, named: Option<&[String]>, if_quick: &[&str], name: &str) -> bool {
+        match named {
+            Some(named) => named.iter().any(|other| other == name),
+            None => !self.quick || if_quick.contains(&name),
         }
-        let mut arguments = arguments.iter();
-        while let Some(argument) = arguments.next() {
-            let mut value = || arguments.next().ok_or_else(|| format!("{argument} needs a value\n\n{USAGE}"));
-            match argument.as_str() {
-                "--quick" => {}
-                "--works" => options.workloads = list(value()?),
-                "--peers" => options.peers = Some(list(value()?)),
-                "--rounds" => options.rounds = value()?.parse()?,
-                "--seconds" => options.duration = Duration::try_from_secs_f64(value()?.parse()?)?,
-                "--tidegate" => options.tidegate = Some(value()?.into()),
-                "--before" => options.before = Some(value()?.into()),
-                "--runs" => options.runs = value()?.into(),
-                "--help" | "-h" => return Ok(None),
-                other => return Err(format!("unknown option {other}\n\n{USAGE}").into()),
-            }
-        }
-        if let Some(unknown) =
-            options.workloads.iter().find(|name| WORKLOADS.iter().all(|workload| workload.name != **name))
-        {
-            return Err(format!("unknown workload {unknown}\n\n{USAGE}").into());
-        }
-        if options.rounds == 0 {
-            return Err("invalid value 0 for --rounds: use at least 1".into());
-        }
-        Ok(Some(options))
     }
 }
 
-fn list(text: &str) -> Vec<String> {
-    text.split(',').map(|name| name.trim().to_owned()).filter(|name| !name.is_empty()).collect()
+fn workload_names() -> PossibleValuesParser {
+    PossibleValuesParser::new(WORKLOADS.iter().map(|workload| workload.name))
+}
+
+fn seconds(text: &str) -> Result<Duration, &'static str> {
+    let duration = text.parse().ok().and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
+    duration.filter(|duration| !duration.is_zero()).ok_or("use a positive number of seconds, such as 0.5")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn quick_changes_only_the_defaults() {
+        let parse = |line: &str| CompareOptions::parse_from(line.split(' '));
+        let all = parse("compare");
+        assert_eq!((all.rounds.get(), all.duration), (7, Duration::from_secs(2)));
+        assert!(all.includes_workload("h2") && all.includes_gateway("envoy"));
+        let quick = parse("compare --quick");
+        assert_eq!((quick.rounds.get(), quick.duration), (3, Duration::from_secs(1)));
+        assert!(quick.includes_workload("plain") && !quick.includes_workload("h2") && !quick.includes_gateway("envoy"));
+        let named = parse("compare --works h2,big --rounds 5 --quick");
+        assert_eq!(named.rounds.get(), 5);
+        assert!(named.includes_workload("big") && !named.includes_workload("plain"));
+    }
 }

@@ -1,8 +1,6 @@
 //! `tidegate-bench-counters`: time, allocations and throughput of rate-limit decisions with a million counters. With
 //! `--flood N`, the effect of ten million different keys on a table of N counters.
 //!
-//!     cargo run --release -p tidegate-bench --bin tidegate-bench-counters
-//!
 //! Keys follow Zipf's law, as in real traffic, and then occur once each in random order, so that nearly every counter
 //! must be read from main memory. Each decision is timed separately, without the time of reading the clock. For
 //! comparison, the program prints the mean time of a chain of decisions in which each key depends on the previous
@@ -14,6 +12,7 @@ use std::hint::black_box;
 use std::process::ExitCode;
 use std::time::Instant;
 
+use clap::Parser;
 use stats_alloc::INSTRUMENTED_SYSTEM;
 use stats_alloc::Region;
 use stats_alloc::StatsAlloc;
@@ -37,15 +36,17 @@ const LIMIT: [Limit; 1] = [Limit { period: Period::Hour, limit: 1_000_000.0 }];
 const FLOOD_KEYS: u64 = 10_000_000;
 const HASH_KEY: [u8; 16] = *b"of this run only";
 
+/// Measures time, allocations and throughput of rate-limit decisions with a million counters
+#[derive(Parser)]
+#[command(name = "tidegate-bench-counters", after_help = "The exit code is 1 if a limit is exceeded.")]
+struct DecisionOptions {
+    /// Send ten million different keys to a table of this many counters instead
+    #[arg(long, value_name = "COUNTERS")]
+    flood: Option<usize>,
+}
+
 fn main() -> ExitCode {
-    let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let is_within_limits = match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        ["--flood", capacity] => match capacity.parse() {
-            Ok(capacity) => flood(capacity),
-            Err(_) => return ExitCode::from(2),
-        },
-        _ => decisions(),
-    };
+    let is_within_limits = DecisionOptions::parse().flood.map_or_else(decisions, flood);
     ExitCode::from(u8::from(!is_within_limits))
 }
 

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use tidegate_bench::BenchResult;
+use tidegate_bench::gateway::tidegate;
 
 use crate::FleetOptions;
 use crate::interrupt;
@@ -29,8 +30,8 @@ impl Fleet {
         let nodes = (0..options.nodes).map(|number| FleetNode::new(number, options.logs.as_deref()));
         let nodes: Vec<FleetNode> = nodes.collect::<BenchResult<_>>()?;
         let relay = Relay::new(&nodes.iter().map(|node| node.cluster).collect::<Vec<_>>(), 1);
-        relay.set_all(Link { delay: options.rtt / 2, ..Link::default() });
-        Ok(Self { nodes, relay, program: options.program.clone() })
+        relay.set_all(Link { delay: Duration::from_millis(options.rtt_ms) / 2, ..Link::default() });
+        Ok(Self { nodes, relay, program: tidegate::program(options.tidegate.clone())? })
     }
 
     /// Starts all nodes at once.

@@ -20,46 +20,47 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use clap::Parser;
+use clap::builder::RangedU64ValueParser;
 use tidegate_bench::BenchResult;
-use tidegate_bench::gateway::tidegate;
 
 use crate::fleet::Fleet;
 
-const USAGE: &str = "\
-usage: tidegate-bench-fleet [--nodes N] [--rtt MS] [--only PARTS] [--cut S] [--cpu PERCENT] [--logs FOLDER]
-                            [--tidegate PROGRAM]
-
-  --nodes N            number of nodes, 2 to 250 (default: 35)
-  --rtt MS             round-trip time between nodes (default: 100)
-  --only PARTS         measurements after the start: idle, writes, cut, kill (default: all; `none` for the start only)
-  --cut S              time in seconds for which all links are cut (default: 30)
-  --cpu PERCENT        maximum share of a core that each node may use while the cluster forms
-  --logs FOLDER        keep the logs of the nodes in this folder
-  --tidegate PROGRAM   tidegate program to measure (default: the one in the folder of this program)";
-
 const MEASUREMENTS: [&str; 5] = ["idle", "writes", "cut", "kill", "none"];
-const NODES: std::ops::RangeInclusive<usize> = 2..=250;
 
-/// Options of the command line.
+/// Starts a cluster of many nodes on this machine, and measures its start, idle cost, replication and recovery
+#[derive(Parser)]
+#[command(name = "tidegate-bench-fleet")]
 pub struct FleetOptions {
-    pub program: PathBuf,
+    /// Number of nodes, 2 to 250
+    #[arg(long, value_name = "N", default_value = "35")]
+    #[arg(value_parser = RangedU64ValueParser::<usize>::new().range(2..=250))]
     pub nodes: usize,
-    pub rtt: Duration,
-    only: Option<Vec<String>>,
-    cut: Duration,
-    /// Maximum share of a core for each node, from 0 to 1.
-    cpu_share: Option<f64>,
+    /// Round-trip time between nodes
+    #[arg(long = "rtt", value_name = "MS", default_value = "100")]
+    pub rtt_ms: u64,
+    /// Measurements after the start [default: all]
+    #[arg(long, value_name = "PARTS", value_delimiter = ',', value_parser = MEASUREMENTS)]
+    only: Vec<String>,
+    /// Time for which all links are cut
+    #[arg(long = "cut", value_name = "S", default_value = "30")]
+    cut_s: u64,
+    /// Maximum share of a core that each node may use while the cluster forms
+    #[arg(long = "cpu", value_name = "PERCENT")]
+    cpu_percent: Option<f64>,
+    /// Keep the logs of the nodes in this folder
+    #[arg(long, value_name = "FOLDER")]
     pub logs: Option<PathBuf>,
+    /// The program to measure [default: tidegate in the folder of this program]
+    #[arg(long, value_name = "PROGRAM")]
+    pub tidegate: Option<PathBuf>,
 }
 
 fn main() -> BenchResult<ExitCode> {
-    let Some(options) = options(std::env::args().skip(1))? else {
-        println!("{USAGE}");
-        return Ok(ExitCode::SUCCESS);
-    };
+    let options = FleetOptions::parse();
     interrupt::listen()?;
     let mut fleet = Fleet::new(&options)?;
-    measurements::form(&mut fleet, options.cpu_share)?;
+    measurements::form(&mut fleet, options.cpu_percent.map(|percent| percent / 100.0))?;
     if options.includes("idle") {
         measurements::idle(&fleet)?;
     }
@@ -67,7 +68,7 @@ fn main() -> BenchResult<ExitCode> {
         measurements::writes(&fleet)?;
     }
     if options.includes("cut") {
-        measurements::cut(&fleet, options.cut)?;
+        measurements::cut(&fleet, Duration::from_secs(options.cut_s))?;
     }
     if options.includes("kill") {
         measurements::kill(&mut fleet)?;
@@ -77,33 +78,6 @@ fn main() -> BenchResult<ExitCode> {
 
 impl FleetOptions {
     fn includes(&self, measurement: &str) -> bool {
-        self.only.as_ref().is_none_or(|only| only.iter().any(|name| name == measurement))
+        self.only.is_empty() || self.only.iter().any(|name| name == measurement)
     }
-}
-
-fn options(mut arguments: impl Iterator<Item = String>) -> BenchResult<Option<FleetOptions>> {
-    let (mut program, mut nodes, mut rtt_ms, mut only, mut cut_s, mut cpu_share, mut logs) =
-        (None, 35, 100, None, 30, None, None);
-    while let Some(argument) = arguments.next() {
-        let mut value = || arguments.next().ok_or_else(|| format!("{argument} needs a value\n\n{USAGE}"));
-        match argument.as_str() {
-            "--nodes" => nodes = value()?.parse()?,
-            "--rtt" => rtt_ms = value()?.parse()?,
-            "--only" => only = Some(value()?.split(',').map(str::to_owned).collect::<Vec<_>>()),
-            "--cut" => cut_s = value()?.parse()?,
-            "--cpu" => cpu_share = Some(value()?.parse::<f64>()? / 100.0),
-            "--logs" => logs = Some(PathBuf::from(value()?)),
-            "--tidegate" => program = Some(PathBuf::from(value()?)),
-            "--help" | "-h" => return Ok(None),
-            other => return Err(format!("unknown option {other}\n\n{USAGE}").into()),
-        }
-    }
-    if !NODES.contains(&nodes) {
-        return Err(format!("the number of nodes must be from {} to {}", NODES.start(), NODES.end()).into());
-    }
-    if let Some(unknown) = only.iter().flatten().find(|name: &&String| !MEASUREMENTS.contains(&name.as_str())) {
-        return Err(format!("unknown measurement {unknown}\n\n{USAGE}").into());
-    }
-    let (rtt, cut) = (Duration::from_millis(rtt_ms), Duration::from_secs(cut_s));
-    Ok(Some(FleetOptions { program: tidegate::program(program)?, nodes, rtt, only, cut, cpu_share, logs }))
 }

@@ -24,7 +24,7 @@ pub fn program(named: Option<PathBuf>) -> BenchResult<PathBuf> {
     if program.is_file() {
         Ok(program)
     } else {
-        Err(format!("no program {}: build it with `cargo build --release`", program.display()).into())
+        Err(format!("no program {}: build it with `cargo build --profile dist --workspace`", program.display()).into())
     }
 }
 

@@ -31,9 +31,8 @@ pub fn count(benchmark: &Microbenchmark) -> BenchResult<f64> {
 }
 
 /// Runs the rounds of a benchmark. Called in the process under callgrind.
-pub fn run_rounds(name: Option<&str>, rounds: Option<&str>) -> BenchResult<ExitCode> {
-    let benchmark = MICROBENCHMARKS.iter().find(|benchmark| Some(benchmark.name) == name).ok_or("unknown benchmark")?;
-    let rounds: u64 = rounds.ok_or("missing argument: number of rounds")?.parse()?;
+pub fn run_rounds(name: &str, rounds: u64) -> BenchResult<ExitCode> {
+    let benchmark = MICROBENCHMARKS.iter().find(|benchmark| benchmark.name == name).ok_or("unknown benchmark")?;
     let mut round = (benchmark.prepare)()?;
     (0..rounds).for_each(|_| round());
     // The prepared data is not freed, because that is not part of the benchmark.

@@ -5,8 +5,8 @@
 //! many. The difference contains the rounds only, without the preparation. Two requirements concern time, so the
 //! program also measures some times without valgrind.
 //!
-//! Rejected: marking the measured region by client requests of valgrind, which needs `unsafe`. Rejected: selecting it
-//! by function name, which needs a build with symbols and without inlining, unlike the release build.
+//! Marking the measured region by client requests of valgrind would need `unsafe`, and selecting it by function name
+//! would need a build without inlining.
 #![allow(clippy::print_stdout)]
 
 mod baseline;
@@ -15,25 +15,16 @@ mod callgrind;
 mod choices;
 mod configuration;
 mod requests;
+mod shapes;
 mod times;
 
 use std::process::ExitCode;
 
+use clap::{Parser, Subcommand};
 use tidegate_bench::BenchResult;
 
 use crate::baseline::Baseline;
 use crate::benchmarks::{MICROBENCHMARKS, Microbenchmark};
-
-const USAGE: &str = "\
-tidegate-bench-micro [--save] [--only WORD] [--no-times]
-
-Counts the instructions of each benchmark under valgrind and compares them with bench/micro-baseline.json. The exit code
-is 1 if a benchmark takes over 5 % more instructions than the baseline, or another limit is exceeded.
-
-  --save       save the counts as the new baseline
-  --only WORD  run only benchmarks with this word in their name; --save then changes only their counts. `times` runs only
-               the measurements of time
-  --no-times   omit the measurements of time";
 
 /// Maximum increase over the baseline in percent.
 const INCREASE_MAX: f64 = 5.0;
@@ -45,27 +36,45 @@ const RATIOS: [(&str, &str, f64); 2] = [
     (benchmarks::MATCH_EXPRESSIONS, benchmarks::MATCH_THOUSANDS, 2.0),
 ];
 
+/// Counts the instructions of functions on the request path, and compares them with bench/micro-baseline.json
+#[derive(Parser)]
+#[command(name = "tidegate-bench-micro", disable_help_subcommand = true)]
+#[command(after_help = "The exit code is 1 if a benchmark exceeds the baseline by over 5 %, or another limit.")]
+struct MicroOptions {
+    /// Save the counts as the new baseline
+    #[arg(long)]
+    save: bool,
+    /// Run only benchmarks with this word in their name; --save then changes only their counts. `times` runs the
+    /// measurements of time, and `shapes` the time of the router by kind and number of routes
+    #[arg(long, value_name = "WORD")]
+    only: Option<String>,
+    /// Omit the measurements of time
+    #[arg(long)]
+    no_times: bool,
+    #[command(subcommand)]
+    internal: Option<InternalCommand>,
+}
+
+#[derive(Subcommand)]
+enum InternalCommand {
+    /// Runs the rounds of one benchmark, in the process under callgrind.
+    #[command(name = callgrind::ROUNDS, hide = true)]
+    Rounds { name: String, rounds: u64 },
+}
+
 fn main() -> BenchResult<ExitCode> {
-    let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let (mut save, mut times, mut only) = (false, true, String::new());
-    let mut arguments = arguments.iter().map(String::as_str);
-    while let Some(argument) = arguments.next() {
-        match argument {
-            "--save" => save = true,
-            "--no-times" => times = false,
-            "--only" => only = arguments.next().ok_or(USAGE)?.to_owned(),
-            callgrind::ROUNDS => return callgrind::run_rounds(arguments.next(), arguments.next()),
-            "--help" => {
-                println!("{USAGE}");
-                return Ok(ExitCode::SUCCESS);
-            }
-            _ => return Err(USAGE.into()),
-        }
+    let MicroOptions { save, only, no_times, internal } = MicroOptions::parse();
+    if let Some(InternalCommand::Rounds { name, rounds }) = internal {
+        return callgrind::run_rounds(&name, rounds);
+    }
+    let only = only.unwrap_or_default();
+    if only == "shapes" {
+        return shapes::measure().map(|()| ExitCode::SUCCESS);
     }
     let benchmarks: Vec<&Microbenchmark> =
         MICROBENCHMARKS.iter().filter(|benchmark| benchmark.name.contains(&only)).collect();
     let mut is_within_limits = instructions(&benchmarks, save)?;
-    if times && (only.is_empty() || only == "times") {
+    if !no_times && (only.is_empty() || only == "times") {
         is_within_limits &= times::measure()?;
     }
     Ok(ExitCode::from(u8::from(!is_within_limits)))

@@ -2,8 +2,8 @@
 //! Lua function. They vary between runs, but include the cost of memory accesses, which instruction counts do not.
 //!
 //! Each route match is timed separately, for a request that was created just before, in an order without a pattern. The
-//! time for reading the clock is subtracted. Rejected: the mean over a loop. The processor overlaps successive matches,
-//! which does not happen in the proxy.
+//! time for reading the clock is subtracted. The mean over a loop would be too low, because the processor overlaps
+//! successive matches, which does not happen in the proxy.
 
 use std::hint::black_box;
 use std::time::Instant;

@@ -1,13 +1,10 @@
 //! `tidegate-bench-node`: counts the instructions that the proxy's worker thread executes per request, for one or two
 //! builds in the same run.
 //!
-//! The release build runs under callgrind with one worker. The program sends N requests and then 2N over one
+//! The build runs under callgrind with one worker. The program sends N requests and then 2N over one
 //! connection, one at a time. The difference of the two counts, divided by N, is the cost of a request without start,
 //! warm-up and dump. With one request at a time, each poll of the worker returns one event, so the counts are
 //! reproducible.
-//!
-//! Rejected: a client and a backend that act only while the worker sleeps in its poll. The spread of three runs was the
-//! same (0.03 % for `plain`, 0.9 % for `h2`), and with four other busy processes the runs took more than twice as long.
 #![allow(clippy::print_stdout)]
 
 mod callgrind;
@@ -21,6 +18,7 @@ use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use clap::Parser;
 use tidegate_bench::event_loop::EventLoop;
 use tidegate_bench::gateway::{GatewayOptions, GatewayProgram, RunningGateway, TlsFiles, free_address, tidegate};
 use tidegate_bench::workload::{Workload, WorkloadKind};
@@ -28,7 +26,7 @@ use tidegate_bench::{BenchResult, cpu};
 
 use crate::callgrind::{Callgrind, InstructionCounts};
 use crate::client::TestClient;
-use crate::options::{InstructionOptions, USAGE};
+use crate::options::InstructionOptions;
 use crate::table::{RequestCost, WorkloadCosts};
 use crate::workloads::WORKLOADS;
 
@@ -36,36 +34,30 @@ use crate::workloads::WORKLOADS;
 const START_MAX: Duration = Duration::from_secs(120);
 
 fn main() -> BenchResult<ExitCode> {
-    let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let Some(options) = InstructionOptions::read(&arguments)? else {
-        println!("{USAGE}");
-        return Ok(ExitCode::SUCCESS);
-    };
+    let options = InstructionOptions::parse();
+    let (requests, runs) = (options.requests.get(), options.runs.get());
     cpu::pin_to(1)?;
     let mut builds = vec![tidegate::find("now", options.binary.clone())?];
     if let Some(before) = &options.before {
         builds.insert(0, tidegate::find("before", Some(before.clone()))?);
     }
     println!(
-        "{}; {} and {} requests after {} to warm up, {} runs of each build, interleaved",
+        "{}; {requests} and {} requests after {requests} to warm up, {runs} runs of each build, interleaved",
         callgrind::version()?,
-        options.requests,
-        2 * options.requests,
-        options.requests,
-        options.runs
+        2 * requests,
     );
     let mut rows = Vec::new();
-    for workload in WORKLOADS.iter().filter(|workload| options.workloads.iter().any(|name| name == workload.name)) {
+    for workload in WORKLOADS.iter().filter(|workload| options.includes(workload.name)) {
         if workload.kind == WorkloadKind::Http2 && client::h2load().is_none() {
             println!("h2load is not installed, {} is omitted: install the package nghttp2-client", workload.name);
             continue;
         }
         let mut row = WorkloadCosts { workload: workload.name, builds: builds.iter().map(|_| Vec::new()).collect() };
-        for run in 0..options.runs {
+        for run in 0..runs {
             for (build, counts) in builds.iter().zip(&mut row.builds) {
                 let profile =
                     options.keep.as_ref().map(|keep| keep.join(format!("{}-{}-{run}", workload.name, build.name)));
-                let count = count(build, workload, options.requests, profile.as_deref());
+                let count = count(build, workload, requests, profile.as_deref());
                 counts.push(count.map_err(|error| format!("{}, build {}: {error}", workload.name, build.name))?);
             }
         }

@@ -33,6 +33,8 @@ pub struct ConfigurationSize {
 pub struct MeasuredNode {
     pub gateway: RunningGateway,
     pub admin: SocketAddr,
+    /// Time from the start of the process until its proxy accepted a connection.
+    pub start_time: Duration,
 }
 
 /// The store of a node.
@@ -83,16 +85,15 @@ impl MeasuredNode {
             command.env("TIDEGATE_DATABASE", "embedded").env_remove("TIDEGATE_DECLARATIVE_CONFIG");
             import(&command, &folder.path().join("tidegate.json"))?;
         }
-        let gateway = RunningGateway::launch(&command, folder, address, tls.map(|tls| tls.address))?;
-        let mut node = MeasuredNode { gateway, admin };
         let start = Instant::now();
+        let mut gateway = RunningGateway::launch(&command, folder, address, tls.map(|tls| tls.address))?;
         while client::connect(address).is_err() {
-            if start.elapsed() > START_MAX || node.gateway.has_ended() {
-                return Err(format!("the node does not start; its log:\n{}", node.gateway.log()).into());
+            if start.elapsed() > START_MAX || gateway.has_ended() {
+                return Err(format!("the node does not start; its log:\n{}", gateway.log()).into());
             }
-            std::thread::sleep(Duration::from_millis(20));
+            std::thread::sleep(Duration::from_millis(2));
         }
-        Ok((node, pem))
+        Ok((MeasuredNode { gateway, admin, start_time: start.elapsed() }, pem))
     }
 
     /// Sends requests at the maximum rate for [`WARM_UP`], so that buffers and connections exist afterwards.

@@ -135,6 +135,16 @@ pub fn print_resident(label: &str, kb: u64, mb_max: f64) -> bool {
     is_within_limit
 }
 
+/// Prints the memory of a node with the smallest configuration.
+pub fn print_smallest(kb: u64) {
+    println!("{:<44} {:>8} {:>9.1} MB", "two routes and a consumer", "", mb(kb));
+}
+
+/// Prints the duration of the start of the node whose memory was printed last.
+pub fn print_start(time: Duration) {
+    println!("  proxy open after {:.3} s", time.as_secs_f64());
+}
+
 fn mb(kb: u64) -> f64 {
     kb as f64 / 1024.0
 }

@@ -29,9 +29,6 @@ mod inline_bytes;
 mod list;
 mod literal;
 mod matcher;
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod measure;
 mod order;
 mod path_index;
 mod prefix_hash;

@@ -1,11 +1,8 @@
 //! Simulation of rate limits that the whole cluster shares: the production counters and their synchronization with a
 //! virtual clock.
 //!
-//! `SEED=7 cargo test --test sim limits_failures::NAME` repeats a run that a failure named. The same code generates the
-//! table in `bench/README.md`, with one row per scenario:
-//!
-//!     cargo run --release -p tidegate-bench --bin tidegate-bench-limits -- even-10x
-//!     TRACE=1 cargo run --release -p tidegate-bench --bin tidegate-bench-limits -- even-10x
+//! `SEED=7 cargo test --test sim limits_failures::NAME` repeats a run that a failure named. The program
+//! `tidegate-bench-limits` runs the same code, and prints a row for each scenario of `table`.
 //!
 //! Each step checks that a node's own counts never decrease, that no reported count exceeds the requests admitted by
 //! that node in that window, that the usage in response headers never falls within a window, that frames and the output

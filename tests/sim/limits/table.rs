@@ -1,4 +1,4 @@
-//! The scenarios of the table in `bench/README.md`, with their required accuracy.
+//! The scenarios of `tidegate-bench-limits`, with their required accuracy.
 
 use tidegate::counter::Period;
 

@@ -1,6 +1,4 @@
-//! Measures the time to find a route and to build a router, by number of routes. Runs only on demand:
-//!
-//! `cargo test --release --lib router::measure -- --ignored --nocapture`
+//! Measures the time to find a route and to build a router, by kind and number of routes.
 
 use std::hint::black_box;
 use std::sync::Arc;
@@ -8,15 +6,15 @@ use std::time::Instant;
 
 use http::HeaderMap;
 use http::HeaderValue;
+use tidegate::router::RouteQuery;
+use tidegate::router::RouteRule;
+use tidegate::router::Router;
+use tidegate::router::compiled::compile;
+use tidegate::router::expression;
+use tidegate::router::expression::compile::ExpressionRule;
+use tidegate::router::flavor::RouterFlavor;
+use tidegate_bench::BenchResult;
 use uuid::Uuid;
-
-use crate::router::RouteQuery;
-use crate::router::RouteRule;
-use crate::router::Router;
-use crate::router::compiled::compile;
-use crate::router::expression;
-use crate::router::expression::compile::ExpressionRule;
-use crate::router::flavor::RouterFlavor;
 
 const REQUESTS: usize = 20_000;
 const ROUNDS: usize = 20;
@@ -73,16 +71,15 @@ fn prefix(n: usize) -> String {
     format!("/tenant-{n}/api")
 }
 
-#[test]
-#[ignore = "takes seconds and asserts little: a measurement"]
-#[allow(clippy::print_stdout)]
-fn cost_by_number_of_routes() {
+/// Prints the times for each shape with few and with many routes.
+pub fn measure() -> BenchResult<()> {
     for Shape { name, rule } in SHAPES {
         for routes in [10, 10_000, 100_000] {
             let rules: Vec<RouteRule> =
                 (0..routes).map(|n| RouteRule { id: Uuid::from_u128(n as u128), ..rule(n) }).collect();
             let start = Instant::now();
-            let compiled: Vec<_> = rules.iter().map(|rule| Arc::new(compile(rule).unwrap())).collect();
+            let compiled: Result<Vec<_>, _> = rules.iter().map(|rule| compile(rule).map(Arc::new)).collect();
+            let compiled = compiled.map_err(|uncompiled| uncompiled.reason)?;
             let compiling = start.elapsed();
             let start = Instant::now();
             let router = Router::build(&compiled);
@@ -91,15 +88,16 @@ fn cost_by_number_of_routes() {
             println!(
                 "{name:26} {routes:7} routes: compile {compiling:9.1?} build {building:9.1?} find {find_ns:6.0} ns"
             );
-            let expressions: Vec<_> = rules
-                .iter()
-                .enumerate()
-                .map(|(at, rule)| (at, Some(Arc::new(expression::compile::compile(&as_expression(rule)).unwrap()))))
-                .collect();
+            let mut expressions = Vec::new();
+            for (at, rule) in rules.iter().enumerate() {
+                let compiled = expression::compile::compile(&as_expression(rule));
+                expressions.push((at, Some(Arc::new(compiled.map_err(|uncompiled| uncompiled.reason)?))));
+            }
             let router = Router::new(RouterFlavor::Expressions).with_changes(&expressions);
             println!("{name:26} {routes:7} expressions: find {:6.0} ns", self::find_ns(&router, &rules));
         }
     }
+    Ok(())
 }
 
 /// Returns an expression that matches the same requests as the rule.
