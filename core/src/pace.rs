@@ -3,11 +3,11 @@
 //! Such work runs on threads of low priority (`run_in_background`): a worker thread that wakes up preempts them, and
 //! under full load they get a tenth of the CPU. The scheduler may still let them finish their time slice of some
 //! milliseconds before it runs a worker thread. Therefore loops over all entities call `yield_point`, which yields the
-//! CPU several times per time slice. Parsing YAML and dropping a snapshot do not; bench/README.md lists what a reload
-//! still costs requests.
+//! CPU several times per time slice. Parsing YAML and dropping a snapshot do not; docs/performance.md lists what a
+//! reload still costs requests.
 //!
-//! Rejected: the scheduler's idle class. Under full load a change would never take effect. Rejected: low priority for
-//! all threads other than the proxy's. Messages between nodes about rate limits would wait for any other program.
+//! The threads are not in the scheduler's idle class, because under full load a change would then never take effect.
+//! Other threads keep their priority, so that messages between nodes about rate limits do not wait for other programs.
 
 use std::cell::Cell;
 use std::io::{self, BufReader, BufWriter, Read, Write};

@@ -2,8 +2,8 @@
 //! have run.
 //!
 //! The placeholder has the scope and the priority of the instance, so an instance with a more specific scope still runs
-//! in its place. Rejected: omitting the instance, because routes that it protects would be open; failing the whole
-//! route, because requests to which the instance does not apply would fail too.
+//! in its place. Omitting the instance would open the routes that it protects. Failing the whole route would also fail
+//! requests to which the instance does not apply.
 
 use std::borrow::Cow;
 

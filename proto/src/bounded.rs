@@ -4,8 +4,8 @@
 //! they are copied, so a forged length fails for lack of bytes. Sequences start with a small capacity and grow with the
 //! elements.
 //!
-//! Rejected: the `Deserialize` implementations of `String` and `Vec`. With bincode they allocate the announced length
-//! of a string, and read a `Vec<u8>` byte by byte.
+//! The `Deserialize` implementations of `String` and `Vec` are not used, because with bincode they allocate the
+//! announced length of a string, and read a `Vec<u8>` byte by byte.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -4,7 +4,8 @@
 //! the demand and 1 to 6 for the count. Slots with the same source, window and limit form a group, which encodes these
 //! values once. The decoder checks every number of elements against the remaining input before it allocates memory.
 //!
-//! Rejected: bincode. Its integers take 3 bytes above 250 and 5 bytes above 65,535, and a flag takes a byte of its own.
+//! The encoding is not bincode, whose integers take 3 bytes above 250 and 5 bytes above 65,535, and whose flags take a
+//! byte each.
 
 use crate::frame_error::FrameError;
 use crate::sizes::NAME_LEN_MAX;

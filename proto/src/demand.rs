@@ -2,7 +2,7 @@
 //!
 //! Covers 2^-10 to 2^22 requests per second with a relative precision of 0.034 %, enough for the forecasts that use it.
 //!
-//! Rejected: a 16-bit float. Its relative precision is only 0.1 %, and one bit is an unused sign.
+//! A 16-bit float would have a relative precision of only 0.1 %, and an unused sign bit.
 
 /// Number of codes per doubling of the rate.
 const CODES_PER_DOUBLING: f64 = 2_048.0;

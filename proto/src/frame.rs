@@ -5,7 +5,7 @@
 //! that it does not support. The decoder enforces the bounds named in the attributes below, so the memory for a frame
 //! is a small multiple of its encoded length.
 //!
-//! Rejected: optional fields at the end of a body. bincode cannot distinguish a missing field from a truncated frame.
+//! A body has no optional fields at its end, because bincode cannot distinguish a missing field from a truncated frame.
 
 use std::net::SocketAddr;
 

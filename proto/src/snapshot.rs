@@ -4,7 +4,8 @@
 //! a new field of an entity needs no new version of the format. The decoder borrows strings from the input, so a forged
 //! length cannot make it allocate memory.
 //!
-//! Rejected: one JSON document. Escaping the entities in it took longer than all other steps together.
+//! A snapshot is not one JSON document, because escaping the entities in it would take longer than all other steps
+//! together.
 
 use std::fmt;
 use std::io::Write;

@@ -2,8 +2,8 @@
 //! upstream, without a connection.
 //!
 //! Calls the same functions in the same order as `exchange::steps` does for a route without plugins and with
-//! `strip_path`. A test compares the result with the request that a running gateway sends. Rejected: sockets in the
-//! benchmark. The instruction count then includes the async runtime and differs from run to run.
+//! `strip_path`. A test compares the result with the request that a running gateway sends. The benchmark uses no
+//! sockets, because the instruction count would then include the async runtime and differ from run to run.
 
 use std::net::{IpAddr, Ipv4Addr};
 

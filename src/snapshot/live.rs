@@ -32,7 +32,7 @@ pub(super) const WAIT_MAX: Duration = Duration::from_secs(5);
 pub(super) const AWAITED_BUILD_MAX: Duration = Duration::from_millis(100);
 
 /// A worker's access to the current snapshot. Handles that it returns count their references within the worker.
-/// Rejected: an `Arc` clone per request, which makes all workers write to the same cache line.
+/// Requests do not clone an `Arc`, because all workers would then write to the same cache line.
 pub struct SnapshotReader {
     cache: Cache<Arc<ArcSwapOption<Snapshot>>, Option<Arc<Snapshot>>>,
     /// The handle returned last.

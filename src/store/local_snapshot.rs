@@ -3,8 +3,8 @@
 //!
 //! A snapshot is written to a temporary file, synced and renamed, and the previous one is kept. So a crash at any time
 //! leaves a complete file, and a damaged current file is replaced by the previous one. The file has the format of
-//! `tidegate_proto::Snapshot`, followed by its SHA-256. All functions block. Rejected: an embedded database. The
-//! snapshot is only read and written as a whole.
+//! `tidegate_proto::Snapshot`, followed by its SHA-256. All functions block. The snapshot is a plain file, because it
+//! is only read and written as a whole.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};

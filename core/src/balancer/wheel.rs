@@ -1,7 +1,8 @@
 //! Order of turns of the algorithm `round-robin`.
 //!
 //! In one rotation, the number of turns of each address is in proportion to its weight, and the turns are spread
-//! evenly. Rejected: a random order as in Kong. It sends several requests in a row to the same address.
+//! evenly. The order is not random as in Kong, because a random order sends several requests in a row to the same
+//! address.
 
 /// Maximum number of turns in one rotation. Greater weights are scaled down, but each address keeps at least one turn.
 const TURNS_MAX: u64 = 65_536;

@@ -6,8 +6,8 @@
 //! were loaded.
 //!
 //! The own count grows by admitted requests only and never shrinks, so it can be reported to peers at any moment.
-//! Rejected: incrementing first and decrementing after a refusal. A peer may receive the higher number in between, and
-//! it keeps the highest number it receives.
+//! A count is never incremented first and decremented after a refusal, because a peer may receive the higher number in
+//! between, and it keeps the highest number it receives.
 //!
 //! One task writes the counts and forecasts of peers, under a sequence lock: the word `peers` contains a version, which
 //! is odd while the task writes. Entries are assigned and freed under the lock of their table shard.
@@ -368,11 +368,11 @@ impl Counter {
         true
     }
 
-    /// Runs `words`, which writes the published words, with an odd version, so that hits retry until it is done.
-    fn write_published(&self, old: TaggedCount, new: TaggedCount, words: impl FnOnce()) {
+    /// Runs `write` under the sequence lock: the version is odd meanwhile, so that hits retry until it is done.
+    fn write_published(&self, old: TaggedCount, new: TaggedCount, write: impl FnOnce()) {
         self.peers.store(TaggedCount { extra: old.extra | 1, ..old }.pack(), Relaxed);
         fence(Release);
-        words();
+        write();
         // The next even version; 0 means "never published" and is skipped.
         let version = (old.extra & 14) % 14 + 2;
         self.peers.store(TaggedCount { extra: version, ..new }.pack(), Release);

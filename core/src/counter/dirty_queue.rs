@@ -3,7 +3,7 @@
 //! A counter is pushed only if it is not in the queue already, which its dirty flag tells; so a hit on a busy counter
 //! does not touch the queue. The queue is a ring buffer. When the task falls behind by more than its length, the oldest
 //! entries are overwritten and the next `drain` reports an overflow; the task then has to scan all counters once.
-//! Rejected: an unbounded queue, and hits that wait for space. A slow task must not delay requests.
+//! The queue is bounded, and hits never wait for space, because a slow task must not delay requests.
 
 use std::sync::Arc;
 use std::sync::Mutex;

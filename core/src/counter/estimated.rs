@@ -3,7 +3,8 @@
 //! With one limit, its counter decides and counts in one step. With several, all counters are read first, so that a
 //! request which one limit refuses is not counted in the others; then each counter counts the request. If a concurrent
 //! request exhausts a limit between the two steps, this request is refused, but may remain counted in limits that are
-//! earlier in the list. Rejected: decrementing those counters again. Peers may have received the higher count already.
+//! earlier in the list. Those counters are not decremented again, because peers may have received the higher count
+//! already.
 
 use smallvec::SmallVec;
 

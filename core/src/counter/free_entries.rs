@@ -1,7 +1,6 @@
 //! Tracks which entries of a table shard are free, with one bit per entry.
 //!
-//! Rejected: a stack of free entries. It returns any free entry in one step, but cannot tell whether a given entry is
-//! free.
+//! This is not a stack of free entries, because a stack cannot tell whether a given entry is free.
 
 /// The free entries of one shard; initially all.
 #[derive(Debug, Default)]

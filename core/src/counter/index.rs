@@ -3,8 +3,8 @@
 //!
 //! A word contains the entry's number and 8 bits of the key as a fingerprint, so that a lookup seldom reads a counter
 //! other than its own. The index of a million counters fits the CPU caches, and a lookup costs one cache miss, for the
-//! counter itself. Rejected: storing the counters in the hash table. Counters must keep their address, and a hash table
-//! that grows moves them.
+//! counter itself. The counters are not stored in the hash table, because they must keep their address, and a hash
+//! table that grows moves its entries.
 //!
 //! Lookups take no lock. Changes are made under the lock of the table shard. A concurrent lookup may miss a key that
 //! exists; the caller then repeats it under the lock. It never returns a wrong entry, because it compares the key in

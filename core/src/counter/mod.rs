@@ -8,8 +8,8 @@
 //! these numbers alone; on an existing counter it takes no lock and allocates nothing. Limits that must never be
 //! exceeded in the whole cluster are decided by `strict` instead.
 //!
-//! There is one counter per subject and period, reused from window to window. Rejected: one counter per window. The
-//! forecast of a window needs the count of the previous one, and every window would begin with an allocation.
+//! There is one counter per subject and period, reused from window to window: the forecast of a window needs the
+//! count of the previous one, and no window should begin with an allocation.
 
 mod admission;
 mod atomic;

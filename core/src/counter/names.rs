@@ -1,7 +1,8 @@
 //! Display names of frequently hit counters, for operators who look up the most used ones.
 //!
 //! At most 4,096 names are kept. While the table is full, further counters get no name, and none is requested again for
-//! them. Rejected: dropping the oldest name. A flood of new keys would displace the names of the counters that matter.
+//! them. The oldest name is not the one that is dropped, because a flood of new keys would then displace the names of
+//! the counters that matter.
 
 use std::collections::HashMap;
 use std::sync::Mutex;

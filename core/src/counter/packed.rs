@@ -2,8 +2,9 @@
 //! it belongs to.
 //!
 //! A word contains the window as a tag: the low 20 bits of the window's number. Tags repeat, those of one-second
-//! windows after twelve days, but a counter is freed about a minute after its last window. Rejected: full window
-//! numbers. They need a word of their own, and a count could then be read together with the window of another count.
+//! windows after twelve days, but a counter is freed about a minute after its last window. Window numbers are
+//! shortened, because full ones need a word of their own, and a count could then be read together with the window of
+//! another count.
 
 use crate::counter::period::Consistency;
 use crate::counter::period::Period;

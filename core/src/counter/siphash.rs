@@ -1,7 +1,7 @@
 //! Hashes a subject with SipHash-1-3 (Aumasson and Bernstein): two ids and an identifier, as if concatenated.
 //!
-//! Every request with a limit needs one such hash. Rejected: the `siphasher` crate. It needs the input in one piece,
-//! which has to be copied together first, and takes twice as long. The tests compare both.
+//! Every request with a limit needs one such hash. The `siphasher` crate is slower here, because it needs the input in
+//! one piece, which has to be copied together first. The tests compare both.
 
 use uuid::Uuid;
 

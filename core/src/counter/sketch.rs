@@ -3,8 +3,8 @@
 //!
 //! For each period there are four rows of cells. A subject has one cell in each row, which it shares with other
 //! subjects, so its count is at most the smallest value of its four cells. Conservative update: only cells below the
-//! new count are raised. Rejected: admitting subjects without a counter. A flood of new identifiers would circumvent
-//! every limit. Rejected: refusing them. A flood would lock out everybody else.
+//! new count are raised. Admitting all subjects without a counter would let a flood of new identifiers circumvent every
+//! limit, and refusing them would let a flood lock out everybody else.
 
 use std::sync::OnceLock;
 use std::sync::atomic::AtomicU64;

@@ -5,14 +5,15 @@
 //! main memory once, for the counter, and not also for the index. The homes are in the first part of the shard, which
 //! doubles as the shard fills; counters that were created before are then found through the index. There are twice as
 //! many entries as counters, so that homes are free also in a full table, and the home range doubles early, so that few
-//! keys are created before the last doubling. Rejected: as many entries as counters. Of a million keys 42 % were in a
-//! home entry, now 79 %, and each other key reads two or three further cache lines.
+//! keys are created before the last doubling. With only as many entries as counters, fewer keys would be in a home
+//! entry, and each other key reads two or three further cache lines.
 //!
 //! Memory is allocated in chunks and blocks when first needed, and reused. When the table is full, a new key evicts a
 //! counter whose window has ended, else the counter with the lowest usage of a sample. A counter that has used half of
 //! its limit is never evicted, so a flood of new keys mostly evicts itself and resets no client that is near its limit.
-//! If several samples contain only such counters, the count-min sketch decides about the new key instead. Rejected:
-//! evicting the oldest entry. A flood of new keys is always younger than the counters that it should not displace.
+//! If several samples contain only such counters, the count-min sketch decides about the new key instead. The oldest
+//! entry is not the one that is evicted, because a flood of new keys is always younger than the counters that it should
+//! not displace.
 //!
 //! Expired counters are freed by a periodic task, and a few by each new key.
 

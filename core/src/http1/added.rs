@@ -1,8 +1,8 @@
 //! Headers that the gateway adds to a message, kept apart from the received headers.
 //!
 //! The HTTP/1 writer appends the added headers after the received ones, and omits received headers that they replace.
-//! Rejected: inserting added headers into the `HeaderMap` first. Each insertion costs a hash, a map entry and its
-//! removal; together they took a fifth of a small request's instructions.
+//! Added headers are not inserted into the `HeaderMap`, because each insertion would cost a hash, a map entry and its
+//! removal.
 
 use http::header::{HeaderMap, HeaderName, HeaderValue};
 use smallvec::SmallVec;

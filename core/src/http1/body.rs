@@ -168,6 +168,7 @@ impl BodyDecoder {
     }
 
     /// Whether the body ends when the connection is closed.
+    #[doc(hidden)]
     pub fn ends_with_connection(&self) -> bool {
         matches!(self.rest, Remaining::UntilClose)
     }

@@ -1,7 +1,7 @@
 //! A copy-on-write vector in chunks: a clone shares all chunks, and a change copies one of them.
 //!
-//! Rejected: a plain vector. Cloning 100,000 reference-counted pointers writes to each of their counters. Rejected: a
-//! tree of more levels. With 100,000 values the upper level has only 400 entries.
+//! Cloning a plain vector of reference-counted pointers would write to each of their counters. Two levels are enough:
+//! with 100,000 values the upper level has only 400 entries.
 
 use std::sync::Arc;
 

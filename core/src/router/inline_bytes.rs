@@ -1,8 +1,8 @@
 //! Byte strings as keys of hash table entries; short ones are stored inline.
 //!
 //! A name or prefix of up to 30 bytes and its value together fill one cache line, so a lookup among many routes costs
-//! little more than loading that line. Rejected: an inline vector such as `SmallVec`. Its length and the space for its
-//! pointer take a third of the cache line.
+//! little more than loading that line. This is not a `SmallVec`, whose length and space for a pointer would take a
+//! third of the cache line.
 
 use std::ops::Deref;
 

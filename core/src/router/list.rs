@@ -107,8 +107,8 @@ impl MatcherList {
         self.matchers.iter().map(|matcher| matcher.sort_key).max().unwrap_or_default()
     }
 
-    /// Sorts the list, and indexes it if it is long.
-    pub(crate) fn sort(&mut self, rules: &CompiledRules) {
+    /// Sorts the list, removes duplicates, and indexes the list if it is long.
+    pub(crate) fn finish(&mut self, rules: &CompiledRules) {
         self.matchers.sort_unstable_by(|a, b| {
             pace::yield_point();
             compare(rules, b, a)

@@ -1,7 +1,7 @@
 //! Finds the literal with which every match of an anchored regex begins, so that regexes can be indexed like prefixes.
 //!
-//! Uses the parser of the regex engine. Rejected: scanning the pattern. Alternations, classes and quantifiers are easy
-//! to get wrong, and a literal that is too long would lose matches.
+//! Uses the parser of the regex engine. The text of the pattern is not scanned directly, because alternations, classes
+//! and quantifiers are easy to get wrong, and a literal that is too long would lose matches.
 
 use regex_syntax::ParserBuilder;
 use regex_syntax::hir::Hir;

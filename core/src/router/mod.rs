@@ -12,9 +12,9 @@
 //! A route with an expression is one matcher; see [`expression`].
 //!
 //! A router is built from an existing one and a list of changes; it shares all unchanged parts, so the cost depends on
-//! the size of the change. Rejected: storing each matcher's position in the order of all matchers. One new route would
-//! change the positions of the others. Rejected: merging all lists of a request in a priority queue. The lists are few
-//! and short, and a heap costs more.
+//! the size of the change. Matchers do not store their position in the order of all matchers, because one new route
+//! would change the positions of the others. The lists of a request are few and short, so merging them in a priority
+//! queue would cost more than it saves.
 
 pub mod chunked_vec;
 pub mod compiled;
@@ -143,8 +143,8 @@ impl Router {
     /// Returns the matching route with the highest priority. Does not allocate, except for the regex engine's cache per
     /// thread and for header lines of more than 512 bytes with capital letters.
     ///
-    /// Returns `None` as well if the regexes would take too long on this request (see [`SearchBudget`]). Rejected:
-    /// treating those regexes as not matching. A long path would bypass a route that requires authentication.
+    /// Returns `None` as well if the regexes would take too long on this request (see [`SearchBudget`]). If the search
+    /// skipped those regexes, a long path would bypass a route that requires authentication.
     pub fn find(&self, query: &RouteQuery<'_>) -> Option<RouteMatch> {
         match self.flavor {
             RouterFlavor::TraditionalCompatible => self.search(query, query.host),
@@ -214,7 +214,7 @@ impl RouterBuilder {
     fn finish(self) -> Router {
         let Router { flavor, rules, mut hosts } = self.router;
         for (name, prefix) in self.unsorted {
-            hosts.update(name.as_ref(), |paths| paths.sort(&prefix, &rules));
+            hosts.update(name.as_ref(), |paths| paths.finish(&prefix, &rules));
         }
         Router { flavor, rules, hosts }
     }

@@ -2,9 +2,9 @@
 //!
 //! A few prefixes are compared one by one, the longest first. Many are stored in a hash table, which is queried once
 //! per distinct prefix length, again the longest first, and only while a match with a higher priority than the best so
-//! far is possible. Queries that find nothing mostly stay in the CPU cache. Rejected: a trie. Each of its steps is a
-//! cache miss in a large router, and each change would rebuild all of it. Large tables are shared between a router and
-//! its successor.
+//! far is possible. Queries that find nothing mostly stay in the CPU cache. This is not a trie, because each step of a
+//! trie is a cache miss in a large router, and each change would rebuild all of it. Large tables are shared between a
+//! router and its successor.
 
 use std::sync::Arc;
 
@@ -152,9 +152,9 @@ impl PathIndex {
     }
 
     /// Sorts the matchers of a prefix.
-    pub(crate) fn sort(&mut self, prefix: &[u8], rules: &CompiledRules) {
+    pub(crate) fn finish(&mut self, prefix: &[u8], rules: &CompiledRules) {
         if let Some(MatcherSet::Several(list)) = self.matchers_mut(prefix) {
-            Arc::make_mut(list).sort(rules);
+            Arc::make_mut(list).finish(rules);
         }
     }
 

@@ -2,9 +2,9 @@
 //! before.
 //!
 //! The path is hashed in words of eight bytes, and the state after each word is kept. A prefix that ends within a word
-//! adds its last bytes to that state. Rejected: hashing each prefix from the start, which is slow if routes have
-//! prefixes of many lengths. The hash needs no secret key: tables contain only configured strings, so a client cannot
-//! fill them with collisions.
+//! adds its last bytes to that state. Hashing each prefix from the start would be slow if routes have prefixes of many
+//! lengths. The hash needs no secret key: tables contain only configured strings, so a client cannot fill them with
+//! collisions.
 
 use smallvec::SmallVec;
 

@@ -6,7 +6,7 @@
 //! because users see it. With four or five fields that number overflows and Kong fails, so the intended order is used.
 //!
 //! All matchers with four or five fields come before those with fewer, as in the intended order; so both parts form one
-//! total order. Rejected: comparing each pair by the order that applies to both. That relation is not transitive.
+//! total order. Pairs are not compared by the order that applies to both, because that relation is not transitive.
 
 /// Matchers with a higher priority are tried first; of equal ones, those with the greater id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

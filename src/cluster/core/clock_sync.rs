@@ -2,7 +2,7 @@
 //!
 //! Rate-limit windows start and end by cluster time, so nodes agree on them although their clocks differ. The
 //! correction is limited to `OFFSET_MAX_MS`. A clock that is further off is reported as skewed, because no clock here
-//! is known to be right. Rejected: following the clock of one leader. The leader would have to be elected.
+//! is known to be right. Nodes do not follow the clock of a leader, because a leader would have to be elected.
 
 use std::collections::BTreeMap;
 

@@ -48,8 +48,12 @@ pub fn span_violation(span: &Span) -> Option<&'static str> {
     (span.upto - span.after > span.changes.len() as u64).then_some("span with more transactions than changes")
 }
 
+// The name in earlier releases.
+#[doc(hidden)]
+pub use self::spans_frame_violation as spans_violation;
+
 /// Returns the rule that a `Spans` frame violates; `None` if it is valid.
-pub fn spans_violation(spans: &Spans) -> Option<&'static str> {
+pub fn spans_frame_violation(spans: &Spans) -> Option<&'static str> {
     let is_applied = |span: &Span| span.epoch == spans.vector.epoch && span.upto <= spans.vector.count(&span.origin);
     let violation = vector_violation(&spans.vector).or_else(|| spans.spans.iter().find_map(span_violation));
     if violation.is_none() && !spans.spans.iter().all(is_applied) {

@@ -13,8 +13,8 @@
 //! An origin appears in the version vectors only after the first write. `retired_origins` removes the origins of
 //! earlier processes from them.
 //!
-//! Rejected: one origin per file, and only step 3. A process that writes more transactions than its file lacks, before
-//! it meets a peer, would not notice that their numbers are in use.
+//! One origin per file and only step 3 would not be enough. A process that writes more transactions than its file
+//! lacks, before it meets a peer, would not notice that their numbers are in use.
 
 use tidegate_proto::VersionVector;
 use tidegate_proto::frame::NAME_LEN_MAX;

@@ -3,7 +3,7 @@
 //! Host names are resolved repeatedly, and their addresses are dialled, a few at a time. The peers found in this way
 //! provide the addresses of all others through gossip.
 //!
-//! Rejected: the seeds of the gossip library. It resolves them only once a minute, which is too slow for nodes that
+//! The seeds of chitchat are not used, because it resolves them only once a minute, which is too slow for nodes that
 //! start at the same time.
 
 use std::collections::BTreeSet;

@@ -3,7 +3,7 @@
 //! Two nodes that dial each other at the same time get two connections and have to keep the same one. So the choice
 //! depends only on facts that both nodes have: which node dialled, and the incarnations in the `Hello` frames.
 //!
-//! Rejected: keeping the later connection. Each node would close the connection that the other one keeps.
+//! If each node kept its later connection, each would close the connection that the other one keeps.
 
 use std::collections::{HashMap, HashSet};
 use std::net::SocketAddr;

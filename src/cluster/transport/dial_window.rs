@@ -2,9 +2,6 @@
 //!
 //! Handshakes of overloaded nodes take long, and QUIC then retransmits packets that only wait in a queue, which adds to
 //! the load. So the window grows by one with each fast handshake, and is halved by each slow one.
-//!
-//! Rejected: a fixed window of 16. A hundred nodes on two cores sent twice the packets that were necessary, and made no
-//! progress for seconds at a time.
 
 use std::time::{Duration, Instant};
 

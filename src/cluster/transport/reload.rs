@@ -1,7 +1,7 @@
 //! Reloads the cluster's certificate files when they change. Open connections keep the old certificates.
 //!
-//! Rejected: file system notifications. They miss some ways of replacing a file, and reading three small files costs
-//! little.
+//! File system notifications are not used, because they miss some ways of replacing a file, and reading three small
+//! files costs little.
 
 use std::io;
 use std::path::Path;

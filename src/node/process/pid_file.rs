@@ -1,8 +1,8 @@
 //! Ensures that at most one node runs per prefix, with a file lock on `pids/tidegate.pid`. The kernel releases the lock
 //! when the process ends.
 //!
-//! Rejected: Kong's check whether a process with the recorded id exists. In a container the id is often 1, and such a
-//! process always exists.
+//! Kong's check whether a process with the recorded id exists would not do: in a container the id is often 1, and such
+//! a process always exists.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read, Write};

@@ -4,8 +4,8 @@
 //! a background thread, so they delay neither requests nor the Admin API. If a build fails, the previous snapshot stays
 //! in use.
 //!
-//! Rejected: building small changes in the task itself. It saved 4 ms of 80 until a write took effect on 35 nodes, but
-//! compiling a large regex would delay heartbeats and counts.
+//! Even small changes are not built in the task itself, because compiling a large regex would delay heartbeats and
+//! counts.
 
 use std::collections::HashSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -1,8 +1,8 @@
 //! Request bodies that are received whole before the upstream is contacted, so that the request can be retried.
 //!
 //! A small body is kept in memory. A larger one of known length is streamed, and its request is not retried once a part
-//! of the body was sent. Rejected: temporary files for these bodies, as in Kong. Each upload would be delayed until its
-//! last byte. Only a larger body of unknown length goes to a file; see `spooling`.
+//! of the body was sent. These bodies do not go to temporary files as in Kong, because each upload would then be
+//! delayed until its last byte. Only a larger body of unknown length goes to a file; see `spooling`.
 
 use std::rc::Rc;
 

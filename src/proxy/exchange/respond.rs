@@ -27,7 +27,7 @@ use crate::proxy::upstream::tries::UpstreamResponse;
 use crate::snapshot::plan::RoutePlan;
 
 /// Initial and maximum size in bytes of one read of a long response body for an HTTP/1 client. This many bytes stay in
-/// memory while the client is slow. Rejected: 64 KiB. It costs a third more CPU per MiB.
+/// memory while the client is slow. Smaller reads cost more CPU time per MiB.
 const HTTP1_READ_BYTES: (usize, usize) = (128 * 1024, 256 * 1024);
 /// Initial and maximum size in bytes of one read of a long response body for an HTTP/2 stream. It is small, because a
 /// connection can have many streams.

@@ -1,7 +1,7 @@
 //! Read buffers, and a pool for their memory.
 //!
-//! A buffer is reused for many messages, so parsers borrow from it or copy out of it. Rejected: `BytesMut`. Splitting
-//! off shared parts costs an allocation per message.
+//! A buffer is reused for many messages, so parsers borrow from it or copy out of it. This is not a `BytesMut`, because
+//! splitting off shared parts costs an allocation per message.
 
 use std::cell::RefCell;
 use std::io;

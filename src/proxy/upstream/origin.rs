@@ -237,7 +237,7 @@ impl<'a> SelectedTarget<'a> {
     fn new(target: TargetRef<'a>, address: SocketAddr) -> Self {
         let target = match address.port() == target.port {
             true => target,
-            false => TargetRef::New(Box::new(target.with_port(address.port()))),
+            false => TargetRef::AdHoc(Box::new(target.with_port(address.port()))),
         };
         Self { target, address }
     }
@@ -246,9 +246,9 @@ impl<'a> SelectedTarget<'a> {
 /// The target of a try.
 pub(super) enum TargetRef<'a> {
     /// A target that was prepared with the origin.
-    Own(&'a OriginTarget),
+    Prepared(&'a OriginTarget),
     /// A target that was prepared for this try: its upstream got it later, or its host or port comes from an SRV record.
-    New(Box<OriginTarget>),
+    AdHoc(Box<OriginTarget>),
 }
 
 impl Deref for TargetRef<'_> {
@@ -256,8 +256,8 @@ impl Deref for TargetRef<'_> {
 
     fn deref(&self) -> &OriginTarget {
         match self {
-            Self::Own(target) => target,
-            Self::New(target) => target,
+            Self::Prepared(target) => target,
+            Self::AdHoc(target) => target,
         }
     }
 }
@@ -282,9 +282,9 @@ impl<'a> TargetSelection<'a> {
             let (chosen, target) = upstream.targets.choose(&mut self.tried, self.key).await?;
             let target = match target {
                 SelectedPoolTarget::Known(at) => {
-                    TargetRef::Own(origin.targets.get(at).ok_or(UpstreamFailure::NoTarget)?)
+                    TargetRef::Prepared(origin.targets.get(at).ok_or(UpstreamFailure::NoTarget)?)
                 }
-                SelectedPoolTarget::New(target) => TargetRef::New(Box::new((upstream.prepare)(&target)?)),
+                SelectedPoolTarget::New(target) => TargetRef::AdHoc(Box::new((upstream.prepare)(&target)?)),
             };
             return Ok(SelectedTarget::new(target, chosen.socket));
         }
@@ -299,7 +299,7 @@ impl<'a> TargetSelection<'a> {
         };
         let address = sequence.next_by_weight(addresses).ok_or(UpstreamFailure::NameNotFound)?;
         let socket = SocketAddr::new(address.ip, address.port.unwrap_or(target.port));
-        Ok(SelectedTarget::new(TargetRef::Own(target), socket))
+        Ok(SelectedTarget::new(TargetRef::Prepared(target), socket))
     }
 
     /// Records the response to the current try. Returns the state that the exchange keeps until the response was sent.

@@ -2,7 +2,7 @@
 //! transactions of each origin. All of them change in one redb transaction.
 //!
 //! An entity with a timestamp but no document is deleted (a tombstone). A document that this program version cannot
-//! read is kept. Rejected: a log of changes in the file. Peers get changes from memory or the complete configuration,
+//! read is kept. The file has no log of changes, because peers get changes from memory or the complete configuration,
 //! and no other process reads the file.
 
 use std::collections::BTreeMap;

@@ -1,9 +1,8 @@
 //! The embedded store: a redb file under `prefix`, owned by one thread.
 //!
 //! The thread executes one job at a time, because redb blocks on disk I/O. An open transaction only holds a lock in
-//! memory. Its commit is a redb transaction, which syncs the file, so a confirmed write is on disk. Rejected: a redb
-//! transaction that is open from `begin` to `commit`. The thread would be blocked while the caller decides on the
-//! changes.
+//! memory. Its commit is a redb transaction, which syncs the file, so a confirmed write is on disk. No redb transaction
+//! is open from `begin` to `commit`, because it would block the thread while the caller decides on the changes.
 //!
 //! After an I/O error redb cannot use its file any more. The file is then reopened for the next job, so no restart is
 //! needed after the disk was full for a while.

@@ -3,8 +3,8 @@
 //!
 //! The catalog contains only changes that were committed. A transaction first returns the changes that this node lacks,
 //! so each write is decided on the latest state, and a commit with an unknown outcome becomes visible with the next
-//! write at the latest. Rejected: reads from the store. Each list would need the database, and every store would have
-//! to implement the rules between entities.
+//! write at the latest. Reads do not go to the store, because each list would then need the database, and every store
+//! would have to implement the rules between entities.
 //!
 //! Peers send changes, too (`replicate`). With a shared database these are transactions that the database already
 //! contains. With multi-leader replication they are merged and written to this node's store, one transaction at a time
@@ -169,6 +169,7 @@ impl Ledger {
 
     /// Applies updates that do not come from this node's store. Updates that are not newer than the catalog are
     /// ignored.
+    #[doc(hidden)]
     pub fn apply_updates(&self, updates: StoreUpdates) {
         self.state.apply_if_newer(PreparedUpdates::new(updates));
     }

@@ -1,8 +1,8 @@
 //! Applies migrations: SQL files that run in order, each once. The database records their checksums.
 //!
 //! All pending migrations run in one transaction under an advisory lock, which ends with the transaction. So nodes that
-//! start at the same time wait for each other, and a failed run changes nothing. Rejected: an existing migration crate.
-//! The one that was tested takes no lock.
+//! start at the same time wait for each other, and a failed run changes nothing. A migration crate could replace this
+//! module only if it takes such a lock.
 
 use std::time::Duration;
 

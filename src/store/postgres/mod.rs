@@ -3,9 +3,9 @@
 //!
 //! Each operation is one transaction with unnamed statements and `SET LOCAL`, so it works through a connection pooler
 //! in transaction mode. Two connections stay open, one for writing and one for reading; a third one receives
-//! notifications while the node polls the database. Rejected: a connection pool. Writes run one at a time, and requests
-//! never use the database. A connection that was closed while idle is replaced; an operation is not retried once a
-//! change was sent.
+//! notifications while the node polls the database. There is no connection pool, because writes run one at a time, and
+//! requests never use the database. A connection that was closed while idle is replaced; an operation is not retried
+//! once a change was sent.
 
 mod connect;
 mod error;

@@ -2,8 +2,7 @@
 //!
 //! Tests share one server, [`Server::shared`], unless they stop it. Each server is a child of a shell that waits for
 //! the end of its standard input. The end of the test process closes that pipe, however the process ends, and then the
-//! shell stops the server. Rejected: a signal at the death of the parent process (`PR_SET_PDEATHSIG`), which needs
-//! `unsafe`.
+//! shell stops the server. A signal at the death of the parent process (`PR_SET_PDEATHSIG`) would need `unsafe`.
 
 use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};

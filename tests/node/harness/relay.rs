@@ -7,7 +7,7 @@
 //! The relay uses threads and blocking sockets, so its delays do not depend on the async runtime under test. Each link
 //! has its own random generator, so packets of one link do not change which packets of another are lost.
 //!
-//! Rejected: network namespaces. They need privileges and cannot be changed between two packets.
+//! Network namespaces are not used, because they need privileges and cannot be changed between two packets.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};

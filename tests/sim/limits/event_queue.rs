@@ -1,7 +1,7 @@
 //! A calendar queue: events wait in one bucket per millisecond, which is sorted when its time has come.
 //!
-//! Rejected: one binary heap. With 1,000 nodes it holds millions of frames, and each removal misses the cache many
-//! times.
+//! This is not one binary heap, because with 1,000 nodes it would hold millions of frames, and each removal would miss
+//! the cache many times.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -10,8 +10,7 @@
 //! - A window keeps the limit with which it was opened.
 //!
 //! All numbers of a counter, and the schedule, are changed under one lock per shard, so no right can be spent twice.
-//! Rejected: atomics as for other limits. Five numbers change together here, and exactness is worth some tens of
-//! nanoseconds per decision.
+//! Strict limits do not use atomics as other limits do, because five numbers change together here.
 //!
 //! Memory is bounded: there are at most a quarter as many strict counters as `CounterOptions::capacity`. When the table
 //! is full, further subjects are refused; no counter is evicted.

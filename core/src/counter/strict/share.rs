@@ -9,9 +9,8 @@
 //! - A higher limit only adds rights, so with different limits the sum is at most the highest one.
 //! - An interval within another one has no right that the other has not.
 //!
-//! Rejected: the limit times a weight, rounded down. It loses up to one right per node; a limit of 20 over 35 nodes
-//! would admit nothing. Rejected: distributing the remainder by a rule. Nodes with different limits would assign too
-//! many rights.
+//! The limit times a weight, rounded down, would lose up to one right per node: a limit of 20 over 35 nodes would admit
+//! nothing. Distributing the remainder by a rule would assign too many rights while nodes have different limits.
 
 /// Base-2 logarithm of the number of places: weights are exact to a millionth.
 pub const SHARE_PLACES_LOG2: u32 = 20;
@@ -50,6 +49,7 @@ impl Share {
         Share::new(self.from.max(other.from), self.to.min(other.to))
     }
 
+    #[doc(hidden)]
     pub fn is_within(self, other: Share) -> bool {
         self.intersection(other) == self
     }

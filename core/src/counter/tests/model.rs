@@ -214,7 +214,8 @@ impl ModelCounter {
         (self.limit, self.consistency) = (limit, consistency);
     }
 
-    /// Whether a hit with this limit raises the known one. Published caps then no longer apply.
+    /// Whether `limit` is greater than `self.limit`, the limit of the last hit. The caps on this node's own count were
+    /// published for the lower limit, so they then do not apply.
     fn is_raised_by(&self, limit: u64) -> bool {
         self.limit != 0 && limit > self.limit
     }

@@ -3,7 +3,7 @@
 //! A draft has a second, small catalog with the entities that it wrote, and the ids of the entities that it replaced or
 //! deleted. The catalog itself does not change until the store has committed the changes.
 //!
-//! Rejected: copying the catalog. The cost of a write would grow with the number of entities.
+//! A draft does not copy the catalog, so the cost of a write does not grow with the number of entities.
 
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;

@@ -6,8 +6,7 @@
 //! When an entity is removed, its index entries are derived from its document again instead of being stored with it.
 //! The cost of a change grows with the logarithm of the number of entities.
 //!
-//! Rejected: constraints in the database. The stores would differ, and Kong's error texts would have to be derived from
-//! the errors of the database driver.
+//! These rules are not constraints in the database, so that all stores behave alike and report Kong's error texts.
 
 pub mod conflicts;
 pub mod draft;
@@ -344,8 +343,8 @@ pub fn unique_keys(kind: Kind, doc: &Doc) -> Vec<(String, Doc)> {
     let mut keys = Vec::new();
     if !kind.unique_together.is_empty() {
         let members = kind.unique_together.iter().map(|name| ((*name).to_owned(), member(doc, name)));
-        // A field that Kong lacks is part of the key only if it has a value. So the other keys, which error messages
-        // contain, are the same as in Kong.
+        // Fields that only tidegate has are omitted while they are null, so that the messages about conflicts, which
+        // contain the key, equal Kong's.
         let is_optional = |name: &str| kind.field(name).is_some_and(|field| field.tidegate_only);
         let members: Doc = members.filter(|(name, value)| !value.is_null() || !is_optional(name)).collect();
         keys.push((together_text(&members), members));

@@ -5,7 +5,7 @@
 //! result is a list of validated entities or a `ConfigErrors`, which assigns each error to its position in the
 //! document.
 //!
-//! Rejected: a separate schema for files, as in Kong. Two schemas would diverge.
+//! Files have no schema of their own as in Kong, because two schemas would diverge.
 
 mod config_entity;
 mod errors;

@@ -1,8 +1,8 @@
 //! Writes YAML in the form of Kong's exports: block style, `~` for null, and quotation marks only where a text would be
 //! read as another type.
 //!
-//! Rejected: the serializer of `serde_saphyr`. Its output differs from Kong's, and tools compare exports as text. It
-//! also needs the whole document as one tree in memory.
+//! The serializer of `serde_saphyr` is not used, because its output differs from Kong's, and tools compare exports as
+//! text. It also needs the whole document as one tree in memory.
 
 use serde_json::Value;
 

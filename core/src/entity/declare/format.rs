@@ -3,7 +3,7 @@
 //! The declarations of kinds and plugins share these formats. A string with several faults gets the error text of the
 //! first failed test, so the order of the tests is the same as in Kong.
 //!
-//! Rejected: a regular expression for each format. Each fault needs its own error text.
+//! Formats are not regular expressions, because each fault needs its own error text.
 
 use std::net::Ipv6Addr;
 

@@ -3,7 +3,7 @@
 //! A declaration is a `static` table. Validation, form parsing, `/schemas/*` and the catalog all read the same table.
 //! Behaviour that a table cannot express is a function pointer in the table.
 //!
-//! Rejected: builders or derive macros on the entity structs. They can serve only one of these readers.
+//! Builders or derive macros on the entity structs could serve only one of these readers.
 
 pub mod check;
 mod constructors;

@@ -64,6 +64,7 @@ impl Kind {
     pub const UPSTREAMS: Kind = Kind(&upstream::DECLARATION);
     pub const TARGETS: Kind = Kind(&target::DECLARATION);
     pub const VAULTS: Kind = Kind(&vault::DECLARATION);
+    #[doc(hidden)]
     pub const KEY_SETS: Kind = Kind(&key_set::DECLARATION);
     pub const KEYS: Kind = Kind(&key::DECLARATION);
     pub const FILTER_CHAINS: Kind = Kind(&filter_chain::DECLARATION);
@@ -77,6 +78,7 @@ impl Kind {
     pub const OAUTH2_AUTHORIZATION_CODES: Kind = Kind(&oauth2_authorization_code::DECLARATION);
     pub const OAUTH2_TOKENS: Kind = Kind(&oauth2_token::DECLARATION);
     pub const SESSIONS: Kind = Kind(&session::DECLARATION);
+    #[doc(hidden)]
     pub const ACME_STORAGE: Kind = Kind(&acme_storage::DECLARATION);
     pub const STRICT_WEIGHTS: Kind = Kind(&strict_weights::DECLARATION);
     pub const CACHE_PURGES: Kind = Kind(&cache_purge::DECLARATION);

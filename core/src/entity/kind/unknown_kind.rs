@@ -5,8 +5,8 @@
 //! and no fields. `Kind` refers to a `'static` declaration, so each unknown kind allocates memory that is never freed;
 //! their number is therefore bounded.
 //!
-//! Rejected: a separate type for raw records. Every store, the local snapshot and the transfer between nodes would need
-//! a second code path.
+//! Raw records have no type of their own, because every store, the local snapshot and the transfer between nodes would
+//! then need a second code path.
 
 use std::collections::BTreeMap;
 use std::sync::{PoisonError, RwLock};

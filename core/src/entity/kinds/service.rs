@@ -2,7 +2,7 @@
 //!
 //! The shorthand `url` is split in the same way as Kong's URL library does it.
 //!
-//! Rejected: a URL crate. It rejects or rewrites URLs that Kong accepts unchanged, so results and error texts differ.
+//! No URL crate is used, because those reject or rewrite URLs that Kong accepts unchanged.
 
 use serde_json::Value;
 

@@ -5,7 +5,7 @@
 //! allocated one by one in that heap would keep its pages in use. The parsing thread therefore packs the entities into
 //! two allocations, and the receiving thread unpacks them into its own heap.
 //!
-//! Rejected: asking the allocator to return free memory. That call has no safe interface.
+//! Asking the allocator to return free memory would need `unsafe`.
 
 use std::sync::Arc;
 

@@ -77,9 +77,12 @@ impl Entity {
         packed::digest(self.kind, &self.packed)
     }
 
-    /// Returns the document as a JSON tree.
+    /// Returns the document as a JSON tree. A document that cannot be parsed is logged, and returned as an empty one.
     pub fn doc(&self) -> Doc {
-        serde_json::from_str(&self.text()).unwrap_or_default()
+        serde_json::from_str(&self.text()).unwrap_or_else(|error| {
+            tracing::error!(kind = self.kind.name, id = %self.id, %error, "cannot parse the document of an entity");
+            Doc::new()
+        })
     }
 }
 

@@ -5,7 +5,7 @@
 //! value. Null and the field's default need no further bytes, a UUID needs 16, and other values are JSON text. Decoding
 //! gives exactly the original JSON text. Only this process uses the encoding: stores and peers receive JSON.
 //!
-//! Rejected: a general compression algorithm. It needs a trained dictionary and takes 100 times as long.
+//! A general compression algorithm would need a trained dictionary and far more time.
 
 use std::borrow::Cow;
 use std::fmt::Write;

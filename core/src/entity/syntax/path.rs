@@ -3,13 +3,11 @@
 //! A normalised path is a byte string, because decoding `%FF` gives a byte that is not valid UTF-8, and such a path
 //! must still be routed and forwarded unchanged.
 //!
-//! Rejected: matching routes against the path as sent. The path `/a/%2e%2e/b` would bypass a route that protects `/b`.
+//! Routes are not matched against the path as sent, because `/a/%2e%2e/b` would then bypass a route that protects `/b`.
 
 use std::borrow::Cow;
 
 /// Whether the path has neither a `%` nor a segment that begins with a dot.
-///
-/// Rejected: a separate search for `/.` with `contains`. It took 5 % of the time of a request.
 fn is_plain(path: &[u8]) -> bool {
     let mut before = b'/';
     path.iter().all(|&byte| {

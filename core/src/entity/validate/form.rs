@@ -4,7 +4,7 @@
 //! converted to the types that the declaration has. These are two steps because the fields of a plugin's `config`
 //! depend on the plugin's name, which is one of the arguments.
 //!
-//! Rejected: guessing the type from the text of a value. A username `123` must remain a string.
+//! The type is never guessed from the text of a value: a username `123` must remain a string.
 
 use std::collections::BTreeMap;
 

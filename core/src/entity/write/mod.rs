@@ -3,8 +3,7 @@
 //! The steps run in Kong's order, so that an input with several errors gets the same response: `ttl`, shorthands,
 //! foreign keys given by name, fields and rules. `catalog::draft::Draft` checks unique keys and references afterwards.
 //!
-//! A `ttl` is stored as the time at which the entity expires. Rejected: storing the remaining seconds. They would need
-//! constant updates.
+//! A `ttl` is stored as the time at which the entity expires, because remaining seconds would need constant updates.
 
 pub mod child_list;
 pub mod foreign;

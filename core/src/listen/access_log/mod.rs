@@ -1,8 +1,8 @@
 //! Access logs, written by a background thread so that requests never wait for the disk.
 //!
 //! The worker threads put reference-counted parts of a line into a bounded queue. The log thread formats the lines and
-//! writes them in batches. When the queue is full or a write fails, lines are dropped and counted. Rejected: waiting
-//! for a full queue. A slow disk would then slow the proxy.
+//! writes them in batches. When the queue is full or a write fails, lines are dropped and counted. Workers never wait
+//! for a full queue, so a slow disk does not slow the proxy.
 
 mod format;
 mod formatter;

@@ -2,7 +2,7 @@
 //!
 //! rustls asks for a certificate in synchronous code, so the selection must not block. It is a lookup in immutable maps
 //! that are replaced as a whole. Established connections keep their certificate. One `ServerConfig` serves all
-//! certificates. Rejected: one `ServerConfig` per certificate. Session tickets would become invalid at every reload.
+//! certificates, so that session tickets remain valid after a reload.
 //!
 //! This module contains the default certificates, which come from the settings. Certificates for individual names are
 //! entities: the proxy finds them in the current configuration (`by_name`).
@@ -90,6 +90,7 @@ impl Certificates {
     }
 
     /// Returns a rustls configuration that uses these certificates. `http2`: offer `h2` by ALPN.
+    #[doc(hidden)]
     pub fn server_config(self: &Arc<Self>, http2: bool) -> Result<Arc<ServerConfig>, io::Error> {
         self.build_config(self.clone(), WebPkiClientVerifier::no_client_auth(), http2)
     }

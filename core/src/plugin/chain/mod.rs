@@ -4,8 +4,8 @@
 //! of each entry: the one with the most specific scope. `scoped_instances` builds the chain for the route and its
 //! service. The consumer is known only while `access` runs, because authentication plugins set it.
 //!
-//! A `ChainRun` stores positions in the chain, not references, so it does not borrow the snapshot. Rejected: storing
-//! the instances as `Arc`s. Every request would then write to reference counts that all workers share.
+//! A `ChainRun` stores positions in the chain, not references, so it does not borrow the snapshot. The instances are
+//! not stored as `Arc`s, because every request would then write to reference counts that all workers share.
 
 pub mod scoped_instances;
 

@@ -54,7 +54,7 @@ pub struct LogEntry {
 #[derive(Clone, Debug)]
 pub enum LoggedTraffic {
     Http(Box<LoggedHttp>),
-    /// Not produced yet, because the proxying of TCP and TLS connections is not implemented.
+    /// The proxy does not produce this, because it has no TCP and TLS streams.
     Stream(LoggedSession),
 }
 

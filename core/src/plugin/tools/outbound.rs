@@ -270,6 +270,7 @@ pub enum OutboundError {
 
 impl OutboundError {
     /// Whether the server may have received the data although the call failed.
+    #[doc(hidden)]
     pub fn may_have_arrived(&self) -> bool {
         match self {
             Self::Timeout { .. } | Self::Broken { .. } | Self::ReplyTooLarge { .. } => true,

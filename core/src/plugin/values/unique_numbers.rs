@@ -2,7 +2,7 @@
 //!
 //! A generator is seeded with a random number and repeats only after 2^64 steps, so its numbers are unique; the random
 //! seeds make equal numbers of different generators very unlikely. The numbers are predictable and must not be used as
-//! secrets. Rejected: random numbers of the system, which cost more.
+//! secrets. Random numbers of the system would cost more.
 
 use std::cell::Cell;
 use std::hash::{BuildHasher, RandomState};

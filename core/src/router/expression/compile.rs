@@ -77,7 +77,7 @@ pub fn restrict(
     rule.condition = condition.map(Box::new);
 }
 
-/// Returns the condition that the request uses one of the route's protocols. As in Kong, a route with `https` only also
+/// Returns the condition that the request uses one of the route's protocols. As in Kong, an https-only route also
 /// matches HTTP requests, which are then redirected. `None`: all requests match.
 fn protocol(protocols: &[String]) -> Option<Condition> {
     let has = |names: [&str; 2]| protocols.iter().any(|protocol| names.contains(&protocol.as_str()));

@@ -11,8 +11,8 @@
 //!
 //! So a rule whose expression restricts no host and no path is tried for each request, and all others are not.
 //!
-//! Rejected: converting expressions into the ordinary match fields. Only a few expressions have an equivalent, and the
-//! two kinds of rules differ in details such as repeated headers.
+//! Expressions are not converted into the ordinary match fields, because only a few have an equivalent, and the two
+//! kinds of rules differ in details such as repeated headers.
 
 mod check;
 pub mod compile;

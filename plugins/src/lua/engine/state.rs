@@ -1,7 +1,7 @@
 //! The Lua state of a thread, which runs the code of all plugin instances, and its limits.
 //!
 //! The interpreter is LuaJIT, because Kong's users write for it. Its JIT compiler is off, because compiled code
-//! would not check the limits. Rejected: one state per plugin instance. Each takes about 200 KB in every worker.
+//! would not check the limits. Plugin instances share the state, because a state takes about 200 KB in every worker.
 //!
 //! Known limit: a single call of a library function is not interrupted, so `string.find` with a pattern like
 //! `.-.-.-.-x` can take long on a long text, as in Kong. Searches with `ngx.re` take linear time.

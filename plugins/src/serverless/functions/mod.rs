@@ -67,14 +67,14 @@ impl Plugin for FunctionPlugin {
         let functions = &self.0;
         // Functions can set response headers before there is a response. The phase `header_filter` adds them to it.
         let sets_headers = !(functions.rewrite.is_empty() && functions.access.is_empty());
-        let filters_body = !functions.body_filter.is_empty() || functions.keep_response_body();
+        let filters_body = !functions.body_filter.is_empty() || functions.may_enable_buffering();
         Phases {
             rewrite: !functions.rewrite.is_empty(),
             header_filter: sets_headers || !functions.header_filter.is_empty(),
             body_filter: filters_body,
             // The phase `log` also adds the members that functions set in `body_filter`.
             log: filters_body || !functions.log.is_empty(),
-            request_body_max: if functions.use_request_body() { BODY_BYTES_MAX } else { 0 },
+            request_body_max: if functions.may_use_request_body() { BODY_BYTES_MAX } else { 0 },
             ..Phases::default()
         }
     }

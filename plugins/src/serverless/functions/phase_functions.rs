@@ -43,12 +43,12 @@ impl PhaseFunctions {
 
     /// Whether the Lua code may read or replace the request's body. If so, it contains the word `body`, since the names
     /// of all functions for this do.
-    pub(super) fn use_request_body(&self) -> bool {
+    pub(super) fn may_use_request_body(&self) -> bool {
         self.access.iter().any(|chunk| chunk.code().contains("body"))
     }
 
-    /// Whether the Lua code may read the response's body in the phase `log`, which requires this function.
-    pub(super) fn keep_response_body(&self) -> bool {
+    /// Whether the Lua code may call `enable_buffering`, after which the phase `log` can read the response's body.
+    pub(super) fn may_enable_buffering(&self) -> bool {
         self.rewrite.iter().chain(&self.access).any(|chunk| chunk.code().contains("enable_buffering"))
     }
 

@@ -61,7 +61,7 @@ impl CacheDirectives {
     }
 
     /// Whether a response with these directives may be used after its lifetime, if a request accepts that.
-    pub(super) fn allow_stale(&self) -> bool {
+    pub(super) fn allows_stale(&self) -> bool {
         !self.must_revalidate && self.shared_max_age.is_none()
     }
 

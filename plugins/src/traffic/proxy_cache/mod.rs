@@ -400,7 +400,7 @@ fn is_fully_known(exchange: &Exchange<'_>) -> bool {
 fn is_usable(stored: &StoredResponse, request: &CacheDirectives, now_s: u64) -> bool {
     let age_s = now_s.saturating_sub(stored.stored_at_s);
     request.accept(age_s, stored.ttl_s)
-        && (age_s < stored.ttl_s || CacheDirectives::read_stored(&stored.headers).allow_stale())
+        && (age_s < stored.ttl_s || CacheDirectives::read_stored(&stored.headers).allows_stale())
 }
 
 fn key_header(key: CacheKey) -> HeaderValue {

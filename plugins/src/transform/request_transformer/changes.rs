@@ -84,8 +84,8 @@ impl MemberChanges {
     }
 
     /// Whether a value is computed by Lua code.
-    pub(super) fn use_lua(&self) -> bool {
-        self.values.use_lua()
+    pub(super) fn uses_lua(&self) -> bool {
+        self.values.uses_lua()
     }
 
     /// Renders the templates of the changes for one request.

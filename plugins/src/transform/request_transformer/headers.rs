@@ -56,8 +56,8 @@ impl HeaderChanges {
     }
 
     /// Whether a value is computed by Lua code.
-    pub(super) fn use_lua(&self) -> bool {
-        self.values.use_lua()
+    pub(super) fn uses_lua(&self) -> bool {
+        self.values.uses_lua()
     }
 
     /// Renders the templates of the changes for one request.

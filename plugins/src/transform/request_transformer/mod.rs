@@ -161,7 +161,7 @@ impl RequestTransformer {
     /// Whether a template needs Lua.
     fn uses_lua(&self) -> bool {
         let path = self.path.as_ref().is_some_and(Template::uses_lua);
-        path || self.headers.use_lua() || self.body.use_lua() || self.query.use_lua()
+        path || self.headers.uses_lua() || self.body.uses_lua() || self.query.uses_lua()
     }
 
     /// Applies all changes. Fails without any change if a template fails.

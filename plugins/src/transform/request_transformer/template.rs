@@ -90,7 +90,7 @@ impl<T: Clone> TemplateValues<T> {
     }
 
     /// Whether an expression needs Lua.
-    pub(super) fn use_lua(&self) -> bool {
+    pub(super) fn uses_lua(&self) -> bool {
         match self {
             Self::Fixed(_) => false,
             Self::Rendered { templates, .. } => templates.iter().any(Template::uses_lua),

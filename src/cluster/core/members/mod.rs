@@ -5,8 +5,8 @@
 //! identified by node id and incarnation; information about an older incarnation never replaces that of a newer one.
 //!
 //! Memory is bounded: dead nodes and nodes that left are removed after a while, and gossip does not bring them back.
-//! Rejected: a phi-accrual failure detector. With regular heartbeats over a connection that retransmits, a fixed
-//! time limit detects failures as well and is easier to explain.
+//! Failures are detected by a fixed time limit. With regular heartbeats over a connection that retransmits, a
+//! phi-accrual detector would be no better.
 
 mod connection;
 mod events;

@@ -7,7 +7,7 @@
 //! A departure is also reported without a request: to all peers for some seconds, because a path may have been cut just
 //! before it, and then to one random peer per round, for nodes that were separated from all members at that time.
 //!
-//! Rejected: the heartbeats of the membership protocol (gossip) as evidence. They arrive several rounds late, so a
+//! The heartbeats of the membership protocol (gossip) are no evidence, because they arrive several rounds late, and a
 //! failed node would seem to be alive for that time.
 
 use tidegate_proto::Revision;

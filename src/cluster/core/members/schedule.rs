@@ -12,8 +12,8 @@
 //!
 //! A request and its answer take three packets instead of four, because the answer carries QUIC's acknowledgement.
 //!
-//! Rejected: a heartbeat to all peers at once after each change of the configuration. A write to 35 nodes caused 1,190
-//! heartbeats, which took more CPU time than the write.
+//! If each node sent a heartbeat to all peers at once after each change, a write to 35 nodes would cause 1,190
+//! heartbeats.
 
 use std::collections::BTreeMap;
 

@@ -10,8 +10,8 @@
 //! that exists on one side only counts as deleted if the other side has applied all transactions of the entity's writer
 //! (`is_deleted`).
 //!
-//! Rejected: keeping tombstones forever. Frequent creation and deletion would fill the memory. Rejected: `crdts::Map`,
-//! with a vector clock per entry. A write replaces a whole document, so there is nothing to merge within one.
+//! Tombstones expire because frequent creation and deletion would otherwise fill the memory. Entries have no vector
+//! clock as in `crdts::Map`, because a write replaces a whole document, so there is nothing to merge within one.
 
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;

@@ -13,7 +13,7 @@
 //!    fetches the complete configuration.
 //! 5. If the peer does not answer in time, this node pulls from another one, and uses the first one less for a while.
 //!
-//! Rejected: pulling from several peers at once. All answers but the first are almost always wasted.
+//! A node pulls from one peer at a time, because all answers but the first would almost always be wasted.
 
 mod events;
 mod peer;
@@ -32,7 +32,7 @@ use tidegate_proto::frame::{
 
 pub use crate::cluster::core::replica::events::{ReplicaInput, ReplicaOutput};
 
-use crate::cluster::core::plausibility::{heartbeat_violation, spans_violation, vector_violation};
+use crate::cluster::core::plausibility::{heartbeat_violation, spans_frame_violation, vector_violation};
 use crate::cluster::core::replica::peer::ReplicaPeer;
 use crate::cluster::core::replica::pending::{OutOfOrderSpans, UnconfirmedSpans};
 use crate::cluster::core::replica::recent_spans::RecentSpans;
@@ -211,7 +211,7 @@ impl Replica {
     }
 
     fn receive_spans(&mut self, name: String, spans: Spans, now_ms: u64, out: &mut Vec<ReplicaOutput>) {
-        if let Some(reason) = spans_violation(&spans) {
+        if let Some(reason) = spans_frame_violation(&spans) {
             return self.disconnect(name, reason, out);
         }
         let Some(peer) = self.peers.get_mut(&name) else { return };

@@ -292,5 +292,5 @@ fn a_transaction_that_is_too_large_to_push_is_pulled_without_a_heartbeat() {
 
 #[test]
 fn a_push_is_valid_after_earlier_local_spans_were_lost() {
-    assert_eq!(spans_violation(&pushed(span("a", 5, 6))), None);
+    assert_eq!(spans_frame_violation(&pushed(span("a", 5, 6))), None);
 }

@@ -77,12 +77,11 @@
 //! - After the loss of a disk, the epoch is increased by one. The node does not promise the assignment that it finds,
 //!   because it may have promised a later one before.
 //!
-//! # Rejected designs
+//! # Why there is no consensus
 //!
-//! - Consensus or leases per window. During a partition, one side would refuse requests that it could admit, or clocks
-//!   would have to agree.
-//! - A quorum for changes of weights. It would tolerate the loss of a minority during a change, but needs its own
-//!   membership. Here, a change waits for all nodes, and limits hold meanwhile.
+//! With consensus or leases per window, one side of a partition would refuse requests that it could admit, or clocks
+//! would have to agree. A quorum for changes of weights would tolerate the loss of a minority during a change, but
+//! needs its own membership. So a change waits for all nodes, and limits hold meanwhile.
 
 mod assignment;
 mod events;
@@ -232,6 +231,7 @@ impl Rights {
     }
 
     /// For tests: returns this node's share in windows that start at `start_s`.
+    #[doc(hidden)]
     pub fn share_at(&self, start_s: u64) -> Share {
         self.shares.share(start_s)
     }

@@ -7,8 +7,8 @@
 //!   considerable part of their limit, because clients see the remaining hits in response headers.
 //! - Home nodes: in a cluster of more than `ALL_PEERS_MAX` nodes, or after the byte budget was exceeded, a counter is
 //!   sent only to its two home nodes and to peers that are known to count it as well. A home node that receives slots
-//!   of several peers relays each slot to the other peers, which from then on send to each other directly. Rejected:
-//!   relaying the sum of the slots. When the home nodes of a key change, hits would be counted twice.
+//!   of several peers relays each slot to the other peers, which from then on send to each other directly. Slots are
+//!   not relayed as a sum, because hits would then be counted twice when the home nodes of a key change.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -248,8 +248,8 @@ impl Tally {
     /// Adds, for every peer that counts a key, the slots of the other peers, if this node is a home node of the key.
     ///
     /// Each slot is relayed once per window, and a new peer receives all of them: from then on, the peers send to each
-    /// other directly. Rejected: relaying every change. With 1,000 nodes that count the same key, a home node would send
-    /// a million slots per batch.
+    /// other directly. Not every change is relayed: with 1,000 nodes that count the same key, a home node would send a
+    /// million slots per batch.
     fn collect_relayed(&mut self, period: Period, now_ms: u64, batch: &mut Batch) {
         let keys = std::mem::take(&mut self.pending[period as usize].relay);
         if self.node_count() <= ALL_PEERS_MAX && !self.budget.is_economizing(now_ms) {

@@ -9,8 +9,8 @@
 //! 2. A slot is sent at once when the limit is near, and with the next batch otherwise (`flush`).
 //! 3. Between two reports of a peer, its count is extrapolated from its demand (`forecast`).
 //!
-//! Rejected: sending increments. Each would have to arrive exactly once. Rejected: one owner node per counter. Either
-//! every request waits for a round trip, or counts are out of date by two network delays instead of one.
+//! Nodes send totals, because each increment would have to arrive exactly once. A counter has no owner node, because
+//! then either every request waits for a round trip, or counts are out of date by two network delays instead of one.
 //!
 //! Memory is bounded: at most `SHARED_COUNTERS_MAX` counters use the counts of peers. Further counters are sent to
 //! peers in batches, but are decided by this node's count alone.

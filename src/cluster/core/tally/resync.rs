@@ -3,7 +3,7 @@
 //! A slot is the number of hits that one process admitted for one counter in one window. Every process sends all its
 //! own slots to each newly connected peer. Slots of processes that no longer run, such as the predecessor of a
 //! restarted process, exist only at their former peers: a starting process requests them from the two nearest.
-//! Rejected: requesting them from all peers. In a cluster of 35 nodes, 34 would send the same slots.
+//! They are not requested from all peers, because all of them would send the same slots.
 
 use tidegate_proto::demand;
 use tidegate_proto::frame::{CountsPull, Frame, Slot};

@@ -10,8 +10,8 @@
 //! itself. Whoever can name it knows the secret, or has seen a handshake between nodes of earlier versions.
 //!
 //! Both kinds of certificates are valid until the year 9999. The secret protects the cluster, and an expiry would only
-//! disconnect all nodes at once. Rejected: certificate files as the only way. Operators would have to store, distribute
-//! and renew them.
+//! disconnect all nodes at once. Certificate files are optional, because operators have to store, distribute and renew
+//! them.
 
 use std::io;
 use std::path::{Path, PathBuf};

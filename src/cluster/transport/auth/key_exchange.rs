@@ -4,7 +4,7 @@
 //! The functions follow draft-irtf-cfrg-cpace with ristretto255 and SHA-512, in the variant with an initiator (the
 //! dialer) and a responder. A client without the secret can test one guess per connection.
 //!
-//! Rejected: a message authentication code over the connection's key. Whoever is dialled would receive a value with
+//! A message authentication code over the connection's key would not do: whoever is dialled would receive a value with
 //! which guesses can be tested offline, and private networks reuse the addresses of nodes.
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;

@@ -4,8 +4,8 @@
 //! Both nodes of a connection apply the same check. Addresses and host names are ignored, because private networks
 //! reuse addresses for different machines.
 //!
-//! Rejected: the verifiers of rustls. They require a host name in server certificates, and identify clients in another
-//! way.
+//! The verifiers of rustls are not used, because they require a host name in server certificates, and identify clients
+//! in another way.
 
 use std::sync::Arc;
 

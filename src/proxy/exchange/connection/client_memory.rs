@@ -45,7 +45,7 @@ impl ClientMemory {
     /// A worker frees memory only when all claims together exceed the limit and its own claim exceeds an equal share.
     /// So an attack on one worker does not close cheap connections of the others, and the claims never exceed twice the
     /// limit.
-    pub fn replace_claim(&self, before: usize, now: usize) -> usize {
+    pub fn update_claim_and_excess(&self, before: usize, now: usize) -> usize {
         let claimed = if now >= before {
             self.claimed_bytes.fetch_add(now - before, Relaxed).saturating_add(now - before)
         } else {
@@ -62,11 +62,11 @@ mod tests {
     #[test]
     fn only_a_worker_over_its_share_frees_memory() {
         let memory = ClientMemory::new(100, 4);
-        assert_eq!(memory.replace_claim(0, 90), 0, "a worker may use what the others do not need");
-        assert_eq!(memory.replace_claim(0, 25), 0, "within its share");
-        assert_eq!(memory.replace_claim(25, 30), 5, "over its share, and over the limit");
-        assert_eq!(memory.replace_claim(90, 95), 25);
-        assert_eq!(memory.replace_claim(95, 0), 0);
-        assert_eq!(memory.replace_claim(30, 100), 0);
+        assert_eq!(memory.update_claim_and_excess(0, 90), 0, "a worker may use what the others do not need");
+        assert_eq!(memory.update_claim_and_excess(0, 25), 0, "within its share");
+        assert_eq!(memory.update_claim_and_excess(25, 30), 5, "over its share, and over the limit");
+        assert_eq!(memory.update_claim_and_excess(90, 95), 25);
+        assert_eq!(memory.update_claim_and_excess(95, 0), 0);
+        assert_eq!(memory.update_claim_and_excess(30, 100), 0);
     }
 }

@@ -1,7 +1,7 @@
 //! State shared by all exchanges of one worker.
 //!
-//! Only the worker's thread uses this state, so it needs no locks, and tasks need not be `Send`. Rejected: a runtime
-//! that moves tasks between threads. It costs more per request, and all pools would have to be thread-safe.
+//! Only the worker's thread uses this state, so it needs no locks, and tasks need not be `Send`. Tasks never move
+//! between threads: that would cost more per request, and all pools would have to be thread-safe.
 
 use std::cell::{Cell, RefCell};
 use std::io;

@@ -241,7 +241,7 @@ impl OpenConnections {
     #[cold]
     fn claim(&self, bytes: usize) {
         let before = self.claimed_bytes.replace(bytes);
-        let excess = self.memory.replace_claim(before, bytes);
+        let excess = self.memory.update_claim_and_excess(before, bytes);
         if bytes > before && excess > self.closing_bytes.get() {
             self.close_most_expensive(excess - self.closing_bytes.get());
         }

@@ -21,7 +21,7 @@ impl Drop for ExchangeRecord {
     fn drop(&mut self) {
         self.facts.connection.end_exchange();
         let ended_at = Instant::now();
-        // Always set if a plugin has one of the phases `trace`, `measure` and `log`.
+        // `head` is captured whenever a plugin has one of the phases `trace`, `measure` and `log`.
         if self.capture_needs().head {
             run_plugins(self, ended_at);
         }

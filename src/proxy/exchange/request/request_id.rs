@@ -1,5 +1,5 @@
 //! Generates request ids: 128 bits in 32 hexadecimal characters. Ids are predictable and must not be used as secrets.
-//! Rejected: a random UUID per request. Drawing random numbers and formatting costs more.
+//! A random UUID per request would cost more to draw and to format.
 
 use crate::http1::added::AddedValue;
 use crate::plugin::values::unique_numbers::{UniqueNumbers, hex};

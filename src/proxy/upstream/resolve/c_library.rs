@@ -1,7 +1,7 @@
 //! Resolves names with `getaddrinfo`, for systems without a valid `/etc/resolv.conf`.
 //!
-//! IPv6 addresses are used only for names without an IPv4 address. Rejected: using both kinds together. On a machine
-//! without IPv6, half of the tries would fail.
+//! IPv6 addresses are used only for names without an IPv4 address. With both kinds together, half of the tries would
+//! fail on a machine without IPv6.
 
 use std::net::IpAddr;
 use std::time::Duration;

@@ -5,7 +5,7 @@
 //! per name at a time. Results are also stored in `SharedNameCache`. Thus all workers can use a name that one of them
 //! resolved, even while the name service fails.
 //!
-//! Rejected: the cache of hickory-resolver. It keeps no expired entries.
+//! The cache of hickory-resolver is not used, because it keeps no expired entries.
 
 mod c_library;
 mod cache;

@@ -5,8 +5,8 @@
 //! of their number. An expression with a large bound is rejected when a route is written. For the others, a
 //! [`SearchBudget`] limits all searches of one request to about 10 ms, however long its path and headers are.
 //!
-//! Rejected: a time limit. The engine cannot be interrupted, and a busy machine would reject valid requests. Rejected:
-//! a limit on the compiled size only. `[01]*1[01]{600}` is small when compiled, and took 40 ms per request.
+//! The bound is not a time limit, because the engine cannot be interrupted, and a busy machine would reject valid
+//! requests. A limit on the compiled size is not enough: `[01]*1[01]{600}` is small when compiled, but slow to search.
 
 pub mod pcre;
 

@@ -3,7 +3,7 @@
 //! As in Kong, certificates of X.509 version 1, expired certificates and short RSA keys are accepted here. Whether TLS
 //! supports them is only known when they are used.
 //!
-//! Rejected: the parsers of rustls and aws-lc-rs for RSA keys. They refuse keys of less than 2,048 bits.
+//! RSA keys are not read by rustls or aws-lc-rs, because both refuse keys of less than 2,048 bits.
 
 use aws_lc_rs::digest;
 use aws_lc_rs::signature::{

@@ -4,7 +4,7 @@
 //! route, service and consumer (`kong/runloop/plugins_iterator.lua` of Kong 3.9). The chain of a route is built here
 //! from the route and the service; which consumer-scoped instances apply is decided per request, by `Candidates`.
 //! Instances that are scoped to a consumer, but to no route or service, apply to every route, so all chains share one
-//! table of them per plugin name. Rejected: a copy of that table in each chain. Memory would grow with the product of
+//! table of them per plugin name. Chains have no copy of that table, because memory would then grow with the product of
 //! routes and consumers.
 
 use std::collections::BTreeMap;

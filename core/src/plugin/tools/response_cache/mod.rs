@@ -2,8 +2,8 @@
 //!
 //! All instances of the plugin on a node share one cache. It is split into shards with a lock each. A full shard evicts
 //! entries by the second-chance algorithm: the oldest entry is evicted, unless it was used since it was inserted or
-//! last spared; then it is spared once and moves to the end. Rejected: evicting the least recently used entry. Each hit
-//! would move an entry in a list under the lock.
+//! last spared; then it is spared once and moves to the end. Eviction is not by least recent use, because each hit
+//! would then move an entry in a list under the lock.
 
 mod fetches;
 pub mod key;

@@ -3,8 +3,8 @@
 //!
 //! The rights of a counter go to a peer whose request for more was denied, else to one that has received some before,
 //! else to any; among several, to the nearest. It is a normal transfer, with the limit added, because the receiver may
-//! not have the counter yet. Rejected: dropping the rights. After each restart of a node, a limit per day would be
-//! lower by that node's share.
+//! not have the counter yet. Without a handover, each restart of a node would lower a limit per day by that node's
+//! share.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
