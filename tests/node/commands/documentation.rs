@@ -182,7 +182,8 @@ fn documented_commands_work() {
 #[test]
 fn links_resolve() {
     let mut broken = Vec::new();
-    for page in pages().into_iter().chain(["ARCHITECTURE.md".to_owned()]) {
+    let others = ["ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md", "bench/README.md"];
+    for page in pages().into_iter().chain(others.map(str::to_owned)) {
         let text = read(&page);
         let targets = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
         for target in targets.filter(|target| !target.contains("://")) {
@@ -233,7 +234,7 @@ fn all_settings_are_documented_with_their_defaults() {
 #[test]
 fn names_in_the_architecture_exist() {
     let mut sources = Vec::new();
-    let mut folders: Vec<PathBuf> = ["src", "proto/src"].map(|folder| root().join(folder)).into();
+    let mut folders: Vec<PathBuf> = ["src", "core/src", "plugins/src", "proto/src"].map(|folder| root().join(folder)).into();
     while let Some(folder) = folders.pop() {
         for path in std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
             if path.is_dir() { folders.push(path) } else { sources.push(std::fs::read_to_string(path).unwrap()) }
