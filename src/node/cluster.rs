@@ -32,7 +32,7 @@ use crate::counter::{Counters, ScanCursor};
 use crate::entity::Kind;
 use crate::listen::resolver;
 use crate::node::join;
-use crate::node::process::identity;
+use crate::node::process::{build_id, identity};
 use crate::settings::Settings;
 use crate::settings::cluster::ClusterSettings;
 use crate::settings::database::Database;
@@ -246,7 +246,7 @@ fn single_node(
         address: String::new(),
         state: MemberState::Alive,
         incarnation,
-        version: crate::VERSION.to_owned(),
+        version: build_id::version_with_build().to_owned(),
         revision: Revision::default(),
         digest: 0,
         rtt_ms: None,
@@ -276,7 +276,7 @@ fn hello(settings: &Settings, cluster_id: &str, node_id: &str, incarnation: u64)
         region: settings.node.region.clone(),
         incarnation,
         address: String::new(),
-        version: crate::VERSION.to_owned(),
+        version: build_id::version_with_build().to_owned(),
         oldest: tidegate_proto::frame::VERSION_OLDEST,
         newest: tidegate_proto::frame::VERSION,
         store: settings.database.name().to_owned(),

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use tidegate_core::version::split_build;
 use tidegate_proto::Revision;
 use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
@@ -23,8 +24,8 @@ use crate::node::listener_resources::{ListenerResources, body_options};
 use crate::node::outbound::NodeOutbound;
 use crate::node::plugin_tools::LedgerEntityWriter;
 use crate::node::process::identity::hostname;
-use crate::node::process::private_files;
 use crate::node::process::signals::{SignalAction, Signals};
+use crate::node::process::{build_id, private_files};
 use crate::node::stores::{self, OpenedStore};
 use crate::node::tasks::follow::StoreFollower;
 use crate::node::tasks::publisher::Publisher;
@@ -307,6 +308,7 @@ impl Node {
             region = self.settings.node.region,
             database = self.store_description,
             %revision,
+            build = split_build(build_id::version_with_build()).1,
             proxy = listeners(&self.settings.proxy.listen),
             admin = listeners(&self.settings.admin.listen),
             status = listeners(&self.settings.admin.status_listen),

@@ -133,6 +133,7 @@ const NODE: JsonShape = Named(
         member("state", Word(&["alive", "suspect", "dead", "left"]), "The liveness of the node."),
         member("incarnation", Integer, "A number that is greater after each restart."),
         member("version", Text, "The version of tidegate that the node runs."),
+        member("build", Nullable(&Text), "The build of that version; null if the node reports none."),
         member("revision", REVISION, "The revision of the node's configuration."),
         member("rtt_ms", Nullable(&Number), "The round-trip time; null before the first measurement."),
         member("last_heard_ms", Integer, "The time since a member last received a frame from the node."),

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use serde_json::{Value, json};
+use tidegate_core::version::split_build;
 use uuid::Uuid;
 
 use crate::admin::endpoints::info::uuid_of_node;
@@ -141,13 +142,15 @@ pub(crate) fn status(handles: &AdminHandles, now_s: i64) -> Reply {
 /// measured yet.
 fn node(member: &Member, is_me: bool) -> Value {
     let rtt_ms = if is_me { Some(0.0) } else { member.rtt_ms.map(|rtt_ms| (rtt_ms * 10.0).round() / 10.0) };
+    let (version, build) = split_build(&member.version);
     json!({
         "node_id": member.node_id,
         "region": member.region,
         "address": member.address,
         "state": member.state.name(),
         "incarnation": member.incarnation,
-        "version": member.version,
+        "version": version,
+        "build": build,
         "revision": member.revision,
         "rtt_ms": rtt_ms,
         "last_heard_ms": member.since_last_heard_ms,
@@ -167,7 +170,7 @@ fn data_plane(id: Uuid, member: &Member, now_s: i64) -> Value {
         "id": id,
         "ip": ip(member),
         "hostname": member.hostname,
-        "version": member.version,
+        "version": split_build(&member.version).0,
         "config_hash": config_hash(member),
         "last_seen": seen_s,
         "updated_at": seen_s,

@@ -41,7 +41,10 @@ impl LimitMode {
         let mut reasons: Vec<String> = unreachable
             .iter()
             .take(LISTED_MAX)
-            .map(|member| format!("{} ({}) is {}", member.node_id, member.region, member.state.name()))
+            .map(|Member { node_id, region, state, .. }| match node_id == region {
+                true => format!("{node_id} is {}", state.name()),
+                false => format!("{node_id} ({region}) is {}", state.name()),
+            })
             .collect();
         if unreachable.len() > LISTED_MAX {
             reasons.push(format!("{} more are not alive", unreachable.len() - LISTED_MAX));

@@ -1,5 +1,6 @@
 //! What belongs to the process: its files, signals, resource limits and identity.
 
+pub(crate) mod build_id;
 pub(super) mod identity;
 pub(crate) mod pid_file;
 pub(crate) mod private_files;

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidegate_core::version::split_build;
 use tokio_util::sync::CancellationToken;
 
 use crate::cluster::core::view::{Cluster, ClusterView, MemberState};
@@ -36,7 +37,7 @@ fn is_responsible(view: &ClusterView) -> bool {
     let members = || view.nodes.iter().filter(|member| member.state != MemberState::Left);
     let alive = members().filter(|member| member.state == MemberState::Alive);
     view.converged
-        && members().all(|member| member.version == crate::VERSION)
+        && members().all(|member| split_build(&member.version).0 == crate::VERSION)
         && alive.map(|member| &member.node_id).min() == Some(&view.me)
 }
 
@@ -73,6 +74,7 @@ mod tests {
         let own = crate::VERSION;
         assert!(is_responsible(&view("b", &[], true)));
         assert!(is_responsible(&view("b", &[("a", dead, own), ("c", alive, own), ("d", left, "0")], true)));
+        assert!(is_responsible(&view("b", &[("c", alive, &format!("{own}+0b5d4c58"))], true)));
         assert!(!is_responsible(&view("b", &[("a", alive, own)], true)));
         assert!(!is_responsible(&view("b", &[("c", alive, "0")], true)));
         assert!(!is_responsible(&view("b", &[("c", alive, own)], false)));

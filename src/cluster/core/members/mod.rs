@@ -19,6 +19,7 @@ mod schedule;
 #[cfg(test)]
 mod tests;
 
+use tidegate_core::version::split_build;
 use tidegate_proto::VersionVector;
 use tidegate_proto::frame::{Heartbeat, Hello, extension};
 
@@ -34,7 +35,7 @@ use crate::cluster::core::members::reports::{
 };
 use crate::cluster::core::members::schedule::{HeartbeatKind, HeartbeatSchedule, round_interval_ms};
 use crate::cluster::core::rights::{PROMISE, Promise};
-use crate::cluster::core::view::{ClusterView, Member, MemberState};
+use crate::cluster::core::view::{ClusterView, Member, MemberState, Reachability};
 
 /// Extension number in `Heartbeat::extensions`, without content. With it, a node asks one of its nearest peers to
 /// forward new transactions to it, in case their writer's own message was lost on a long path.
@@ -235,9 +236,10 @@ impl Members {
         serving.map(|peer| peer.hello.node_id.clone()).collect()
     }
 
-    /// Whether all peers that have not left run the same version of the program as this node.
+    /// Whether all peers that have not left run the same version of the program as this node, in any build.
     pub fn has_one_version(&self) -> bool {
-        self.peers.iter().all(|peer| peer.left_ms.is_some() || peer.hello.version == self.me.version)
+        let (own, _) = split_build(&self.me.version);
+        self.peers.iter().all(|peer| peer.left_ms.is_some() || split_build(&peer.hello.version).0 == own)
     }
 
     /// Returns the reports in a heartbeat about peers that this node asked about, and about departures of known peers.
@@ -477,7 +479,7 @@ impl Members {
         let mut me = KnownPeer::new(self.me.clone(), 0);
         (me.last_frame_ms, me.revision, me.digest) = (Some(0), self.vector.revision(), self.digest);
         me.draining = self.draining;
-        me.to_member(0)
+        Member { reachable: Reachability::Direct, ..me.to_member(0) }
     }
 
     /// Whether a node has applied everything that this node has. Equal digests mean equal version vectors. When the

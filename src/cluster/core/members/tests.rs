@@ -71,6 +71,15 @@ fn a_silent_peer_becomes_suspect_then_dead_and_is_then_removed() {
 }
 
 #[test]
+fn builds_of_one_release_count_as_one_version() {
+    let mut members = members();
+    members.on(MemberEvent::Connected(Hello { version: "0.1.0+0b5d4c58".into(), ..hello("a", 1) }), 0);
+    assert!(members.has_one_version());
+    members.on(MemberEvent::Connected(Hello { version: "0.2.0+0b5d4c58".into(), ..hello("b", 1) }), 0);
+    assert!(!members.has_one_version());
+}
+
+#[test]
 fn an_older_incarnation_never_replaces_a_newer() {
     let mut members = members();
     members.on(discovered("a", 9), 0);
