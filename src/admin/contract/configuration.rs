@@ -40,7 +40,8 @@ pub(crate) const CONFIG: PathOperations = &[
         "get_config",
         "Exports the configuration of a node with `database = off`.",
         &[json(200, "The configuration.", Named("ConfigExport", &Object(&[member("config", Text, "YAML.")])))],
-    ),
+    )
+    .query(&[optional("export", Boolean, "Also exports the configuration of a node with a database.")]),
     ApiOperation::kong(
         "POST",
         "replace_config",

@@ -61,7 +61,8 @@ struct Arguments {
     flatten_errors: bool,
 }
 
-/// Responds to a request for `/config`, which exists only if the node has no database.
+/// Responds to a request for `/config`, which exists only if the node has no database. `GET /config?export=true`
+/// works with any database, for backups.
 pub(super) async fn respond(
     loader: &Arc<ConfigLoader>,
     handles: &AdminHandles,
@@ -69,6 +70,11 @@ pub(super) async fn respond(
     request: AdminRequest<'_>,
     (media, body): (MediaType, Bytes),
 ) -> Reply {
+    if request.method == Method::GET && request.query.is_on("export") {
+        let (loader, handles) = (loader.clone(), handles.clone());
+        let export = pace::run_in_background(move || loader.export(&handles));
+        return export.await.unwrap_or_else(|panic| reply::unexpected(&panic));
+    }
     if handles.ledger.store().writable() {
         return reply::bad_request("this endpoint is only available when Kong is configured to not use a database");
     }
