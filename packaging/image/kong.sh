@@ -64,5 +64,5 @@ daemon=${KONG_NGINX_DAEMON:-on}
 case ${1:-}:${daemon,,} in
     start:on | start:true) start_in_background "${@:2}" ;;
     quit:*) quit_after_wait "${@:2}" ;;
-    *) exec tidegate "$@" ;;
+    *) exec -a kong tidegate "$@" ;;
 esac

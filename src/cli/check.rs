@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use crate::cli::command_line::Invocation;
+use crate::cli::arguments::GlobalOptions;
 use crate::cli::failure::CommandFailure;
 use crate::cli::load::load_from;
 use crate::cli::terminal::{print, print_error};
@@ -15,19 +15,22 @@ use crate::settings::database::Database;
 use crate::settings::edge::ClientCertificates;
 use crate::settings::listen::ListenEntry;
 
-pub fn run(invocation: &Invocation) -> Result<(), CommandFailure> {
-    let file = invocation.arguments.first().map(String::as_str).or(invocation.option("--conf")).map(PathBuf::from);
-    let settings = load_from(file, invocation.option("--prefix").map(str::to_owned)).map_err(failure)?;
+pub(crate) fn run(global: &GlobalOptions, file: Option<String>) -> Result<(), CommandFailure> {
+    let file = file.or_else(|| global.conf.clone()).map(PathBuf::from);
+    let settings = load_from(file, global.prefix.clone()).map_err(failure)?;
     settings.log_warnings();
-    let problems = [listeners(&settings), certificates(&settings), declarative(&settings)].concat();
-    if !problems.is_empty() {
-        return Err(failure(problems));
-    }
+    files(&settings)?;
     print(&match settings.file {
         Some(file) => format!("configuration at {} is valid\n", file.display()),
         None => "configuration in the environment is valid; there is no configuration file\n".to_owned(),
     });
     Ok(())
+}
+
+/// Checks the host names and the files that the settings name, and prints the mistakes.
+pub(crate) fn files(settings: &Settings) -> Result<(), CommandFailure> {
+    let problems = [listeners(settings), certificates(settings), declarative(settings)].concat();
+    if problems.is_empty() { Ok(()) } else { Err(failure(problems)) }
 }
 
 fn failure(problems: Vec<String>) -> CommandFailure {

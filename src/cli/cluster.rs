@@ -1,120 +1,142 @@
-//! `tidegate cluster status` and `tidegate cluster leave`: send requests to the node that runs in this prefix.
+//! `tidegate cluster`: shows the members and the rate limits of a cluster, and removes a node.
+
+use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::cli::command_line::Invocation;
+use crate::cli::arguments::{ClusterCommand, GlobalOptions, MemberListOptions};
+use crate::cli::database::block_on;
 use crate::cli::failure::CommandFailure;
-use crate::cli::local_http::{LocalHttpResponse, local_address, post_json, request, token};
-use crate::cli::running::{await_end, seconds};
-use crate::cli::terminal::print;
+use crate::cli::running::await_end;
+use crate::cli::selected_node::SelectedNode;
+use crate::cli::terminal::{elements, is_terminal, json_or, print, printable, table, try_print};
 use crate::node::process::pid_file;
-use crate::settings::Settings;
 
-const COLUMNS: [&str; 8] = ["NODE", "REGION", "STATE", "ADDRESS", "REVISION", "RTT", "HEARD", "VERSION"];
+const MEMBER_COLUMNS: [&str; 8] = ["NODE", "REGION", "STATE", "ADDRESS", "REVISION", "RTT", "HEARD", "VERSION"];
+const LIMIT_COLUMNS: [&str; 7] = ["IDENTIFIER", "BY", "PERIOD", "LIMIT", "OWN", "REMOTE", "REMAINING"];
+/// Pause between two lists of `--watch`.
+const WATCH_INTERVAL: Duration = Duration::from_secs(1);
+/// Moves the cursor to the first line and clears the screen.
+const CLEAR_SCREEN: &str = "\u{1b}[H\u{1b}[J";
+/// The sample of the metrics that counts handshakes with nodes that have another secret.
+const REFUSED_HANDSHAKES: &str = "tidegate_cluster_refused_handshakes_total{reason=\"other_cluster\"} ";
 
-pub fn run(invocation: &Invocation, settings: &Settings) -> Result<(), CommandFailure> {
-    match invocation.subcommand {
-        Some("leave") => leave(invocation, settings),
-        _ => status(settings),
-    }
-}
-
-fn status(settings: &Settings) -> Result<(), CommandFailure> {
-    print(&format_table(&cluster_document(settings)?));
-    Ok(())
-}
-
-/// Returns the response of `GET /cluster`.
-fn cluster_document(settings: &Settings) -> Result<Value, CommandFailure> {
-    let answer = fetch_cluster(settings)?;
-    if answer.status != 200 {
-        return Err(format!("GET /cluster failed with status {}: {}", answer.status, answer.body.trim()).into());
-    }
-    Ok(serde_json::from_str(&answer.body).map_err(|error| format!("GET /cluster returned invalid JSON: {error}"))?)
-}
-
-/// Sends `GET /cluster` to the status listener, which requires no token, or to the Admin API if that fails.
-fn fetch_cluster(settings: &Settings) -> Result<LocalHttpResponse, CommandFailure> {
-    let admin = &settings.admin;
-    let status = local_address(&admin.status_listen).map(|address| (address, None));
-    let api = local_address(&admin.listen).map(|address| (address, token(settings, true)));
-    let mut failure = "neither status_listen nor admin_listen has a listener without TLS".to_owned();
-    for (address, token) in status.into_iter().chain(api) {
-        match request(address, "GET", "/cluster", token) {
-            Ok(answer) => return Ok(answer),
-            Err(error) => failure = format!("the node at {address} does not respond: {error}"),
+pub(crate) fn run(global: &GlobalOptions, command: ClusterCommand, timeout_s: u64) -> Result<(), CommandFailure> {
+    match command {
+        ClusterCommand::Status(options) => {
+            let last = block_on(show_members(&SelectedNode::new(global, &options.remote)?, &options))?;
+            if options.check && !is_complete(&last) {
+                return Err(CommandFailure { message: String::new(), status: 2 });
+            }
         }
+        ClusterCommand::Limits { json, remote } => {
+            let response = block_on(SelectedNode::new(global, &remote)?.admin()?.get("/cluster/limits", &[]))?;
+            print(&json_or(json, &response.json()?, format_limits));
+        }
+        ClusterCommand::Leave(remote) => block_on(leave(&SelectedNode::new(global, &remote)?, timeout_s))?,
     }
-    Err(failure.into())
+    Ok(())
 }
 
-/// Makes the node leave the cluster, and waits until it has stopped.
-fn leave(invocation: &Invocation, settings: &Settings) -> Result<(), CommandFailure> {
-    let seconds = seconds(invocation)?;
-    let address = local_address(&settings.admin.listen).ok_or("admin_listen has no listener without TLS")?;
-    let pid = pid_file::running(&settings.node.prefix);
-    let node_id = json!({ "node_id": cluster_document(settings)?["self"] });
-    let answer = post_json(address, "/cluster/leave", token(settings, false), &node_id.to_string())
-        .map_err(|error| format!("the Admin API at {address} does not respond: {error}"))?;
-    if !(200..300).contains(&answer.status) {
-        return Err(format!("POST /cluster/leave failed with status {}: {}", answer.status, answer.body.trim()).into());
+/// Prints the members once, or with `--watch` until the output is closed. Returns the last response of `GET /cluster`.
+async fn show_members(node: &SelectedNode, options: &MemberListOptions) -> Result<Value, String> {
+    let clear = if options.watch && !options.json && is_terminal() { CLEAR_SCREEN } else { "" };
+    loop {
+        let document = node.get_from_any("/cluster").await?.json()?;
+        let mut text = json_or(options.json, &document, format_members);
+        if !options.json && is_refused(node, &document).await {
+            text += "handshakes with other nodes fail: their cluster_secret or cluster_ca_cert differs\n";
+        }
+        if try_print(&format!("{clear}{text}")).is_err() || !options.watch {
+            return Ok(document);
+        }
+        tokio::time::sleep(WATCH_INTERVAL).await;
     }
-    if let Some(pid) = pid {
-        await_end(&settings.node.prefix, pid, seconds)?;
+}
+
+/// Whether a node is alone in its mesh, and has met nodes that do not belong to its cluster.
+async fn is_refused(node: &SelectedNode, document: &Value) -> bool {
+    let is_alone = elements(&document["nodes"]).len() == 1 && document["limits"]["mode"] != "solo";
+    let has_refusals = |metrics: &str| {
+        metrics.lines().any(|line| line.strip_prefix(REFUSED_HANDSHAKES).is_some_and(|count| count != "0"))
+    };
+    is_alone && node.get_from_any("/metrics").await.is_ok_and(|metrics| has_refusals(&metrics.body))
+}
+
+/// Makes the node leave the cluster. Waits until it has stopped if it runs in the prefix.
+async fn leave(node: &SelectedNode, timeout_s: u64) -> Result<(), String> {
+    let admin = node.admin()?;
+    let running = node.prefix.as_deref().and_then(|prefix| Some((prefix, pid_file::running(prefix)?)));
+    let node_id = node.get_from_any("/cluster").await?.json()?["self"].clone();
+    admin.post("/cluster/leave", "application/json", json!({ "node_id": node_id }).to_string()).await?.json()?;
+    if let Some((prefix, pid)) = running {
+        await_end(prefix, pid, timeout_s)?;
     }
-    print("The node left the cluster\n");
+    print(&match node.prefix {
+        Some(_) => "The node left the cluster\n".to_owned(),
+        None => format!("The node {} drains and leaves the cluster\n", printable(&node_id)),
+    });
     Ok(())
+}
+
+/// Returns the number of alive nodes, and of all nodes that have not left.
+fn alive_and_expected(document: &Value) -> (usize, usize) {
+    let nodes = elements(&document["nodes"]);
+    let count = |state: &str| nodes.iter().filter(|node| node["state"] == state).count();
+    (count("alive"), nodes.len() - count("left"))
+}
+
+/// Whether all nodes that have not left are alive and have the same configuration.
+fn is_complete(document: &Value) -> bool {
+    let (alive, expected) = alive_and_expected(document);
+    alive == expected && document["converged"] == true
 }
 
 /// Formats the response of `GET /cluster` as a table. `*` marks the node that sent it.
-fn format_table(document: &Value) -> String {
-    let me = text(&document["self"]);
-    let nodes = document["nodes"].as_array().map(Vec::as_slice).unwrap_or_default();
-    let header = COLUMNS.map(str::to_owned);
-    let rows: Vec<_> = std::iter::once(header).chain(nodes.iter().map(|node| row(node, &me))).collect();
-    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
-    let widths: [usize; 8] = std::array::from_fn(width);
-    let mut table = String::new();
-    for row in &rows {
-        let cells = row.iter().zip(widths).map(|(cell, width)| format!("{cell:<width$}"));
-        table += cells.collect::<Vec<_>>().join("  ").trim_end();
-        table.push('\n');
-    }
+fn format_members(document: &Value) -> String {
+    let rows = elements(&document["nodes"]).iter().map(|node| member_row(node, node["node_id"] == document["self"]));
+    let count = match alive_and_expected(document) {
+        (1, 1) => "1 node".to_owned(),
+        (alive, expected) if alive == expected => format!("{alive} nodes"),
+        (alive, expected) => format!("{alive} of {expected} nodes alive"),
+    };
     let agreed = if document["converged"] == true { "converged" } else { "not converged" };
-    let count = if nodes.len() == 1 { "1 node".to_owned() } else { format!("{} nodes", nodes.len()) };
-    table + &format!("\n{count}, {agreed}, revision {}\n", revision(&document["revision"])) + &limits(document)
+    let (revision, degraded) = (revision(&document["revision"]), degraded(&document["limits"]));
+    format!("{}\n{count}, {agreed}, revision {revision}\n{degraded}", table(MEMBER_COLUMNS, MEMBER_COLUMNS.len(), rows))
 }
 
-/// Returns a line with the reason why the counts of some node are missing for rate limits; empty if none are missing.
-fn limits(document: &Value) -> String {
-    match &document["limits"]["reason"] {
-        Value::String(reason) => format!("limits are degraded: {}\n", text(&Value::from(reason.as_str()))),
-        _ => String::new(),
-    }
-}
-
-fn row(node: &Value, me: &str) -> [String; 8] {
-    let id = text(&node["node_id"]);
-    let own = id == me;
-    let ms = |value: &Value| value.as_f64().map_or_else(|| "-".to_owned(), |ms| format!("{ms:.1} ms"));
+fn member_row(node: &Value, is_own: bool) -> [String; 8] {
+    let text = |name: &str| printable(&node[name]);
+    let duration = |name: &str, is_shown: bool| match node[name].as_f64().filter(|_| is_shown && !is_own) {
+        Some(ms) if ms >= 1000.0 => format!("{:.1} s", ms / 1000.0),
+        Some(ms) => format!("{ms:.1} ms"),
+        None => "-".to_owned(),
+    };
     [
-        if own { format!("{id} *") } else { id },
-        text(&node["region"]),
-        text(&node["state"]),
-        text(&node["address"]),
+        if is_own { format!("{} *", text("node_id")) } else { text("node_id") },
+        text("region"),
+        text("state"),
+        text("address"),
         revision(&node["revision"]),
-        ms(&node["rtt_ms"]),
-        if own { "-".to_owned() } else { ms(&node["last_heard_ms"]) },
-        text(&node["version"]),
+        duration("rtt_ms", node["state"] == "alive"),
+        duration("last_heard_ms", true),
+        if node["build"].is_string() { format!("{}+{}", text("version"), text("build")) } else { text("version") },
     ]
 }
 
-/// Returns a text without control characters, which could manipulate the terminal, or `-` if it is empty.
-fn text(value: &Value) -> String {
-    match value.as_str().unwrap_or_default() {
-        "" => "-".to_owned(),
-        text => text.chars().filter(|c| !c.is_control()).collect(),
-    }
+/// Formats the response of `GET /cluster/limits` as a table.
+fn format_limits(document: &Value) -> String {
+    let rows = elements(&document["data"]).iter().map(|counter| {
+        let members = ["identifier", "limit_by", "period", "limit", "own", "remote", "remaining"];
+        members.map(|name| counter[name].as_number().map_or_else(|| printable(&counter[name]), ToString::to_string))
+    });
+    table(LIMIT_COLUMNS, 3, rows) + degraded(&document["summary"]).as_str()
+}
+
+/// Returns a line with the reason why the counts of some node are missing for rate limits; empty if none are missing.
+fn degraded(limits: &Value) -> String {
+    let reason = &limits["reason"];
+    if reason.is_string() { format!("limits are degraded: {}\n", printable(reason)) } else { String::new() }
 }
 
 fn revision(value: &Value) -> String {
@@ -126,30 +148,46 @@ fn revision(value: &Value) -> String {
 mod tests {
     use super::*;
 
+    fn cluster(states: &[&str]) -> Value {
+        let node = |(number, state): (usize, &&str)| {
+            json!({"node_id": format!("n{number}"), "region": "fra", "address": "[fdaa::3]:8005", "state": state,
+                   "version": "0.1.0", "revision": {"epoch": 1, "number": 42}, "rtt_ms": 12.34, "last_heard_ms": 80})
+        };
+        let nodes: Vec<_> = states.iter().enumerate().map(node).collect();
+        json!({"self": "n0", "converged": true, "revision": {"epoch": 1, "number": 42}, "nodes": nodes})
+    }
+
     #[test]
     fn members_are_shown_as_a_table() {
-        let node = |id: &str, state: &str, rtt: Value| {
-            json!({"node_id": id, "region": "fra", "address": "[fdaa::3]:8005", "state": state, "version": "0.1.0",
-                   "revision": {"epoch": 1, "number": 42}, "rtt_ms": rtt, "last_heard_ms": 80})
-        };
-        let document = json!({"self": "a", "converged": true, "revision": {"epoch": 1, "number": 42},
-                              "limits": {"mode": "degraded", "reason": "b (fra) is suspect"},
-                              "nodes": [node("a", "alive", Value::Null), node("b\u{1b}[2J", "suspect", json!(12.34))]});
+        let mut document = cluster(&["alive", "alive", "dead"]);
+        document["limits"] = json!({"mode": "degraded", "reason": "b (fra) is dead"});
+        document["nodes"][0]["build"] = "0b5d4c58".into();
+        document["nodes"][2]["node_id"] = "b\u{1b}[2J".into();
+        document["nodes"][2]["last_heard_ms"] = 10_168.into();
         let expected = "\
-NODE  REGION  STATE    ADDRESS         REVISION  RTT      HEARD    VERSION
-a *   fra     alive    [fdaa::3]:8005  1.42      -        -        0.1.0
-b[2J  fra     suspect  [fdaa::3]:8005  1.42      12.3 ms  80.0 ms  0.1.0
+NODE  REGION  STATE  ADDRESS         REVISION  RTT      HEARD    VERSION
+n0 *  fra     alive  [fdaa::3]:8005  1.42      -        -        0.1.0+0b5d4c58
+n1    fra     alive  [fdaa::3]:8005  1.42      12.3 ms  80.0 ms  0.1.0
+b[2J  fra     dead   [fdaa::3]:8005  1.42      -        10.2 s   0.1.0
 
-2 nodes, converged, revision 1.42
-limits are degraded: b (fra) is suspect
+2 of 3 nodes alive, converged, revision 1.42
+limits are degraded: b (fra) is dead
 ";
-        assert_eq!(format_table(&document), expected);
+        assert_eq!(format_members(&document), expected);
+    }
+
+    #[test]
+    fn nodes_that_have_left_are_not_missed() {
+        assert!(is_complete(&cluster(&["alive", "left"])) && !is_complete(&cluster(&["alive", "suspect"])));
+        assert!(
+            format_members(&cluster(&["alive", "alive", "left"])).ends_with("\n2 nodes, converged, revision 1.42\n")
+        );
     }
 
     #[test]
     fn unexpected_responses_are_shown() {
         for document in [json!(null), json!({"nodes": [1, null, {}]}), json!({"nodes": {}})] {
-            assert!(format_table(&document).contains("not converged"));
+            assert!(format_members(&document).contains("not converged") && !is_complete(&document));
         }
     }
 }

@@ -1,274 +1,103 @@
-//! Parser for the command line.
-//!
-//! Rejected: an argument parser crate. Scripts written for Kong rely on its option `--vv` and on the wording of its
-//! errors.
+//! Parses the command line. Mistakes get the messages and the exit status of Kong, on which scripts rely.
 
-use std::collections::BTreeMap;
+use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::{Command, CommandFactory, FromArgMatches};
 
-/// The declaration of a command.
-#[derive(Debug, PartialEq, Eq)]
-pub struct Command {
-    pub name: &'static str,
-    /// Empty if the command has no subcommands.
-    pub subcommands: &'static [&'static str],
-    /// Names of the positional arguments after the subcommand, for the help.
-    pub arguments: &'static [&'static str],
-    pub options: &'static [Flag],
-    /// Description in the help.
-    pub purpose: &'static str,
-}
+use crate::cli::arguments::{Invocation, OPTIONS_OF_SUBCOMMANDS};
+use crate::cli::terminal::without_controls;
 
-/// The declaration of an option.
-#[derive(Debug, PartialEq, Eq)]
-pub struct Flag {
-    pub short: Option<&'static str>,
-    pub long: &'static str,
-    pub takes_value: bool,
-}
-
-/// A parsed command line.
-#[derive(Debug, PartialEq, Eq)]
-pub struct Invocation {
-    pub command: &'static Command,
-    pub subcommand: Option<&'static str>,
-    options: BTreeMap<&'static str, Vec<String>>,
-    pub arguments: Vec<String>,
-    /// 0 by default, 1 with `--v`, 2 with `--vv`.
-    pub verbosity: u8,
-}
+/// Layout of each help text. The usage comes first, as in Kong.
+const HELP_TEMPLATE: &str = "{usage-heading} {usage}\n\n{about}\n\n{all-args}{after-help}";
 
 /// The reason why no command is executed, with the text to print.
 #[derive(Debug, PartialEq, Eq)]
-pub enum EarlyExit {
+pub(crate) enum EarlyExit {
     Help(String),
     UsageError(String),
 }
 
-impl Invocation {
-    /// Returns the value of an option, given its long name such as `--conf`.
-    pub fn option(&self, long: &str) -> Option<&str> {
-        self.options.get(long)?.last().map(String::as_str)
+/// Parses the name of the program and its arguments.
+pub(crate) fn parse(mut words: Vec<String>) -> Result<Invocation, EarlyExit> {
+    if let Some(first) = words.get_mut(1).filter(|first| matches!(first.as_str(), "--version" | "-V")) {
+        "version".clone_into(first);
     }
-
-    /// Returns all values of an option that can be repeated.
-    pub fn all(&self, long: &str) -> impl Iterator<Item = &str> {
-        self.options.get(long).into_iter().flatten().map(String::as_str)
-    }
-
-    pub fn has(&self, long: &str) -> bool {
-        self.options.contains_key(long)
-    }
+    let parsed = commands().try_get_matches_from(&words).and_then(|matches| Invocation::from_arg_matches(&matches));
+    parsed.map_err(|error| early_exit(&error, words.get(1..).unwrap_or_default()))
 }
 
-const CONF: Flag = Flag { short: Some("-c"), long: "--conf", takes_value: true };
-const PREFIX: Flag = Flag { short: Some("-p"), long: "--prefix", takes_value: true };
-const YES: Flag = Flag { short: Some("-y"), long: "--yes", takes_value: false };
-const QUIET: Flag = Flag { short: Some("-q"), long: "--quiet", takes_value: false };
-const FORCE: Flag = Flag { short: Some("-f"), long: "--force", takes_value: false };
-const DB_TIMEOUT: Flag = Flag { short: None, long: "--db-timeout", takes_value: true };
-const LOCK_TIMEOUT: Flag = Flag { short: None, long: "--lock-timeout", takes_value: true };
-const MIGRATE: Flag = Flag { short: None, long: "--run-migrations", takes_value: false };
-const DRY_RUN: Flag = Flag { short: None, long: "--dry-run", takes_value: false };
-const PARTIAL: Flag = Flag { short: None, long: "--partial", takes_value: false };
-const REPLACE: Flag = Flag { short: None, long: "--replace", takes_value: false };
-const NGINX_CONF: Flag = Flag { short: None, long: "--nginx-conf", takes_value: true };
-const NGINX_FLAGS: Flag = Flag { short: None, long: "--nginx-conf-flags", takes_value: true };
-const TIMEOUT: Flag = Flag { short: Some("-t"), long: "--timeout", takes_value: true };
-const NODE: Flag = Flag { short: None, long: "--node", takes_value: true };
-const APP: Flag = Flag { short: None, long: "--app", takes_value: true };
-const HEADER: Flag = value("--header");
-const CLIENT_IP: Flag = value("--client-ip");
-const CONSUMER: Flag = value("--consumer");
-const ROUTE: Flag = value("--route");
-const SERVICE: Flag = value("--service");
-const STATUS: Flag = value("--status");
-const MIN_LATENCY: Flag = value("--min-latency-ms");
-const REGION: Flag = value("--region");
-const SAMPLE: Flag = value("--sample");
-const WINDOW: Flag = value("--window");
-const ONCE: Flag = Flag { short: None, long: "--once", takes_value: false };
-const ALL: Flag = Flag { short: Some("-a"), long: "--all", takes_value: false };
-
-const fn command(name: &'static str, options: &'static [Flag], purpose: &'static str) -> Command {
-    Command { name, subcommands: &[], arguments: &[], options, purpose }
-}
-
-const fn value(long: &'static str) -> Flag {
-    Flag { short: None, long, takes_value: true }
-}
-
-/// All commands. Options of Kong that tidegate does not need, such as `--nginx-conf`, are accepted and ignored.
-pub static COMMANDS: &[Command] = &[
-    command(
-        "start",
-        &[CONF, PREFIX, MIGRATE, DB_TIMEOUT, LOCK_TIMEOUT, NGINX_CONF, NGINX_FLAGS],
-        "run a node in the foreground",
-    ),
-    command("docker-start", &[CONF, PREFIX, NGINX_CONF], "same as start, for scripts made for Kong's image"),
-    Command {
-        subcommands: &["bootstrap", "up", "finish", "list", "status", "import-kong"],
-        ..command(
-            "migrations",
-            &[CONF, PREFIX, YES, QUIET, FORCE, DB_TIMEOUT, LOCK_TIMEOUT, DRY_RUN, PARTIAL, REPLACE],
-            "create or update the schema in PostgreSQL; import-kong: copy the configuration of a Kong",
-        )
-    },
-    Command {
-        arguments: &["[FILE]"],
-        ..command("check", &[CONF, PREFIX], "validate the settings and the files that they name")
-    },
-    command("health", &[CONF, PREFIX], "check whether the node in this prefix is running and ready"),
-    command("version", &[ALL], "print the version; -a: also the compatible version of Kong"),
-    Command {
-        subcommands: &["init", "parse", "db_import", "db_export"],
-        arguments: &["[FILE]"],
-        ..command("config", &[CONF, PREFIX], "create, validate, import or export a declarative configuration file")
-    },
-    Command {
-        subcommands: &["status", "leave"],
-        ..command(
-            "cluster",
-            &[CONF, PREFIX, TIMEOUT],
-            "status: list the nodes of the cluster; leave: drain and stop this node",
-        )
-    },
-    Command {
-        arguments: &["[METHOD]", "URL"],
-        ..command(
-            "explain",
-            &[CONF, PREFIX, HEADER, CLIENT_IP, CONSUMER],
-            "print the route, the plugins and the targets of a request, without sending it",
-        )
-    },
-    command(
-        "tail",
-        &[CONF, PREFIX, ROUTE, SERVICE, CONSUMER, STATUS, MIN_LATENCY, REGION, SAMPLE],
-        "print the requests of all nodes as they end",
-    ),
-    command("top", &[CONF, PREFIX, ROUTE, WINDOW, ONCE], "show rates, errors and latencies by route and region"),
-    command(
-        "demo",
-        &[NODE, APP],
-        "run a cluster of three regions on this machine to try out; Ctrl-C stops and removes it (--node and --app are for internal use)",
-    ),
-    command("prepare", &[CONF, PREFIX, NGINX_CONF], "create the prefix directory"),
-    command("reload", &[CONF, PREFIX, NGINX_CONF, NGINX_FLAGS], "reload certificates and reopen log files"),
-    command("stop", &[CONF, PREFIX, TIMEOUT], "drain and stop the node in this prefix"),
-    Command { name: "quit", ..command("quit", &[CONF, PREFIX, TIMEOUT], "same as stop") },
-];
-
-/// Parses the arguments of the program, without the program's name.
-pub fn parse(words: &[String]) -> Result<Invocation, EarlyExit> {
-    let Some((name, rest)) = words.split_first() else { return Err(EarlyExit::UsageError(usage())) };
-    if matches!(name.as_str(), "--help" | "-h" | "help") {
-        return Err(EarlyExit::Help(usage()));
+/// Returns the tree of all commands and options.
+pub(crate) fn commands() -> Command {
+    let mut program = Invocation::command().mut_subcommands(|command| command.disable_help_subcommand(true));
+    for (name, subcommand, ids) in OPTIONS_OF_SUBCOMMANDS {
+        program = program.mut_subcommand(name, |command| {
+            let options = command.get_arguments().filter(|option| ids.contains(&option.get_id().as_str()));
+            let shown: Vec<_> = options.map(|option| option.clone().hide(false)).collect();
+            command.mut_subcommand(subcommand, |subcommand| subcommand.args(shown))
+        });
     }
-    let name = if name == "--version" { "version" } else { name };
-    let command = COMMANDS
-        .iter()
-        .find(|command| command.name == name)
-        .ok_or_else(|| EarlyExit::UsageError(format!("No such command: {name}\n\n{}", usage())))?;
-    let mut invocation =
-        Invocation { command, subcommand: None, options: BTreeMap::new(), arguments: Vec::new(), verbosity: 0 };
-    parse_words(&mut invocation, rest)?;
-    parse_subcommand(&mut invocation)?;
-    if let Some(extra) = invocation.arguments.get(command.arguments.len()) {
-        return Err(unrecognized(command, extra));
-    }
-    Ok(invocation)
+    in_kongs_style(program)
 }
 
-/// Parses options, and collects all other words as arguments.
-fn parse_words(invocation: &mut Invocation, words: &[String]) -> Result<(), EarlyExit> {
-    let command = invocation.command;
-    let mut words = words.iter();
-    while let Some(word) = words.next() {
-        let (name, joined) = match word.split_once('=') {
-            Some((name, value)) if name.starts_with("--") => (name, Some(value.to_owned())),
-            _ => (word.as_str(), None),
-        };
-        match name {
-            "--help" | "-h" => return Err(EarlyExit::Help(command_usage(command))),
-            "--v" => invocation.verbosity = 1,
-            "--vv" => invocation.verbosity = 2,
-            name if name.starts_with('-') => {
-                let flag =
-                    find_flag(command, name).ok_or_else(|| unrecognized(command, name.trim_start_matches('-')))?;
-                let value = match (flag.takes_value, joined) {
-                    (true, joined) => {
-                        joined.or_else(|| words.next().cloned()).ok_or_else(|| needs_value(command, name))?
-                    }
-                    (false, None) => String::new(),
-                    (false, Some(_)) => return Err(unrecognized(command, word)),
-                };
-                invocation.options.entry(flag.long).or_default().push(value);
-            }
-            _ => invocation.arguments.push(word.clone()),
+/// Sets the layout of the help of a command and its subcommands, and lets each option take any word as its value.
+fn in_kongs_style(command: Command) -> Command {
+    let command = command.help_template(HELP_TEMPLATE).mut_subcommands(in_kongs_style);
+    command.mut_args(|option| {
+        let has_value = !option.is_positional() && option.get_action().takes_values();
+        option.allow_hyphen_values(has_value)
+    })
+}
+
+fn early_exit(error: &clap::Error, words: &[String]) -> EarlyExit {
+    let text = error.render().to_string();
+    if !error.use_stderr() {
+        return EarlyExit::Help(text);
+    }
+    let context = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
+    let last_option = words.last().filter(|word| word.starts_with('-'));
+    let mistake = match (error.kind(), last_option) {
+        (ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand, _) => return EarlyExit::UsageError(text),
+        (ErrorKind::InvalidSubcommand, _) => {
+            let parent = parent(words).map(|name| format!(" for {name}")).unwrap_or_default();
+            format!("No such command{parent}: {}", context(ContextKind::InvalidSubcommand))
         }
-    }
-    Ok(())
+        (ErrorKind::UnknownArgument, _) => {
+            format!("tidegate: unrecognized parameter: {}", context(ContextKind::InvalidArg).trim_start_matches('-'))
+        }
+        (ErrorKind::InvalidValue, Some(option)) if context(ContextKind::InvalidValue).is_empty() => {
+            format!("tidegate: {option} needs a value")
+        }
+        _ => return EarlyExit::UsageError(format!("tidegate: {}", text.trim_start_matches("error: "))),
+    };
+    let suggestion = suggestion(error).map(|word| format!("Did you mean '{word}'?"));
+    let help = "For more information, try '--help'.".to_owned();
+    let parts = [without_controls(&mistake), suggestion.unwrap_or_default(), context(ContextKind::Usage), help];
+    let parts: Vec<_> = parts.into_iter().filter(|part| !part.is_empty()).collect();
+    EarlyExit::UsageError(parts.join("\n\n") + "\n")
 }
 
-/// Moves the first argument to `subcommand`, if the command has subcommands.
-fn parse_subcommand(invocation: &mut Invocation) -> Result<(), EarlyExit> {
-    let command = invocation.command;
-    if command.subcommands.is_empty() {
-        return Ok(());
-    }
-    if invocation.arguments.is_empty() {
-        return Err(EarlyExit::UsageError(command_usage(command)));
-    }
-    let word = invocation.arguments.remove(0);
-    let known = command.subcommands.iter().find(|known| **known == word);
-    let wrong =
-        || EarlyExit::UsageError(format!("No such command for {}: {word}\n\n{}", command.name, command_usage(command)));
-    invocation.subcommand = Some(known.copied().ok_or_else(wrong)?);
-    Ok(())
+/// Returns the command among `words`, if it has subcommands.
+fn parent(words: &[String]) -> Option<String> {
+    let program = commands();
+    let command = words.iter().find_map(|word| program.find_subcommand(word))?;
+    command.has_subcommands().then(|| command.get_name().to_owned())
 }
 
-fn find_flag(command: &Command, name: &str) -> Option<&'static Flag> {
-    let command = COMMANDS.iter().find(|known| known.name == command.name)?;
-    command.options.iter().find(|flag| flag.long == name || flag.short == Some(name))
-}
-
-fn unrecognized(command: &Command, word: &str) -> EarlyExit {
-    EarlyExit::UsageError(format!("tidegate: unrecognized parameter: {word}\n\n{}", command_usage(command)))
-}
-
-fn needs_value(command: &Command, name: &str) -> EarlyExit {
-    EarlyExit::UsageError(format!("tidegate: {name} needs a value\n\n{}", command_usage(command)))
-}
-
-fn usage() -> String {
-    let mut text = "Usage: tidegate COMMAND [OPTIONS]\n\nThe available commands are:\n".to_owned();
-    for command in COMMANDS {
-        text += &format!("  {:<11} {}\n", command.name, command.purpose);
+/// Returns the command or option that is most similar to the unknown one.
+fn suggestion(error: &clap::Error) -> Option<&String> {
+    match error.get(ContextKind::SuggestedSubcommand).or(error.get(ContextKind::SuggestedArg))? {
+        ContextValue::String(word) => Some(word),
+        ContextValue::Strings(by_rising_similarity) => by_rising_similarity.last(),
+        _ => None,
     }
-    text + "\nOptions:\n  --v         verbose\n  --vv        debug\n"
-}
-
-fn command_usage(command: &Command) -> String {
-    let mut text = format!("Usage: tidegate {}", command.name);
-    if !command.subcommands.is_empty() {
-        text += &format!(" {}", command.subcommands.join("|"));
-    }
-    for argument in command.arguments {
-        text += &format!(" {argument}");
-    }
-    text += &format!(" [OPTIONS]\n\n  {}\n\nOptions:\n", command.purpose);
-    for flag in command.options {
-        let short = flag.short.map_or_else(|| "   ".to_owned(), |short| format!("{short},"));
-        text += &format!("  {short} {}{}\n", flag.long, if flag.takes_value { " VALUE" } else { "" });
-    }
-    text
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cli::arguments::{MigrationCommand, ProgramCommand};
 
     fn parsed(line: &str) -> Result<Invocation, EarlyExit> {
-        parse(&line.split_whitespace().map(str::to_owned).collect::<Vec<_>>())
+        parse(std::iter::once("tidegate").chain(line.split_whitespace()).map(str::to_owned).collect())
     }
 
     fn check_wrong(line: &str, beginning: &str) {
@@ -278,44 +107,97 @@ mod tests {
         }
     }
 
+    fn help(line: &str) -> String {
+        match parsed(line) {
+            Err(EarlyExit::Help(text)) => text,
+            other => panic!("{line}: {other:?}"),
+        }
+    }
+
+    /// Checks a command and all below it. `path` is the command line that calls it.
+    fn check_documented(command: &Command, path: &str) {
+        assert!(command.get_about().is_some(), "{path} has no description");
+        for option in command.get_arguments() {
+            assert!(option.get_help().is_some(), "{path}: {} has no description", option.get_id());
+        }
+        let examples = command.get_after_help().unwrap_or_else(|| panic!("{path} has no example")).to_string();
+        assert!(examples.lines().count() > 1, "{path}");
+        for example in examples.lines().skip(1).map(str::trim) {
+            assert!(example.starts_with(path), "{path}: {example}");
+            let words = example.split(['|', '>']).next().unwrap().trim_start_matches("tidegate");
+            assert!(!matches!(parsed(words), Err(EarlyExit::UsageError(_))), "{example}");
+        }
+        command.get_subcommands().for_each(|below| check_documented(below, &format!("{path} {}", below.get_name())));
+    }
+
     #[test]
-    fn options_have_short_and_long_forms() {
-        for line in
-            ["start -c a.conf -p /p --v", "start --conf a.conf --prefix=/p --v", "start --v --conf=a.conf -p /p"]
-        {
-            let start = parsed(line).unwrap();
-            assert_eq!(
-                (start.command.name, start.option("--conf"), start.option("--prefix")),
-                ("start", Some("a.conf"), Some("/p"))
-            );
-            assert_eq!(start.verbosity, 1);
-            assert!(!start.has("--run-migrations"));
+    fn each_command_has_a_valid_example_and_each_option_a_description() {
+        commands().debug_assert();
+        check_documented(&commands(), "tidegate");
+    }
+
+    #[test]
+    fn options_have_short_and_long_forms_and_the_last_one_counts() {
+        for line in ["start -c a -p /p --v", "start --conf a --prefix=/p --v", "--v -p /p start -c b --conf=a --v"] {
+            let global = parsed(line).unwrap().global;
+            assert_eq!((global.conf.as_deref(), global.prefix.as_deref()), (Some("a"), Some("/p")), "{line}");
+            assert_eq!(global.verbosity(), 1);
         }
     }
 
     #[test]
-    fn subcommands_and_arguments_are_distinguished() {
-        let import = parsed("config db_import -c a.conf kong.yml").unwrap();
-        assert_eq!((import.subcommand, import.arguments.as_slice()), (Some("db_import"), &["kong.yml".to_owned()][..]));
-        assert_eq!(parsed("migrations up -y -q").unwrap().subcommand, Some("up"));
-        assert_eq!(parsed("--version").unwrap().command.name, "version");
+    fn command_lines_of_scripts_are_accepted() {
+        for line in [
+            "--version -a",
+            "-V",
+            "version -c a",
+            "demo -c a --vv",
+            "quit --wait=15",
+            "start --nginx-conf a --nginx-conf-flags -x --db-timeout 1 --lock-timeout 1",
+            "migrations -y -c a list -f -q --db-timeout 1 --lock-timeout=1",
+            "cluster -t 5 status",
+            "cluster status --timeout 5",
+            "config -c a db_import kong.yml",
+            "explain POST --header a:1 http://a --header b:2",
+            "check a -c b",
+        ] {
+            assert!(parsed(line).is_ok(), "{line}: {:?}", parsed(line));
+        }
     }
 
     #[test]
-    fn mistakes_get_kongs_messages() {
-        check_wrong("nope", "No such command: nope\n\nUsage: tidegate COMMAND");
+    fn options_of_a_subcommand_can_stand_before_and_after_it() {
+        for line in ["migrations --dry-run import-kong --replace", "migrations --replace import-kong --dry-run"] {
+            let ProgramCommand::Migrations(options) = parsed(line).unwrap().command else { panic!("{line}") };
+            assert_eq!(options.command, MigrationCommand::ImportKong);
+            assert_eq!((options.dry_run, options.partial, options.replace), (true, false, true), "{line}");
+        }
+        for line in ["cluster -t 5 leave", "cluster leave -t 5"] {
+            assert!(matches!(parsed(line).unwrap().command, ProgramCommand::Cluster { timeout: 5, .. }), "{line}");
+        }
+    }
+
+    #[test]
+    fn mistakes_get_kongs_messages_and_a_suggestion() {
+        check_wrong("xyz", "No such command: xyz\n\nUsage: tidegate ");
+        check_wrong("strat", "No such command: strat\n\nDid you mean 'start'?\n\nUsage: tidegate ");
         check_wrong("migrations nope", "No such command for migrations: nope");
         check_wrong("start --bogus", "tidegate: unrecognized parameter: bogus\n\nUsage: tidegate start");
+        check_wrong("top --onec", "tidegate: unrecognized parameter: onec\n\nDid you mean '--once'?");
         check_wrong("start bogus", "tidegate: unrecognized parameter: bogus");
         check_wrong("version -a b", "tidegate: unrecognized parameter: b");
         check_wrong("start -c", "tidegate: -c needs a value");
-        check_wrong("migrations", "Usage: tidegate migrations bootstrap|up");
-        check_wrong("", "Usage: tidegate COMMAND");
+        check_wrong("stop -t x", "tidegate: invalid value 'x' for '--timeout");
+        check_wrong("explain", "tidegate: the following required arguments were not provided:\n  <URL>");
+        check_wrong("migrations", "Usage: tidegate migrations ");
+        check_wrong("", "Usage: tidegate ");
     }
 
     #[test]
-    fn help_is_not_an_error() {
-        assert!(matches!(parsed("--help"), Err(EarlyExit::Help(_))));
-        assert!(matches!(parsed("start --help"), Err(EarlyExit::Help(_))));
+    fn help_lists_the_options_that_a_command_uses() {
+        assert_eq!(help("help start"), help("start --help"));
+        assert!(help("help migrations import-kong").contains("--partial"));
+        assert!(!help("migrations up -h").contains("--partial"));
+        assert!(!help("demo --help").contains("--node"));
     }
 }

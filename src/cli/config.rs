@@ -1,100 +1,167 @@
 //! `tidegate config`: creates, validates, imports and exports declarative configuration files.
 
 use std::fs::{self, OpenOptions};
-use std::io::Write;
-use std::path::Path;
+use std::io::{self, Read, Write};
+use std::time::Duration;
 
 use tidegate_core::clock::unix_s;
 use tidegate_plugins::bundled;
 
-use crate::cli::command_line::Invocation;
+use crate::cli::arguments::{ConfigCommand, ExportOptions, GlobalOptions};
 use crate::cli::database;
 use crate::cli::failure::CommandFailure;
 use crate::cli::load::load;
-use crate::cli::terminal::print;
+use crate::cli::progress::StepProgress;
+use crate::cli::selected_node::SelectedNode;
+use crate::cli::terminal::{print, print_error, try_print};
 use crate::entity::declarative;
+use crate::node::process::pid_file;
 use crate::node::stores::read_declarative;
 use crate::settings::Settings;
 use crate::settings::database::Database;
+use crate::store::embedded::STORE_FILE;
 use crate::store::ledger::WriteError;
 
 /// The file that `tidegate config init` creates.
 const EXAMPLE: &str = include_str!("example.yml");
+/// Time limit for an export from a running node, and its maximum size in bytes. Both suffice for a million entities.
+const EXPORT_TIMEOUT: Duration = Duration::from_secs(600);
+const EXPORT_BYTES_MAX: usize = 2 << 30;
 
-pub fn run(invocation: &Invocation) -> Result<(), CommandFailure> {
-    let file = invocation.arguments.first().map(Path::new);
-    match invocation.subcommand {
-        Some("init") => init(file.unwrap_or(Path::new("kong.yml"))),
-        Some("parse") => {
-            parse(required(file)?, &load(invocation)?)?;
+pub(crate) fn run(global: &GlobalOptions, command: ConfigCommand) -> Result<(), CommandFailure> {
+    match command {
+        ConfigCommand::Init { file } => write_new(&file, EXAMPLE)?,
+        ConfigCommand::Parse { file } => {
+            parse(&file, &load(global)?)?;
             print("parse successful\n");
-            Ok(())
         }
-        Some("db_import") => db_import(required(file)?, &load(invocation)?),
-        _ => db_export(file.unwrap_or(Path::new("kong.yml")), &load(invocation)?),
+        ConfigCommand::DbImport { file } => db_import(&file, &load(global)?)?,
+        ConfigCommand::DbExport(options) => db_export(global, &options)?,
     }
+    Ok(())
 }
 
-fn required(file: Option<&Path>) -> Result<&Path, CommandFailure> {
-    file.ok_or_else(|| "expected a declarative configuration file".to_owned().into())
+fn parse(file: &str, settings: &Settings) -> Result<declarative::LoadedConfig, String> {
+    let text = read(file).map_err(|error| format!("Failed parsing:\n{file}: {}", reason(&error)))?;
+    let progress = StepProgress::new(false);
+    progress.step(format!("checking {file} ({:.1} MB)", text.len() as f64 / 1e6));
+    read_declarative(&text, &settings.node.declarations()).map_err(|report| format!("Failed parsing:\n{report}"))
 }
 
-fn init(file: &Path) -> Result<(), CommandFailure> {
-    write_new(file, EXAMPLE)
-}
-
-fn parse(file: &Path, settings: &Settings) -> Result<declarative::LoadedConfig, CommandFailure> {
-    let text = fs::read(file).map_err(|error| format!("Failed parsing:\n{}: {}", file.display(), reason(&error)))?;
-    read_declarative(&text, &settings.node.declarations()).map_err(|report| format!("Failed parsing:\n{report}").into())
+fn read(file: &str) -> io::Result<Vec<u8>> {
+    if file != "-" {
+        return fs::read(file);
+    }
+    let mut text = Vec::new();
+    io::stdin().read_to_end(&mut text).map(|_| text)
 }
 
 /// Returns the error in the wording of the C library, which Kong prints.
-fn reason(error: &std::io::Error) -> String {
+fn reason(error: &io::Error) -> String {
     match error.kind() {
-        std::io::ErrorKind::NotFound => "No such file or directory".to_owned(),
+        io::ErrorKind::NotFound => "No such file or directory".to_owned(),
         _ => error.to_string(),
     }
 }
 
-fn db_import(file: &Path, settings: &Settings) -> Result<(), CommandFailure> {
+fn db_import(file: &str, settings: &Settings) -> Result<(), CommandFailure> {
     needs_database("db_import", settings)?;
     let loaded = parse(file, settings)?;
     print("parse successful, beginning import\n");
-    database::with_ledger(settings, async |ledger| {
-        let imported = ledger.write(unix_s(), |draft| loaded.import(draft)).await;
-        imported.map(|_| ()).map_err(|error| match error {
+    let progress = StepProgress::new(false);
+    let mut count = 0;
+    database::with_ledger(settings, &progress, async |ledger| {
+        progress.step("comparing the entities with the database".to_owned());
+        let imported = ledger.write(unix_s(), |draft| {
+            count = loaded.import(draft)?;
+            progress.step(format!("writing {count} entities"));
+            Ok(())
+        });
+        imported.await.map(drop).map_err(|error| match error {
             WriteError::Rejected(rejection) => format!("Failed importing:\n{}", rejection.message()),
             WriteError::Store(error) => error.to_string(),
         })
     })?;
+    drop(progress);
     print("import successful\n");
+    print_error(&format!("Imported {count} entities into {}\n", store_name(settings)));
     Ok(())
 }
 
-fn db_export(file: &Path, settings: &Settings) -> Result<(), CommandFailure> {
+fn db_export(global: &GlobalOptions, options: &ExportOptions) -> Result<(), CommandFailure> {
+    let (text, source) = if options.running || options.remote.admin.is_some() {
+        database::block_on(export_from_node(SelectedNode::new(global, &options.remote)?))?
+    } else {
+        export_from_store(&load(global)?)?
+    };
+    write_new(&options.file, &text)?;
+    // Each entity is an element of a list at the top level.
+    let count = text.lines().filter(|line| line.starts_with("- ")).count();
+    print_error(&format!("Exported {count} entities from {source}\n"));
+    Ok(())
+}
+
+/// Returns the export, and the name of its source.
+fn export_from_store(settings: &Settings) -> Result<(String, String), CommandFailure> {
     needs_database("db_export", settings)?;
-    let mut text = String::new();
-    database::with_ledger(settings, async |ledger| {
+    let (prefix, store) = (&settings.node.prefix, store_name(settings));
+    if matches!(settings.database, Database::Embedded) {
+        // Opening the store would create an empty one, and the backup would be empty.
+        if matches!(prefix.join(STORE_FILE).try_exists(), Ok(false)) {
+            return Err(format!(
+                "{store} does not exist: name the prefix of the node with -p, or its settings with -c"
+            )
+            .into());
+        }
+        if pid_file::running(prefix).is_some() {
+            return Err(format!("{store} is in use by another process: export from that node with --running").into());
+        }
+    }
+    let (progress, mut text) = (StepProgress::new(false), String::new());
+    database::with_ledger(settings, &progress, async |ledger| {
         let (entities, _) = ledger.entities();
+        progress.step(format!("exporting {} entities", entities.len()));
         text = declarative::export(&entities, &bundled::declarations());
         Ok(())
     })?;
-    write_new(file, &text)
+    Ok((text, store))
 }
 
-fn needs_database(command: &str, settings: &Settings) -> Result<(), CommandFailure> {
+async fn export_from_node(node: SelectedNode) -> Result<(String, String), String> {
+    let admin = node.admin()?.clone().with_limits(EXPORT_TIMEOUT, EXPORT_BYTES_MAX);
+    let progress = StepProgress::new(false);
+    progress.step(format!("exporting from {}", admin.url));
+    let document = admin.get("/config", &[("export", "true")]).await?.json()?;
+    let text = document["config"].as_str().ok_or("GET /config returned no configuration")?;
+    Ok((text.to_owned(), format!("the node at {}", admin.url)))
+}
+
+fn store_name(settings: &Settings) -> String {
+    match &settings.database {
+        Database::Postgres(postgres) => format!("the database '{}'", postgres.database),
+        Database::Embedded | Database::Off(_) => {
+            let file = settings.node.prefix.join(STORE_FILE);
+            std::path::absolute(&file).unwrap_or(file).display().to_string()
+        }
+    }
+}
+
+fn needs_database(command: &str, settings: &Settings) -> Result<(), String> {
     match settings.database {
-        Database::Off(_) => Err(format!("'tidegate config {command}' only works with a database.").into()),
+        Database::Off(_) => Err(format!("'tidegate config {command}' only works with a database.")),
         Database::Embedded | Database::Postgres(_) => Ok(()),
     }
 }
 
-/// Creates a file. As in Kong, an existing file is never overwritten.
-fn write_new(file: &Path, text: &str) -> Result<(), CommandFailure> {
-    let failed = |error: std::io::Error| match error.kind() {
-        std::io::ErrorKind::AlreadyExists => format!("{} already exists. Will not overwrite it.", file.display()),
-        _ => format!("cannot write {}: {error}", file.display()),
+/// Creates a file, or writes to stdout. As in Kong, an existing file is never overwritten.
+fn write_new(file: &str, text: &str) -> Result<(), String> {
+    let failed = |error: io::Error| match error.kind() {
+        io::ErrorKind::AlreadyExists => format!("{file} already exists. Will not overwrite it."),
+        _ => format!("cannot write {file}: {error}"),
     };
+    if matches!(file, "-" | "/dev/stdout") {
+        return try_print(text).map_err(|error| format!("cannot write to stdout: {error}"));
+    }
     let mut created = OpenOptions::new().write(true).create_new(true).open(file).map_err(failed)?;
-    Ok(created.write_all(text.as_bytes()).map_err(failed)?)
+    created.write_all(text.as_bytes()).map_err(failed)
 }

@@ -1,6 +1,7 @@
 //! Access to the store for commands that run without a node.
 
 use crate::cli::failure::CommandFailure;
+use crate::cli::progress::StepProgress;
 use crate::node::stores;
 use crate::settings::Settings;
 use crate::store::ledger::Ledger;
@@ -8,9 +9,11 @@ use crate::store::ledger::Ledger;
 /// Opens the store, loads its current contents into a ledger and runs `work` with it.
 pub fn with_ledger(
     settings: &Settings,
+    progress: &StepProgress,
     work: impl AsyncFnOnce(&Ledger) -> Result<(), String>,
 ) -> Result<(), CommandFailure> {
     let plugins = settings.node.declarations();
+    progress.step("reading the database".to_owned());
     block_on(async {
         let opened = stores::open(settings, &plugins).await?;
         opened.ledger.catch_up().await.map_err(|error| error.to_string())?;

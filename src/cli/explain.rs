@@ -1,25 +1,21 @@
-//! `tidegate explain`: prints what the gateway would do with a request. The node in this prefix determines it.
+//! `tidegate explain`: prints what the gateway would do with a request. A running node determines it.
 
 use serde_json::Value;
 
-use crate::cli::admin_request::get;
-use crate::cli::command_line::Invocation;
-use crate::cli::failure::CommandFailure;
-use crate::cli::terminal::{print, printable};
-use crate::settings::Settings;
+use crate::cli::arguments::{ExplainOptions, GlobalOptions};
+use crate::cli::selected_node::SelectedNode;
+use crate::cli::terminal::{elements, json_or, print, printable};
 
-pub fn run(invocation: &Invocation, settings: &Settings) -> Result<(), CommandFailure> {
-    let (method, url) = match invocation.arguments.as_slice() {
-        [url] => ("GET", url),
-        [method, url] => (method.as_str(), url),
-        _ => return Err("explain needs a URL, as in: tidegate explain GET https://example.com/path".to_owned().into()),
-    };
+pub(crate) async fn run(global: &GlobalOptions, options: &ExplainOptions) -> Result<(), String> {
+    let first = options.method.as_deref().unwrap_or_default();
+    let (method, url) = options.url.as_deref().map_or(("GET", first), |url| (first, url));
     let mut arguments = vec![("method", method), ("url", url)];
-    arguments.extend(invocation.all("--header").map(|header| ("header", header)));
-    for (option, argument) in [("--client-ip", "client_ip"), ("--consumer", "consumer")] {
-        arguments.extend(invocation.option(option).map(|value| (argument, value)));
+    arguments.extend(options.header.iter().map(|header| ("header", header.as_str())));
+    for (name, value) in [("client_ip", &options.client_ip), ("consumer", &options.consumer)] {
+        arguments.extend(value.as_deref().map(|value| (name, value)));
     }
-    print(&format_explanation(&get(settings, "/debug/match", &arguments)?));
+    let response = SelectedNode::new(global, &options.remote)?.admin()?.get("/debug/match", &arguments).await?;
+    print(&json_or(options.json, &response.json()?, format_explanation));
     Ok(())
 }
 
@@ -29,7 +25,7 @@ fn format_explanation(document: &Value) -> String {
     for name in ["route", "service"] {
         text += &format!("{name:<10} {}\n", entity(&document[name]));
     }
-    let list = |name: &str| document[name].as_array().cloned().unwrap_or_default();
+    let list = |name: &str| elements(&document[name]);
     for plugin in list("plugins") {
         text += &format!("plugin     {} ({})\n", printable(&plugin["name"]), printable(&plugin["scope"]));
     }
@@ -37,7 +33,7 @@ fn format_explanation(document: &Value) -> String {
     if !upstream.is_null() {
         text += &format!("sent as    {}\n", printable(&upstream["uri"]));
         text += &format!("selection  {}\n", printable(&upstream["selection"]));
-        for target in upstream["targets"].as_array().into_iter().flatten() {
+        for target in elements(&upstream["targets"]) {
             let address = if target.is_string() { printable(target) } else { printable(&target["address"]) };
             text += &format!("target     {address}\n");
         }

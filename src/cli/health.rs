@@ -1,34 +1,53 @@
-//! `tidegate health`: checks whether a node runs in this prefix and whether it is ready.
+//! `tidegate health`: checks whether a node runs and whether it is ready.
 
-use std::net::SocketAddr;
-use std::path::Path;
+use http::StatusCode;
 
 use crate::admin::status::EMPTY_CONFIGURATION;
-use crate::cli::failure::CommandFailure;
-use crate::cli::local_http::{local_address, request};
-use crate::cli::terminal::print;
+use crate::cli::arguments::{GlobalOptions, RemoteOptions};
+use crate::cli::client::{NodeClient, NodeResponse};
+use crate::cli::load::load;
+use crate::cli::selected_node::SelectedNode;
+use crate::cli::terminal::{print, without_controls};
 use crate::node::process::pid_file;
-use crate::settings::Settings;
 
-pub fn run(settings: &Settings) -> Result<(), CommandFailure> {
-    let prefix = &settings.node.prefix;
-    if pid_file::running(prefix).is_none() {
-        return Err(format!("tidegate is not running at {}", prefix.display()).into());
+pub(crate) async fn run(global: &GlobalOptions, remote: &RemoteOptions) -> Result<(), String> {
+    if remote.admin.is_some() {
+        return check_remote(SelectedNode::new(global, remote)?.admin()?).await;
+    }
+    let settings = load(global)?;
+    let prefix = settings.node.prefix.display().to_string();
+    if pid_file::running(&settings.node.prefix).is_none() {
+        return Err(format!("tidegate is not running at {prefix}"));
     }
     print("tidegate.......running\n\n");
-    if let Some(address) = local_address(&settings.admin.status_listen) {
-        check_ready(address, prefix)?;
+    if let Some(status) = SelectedNode::local(&settings, global, remote)?.status {
+        check_ready(&status.get("/status/ready", &[]).await?, &prefix)?;
     }
-    print(&format!("tidegate is healthy at {}\n", prefix.display()));
+    print(&format!("tidegate is healthy at {prefix}\n"));
     Ok(())
 }
 
-fn check_ready(address: SocketAddr, prefix: &Path) -> Result<(), CommandFailure> {
-    let answer = request(address, "GET", "/status/ready", None);
-    let answer = answer.map_err(|error| format!("the status listener at {address} does not respond: {error}"))?;
+/// Checks a status listener, or an Admin API, which has no `/status/ready`.
+async fn check_remote(client: &NodeClient) -> Result<(), String> {
+    let (response, url) = (client.get("/status/ready", &[]).await?, client.url.to_string());
+    match response.status {
+        StatusCode::NOT_FOUND => {
+            client.get("/status", &[]).await?.json()?;
+            print(&format!("tidegate is running at {url}; only its status listener reports whether it is ready\n"));
+        }
+        StatusCode::OK | StatusCode::SERVICE_UNAVAILABLE => {
+            check_ready(&response, &url)?;
+            print(&format!("tidegate is healthy at {url}\n"));
+        }
+        _ => return Err(response.failure()),
+    }
+    Ok(())
+}
+
+fn check_ready(response: &NodeResponse, place: &str) -> Result<(), String> {
     // Without a database, an empty configuration is served, and as in Kong only `/status/ready` objects to it.
-    if answer.status == 200 || answer.body.contains(EMPTY_CONFIGURATION) {
+    if response.status == StatusCode::OK || response.body.contains(EMPTY_CONFIGURATION) {
         return Ok(());
     }
-    Err(format!("tidegate at {} is running and not ready: {}", prefix.display(), answer.body.trim()).into())
+    Err(format!("tidegate at {place} is running and not ready: {}", without_controls(response.body.trim())))
 }

@@ -13,10 +13,10 @@ use tidegate_plugins::bundled;
 use tidegate_proto::Revision;
 use tokio::time::timeout;
 
-use crate::cli::command_line::Invocation;
+use crate::cli::arguments::MigrationOptions;
 use crate::cli::database;
 use crate::cli::failure::CommandFailure;
-use crate::cli::terminal::print;
+use crate::cli::progress::StepProgress;
 use crate::entity::catalog::Catalog;
 use crate::entity::declarative::kong_import::{KongImport, SkippedRows};
 use crate::entity::kind::plugin_declaration::UnsupportedPlugins;
@@ -26,47 +26,45 @@ use crate::settings::database::PostgresSettings;
 use crate::store::postgres::{self, KongTables, PostgresOptions, PostgresStore};
 use crate::store::{Store, StoreError, StoreUpdates};
 
-/// Options of `tidegate migrations` that only this subcommand has.
-pub const OPTIONS: [&str; 3] = ["--dry-run", "--partial", "--replace"];
-
 /// Schema that the configuration is copied to if `pg_schema` is Kong's own.
 const NEW_SCHEMA: &str = "tidegate";
 
-/// Number of rows of one table after which a line shows the progress.
+/// Number of rows of one table after which the progress on a terminal is updated.
+const STEP_ROWS: usize = 100;
+
+/// Number of rows of one table after which a line of a log shows the progress.
 const PROGRESS_ROWS: usize = 10_000;
 
 /// Interval of the lines that show the progress of the writing transaction.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Prints a text, unless the command has the option `--quiet`.
-type Printer<'a> = &'a dyn Fn(&str);
-
-pub fn run(
-    invocation: &Invocation,
+pub(crate) fn run(
+    flags: &MigrationOptions,
     address: &PostgresSettings,
     unsupported: UnsupportedPlugins,
-    print_unless_quiet: Printer<'_>,
 ) -> Result<(), CommandFailure> {
+    let progress = &StepProgress::new(flags.quiet);
+    progress.step("connecting to the database".to_owned());
     let options = stores::postgres_options(address)?;
     database::block_on(async {
         let (tables, target) = open(options.clone()).await?;
         let release = tables.release;
-        print_unless_quiet(&format!("Reading the tables of Kong {release}...\n"));
+        progress.print(&format!("Reading the tables of Kong {release}...\n"));
         let plugins = bundled::declarations().with_policy(unsupported);
         let catalog = Catalog::empty(Revision::default());
         let mut import = KongImport::new(&catalog, &plugins, unix_s(), release.major < 3);
-        read(&tables, &mut import, print_unless_quiet).await.map_err(text)?;
+        read(&tables, &mut import, progress).await.map_err(text)?;
         drop(tables);
-        report(&import, print_unless_quiet);
-        if !import.refused.is_empty() && !invocation.has("--partial") {
+        report(&import, progress);
+        if !import.refused.is_empty() && !flags.partial {
             return Err("nothing was imported: change these rows in Kong, or leave them out with --partial".to_owned());
         }
         let entities = import.into_entities();
         let schema = target.schema.clone();
-        write(target, entities, invocation, print_unless_quiet).await?;
-        if schema != options.schema && !invocation.has("--dry-run") {
+        write(target, entities, flags, progress).await?;
+        if schema != options.schema && !flags.dry_run {
             let schema = schema.unwrap_or_default();
-            print_unless_quiet(&format!("Set pg_schema = {schema} before you start tidegate\n"));
+            progress.print(&format!("Set pg_schema = {schema} before you start tidegate\n"));
         }
         Ok(())
     })
@@ -91,34 +89,34 @@ async fn open(options: PostgresOptions) -> Result<(KongTables, PostgresOptions),
 }
 
 /// Reads and checks all rows. A table comes after the tables that it refers to.
-async fn read(
-    tables: &KongTables,
-    import: &mut KongImport<'_>,
-    print_unless_quiet: Printer<'_>,
-) -> Result<(), StoreError> {
+async fn read(tables: &KongTables, import: &mut KongImport<'_>, progress: &StepProgress) -> Result<(), StoreError> {
     tables.read(&["workspaces"], false, |row| import.add_workspace(&row)).await?;
     for kind in Kind::all() {
         let own_name = [kind.declaration().name];
         let names: &[&str] = if kind.kong_tables.is_empty() { &own_name } else { kind.kong_tables };
         let (mut rows, before) = (0, import.accepted);
+        progress.step(format!("reading {kind}"));
         let newest_first = import.needs_newest_first(*kind);
         let receive = |row| {
             import.add(*kind, row);
             rows += 1;
+            if rows % STEP_ROWS == 0 {
+                progress.step(format!("reading {kind}: {rows} rows"));
+            }
             if rows % PROGRESS_ROWS == 0 {
-                print_unless_quiet(&format!("  {kind}: {rows} rows so far\n"));
+                progress.print_for_log(&format!("  {kind}: {rows} rows so far\n"));
             }
         };
         tables.read(names, newest_first, receive).await?;
         if rows > 0 {
-            print_unless_quiet(&format!("  {kind}: {} of {rows}\n", import.accepted - before));
+            progress.print(&format!("  {kind}: {} of {rows}\n", import.accepted - before));
         }
     }
     Ok(())
 }
 
 /// Prints which rows can be imported. Refused rows are printed even with `--quiet`.
-fn report(import: &KongImport<'_>, print_unless_quiet: Printer<'_>) {
+fn report(import: &KongImport<'_>, progress: &StepProgress) {
     let SkippedRows { expired, of_other_workspaces, superseded } = import.skipped;
     let skipped = [
         (expired, "have expired"),
@@ -126,11 +124,11 @@ fn report(import: &KongImport<'_>, print_unless_quiet: Printer<'_>) {
         (superseded, "are older states of a target"),
     ];
     for (count, reason) in skipped.into_iter().filter(|(count, _)| *count > 0) {
-        print_unless_quiet(&format!("Left out: {count} rows, which {reason}\n"));
+        progress.print(&format!("Left out: {count} rows, which {reason}\n"));
     }
     if !import.refused.is_empty() {
-        print(&format!("Rows that cannot be imported: {}\n", import.refused.len()));
-        import.refused.iter().for_each(|row| print(&format!("  {row}\n")));
+        progress.print_problem(&format!("Rows that cannot be imported: {}\n", import.refused.len()));
+        import.refused.iter().for_each(|row| progress.print_problem(&format!("  {row}\n")));
     }
 }
 
@@ -138,12 +136,12 @@ fn report(import: &KongImport<'_>, print_unless_quiet: Printer<'_>) {
 async fn write(
     target: PostgresOptions,
     entities: Vec<Arc<Entity>>,
-    invocation: &Invocation,
-    print_unless_quiet: Printer<'_>,
+    flags: &MigrationOptions,
+    progress: &StepProgress,
 ) -> Result<(), String> {
     let schema = target.schema.clone().unwrap_or_else(|| "public".to_owned());
     let check_existing = |existing: usize| match existing {
-        1.. if !invocation.has("--replace") => {
+        1.. if !flags.replace => {
             Err(format!("the schema '{schema}' already has {existing} entities: replace all of them with --replace"))
         }
         _ => Ok(()),
@@ -153,13 +151,14 @@ async fn write(
         return Err(problem);
     }
     let count = entities.len();
-    if invocation.has("--dry-run") {
+    progress.step(format!("writing {count} entities"));
+    if flags.dry_run {
         // A dry run does not update the schema, so it can only read one that is up to date.
         if status.problem().is_none() {
             let contents = PostgresStore::new(target).map_err(text)?.load().await.map_err(text)?;
             check_existing(contents.entities.len())?;
         }
-        print_unless_quiet(&format!("Dry run: would import {count} entities into the schema '{schema}'\n"));
+        progress.print(&format!("Dry run: would import {count} entities into the schema '{schema}'\n"));
         return Ok(());
     }
     postgres::bootstrap(target.clone()).await.map_err(text)?;
@@ -170,12 +169,12 @@ async fn write(
         return Err(format!("the schema '{schema}' has no revision: run `tidegate migrations status`"));
     };
     check_existing(contents.entities.len())?;
-    print_unless_quiet(&format!("Importing {count} entities into the schema '{schema}'...\n"));
+    progress.print(&format!("Importing {count} entities into the schema '{schema}'...\n"));
     let changes = difference(contents.entities, entities);
     if !changes.is_empty() {
-        with_progress(transaction.commit(changes), print_unless_quiet).await.map_err(text)?;
+        with_progress(transaction.commit(changes), progress).await.map_err(text)?;
     }
-    print_unless_quiet("import successful\n");
+    progress.print("import successful\n");
     Ok(())
 }
 
@@ -196,12 +195,12 @@ fn difference(existing: Vec<Arc<Entity>>, entities: Vec<Arc<Entity>>) -> Vec<Cha
 }
 
 /// Waits for `work` and prints a line after each interval.
-async fn with_progress<T>(work: impl Future<Output = T>, print_unless_quiet: Printer<'_>) -> T {
+async fn with_progress<T>(work: impl Future<Output = T>, progress: &StepProgress) -> T {
     let mut work = std::pin::pin!(work);
     loop {
         match timeout(PROGRESS_INTERVAL, work.as_mut()).await {
             Ok(result) => return result,
-            Err(_) => print_unless_quiet("  still writing\n"),
+            Err(_) => progress.print_for_log("  still writing\n"),
         }
     }
 }

@@ -2,17 +2,15 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::cli::command_line::Invocation;
-use crate::cli::failure::CommandFailure;
+use crate::cli::arguments::GlobalOptions;
 use crate::proxy::upstream::node_resolver;
 use crate::settings::Settings;
 use crate::settings::raw::{self, SettingsSources};
 
 /// Loads the settings with the options `--conf` and `--prefix`. The error contains only the first mistake.
-pub(crate) fn load(invocation: &Invocation) -> Result<Settings, CommandFailure> {
-    let file = invocation.option("--conf").map(PathBuf::from);
-    let prefix = invocation.option("--prefix").map(str::to_owned);
-    load_from(file, prefix).map_err(|mut problems| CommandFailure::from(problems.swap_remove(0)))
+pub(crate) fn load(global: &GlobalOptions) -> Result<Settings, String> {
+    let loaded = load_from(global.conf.as_ref().map(PathBuf::from), global.prefix.clone());
+    loaded.map_err(|mut problems| problems.swap_remove(0))
 }
 
 /// Loads the settings, and installs the resolver that they describe. The error is the list of all mistakes, which is never empty.

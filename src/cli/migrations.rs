@@ -5,7 +5,7 @@
 
 use serde_json::json;
 
-use crate::cli::command_line::Invocation;
+use crate::cli::arguments::{MigrationCommand, MigrationOptions};
 use crate::cli::database;
 use crate::cli::failure::CommandFailure;
 use crate::cli::import_kong;
@@ -16,14 +16,15 @@ use crate::settings::database::{Database, PostgresSettings};
 use crate::store::StoreError;
 use crate::store::postgres::{self, MigrationStatus, PostgresOptions};
 
-pub fn run(invocation: &Invocation, settings: &Settings) -> Result<(), CommandFailure> {
+pub(crate) fn run(options: &MigrationOptions, settings: &Settings) -> Result<(), CommandFailure> {
     let print_unless_quiet = |text: &str| {
-        if !invocation.has("--quiet") {
+        if !options.quiet {
             print(text);
         }
     };
-    let is_import = invocation.subcommand == Some("import-kong");
-    if let Some(option) = import_kong::OPTIONS.into_iter().find(|option| !is_import && invocation.has(option)) {
+    let is_import = options.command == MigrationCommand::ImportKong;
+    let of_import = [("--dry-run", options.dry_run), ("--partial", options.partial), ("--replace", options.replace)];
+    if let Some((option, _)) = of_import.into_iter().find(|(_, is_given)| !is_import && *is_given) {
         return Err(format!("{option} is an option of `tidegate migrations import-kong` only").into());
     }
     let Database::Postgres(address) = &settings.database else {
@@ -38,15 +39,13 @@ pub fn run(invocation: &Invocation, settings: &Settings) -> Result<(), CommandFa
         print_unless_quiet(&format!("Nothing to migrate with database = {}\n", settings.database.name()));
         return Ok(());
     };
-    match invocation.subcommand {
-        Some("bootstrap") => bootstrap(address, &print_unless_quiet),
-        Some("up") => up(address, &print_unless_quiet),
-        Some("finish") => finish(address, &print_unless_quiet),
-        Some("list") => list(address, &print_unless_quiet),
-        Some("import-kong") => {
-            import_kong::run(invocation, address, settings.node.unsupported_plugins, &print_unless_quiet)
-        }
-        _ => print_status(address),
+    match options.command {
+        MigrationCommand::Bootstrap => bootstrap(address, &print_unless_quiet),
+        MigrationCommand::Up => up(address, &print_unless_quiet),
+        MigrationCommand::Finish => finish(address, &print_unless_quiet),
+        MigrationCommand::List => list(address, &print_unless_quiet),
+        MigrationCommand::Status => print_status(address),
+        MigrationCommand::ImportKong => import_kong::run(options, address, settings.node.unsupported_plugins),
     }
 }
 

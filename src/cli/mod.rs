@@ -1,43 +1,48 @@
 //! The commands of the program. Output and exit status are those of Kong where it has the same command.
 
-mod admin_request;
+mod admin_url;
+mod arguments;
 mod check;
+mod client;
 mod cluster;
 mod command_line;
 mod config;
 mod database;
-pub(crate) mod demo;
+mod demo;
 mod explain;
 mod failure;
 mod health;
 mod import_kong;
+mod listeners;
 mod load;
-pub(crate) mod local_http;
+mod manual;
 mod migrations;
-mod observe;
+mod progress;
 mod running;
-pub(crate) mod terminal;
+mod selected_node;
+mod tail;
+mod terminal;
+mod top;
 
 use std::path::Path;
 use std::process::ExitCode;
 
-use tokio_util::sync::CancellationToken;
-
-use crate::cli::command_line::{EarlyExit, Invocation};
+use crate::cli::arguments::{GlobalOptions, Invocation, ProgramCommand};
+use crate::cli::command_line::EarlyExit;
+use crate::cli::database::block_on;
 use crate::cli::failure::CommandFailure;
 use crate::cli::load::{load, load_from};
-use crate::cli::running::{reload, stop};
 use crate::cli::terminal::{print, print_error};
-use crate::node::process::pid_file;
-use crate::node::process::private_files;
-use crate::node::start;
+use crate::node::process::{build_id, pid_file, private_files};
 use crate::node::telemetry;
-use crate::settings::Settings;
+
+/// Appended to error messages of commands without `--v` or `--vv`.
+const HINT: &str = "\n  Run with --v (verbose) or --vv (debug) for more details\n";
 
 /// Executes the command line of this process.
 pub fn run() -> ExitCode {
-    let words: Vec<_> = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
-    let invocation = match command_line::parse(&words) {
+    let words = std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
+    let Invocation { command, global } = match command_line::parse(words) {
         Ok(invocation) => invocation,
         Err(EarlyExit::Help(text)) => {
             print(&text);
@@ -49,13 +54,13 @@ pub fn run() -> ExitCode {
         }
     };
     private_files::restrict_new_files();
-    if !matches!(invocation.command.name, "start" | "docker-start") && !invocation.has("--node") {
-        telemetry::install_for_command(invocation.verbosity);
+    if !runs_a_node(&command) {
+        telemetry::install_for_command(global.verbosity());
     }
-    match dispatch(&invocation) {
+    match dispatch(command, &global) {
         Ok(()) => ExitCode::SUCCESS,
         Err(CommandFailure { message, status }) => {
-            let hint = if invocation.verbosity == 0 { HINT } else { "" };
+            let hint = if global.verbosity() == 0 { HINT } else { "" };
             if !message.is_empty() {
                 print_error(&format!("Error: {message}\n{hint}"));
             }
@@ -64,68 +69,63 @@ pub fn run() -> ExitCode {
     }
 }
 
-/// Appended to error messages of commands without `--v` or `--vv`.
-const HINT: &str = "\n  Run with --v (verbose) or --vv (debug) for more details\n";
+/// Whether the command runs a node, which installs the log that its settings describe.
+fn runs_a_node(command: &ProgramCommand) -> bool {
+    use ProgramCommand::{Demo, DockerStart, Restart, Start};
+    matches!(command, Start(_) | DockerStart(_) | Restart { .. } | Demo { node: Some(_), .. })
+}
 
-fn dispatch(invocation: &Invocation) -> Result<(), CommandFailure> {
-    match invocation.command.name {
-        "start" | "docker-start" => run_node(invocation),
-        "migrations" => migrations::run(invocation, &load(invocation)?),
-        "check" => check::run(invocation),
-        "health" => health::run(&load(invocation)?),
-        "version" => {
-            version(invocation.has("--all"));
-            Ok(())
+fn dispatch(command: ProgramCommand, global: &GlobalOptions) -> Result<(), CommandFailure> {
+    match command {
+        ProgramCommand::Start(options) | ProgramCommand::DockerStart(options) => {
+            running::start(load(global)?, global, &options)?;
         }
-        "config" => config::run(invocation),
-        "cluster" => cluster::run(invocation, &load(invocation)?),
-        "explain" => explain::run(invocation, &load(invocation)?),
-        "tail" => observe::tail(invocation, &load(invocation)?),
-        "top" => observe::top(invocation, &load(invocation)?),
-        "demo" => run_demo(invocation),
-        "prepare" => prepare(&load(invocation)?),
-        "reload" => reload(&load(invocation)?.node.prefix),
-        _ => stop(invocation, &load(invocation)?.node.prefix),
+        ProgramCommand::Stop(options) | ProgramCommand::Quit(options) => {
+            running::stop(&load(global)?.node.prefix, &options)?;
+        }
+        ProgramCommand::Restart { start, stop } => {
+            let settings = load(global)?;
+            if pid_file::running(&settings.node.prefix).is_some() {
+                check::files(&settings)?;
+                running::stop(&settings.node.prefix, &stop)?;
+            }
+            running::start(settings, global, &start)?;
+        }
+        ProgramCommand::Reload(_options) => running::reload(&load(global)?.node.prefix)?,
+        ProgramCommand::Prepare(_options) => running::prepare(&load(global)?.node.prefix)?,
+        ProgramCommand::Health(remote) => block_on(health::run(global, &remote))?,
+        ProgramCommand::Check { file } => check::run(global, file)?,
+        ProgramCommand::Config(command) => config::run(global, command)?,
+        ProgramCommand::Migrations(options) => migrations::run(&options, &load(global)?)?,
+        ProgramCommand::Cluster { command, timeout } => cluster::run(global, command, timeout)?,
+        ProgramCommand::Explain(options) => block_on(explain::run(global, &options))?,
+        ProgramCommand::Tail(options) => block_on(tail::run(global, &options))?,
+        ProgramCommand::Top(options) => block_on(top::run(global, &options))?,
+        ProgramCommand::Demo { app: Some(region_and_address), .. } => demo::app::run(&region_and_address)?,
+        ProgramCommand::Demo { node: Some(folder), .. } => run_demo_node(&folder)?,
+        ProgramCommand::Demo { .. } => demo::run()?,
+        ProgramCommand::Version { all } => print_version(all),
+        ProgramCommand::Completion { shell } => print(&manual::completion(shell)),
+        ProgramCommand::Man => print(&manual::man_page().map_err(|error| error.to_string())?),
     }
-}
-
-fn run_node(invocation: &Invocation) -> Result<(), CommandFailure> {
-    let mut settings = load(invocation)?;
-    if invocation.verbosity == 2 {
-        settings.logs.level = "debug".to_owned();
-    }
-    settings.without_effect.extend(invocation.option("--nginx-conf").map(|file| format!("--nginx-conf {file}")));
-    if invocation.has("--run-migrations") {
-        migrations::bring_up(&settings)?;
-    }
-    let lock = pid_file::lock(&settings.node.prefix)?;
-    start::run(settings, CancellationToken::new())?;
-    drop(lock);
     Ok(())
 }
 
-/// Runs the demo. With `--node FOLDER` runs the gateway node of one demo region, and with `--app` its app.
-fn run_demo(invocation: &Invocation) -> Result<(), CommandFailure> {
-    if let Some(region_and_address) = invocation.option("--app") {
-        return Ok(demo::app::run(region_and_address)?);
-    }
-    let Some(folder) = invocation.option("--node") else { return Ok(demo::run()?) };
+/// Runs the gateway node of the demo region whose files are in `folder`.
+fn run_demo_node(folder: &str) -> Result<(), String> {
     let settings = load_from(Some(Path::new(folder).join(demo::region::SETTINGS)), Some(folder.to_owned()));
-    let settings = settings.map_err(|mut problems| CommandFailure::from(problems.swap_remove(0)))?;
-    let lock = pid_file::lock(&settings.node.prefix)?;
-    demo::region_node::run(settings, Path::new(folder))?;
-    drop(lock);
-    Ok(())
+    let settings = settings.map_err(|mut problems| problems.swap_remove(0))?;
+    let _lock = running::occupy_prefix(&settings)?;
+    demo::region_node::run(settings, Path::new(folder))
 }
 
-fn version(all: bool) {
-    print(&format!("{}\n", crate::VERSION));
+/// Prints the version with the build. Under the name `kong` the first line has only numbers and dots, as in Kong.
+fn print_version(all: bool) {
+    let is_kong = std::env::args_os().next().is_some_and(|program| Path::new(&program).ends_with("kong"));
+    print(&format!("{}\n", if is_kong { crate::VERSION } else { build_id::version_with_build() }));
     if all {
         print(&format!("Tidegate: {}\nKong: {} (the Admin API and behaviour)\n", crate::VERSION, crate::KONG_VERSION));
+        let (_, build) = tidegate_core::version::split_build(build_id::version_with_build());
+        print(&format!("Build: {}\n", build.unwrap_or("unknown")));
     }
-}
-
-fn prepare(settings: &Settings) -> Result<(), CommandFailure> {
-    let prefix = &settings.node.prefix;
-    std::fs::create_dir_all(prefix).map_err(|error| format!("cannot create {}: {error}", prefix.display()).into())
 }

@@ -1,15 +1,49 @@
-//! `tidegate reload` and `tidegate stop`: send signals to the running node.
+//! The commands that start a node, and those that send signals to the running one.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use crate::cli::command_line::Invocation;
+use tokio_util::sync::CancellationToken;
+
+use crate::cli::arguments::{GlobalOptions, StartOptions, StopOptions};
 use crate::cli::failure::CommandFailure;
+use crate::cli::listeners::LocalListeners;
+use crate::cli::migrations;
 use crate::cli::terminal::print;
-use crate::node::process::pid_file;
+use crate::node;
+use crate::node::process::pid_file::{self, PrefixLock};
+use crate::settings::Settings;
+
+/// Runs a node in this process until it stops.
+pub(crate) fn start(
+    mut settings: Settings,
+    global: &GlobalOptions,
+    options: &StartOptions,
+) -> Result<(), CommandFailure> {
+    if global.debug {
+        settings.logs.level = "debug".to_owned();
+    }
+    settings.without_effect.extend(options.nginx.nginx_conf.as_ref().map(|file| format!("--nginx-conf {file}")));
+    if options.run_migrations {
+        migrations::bring_up(&settings)?;
+    }
+    let _lock = occupy_prefix(&settings)?;
+    Ok(node::start::run(settings, CancellationToken::new())?)
+}
+
+/// Locks the prefix for the node of this process, and records its listeners there.
+pub(crate) fn occupy_prefix(settings: &Settings) -> Result<PrefixLock, String> {
+    let lock = pid_file::lock(&settings.node.prefix)?;
+    LocalListeners::record(settings)?;
+    Ok(lock)
+}
+
+pub(crate) fn prepare(prefix: &Path) -> Result<(), String> {
+    std::fs::create_dir_all(prefix).map_err(|error| format!("cannot create {}: {error}", prefix.display()))
+}
 
 /// Sends SIGHUP. The node reloads its certificates and reopens its log files.
-pub(crate) fn reload(prefix: &Path) -> Result<(), CommandFailure> {
+pub(crate) fn reload(prefix: &Path) -> Result<(), String> {
     let pid =
         pid_file::running(prefix).ok_or_else(|| format!("tidegate not running in prefix: {}", prefix.display()))?;
     pid_file::signal(pid, "HUP").map_err(|error| error.to_string())?;
@@ -17,30 +51,29 @@ pub(crate) fn reload(prefix: &Path) -> Result<(), CommandFailure> {
     Ok(())
 }
 
-/// Sends SIGTERM and waits until the node has stopped, for at most `--timeout` seconds.
-pub(crate) fn stop(invocation: &Invocation, prefix: &Path) -> Result<(), CommandFailure> {
-    let seconds = seconds(invocation)?;
+/// Sends SIGTERM after `--wait` seconds, and waits until the node has stopped, for at most `--timeout` seconds.
+pub(crate) fn stop(prefix: &Path, options: &StopOptions) -> Result<(), String> {
     let pid = pid_file::running(prefix).ok_or_else(|| format!("tidegate is not running in {}", prefix.display()))?;
-    pid_file::signal(pid, "TERM").map_err(|error| error.to_string())?;
-    await_end(prefix, pid, seconds)?;
+    if !ends_within(prefix, pid, options.wait) {
+        pid_file::signal(pid, "TERM").map_err(|error| error.to_string())?;
+        await_end(prefix, pid, options.timeout)?;
+    }
     print("Tidegate stopped\n");
     Ok(())
 }
 
-/// Returns the option `--timeout` in seconds. The default of 40 s is longer than the default `drain_timeout` of 30 s.
-pub(crate) fn seconds(invocation: &Invocation) -> Result<u64, CommandFailure> {
-    let Some(text) = invocation.option("--timeout") else { return Ok(40) };
-    text.parse().map_err(|_| format!("--timeout has an invalid value: '{text}' (seconds)").into())
+/// Waits until the process `pid` has released the prefix, for at most `seconds`.
+pub(crate) fn await_end(prefix: &Path, pid: u32, seconds: u64) -> Result<(), String> {
+    if ends_within(prefix, pid, seconds) { Ok(()) } else { Err(format!("still draining after {seconds} s")) }
 }
 
-/// Waits until the process `pid` has released the prefix, for at most `seconds`.
-pub(crate) fn await_end(prefix: &Path, pid: u32, seconds: u64) -> Result<(), CommandFailure> {
-    let deadline = Instant::now() + Duration::from_secs(seconds);
+fn ends_within(prefix: &Path, pid: u32, seconds: u64) -> bool {
+    let start = Instant::now();
     while pid_file::running(prefix) == Some(pid) {
-        if Instant::now() >= deadline {
-            return Err(format!("still draining after {seconds} s").into());
+        if start.elapsed() >= Duration::from_secs(seconds) {
+            return false;
         }
         std::thread::sleep(Duration::from_millis(50));
     }
-    Ok(())
+    true
 }

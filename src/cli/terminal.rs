@@ -6,7 +6,13 @@ use serde_json::Value;
 
 /// Prints to stdout. Errors are ignored, since the reader may have closed the pipe.
 pub(crate) fn print(text: &str) {
-    let _ = io::stdout().write_all(text.as_bytes());
+    let _ = try_print(text);
+}
+
+/// Prints to stdout, for commands that end when nobody reads their output.
+pub(crate) fn try_print(text: &str) -> io::Result<()> {
+    let mut stdout = io::stdout().lock();
+    stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush())
 }
 
 /// Prints to stderr. Errors are ignored, since the reader may have closed the pipe.
@@ -14,12 +20,62 @@ pub(crate) fn print_error(text: &str) {
     let _ = io::stderr().write_all(text.as_bytes());
 }
 
-/// Returns a text without control characters, which could manipulate the terminal, or `-` if the value is no text.
-pub(crate) fn printable(value: &Value) -> String {
-    value.as_str().unwrap_or("-").chars().filter(|character| !character.is_control()).collect()
+/// Returns the output for a document: JSON if `is_json`, and else the result of `format`.
+pub(crate) fn json_or(is_json: bool, document: &Value, format: impl FnOnce(&Value) -> String) -> String {
+    if is_json { format!("{document:#}\n") } else { format(document) }
 }
 
-/// Whether the output of the program goes to a terminal.
+/// Returns a table with aligned columns. The first `text_columns` are aligned to the left, the others to the right.
+pub(crate) fn table<const N: usize>(
+    header: [&str; N],
+    text_columns: usize,
+    rows: impl IntoIterator<Item = [String; N]>,
+) -> String {
+    let rows: Vec<_> = std::iter::once(header.map(str::to_owned)).chain(rows).collect();
+    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
+    let widths: [usize; N] = std::array::from_fn(width);
+    let mut table = String::new();
+    for row in &rows {
+        let cells = row.iter().zip(widths).enumerate().map(|(column, (cell, width))| {
+            let padding = " ".repeat(width - cell.chars().count());
+            if column < text_columns { format!("{cell}{padding}") } else { padding + cell.as_str() }
+        });
+        table += cells.collect::<Vec<_>>().join("  ").trim_end();
+        table.push('\n');
+    }
+    table
+}
+
+/// Returns the elements of an array; none if the value is no array.
+pub(crate) fn elements(value: &Value) -> &[Value] {
+    value.as_array().map(Vec::as_slice).unwrap_or_default()
+}
+
+/// Returns a text of a response without control characters, or `-` if the value is empty or no text.
+pub(crate) fn printable(value: &Value) -> String {
+    without_controls(value.as_str().filter(|text| !text.is_empty()).unwrap_or("-"))
+}
+
+/// Removes control characters, which could manipulate the terminal.
+pub(crate) fn without_controls(text: &str) -> String {
+    text.chars().filter(|character| !character.is_control()).collect()
+}
+
+/// Returns a text of at most `chars_max` characters, which ends with `…` if it was cut.
+pub(crate) fn shortened(text: &str, chars_max: usize) -> String {
+    if text.chars().count() <= chars_max {
+        return text.to_owned();
+    }
+    text.chars().take(chars_max.saturating_sub(1)).chain(['…']).collect()
+}
+
+/// Whether the output of the program goes to a terminal that can move its cursor.
 pub(crate) fn is_terminal() -> bool {
-    io::stdout().is_terminal()
+    io::stdout().is_terminal() && std::env::var_os("TERM").is_none_or(|name| name != "dumb")
+}
+
+/// Returns the number of columns of the terminal; `None` if the output goes elsewhere.
+pub(crate) fn width() -> Option<usize> {
+    let size = is_terminal().then(ratatui::crossterm::terminal::window_size)?.ok()?;
+    (size.columns > 0).then_some(size.columns.into())
 }

@@ -19,12 +19,11 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use uuid::Uuid;
 
+use crate::cli::client::{NodeClient, RESPONSE_BYTES_MAX};
 use crate::cli::demo::region::DemoRegion;
-use crate::cli::local_http::{LocalHttpResponse, post, request};
 use crate::cli::terminal::print;
 use crate::node::process::signals::Signals;
 
@@ -32,6 +31,8 @@ use crate::node::process::signals::Signals;
 const FOLDER_PREFIX: &str = "tidegate-demo-";
 /// Maximum time until the regions form a cluster. A debug build on a busy machine takes several seconds.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
+/// Time limit for a request to a region; longer than the last write waits for all regions.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(35);
 /// Maximum time for a region to drain before it is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval at which the state of the regions is checked.
@@ -85,7 +86,7 @@ impl Demo {
         self.start_regions()?;
         self.wait_until_converged().await?;
         self.create_entities().await?;
-        print(&text::guide(&self.regions));
+        print(&text::guide(&self.regions, &std::env::current_exe().unwrap_or_else(|_| "tidegate".into())));
         self.report_exits().await
     }
 
@@ -106,8 +107,7 @@ impl Demo {
         while let Some(&next) = waiting.first() {
             let (name, admin) = (self.regions[next].ports.name, self.regions[next].ports.admin);
             let view =
-                run_blocking(move || request(admin, "GET", "/cluster", None)).await.map(|response| response.body);
-            let view = view.and_then(|body| serde_json::from_str::<Value>(&body).ok()).unwrap_or_default();
+                client(admin).get("/cluster", &[]).await.and_then(|response| response.json()).unwrap_or_default();
             if is_converged(&view, self.regions.len()) {
                 waiting.remove(0);
                 print(&format!(
@@ -133,15 +133,9 @@ impl Demo {
     async fn create_entities(&mut self) -> Result<(), String> {
         let admin = self.regions[0].ports.admin;
         for (path, form) in text::entities(&self.regions) {
-            let written = run_blocking(move || post(admin, path, &form)).await;
+            let written = client(admin).post(path, "application/x-www-form-urlencoded", form).await;
             self.check_all_running()?;
-            match written {
-                Some(response) if response.status == 201 => {}
-                Some(response) => {
-                    return Err(format!("POST {path} failed with status {}: {}", response.status, response.body));
-                }
-                None => return Err(format!("POST {path} got no response")),
-            }
+            written?.json()?;
         }
         print("  created a service, a route, the consumer Ann with her key, and a rate limit; active in all regions\n");
         Ok(())
@@ -186,11 +180,8 @@ fn remove(folder: &Path) {
     }
 }
 
-/// Runs a blocking request on a separate thread. `None` if it failed.
-async fn run_blocking(
-    request_fn: impl FnOnce() -> std::io::Result<LocalHttpResponse> + Send + 'static,
-) -> Option<LocalHttpResponse> {
-    spawn_blocking(request_fn).await.ok()?.ok()
+fn client(admin: SocketAddr) -> NodeClient {
+    NodeClient::new(admin.into()).with_limits(REQUEST_TIMEOUT, RESPONSE_BYTES_MAX)
 }
 
 /// Whether a response of `GET /cluster` shows `count` alive nodes with the same configuration.

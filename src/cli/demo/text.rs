@@ -1,6 +1,7 @@
 //! The entities that the demo creates, and the instructions that it prints.
 
 use std::fmt::Write;
+use std::path::Path;
 
 use crate::cli::demo::region::DemoRegion;
 
@@ -31,8 +32,9 @@ pub fn entities(regions: &[DemoRegion]) -> Vec<(&'static str, String)> {
     entities
 }
 
-/// Returns the instructions for the user. Only shell commands are indented by four spaces.
-pub fn guide(regions: &[DemoRegion]) -> String {
+/// Returns the instructions for the user of `program`. Only shell commands are indented by four spaces.
+pub fn guide(regions: &[DemoRegion], program: &Path) -> String {
+    let program = shell_word(&program.to_string_lossy());
     let mut text = "\nThree regions, one cluster:\n\n".to_owned();
     for region in regions {
         let (ports, (node, app)) = (&region.ports, region.pids().unwrap_or_default());
@@ -66,20 +68,25 @@ Ann may send 10 requests per minute to all regions together. Run these commands 
 
 3. Show the counts that {last_name} uses: its own requests and those of the other regions.
 
-    curl -s http://{far_admin}/cluster/limits
+    {program} cluster limits --admin http://{far_admin}
 
 4. Change the limit to 100 requests per minute in {first_name}. The command returns when all regions use the new limit.
 
-    curl -s -X PATCH 'http://{admin}/plugins/ann-limit?wait=all' -d config.minute=100
+    curl -so /dev/null -w '%{{http_code}}\\n' -X PATCH 'http://{admin}/plugins/ann-limit?wait=all' -d config.minute=100
 
-5. Each gateway forwards requests to the app in its region. Kill the app in {first_name}: the gateway in {first_name} now
+5. Show the route, the plugins and the targets of a request, and the traffic of all regions. The key q ends `top`.
+
+    {program} explain http://{proxy}/ --admin http://{admin}
+    {program} top --window 300 --admin http://{admin}
+
+6. Each gateway forwards requests to the app in its region. Kill the app in {first_name}: the gateway in {first_name} now
    uses the app in another region, and no request fails.
 
     curl -s http://{proxy}/ {key}; kill -9 {first_app}; curl -s http://{proxy}/ {key}
 
-6. Kill the gateway in {lost}. The other regions continue to work and report that it is gone.
+7. Kill the gateway in {lost}. The other regions continue to work and report that it is gone.
 
-    kill -9 {lost_pid}; sleep 10; curl -s http://{admin}/cluster
+    kill -9 {lost_pid}; sleep 10; {program} cluster status --admin http://{admin}
 
 Ctrl-C ends all of it and leaves nothing behind.
 ",
@@ -89,21 +96,26 @@ Ctrl-C ends all of it and leaves nothing behind.
     text
 }
 
+/// Returns a text in quotes if a shell would not read it as one word.
+fn shell_word(text: &str) -> String {
+    let is_plain = text.chars().all(|character| character.is_ascii_alphanumeric() || "/._-".contains(character));
+    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
+}
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use std::path::Path;
-
     use super::*;
     use crate::cli::demo::ports;
 
     #[test]
     fn shell_commands_are_indented_by_four_spaces() {
         let regions = ports::pick().unwrap().map(|ports| DemoRegion::new(ports, Path::new("/")));
-        let text = guide(&regions);
+        let text = guide(&regions, Path::new("/t"));
         let lines: Vec<&str> = text.lines().filter_map(|line| line.strip_prefix("    ")).collect();
         let beginnings: Vec<&str> = lines.iter().filter_map(|line| line.split(' ').next()).collect();
-        assert_eq!(beginnings, ["for", "curl", "curl", "curl", "curl", "curl", "kill"], "{text}");
+        assert_eq!(beginnings, ["for", "curl", "curl", "/t", "curl", "/t", "/t", "curl", "kill"], "{text}");
+        assert_eq!(shell_word("/Ann's files/t"), r"'/Ann'\''s files/t'");
         assert!(regions.iter().all(|region| lines[0].contains(&region.ports.proxy.to_string())), "{text}");
     }
 }

@@ -26,6 +26,8 @@ use crate::entity::Change;
 use crate::store::embedded::disk::DatabaseFile;
 use crate::store::{MergeCommit, Store, StoreContents, StoreError, StoreUpdates, Transaction};
 
+/// Name of the store's file in the prefix.
+pub(crate) const STORE_FILE: &str = "tidegate.redb";
 /// Maximum number of jobs in the thread's queue; further callers wait until there is room.
 const JOBS_MAX: usize = 64;
 
@@ -67,7 +69,7 @@ impl EmbeddedStore {
     /// Opens the file `tidegate.redb` in `directory`. Creates the directory and the file if they do not exist. A new
     /// file gets an origin that contains `node_id`. Blocking.
     pub fn open(directory: &Path, node_id: &str) -> Result<Self, StoreError> {
-        let path = directory.join("tidegate.redb");
+        let path = directory.join(STORE_FILE);
         std::fs::create_dir_all(directory).map_err(|error| broken(&error))?;
         file::create_if_missing(&path)?;
         let file = path.clone();

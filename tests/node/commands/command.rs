@@ -1,9 +1,10 @@
 //! The command line: output, error output and exit status of each command.
 
-use std::process::Output;
+use std::process::{Command, Output, Stdio};
 
 use crate::harness::postgres::Server;
-use crate::harness::process::{Node, settings_of};
+use crate::harness::process::{Node, program, settings_of};
+use crate::harness::skip;
 
 const NO_SETTINGS: [(&str, &str); 0] = [];
 
@@ -37,6 +38,43 @@ fn unknown_commands_print_the_usage_and_exit_with_1() {
     check(&node, "--help", 0, "The available commands are:", "");
     check(&node, "version", 0, env!("CARGO_PKG_VERSION"), "");
     check(&node, "version -a", 0, "Kong: 3.9.3", "");
+}
+
+#[test]
+fn the_version_has_a_build_except_under_the_name_kong() {
+    let node = Node::new(NO_SETTINGS);
+    for words in ["version", "-V", "--version"] {
+        check(&node, words, 0, concat!(env!("CARGO_PKG_VERSION"), "+"), "");
+    }
+    let kong = node.prefix().join("kong");
+    std::os::unix::fs::symlink(program(), &kong).unwrap();
+    let (out, _) = stdout_and_stderr(&Command::new(kong).arg("version").output().unwrap());
+    assert_eq!(out, concat!(env!("CARGO_PKG_VERSION"), "\n"));
+}
+
+#[test]
+fn output_to_a_closed_pipe_is_no_error() {
+    let node = Node::new(NO_SETTINGS);
+    for words in ["--help", "version -a", "man", "completion bash", "completion zsh", "completion fish"] {
+        let (_, writer) = std::io::pipe().unwrap();
+        let output = node.command(words).stdout(writer).stderr(Stdio::piped()).output().unwrap();
+        assert_eq!((output.status.code(), stdout_and_stderr(&output).1), (Some(0), String::new()), "{words}");
+    }
+}
+
+#[test]
+fn bash_completes_subcommands_and_options() {
+    let Some(bash) = skip::program("bash") else { return };
+    for (line, expected) in
+        [("clu", "cluster"), ("config db_e", "db_export"), ("migrations import-kong --pa", "--partial")]
+    {
+        let script = format!(
+            r#"source <("$0" completion bash); COMP_WORDS=(tidegate {line}); COMP_CWORD=$((${{#COMP_WORDS[@]}} - 1))
+               _tidegate tidegate "${{COMP_WORDS[-1]}}" "${{COMP_WORDS[-2]}}"; printf %s "${{COMPREPLY[*]}}""#
+        );
+        let output = Command::new(&bash).args(["-c", &script]).arg(program()).output().unwrap();
+        assert_eq!(stdout_and_stderr(&output), (expected.to_owned(), String::new()));
+    }
 }
 
 #[test]

@@ -203,7 +203,7 @@ fn the_printed_commands_work() {
     let mut demo = Demo::start();
     demo.read_until(GUIDE_END);
     let shell_commands = demo.shell_commands();
-    let [load, limited_request, request_without_key, list_limits, change_limit, lose_app, lose_region] =
+    let [load, limited_request, request_without_key, list_limits, change_limit, explain, top, lose_app, lose_region] =
         &shell_commands[..]
     else {
         panic!("{shell_commands:?}")
@@ -215,18 +215,22 @@ fn the_printed_commands_work() {
     assert_eq!(header(&refused, "ratelimit-remaining"), "0", "{refused}");
     assert!(run_shell(request_without_key).starts_with("HTTP/1.1 401 "));
 
-    let listed = json(list_limits);
+    assert!(run_shell(list_limits).lines().nth(1).unwrap().starts_with("ann "));
+    let listed = json(&format!("{list_limits} --json"));
     let row = &listed["data"][0];
     assert_eq!((&row["limit"], &row["period"]), (&10.into(), &"minute".into()), "{listed}");
     assert_eq!(row["own"].as_u64().unwrap() + row["remote"].as_u64().unwrap(), 10, "{listed}");
     assert_eq!(row["identifier"], "ann", "{listed}");
 
-    assert_eq!(json(change_limit)["config"]["minute"], 100);
+    assert_eq!(run_shell(change_limit), "200\n");
     // The change applies at once on the node that received the write, and shortly afterwards on the other nodes.
     let start = Instant::now();
     while header(&run_shell(limited_request), "x-ratelimit-limit-minute") != "100" {
         assert!(in_time(start.elapsed(), WAIT_MAX), "the change is not applied on the other nodes");
     }
+
+    assert!(run_shell(explain).contains("plugin     key-auth"));
+    assert!(run_shell(top).contains("hello"));
 
     let answers = run_shell(lose_app);
     let apps: Vec<Value> = answers.lines().map(|line| serde_json::from_str(line).unwrap_or_default()).collect();
@@ -236,7 +240,7 @@ fn the_printed_commands_work() {
 
     run_shell(lose_region.split(';').next().unwrap());
     demo.read_until("iad has ended (signal: 9 (SIGKILL)). Its last lines:");
-    let view = json(lose_region.split("; ").last().unwrap());
+    let view = json(&format!("{} --json", lose_region.split("; ").last().unwrap()));
     assert_eq!(view["nodes"].as_array().unwrap().len(), 3, "{view}");
 
     demo.signal(Signal::INT);

@@ -7,4 +7,6 @@ mod import_kong;
 mod kong_files;
 mod lifecycle;
 mod private_files;
+mod running_node;
 mod saved_files;
+mod terminal;

@@ -72,18 +72,26 @@ impl Interface {
         interface
     }
 
-    /// Adds the commands, subcommands and options that the help lists.
+    /// Adds the commands, subcommands and options that the help lists, and the internal options. The options of a
+    /// subcommand count as those of its command.
     fn add_commands(&mut self, node: &Node) {
         let help = |words: &str| String::from_utf8(node.command(words).output().unwrap().stdout).unwrap();
         let overview = help("--help");
         self.0.extend(options(&overview).map(|option| format!("option {option}")));
-        let listed = overview.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
-        for command in listed.filter(|word| word.starts_with(char::is_alphabetic)) {
-            let text = help(&format!("{command} --help"));
+        for command in commands(&overview).filter(|command| *command != "help") {
+            let mut text = help(&format!("{command} --help"));
             self.0.insert(format!("command {command}"));
-            let subcommands = text.lines().take(1).flat_map(|usage| usage.split(' ')).filter(|word| word.contains('|'));
-            self.0.extend(subcommands.flat_map(|word| word.split('|')).map(|word| format!("command {command} {word}")));
-            self.0.extend(options(&text).map(|option| format!("command {command} {option}")));
+            for subcommand in commands(&text.clone()) {
+                self.0.insert(format!("command {command} {subcommand}"));
+                text += &help(&format!("{command} {subcommand} --help"));
+            }
+            let own = options(&text).filter(|option| !["-h", "--help", "--v", "--vv"].contains(option));
+            self.0.extend(own.map(|option| format!("command {command} {option}")));
+        }
+        for option in ["demo --app", "demo --node"] {
+            if help(&format!("{option} value --help")).starts_with("Usage: ") {
+                self.0.insert(format!("command {option}"));
+            }
         }
     }
 
@@ -226,6 +234,12 @@ fn remove_members(value: &mut Value, name: &str) {
         Value::Array(elements) => elements.iter_mut().for_each(|value| remove_members(value, name)),
         _ => {}
     }
+}
+
+/// Returns the commands that a help text lists.
+fn commands(help: &str) -> impl Iterator<Item = &str> {
+    let heading = help.lines().skip_while(|line| !["Commands:", "The available commands are:"].contains(line));
+    heading.skip(1).map_while(|line| line.split_whitespace().next())
 }
 
 /// Returns the options at the beginning of the lines of a help text.

@@ -1,0 +1,427 @@
+//! The commands and options of the program. Their documentation comments are the help and the man page.
+
+use clap::{Args, Parser, Subcommand, ValueEnum, ValueHint};
+
+use crate::cli::admin_url::AdminUrl;
+use crate::cli::top::traffic::SortColumn;
+
+/// Returns the end of a command's help, with one or more command lines.
+macro_rules! examples {
+    ($($line:literal),+) => { concat!("Examples:" $(, "\n  ", $line)+) };
+}
+
+/// An API gateway that speaks Kong's Admin API and runs as one cluster
+#[derive(Debug, Parser)]
+#[command(name = "tidegate", version, args_override_self = true)]
+#[command(subcommand_help_heading = "The available commands are")]
+#[command(after_help = examples!("tidegate demo", "tidegate start -c tidegate.conf", "tidegate help cluster status"))]
+pub(crate) struct Invocation {
+    #[command(subcommand)]
+    pub command: ProgramCommand,
+    #[command(flatten)]
+    pub global: GlobalOptions,
+}
+
+/// The options that all commands accept.
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Options of all commands")]
+pub(crate) struct GlobalOptions {
+    /// Read the settings from this file
+    #[arg(short, long, global = true, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    pub conf: Option<String>,
+    /// Use the node whose files are in this directory
+    #[arg(short, long, global = true, value_name = "DIR", value_hint = ValueHint::DirPath)]
+    pub prefix: Option<String>,
+    /// Log more details
+    #[arg(long = "v", global = true)]
+    pub verbose: bool,
+    /// Log details for debugging
+    #[arg(long = "vv", global = true)]
+    pub debug: bool,
+}
+
+impl GlobalOptions {
+    /// Returns 0 by default, 1 with `--v`, and 2 with `--vv`.
+    pub(crate) fn verbosity(&self) -> u8 {
+        if self.debug { 2 } else { u8::from(self.verbose) }
+    }
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ProgramCommand {
+    /// Run a node in the foreground
+    #[command(after_help = examples!("tidegate start", "tidegate start -c tidegate.conf --run-migrations"))]
+    Start(StartOptions),
+    /// Drain and stop the node in this prefix
+    #[command(after_help = examples!("tidegate stop -p /var/lib/tidegate --timeout 60"))]
+    Stop(StopOptions),
+    /// Stop the node in this prefix, then run it in the foreground
+    #[command(after_help = examples!("tidegate restart -c tidegate.conf"))]
+    Restart {
+        #[command(flatten)]
+        start: StartOptions,
+        #[command(flatten)]
+        stop: StopOptions,
+    },
+    /// Reload certificates and reopen log files
+    #[command(after_help = examples!("tidegate reload -p /var/lib/tidegate"))]
+    Reload(NginxOptions),
+    /// Check whether a node is running and ready
+    #[command(after_help = examples!("tidegate health", "tidegate health --admin http://10.0.1.10:8007"))]
+    Health(RemoteOptions),
+    /// Validate the settings and the files that they name
+    #[command(after_help = examples!("tidegate check /etc/tidegate/tidegate.conf"))]
+    Check {
+        /// The file with the settings, in place of --conf
+        #[arg(value_hint = ValueHint::FilePath)]
+        file: Option<String>,
+    },
+    /// Create, validate, import or export a declarative configuration
+    #[command(subcommand, after_help = examples!("tidegate config parse kong.yml"))]
+    Config(ConfigCommand),
+    /// Manage the schema in PostgreSQL, or copy Kong's configuration
+    #[command(after_help = examples!("tidegate migrations bootstrap -c tidegate.conf"))]
+    Migrations(MigrationOptions),
+    /// Show the nodes and the rate limits, or remove a node
+    #[command(after_help = examples!("tidegate cluster status"))]
+    Cluster {
+        #[command(subcommand)]
+        command: ClusterCommand,
+        /// Fail if the node still runs after this time
+        #[arg(short, long, global = true, hide = true, value_name = "SECONDS", default_value_t = STOP_TIMEOUT_S)]
+        timeout: u64,
+    },
+    /// Show the route, plugins and targets of a request without sending it
+    #[command(override_usage = "tidegate explain [OPTIONS] [METHOD] URL")]
+    #[command(after_help = examples!(
+        "tidegate explain https://example.com/orders",
+        "tidegate explain POST https://example.com/orders -H x-version:2 --consumer ann"
+    ))]
+    Explain(ExplainOptions),
+    /// Print the requests of all nodes as they end
+    #[command(after_help = examples!("tidegate tail --route orders --status 5xx", "tidegate tail --sample 0.1 --json"))]
+    Tail(TailOptions),
+    /// Show rates, errors and latencies by route and region
+    #[command(after_help = examples!("tidegate top", "tidegate top --once --window 300 --sort p99"))]
+    Top(TopOptions),
+    /// Run a cluster of three regions on this machine, until Ctrl-C
+    #[command(after_help = examples!("tidegate demo"))]
+    Demo {
+        /// Run the node of the region whose files are in this directory
+        #[arg(long, hide = true, value_name = "DIR")]
+        node: Option<String>,
+        /// Run the app of a region
+        #[arg(long, hide = true, value_name = "REGION@ADDRESS")]
+        app: Option<String>,
+    },
+    /// Print the version and the build
+    #[command(after_help = examples!("tidegate version -a"))]
+    Version {
+        /// Also print the compatible version of Kong
+        #[arg(short, long)]
+        all: bool,
+    },
+    /// Print a script that completes commands in a shell
+    #[command(after_help = examples!(
+        "tidegate completion bash > ~/.local/share/bash-completion/completions/tidegate",
+        "tidegate completion fish > ~/.config/fish/completions/tidegate.fish"
+    ))]
+    Completion {
+        /// The shell
+        shell: CompletedShell,
+    },
+    /// Print the man page
+    #[command(after_help = examples!("tidegate man | man -l -"))]
+    Man,
+    /// Same as start, for scripts made for Kong's image
+    #[command(after_help = examples!("tidegate docker-start"))]
+    DockerStart(StartOptions),
+    /// Create the prefix directory
+    #[command(after_help = examples!("tidegate prepare -p /var/lib/tidegate"))]
+    Prepare(NginxOptions),
+    /// Same as stop
+    #[command(after_help = examples!("tidegate quit --wait=15"))]
+    Quit(StopOptions),
+}
+
+/// Options that are accepted below a command, but listed only in the help of the subcommand that uses them: command,
+/// subcommand and the ids of the options.
+pub(crate) const OPTIONS_OF_SUBCOMMANDS: [(&str, &str, &[&str]); 2] =
+    [("cluster", "leave", &["timeout"]), ("migrations", "import-kong", &["dry_run", "partial", "replace"])];
+
+/// Default time in seconds that a command waits for the end of a node; longer than the default `drain_timeout`.
+const STOP_TIMEOUT_S: u64 = 40;
+/// Heading of the options that scripts for Kong pass.
+const IGNORED: &str = "Options of Kong without effect";
+/// Heading of the options in `RemoteOptions`.
+const REMOTE: &str = "Options for another node";
+
+#[derive(Debug, Args)]
+pub(crate) struct StartOptions {
+    /// Create or update the schema in PostgreSQL first
+    #[arg(long)]
+    pub run_migrations: bool,
+    #[command(flatten)]
+    pub nginx: NginxOptions,
+    #[command(flatten)]
+    _timeouts: DatabaseTimeouts,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct NginxOptions {
+    /// Template of the configuration of nginx
+    #[arg(long, value_name = "FILE", help_heading = IGNORED)]
+    pub nginx_conf: Option<String>,
+    /// Flags for the template
+    #[arg(long = "nginx-conf-flags", value_name = "FLAGS", help_heading = IGNORED)]
+    _flags: Option<String>,
+}
+
+#[derive(Debug, Args)]
+struct DatabaseTimeouts {
+    /// Time limit for the database; set pg_timeout instead
+    #[arg(long = "db-timeout", global = true, value_name = "SECONDS", help_heading = IGNORED)]
+    _database: Option<String>,
+    /// Time limit for the migrations of other nodes
+    #[arg(long = "lock-timeout", global = true, value_name = "SECONDS", help_heading = IGNORED)]
+    _lock: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct StopOptions {
+    /// Fail if the node still runs after this time
+    #[arg(short, long, value_name = "SECONDS", default_value_t = STOP_TIMEOUT_S)]
+    pub timeout: u64,
+    /// Let the node serve for this time first
+    #[arg(short, long, value_name = "SECONDS", default_value_t = 0)]
+    pub wait: u64,
+}
+
+/// The options that select a node other than the one in the prefix.
+#[derive(Debug, Args)]
+pub(crate) struct RemoteOptions {
+    /// Ask the node at this URL, with http or https
+    #[arg(long, value_name = "URL", value_hint = ValueHint::Url, help_heading = REMOTE)]
+    pub admin: Option<AdminUrl>,
+    /// Send the token in this file
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, help_heading = REMOTE)]
+    pub token_file: Option<String>,
+    /// Send the admin_token of the settings to the URL
+    #[arg(long, requires = "admin", conflicts_with = "token_file", help_heading = REMOTE)]
+    pub local_token: bool,
+    /// Also trust the certificates in this PEM file
+    #[arg(long, requires = "admin", value_name = "FILE", value_hint = ValueHint::FilePath, help_heading = REMOTE)]
+    pub ca_cert: Option<String>,
+}
+
+#[derive(Debug, Subcommand)]
+#[command(rename_all = "snake_case")]
+pub(crate) enum ConfigCommand {
+    /// Write an example of a declarative configuration
+    #[command(after_help = examples!("tidegate config init kong.yml"))]
+    Init {
+        /// The new file, or - for stdout
+        #[arg(default_value = "kong.yml", value_hint = ValueHint::FilePath)]
+        file: String,
+    },
+    /// Validate a declarative configuration
+    #[command(after_help = examples!("tidegate config parse kong.yml"))]
+    Parse {
+        /// The file in YAML or JSON, or - for stdin
+        #[arg(value_hint = ValueHint::FilePath)]
+        file: String,
+    },
+    /// Create or replace the entities of a file in the database
+    #[command(after_help = examples!("tidegate config db_import backup.yml -p /var/lib/tidegate"))]
+    DbImport {
+        /// The file in YAML or JSON, or - for stdin
+        #[arg(value_hint = ValueHint::FilePath)]
+        file: String,
+    },
+    /// Write all entities of the database to a file
+    #[command(after_help = examples!(
+        "tidegate config db_export backup.yml",
+        "tidegate config db_export --running - | gzip > backup.yml.gz"
+    ))]
+    DbExport(ExportOptions),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ExportOptions {
+    /// The new file, or - for stdout
+    #[arg(default_value = "kong.yml", value_hint = ValueHint::FilePath)]
+    pub file: String,
+    /// Export through the Admin API of the running node
+    #[arg(long)]
+    pub running: bool,
+    #[command(flatten)]
+    pub remote: RemoteOptions,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct MigrationOptions {
+    #[command(subcommand)]
+    pub command: MigrationCommand,
+    /// Print only problems
+    #[arg(short, long, global = true)]
+    pub quiet: bool,
+    /// Check all rows, and import nothing
+    #[arg(long, global = true, hide = true)]
+    pub dry_run: bool,
+    /// Leave out the rows that cannot be imported
+    #[arg(long, global = true, hide = true)]
+    pub partial: bool,
+    /// Replace all entities that tidegate's schema has
+    #[arg(long, global = true, hide = true)]
+    pub replace: bool,
+    /// Answer all questions with yes
+    #[arg(short = 'y', long = "yes", global = true, help_heading = IGNORED)]
+    _yes: bool,
+    /// Repeat migrations that were executed
+    #[arg(short = 'f', long = "force", global = true, help_heading = IGNORED)]
+    _force: bool,
+    #[command(flatten)]
+    _timeouts: DatabaseTimeouts,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Subcommand)]
+pub(crate) enum MigrationCommand {
+    /// Create the schema, or update it
+    #[command(after_help = examples!("tidegate migrations bootstrap"))]
+    Bootstrap,
+    /// Update the schema for this version
+    #[command(after_help = examples!("tidegate migrations up"))]
+    Up,
+    /// Check that no migration is pending
+    #[command(after_help = examples!("tidegate migrations finish"))]
+    Finish,
+    /// List the migrations; exit with 3 without a schema, 5 if any is new
+    #[command(after_help = examples!("tidegate migrations list"))]
+    List,
+    /// Print the state of the schema as JSON
+    #[command(after_help = examples!("tidegate migrations status"))]
+    Status,
+    /// Copy the configuration from Kong's tables in PostgreSQL
+    #[command(after_help = examples!("tidegate migrations import-kong -c /etc/kong/kong.conf --dry-run"))]
+    ImportKong,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ClusterCommand {
+    /// List the nodes of the cluster
+    #[command(after_help = examples!(
+        "tidegate cluster status",
+        "tidegate cluster status --check --admin https://fra-1:8444 --token-file token"
+    ))]
+    Status(MemberListOptions),
+    /// List the counters of the rate limits
+    #[command(after_help = examples!("tidegate cluster limits"))]
+    Limits {
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+        #[command(flatten)]
+        remote: RemoteOptions,
+    },
+    /// Drain and stop a node, and remove it from the cluster
+    #[command(after_help = examples!("tidegate cluster leave"))]
+    Leave(RemoteOptions),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct MemberListOptions {
+    /// Exit with 2 unless all nodes are alive and converged
+    #[arg(long)]
+    pub check: bool,
+    /// Print the list again each second
+    #[arg(long, conflicts_with = "check")]
+    pub watch: bool,
+    /// Print JSON
+    #[arg(long)]
+    pub json: bool,
+    #[command(flatten)]
+    pub remote: RemoteOptions,
+}
+
+/// A single argument is the URL, although the parser stores it in `method`.
+#[derive(Debug, Args)]
+pub(crate) struct ExplainOptions {
+    /// The method of the request; GET if it is left out
+    pub method: Option<String>,
+    /// The URL of the request
+    #[arg(required_unless_present = "method")]
+    pub url: Option<String>,
+    /// A header of the request; can be repeated
+    #[arg(short = 'H', long, value_name = "NAME:VALUE")]
+    pub header: Vec<String>,
+    /// The address of the client
+    #[arg(long, value_name = "IP")]
+    pub client_ip: Option<String>,
+    /// The consumer that sends the request, by name or id
+    #[arg(long, value_name = "NAME")]
+    pub consumer: Option<String>,
+    /// Print JSON
+    #[arg(long)]
+    pub json: bool,
+    #[command(flatten)]
+    pub remote: RemoteOptions,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct TailOptions {
+    /// Only requests of this route, by name or id
+    #[arg(long, value_name = "NAME")]
+    pub route: Option<String>,
+    /// Only requests of this service, by name or id
+    #[arg(long, value_name = "NAME")]
+    pub service: Option<String>,
+    /// Only requests of this consumer, by name or id
+    #[arg(long, value_name = "NAME")]
+    pub consumer: Option<String>,
+    /// Only this status or class, such as 404 or 5xx
+    #[arg(long)]
+    pub status: Option<String>,
+    /// Only requests that took at least this time
+    #[arg(long, value_name = "MS")]
+    pub min_latency_ms: Option<String>,
+    /// Only requests of the nodes in this region
+    #[arg(long)]
+    pub region: Option<String>,
+    /// Only this part of the requests, from 0 to 1
+    #[arg(long, value_name = "PART")]
+    pub sample: Option<String>,
+    /// Print a line of JSON for each request
+    #[arg(long)]
+    pub json: bool,
+    #[command(flatten)]
+    pub remote: RemoteOptions,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct TopOptions {
+    /// Only this route, by name or id
+    #[arg(long, value_name = "NAME")]
+    pub route: Option<String>,
+    /// Period of the figures, at most 900
+    #[arg(long, value_name = "SECONDS", default_value = "10")]
+    pub window: String,
+    /// Sort by route, requests (default), 4xx, 5xx, p50, p95 or p99
+    #[arg(long, value_name = "COLUMN", default_value = "requests", hide_default_value = true)]
+    #[arg(hide_possible_values = true)]
+    pub sort: SortColumn,
+    /// Print one table, as without a terminal
+    #[arg(long)]
+    pub once: bool,
+    /// Print JSON once
+    #[arg(long)]
+    pub json: bool,
+    #[command(flatten)]
+    pub remote: RemoteOptions,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(crate) enum CompletedShell {
+    Bash,
+    Zsh,
+    Fish,
+}

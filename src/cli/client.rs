@@ -1,0 +1,237 @@
+//! The HTTP client with which commands send requests to a node. It follows no redirects, so a token reaches only the
+//! URL for which it was given.
+
+use std::fmt::Display;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::header::{CONTENT_TYPE, HOST};
+use http::{HeaderValue, Method, Request, Response, StatusCode};
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::body::Incoming;
+use hyper_util::rt::TokioIo;
+use rustls::ClientConfig;
+use rustls::pki_types::ServerName;
+use serde_json::Value;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+
+use crate::cli::admin_url::AdminUrl;
+use crate::cli::terminal::{shortened, without_controls};
+use crate::listen::certificate_verifier::{CertificateVerifier, TrustedCertificates, read_bundles};
+use crate::listen::resolver;
+
+/// Default time limit for a whole request.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// Time limit for connecting to one address of a host.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
+/// Maximum silence of an endless response. A node sends a comment every 10 s.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(35);
+/// Default maximum size in bytes of a response, and maximum size of a line of an endless one.
+pub(crate) const RESPONSE_BYTES_MAX: usize = 16 << 20;
+/// Maximum number of characters of a response in an error message.
+const MESSAGE_CHARS_MAX: usize = 300;
+
+/// Sends requests to one listener of a node, each on a new connection. Errors are messages for the user.
+#[derive(Clone)]
+pub(crate) struct NodeClient {
+    pub url: AdminUrl,
+    /// Time limit for a whole request, or for the head of an endless response.
+    timeout: Duration,
+    /// Maximum size of a complete response in bytes.
+    bytes_max: usize,
+    token: Option<HeaderValue>,
+    /// PEM files with certificates that are trusted in addition to the system's.
+    trusted: Vec<PathBuf>,
+}
+
+/// A complete response.
+pub(crate) struct NodeResponse {
+    /// Method and path of the request, for messages.
+    request: String,
+    pub status: StatusCode,
+    pub body: String,
+}
+
+impl NodeClient {
+    /// Returns a client that sends no token.
+    pub(crate) fn new(url: AdminUrl) -> Self {
+        Self { url, timeout: TIMEOUT, bytes_max: RESPONSE_BYTES_MAX, token: None, trusted: Vec::new() }
+    }
+
+    pub(crate) fn with_token(self, token: Option<&str>) -> Result<Self, String> {
+        let token = token.map(|token| HeaderValue::from_bytes(token.as_bytes())).transpose();
+        Ok(Self { token: token.map_err(|_| "the token has a line break or another control character")?, ..self })
+    }
+
+    pub(crate) fn trusting(self, trusted: Vec<PathBuf>) -> Self {
+        Self { trusted, ..self }
+    }
+
+    pub(crate) fn with_limits(self, timeout: Duration, bytes_max: usize) -> Self {
+        Self { timeout, bytes_max, ..self }
+    }
+
+    /// Sends a GET request with these query arguments.
+    pub(crate) async fn get(&self, path: &str, arguments: &[(&str, &str)]) -> Result<NodeResponse, String> {
+        self.exchange(Method::GET, &target(path, arguments), None).await
+    }
+
+    pub(crate) async fn post(&self, path: &str, content_type: &str, body: String) -> Result<NodeResponse, String> {
+        self.exchange(Method::POST, path, Some((content_type, body))).await
+    }
+
+    /// Calls `receive` with each line of an endless response, until it returns `false` or the connection ends.
+    pub(crate) async fn follow(
+        &self,
+        path: &str,
+        arguments: &[(&str, &str)],
+        mut receive: impl FnMut(&str) -> bool,
+    ) -> Result<(), String> {
+        let response = self.within(self.timeout, self.send(Method::GET, &target(path, arguments), None)).await?;
+        if !response.status().is_success() {
+            return Err(self
+                .within(self.timeout, complete(format!("GET {path}"), response, self.bytes_max))
+                .await?
+                .failure());
+        }
+        let (mut body, mut pending) = (response.into_body(), Vec::new());
+        // A node that stops may close the connection within the body.
+        while let Some(Ok(frame)) = self.within(IDLE_TIMEOUT, async { Ok(body.frame().await) }).await? {
+            for part in frame.into_data().unwrap_or_default().split_inclusive(|byte| *byte == b'\n') {
+                pending.extend_from_slice(part);
+                if pending.len() > RESPONSE_BYTES_MAX {
+                    return Err(format!("GET {path} returned a line of more than {RESPONSE_BYTES_MAX} bytes"));
+                }
+                if part.ends_with(b"\n") && !receive(String::from_utf8_lossy(&std::mem::take(&mut pending)).trim_end())
+                {
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn exchange(
+        &self,
+        method: Method,
+        target: &str,
+        body: Option<(&str, String)>,
+    ) -> Result<NodeResponse, String> {
+        let request = format!("{method} {}", target.split('?').next().unwrap_or_default());
+        let exchange = async { complete(request, self.send(method, target, body).await?, self.bytes_max).await };
+        self.within(self.timeout, exchange).await
+    }
+
+    /// Limits the time of `work`, and names the node in its error.
+    async fn within<T>(&self, limit: Duration, work: impl Future<Output = Result<T, String>>) -> Result<T, String> {
+        let result = timeout(limit, work).await.unwrap_or_else(|_| Err(format!("timeout after {} s", limit.as_secs())));
+        result.map_err(|reason| format!("the node at {} does not respond: {}", self.url, without_controls(&reason)))
+    }
+
+    /// Sends a request, whose `body` is a content type and a text. Returns when the head of the response has arrived.
+    async fn send(
+        &self,
+        method: Method,
+        target: &str,
+        body: Option<(&str, String)>,
+    ) -> Result<Response<Incoming>, String> {
+        let mut request = Request::builder().method(method).uri(format!("{}{target}", self.url.base));
+        request = request.header(HOST, &self.url.authority);
+        if let Some(token) = &self.token {
+            request = request.header("kong-admin-token", token);
+        }
+        if let Some((content_type, _)) = &body {
+            request = request.header(CONTENT_TYPE, *content_type);
+        }
+        let request = request.body(Full::from(body.map(|(_, body)| body).unwrap_or_default())).map_err(text)?;
+        let stream = self.connect().await?;
+        if !self.url.is_https {
+            return send_on(stream, request).await;
+        }
+        let name = ServerName::try_from(self.url.host.clone()).map_err(text)?;
+        let stream = self.tls()?.connect(name, stream).await.map_err(|error| {
+            format!("the TLS handshake failed: {error}; to trust a certificate, name its file with --ca-cert")
+        })?;
+        send_on(stream, request).await
+    }
+
+    /// Connects to the first address of the host that accepts. If none does, returns the last error.
+    async fn connect(&self) -> Result<TcpStream, String> {
+        let mut failure = String::new();
+        for address in resolver::addresses(&self.url.host, self.url.port).await? {
+            match timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
+                Ok(Ok(stream)) => return Ok(stream),
+                Ok(Err(error)) => failure = error.to_string(),
+                Err(_) => failure = format!("no connection after {} s", CONNECT_TIMEOUT.as_secs()),
+            }
+        }
+        Err(failure)
+    }
+
+    fn tls(&self) -> Result<TlsConnector, String> {
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        let trusted = TrustedCertificates::of_system_and(read_bundles(&self.trusted)?);
+        let verifier = Arc::new(CertificateVerifier::new(trusted, provider.signature_verification_algorithms));
+        let config =
+            ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions().map_err(text)?;
+        Ok(Arc::new(config.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth()).into())
+    }
+}
+
+impl NodeResponse {
+    /// Returns the JSON body of a successful response.
+    pub(crate) fn json(&self) -> Result<Value, String> {
+        if !self.status.is_success() {
+            return Err(self.failure());
+        }
+        serde_json::from_str(&self.body).map_err(|error| format!("{} returned invalid JSON: {error}", self.request))
+    }
+
+    /// Returns the member `message` of the body, or else the beginning of the body.
+    fn message(&self) -> String {
+        let document: Value = serde_json::from_str(&self.body).unwrap_or_default();
+        shortened(&without_controls(document["message"].as_str().unwrap_or(self.body.trim())), MESSAGE_CHARS_MAX)
+    }
+
+    /// Returns the error for a response whose status is not the expected one.
+    pub(crate) fn failure(&self) -> String {
+        let way_out = match self.status {
+            StatusCode::UNAUTHORIZED => {
+                "\nPass the token with --token-file FILE. The admin_token of the settings (-c) is sent to the node of \
+                 the prefix, and to the URL of --admin only with --local-token."
+            }
+            _ => "",
+        };
+        format!("{} failed with status {}: {}{way_out}", self.request, self.status.as_u16(), self.message())
+    }
+}
+
+async fn send_on(
+    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    request: Request<Full<Bytes>>,
+) -> Result<Response<Incoming>, String> {
+    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(text)?;
+    // The task ends when the response is read or dropped.
+    tokio::spawn(connection);
+    sender.send_request(request).await.map_err(text)
+}
+
+async fn complete(request: String, response: Response<Incoming>, bytes_max: usize) -> Result<NodeResponse, String> {
+    let status = response.status();
+    let body = Limited::new(response.into_body(), bytes_max).collect().await.map_err(text)?.to_bytes();
+    Ok(NodeResponse { request, status, body: String::from_utf8_lossy(&body).into_owned() })
+}
+
+fn target(path: &str, arguments: &[(&str, &str)]) -> String {
+    let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(arguments).finish();
+    if query.is_empty() { path.to_owned() } else { format!("{path}?{query}") }
+}
+
+fn text(error: impl Display) -> String {
+    error.to_string()
+}

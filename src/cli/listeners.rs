@@ -1,0 +1,112 @@
+//! The Admin and status listeners of the node in a prefix. A node records them there, so that commands find it without
+//! its settings.
+
+use std::fs;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+
+use crate::node::process::pid_file;
+use crate::settings::listen::{self, ListenEntry};
+use crate::settings::table::PROPERTIES;
+use crate::settings::{Settings, value};
+
+/// The first listener of each kind without TLS, as reachable from this machine.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LocalListeners {
+    pub admin: Option<SocketAddr>,
+    pub status: Option<SocketAddr>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct ListenerRecord {
+    /// The process that wrote the record. The record of another process is outdated.
+    pid: u32,
+    listeners: LocalListeners,
+}
+
+impl LocalListeners {
+    /// Returns the listeners to which a command sends requests. Those that the node in the prefix recorded win, unless
+    /// the settings name other listeners and the prefix is not from the command line.
+    pub(crate) fn find(settings: &Settings, has_prefix_option: bool) -> Result<Self, String> {
+        let prefix = &settings.node.prefix;
+        let are_default = is_default("admin_listen", &settings.admin.listen)
+            && is_default("status_listen", &settings.admin.status_listen);
+        let pid = pid_file::running(prefix);
+        // Another user's prefix cannot be read, but a node may run in it.
+        if has_prefix_option && are_default && pid.is_none() && path(prefix).try_exists().is_ok() {
+            return Err(format!("tidegate is not running in {}", prefix.display()));
+        }
+        let recorded = pid.filter(|_| has_prefix_option || are_default).and_then(|pid| Self::recorded(prefix, pid));
+        Ok(recorded.unwrap_or_else(|| Self::of(settings)))
+    }
+
+    /// Records the listeners of this process, which holds the lock of the prefix.
+    pub(crate) fn record(settings: &Settings) -> Result<(), String> {
+        let path = path(&settings.node.prefix);
+        let record = ListenerRecord { pid: std::process::id(), listeners: Self::of(settings) };
+        fs::write(&path, serde_json::json!(record).to_string())
+            .map_err(|error| format!("cannot write {}: {error}", path.display()))
+    }
+
+    fn of(settings: &Settings) -> Self {
+        Self { admin: local_address(&settings.admin.listen), status: local_address(&settings.admin.status_listen) }
+    }
+
+    fn recorded(prefix: &Path, pid: u32) -> Option<Self> {
+        let record: ListenerRecord = serde_json::from_slice(&fs::read(path(prefix)).ok()?).ok()?;
+        (record.pid == pid).then_some(record.listeners)
+    }
+}
+
+fn path(prefix: &Path) -> PathBuf {
+    prefix.join("pids").join("listeners.json")
+}
+
+fn is_default(name: &str, entries: &[ListenEntry]) -> bool {
+    let property = PROPERTIES.iter().find(|property| property.name == name);
+    property.is_some_and(|property| listen::parse(name, &value::items(property.default)).as_deref() == Ok(entries))
+}
+
+fn local_address(listen: &[ListenEntry]) -> Option<SocketAddr> {
+    let plain = listen.iter().find(|entry| !entry.ssl())?;
+    let mut address = plain.addresses().ok()?.first()?.socket;
+    if address.ip().is_unspecified() {
+        let loopback = if address.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() };
+        address.set_ip(loopback);
+    }
+    Some(address)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::settings::raw::SettingsSources;
+
+    fn settings(prefix: &Path, admin_listen: &str) -> Settings {
+        Settings::load(&SettingsSources {
+            environment: [("KONG_ADMIN_LISTEN".to_owned(), admin_listen.to_owned())].into(),
+            file: None,
+            prefix: Some(prefix.display().to_string()),
+            read_file: &|_| Err(std::io::ErrorKind::NotFound.into()),
+        })
+        .unwrap()
+    }
+
+    #[test]
+    fn the_listeners_of_the_running_node_win_unless_the_settings_name_others() {
+        let folder = tempfile::tempdir().unwrap();
+        let port = |admin_listen: &str, has_prefix_option: bool| {
+            let found = LocalListeners::find(&settings(folder.path(), admin_listen), has_prefix_option);
+            found.ok().map(|listeners| listeners.admin.unwrap().port())
+        };
+        let ports = || [port("", true), port("", false), port("127.0.0.1:2", true), port("127.0.0.1:2", false)];
+        assert_eq!(ports(), [None, Some(8001), Some(2), Some(2)]);
+        let _lock = pid_file::lock(folder.path()).unwrap();
+        assert_eq!(ports(), [Some(8001), Some(8001), Some(2), Some(2)], "a node of a release without the record");
+        LocalListeners::record(&settings(folder.path(), "0.0.0.0:3 ssl, 0.0.0.0:1")).unwrap();
+        assert_eq!(ports(), [Some(1), Some(1), Some(1), Some(2)]);
+        assert_eq!(LocalListeners::recorded(folder.path(), std::process::id() + 1), None);
+    }
+}
