@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use crate::entity::kind::plugin_declaration::UnsupportedPlugins;
 use crate::entity::kinds::consumer::Consumer;
-use crate::entity::kinds::plugin::PluginInstance;
+use crate::entity::kinds::plugin::{PluginInstance, is_for_streams_only};
 use crate::entity::kinds::route::Route;
 use crate::entity::kinds::service::Service;
 use crate::entity::{Doc, Entity};
@@ -168,8 +168,8 @@ pub(crate) fn credential(
     }
 }
 
-/// Compiles a plugin entity. A disabled one is skipped. For one that cannot be built, returns the error together with a
-/// placeholder that fails the requests for which the plugin would run.
+/// Compiles a plugin entity. A disabled one is skipped, and so is one for streams only. For one that cannot be built,
+/// returns the error together with a placeholder that fails the requests for which the plugin would run.
 pub(crate) fn plugin(
     entity: &Arc<Entity>,
     previous: Option<&CompiledPlugin>,
@@ -178,6 +178,14 @@ pub(crate) fn plugin(
 ) -> CompileOutput<CompiledPlugin> {
     let (consumer_group, built) = match entity.read::<PluginInstance>() {
         Ok(plugin) if !plugin.enabled => return (None, None),
+        // The search spares most plugins the second parsing.
+        Ok(_)
+            if ["\"tcp", "\"tls", "\"udp"].iter().any(|it| entity.contains(it))
+                && is_for_streams_only(&entity.doc()) =>
+        {
+            notices::log(entity);
+            return (None, None);
+        }
         Ok(plugin) => {
             (plugin.consumer_group.map(|group| group.id), build(entity, &plugin, previous, tools, unsupported))
         }

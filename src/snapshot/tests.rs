@@ -451,3 +451,15 @@ fn references_to_secrets_are_resolved_or_fail_closed() {
     check(with(in_vault.clone(), vault("X_")), "fail", &other);
     check(in_vault, "fail", missing);
 }
+
+#[test]
+fn an_unreadable_document_is_logged() {
+    let nested = (0..200).fold(Value::Null, |inner, _| Value::Array(vec![inner]));
+    let doc = json!({ "id": Uuid::from_u128(SERVICE), "tags": nested });
+    let entity = Entity::from_doc(Kind::SERVICES, doc.as_object().unwrap()).unwrap();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let subscriber = tracing_subscriber::fmt().with_writer(file.reopen().unwrap()).finish();
+    assert!(tracing::subscriber::with_default(subscriber, || entity.doc()).is_empty());
+    let log = std::fs::read_to_string(file.path()).unwrap();
+    assert!(log.contains("cannot parse the document") && log.contains(&entity.id().to_string()), "{log}");
+}

@@ -203,7 +203,10 @@ async fn submission(
             Ok(outline) => outline,
             // As in Kong, an empty array counts as an empty object.
             Err(JsonProblem::NoObject) if body.trim_ascii() == b"[]" => Outline::default(),
-            Err(JsonProblem::Syntax | JsonProblem::NoObject) => return Err(BodyError::Json.reply()),
+            Err(JsonProblem::Syntax | JsonProblem::NoObject) => {
+                let with_cause = |cause| reply::bad_request(&format!("Cannot parse JSON body: {cause}"));
+                return Err(Outline::stray_text_in_json(&body).map_or_else(|| BodyError::Json.reply(), with_cause));
+            }
             Err(JsonProblem::TooManyValues) => return Err(BodyError::TooManyValues.reply()),
         },
         _ => {

@@ -11,7 +11,7 @@ use crate::entity::kinds::vault;
 use crate::entity::stored::checked::Checked;
 use crate::entity::validate::rejection::Rejection;
 use crate::entity::write::child_list;
-use crate::entity::write::{Intent, prepare_standalone, supported, warnings};
+use crate::entity::write::{Intent, input_warnings, prepare_standalone, supported, warnings};
 use crate::entity::{Doc, Kind, schema};
 
 pub(crate) fn of_kind(name: &str, plugins: &Plugins) -> Reply {
@@ -59,12 +59,17 @@ pub(crate) fn of_vault(name: &str) -> Reply {
 /// and unique keys are not checked.
 pub(crate) fn validate(name: &str, mut doc: Doc, plugins: &Plugins, now_s: i64) -> Reply {
     let Some(kind) = Kind::named(name) else { return no_entity(name) };
+    let mut notices = input_warnings(kind, &doc);
     let validated = child_list::take(kind, &mut doc, false)
         .and_then(|_| check_fields_first(kind, doc, plugins, now_s))
         .and_then(|checked| supported(checked, plugins))
         .map(|checked| warnings(kind, &checked.doc(), plugins));
     match validated {
-        Ok(notices) => reply::with_notices(reply::message(StatusCode::OK, "schema validation successful"), &notices),
+        Ok(of_entity) => {
+            notices.extend(of_entity);
+            notices.dedup();
+            reply::with_notices(reply::message(StatusCode::OK, "schema validation successful"), &notices)
+        }
         Err(rejection) => reply::rejected(&rejection),
     }
 }

@@ -15,8 +15,8 @@ use crate::admin::paths::{AdminEndpoint, NestedCollection};
 use crate::entity::catalog::draft::Draft;
 use crate::entity::declare::Nesting;
 use crate::entity::validate::rejection::Rejection;
-use crate::entity::write::{may_have_warnings, warnings};
-use crate::entity::{Doc, Kind};
+use crate::entity::write::{may_have_warnings, route_warning, warnings};
+use crate::entity::{Doc, Entity, Kind};
 use crate::store::ledger::WriteError;
 
 /// Executes a write on a draft and returns the response. After an error response, the draft has no changes of this
@@ -48,8 +48,9 @@ impl<'a> EntityApi<'a> {
 
     fn plan_insert(self, kind: Kind, body: ParsedBody) -> PlannedWrite<'a> {
         let writer = self.writer(kind);
+        let of_body = body.warnings(kind);
         let input = body.into_entity_doc(kind, self.plugins, None);
-        self.planned(kind, move |draft| writer.insert(draft, input))
+        self.planned(kind, of_body, move |draft| writer.insert(draft, input))
     }
 
     /// PUT, PATCH and DELETE of `/services/{service}`.
@@ -57,7 +58,7 @@ impl<'a> EntityApi<'a> {
         let address = EntityAddress::parse(kind, key).map_err(|rejection| reply::rejected(&rejection))?;
         let writer = self.writer(kind);
         let (method, body) = (request.method, request.body);
-        Ok(self.planned(kind, move |draft| {
+        Ok(self.planned(kind, body.warnings(kind), move |draft| {
             if let EntityAddress::Listed { list, .. } = &address
                 && method != Method::PUT
                 && address.find(kind, draft).is_none()
@@ -82,8 +83,9 @@ impl<'a> EntityApi<'a> {
         let kind = nested.child;
         let parent_in_path = ParentInPath::parse(nested).map_err(|rejection| reply::rejected(&rejection))?;
         let writer = self.writer(kind);
+        let of_body = body.warnings(kind);
         let input = body.into_entity_doc(kind, self.plugins, None);
-        Ok(self.planned(kind, move |draft| writer.insert_child(draft, &parent_in_path, input)))
+        Ok(self.planned(kind, of_body, move |draft| writer.insert_child(draft, &parent_in_path, input)))
     }
 
     /// PUT, PATCH and DELETE of `/services/{service}/routes/{route}`.
@@ -93,7 +95,7 @@ impl<'a> EntityApi<'a> {
             ParentInPath::parse_with_child(nested, key).map_err(|rejection| reply::rejected(&rejection))?;
         let writer = self.writer(kind);
         let (method, body) = (request.method, request.body);
-        Ok(self.planned(kind, move |draft| match method {
+        Ok(self.planned(kind, body.warnings(kind), move |draft| match method {
             Method::PUT if kind.nesting == Nesting::Ordinary => {
                 let input = body.into_entity_doc(kind, self.plugins, None);
                 writer.replace_child(draft, &parent_in_path, &address, input)
@@ -119,9 +121,9 @@ impl<'a> EntityApi<'a> {
         let address = EntityAddress::parse(child, key).map_err(|rejection| reply::rejected(&rejection))?;
         let child_in_path = ChildInPath { kind: child, address, field };
         let writer = self.writer(kind);
-        let method = request.method;
+        let (method, of_body) = (request.method, request.body.warnings(kind));
         let input = request.body.into_entity_doc(kind, self.plugins, None);
-        Ok(self.planned(kind, move |draft| match method {
+        Ok(self.planned(kind, of_body, move |draft| match method {
             Method::PUT => writer.replace_parent(draft, &child_in_path, input),
             Method::PATCH => writer.update_parent(draft, &child_in_path, input),
             _ if child_in_path.parent(draft).is_some() => Ok(WriteOutcome::NotAllowed),
@@ -154,16 +156,18 @@ impl<'a> EntityApi<'a> {
         tried.unwrap_or_else(|rejection| reply::rejected(&rejection))
     }
 
-    /// Returns the planned write that executes `decide` and responds with its outcome.
+    /// Returns the planned write that executes `decide` and responds with its outcome. `of_body`: the warnings about the
+    /// request's body.
     fn planned(
         self,
         kind: Kind,
+        of_body: Vec<String>,
         decide: impl FnOnce(&mut Draft<'_>) -> Result<WriteOutcome, Rejection> + Send + 'a,
     ) -> PlannedWrite<'a> {
-        Box::new(move |draft| decide(draft).map(|outcome| self.write_response(kind, &outcome, draft)))
+        Box::new(move |draft| decide(draft).map(|outcome| self.write_response(kind, &outcome, draft, of_body)))
     }
 
-    fn write_response(&self, kind: Kind, outcome: &WriteOutcome, draft: &Draft<'_>) -> Reply {
+    fn write_response(&self, kind: Kind, outcome: &WriteOutcome, draft: &Draft<'_>, mut notices: Vec<String>) -> Reply {
         let (status, entity) = match outcome {
             WriteOutcome::Created(entity) => (StatusCode::CREATED, entity),
             WriteOutcome::Stored(entity) => (StatusCode::OK, entity),
@@ -173,9 +177,21 @@ impl<'a> EntityApi<'a> {
             WriteOutcome::NotAllowed => return reply::method_not_allowed(),
         };
         debug_assert_eq!(entity.kind(), kind);
-        let notices = if may_have_warnings(kind) { warnings(kind, &entity.doc(), self.plugins) } else { Vec::new() };
+        if may_have_warnings(kind) {
+            notices.extend(warnings(kind, &entity.doc(), self.plugins).into_iter().chain(link_warning(entity, draft)));
+            notices.dedup();
+        }
         let reply = reply::with_notices(reply::json(status, &self.show_in(entity, draft)), &notices);
         conditional::with_tag(reply, &conditional::entity_tag(entity, draft))
+    }
+}
+
+/// Returns the warning about a route and its service, when either was written.
+fn link_warning(entity: &Entity, draft: &Draft<'_>) -> Option<String> {
+    let warning = |route: &Entity| route_warning(route, |id| draft.get(Kind::SERVICES, id));
+    match entity.kind() == Kind::SERVICES {
+        true => draft.children(Kind::ROUTES, "service", entity.id()).iter().find_map(|route| warning(route)),
+        false => warning(entity),
     }
 }
 

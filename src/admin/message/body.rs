@@ -18,6 +18,7 @@ use crate::entity::kind::plugin_declaration::Plugins;
 use crate::entity::syntax::bounded_tree::TreeReader;
 use crate::entity::syntax::saved_text;
 use crate::entity::validate::form::{self, FormPairs};
+use crate::entity::write::input_warnings;
 use crate::entity::{Doc, Kind};
 use crate::pace;
 
@@ -108,6 +109,11 @@ impl ParsedBody {
     /// `config`.
     pub(crate) fn into_entity_doc(self, kind: Kind, plugins: &Plugins, plugin_name: Option<&str>) -> Doc {
         if self.is_form { form::coerce(kind, self.doc, plugins, plugin_name) } else { self.doc }
+    }
+
+    /// Returns the warnings about the body that the stored entity does not show.
+    pub(crate) fn warnings(&self, kind: Kind) -> Vec<String> {
+        input_warnings(kind, &self.doc)
     }
 
     /// Returns the body as a document if it does not describe an entity. The form values `true` and `false` become

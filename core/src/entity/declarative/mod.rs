@@ -16,12 +16,14 @@ mod outline;
 mod places;
 mod report;
 mod split;
+mod stray_text;
 mod text;
 mod yaml;
 
 #[cfg(test)]
 mod tests;
 
+use std::cell::LazyCell;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
@@ -81,10 +83,15 @@ impl LoadedConfig {
     /// Returns the warnings that the Admin API would give for these entities. Each appears once and names its entities.
     pub fn warnings(&self, plugins: &Plugins) -> Vec<String> {
         let mut found: Vec<(Kind, String, Vec<String>, usize)> = Vec::new();
+        let services = LazyCell::new(|| {
+            let services = self.checked.iter().filter(|checked| checked.kind() == Kind::SERVICES);
+            services.map(|service| (service.id(), service.entity())).collect::<HashMap<_, _>>()
+        });
         for checked in self.checked.iter().filter(|checked| write::may_have_warnings(checked.kind())) {
             pace::yield_point();
             let (kind, doc) = (checked.kind(), checked.doc());
-            for warning in write::warnings(kind, &doc, plugins) {
+            let of_route = write::route_warning(checked.entity(), |id| services.get(&id).copied().cloned());
+            for warning in write::warnings(kind, &doc, plugins).into_iter().chain(of_route) {
                 let name = || NAME_FIELDS.iter().chain(&["id"]).find_map(|field| doc.get(*field)?.as_str());
                 let name = || format!("'{}'", name().unwrap_or_default());
                 let has_room = found.len() < WARNINGS_MAX;
@@ -121,7 +128,16 @@ fn log_warnings((loaded, warnings): (LoadedConfig, Vec<String>)) -> LoadedConfig
 
 impl Outline {
     /// Checks the document. Also returns the warnings about it as a whole; `LoadedConfig::warnings` has the others.
-    pub fn check(self, plugins: &Plugins, now_s: i64) -> Result<(LoadedConfig, Vec<String>), ConfigErrors> {
+    pub fn check(mut self, plugins: &Plugins, now_s: i64) -> Result<(LoadedConfig, Vec<String>), ConfigErrors> {
+        let Some(stray) = self.stray_character.take() else { return self.check_entities(plugins, now_s) };
+        self.warnings.push(stray.clone());
+        self.check_entities(plugins, now_s).map_err(|mut errors| {
+            errors.put(&[], "error", stray.into());
+            errors
+        })
+    }
+
+    fn check_entities(self, plugins: &Plugins, now_s: i64) -> Result<(LoadedConfig, Vec<String>), ConfigErrors> {
         let SplitDocument { mut entities, hashes_secrets, mut errors, warnings, .. } = split::split(self);
         if errors.is_full() {
             return Err(errors);

@@ -34,6 +34,8 @@ pub struct Outline {
     pub(super) lists: Vec<OutlineList>,
     /// Warnings about the text.
     pub(super) warnings: Vec<String>,
+    /// The description of an invisible character in the text, which is the likely cause of any errors.
+    pub(super) stray_character: Option<String>,
 }
 
 /// A member of the document or of an entity that should be a list of entities.

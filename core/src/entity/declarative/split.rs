@@ -50,7 +50,7 @@ pub(super) struct SplitDocument {
 }
 
 /// Splits a document. Reports members that are neither lists of entities nor metadata as errors.
-pub(super) fn split(Outline { members: mut document, mut lists, warnings }: Outline) -> SplitDocument {
+pub(super) fn split(Outline { members: mut document, mut lists, warnings, .. }: Outline) -> SplitDocument {
     let (entities, errors) = (Vec::with_capacity(count(&lists)), ConfigErrors::default());
     let mut result = SplitDocument { entities, hashes_secrets: true, errors, warnings, is_old_format: false };
     result.take_metadata(&mut document);
@@ -197,9 +197,10 @@ impl SplitDocument {
         self.warn_once(format!("{kind} with {meaning}"));
     }
 
-    /// Warns of a placeholder in a password, which cannot be recognized after it has been hashed.
+    /// Warns of a placeholder in a secret, which cannot be recognized after it has been hashed.
     fn warn_of_password(&mut self, kind: Kind, input: &Doc) {
-        if self.hashes_secrets && kind.hash_secrets.is_some() && input.contains_key("password") {
+        let is_hashed = input.contains_key("password") || input.get("hash_secret") == Some(&Value::Bool(true));
+        if self.hashes_secrets && kind.hash_secrets.is_some() && is_hashed {
             placeholders::warnings(kind, input).for_each(|warning| self.warn_once(format!("{kind}: a {warning}")));
         }
     }

@@ -12,6 +12,7 @@ use serde_saphyr::{Error, ExternalMessageSource, MessageFormatter, UserMessageFo
 
 use crate::entity::declarative::errors::ConfigErrors;
 use crate::entity::declarative::outline::{Outline, OutlineReader};
+use crate::entity::declarative::stray_text;
 use crate::entity::doc::Doc;
 use crate::entity::syntax::bounded_tree::repeated_member;
 use crate::entity::syntax::saved_text;
@@ -64,6 +65,11 @@ impl Outline {
         json(&saved_text::decode(file).map_err(|_| JsonProblem::Syntax)?, OutlineReader::new)
     }
 
+    /// Returns the cause of `JsonProblem::Syntax` if it is a comment or an invisible character.
+    pub fn stray_text_in_json(file: &[u8]) -> Option<String> {
+        stray_text::in_json(&saved_text::read(file).ok()?)
+    }
+
     /// Converts a tree, which has taken its memory already.
     pub fn of_doc(doc: Doc) -> Result<Self, ConfigErrors> {
         let outline = OutlineReader::new(usize::MAX).read(Value::Object(doc)).ok().flatten();
@@ -80,10 +86,23 @@ fn read(file: &[u8], reader: NewReader) -> Result<Outline, ConfigErrors> {
         Ok(outline) => Ok(outline),
         Err(JsonProblem::NoObject) => Err(ConfigErrors::text(NO_OBJECT)),
         Err(JsonProblem::TooManyValues) => Err(ConfigErrors::text(TOO_MANY_VALUES)),
-        Err(JsonProblem::Syntax) => yaml(&text, reader).map_err(|why| match placeholders::has_deck_template(&text) {
-            true => ConfigErrors::text(&format!("{why}; if this is a file for decK, {}", placeholders::DECK_ADVICE)),
-            false => ConfigErrors::text(&why),
-        }),
+        Err(JsonProblem::Syntax) => yaml_with_causes(&text, reader).map_err(|why| ConfigErrors::text(&why)),
+    }
+}
+
+/// Parses a text that is not JSON. The error has the likely cause as well.
+fn yaml_with_causes(text: &str, reader: NewReader) -> Result<Outline, String> {
+    // YAML would read a comment in JSON as part of the next name.
+    if let Some(cause) = stray_text::in_json(text) {
+        return Err(cause);
+    }
+    match (yaml(text, reader), stray_text::in_yaml(text)) {
+        (Ok(outline), stray_character) => Ok(Outline { stray_character, ..outline }),
+        (Err(why), _) if placeholders::has_deck_template(text) => {
+            Err(format!("{why}; if this is a file for decK, {}", placeholders::DECK_ADVICE))
+        }
+        (Err(why), Some(stray)) => Err(format!("{why}; {stray}")),
+        (Err(why), None) => Err(why),
     }
 }
 
@@ -251,11 +270,22 @@ mod tests {
             (&b""[..], "the text is empty"),
             (b"# only a comment\n---\n", "the text is empty"),
             (b"a: 1\nb: zo\xeb\n", "line 2 is not UTF-8 text"),
+            (b"// c\n{\"a\": 1}", "line 1 has a comment, which JSON does not allow"),
+            (b"{\"a\": \"//\", // c\n\"b\": 2}", "line 1 has a comment"),
+            (b"{\n\"a\": 1 /* c */\n}", "line 2 has a comment"),
+            (b"{\"a\": 1}\n// c", "line 2 has a comment"),
+            (b"{\n\xc2\xa0\"a\": 1}", "line 2 has the no-break space U+00A0"),
+            (b"a:\xc2\xa01\nb: 2\n", "line 1 has the no-break space U+00A0"),
             (b"a: [${{ env \"DECK_A\" }}]", "deck file render"),
         ] {
             let report = parse(file).unwrap_err().report();
             assert!(report.contains(cause), "{report}");
         }
+    }
+
+    #[test]
+    fn paths_in_yaml_are_no_comments() {
+        assert_eq!(parse(b"{\"a\": [/*]}").unwrap()["a"], json!(["/*"]));
     }
 
     #[test]

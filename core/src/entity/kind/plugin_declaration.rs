@@ -94,7 +94,7 @@ pub struct Plugins {
     kinds: Vec<Kind>,
     /// Names in the setting `plugins` that are not plugins of this program.
     absent: Vec<String>,
-    config_review: Option<Arc<dyn ConfigReview>>,
+    config_reviews: Vec<Arc<dyn ConfigReview>>,
 }
 
 /// Finds the parts of valid plugin configs that the settings of the node keep from working.
@@ -140,8 +140,10 @@ impl Plugins {
         Self { absent, ..self }
     }
 
-    pub fn with_review(self, review: Arc<dyn ConfigReview>) -> Self {
-        Self { config_review: Some(review), ..self }
+    /// Adds a source of the warnings that `review` returns.
+    pub fn with_review(mut self, review: Arc<dyn ConfigReview>) -> Self {
+        self.config_reviews.push(review);
+        self
     }
 
     /// Returns the error text for a plugin that the setting `plugins` lists although this program does not have it.
@@ -156,7 +158,7 @@ impl Plugins {
 
     /// Returns the warnings about a valid config that depend on the settings of the node.
     pub fn review(&self, name: &str, config: &Doc) -> Vec<String> {
-        self.config_review.as_ref().map(|review| review.warnings(name, config)).unwrap_or_default()
+        self.config_reviews.iter().flat_map(|review| review.warnings(name, config)).collect()
     }
 
     /// Returns `kind` with the declaration that this node uses.

@@ -55,8 +55,21 @@ pub static DECLARATION: Declaration = Declaration {
         },
     ],
     file_aliases: &["consumer_group_plugins"],
+    notices: Some(notices),
     ..Declaration::EMPTY
 };
+
+/// Whether all protocols of a plugin are those of streams, so that it runs for no HTTP request. A plugin without any
+/// protocol runs, because it may restrict access.
+pub fn is_for_streams_only(plugin: &Doc) -> bool {
+    let is_stream = |protocol: &str| matches!(protocol, "tcp" | "tls" | "tls_passthrough" | "udp");
+    strings(plugin, "protocols").next().is_some() && strings(plugin, "protocols").all(is_stream)
+}
+
+fn notices(plugin: &Doc) -> Vec<&'static str> {
+    let notice = "this version does not proxy streams: a plugin with only tcp, tls and udp protocols never runs";
+    Vec::from_iter(is_for_streams_only(plugin).then_some(notice))
+}
 
 /// Checks that a plugin has a protocol in common with its route, or with at least one route of its service.
 ///

@@ -2,6 +2,7 @@
 
 pub mod bounded_regex;
 pub mod bounded_tree;
+pub mod invisible;
 pub(super) mod jwk;
 pub mod lua_table;
 pub mod misspelling;

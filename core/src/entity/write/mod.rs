@@ -7,9 +7,10 @@
 
 pub mod child_list;
 pub mod foreign;
-pub(super) mod placeholders;
+pub mod placeholders;
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use serde_json::Value;
 use uuid::Uuid;
@@ -22,6 +23,7 @@ use crate::entity::declare::{Auto, Field, PluginFields, ProposedWrite};
 use crate::entity::doc::Doc;
 use crate::entity::kind::Kind;
 use crate::entity::kind::plugin_declaration::{PluginDeclaration, Plugins};
+use crate::entity::kinds::route;
 use crate::entity::stored::Entity;
 use crate::entity::stored::checked::{Checked, EXPIRES_AT, expires_at};
 use crate::entity::validate::recheck::recheck;
@@ -126,6 +128,20 @@ pub fn warnings(kind: Kind, doc: &Doc, plugins: &Plugins) -> Vec<String> {
         warnings.extend(plugins.review(name, config));
     }
     warnings
+}
+
+/// Returns the warnings about the secrets in a client's input that may be stored as a hash, in which `warnings` finds
+/// nothing.
+pub fn input_warnings(kind: Kind, input: &Doc) -> Vec<String> {
+    placeholders::warnings(kind, input).filter(|_| kind.hash_secrets.is_some()).collect()
+}
+
+/// Returns the warning about a route that cannot work with its service. `service` finds a service by its id.
+pub fn route_warning(route: &Entity, service: impl FnOnce(Uuid) -> Option<Arc<Entity>>) -> Option<String> {
+    // The test for the text spares unpacking most routes.
+    let route = (route.kind() == Kind::ROUTES && route.contains("\"grpc")).then(|| route.doc())?;
+    let service = service(check::uuid(route.get("service")?.get("id")?)?)?;
+    route::service_notice(&route, &service.doc()).map(str::to_owned)
 }
 
 /// Whether `warnings` can return any for this kind. If not, the document need not be unpacked.

@@ -39,12 +39,22 @@ pub(in crate::entity) fn warnings(kind: Kind, doc: &Doc) -> impl Iterator<Item =
     })
 }
 
+/// Whether a text is a variable or a template that a shell, Compose, Kubernetes, Helm or a person should have replaced.
+pub fn is_placeholder(text: &str) -> bool {
+    let inner = |open: &str, close: &str| text.strip_prefix(open)?.strip_suffix(close);
+    let is_variable = |name: &str| {
+        let is_allowed = |c: char| c.is_ascii_uppercase() || c.is_ascii_digit() || c == '_';
+        name.len() > 1 && name.chars().all(is_allowed) && !name.starts_with(|first: char| first.is_ascii_digit())
+    };
+    [("${", "}"), ("$(", ")"), ("{{", "}}"), ("<", ">")].into_iter().any(|(open, close)| inner(open, close).is_some())
+        || inner("$", "").or(inner("%", "%")).is_some_and(is_variable)
+}
+
 fn mistake(text: &str) -> Option<&'static str> {
     let is_enclosed = |open, close| text.starts_with(open) && text.ends_with(close);
-    let is_variable = |name: &str| name.len() > 1 && name.bytes().all(|byte| byte.is_ascii_uppercase() || byte == b'_');
     if has_deck_template(text) {
         Some("is a template of decK that 'deck file render' has not replaced")
-    } else if is_enclosed("${", "}") || is_enclosed("{{", "}}") || text.strip_prefix('$').is_some_and(is_variable) {
+    } else if is_placeholder(text) {
         Some("looks like a variable that was not replaced")
     } else if is_enclosed("{vault://", "}") {
         Some("cannot refer to a vault")
@@ -64,7 +74,8 @@ mod tests {
         for text in [r#"${{ env "DECK_KEY" }}"#, r#"a${{- (env "A") | trim }}"#] {
             assert!(has_deck_template(text), "{text}");
         }
-        for text in ["${KEY}", "$ANON_KEY", "{{ .Values.key }}", "{vault://env/key}", "“key”"] {
+        for text in ["${KEY}", "$KEY_2", "$(KEY)", "%KEY%", "<key>", "{{ .Values.key }}", "{vault://env/key}", "“key”"]
+        {
             assert!(!has_deck_template(text) && mistake(text).is_some(), "{text}");
         }
         for text in ["secret", "$2y$10$abc", "$A", "$ecret", "a${{b"] {
