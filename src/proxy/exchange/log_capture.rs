@@ -51,6 +51,8 @@ pub struct LogCapture {
     pub is_upstream_tls: bool,
     /// The request's body, if the access log shows it and it is short.
     pub request_body: Option<Vec<u8>>,
+    /// The headers that the gateway added to the request, by lower-case name, if the access log needs them.
+    pub added_headers: Vec<(&'static str, Vec<u8>)>,
     /// Headers of the response as the upstream sent them, if the access log needs them.
     pub upstream_headers: Option<HeaderMap>,
     /// Size in bytes of the body before the filters of plugins; `None` if that is the size that was sent.
@@ -89,8 +91,11 @@ const LOGGED_BODY_BYTES_MAX: usize = 8 * 1024;
 
 impl LogCapture {
     /// Captures a request that is about to be forwarded. `body`: the request's body if it is in memory.
-    pub fn capture_request(&mut self, access_log: &AccessLog, is_tls: bool, body: &[&[u8]]) {
+    pub fn capture_request(&mut self, access_log: &AccessLog, is_tls: bool, added: &AddedHeaders<'_>, body: &[&[u8]]) {
         self.is_upstream_tls = is_tls;
+        if access_log.format().needs.added_headers {
+            self.added_headers = added.lines().map(|(name, value)| (name.lower, value.to_vec())).collect();
+        }
         let length: usize = body.iter().map(|piece| piece.len()).sum();
         if access_log.format().needs.request_body && (1..=LOGGED_BODY_BYTES_MAX).contains(&length) {
             self.request_body = Some(body.concat());

@@ -43,6 +43,8 @@ pub struct ExchangeRecord {
     pub plugins: PluginRun,
     status: u16,
     response_body_bytes: u64,
+    /// Whether the whole response was passed to the client's connection.
+    pub(crate) is_complete: bool,
     /// Set if an upstream was tried.
     pub timing: Option<UpstreamTiming>,
     /// Number of received bytes of the request's body.
@@ -73,6 +75,7 @@ impl ExchangeRecord {
             plugins: PluginRun::new(snapshot, connection.worker.phase_states.take(PhaseStateCell::clear)),
             status: CLIENT_CLOSED_REQUEST,
             response_body_bytes: 0,
+            is_complete: false,
             timing: None,
             request_body_bytes: 0,
             capture: ResponseCapture::default(),

@@ -301,7 +301,7 @@ async fn forward<C: ClientExchange>(
     };
     let (try_log, sent_request) = match log_capture {
         Some(capture) => {
-            capture.capture_request(&worker.options.access_log, destination.tls, &slices);
+            capture.capture_request(&worker.options.access_log, destination.tls, &added, &slices);
             (Some(&mut capture.tries), Some(&capture.sent_request))
         }
         None => (None, None),

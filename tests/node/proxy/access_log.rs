@@ -176,6 +176,45 @@ fn variables_of_the_upstream_and_the_response() {
 }
 
 #[test]
+fn variables_of_forwarding_and_completion() {
+    let format = format_of(
+        "upstream_x_forwarded_for upstream_x_forwarded_proto upstream_x_forwarded_host upstream_x_forwarded_port \
+         upstream_x_forwarded_path upstream_x_forwarded_prefix request_completion nginx_version ssl_client_verify \
+         ssl_client_s_dn",
+    );
+    let backend = Backend::with_handler(|mut stream| {
+        let head = read_head(&mut BufReader::new(stream.try_clone().unwrap()));
+        let length = if head.is_some_and(|head| head.text.contains("case=cut")) { 9 } else { 2 };
+        let _ = write!(stream, "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: {length}\r\n\r\nok");
+    });
+    let node = node(&backend.url(), &[("proxy_access_log_format", &format)]);
+    send(node.proxy, &get("/api/x?case=whole", "X-Forwarded-For: 192.0.2.1\r\nX-Forwarded-Proto: https\r\n"));
+    let expected = json!({
+        "upstream_x_forwarded_for": "192.0.2.1, 127.0.0.1", "upstream_x_forwarded_proto": "http",
+        "upstream_x_forwarded_host": "a.test", "upstream_x_forwarded_port": node.proxy.port().to_string(),
+        "upstream_x_forwarded_path": "/api/x", "upstream_x_forwarded_prefix": "/api", "request_completion": "OK",
+        "nginx_version": tidegate::VERSION, "ssl_client_verify": "", "ssl_client_s_dn": "",
+    });
+    check(&node, "whole", &expected);
+    let mut cut = TcpStream::connect(node.proxy).unwrap();
+    cut.write_all(get("/api?case=cut", "").as_bytes()).unwrap();
+    check(&node, "cut", &json!({"request_completion": ""}));
+
+    let Some(_) = curl::command() else { return };
+    for (case, method) in [("tls", "--get"), ("head", "--head")] {
+        curl::fetch(&format!("https://{}/api?case={case}", node.proxytls), &["--http2", method]);
+        check(&node, case, &json!({"request_completion": "OK", "ssl_client_verify": "NONE", "ssl_client_s_dn": ""}));
+    }
+}
+
+#[test]
+fn a_keepalive_timeout_of_0_closes_the_connection_after_one_request() {
+    let node = node(&backend().url(), &[("nginx_http_keepalive_timeout", "0")]);
+    let response = String::from_utf8(send(node.proxy, "GET /none HTTP/1.1\r\nHost: a\r\n\r\n")).unwrap();
+    assert!(response.starts_with("HTTP/1.1 404") && response.contains("Connection: close\r\n"), "{response}");
+}
+
+#[test]
 fn failed_tries_have_no_times_for_what_they_did_not_reach() {
     let format = format_of("upstream_status upstream_connect_time upstream_header_time upstream_response_length");
     let node = node(&format!("http://{}", free_address()), &[("proxy_access_log_format", &format)]);

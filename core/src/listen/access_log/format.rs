@@ -6,6 +6,7 @@ use http::HeaderName;
 
 use crate::listen::access_log::values::{ExchangeValue, ValueNeeds};
 use crate::listen::directive;
+use crate::version::VERSION;
 
 /// Kong's default format.
 const KONG: &str = r#"$remote_addr - $remote_user [$time_local] "$request" $status $body_bytes_sent "$http_referer" "$http_user_agent" kong_request_id: "$kong_request_id""#;
@@ -138,8 +139,12 @@ const VARIABLES: &[(&str, Variable)] = &[
 type Constant = fn() -> String;
 
 /// The variables that are the same in all lines. `kong` is the name of the server in Kong's nginx configuration.
-const CONSTANTS: &[(&str, Constant)] =
-    &[("hostname", hostname), ("pid", || std::process::id().to_string()), ("server_name", || "kong".to_owned())];
+const CONSTANTS: &[(&str, Constant)] = &[
+    ("hostname", hostname),
+    ("pid", || std::process::id().to_string()),
+    ("server_name", || "kong".to_owned()),
+    ("nginx_version", || VERSION.to_owned()),
+];
 
 /// Kong's default format.
 impl Default for LogFormat {
@@ -329,7 +334,7 @@ mod tests {
     #[test]
     fn only_formats_with_a_variable_need_its_data() {
         let needs = |text: &str| LogFormat::parse(text).unwrap().needs;
-        for text in ["", "json", "$cookie_a $arg_b $ssl_cipher $pid $connection"] {
+        for text in ["", "json", "$cookie_a $arg_b $ssl_cipher $pid $connection $ssl_client_s_dn $request_completion"] {
             assert_eq!(needs(text), ValueNeeds::default(), "{text}");
         }
         assert_eq!(needs("$sent_http_a"), ValueNeeds { sent_headers: true, ..ValueNeeds::default() });

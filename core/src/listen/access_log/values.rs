@@ -22,6 +22,7 @@ pub enum ExchangeValue {
     Cookie(Box<str>),
     IsArgs,
     RequestBody,
+    RequestCompletion,
     Connection,
     ConnectionRequests,
     Pipe,
@@ -36,6 +37,11 @@ pub enum ExchangeValue {
     SslCipher,
     SslServerName,
     SslSessionReused,
+    SslClientVerify,
+    /// A part of the client's certificate, which the proxy never asks for.
+    SslClientCertificate,
+    /// The header with this name that the gateway adds to the request to the upstream.
+    UpstreamAdded(&'static str),
     ProxyHost,
     UpstreamHost,
     UpstreamScheme,
@@ -58,6 +64,8 @@ pub struct ValueNeeds {
     /// The requests to the upstream.
     pub(crate) tries: bool,
     pub request_body: bool,
+    /// The headers that the gateway adds to the request to the upstream.
+    pub added_headers: bool,
     /// The headers of the response as the upstream sent them.
     pub upstream_headers: bool,
     /// The headers of the response as the client received them.
@@ -69,6 +77,7 @@ pub struct ValueNeeds {
 const NAMES: &[(&str, ExchangeValue)] = &[
     ("is_args", ExchangeValue::IsArgs),
     ("request_body", ExchangeValue::RequestBody),
+    ("request_completion", ExchangeValue::RequestCompletion),
     ("connection", ExchangeValue::Connection),
     ("connection_requests", ExchangeValue::ConnectionRequests),
     ("pipe", ExchangeValue::Pipe),
@@ -83,6 +92,25 @@ const NAMES: &[(&str, ExchangeValue)] = &[
     ("ssl_cipher", ExchangeValue::SslCipher),
     ("ssl_server_name", ExchangeValue::SslServerName),
     ("ssl_session_reused", ExchangeValue::SslSessionReused),
+    ("ssl_client_verify", ExchangeValue::SslClientVerify),
+    ("ssl_client_cert", ExchangeValue::SslClientCertificate),
+    ("ssl_client_escaped_cert", ExchangeValue::SslClientCertificate),
+    ("ssl_client_raw_cert", ExchangeValue::SslClientCertificate),
+    ("ssl_client_fingerprint", ExchangeValue::SslClientCertificate),
+    ("ssl_client_serial", ExchangeValue::SslClientCertificate),
+    ("ssl_client_s_dn", ExchangeValue::SslClientCertificate),
+    ("ssl_client_s_dn_legacy", ExchangeValue::SslClientCertificate),
+    ("ssl_client_i_dn", ExchangeValue::SslClientCertificate),
+    ("ssl_client_i_dn_legacy", ExchangeValue::SslClientCertificate),
+    ("ssl_client_v_start", ExchangeValue::SslClientCertificate),
+    ("ssl_client_v_end", ExchangeValue::SslClientCertificate),
+    ("ssl_client_v_remain", ExchangeValue::SslClientCertificate),
+    ("upstream_x_forwarded_for", ExchangeValue::UpstreamAdded("x-forwarded-for")),
+    ("upstream_x_forwarded_proto", ExchangeValue::UpstreamAdded("x-forwarded-proto")),
+    ("upstream_x_forwarded_host", ExchangeValue::UpstreamAdded("x-forwarded-host")),
+    ("upstream_x_forwarded_port", ExchangeValue::UpstreamAdded("x-forwarded-port")),
+    ("upstream_x_forwarded_path", ExchangeValue::UpstreamAdded("x-forwarded-path")),
+    ("upstream_x_forwarded_prefix", ExchangeValue::UpstreamAdded("x-forwarded-prefix")),
     ("proxy_host", ExchangeValue::ProxyHost),
     ("upstream_host", ExchangeValue::UpstreamHost),
     ("upstream_scheme", ExchangeValue::UpstreamScheme),
@@ -147,6 +175,7 @@ impl ValueNeeds {
         for value in values {
             match value {
                 ExchangeValue::RequestBody => (needs.tries, needs.request_body) = (true, true),
+                ExchangeValue::UpstreamAdded(_) => (needs.tries, needs.added_headers) = (true, true),
                 ExchangeValue::ProxyHost
                 | ExchangeValue::UpstreamHost
                 | ExchangeValue::UpstreamScheme
@@ -178,6 +207,9 @@ impl ValueNeeds {
                 | ExchangeValue::SslCipher
                 | ExchangeValue::SslServerName
                 | ExchangeValue::SslSessionReused
+                | ExchangeValue::SslClientVerify
+                | ExchangeValue::SslClientCertificate
+                | ExchangeValue::RequestCompletion
                 | ExchangeValue::UpstreamUri => {}
             }
         }

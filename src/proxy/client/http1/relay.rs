@@ -58,6 +58,7 @@ where
     if sent.is_err() || transfer.state == State::Failed {
         client.after_response = AfterResponse::Abort;
     } else {
+        transfer.record.is_complete = true;
         client.finish_request();
     }
 }

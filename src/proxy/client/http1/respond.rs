@@ -129,6 +129,7 @@ impl<S: Transport> ClientExchange for Http1Client<S> {
         let bytes_to_client = Box::pin(tunnel::run(client, upstream, idle_timeout)).await;
         if let Some(record) = record {
             record.add_response_bytes(bytes_to_client);
+            record.is_complete = true;
         }
     }
 

@@ -63,10 +63,9 @@ impl ResponseTransfer {
     /// Sends the body after the head of the response, and ends the exchange. Returns the rest of the request's body if
     /// the response is complete.
     pub(super) async fn run(mut self, mut stream: SendStream<UnsentData>) -> Option<Http2RequestBody> {
-        if self.is_empty() {
-            return Some(self.source);
-        }
-        match poll_fn(|cx| self.poll(cx, &mut stream)).await {
+        let end = if self.is_empty() { TransferEnd::Complete } else { poll_fn(|cx| self.poll(cx, &mut stream)).await };
+        self.record.is_complete = matches!(end, TransferEnd::Complete);
+        match end {
             TransferEnd::Complete => return Some(self.source),
             TransferEnd::ClientGone => {}
             TransferEnd::Incomplete => {

@@ -48,6 +48,7 @@ fn value(record: &ExchangeRecord, variable: &ExchangeValue) -> Option<Vec<u8>> {
         }
         ExchangeValue::IsArgs => text(if head.target.query().is_none_or(<[u8]>::is_empty) { "" } else { "?" }),
         ExchangeValue::RequestBody => capture?.request_body.clone(),
+        ExchangeValue::RequestCompletion => text(if record.is_complete { "OK" } else { "" }),
         ExchangeValue::Connection => text(connection.number),
         ExchangeValue::ConnectionRequests => text(connection.requests()),
         ExchangeValue::Pipe => text(if connection.is_pipelined.get() { "p" } else { "." }),
@@ -66,6 +67,11 @@ fn value(record: &ExchangeRecord, variable: &ExchangeValue) -> Option<Vec<u8>> {
         ExchangeValue::SslCipher => text(tls()?.cipher),
         ExchangeValue::SslServerName => text(&session?.server_name).filter(|name| !name.is_empty()),
         ExchangeValue::SslSessionReused => text(if session?.is_resumed { "r" } else { "." }),
+        ExchangeValue::SslClientVerify => session.and_then(|_| text("NONE")),
+        ExchangeValue::SslClientCertificate => None,
+        ExchangeValue::UpstreamAdded(name) => {
+            capture?.added_headers.iter().find(|(added, _)| added == name).map(|(_, value)| value.clone())
+        }
         ExchangeValue::ProxyHost => text(proxy_host(capture?)?),
         ExchangeValue::UpstreamHost => Some(capture?.sent_request.borrow().as_ref()?.host.as_bytes().to_vec()),
         ExchangeValue::UpstreamScheme => text(if tried()?.is_upstream_tls { "https" } else { "http" }),
