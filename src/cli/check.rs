@@ -29,7 +29,8 @@ pub(crate) fn run(global: &GlobalOptions, file: Option<String>) -> Result<(), Co
 
 /// Checks the host names and the files that the settings name, and prints the mistakes.
 pub(crate) fn files(settings: &Settings) -> Result<(), CommandFailure> {
-    let problems = [listeners(settings), certificates(settings), declarative(settings)].concat();
+    let problems =
+        [listeners(settings), certificates(settings), settings.file_problems(), declarative(settings)].concat();
     if problems.is_empty() { Ok(()) } else { Err(failure(problems)) }
 }
 

@@ -6,7 +6,7 @@
 pub struct ConfFile {
     /// In the order of the file. A later line overrides an earlier one with the same name.
     pub pairs: Vec<ConfPair>,
-    /// The lines without `=` or without a name: the number, counted from 1, and the first word.
+    /// The lines without `=` or without a name: the number, counted from 1, and the text.
     pub invalid_lines: Vec<(usize, String)>,
 }
 
@@ -28,7 +28,7 @@ pub fn parse(text: &str) -> ConfFile {
         // Files that were joined have byte order marks in the middle.
         let (text, comment) = split_comment(text.trim_start_matches('\u{feff}'));
         let text = text.trim();
-        let text = text.strip_prefix("export ").unwrap_or(text);
+        let text = text.strip_prefix("export").filter(|rest| rest.starts_with(char::is_whitespace)).unwrap_or(text);
         let is_name = |name: &str| !name.is_empty() && !name.contains([' ', '\t', ':']);
         match text.split_once('=').map(|(name, value)| (name.trim(), value.trim())) {
             Some((name, value)) if is_name(name) => {
@@ -36,7 +36,7 @@ pub fn parse(text: &str) -> ConfFile {
                 file.pairs.push(ConfPair { line, name: name.to_owned(), value: value.to_owned(), may_be_cut });
             }
             _ if text.is_empty() => {}
-            _ => file.invalid_lines.push((line, text.split([' ', '\t', ':', '=']).take(1).collect())),
+            _ => file.invalid_lines.push((line, text.to_owned())),
         }
     }
     file
@@ -94,7 +94,7 @@ mod tests {
 
     #[test]
     fn invalid_lines_are_reported() {
-        assert_eq!(parse("a = 1\nb: c=d\n= 2\n").invalid_lines, [(2, "b".to_owned()), (3, String::new())]);
+        assert_eq!(parse("a = 1\nb: c=d\n= 2\n").invalid_lines, [(2, "b: c=d".to_owned()), (3, "= 2".to_owned())]);
     }
 
     proptest! {

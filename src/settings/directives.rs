@@ -115,6 +115,12 @@ pub(super) fn refusal(name: &str, value: &str, read_file: impl Fn(&str) -> Optio
     Some(format!("{place} restricts access, but tidegate cannot obey it: {advice}; then remove it"))
 }
 
+/// Whether a setting is a directive that restricts access with some values.
+pub(super) fn can_restrict(name: &str) -> bool {
+    split(name)
+        .is_some_and(|(context, directive)| SERVED_CONTEXTS.contains(&context) && advice(directive, "").is_some())
+}
+
 /// Returns what to use instead of a directive, if it restricts access.
 fn advice(directive: &str, value: &str) -> Option<&'static str> {
     let is_named =

@@ -1,6 +1,7 @@
 //! Settings of the proxy, the Admin API and the status listener.
 
 use std::net::IpAddr;
+use std::time::Duration;
 
 use http::HeaderName;
 use ipnet::IpNet;
@@ -100,6 +101,8 @@ pub enum ClientCertificates {
 impl ProxySettings {
     pub fn read(reader: &mut SettingsReader) -> Self {
         let real_ip_header = reader.text("real_ip_header").unwrap_or_default();
+        let keepalive_timeout = keepalive_timeout(reader);
+        let keepalive_requests = reader.whole("nginx_http_keepalive_requests", 0..=u64::from(u32::MAX)).unwrap_or(0);
         Self {
             listen: reader.listeners("proxy_listen"),
             certificates: certificates(reader, "ssl_cert", "ssl_cert_key"),
@@ -129,9 +132,8 @@ impl ProxySettings {
             error_default_type: reader.text("error_default_type").unwrap_or_default(),
             allow_debug_header: reader.flag("allow_debug_header"),
             allow_fly_replay: reader.flag("allow_fly_replay"),
-            keepalive_requests: reader.whole("nginx_http_keepalive_requests", 0..=u64::from(u32::MAX)).unwrap_or(0)
-                as u32,
-            client_timeouts: client_timeouts(reader),
+            keepalive_requests: if keepalive_timeout == Some(Duration::ZERO) { 1 } else { keepalive_requests as u32 },
+            client_timeouts: client_timeouts(reader, keepalive_timeout),
             client_memory_max: memory_size(reader, "client_memory_max"),
             connection_memory_max: memory_size(reader, "connection_memory_max").unwrap_or(2 << 20),
             head: head_limits(reader),
@@ -295,13 +297,28 @@ fn memory_size(reader: &mut SettingsReader, name: &str) -> Option<usize> {
     reader.parsed(name, "at least 128k bytes, as in 64m", parse)
 }
 
+/// Reads the idle timeout of client connections; zero turns keep-alive off. nginx announces a second time in the header
+/// `Keep-Alive`.
+fn keepalive_timeout(reader: &mut SettingsReader) -> Option<Duration> {
+    const NAME: &str = "nginx_http_keepalive_timeout";
+    let parse = |text: &str| match text.split_once(char::is_whitespace) {
+        Some((idle, announced)) => duration(announced.trim()).and(Some((duration(idle)?, true))),
+        None => Some((duration(text)?, false)),
+    };
+    let (idle, is_announced) = reader.parsed(NAME, "a time, as in 75s; 0: no keep-alive", parse)?;
+    if is_announced {
+        reader.warnings.push(format!("{NAME}: the second time has no effect: responses have no header Keep-Alive"));
+    }
+    Some(idle)
+}
+
 /// Reads nginx's timeouts for clients. nginx has separate timeouts for the head of a request and for the idle time
 /// before it; here the shorter one applies to both.
-fn client_timeouts(reader: &mut SettingsReader) -> ClientTimeouts {
+fn client_timeouts(reader: &mut SettingsReader, keepalive: Option<Duration>) -> ClientTimeouts {
     let mut timeout =
         |name| reader.parsed(name, "a time above 0, as in 60s", |text| duration(text).filter(|it| !it.is_zero()));
     let default = ClientTimeouts::default();
-    let head = [timeout("nginx_http_client_header_timeout"), timeout("nginx_http_keepalive_timeout")];
+    let head = [timeout("nginx_http_client_header_timeout"), keepalive.filter(|idle| !idle.is_zero())];
     ClientTimeouts {
         first_byte: default.first_byte,
         handshake: default.handshake,

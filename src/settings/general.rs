@@ -14,8 +14,9 @@ use crate::listen::access_log::{LogFormat, LogTarget};
 use crate::plugin::tools::lua_policy::{LuaPolicy, UntrustedLua};
 use crate::plugin::trace::sampling::TraceSettings;
 use crate::router::flavor::RouterFlavor;
+use crate::settings::log_target;
 use crate::settings::reader::SettingsReader;
-use crate::settings::tracing::trace_settings;
+use crate::settings::tracing::{TraceReview, trace_settings};
 
 /// Settings of the node.
 #[derive(Clone, Debug)]
@@ -73,6 +74,7 @@ impl NodeSettings {
     /// Returns the declarations of all bundled plugins, and of the routes of the router flavor.
     pub fn declarations(&self) -> Plugins {
         let plugins = bundled::declarations().with_policy(self.unsupported_plugins).with_review(self.lua.clone());
+        let plugins = plugins.with_review(Arc::new(TraceReview(self.traces)));
         plugins.with_absent(self.absent_plugins.clone()).with_kind(self.router_flavor.route_kind())
     }
 
@@ -149,23 +151,22 @@ fn lua_policy(reader: &SettingsReader) -> LuaPolicy {
 
 impl LogSettings {
     pub fn read(reader: &mut SettingsReader, prefix: &Path) -> Self {
-        let proxy_format = proxy_format(reader);
-        let target = |name| log_target(&reader.text(name).unwrap_or_default(), prefix);
+        let (proxy_access, format_name) = log_target::read(reader, "proxy_access_log", prefix);
         Self {
             level: reader.text("log_level").unwrap_or_default(),
             json: reader.text("log_format").as_deref() == Some("json"),
-            error: target("proxy_error_log"),
-            proxy_access: target("proxy_access_log"),
-            proxy_format,
-            admin_access: target("admin_access_log"),
-            status_access: target("status_access_log"),
+            error: log_target::read(reader, "proxy_error_log", prefix).0,
+            proxy_access,
+            proxy_format: proxy_format(reader, format_name.as_deref()),
+            admin_access: log_target::read(reader, "admin_access_log", prefix).0,
+            status_access: log_target::read(reader, "status_access_log", prefix).0,
         }
     }
 }
 
 /// Reads the format of the proxy's access log: `proxy_access_log_format`, or as in Kong the name after the path in
 /// `proxy_access_log`, which `nginx_http_log_format` can define.
-fn proxy_format(reader: &mut SettingsReader) -> LogFormat {
+fn proxy_format(reader: &mut SettingsReader, name: Option<&str>) -> LogFormat {
     let defined = reader.text("nginx_http_log_format").map(|text| LogFormat::parse_directive(&text));
     let defined = match defined.transpose() {
         Ok(defined) => defined,
@@ -175,30 +176,15 @@ fn proxy_format(reader: &mut SettingsReader) -> LogFormat {
         }
     };
     let format = reader.text("proxy_access_log_format").map(|text| LogFormat::parse(&text));
-    let target = reader.text("proxy_access_log").unwrap_or_default();
-    let name = target.split_whitespace().nth(1);
     let format = format.or_else(|| match (name?, defined) {
         (name, Some((defined, format))) if name == defined => Some(Ok(format)),
         (name @ ("kong_log_format" | "combined"), _) => Some(LogFormat::parse(name)),
-        // Further words, such as `buffer=32k`, are options of nginx.
-        (name, _) if name.contains('=') => None,
         (name, _) => Some(Err(format!("unknown log format '{name}': define it with nginx_http_log_format"))),
     });
     format.unwrap_or_else(|| Ok(LogFormat::default())).unwrap_or_else(|problem| {
         reader.add_problem(format!("proxy_access_log_format: {problem}"));
         LogFormat::default()
     })
-}
-
-/// Parses a log target: `off`, `/dev/stdout`, `/dev/stderr`, or a path relative to `prefix`. The name of a log format may
-/// follow.
-fn log_target(text: &str, prefix: &Path) -> LogTarget {
-    match text.split_whitespace().next() {
-        None | Some("off") => LogTarget::Off,
-        Some("/dev/stdout") => LogTarget::Stdout,
-        Some("/dev/stderr") => LogTarget::Stderr,
-        Some(path) => LogTarget::File(prefix.join(path)),
-    }
 }
 
 /// Returns the names of the enabled plugins. `None`: all bundled plugins.
@@ -228,19 +214,4 @@ fn workers(text: &str) -> Option<usize> {
 fn valid_name(text: &str) -> Option<String> {
     let allowed = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
     ((1..=64).contains(&text.len()) && text.chars().all(allowed)).then(|| text.to_owned())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn logs_go_to_devices_or_under_the_prefix() {
-        let check = |text, expected| assert_eq!(log_target(text, Path::new("/p")), expected, "{text}");
-        check("off", LogTarget::Off);
-        check("/dev/stdout", LogTarget::Stdout);
-        check("/dev/stderr basic", LogTarget::Stderr);
-        check("logs/access.log", LogTarget::File("/p/logs/access.log".into()));
-        check("/var/log/a.log", LogTarget::File("/var/log/a.log".into()));
-    }
 }

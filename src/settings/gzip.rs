@@ -15,6 +15,12 @@ const MSIE6: &str = r"^(?!.*Opera).*MSIE (?:[45]\.|6\.(?!.*SV1))";
 /// Reads the options; `None` if compression is off. Mistakes are reported in either case.
 pub(super) fn gzip_options(reader: &mut SettingsReader) -> Option<GzipOptions> {
     let types = reader.parsed("nginx_proxy_gzip_types", "media types, as in text/css application/json, or *", words);
+    for listed in types.iter().flatten().filter(|listed| *listed != "*") {
+        if !listed.contains('/') || listed.contains('*') {
+            let advice = "write whole media types, as in application/json, or a single *";
+            reader.warnings.push(format!("nginx_proxy_gzip_types: '{listed}' matches no response: {advice}"));
+        }
+    }
     let allowed = "off, any, or some of expired, no-cache, no-store, private, no_last_modified, no_etag and auth";
     let proxied = reader.parsed("nginx_proxy_gzip_proxied", allowed, proxied);
     let disable = reader.parsed("nginx_proxy_gzip_disable", "regular expressions for User-Agent, or msie6", patterns);

@@ -19,14 +19,18 @@ pub mod tls;
 mod tracing;
 pub mod value;
 
+mod admin_access;
 mod conf_file;
 mod directives;
+mod log_target;
+mod named_files;
 mod stray_characters;
 mod unknown_names;
 mod vault;
 
 use std::path::PathBuf;
 
+use crate::entity::syntax::invisible;
 use crate::settings::raw::{RawSettings, SettingsSources};
 use crate::settings::reader::SettingsReader;
 
@@ -62,7 +66,7 @@ impl Settings {
         let environment = &sources.environment;
         let mut reader = SettingsReader::new(&raw, environment, problems);
         let node = general::NodeSettings::read(&mut reader, environment);
-        let settings = Self {
+        let mut settings = Self {
             logs: general::LogSettings::read(&mut reader, &node.prefix),
             proxy: edge::ProxySettings::read(&mut reader),
             admin: edge::AdminSettings::read(&mut reader),
@@ -72,11 +76,14 @@ impl Settings {
             without_effect: raw::without_effect(&raw).into_iter().map(str::to_owned).collect(),
             unknown: unknown(&raw),
             pg_host_ignored: raw.text("pg_host").is_some() && raw.text("database").is_none(),
-            source_warnings: raw.warnings,
+            source_warnings: Vec::new(),
             file: raw.file,
             node,
         };
-        if reader.has_problems() { Err(reader.into_problems()) } else { Ok(settings) }
+        admin_access::review(&mut reader, &settings.admin, &raw.admin_attempts);
+        let reveal = |message: &String| invisible::reveal(message);
+        settings.source_warnings = raw.warnings.iter().chain(&reader.warnings).map(reveal).collect();
+        if reader.has_problems() { Err(reader.into_problems().iter().map(reveal).collect()) } else { Ok(settings) }
     }
 
     /// Returns warnings about settings that are valid but probably not intended.
@@ -116,7 +123,7 @@ impl Settings {
     }
 }
 
-/// Returns Kong's error for the database Cassandra, which earlier versions supported.
+/// Returns Kong's error for the database Cassandra, which Kong supported before 3.4.
 fn unsupported(raw: &RawSettings) -> Option<String> {
     (raw.text("database") == Some("cassandra")).then(|| {
         "Cassandra as a datastore for Kong is not supported in versions 3.4 and above. Please use Postgres.".to_owned()

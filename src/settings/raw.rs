@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::entity::syntax::saved_text;
+use crate::entity::syntax::{invisible, saved_text};
 use crate::settings::conf_file::{self, ConfPair};
 use crate::settings::property::{Effect, Property};
 use crate::settings::table::{self, PROPERTIES};
@@ -20,6 +20,9 @@ pub const DEFAULT_FILES: [&str; 3] = ["/etc/tidegate/tidegate.conf", "/etc/kong/
 
 /// Prefixes of the environment variables, from the lowest precedence to the highest.
 const MARKERS: [&str; 2] = ["KONG_", "TIDEGATE_"];
+
+/// The secrets without which the node lets others in.
+pub(super) const GUARDS: [&str; 3] = ["admin_token", "admin_token_readonly", "cluster_secret"];
 
 /// Maximum size in bytes of a configuration file and of a file named by a `<NAME>_FILE` variable.
 const FILE_BYTES_MAX: usize = 1 << 20;
@@ -54,6 +57,8 @@ pub struct RawSettings {
     problems: Vec<String>,
     /// Probable mistakes, each with its place.
     pub(super) warnings: Vec<String>,
+    /// Lines and variables that are meant to protect the Admin API but have no effect, each with its place.
+    pub(super) admin_attempts: Vec<String>,
 }
 
 impl RawSettings {
@@ -89,18 +94,35 @@ impl RawSettings {
                 if value.is_empty() { self.problems.push(text) } else { self.warnings.push(text) }
             }
             self.set(&name, &value, &place(line), false);
-        }
-        for (line, first_word) in file.invalid_lines {
-            let text = format!("{} is not of the form 'name = value'", place(line));
-            match unknown_names::judge(&setting_name(&first_word), false) {
-                NameVerdict::Refuse(setting) => self.problems.push(format!("{text}, and {setting} restricts access")),
-                NameVerdict::Warn(Some(setting)) => self.warnings.push(format!("{text}: {setting} is not set by it")),
-                NameVerdict::Warn(None) | NameVerdict::Foreign => self.warnings.push(format!("{text}: it is ignored")),
+            // A line of a systemd unit.
+            if name == "environment" {
+                self.add_invalid_line(&value, &place(line));
             }
+        }
+        for (line, text) in file.invalid_lines {
+            self.add_invalid_line(&text, &place(line));
             self.invalid_lines.push(line);
         }
         self.file = Some(path);
         Ok(())
+    }
+
+    /// Reports a line that is not `name = value`. Messages do not quote it, because it can hold a secret.
+    fn add_invalid_line(&mut self, line: &str, place: &str) {
+        let text = format!("{place} is not of the form 'name = value'");
+        let first_word = line.split([' ', '\t', ':', '=']).next().unwrap_or_default();
+        let names: Vec<String> = unknown_names::names_in_line(line).iter().map(|name| setting_name(name)).collect();
+        match unknown_names::judge(&setting_name(first_word), false) {
+            NameVerdict::Refuse(setting) => self.problems.push(format!("{text}, and {setting} restricts access")),
+            _ if names.iter().any(|name| unknown_names::admin_attempt(name, true).is_some()) => {
+                self.admin_attempts.push(format!("{text}: admin_token is not set by it"));
+            }
+            verdict => match (names.iter().find(|name| unknown_names::is_restriction(name)), verdict) {
+                (Some(name), _) => self.problems.push(format!("{text}, and {name} restricts access")),
+                (_, NameVerdict::Warn(Some(name))) => self.warnings.push(format!("{text}: {name} is not set by it")),
+                _ => self.warnings.push(format!("{text}: it is ignored")),
+            },
+        }
     }
 
     /// Reads the environment variables that begin with `marker`.
@@ -110,7 +132,7 @@ impl RawSettings {
             let variable = variable.trim_start_matches('\u{feff}').trim();
             let Some(name) = variable.strip_prefix(marker).map(str::to_lowercase) else {
                 if let Some(name) = variable.to_lowercase().strip_prefix(&marker.to_lowercase()) {
-                    self.add_unknown(name, &format!("{variable} (variables are written in capitals)"), true);
+                    self.add_unknown(name, value, &format!("{variable} (variables are written in capitals)"), true);
                 }
                 continue;
             };
@@ -138,7 +160,7 @@ impl RawSettings {
             return match table::property(name) {
                 Some(property) => self.set_property(property, text, place),
                 None if name.starts_with("nginx_") => {}
-                None => self.add_unknown(name, place, is_shared),
+                None => self.add_unknown(name, text, place, is_shared),
             };
         }
         let mut of_value = BTreeMap::<String, String>::new();
@@ -170,10 +192,14 @@ impl RawSettings {
         }
     }
 
-    fn add_unknown(&mut self, name: &str, place: &str, is_shared: bool) {
-        let unknown = format!("{place}: unknown setting '{}'", name.escape_debug());
+    fn add_unknown(&mut self, name: &str, text: &str, place: &str, is_shared: bool) {
+        let unknown = format!("{place}: unknown setting '{}'", invisible::reveal(name).escape_debug());
+        let text = stray_characters::unquoted(text.trim()).unwrap_or(text.trim()).to_lowercase();
+        let is_on = !matches!(text.as_str(), "" | "off" | "false");
+        let attempt = unknown_names::admin_attempt(name, is_shared).filter(|_| is_on);
         match unknown_names::judge(name, is_shared) {
             NameVerdict::Refuse(setting) => self.problems.push(near_restriction(&unknown, setting)),
+            _ if attempt.is_some() => self.admin_attempts.extend(attempt.map(|why| format!("{unknown}: {why}"))),
             NameVerdict::Warn(Some(setting)) => self.warnings.push(format!("{unknown}: did you mean '{setting}'?")),
             NameVerdict::Warn(None) => self.warnings.push(format!("{unknown}, which is ignored")),
             NameVerdict::Foreign => {}
@@ -221,7 +247,7 @@ fn setting_name(name: &str) -> String {
 
 /// Whether the setting is a secret without which the node lets others in.
 pub(super) fn is_guard(name: &str) -> bool {
-    matches!(name, "admin_token" | "admin_token_readonly" | "cluster_secret")
+    GUARDS.contains(&name)
 }
 
 fn near_restriction(unknown: &str, setting: &str) -> String {
@@ -311,7 +337,9 @@ fn lacking_another_setting(raw: &RawSettings) -> impl Iterator<Item = &str> {
     let has_value = |name, values: &[&str]| raw.text(name).is_some_and(|text| values.contains(&&*text.to_lowercase()));
     let unmet = NEEDS.into_iter().filter(move |(_, other, values)| !has_value(other, values));
     let is_given = |name: &&str| raw.text(name).is_some() && !raw.from_directives.contains(name);
-    unmet.flat_map(|(names, ..)| names.iter().copied()).filter(is_given)
+    let is_gzip_off = !has_value("nginx_proxy_gzip", &["on", "true"]);
+    let of_gzip = raw.texts.keys().copied().filter(move |name| is_gzip_off && name.starts_with("nginx_proxy_gzip_"));
+    unmet.flat_map(|(names, ..)| names.iter().copied()).filter(is_given).chain(of_gzip)
 }
 
 #[cfg(test)]

@@ -16,6 +16,8 @@ use crate::settings::{listen, vault};
 pub struct SettingsReader {
     values: BTreeMap<&'static str, SettingValue>,
     problems: Vec<String>,
+    /// Parts of valid values that have no effect.
+    pub(super) warnings: Vec<String>,
     /// The settings whose text comes from a directive of nginx.
     pub(super) from_directives: BTreeSet<&'static str>,
     /// Resolves references to secrets, which are environment variables.
@@ -37,7 +39,8 @@ impl SettingsReader {
                 Err(problem) => problems.push(problem),
             }
         }
-        Self { values, problems, from_directives: raw.from_directives.clone(), secrets: Arc::new(secrets) }
+        let from_directives = raw.from_directives.clone();
+        Self { values, problems, warnings: Vec::new(), from_directives, secrets: Arc::new(secrets) }
     }
 
     pub fn add_problem(&mut self, problem: String) {
@@ -177,17 +180,30 @@ pub fn size(text: &str) -> Option<u64> {
     digits.parse::<u64>().ok()?.checked_mul(unit)
 }
 
-/// Parses a time in nginx's format: `60`, `60s`, `500ms`, `1m`, `1h`.
+/// Parses a time in nginx's format: `60`, `500ms`, `1h`, or several parts with falling units, as in `1m30s`.
 pub fn duration(text: &str) -> Option<Duration> {
-    let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
-    let unit_ms: u64 = match &text[digits.len()..] {
-        "ms" => 1,
-        "" | "s" => 1_000,
-        "m" => 60_000,
-        "h" => 3_600_000,
-        _ => return None,
-    };
-    digits.parse::<u32>().ok().map(|number| Duration::from_millis(u64::from(number) * unit_ms))
+    const DAY_MS: u64 = 86_400_000;
+    const UNITS_MS: [(&str, u64); 8] = [
+        ("y", 365 * DAY_MS),
+        ("M", 30 * DAY_MS),
+        ("w", 7 * DAY_MS),
+        ("d", DAY_MS),
+        ("h", 3_600_000),
+        ("m", 60_000),
+        ("s", 1_000),
+        ("ms", 1),
+    ];
+    let (mut rest, mut units, mut total_ms) = (text, UNITS_MS.into_iter(), 0_u64);
+    loop {
+        let (digits, after) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit()).unwrap_or(rest.len()));
+        let (unit, after) = after.split_at(after.find(|c: char| !c.is_ascii_alphabetic()).unwrap_or(after.len()));
+        let (_, unit_ms) = units.find(|(name, _)| *name == if unit.is_empty() { "s" } else { unit })?;
+        total_ms = total_ms.checked_add(u64::from(digits.parse::<u32>().ok()?).checked_mul(unit_ms)?)?;
+        rest = after.trim_start();
+        if rest.is_empty() {
+            return Some(Duration::from_millis(total_ms));
+        }
+    }
 }
 
 /// Replaces references to secrets in the value of a setting by the secrets.
@@ -216,7 +232,9 @@ mod tests {
     fn times_have_nginx_units() {
         let ms = |text| duration(text).map(|time| time.as_millis());
         assert_eq!(["60", "5s", "500ms", "2m", "1h"].map(ms), [60_000, 5_000, 500, 120_000, 3_600_000].map(Some));
-        assert_eq!(["", "s", "1.5s", "-1", "1d", "99999999999", "1é"].map(ms), [None; 7]);
+        assert_eq!(["0", "1m30s", "1m 30", "1s500ms"].map(ms), [0, 90_000, 90_000, 1_500].map(Some));
+        assert_eq!(["1d", "1w", "1M", "1y"].map(ms), [1, 7, 30, 365].map(|days| Some(days * 86_400_000)));
+        assert_eq!(["", "s", "1.5s", "-1", "30s1m", "1s1s", "1 2", "99999999999", "1é"].map(ms), [None; 9]);
     }
 
     #[test]

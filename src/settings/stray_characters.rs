@@ -2,6 +2,7 @@
 //!
 //! Where they could be part of the value, as in a password, they stay and cause a warning.
 
+use crate::entity::syntax::invisible;
 use crate::settings::property::Property;
 use crate::settings::value::ValueType;
 
@@ -18,12 +19,19 @@ pub(super) fn clean<'a>(property: &Property, text: &'a str) -> (&'a str, Option<
         _ if property.secret => text.trim_end_matches('\r'),
         _ => text.trim(),
     };
-    let is_free_text = matches!(property.value_type, ValueType::Text) && !property.name.starts_with("nginx_");
+    let is_directive = property.name.starts_with("nginx_") || property.name.ends_with("_log");
+    let is_free_text = matches!(property.value_type, ValueType::Text) && !is_directive;
     match unquoted(text) {
         Some(inner) if !is_free_text => (inner, None),
         Some(_) => (text, Some("is enclosed in quotes, which count as part of the value")),
         None if text.trim() != text && !text.trim().contains('\n') && property.name != "declarative_config_string" => {
             (text, Some("begins or ends with white space, which counts as part of the value"))
+        }
+        None if property.secret
+            && property.name != "declarative_config_string"
+            && text.chars().any(|character| invisible::name(character).is_some()) =>
+        {
+            (text, Some("contains a no-break space or an invisible character, which counts as part of the value"))
         }
         None => (text, None),
     }

@@ -308,6 +308,169 @@ fn pg_ssl_required_requires_tls() {
     assert!(matches!(settings.database, Database::Postgres(postgres) if postgres.ssl));
 }
 
+fn warnings(file: &str, environment: &[(&str, &str)]) -> String {
+    load_bytes(file.as_bytes(), environment).unwrap().warnings().join("\n")
+}
+
+#[test]
+fn a_failed_protection_stops_the_start_unless_the_admin_api_has_another() {
+    let lines = [
+        "admin token = hush",
+        "Admin API key: hush",
+        "- KONG_ADMIN_TOKEN=hush",
+        "  - name: KONG_ADMIN_TOKEN",
+        "ENV TIDEGATE_ADMIN_TOKEN hush",
+        "-e KONG_ENFORCE_RBAC=on",
+        "Environment=KONG_ADMIN_TOKEN=hush",
+        "admin_password = hush",
+        "enforce_rbac = both",
+        "admin_listen = 127.0.0.1:8001\nnginx_admin_ssl_verify_client = on\nnginx_admin_ssl_client_certificate = a",
+    ];
+    let variables = [
+        "KONG_ADMIN_API_TOKEN",
+        "KONG_ADMIN_API_KEY_FILE",
+        "KONG_ENFORCE_RBAC",
+        "KONG_ADMIN_GUI_AUTH",
+        "TIDEGATE_ADMIN_KEY",
+        "TIDEGATE_API_TOKEN",
+    ];
+    let cases = lines.map(|line| (line, None)).into_iter().chain(variables.map(|name| ("", Some((name, "hush")))));
+    for (file, variable) in cases {
+        let problem = problems(file, variable.as_slice());
+        assert!(problem.starts_with("the Admin API would be open: ") && !problem.contains("hush"), "{problem}");
+        let warning = warnings(&format!("{file}\nadmin_token = T"), variable.as_slice());
+        assert!(!warning.is_empty() && !warning.contains("hush"), "{file} {variable:?}: {warning}");
+        assert!(load_bytes(format!("{file}\nadmin_listen = off").as_bytes(), variable.as_slice()).is_ok());
+    }
+}
+
+#[test]
+fn other_restrictions_in_an_invalid_line_stop_the_start() {
+    for (line, name) in [
+        ("- KONG_TRUSTED_IPS=10.0.0.0/8", "trusted_ips"),
+        ("cluster secret = hush", "cluster_secret"),
+        ("set KONG_NGINX_PROXY_DENY=all", "nginx_proxy_deny"),
+    ] {
+        let expected = format!("a.conf, line 1 is not of the form 'name = value', and {name} restricts access");
+        assert_eq!(problems(line, &[]), expected);
+    }
+    assert_eq!(
+        warnings("- KONG_LOG_LEVEL=warn", &[]),
+        "a.conf, line 1 is not of the form 'name = value': it is ignored"
+    );
+}
+
+#[test]
+fn variables_of_other_programs_do_not_stop_the_start() {
+    for variable in [
+        ("KONG_ADMIN_URL", "http://kong:8001"),
+        ("KONG_ADMIN_API_URI", "http://kong:8001"),
+        ("KONG_ADMIN_GUI_SESSION_CONF", "{}"),
+        ("KONG_API_KEY", "k"),
+        ("KONG_PASSWORD", "p"),
+        ("KONG_TEST_ADMIN_TOKEN", "t"),
+        ("KONG_ENV_KONG_ADMIN_TOKEN", "t"),
+        ("KONG_ADMIN_AUTH_SERVICE_HOST", "10.0.0.1"),
+        ("KONG_ADMIN_TOKEN_PORT_80_TCP_ADDR", "10.0.0.1"),
+        ("TIDEGATE_ADMIN_AUTH_PORT", "tcp://10.0.0.1:80"),
+        ("KONG_ENFORCE_RBAC", "off"),
+        ("KONG_ADMIN_API_TOKEN", ""),
+    ] {
+        assert_eq!(load_bytes(b"", &[variable]).err(), None, "{variable:?}");
+    }
+}
+
+#[test]
+fn a_placeholder_is_no_token() {
+    for text in ["${TOKEN}", "$TOKEN", "\"${TOKEN:-}\"", "$(TOKEN)", "{{ .Values.token }}", "<token>", "{vault://env/t"]
+    {
+        for name in ["admin_token", "admin_token_readonly", "cluster_secret"] {
+            assert!(problems(&format!("{name} = {text}"), &[]).contains(&format!("{name} is a placeholder")), "{text}");
+        }
+    }
+    assert_eq!(warnings("admin_token = {vault://env/t}\nadmin_token_readonly = $2y$10$a", &[("T", "hush")]), "");
+}
+
+#[test]
+fn plain_admin_listeners_beside_client_certificates_are_named() {
+    let warnings = |listen: &str| {
+        let verify = "admin_token = T\nnginx_admin_ssl_verify_client = on\nnginx_admin_ssl_client_certificate = a";
+        warnings(&format!("{verify}\nadmin_listen = {listen}"), &[])
+    };
+    assert_eq!(warnings("127.0.0.1:8001, 0.0.0.0:8444 ssl"), "");
+    assert!(warnings("0.0.0.0:8001, 0.0.0.0:8444 ssl").contains("has no effect on '0.0.0.0:8001'"));
+}
+
+#[test]
+fn an_empty_path_of_a_token_file_is_named() {
+    assert_eq!(warnings("", &[("KONG_ADMIN_TOKEN_FILE", "")]), "KONG_ADMIN_TOKEN_FILE is empty, so it is ignored");
+    assert_eq!(warnings("", &[("KONG_PG_PASSWORD_FILE", "")]), "");
+}
+
+#[test]
+fn logs_go_to_devices_or_under_the_prefix() {
+    for (text, expected) in [
+        ("off", LogTarget::Off),
+        ("stderr", LogTarget::Stderr),
+        ("/dev/stdout combined buffer=32k flush=5s", LogTarget::Stdout),
+        ("logs/access.log", LogTarget::File("/p/logs/access.log".into())),
+        ("\"/var/my log\" combined", LogTarget::File("/var/my log".into())),
+    ] {
+        let settings = load(&format!("prefix = /p\nproxy_access_log = {text}"));
+        assert_eq!((settings.warnings(), settings.logs.proxy_access), (Vec::new(), expected), "{text}");
+    }
+}
+
+#[test]
+fn log_targets_of_nginx_that_tidegate_lacks_are_refused() {
+    for line in [
+        "proxy_access_log = syslog:server=127.0.0.1:514,tag=kong combined",
+        "admin_access_log = logs/$host.log",
+        "proxy_error_log = memory:32m",
+    ] {
+        let (name, text) = line.split_once(" = ").unwrap();
+        assert!(problems(line, &[]).starts_with(&format!("{name} has an invalid value: '{text}'")), "{line}");
+    }
+}
+
+#[test]
+fn parts_of_values_without_effect_are_named() {
+    for (line, warning) in [
+        ("proxy_access_log = a combined if=$loggable", "'if=$loggable' has no effect: all requests are logged"),
+        ("proxy_access_log = a.gz gzip", "'gzip' has no effect"),
+        ("admin_access_log = a mine", "'mine' has no effect"),
+        ("nginx_http_keepalive_timeout = 75s 60s", "the second time has no effect"),
+        ("nginx_proxy_gzip_types = text/css, text/*", "'text/*' matches no response"),
+    ] {
+        assert!(warnings(line, &[]).contains(warning), "{line}");
+    }
+    assert_eq!(load("nginx_http_gzip_types = text/css").without_effect, ["nginx_proxy_gzip_types"]);
+}
+
+#[test]
+fn commas_separate_the_types_to_compress() {
+    let settings = load("nginx_proxy_gzip = on\nnginx_proxy_gzip_types = text/css,application/json, text/xml");
+    assert_eq!((settings.warnings().len(), settings.without_effect.len()), (0, 0));
+    assert_eq!(settings.proxy.gzip.unwrap().types, ["text/css", "application/json", "text/xml", "text/html"]);
+}
+
+#[test]
+fn the_keepalive_timeout_has_the_forms_of_nginx() {
+    for (text, head_s, requests) in [("75s 60s", 75, 10_000), ("1m30s", 90, 10_000), ("0", 65, 1)] {
+        let proxy = load(&format!("nginx_http_keepalive_timeout = {text}")).proxy;
+        assert_eq!((proxy.client_timeouts.head.as_secs(), proxy.keepalive_requests), (head_s, requests), "{text}");
+    }
+    assert!(problems("nginx_http_keepalive_timeout = 75s soon", &[]).contains("invalid value"));
+}
+
+#[test]
+fn invisible_characters_are_spelt_out() {
+    assert!(problems("log_level = \u{200b}warn", &[]).contains("'<invisible character U+200B>warn'"));
+    assert!(warnings("log\u{a0}level = warn", &[]).contains("'log<no-break space U+00A0>level'"));
+    assert!(warnings("admin_token = a\u{a0}b", &[]).contains("admin_token contains a no-break space"));
+    assert_eq!(load("export\u{a0}log_level\u{a0}=\u{a0}warn").logs.level, "warn");
+}
+
 proptest! {
     #[test]
     fn any_file_is_loaded_or_rejected(bytes in prop::collection::vec(any::<u8>(), 0..400)) {

@@ -1,7 +1,22 @@
 //! Settings of traces. Errors have Kong's wording.
 
+use crate::entity::Doc;
+use crate::entity::kind::plugin_declaration::ConfigReview;
 use crate::plugin::trace::sampling::{SpanSelection, TraceSettings};
 use crate::settings::reader::SettingsReader;
+
+/// Warns of an `opentelemetry` that has an endpoint for traces while the node records none.
+#[derive(Debug)]
+pub(super) struct TraceReview(pub TraceSettings);
+
+impl ConfigReview for TraceReview {
+    fn warnings(&self, plugin: &str, config: &Doc) -> Vec<String> {
+        let has_endpoint = config.get("traces_endpoint").is_some_and(|endpoint| !endpoint.is_null());
+        let is_idle = plugin == "opentelemetry" && has_endpoint && self.0.spans.is_none();
+        let warning = "no traces are sent, because tracing_instrumentations is off: set it to all";
+        Vec::from_iter(is_idle.then(|| warning.to_owned()))
+    }
+}
 
 /// Reads `tracing_instrumentations` and `tracing_sampling_rate`, or the names that these settings had before Kong 3.2.
 pub fn trace_settings(reader: &mut SettingsReader) -> TraceSettings {

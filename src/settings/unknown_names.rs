@@ -1,6 +1,7 @@
 //! Decides what to say about a name that is not a setting. Kong ignores such names, so a typo can turn off a guard.
 
 use crate::entity::syntax::misspelling;
+use crate::settings::directives;
 use crate::settings::table::PROPERTIES;
 
 /// Settings whose absence gives more access.
@@ -26,6 +27,25 @@ const RESTRICTING: [&str; 16] = [
 /// Maximum number of wrong letters in a name that prevents the start.
 const TYPOS_MAX: usize = 2;
 
+/// Words for a secret or a login.
+const SECRET_WORDS: [&str; 12] = [
+    "token",
+    "tokens",
+    "key",
+    "apikey",
+    "secret",
+    "password",
+    "passwd",
+    "pass",
+    "auth",
+    "authentication",
+    "bearer",
+    "credentials",
+];
+
+/// Number of words at the start of an invalid line that are searched for a name.
+const LINE_WORDS_MAX: usize = 6;
+
 /// What to say about a name.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum NameVerdict {
@@ -45,7 +65,7 @@ pub(super) fn judge(name: &str, is_shared: bool) -> NameVerdict {
         return NameVerdict::Foreign;
     }
     let nearest = misspelling::nearest(name, PROPERTIES.iter().map(|property| property.name).chain(RESTRICTING));
-    let is_typo = |known: &&str| misspelling::distance(name, known) <= TYPOS_MAX.min(known.len() / 4);
+    let is_typo = |known: &&str| is_typo_of(name, known);
     let is_variant = |known: &&str| {
         let has_word = |word| name.split('_').any(|own| own.starts_with(word));
         !is_shared && !name.starts_with("nginx_") && known.split('_').all(has_word)
@@ -56,6 +76,47 @@ pub(super) fn judge(name: &str, is_shared: bool) -> NameVerdict {
         None if is_shared && nearest.is_none() => NameVerdict::Foreign,
         None => NameVerdict::Warn(nearest),
     }
+}
+
+/// Returns what is wrong with a name that is not a setting, if its author meant to protect the Admin API with it:
+/// `admin_key`, or a setting for the access control of Kong's Enterprise edition. `is_shared` is as for `judge`.
+pub(super) fn admin_attempt(name: &str, is_shared: bool) -> Option<&'static str> {
+    let name = name.strip_suffix("_file").unwrap_or(name);
+    let words: Vec<&str> = name.split(|c: char| !c.is_alphanumeric()).collect();
+    let has_any = |known: &[&str]| words.iter().any(|word| known.contains(word));
+    // Docker's links add `ALIAS_ENV_NAME`, and Kong's test tools read `KONG_TEST_NAME`. The keys of TLS are no
+    // tokens, and `directives` judges those of nginx.
+    if is_of_kubernetes(name) || has_any(&["env", "test", "ssl", "tls", "nginx"]) {
+        return None;
+    }
+    if matches!(name, "enforce_rbac" | "rbac" | "admin_gui_auth") || is_typo_of(name, "enforce_rbac") {
+        return Some("tidegate has neither roles nor logins, only admin_token and admin_token_readonly");
+    }
+    // Clients of other services keep their secrets in variables such as `KONG_API_KEY`.
+    let is_bare =
+        !is_shared && words.iter().all(|word| SECRET_WORDS.contains(word) || matches!(*word, "api" | "access"));
+    let is_of_admin = has_any(&["admin", "adminapi"]) && !has_any(&["gui"]);
+    ((is_bare || is_of_admin) && has_any(&SECRET_WORDS)).then_some("did you mean 'admin_token'?")
+}
+
+/// Returns the names that a line may be meant to set although it is not `name = value`: each run of up to three of its
+/// first words, in lower case. So `- KONG_ADMIN_TOKEN=T` and `admin token = T` both yield a name of the token.
+pub(super) fn names_in_line(line: &str) -> Vec<String> {
+    let head = line.split('=').next().unwrap_or_default().to_lowercase();
+    let words = head.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|word| !word.is_empty());
+    let words: Vec<&str> = words.take(LINE_WORDS_MAX).collect();
+    (1..=3).flat_map(|length| words.windows(length)).map(|run| run.join("_")).collect()
+}
+
+/// Whether a name is, or is close to, a setting or a directive that restricts access.
+pub(super) fn is_restriction(name: &str) -> bool {
+    // The first test spares the comparison with all settings.
+    let is_near = RESTRICTING.iter().any(|known| is_typo_of(name, known));
+    directives::can_restrict(name) || (is_near && matches!(judge(name, true), NameVerdict::Refuse(_)))
+}
+
+fn is_typo_of(name: &str, known: &str) -> bool {
+    misspelling::distance(name, known) <= TYPOS_MAX.min(known.len() / 4)
 }
 
 /// Whether Kubernetes sets the variable for a service with a name such as `kong-admin`.

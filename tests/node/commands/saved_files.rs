@@ -53,6 +53,8 @@ fn a_declarative_file_means_the_same_in_all_forms() {
         assert_eq!((response.status, response.header("warning")), (201, None), "{}", response.text());
         assert_eq!(node.admin_ok("GET", "/consumers/zo%C3%AB", &Value::Null)["custom_id"], "a\nb");
     }
+    let commented = post(&node, "/config", "application/json", b"{\n/* c */\n}");
+    assert!(commented.status == 400 && commented.text().contains("line 2 has a comment"), "{}", commented.text());
     let latin1 = b"_format_version: '3.0'\nconsumers: [{username: zo\xeb}]\n";
     for (media_type, body) in [("text/yaml", latin1.to_vec()), ("multipart/form-data; boundary=b", multipart(latin1))] {
         let response = post(&node, "/config", media_type, &body);
@@ -71,6 +73,8 @@ fn errors_in_a_declarative_file_name_the_entity_and_the_line() {
     parse("", "the text is empty");
     parse("_format_version: 3.0\n", "write it in quotes");
     parse("_format_version: '3.0'\n_info: {select_tags: [a]}\n", "only decK reads it");
+    parse("_format_version: '3.0'\nservices:\n-\u{a0}host: a\n", "line 3 has the no-break space U+00A0");
+    parse("{\n// The version.\n\"_format_version\": \"3.0\"}", "line 2 has a comment");
     let template = "consumers:\n- username: a\n  keyauth_credentials:\n  - key: ${{ env \"DECK_KEY\" }}\n";
     parse(&format!("_format_version: '3.0'\n{template}"), "'deck file render' first (line 5)");
     check(&node, "config db_import kong.yml", 1, "", "deck file render");
@@ -81,11 +85,15 @@ fn what_is_accepted_without_effect_is_named() {
     let text = "_format_version: '3.0'
 services:
 - {name: calls, url: 'grpc://127.0.0.1:1', routes: [{name: sockets, protocols: [tcp], destinations: [{port: 1}]}]}
+- {url: 'http://127.0.0.1:1', routes: [{name: rpc, protocols: [grpc], paths: [/]}]}
 upstreams:
 - {name: pool, tags: ['slowstart:30s', 'probes:own'], healthchecks: {active: {type: tcp, healthy: {interval: 1}}}}
 plugins:
 - {name: pre-function, config: {access: [\"require 'cjson'\"]}}
+- {name: ip-restriction, protocols: [tcp], config: {deny: [127.0.0.1]}}
+- {name: opentelemetry, config: {traces_endpoint: 'http://127.0.0.1:1'}}
 consumers:
+- {username: \u{a0}bob}
 - {username: ann, keyauth_credentials: [{key: $ANON_KEY}], jwt_secrets: [{algorithm: ES256, rsa_public_key: none}]}
 ";
     let expected = [
@@ -95,6 +103,10 @@ consumers:
         "upstreams 'pool': the tag probes must have",
         "upstreams 'pool': active health checks have no effect",
         "plugins 'pre-function': require 'cjson' fails",
+        "routes 'rpc': a grpc route with an http or https service",
+        "plugins 'ip-restriction': this version does not proxy streams",
+        "plugins 'opentelemetry': no traces are sent",
+        "has the no-break space U+00A0",
         "key looks like a variable that was not replaced",
         "rsa_public_key is not a key for the algorithm",
     ];
@@ -121,6 +133,61 @@ consumers:
 }
 
 #[test]
+fn writes_warn_of_hashed_placeholders_and_of_routes_that_do_not_fit_their_service() {
+    let node = Node::started([("tracing_instrumentations", "all")]);
+    let warning = |method: &str, path: &str, body: Value| {
+        let response = node.admin(method, path, &body).unwrap();
+        assert!(response.status < 300, "{path}: {}", response.text());
+        response.header("warning").unwrap_or_default().to_owned()
+    };
+    let consumer = json!({"id": node.admin_ok("POST", "/consumers", &json!({"username": "ann"}))["id"]});
+    let login = json!({"username": "ann", "password": "${PASSWORD}", "consumer": consumer});
+    let client = |is_hashed: bool| json!({"name": "app", "client_secret": "$SECRET", "hash_secret": is_hashed});
+    for (method, path, body) in [
+        ("POST", "/consumers/ann/basic-auth", login.clone()),
+        ("PATCH", "/consumers/ann/basic-auth/ann", login.clone()),
+        ("PUT", "/basic-auths/ann", login.clone()),
+        ("POST", "/schemas/basicauth_credentials/validate", login),
+        ("POST", "/consumers/ann/oauth2", client(true)),
+        ("POST", "/consumers/ann/oauth2", client(false)),
+    ] {
+        assert_eq!(warning(method, path, body).matches("looks like a variable").count(), 1, "{method} {path}");
+    }
+    assert_eq!(warning("PATCH", "/consumers/ann/basic-auth/ann", json!({"password": "hush"})), "");
+
+    assert_eq!(warning("PUT", "/services/s", json!({"host": "127.0.0.1"})), "");
+    assert_eq!(warning("POST", "/services/s/routes", json!({"name": "grpc", "paths": ["/a"]})), "");
+    assert!(
+        warning("POST", "/services/s/routes", json!({"protocols": ["grpcs"], "paths": ["/"]})).contains("grpc route")
+    );
+    assert!(warning("PATCH", "/services/s", json!({"protocol": "https"})).contains("grpc route"));
+    let traces = json!({"name": "opentelemetry", "config": {"traces_endpoint": "http://127.0.0.1:1"}});
+    assert_eq!(warning("POST", "/schemas/plugins/validate", traces), "");
+}
+
+#[test]
+fn a_plugin_for_streams_does_not_run_for_http() {
+    let node = Node::started(NO_SETTINGS);
+    node.admin_ok("POST", "/routes", &json!({"paths": ["/"]}));
+    // Without the plugin, the status is 503, because the route has no service.
+    for (protocols, status) in [(json!(["tcp", "tls"]), 503), (json!(["tcp", "https"]), 403)] {
+        let plugin = json!({"name": "ip-restriction", "protocols": protocols, "config": {"deny": ["127.0.0.1"]}});
+        node.admin_ok("PUT", "/plugins/deny", &plugin);
+        assert_eq!(node.get(node.proxy, "/").unwrap().status, status, "{protocols}");
+    }
+    node.wait_for_log("a plugin with only tcp, tls and udp protocols never runs");
+}
+
+#[test]
+fn check_tries_logs_and_the_hosts_file_without_creating_files() {
+    check(&Node::new([("dns_hostsfile", "nope")]), "check", 1, "", "cannot read nope");
+    let files = Node::new(NO_SETTINGS);
+    let log = files.prefix().join("new/folder/access.log").display().to_string();
+    check(&Node::new([("admin_access_log", log)]), "check", 0, "is valid", "");
+    assert_eq!(std::fs::read_dir(files.prefix()).unwrap().count(), 0);
+}
+
+#[test]
 fn check_finds_the_files_with_which_start_fails() {
     let pair = generate_simple_self_signed(["a.test".to_owned()]).unwrap();
     let files = Node::new(NO_SETTINGS);
@@ -131,6 +198,9 @@ fn check_finds_the_files_with_which_start_fails() {
         (vec![("ssl_cert", &certificate), ("ssl_cert_key", &certificate)], "contains no private key"),
         (vec![("lua_ssl_trusted_certificate", &conf)], "contains no certificate"),
         (vec![("database", "off"), ("declarative_config", "nope.yml")], "nope.yml"),
+        (vec![("proxy_access_log", "/dev/null/a.log")], "cannot open the log file /dev/null/a.log"),
+        (vec![("proxy_error_log", ".")], "cannot open the log file"),
+        (vec![("admin_key", "T")], "the Admin API would be open: TIDEGATE_ADMIN_KEY"),
         (vec![("admin_token_file", "/dev/null")], "/dev/null is empty, which would turn off admin_token"),
         (vec![("nginx_proxy_ssl_verify_client", "on")], "nginx_proxy_ssl_verify_client = on restricts access"),
     ] {

@@ -1,0 +1,47 @@
+//! Tries the log files and the hosts file that the settings name, and leaves the file system as it was.
+
+use std::fs::{self, OpenOptions};
+use std::io;
+use std::path::Path;
+
+use crate::listen::access_log::LogTarget;
+use crate::proxy::upstream::dns_options::DnsOptions;
+use crate::settings::Settings;
+
+impl Settings {
+    /// Returns an error for each log that cannot be written, and for a given hosts file that cannot be read.
+    pub(crate) fn file_problems(&self) -> Vec<String> {
+        let logs = [
+            ("proxy_error_log", &self.logs.error),
+            ("proxy_access_log", &self.logs.proxy_access),
+            ("admin_access_log", &self.logs.admin_access),
+            ("status_access_log", &self.logs.status_access),
+        ];
+        let of_logs = logs.into_iter().filter_map(|(name, target)| {
+            let LogTarget::File(path) = target else { return None };
+            Some(format!("{name}: cannot open the log file {}: {}", path.display(), try_log(path).err()?))
+        });
+        let hosts = Some(&self.proxy.upstream.dns.hosts_file).filter(|path| **path != DnsOptions::default().hosts_file);
+        let of_hosts = hosts.and_then(|path| {
+            let error = fs::read(path).err()?;
+            Some(format!("dns_hostsfile or resolver_hosts_file: cannot read {}: {error}", path.display()))
+        });
+        of_logs.chain(of_hosts).collect()
+    }
+}
+
+/// Finds out whether a node can append to the file, after it has created the missing folders.
+fn try_log(path: &Path) -> io::Result<()> {
+    match fs::metadata(path) {
+        Ok(found) if found.is_file() || found.is_dir() => OpenOptions::new().append(true).open(path).map(drop),
+        // Opening a named pipe waits for its reader.
+        Ok(_) => Ok(rustix::fs::access(path, rustix::fs::Access::WRITE_OK)?),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            // Permissions do not show whether a file system such as `/proc` accepts new entries.
+            let folder = path.ancestors().find(|folder| folder.exists()).unwrap_or(Path::new("."));
+            let probe = folder.join(format!(".tidegate-check-{}", uuid::Uuid::new_v4()));
+            fs::create_dir(&probe).and_then(|()| fs::remove_dir(&probe))
+        }
+        Err(error) => Err(error),
+    }
+}
