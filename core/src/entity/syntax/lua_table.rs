@@ -15,7 +15,7 @@ pub fn line(value: &Value) -> String {
 }
 
 /// Formats a value over several lines: one entry per line, indented by two spaces per level. Null elements are treated
-/// as in [`line`].
+/// as in [`line()`].
 pub fn block(value: &Value) -> String {
     let mut out = String::new();
     write_block(&mut out, value, 0);

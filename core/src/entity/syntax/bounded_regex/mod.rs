@@ -1,7 +1,7 @@
 //! Regular expressions in routes and in Lua code, with a bound on the work that a request can cause.
 //!
 //! The `regex` crate searches in linear time, but the time per byte depends on the expression: for every byte of the
-//! text, the engine follows all positions in the expression that can match there. [`overlap`] calculates an upper bound
+//! text, the engine follows all positions in the expression that can match there. `overlap` calculates an upper bound
 //! of their number. An expression with a large bound is rejected when a route is written. For the others, a
 //! [`SearchBudget`] limits all searches of one request to about 10 ms, however long its path and headers are.
 //!
