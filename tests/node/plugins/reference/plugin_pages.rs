@@ -37,7 +37,7 @@ Kong's plugins.
 
 const NOTATION: &str = "\
 [All plugins](../plugins.md). Fields are members of `config`. Dots lead into records, also into those in a list or map. A
-field without a default is null. *Required* means that you must set the field whenever its record exists, and
+value without a default is null. *Required* means that you must set the field whenever you send its record, and
 *referenceable* that its value can be a reference to a secret, such as `{vault://env/NAME}`.
 ";
 
