@@ -6,7 +6,7 @@
 FROM rust:1-bookworm AS build
 WORKDIR /src
 COPY . .
-# Optional. `tidegate version` shows it; the build cannot find it out, because .git is not copied.
+# Optional: the commit that `tidegate version` shows.
 ARG TIDEGATE_COMMIT
 # With these caches a repeated build compiles only what has changed.
 RUN --mount=type=cache,target=/usr/local/cargo/registry \

@@ -23,7 +23,7 @@ type -P cargo-deb >/dev/null || { echo "cargo-deb not found: run 'cargo install 
 target=$(mktemp -d)
 trap 'rm -rf "$target"' EXIT
 install -D "$program" "$target/release/tidegate"
-"$program" man >"$target/release/tidegate.1"
+"$program" man | gzip -9n >"$target/release/tidegate.1.gz"
 for shell in bash zsh fish; do
     "$program" completion "$shell" >"$target/release/completion.$shell"
 done

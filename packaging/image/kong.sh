@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# The command `kong` of the image. It runs tidegate, and adds what Kong's Helm chart expects of two commands: `start`
-# returns when the node is ready unless KONG_NGINX_DAEMON is off, and `quit --wait SECONDS` waits before it stops.
+# The command `kong` of the image. It runs tidegate, except that `start` returns when the node is ready unless
+# KONG_NGINX_DAEMON is off. The init container of Kong's Helm chart depends on that.
 set -euo pipefail
 
 # Seconds that a node in the background has to become ready.
@@ -43,26 +43,9 @@ start_in_background() {
     return "$status"
 }
 
-# quit_after_wait OPTIONS...: the node serves requests during the wait, so that load balancers can remove it first.
-quit_after_wait() {
-    local seconds=0 options=()
-    while [ $# != 0 ]; do
-        case $1 in
-            --wait=*) seconds=${1#*=} ;;
-            -w | --wait) seconds=${2:-} && shift ;;
-            *) options+=("$1") ;;
-        esac
-        shift || true
-    done
-    [[ $seconds =~ ^[0-9]+$ ]] || fail "--wait has an invalid value: ${seconds@Q} (seconds)"
-    sleep "$seconds"
-    exec tidegate quit "${options[@]}"
-}
-
 [ "${0##*/}" != kong-health ] || set -- health "$@"
 daemon=${KONG_NGINX_DAEMON:-on}
 case ${1:-}:${daemon,,} in
     start:on | start:true) start_in_background "${@:2}" ;;
-    quit:*) quit_after_wait "${@:2}" ;;
     *) exec -a kong tidegate "$@" ;;
 esac

@@ -112,7 +112,6 @@ for step in bootstrap up finish; do inside "${entrypoint[@]}" kong migrations "$
 start "${entrypoint[@]}" "${default_command[@]}"
 [ "$(<"$root/tmp/chart/pids/tidegate.pid")" = "$container" ] || fail "the node is not the container's main process"
 [ -z "$(ls -A "$root/data")" ] || fail "the node wrote outside of KONG_PREFIX"
-refused "--wait has an invalid value: 'soon'" kong quit --wait soon
 inside kong-health
 inside kong quit --wait=1
 await_end
