@@ -13,7 +13,7 @@ macro_rules! examples {
 /// An API gateway that speaks Kong's Admin API and runs as one cluster
 #[derive(Debug, Parser)]
 #[command(name = "tidegate", version, args_override_self = true)]
-#[command(subcommand_help_heading = "The available commands are")]
+#[command(subcommand_help_heading = "The available commands are", subcommand_value_name = "COMMAND")]
 #[command(after_help = examples!("tidegate demo", "tidegate start -c tidegate.conf", "tidegate help cluster status"))]
 pub(crate) struct Invocation {
     #[command(subcommand)]
@@ -343,13 +343,13 @@ pub(crate) struct MemberListOptions {
     pub remote: RemoteOptions,
 }
 
-/// A single argument is the URL, although the parser stores it in `method`.
 #[derive(Debug, Args)]
 pub(crate) struct ExplainOptions {
-    /// The method of the request; GET if it is left out
-    pub method: Option<String>,
-    /// The URL of the request
-    #[arg(required_unless_present = "method")]
+    /// The method and the URL of the request; the default method is GET
+    #[arg(value_name = "[METHOD] URL")]
+    pub method_or_url: String,
+    /// The URL, if a method precedes it
+    #[arg(hide = true)]
     pub url: Option<String>,
     /// A header of the request; can be repeated
     #[arg(short = 'H', long, value_name = "NAME:VALUE")]

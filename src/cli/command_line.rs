@@ -188,7 +188,7 @@ mod tests {
         check_wrong("version -a b", "tidegate: unrecognized parameter: b");
         check_wrong("start -c", "tidegate: -c needs a value");
         check_wrong("stop -t x", "tidegate: invalid value 'x' for '--timeout");
-        check_wrong("explain", "tidegate: the following required arguments were not provided:\n  <URL>");
+        check_wrong("explain", "tidegate: the following required arguments were not provided:\n  <[METHOD] URL>");
         check_wrong("migrations", "Usage: tidegate migrations ");
         check_wrong("", "Usage: tidegate ");
     }

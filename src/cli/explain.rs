@@ -7,7 +7,7 @@ use crate::cli::selected_node::SelectedNode;
 use crate::cli::terminal::{elements, json_or, print, printable};
 
 pub(crate) async fn run(global: &GlobalOptions, options: &ExplainOptions) -> Result<(), String> {
-    let first = options.method.as_deref().unwrap_or_default();
+    let first = options.method_or_url.as_str();
     let (method, url) = options.url.as_deref().map_or(("GET", first), |url| (first, url));
     let mut arguments = vec![("method", method), ("url", url)];
     arguments.extend(options.header.iter().map(|header| ("header", header.as_str())));

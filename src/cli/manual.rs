@@ -85,7 +85,7 @@ mod tests {
         {
             assert!(page.contains(part), "{part}:\n{page}");
         }
-        assert!(!page.contains(r"\-\-node"), "{page}");
+        assert!(!page.contains(r"\-\-node") && !page.contains("available commands"), "{page}");
     }
 
     #[test]
