@@ -230,7 +230,10 @@ fn the_printed_commands_work() {
     }
 
     assert!(run_shell(explain).contains("plugin     key-auth"));
-    assert!(run_shell(top).contains("hello"));
+    // `top` counts complete seconds only.
+    while !run_shell(top).contains("hello") {
+        assert!(in_time(start.elapsed(), WAIT_MAX), "top does not show the route");
+    }
 
     let answers = run_shell(lose_app);
     let apps: Vec<Value> = answers.lines().map(|line| serde_json::from_str(line).unwrap_or_default()).collect();
