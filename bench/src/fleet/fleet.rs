@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 use tidegate_bench::BenchResult;
 use tidegate_bench::gateway::tidegate;
 
-use crate::FleetOptions;
 use crate::interrupt;
 use crate::node::{FleetNode, NodeView};
+use crate::options::FleetOptions;
 use crate::relay::{Link, Relay};
 
 /// Pause between two rounds of queries.

@@ -28,11 +28,9 @@ use crate::benchmarks::{MICROBENCHMARKS, Microbenchmark};
 
 /// Maximum increase over the baseline in percent.
 const INCREASE_MAX: f64 = 5.0;
-/// Maximum cost of a route match among 100,000 routes, as a multiple of that among 10 routes.
-const SCALE_MAX: f64 = 3.0;
 /// The first benchmark of each row takes at most this many times the instructions of the second.
 const RATIOS: [(&str, &str, f64); 2] = [
-    (benchmarks::MATCH_MANY, benchmarks::MATCH_FEW, SCALE_MAX),
+    (benchmarks::MATCH_MANY, benchmarks::MATCH_FEW, times::SCALE_MAX),
     (benchmarks::MATCH_EXPRESSIONS, benchmarks::MATCH_THOUSANDS, 2.0),
 ];
 

@@ -9,14 +9,15 @@ use std::hint::black_box;
 use std::time::Instant;
 
 use tidegate::router::Router;
-use tidegate_bench::random;
+use tidegate_bench::{BenchResult, random};
 
-use crate::SCALE_MAX;
 use crate::benchmarks;
 use crate::choices;
 use crate::configuration::{self, ChangingConfiguration};
 use crate::requests::{self, RoutedRequest};
-use tidegate_bench::BenchResult;
+
+/// Maximum cost of a route match among 100,000 routes, as a multiple of that among 10 routes.
+pub const SCALE_MAX: f64 = 3.0;
 
 /// Number of route matches per measurement.
 const MATCHES: usize = 100_000;

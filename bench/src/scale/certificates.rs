@@ -18,8 +18,8 @@ use tidegate_bench::client;
 use tidegate_bench::event_loop::EventLoop;
 use tidegate_bench::gateway::rsa_certificates;
 
+use crate::memory_growth::MemoryGrowth;
 use crate::node::{self, ConfigurationSize, MeasuredNode, NodeStore};
-use crate::table::MemoryGrowth;
 
 /// Number of rounds of a measurement. The result is that of the fastest round, because other processes make rounds slower.
 const ROUNDS: usize = 5;

@@ -7,8 +7,8 @@ use tidegate_bench::BenchResult;
 use tidegate_bench::client::{self, ReadWrite};
 use tidegate_bench::event_loop::EventLoop;
 
+use crate::memory_growth::MemoryGrowth;
 use crate::node::{self, ConfigurationSize, MeasuredNode, NodeStore};
-use crate::table::MemoryGrowth;
 
 /// Number of open files of a process besides its connections to clients.
 const SPARE_FILES: usize = 256;

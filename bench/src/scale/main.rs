@@ -9,6 +9,7 @@
 
 mod certificates;
 mod idle;
+mod memory_growth;
 mod node;
 mod reload;
 mod table;
@@ -23,8 +24,9 @@ use tidegate_bench::event_loop::EventLoop;
 use tidegate_bench::gateway::tidegate;
 use tidegate_bench::{BenchResult, cpu};
 
+use crate::memory_growth::MemoryGrowth;
 use crate::node::{ConfigurationSize, MeasuredNode, NodeStore};
-use crate::table::{MemoryGrowth, ReloadResult};
+use crate::table::ReloadResult;
 
 /// Maximum resident memory in MB of a node with 10,000 routes, key-auth and rate-limiting.
 const RESIDENT_MAX_MB: f64 = 30.0;
