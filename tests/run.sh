@@ -7,7 +7,7 @@
 # running.
 #
 # The run ends with a list of what was skipped. If the variable CI is set, a missing tool is a failure. With --long, the
-# ignored tests of the rings node and sim also run, in a release build.
+# ignored tests of the rings node and sim also run, in a release build, and the program is installed from its packages.
 #
 # The tests run in parallel groups, called rings: node, unit and sim. Every check runs even when an earlier one failed,
 # so one run reports all failures. Only a failed build ends the run early. The logs of the rings stay in the folder
@@ -366,6 +366,7 @@ install_cargo_deny
 finish_ring unit
 check_other_builds
 await_rings
+check "scripts of the image" tests/packages/image.sh "$target/debug/tidegate"
 check "documentation tests" cargo test --workspace --locked --doc
 
 if [ -n "$long" ]; then
@@ -376,6 +377,7 @@ if [ -n "$long" ]; then
     await_rings
     start_long_ring sim
     await_rings
+    check "installation from the packages and from git" tests/packages/install.sh
 fi
 
 check_dependencies
