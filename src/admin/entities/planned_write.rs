@@ -15,8 +15,8 @@ use crate::admin::paths::{AdminEndpoint, NestedCollection};
 use crate::entity::catalog::draft::Draft;
 use crate::entity::declare::Nesting;
 use crate::entity::validate::rejection::Rejection;
-use crate::entity::write::{may_have_warnings, route_warning, warnings};
-use crate::entity::{Doc, Entity, Kind};
+use crate::entity::write::{link_warning, may_have_warnings, warnings};
+use crate::entity::{Doc, Kind};
 use crate::store::ledger::WriteError;
 
 /// Executes a write on a draft and returns the response. After an error response, the draft has no changes of this
@@ -183,15 +183,6 @@ impl<'a> EntityApi<'a> {
         }
         let reply = reply::with_notices(reply::json(status, &self.show_in(entity, draft)), &notices);
         conditional::with_tag(reply, &conditional::entity_tag(entity, draft))
-    }
-}
-
-/// Returns the warning about a route and its service, when either was written.
-fn link_warning(entity: &Entity, draft: &Draft<'_>) -> Option<String> {
-    let warning = |route: &Entity| route_warning(route, |id| draft.get(Kind::SERVICES, id));
-    match entity.kind() == Kind::SERVICES {
-        true => draft.children(Kind::ROUTES, "service", entity.id()).iter().find_map(|route| warning(route)),
-        false => warning(entity),
     }
 }
 

@@ -83,15 +83,16 @@ impl LoadedConfig {
     /// Returns the warnings that the Admin API would give for these entities. Each appears once and names its entities.
     pub fn warnings(&self, plugins: &Plugins) -> Vec<String> {
         let mut found: Vec<(Kind, String, Vec<String>, usize)> = Vec::new();
-        let services = LazyCell::new(|| {
-            let services = self.checked.iter().filter(|checked| checked.kind() == Kind::SERVICES);
-            services.map(|service| (service.id(), service.entity())).collect::<HashMap<_, _>>()
+        let by_id = LazyCell::new(|| {
+            let all = self.checked.iter().inspect(|_| pace::yield_point());
+            all.map(|checked| ((checked.kind().name, checked.id()), checked.entity())).collect::<HashMap<_, _>>()
         });
         for checked in self.checked.iter().filter(|checked| write::may_have_warnings(checked.kind())) {
             pace::yield_point();
             let (kind, doc) = (checked.kind(), checked.doc());
-            let of_route = write::route_warning(checked.entity(), |id| services.get(&id).copied().cloned());
-            for warning in write::warnings(kind, &doc, plugins).into_iter().chain(of_route) {
+            let of_link =
+                write::parent_warning(checked.entity(), |kind, id| by_id.get(&(kind.name, id)).copied().cloned());
+            for warning in write::warnings(kind, &doc, plugins).into_iter().chain(of_link) {
                 let name = || NAME_FIELDS.iter().chain(&["id"]).find_map(|field| doc.get(*field)?.as_str());
                 let name = || format!("'{}'", name().unwrap_or_default());
                 let has_room = found.len() < WARNINGS_MAX;

@@ -82,14 +82,6 @@ fn notices(route: &Doc) -> Vec<&'static str> {
     stream.into_iter().chain(is_v1.then_some("path_handling v1 has no effect: paths are joined as with v0")).collect()
 }
 
-/// Returns the notice about a route whose service cannot answer its requests.
-pub(in crate::entity) fn service_notice(route: &Doc, service: &Doc) -> Option<&'static str> {
-    let is_grpc = rules::value_at(route, "protocols")[0].as_str().is_some_and(|name| GRPC.names.contains(&name));
-    let is_http = matches!(rules::value_at(service, "protocol").as_str(), Some("http" | "https"));
-    (is_grpc && is_http)
-        .then_some("a grpc route with an http or https service forwards calls by HTTP/1.1, which gRPC servers refuse")
-}
-
 /// Rule that routes without TLS have no server names.
 pub const SNIS_NEED_TLS: DocumentRule = DocumentRule::Conditional {
     if_field: "protocols",

@@ -23,7 +23,7 @@ use crate::entity::declare::{Auto, Field, PluginFields, ProposedWrite};
 use crate::entity::doc::Doc;
 use crate::entity::kind::Kind;
 use crate::entity::kind::plugin_declaration::{PluginDeclaration, Plugins};
-use crate::entity::kinds::route;
+use crate::entity::kinds::link_notices::LINK_NOTICES;
 use crate::entity::stored::Entity;
 use crate::entity::stored::checked::{Checked, EXPIRES_AT, expires_at};
 use crate::entity::validate::recheck::recheck;
@@ -136,12 +136,21 @@ pub fn input_warnings(kind: Kind, input: &Doc) -> Vec<String> {
     placeholders::warnings(kind, input).filter(|_| kind.hash_secrets.is_some()).collect()
 }
 
-/// Returns the warning about a route that cannot work with its service. `service` finds a service by its id.
-pub fn route_warning(route: &Entity, service: impl FnOnce(Uuid) -> Option<Arc<Entity>>) -> Option<String> {
-    // The test for the text spares unpacking most routes.
-    let route = (route.kind() == Kind::ROUTES && route.contains("\"grpc")).then(|| route.doc())?;
-    let service = service(check::uuid(route.get("service")?.get("id")?)?)?;
-    route::service_notice(&route, &service.doc()).map(str::to_owned)
+/// Returns a warning if a written entity cannot work with its parent, or with one of its children.
+pub fn link_warning(entity: &Entity, draft: &Draft<'_>) -> Option<String> {
+    let as_parent = LINK_NOTICES.iter().filter(|link| link.parent == entity.kind().name);
+    let children = as_parent.filter_map(|link| Some(draft.children(Kind::named(link.child)?, link.field, entity.id())));
+    let warning = |child: &Entity| parent_warning(child, |kind, id| draft.get(kind, id));
+    warning(entity).or_else(|| children.flatten().find_map(|child| warning(&child)))
+}
+
+/// Returns a warning if an entity cannot work with its parent. `find` returns the entity with a kind and an id.
+pub(super) fn parent_warning(child: &Entity, find: impl Fn(Kind, Uuid) -> Option<Arc<Entity>>) -> Option<String> {
+    LINK_NOTICES.iter().filter(|link| link.child == child.kind().name && child.contains(link.marker)).find_map(|link| {
+        let doc = child.doc();
+        let parent = find(Kind::named(link.parent)?, check::uuid(doc.get(link.field)?.get("id")?)?)?;
+        (link.applies)(&doc, &parent.doc()).then(|| link.text.to_owned())
+    })
 }
 
 /// Whether `warnings` can return any for this kind. If not, the document need not be unpacked.
