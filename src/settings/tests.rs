@@ -321,7 +321,6 @@ fn a_failed_protection_stops_the_start_unless_the_admin_api_has_another() {
         "  - name: KONG_ADMIN_TOKEN",
         "ENV TIDEGATE_ADMIN_TOKEN hush",
         "-e KONG_ENFORCE_RBAC=on",
-        "Environment=KONG_ADMIN_TOKEN=hush",
         "admin_password = hush",
         "enforce_rbac = both",
         "admin_listen = 127.0.0.1:8001\nnginx_admin_ssl_verify_client = on\nnginx_admin_ssl_client_certificate = a",
@@ -348,6 +347,7 @@ fn a_failed_protection_stops_the_start_unless_the_admin_api_has_another() {
 fn other_restrictions_in_an_invalid_line_stop_the_start() {
     for (line, name) in [
         ("- KONG_TRUSTED_IPS=10.0.0.0/8", "trusted_ips"),
+        ("Environment=KONG_ADMIN_TOKEN=hush", "admin_token"),
         ("cluster secret = hush", "cluster_secret"),
         ("set KONG_NGINX_PROXY_DENY=all", "nginx_proxy_deny"),
     ] {
