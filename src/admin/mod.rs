@@ -2,8 +2,8 @@
 //!
 //! A request passes three layers: `server` accepts connections and reads requests, `service` checks tokens and adds the
 //! headers that all responses have, and `api` (Admin API) or `status` (status listener) computes the response. Only
-//! `server` uses sockets, so tests call the other layers directly. Rejected: a web framework. It would add a second
-//! server stack for about thirty fixed paths.
+//! `server` uses sockets, so tests call the other layers directly. A web framework would add a second server stack for
+//! a small table of fixed paths.
 
 mod api;
 mod contract;

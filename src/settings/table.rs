@@ -1,8 +1,8 @@
 //! The table of all settings: name, type, default, whether the value is secret, and whether tidegate supports it.
 //!
 //! All settings of Kong are listed, so that an environment made for Kong is accepted unchanged. Parsing, validation,
-//! the member `configuration` of `GET /` and the warning about ignored settings use this table. Rejected: a struct with
-//! derived parsing. Each name would occur four times.
+//! the member `configuration` of `GET /` and the warning about ignored settings use this table. In a struct with
+//! derived parsing, each name would occur four times.
 
 use crate::settings::property::{Effect, Property};
 use crate::settings::value::ValueType;

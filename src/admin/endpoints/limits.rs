@@ -1,8 +1,8 @@
 //! `GET /cluster/limits`, and whether this node currently decides rate limits with the counts of all peers.
 //!
 //! Limits always work. When peers are unreachable, the node decides with its own counts, the last received ones and a
-//! forecast, and reports the mode "degraded". Rejected: an error status for degraded limits. Health checks would remove
-//! a node that serves requests normally.
+//! forecast, and reports the mode "degraded". The status is no error then, or health checks would remove a node that
+//! serves requests normally.
 
 use serde_json::{Value, json};
 

@@ -1,7 +1,7 @@
 //! `?wait=all&timeout_ms=N`: delays the response to a write until every alive node has applied it.
 //!
-//! The write is committed before the wait begins, and stays committed if the wait times out. Rejected: a separate
-//! endpoint that reports whether a write has arrived everywhere. Every client would have to poll it.
+//! The write is committed before the wait begins, and stays committed if the wait times out. The response itself waits,
+//! so that clients do not have to poll.
 
 use std::time::Duration;
 

@@ -3,7 +3,7 @@
 //! One generic implementation serves every kind, based on the kind's declaration. Reads are answered from the catalog
 //! in memory. Writes are in `planned_write`; each request that writes is one transaction of the store.
 //!
-//! Rejected: a handler per kind. Kinds would then respond differently in details.
+//! With a handler per kind, kinds would respond differently in details.
 
 pub(crate) mod address;
 pub(crate) mod conditional;

@@ -11,7 +11,7 @@
 //! Programs such as curl and decK send neither `Origin` nor `Sec-Fetch-Site`. The setting `admin_gui_url` lists origins
 //! whose pages may use the Admin API, and `admin_hosts` lists further names for `Host`.
 //!
-//! Rejected: anti-CSRF tokens. Clients such as decK would have to fetch one before they write.
+//! There are no anti-CSRF tokens, because clients such as decK would have to fetch one before they write.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 

@@ -2,8 +2,8 @@
 //!
 //! Every resource that a client can occupy is limited: the number of connections, the size of heads and bodies, and the
 //! time for the TLS handshake, head, body and response. Plain listeners support HTTP/1.1; TLS listeners use the
-//! protocol negotiated by ALPN. Rejected: the connection type of hyper-util that detects the HTTP version. It waits for
-//! the first byte without a timeout.
+//! protocol negotiated by ALPN. The connection type of hyper-util that detects the HTTP version would wait for the
+//! first byte without a timeout.
 
 pub(super) mod cross_site;
 pub(super) mod memory;

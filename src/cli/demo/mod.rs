@@ -1,9 +1,9 @@
 //! `tidegate demo`: runs a cluster of three regions on this machine, with an app in each region and a rate limit that
 //! applies to all regions together.
 //!
-//! Each region has two processes of this program: a gateway node and an app. Rejected: three nodes in one process,
-//! which would share the clock, the memory allocator and the log. A process stops when its stdin is closed. So all
-//! regions stop when this process ends, even if it is killed, and they remove their files.
+//! Each region has two processes of this program: a gateway node and an app. Nodes in one process would share the
+//! clock, the memory allocator and the log. A process stops when its stdin is closed. So all regions stop when this
+//! process ends, even if it is killed, and they remove their files.
 
 pub mod app;
 pub mod region;

@@ -1,7 +1,7 @@
 //! Selects the ports of the demo's regions: 8000, 8010 and 8020 if they are free.
 //!
-//! Rejected: ports chosen by the operating system. Another program could take such a port before the region binds it,
-//! and the numbers are hard to remember.
+//! The operating system does not choose them, because another program could take such a port before the region binds
+//! it, and the numbers are hard to remember.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 

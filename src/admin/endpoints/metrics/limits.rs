@@ -82,7 +82,7 @@ fn exchange(page: &mut MetricsPage, stats: &LimitStats) {
     gauge(
         page,
         "tidegate_limits_stale_peers",
-        "Peers without a connection that are not yet considered dead.",
+        "Peers without a connection that do not count as dead.",
         stats.disconnected_peers.into(),
     );
     page.family(
