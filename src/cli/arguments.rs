@@ -3,7 +3,7 @@
 use clap::{Args, Parser, Subcommand, ValueEnum, ValueHint};
 
 use crate::cli::admin_url::AdminUrl;
-use crate::cli::top::traffic::SortColumn;
+use crate::cli::traffic_table::SortColumn;
 
 /// Returns the end of a command's help, with one or more command lines.
 macro_rules! examples {

@@ -42,7 +42,7 @@ pub(crate) fn run(global: &GlobalOptions, command: ClusterCommand, timeout_s: u6
 async fn show_members(node: &SelectedNode, options: &MemberListOptions) -> Result<Value, String> {
     let clear = if options.watch && !options.json && is_terminal() { CLEAR_SCREEN } else { "" };
     loop {
-        let document = node.get_from_any("/cluster").await?.json()?;
+        let document = node.ask_any_listener("/cluster").await?.json()?;
         let mut text = json_or(options.json, &document, format_members);
         if !options.json && is_refused(node, &document).await {
             text += "handshakes with other nodes fail: their cluster_secret or cluster_ca_cert differs\n";
@@ -60,14 +60,14 @@ async fn is_refused(node: &SelectedNode, document: &Value) -> bool {
     let has_refusals = |metrics: &str| {
         metrics.lines().any(|line| line.strip_prefix(REFUSED_HANDSHAKES).is_some_and(|count| count != "0"))
     };
-    is_alone && node.get_from_any("/metrics").await.is_ok_and(|metrics| has_refusals(&metrics.body))
+    is_alone && node.ask_any_listener("/metrics").await.is_ok_and(|metrics| has_refusals(&metrics.body))
 }
 
 /// Makes the node leave the cluster. Waits until it has stopped if it runs in the prefix.
 async fn leave(node: &SelectedNode, timeout_s: u64) -> Result<(), String> {
     let admin = node.admin()?;
     let running = node.prefix.as_deref().and_then(|prefix| Some((prefix, pid_file::running(prefix)?)));
-    let node_id = node.get_from_any("/cluster").await?.json()?["self"].clone();
+    let node_id = node.ask_any_listener("/cluster").await?.json()?["self"].clone();
     admin.post("/cluster/leave", "application/json", json!({ "node_id": node_id }).to_string()).await?.json()?;
     if let Some((prefix, pid)) = running {
         await_end(prefix, pid, timeout_s)?;

@@ -23,6 +23,7 @@ mod selected_node;
 mod tail;
 mod terminal;
 mod top;
+mod traffic_table;
 
 use std::path::Path;
 use std::process::ExitCode;

@@ -52,7 +52,7 @@ impl SelectedNode {
     }
 
     /// Sends a GET request to the status listener, or to the Admin API if the status listener does not respond.
-    pub(crate) async fn get_from_any(&self, path: &str) -> Result<NodeResponse, String> {
+    pub(crate) async fn ask_any_listener(&self, path: &str) -> Result<NodeResponse, String> {
         if let Some(status) = &self.status {
             let response = status.get(path, &[]).await;
             if response.is_ok() || self.admin.is_none() {

@@ -1,7 +1,6 @@
 //! `tidegate top`: shows the rates, errors and latencies of all nodes by route and region.
 
 mod screen;
-pub(crate) mod traffic;
 
 use std::io;
 use std::time::Duration;
@@ -18,6 +17,7 @@ use crate::cli::client::NodeClient;
 use crate::cli::selected_node::SelectedNode;
 use crate::cli::terminal::{is_terminal, json_or, print};
 use crate::cli::top::screen::TrafficScreen;
+use crate::cli::traffic_table;
 use crate::node::process::signals::Signals;
 
 /// Pause between two updates of the screen.
@@ -33,8 +33,8 @@ pub(crate) async fn run(global: &GlobalOptions, options: &TopOptions) -> Result<
     let admin = node.admin()?;
     let mut document = fetch(admin, options).await?;
     if options.once || options.json || !is_terminal() {
-        traffic::sort(&mut document, options.sort, false);
-        print(&json_or(options.json, &document, traffic::format_plain));
+        traffic_table::sort(&mut document, options.sort, false);
+        print(&json_or(options.json, &document, traffic_table::format_plain));
         return Ok(());
     }
     let updates = stream::repeat(()).then(|()| async move {

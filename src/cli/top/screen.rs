@@ -9,7 +9,7 @@ use ratatui::widgets::{Row, Table};
 use serde_json::Value;
 
 use crate::cli::terminal::{elements, shortened};
-use crate::cli::top::traffic::{self, COLUMNS, SortColumn};
+use crate::cli::traffic_table::{self, COLUMNS, SortColumn};
 
 /// Width of a column with figures.
 const FIGURE_WIDTH: u16 = 7;
@@ -65,8 +65,8 @@ impl TrafficScreen {
     pub(crate) fn draw(&mut self, frame: &mut Frame<'_>) {
         let heights = [Constraint::Length(1), Constraint::Fill(1), Constraint::Length(1)];
         let [top, middle, bottom] = Layout::vertical(heights).areas(frame.area());
-        traffic::sort(&mut self.document, self.column, self.is_reversed);
-        let rows = traffic::rows(elements(&self.document["data"]));
+        traffic_table::sort(&mut self.document, self.column, self.is_reversed);
+        let rows = traffic_table::rows(elements(&self.document["data"]));
         self.page = usize::from(middle.height.saturating_sub(1));
         self.scrolled = self.scrolled.min(rows.len().saturating_sub(self.page));
         let widths = widths(&rows, middle.width);
@@ -97,7 +97,7 @@ impl TrafficScreen {
         if rows > self.page {
             text += &format!(", rows {}-{} of {rows}", self.scrolled + 1, self.scrolled + self.page);
         }
-        match traffic::missing(&self.document) {
+        match traffic_table::missing(&self.document) {
             Some(missing) => Line::from(format!("{text}, {missing}")).yellow(),
             None => Line::from(text).bold(),
         }
