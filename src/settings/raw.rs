@@ -184,8 +184,12 @@ impl RawSettings {
             self.texts.insert(name, text.to_owned());
             return;
         }
-        self.texts.remove(name);
+        let hides_a_token = self.texts.remove(name).is_some() && name.starts_with("admin_token");
         match (is_guard(name), given.is_empty()) {
+            // Compose files and shells make an empty value of a variable that somebody forgot to set.
+            (true, true) if hides_a_token => self.admin_attempts.push(format!(
+                "{place}: {name} is empty, which turns off the token that is set elsewhere: remove one of the two"
+            )),
             (true, true) => self.warnings.push(format!("{place}: {name} is empty, so it is turned off")),
             (true, false) => self.problems.push(format!("{place}: {name} is only white space: set it, or remove it")),
             (false, _) => {}

@@ -402,6 +402,15 @@ fn plain_admin_listeners_beside_client_certificates_are_named() {
 }
 
 #[test]
+fn an_empty_variable_cannot_hide_a_token() {
+    let hidden = "admin_token is empty, which turns off the token";
+    assert!(problems("admin_token = T", &[("KONG_ADMIN_TOKEN", "")]).contains(hidden));
+    assert!(problems("", &[("KONG_ADMIN_TOKEN", "T"), ("TIDEGATE_ADMIN_TOKEN", "")]).contains(hidden));
+    assert!(warnings("admin_token = T", &[("KONG_ADMIN_TOKEN", ""), ("TIDEGATE_ADMIN_TOKEN", "U")]).contains(hidden));
+    assert!(warnings("", &[("KONG_ADMIN_TOKEN", "")]).contains("is empty, so it is turned off"));
+}
+
+#[test]
 fn an_empty_path_of_a_token_file_is_named() {
     assert_eq!(warnings("", &[("KONG_ADMIN_TOKEN_FILE", "")]), "KONG_ADMIN_TOKEN_FILE is empty, so it is ignored");
     assert_eq!(warnings("", &[("KONG_PG_PASSWORD_FILE", "")]), "");

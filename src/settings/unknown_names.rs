@@ -5,7 +5,7 @@ use crate::settings::directives;
 use crate::settings::table::PROPERTIES;
 
 /// Settings whose absence gives more access.
-const RESTRICTING: [&str; 16] = [
+const RESTRICTING: [&str; 21] = [
     "admin_token",
     "admin_token_readonly",
     "admin_listen",
@@ -21,7 +21,12 @@ const RESTRICTING: [&str; 16] = [
     "trusted_ips",
     "real_ip_header",
     "untrusted_lua",
+    "nginx_admin_allow",
     "nginx_admin_deny",
+    "nginx_http_allow",
+    "nginx_http_deny",
+    "nginx_proxy_allow",
+    "nginx_proxy_deny",
 ];
 
 /// Maximum number of wrong letters in a name that prevents the start.
@@ -142,6 +147,8 @@ mod tests {
             ("pg_sslmode", false, Refuse("pg_ssl")),
             ("trusted_ip", true, Refuse("trusted_ips")),
             ("nginx_admin_ssl_verify_clients", true, Refuse("nginx_admin_ssl_verify_client")),
+            ("nginx_admin_alow", true, Refuse("nginx_admin_allow")),
+            ("ngnix_proxy_denny", true, Refuse("nginx_proxy_deny")),
             ("loglevel", true, Warn(Some("log_level"))),
             ("pg_ssl_versoin", false, Warn(Some("pg_ssl_version"))),
             ("future_thing", false, Warn(None)),
