@@ -124,7 +124,11 @@ impl AdminService for AdminApi {
             Err(text) if is_write => return reply::bad_request(&text),
             Err(_) => None,
         };
-        let is_dry_run = is_write && query.is_on("dry_run");
+        let is_dry_run = match query.is_dry_run() {
+            Ok(is_dry_run) => is_dry_run && is_write,
+            Err(text) if is_write => return reply::bad_request(&text),
+            Err(_) => false,
+        };
         if is_dry_run && target.effect() == WriteEffect::Changes {
             return reply::bad_request("dry_run is not available for this path: nothing was done");
         }

@@ -87,7 +87,8 @@ pub(crate) const DATA_PLANES: PathOperations = &[ApiOperation::kong(
 pub(crate) const DATA_PLANES_BY_ID: PathOperations = &[ApiOperation::kong(
     "GET",
     "get_clustering_status",
-    "Shows the nodes of the cluster in the deprecated format of data planes.",
+    "Shows the nodes of the cluster in the deprecated format of data planes; a node without `cluster_listen` \
+     responds with status 400.",
     &[json(200, "The nodes by id.", Named("ClusteringStatus", &Map(&DATA_PLANE_SUMMARY)))],
 )];
 

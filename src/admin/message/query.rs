@@ -10,6 +10,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_perc
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::entity::syntax::misspelling;
 use crate::entity::validate::rejection::Rejection;
 
 /// Maximum number of arguments in a query string or form.
@@ -70,6 +71,19 @@ impl QueryArguments {
     /// Whether the argument is `1`, `true`, `on` or `yes`, in any case.
     pub(crate) fn is_on(&self, name: &str) -> bool {
         self.first(name).is_some_and(is_on)
+    }
+
+    /// Whether a write is only to be tried. A misspelt `dry_run` is an error, because the write would take effect.
+    pub(crate) fn is_dry_run(&self) -> Result<bool, String> {
+        let is_off = |value: &str| ["0", "false", "off", "no"].iter().any(|off| value.eq_ignore_ascii_case(off));
+        let is_mistake = |(name, value): &&(String, String)| match name == "dry_run" {
+            true => !is_on(value) && !is_off(value),
+            false => misspelling::distance(name, "dry_run") <= 1,
+        };
+        match self.pairs.iter().find(is_mistake) {
+            Some((name, value)) => Err(format!("'{name}={value}' is not dry_run=1 or dry_run=0: nothing was done")),
+            None => Ok(self.is_on("dry_run")),
+        }
     }
 
     /// Returns the requested number of entities per page.

@@ -81,6 +81,12 @@ async fn a_dry_run_responds_like_the_write_and_changes_nothing() {
     node.create("/services", service.clone()).await;
     node.call("POST /services?dry_run=1", service.clone()).await.check(409, json!({ "code": 5 }));
     assert_eq!(node.call("DELETE /services/s?dry_run=1", Value::Null).await.status, 204);
+    for mistake in ["dryrun=1", "dry-run=1", "DRY_RUN=1", "dry_rum=1", "dry_run=", "dry_run=ture"] {
+        let message = format!("'{mistake}' is not dry_run=1 or dry_run=0: nothing was done");
+        node.call(&format!("DELETE /services/s?{mistake}"), Value::Null)
+            .await
+            .check(400, json!({ "message": message }));
+    }
     node.call("GET /services/s", Value::Null).await.check(200, service);
     node.disconnect_store();
     assert_eq!(node.call("PATCH /services/s?dry_run=1", json!({ "host": "b.test" })).await.status, 200);
