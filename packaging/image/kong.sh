@@ -44,6 +44,20 @@ start_in_background() {
 }
 
 [ "${0##*/}" != kong-health ] || set -- health "$@"
+# Moves options that stand before the command behind it.
+leading=()
+while [[ ${1:-} =~ ^(-c|--conf|-p|--prefix)$ ]] && [ $# -gt 2 ]; do
+    leading+=("$1" "$2")
+    shift 2
+done
+set -- "${@:1:1}" "${leading[@]}" "${@:2}"
+
+# Probes and hooks run without the entrypoint, which may have chosen /data in place of KONG_PREFIX.
+data=${IMAGE_ROOT:-}/data
+if [[ ${1:-} =~ ^(health|quit|stop|reload)$ ]] && [ ! -d "${KONG_PREFIX:-$data}/pids" ] && [ -d "$data/pids" ]; then
+    export KONG_PREFIX=$data
+fi
+
 daemon=${KONG_NGINX_DAEMON:-on}
 case ${1:-}:${daemon,,} in
     start:on | start:true) start_in_background "${@:2}" ;;

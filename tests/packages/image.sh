@@ -123,7 +123,7 @@ inside "${entrypoint[@]}" bash -ec 'export KONG_NGINX_DAEMON=on KONG_PREFIX=$(mk
 ! responds 200 "$status/status" || fail "the node still runs"
 inside kong start --help
 variables=()
-inside kong start -p "$root/tmp/background"
+inside kong -p "$root/tmp/background" start
 responds 200 "$status/status/ready" || fail "'kong start' returned before the node was ready"
 refused "already running" kong start --prefix="$root/tmp/background"
 inside kong stop -p "$root/tmp/background"
@@ -158,7 +158,10 @@ variables=("KONG_PREFIX=$root/usr/local/kong")
 start "${entrypoint[@]}" kong start
 responds 200 "$admin/consumers/ann" || fail "the consumer is gone"
 grep -q "KONG_PREFIX is ignored" "$log" || fail "no warning about KONG_PREFIX"
-stop
+variables=("KONG_PREFIX=$root/tmp/unused")
+inside kong health
+inside kong quit
+await_end
 
 scenario "the release command of fly.toml" "TIDEGATE_PREFIX=$root/data"
 release=$(sed -n 's/^ *release_command = "\(.*\)"$/\1/p' "$repository/fly.toml")
