@@ -2,6 +2,7 @@
 //! URL for which it was given.
 
 use std::fmt::Display;
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,8 +13,8 @@ use http::{HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
-use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
+use rustls::{CertificateError, ClientConfig};
 use serde_json::Value;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -154,9 +155,7 @@ impl NodeClient {
             return send_on(stream, request).await;
         }
         let name = ServerName::try_from(self.url.host.clone()).map_err(text)?;
-        let stream = self.tls()?.connect(name, stream).await.map_err(|error| {
-            format!("the TLS handshake failed: {error}; to trust a certificate, name its file with --ca-cert")
-        })?;
+        let stream = self.tls()?.connect(name, stream).await.map_err(|error| handshake_failure(&error))?;
         send_on(stream, request).await
     }
 
@@ -209,6 +208,19 @@ impl NodeResponse {
         };
         format!("{} failed with status {}: {}{way_out}", self.request, self.status.as_u16(), self.message())
     }
+}
+
+/// Returns the message for a failed TLS handshake, with the way out.
+fn handshake_failure(error: &io::Error) -> String {
+    use CertificateError::{NotValidForName, NotValidForNameContext};
+    let way_out = match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+        Some(rustls::Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. })) => {
+            "use a host name that the certificate has"
+        }
+        Some(rustls::Error::InvalidCertificate(_)) => "to trust a certificate, name its file with --ca-cert",
+        _ => "if the listener has no TLS, use http://",
+    };
+    format!("the TLS handshake failed: {error}; {way_out}")
 }
 
 async fn send_on(

@@ -4,6 +4,7 @@ use std::fs::{self, OpenOptions};
 use std::io::{self, Read, Write};
 use std::time::Duration;
 
+use http::StatusCode;
 use tidegate_core::clock::unix_s;
 use tidegate_plugins::bundled;
 
@@ -131,7 +132,14 @@ async fn export_from_node(node: SelectedNode) -> Result<(String, String), String
     let admin = node.admin()?.clone().with_limits(EXPORT_TIMEOUT, EXPORT_BYTES_MAX);
     let progress = StepProgress::new(false);
     progress.step(format!("exporting from {}", admin.url));
-    let document = admin.get("/config", &[("export", "true")]).await?.json()?;
+    let response = admin.get("/config", &[("export", "true")]).await?;
+    if response.status == StatusCode::BAD_REQUEST {
+        return Err(format!(
+            "the node at {} is older than 0.2.0: stop it, and export its store without --running",
+            admin.url
+        ));
+    }
+    let document = response.json()?;
     let text = document["config"].as_str().ok_or("GET /config returned no configuration")?;
     Ok((text.to_owned(), format!("the node at {}", admin.url)))
 }

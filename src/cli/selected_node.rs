@@ -47,7 +47,8 @@ impl SelectedNode {
     }
 
     pub(crate) fn admin(&self) -> Result<&NodeClient, String> {
-        let missing = || "admin_listen has no listener without TLS: use --admin https://HOST:PORT".to_owned();
+        let missing =
+            || "admin_listen has no listener without TLS: add one, or name another with --admin URL".to_owned();
         self.admin.as_ref().ok_or_else(missing)
     }
 

@@ -93,6 +93,7 @@ fn row(route: String, region: String, figures: &Value) -> [String; 8] {
     // Large figures have no decimal, so that they fit a column of the screen.
     let [requests, client_errors, server_errors, p50, p95, p99] = FIGURES.map(|name| match figures[name].as_f64() {
         Some(figure) if figure >= 99_999.0 => format!("{figure:.0}"),
+        Some(figure) if figure > 0.0 && figure < 0.05 => "<0.1".to_owned(),
         Some(figure) => format!("{figure:.1}"),
         None => "-".to_owned(),
     });
