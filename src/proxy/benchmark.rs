@@ -42,7 +42,7 @@ impl Default for HeadRewriter {
         Self {
             peer: HeaderValue::from_static("127.0.0.1"),
             port: HeaderValue::from_static("8000"),
-            via: HeaderValue::from_static("1.1 tidegate/0.1.0"),
+            via: HeaderValue::from_static(concat!("1.1 tidegate/", env!("CARGO_PKG_VERSION"))),
             request_id: RequestId(*b"0123456789abcdef0123456789abcdef"),
             upstream_host: HeaderValue::from_static("origin.test"),
             head: RequestHead::default(),

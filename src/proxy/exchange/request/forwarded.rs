@@ -34,7 +34,7 @@ pub struct ForwardedFacts<'a> {
     pub path: &'a [u8],
     /// The prefix that `strip_path` removed from the path.
     pub prefix: Option<&'a [u8]>,
-    /// The gateway's entry for `Via`, such as `1.1 tidegate/0.1.0`.
+    /// The gateway's entry for `Via`, such as `1.1 tidegate/0.2.0`.
     pub via: &'a HeaderValue,
     /// `None` if `X-Kong-Request-Id` is not sent to upstreams.
     pub request_id: Option<&'a RequestId>,
