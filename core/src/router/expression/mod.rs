@@ -4,7 +4,7 @@
 //! `&&`.
 //!
 //! 1. `syntax` parses the text into a tree of comparisons.
-//! 2. `check` assigns types and reports Kong's errors. The result is a [`Condition`](crate::router::condition).
+//! 2. `check` assigns types and reports Kong's errors. The result is a `Condition`.
 //! 3. `index_keys` derives the hosts, paths, methods, headers and server names that a matching request must have. The
 //!    router finds a rule by them, as it finds a rule with the ordinary match fields.
 //! 4. `crate::router::condition` compares a request with the whole expression, for the rules that the index returns.
