@@ -274,6 +274,8 @@ check_other_builds() {
     local minimal=(--workspace --exclude tidegate-bench --locked --no-default-features --quiet)
     check "lints without default features" nice -n 9 cargo clippy "${minimal[@]}" --all-targets -- -D warnings
     check "build without default features" nice -n 9 cargo test "${minimal[@]}" --bins --no-run
+    # In a build of the workspace, the features that other crates enable hide a missing one.
+    check "the plugins and the core alone" nice -n 9 cargo check --package tidegate-plugins --locked --quiet
     check "documentation (rustdoc)" env RUSTDOCFLAGS="-D warnings" \
         nice -n 9 cargo doc --workspace --locked --no-deps --lib --quiet
 }
