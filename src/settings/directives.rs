@@ -115,6 +115,11 @@ pub(super) fn refusal(name: &str, value: &str, read_file: impl Fn(&str) -> Optio
     Some(format!("{place} restricts access, but tidegate cannot obey it: {advice}; then remove it"))
 }
 
+/// Whether a directive belongs to the proxy of streams, whose context differs from that of HTTP by one letter.
+pub(super) fn is_of_streams(name: &str) -> bool {
+    name.starts_with("nginx_sproxy_")
+}
+
 /// Whether a setting is a directive that restricts access with some values.
 pub(super) fn can_restrict(name: &str) -> bool {
     split(name)

@@ -223,7 +223,9 @@ impl RawSettings {
             let Some(directives::DirectiveSetting { setting, overrides }) = directives::setting(&name, supported)
             else {
                 let typo = || match unknown_names::judge(&name, true) {
-                    NameVerdict::Refuse(setting) if setting != name && text != "off" => {
+                    NameVerdict::Refuse(setting)
+                        if setting != name && text != "off" && !directives::is_of_streams(&name) =>
+                    {
                         Some(near_restriction(&format!("unknown setting '{name}'"), setting))
                     }
                     _ => None,
