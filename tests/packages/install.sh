@@ -52,6 +52,8 @@ fail() {
 
 # cargo_install NAME ARGUMENTS...: installs as docs/install.md describes it.
 cargo_install() {
+    # Cargo would take the build of another commit in the shared folder for current.
+    rm -rf "$target"/*/.fingerprint/tidegate*
     (cd "$work" && AWS_LC_SYS_NO_JITTER_ENTROPY=1 CARGO_INCREMENTAL=0 \
         cargo install --locked --profile "$profile" --target-dir "$target" --root "$work/$1" "${@:2}")
     program=$work/$1/bin/tidegate
