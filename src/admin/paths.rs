@@ -37,7 +37,7 @@ pub(crate) enum AdminEndpoint<'a> {
     Child(NestedCollection<'a>, PathKey<'a>),
     /// An additional endpoint that a kind declares, with the keys in its path.
     Extra(&'static KindEndpoint, Vec<PathKey<'a>>),
-    /// `/routes/{route}/service`
+    /// The entity that a field of another one refers to: `/routes/{route}/service`
     Parent { child: Kind, key: PathKey<'a>, field: &'static str, parent: Kind },
 }
 
@@ -47,7 +47,7 @@ pub(crate) struct NestedCollection<'a> {
     pub parent: Kind,
     pub key: PathKey<'a>,
     pub child: Kind,
-    /// The foreign field of `child` that refers to the parent.
+    /// The field in which a child has the id of its parent, such as `service` of a route.
     pub field: &'static str,
 }
 

@@ -53,7 +53,7 @@ pub(crate) fn sort(document: &mut Value, column: SortColumn, is_reversed: bool) 
     }
 }
 
-/// Returns a row for each route, followed by one for each region if there are several.
+/// Returns a row for each route. A route with traffic in several regions gets a total, and then a row for each region.
 pub(crate) fn rows(routes: &[Value]) -> Vec<[String; 8]> {
     let mut rows = Vec::new();
     for route in routes {

@@ -52,8 +52,8 @@ use crate::plugin::trace::report::TraceReport;
 /// An instance of a plugin, built from one plugin entity. Its phases are methods, which do nothing by default.
 pub trait Plugin: Send + Sync {
     /// Returns the phases that this instance implements besides `access`, and how much of the request body it reads.
-    /// Must return the same value each time. It names exactly the phases whose methods the type has; `tests/tidy.rs`
-    /// checks that for the bundled plugins.
+    /// Must return the same value each time. Set the flag of a phase only if the type implements its method, and give
+    /// each implemented method its flag. `tests/tidy.rs` checks both for the bundled plugins.
     fn phases(&self) -> Phases {
         Phases::default()
     }

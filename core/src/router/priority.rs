@@ -6,7 +6,7 @@
 //! because users see it. With four or five fields that number overflows and Kong fails, so the intended order is used.
 //!
 //! All matchers with four or five fields come before those with fewer, as in the intended order; so both parts form one
-//! total order. Pairs are not compared by the order that applies to both, because that relation is not transitive.
+//! total order. Choosing one of the two orders for each pair of matchers would not be transitive, so it could not sort.
 
 /// Matchers with a higher priority are tried first; of equal ones, those with the greater id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

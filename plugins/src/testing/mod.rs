@@ -30,8 +30,8 @@ pub fn directory(holders: &[(&Arc<Principal>, &str, Option<i64>)]) -> Arc<Direct
     Arc::new(directory_of(&consumers, &holders.iter().map(key).collect::<Vec<_>>()))
 }
 
-/// Creates a directory of consumers with credentials of any kind. The documents are complete entities except for `id`,
-/// which is 100 for the first one.
+/// Creates a directory of consumers with credentials of any kind. Each credential is a complete document without
+/// `id`; this function numbers them, beginning with 100.
 pub fn directory_of(consumers: &[&Arc<Principal>], credentials: &[(Kind, Value)]) -> Directory {
     let by_id = consumers.iter().map(|consumer| (consumer.id, Arc::clone(consumer)));
     let by_username = consumers.iter().filter_map(|consumer| Some((consumer.username.clone()?, Arc::clone(consumer))));

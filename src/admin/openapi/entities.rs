@@ -38,7 +38,7 @@ pub(super) fn add_all(paths: &mut DescribedPaths<'_>, plugins: &Plugins) {
 }
 
 impl Subject<'_> {
-    /// Adds the operations of a collection and of its entities.
+    /// Adds the operations of the collection at `path`, such as `/services`, and those of a single entity below it.
     fn add_collection(&self, paths: &mut DescribedPaths<'_>, path: &str) {
         let (kind, query) = (self.kind, self.list_query());
         let page = [json(200, "A page.", JsonShape::EntityPage(kind))];

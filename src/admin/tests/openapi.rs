@@ -45,7 +45,7 @@ async fn the_forms_of_an_entity_differ_in_defaults_and_required_members() {
     assert!(schemas["Service"]["required"].as_array().unwrap().contains(&json!("port")));
     assert_eq!(schemas["CertificateInput"]["required"], json!(["cert", "key"]));
     assert_eq!(schemas["CertificatePatch"].get("required"), None);
-    // gRPC routes forbid the default of HTTP routes.
+    // A client would send the default, `true`, also for gRPC routes, which refuse it.
     assert_eq!(schemas["RouteInput"]["properties"]["strip_path"].get("default"), None);
     assert_eq!(schemas["SessionConfigInput"]["properties"]["secret"].get("default"), None);
 }

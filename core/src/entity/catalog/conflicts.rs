@@ -5,7 +5,7 @@
 //! same way. The other entities remain available in lists and by id. When the owner is deleted or renamed, the next
 //! entity gets the key. A reference to a deleted entity has no effect.
 //!
-//! The last write wins because users expect their last write to apply.
+//! Newer writes take precedence, because users expect their latest change to take effect.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
