@@ -326,11 +326,20 @@ pub(crate) enum ClusterCommand {
     /// Drain and stop a node, and remove it from the cluster
     #[command(after_help = examples!("tidegate cluster leave"))]
     Leave(RemoteOptions),
+    /// Remove a dead node from the list of members on all nodes
+    #[command(after_help = examples!("tidegate cluster remove syd-2"))]
+    Remove {
+        /// The id of the node, as in `cluster status`
+        #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
+        node: String,
+        #[command(flatten)]
+        remote: RemoteOptions,
+    },
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct MemberListOptions {
-    /// Exit with 2 unless all nodes are alive and converged
+    /// Exit with 2 unless all nodes are alive and converged, and there is no problem
     #[arg(long)]
     pub check: bool,
     /// Print the list again each second

@@ -86,6 +86,10 @@ impl NodeClient {
         self.exchange(Method::POST, path, Some((content_type, body))).await
     }
 
+    pub(crate) async fn delete(&self, path: &str) -> Result<NodeResponse, String> {
+        self.exchange(Method::DELETE, path, None).await
+    }
+
     /// Calls `receive` with each line of an endless response, until it returns `false` or the connection ends.
     pub(crate) async fn follow(
         &self,

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use http::StatusCode;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 
 use crate::cli::arguments::{ClusterCommand, GlobalOptions, MemberListOptions};
@@ -9,7 +11,7 @@ use crate::cli::database::block_on;
 use crate::cli::failure::CommandFailure;
 use crate::cli::running::await_end;
 use crate::cli::selected_node::SelectedNode;
-use crate::cli::terminal::{elements, is_terminal, json_or, print, printable, table, try_print};
+use crate::cli::terminal::{elements, is_terminal, json_or, print, printable, table, try_print, without_controls};
 use crate::node::process::pid_file;
 
 const MEMBER_COLUMNS: [&str; 8] = ["NODE", "REGION", "STATE", "ADDRESS", "REVISION", "RTT", "HEARD", "VERSION"];
@@ -18,8 +20,6 @@ const LIMIT_COLUMNS: [&str; 7] = ["IDENTIFIER", "BY", "PERIOD", "LIMIT", "OWN", 
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 /// Moves the cursor to the first line and clears the screen.
 const CLEAR_SCREEN: &str = "\u{1b}[H\u{1b}[J";
-/// The sample of the metrics that counts handshakes with nodes that have another secret.
-const REFUSED_HANDSHAKES: &str = "tidegate_cluster_refused_handshakes_total{reason=\"other_cluster\"} ";
 
 pub(crate) fn run(global: &GlobalOptions, command: ClusterCommand, timeout_s: u64) -> Result<(), CommandFailure> {
     match command {
@@ -34,6 +34,7 @@ pub(crate) fn run(global: &GlobalOptions, command: ClusterCommand, timeout_s: u6
             print(&json_or(json, &response.json()?, format_limits));
         }
         ClusterCommand::Leave(remote) => block_on(leave(&SelectedNode::new(global, &remote)?, timeout_s))?,
+        ClusterCommand::Remove { node, remote } => block_on(remove(&SelectedNode::new(global, &remote)?, &node))?,
     }
     Ok(())
 }
@@ -41,26 +42,26 @@ pub(crate) fn run(global: &GlobalOptions, command: ClusterCommand, timeout_s: u6
 /// Prints the members once, or with `--watch` until the output is closed. Returns the last response of `GET /cluster`.
 async fn show_members(node: &SelectedNode, options: &MemberListOptions) -> Result<Value, String> {
     let clear = if options.watch && !options.json && is_terminal() { CLEAR_SCREEN } else { "" };
+    let mut has_responded = false;
     loop {
-        let document = node.ask_any_listener("/cluster").await?.json()?;
-        let mut text = json_or(options.json, &document, format_members);
-        if !options.json && is_refused(node, &document).await {
-            text += "handshakes with other nodes fail: their cluster_secret or cluster_ca_cert differs\n";
-        }
+        let (document, text) = match node.ask_any_listener("/cluster").await.and_then(|response| response.json()) {
+            Ok(document) => {
+                let text = json_or(options.json, &document, format_members);
+                (document, text)
+            }
+            // The node may be restarting.
+            Err(failure) if options.watch && has_responded => {
+                let format = |_: &Value| format!("{failure}\n");
+                (Value::Null, json_or(options.json, &json!({ "message": failure }), format))
+            }
+            Err(failure) => return Err(failure),
+        };
+        has_responded = true;
         if try_print(&format!("{clear}{text}")).is_err() || !options.watch {
             return Ok(document);
         }
         tokio::time::sleep(WATCH_INTERVAL).await;
     }
-}
-
-/// Whether a node is alone in its mesh, and has met nodes that do not belong to its cluster.
-async fn is_refused(node: &SelectedNode, document: &Value) -> bool {
-    let is_alone = elements(&document["nodes"]).len() == 1 && document["limits"]["mode"] != "solo";
-    let has_refusals = |metrics: &str| {
-        metrics.lines().any(|line| line.strip_prefix(REFUSED_HANDSHAKES).is_some_and(|count| count != "0"))
-    };
-    is_alone && node.ask_any_listener("/metrics").await.is_ok_and(|metrics| has_refusals(&metrics.body))
 }
 
 /// Makes the node leave the cluster. Waits until it has stopped if it runs in the prefix.
@@ -79,6 +80,19 @@ async fn leave(node: &SelectedNode, timeout_s: u64) -> Result<(), String> {
     Ok(())
 }
 
+/// Asks the node to remove the member `node_id` on all nodes.
+async fn remove(node: &SelectedNode, node_id: &str) -> Result<(), String> {
+    let path = format!("/cluster/nodes/{}", utf8_percent_encode(node_id, NON_ALPHANUMERIC));
+    let response = node.admin()?.delete(&path).await?;
+    let body: Value = serde_json::from_str(&response.body).unwrap_or_default();
+    match (response.status, body["message"].as_str()) {
+        (StatusCode::NO_CONTENT, _) => print(&format!("The node {} was removed\n", without_controls(node_id))),
+        (_, Some(refusal)) if refusal.starts_with("cannot remove") => return Err(without_controls(refusal)),
+        _ => return Err(response.failure()),
+    }
+    Ok(())
+}
+
 /// Returns the number of alive nodes, and of all nodes that have not left.
 fn alive_and_expected(document: &Value) -> (usize, usize) {
     let nodes = elements(&document["nodes"]);
@@ -86,10 +100,10 @@ fn alive_and_expected(document: &Value) -> (usize, usize) {
     (count("alive"), nodes.len() - count("left"))
 }
 
-/// Whether all nodes that have not left are alive and have the same configuration.
+/// Whether all nodes that have not left are alive and have the same configuration, and there is no problem.
 fn is_complete(document: &Value) -> bool {
     let (alive, expected) = alive_and_expected(document);
-    alive == expected && document["converged"] == true
+    alive == expected && document["converged"] == true && elements(&document["problems"]).is_empty()
 }
 
 /// Formats the response of `GET /cluster` as a table. `*` marks the node that sent it.
@@ -98,11 +112,14 @@ fn format_members(document: &Value) -> String {
     let count = match alive_and_expected(document) {
         (1, 1) => "1 node".to_owned(),
         (alive, expected) if alive == expected => format!("{alive} nodes"),
-        (alive, expected) => format!("{alive} of {expected} nodes alive"),
+        (alive, expected) => format!("{alive} of {expected} alive"),
     };
     let agreed = if document["converged"] == true { "converged" } else { "not converged" };
     let (revision, degraded) = (revision(&document["revision"]), degraded(&document["limits"]));
-    format!("{}\n{count}, {agreed}, revision {revision}\n{degraded}", table(MEMBER_COLUMNS, MEMBER_COLUMNS.len(), rows))
+    let line = |problem: &Value| format!("problem: {}\n", printable(&problem["message"]));
+    let problems: String = elements(&document["problems"]).iter().map(line).collect();
+    let members = table(MEMBER_COLUMNS, MEMBER_COLUMNS.len(), rows);
+    format!("{members}\n{count}, {agreed}, revision {revision}\n{degraded}{problems}")
 }
 
 fn member_row(node: &Value, is_own: bool) -> [String; 8] {
@@ -161,6 +178,7 @@ mod tests {
     fn members_are_shown_as_a_table() {
         let mut document = cluster(&["alive", "alive", "dead"]);
         document["limits"] = json!({"mode": "degraded", "reason": "b (fra) is dead"});
+        document["problems"] = json!([{"code": "nodes_dead", "message": "b\u{1b}[2J is dead: start it"}]);
         document["nodes"][0]["build"] = "0b5d4c58".into();
         document["nodes"][2]["node_id"] = "b\u{1b}[2J".into();
         document["nodes"][2]["last_heard_ms"] = 10_168.into();
@@ -170,8 +188,9 @@ n0 *  fra     alive  [fdaa::3]:8005  1.42      -        -        0.1.0+0b5d4c58
 n1    fra     alive  [fdaa::3]:8005  1.42      12.3 ms  80.0 ms  0.1.0
 b[2J  fra     dead   [fdaa::3]:8005  1.42      -        10.2 s   0.1.0
 
-2 of 3 nodes alive, converged, revision 1.42
+2 of 3 alive, converged, revision 1.42
 limits are degraded: b (fra) is dead
+problem: b[2J is dead: start it
 ";
         assert_eq!(format_members(&document), expected);
     }
@@ -182,6 +201,13 @@ limits are degraded: b (fra) is dead
         assert!(
             format_members(&cluster(&["alive", "alive", "left"])).ends_with("\n2 nodes, converged, revision 1.42\n")
         );
+    }
+
+    #[test]
+    fn a_problem_fails_the_check() {
+        let mut document = cluster(&["alive"]);
+        document["problems"] = json!([{"code": "seeds_unreachable", "message": "no seed responded"}]);
+        assert!(!is_complete(&document));
     }
 
     #[test]

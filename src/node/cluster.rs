@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::admin::handles::node_queries::NodeQueries;
 use crate::balancer::probe_sharing::ProbeSharing;
+use crate::cluster::core::problems::ProblemBoard;
 use crate::cluster::core::replica_storage::ReplicaStorage;
 use crate::cluster::core::rights::ShareAssignment;
 use crate::cluster::core::single_node::SingleNodeCluster;
@@ -341,7 +342,7 @@ type Spans = broadcast::Receiver<Arc<Span>>;
 /// Returns the storage that the cluster layer replicates, and the channel with its new transactions.
 fn storage(settings: &Settings, ledger: &Arc<Ledger>) -> (Arc<dyn ReplicaStorage>, Spans) {
     match settings.database {
-        Database::Off(_) => (Arc::new(NothingToReplicate), broadcast::channel(1).1),
+        Database::Off(_) => (Arc::new(NothingToReplicate(ledger.problems().clone())), broadcast::channel(1).1),
         Database::Embedded | Database::Postgres(_) => (Arc::new(ReplicatedLedger(ledger.clone())), ledger.spans()),
     }
 }
@@ -350,7 +351,7 @@ fn storage(settings: &Settings, ledger: &Arc<Ledger>) -> (Arc<dyn ReplicaStorage
 struct ReplicatedLedger(Arc<Ledger>);
 
 /// Replicates nothing, for `database = off`.
-struct NothingToReplicate;
+struct NothingToReplicate(Arc<ProblemBoard>);
 
 impl ReplicaStorage for ReplicatedLedger {
     fn vector(&self) -> VersionVector {
@@ -385,6 +386,10 @@ impl ReplicaStorage for ReplicatedLedger {
         self.0.peers().update(clock_offset_ms, has_one_version);
     }
 
+    fn problems(&self) -> Arc<ProblemBoard> {
+        self.0.problems().clone()
+    }
+
     fn records(&self, after: Option<(String, [u8; 16])>, size_max: usize) -> (Vec<EntityRecord>, bool) {
         self.0.records(after, size_max)
     }
@@ -401,6 +406,10 @@ impl ReplicaStorage for NothingToReplicate {
 
     fn adopt(&self, _: VersionVector, _: Vec<EntityRecord>) -> BoxFuture<'_, Result<VersionVector, String>> {
         Box::pin(async { Ok(VersionVector::default()) })
+    }
+
+    fn problems(&self) -> Arc<ProblemBoard> {
+        self.0.clone()
     }
 
     fn records(&self, _: Option<(String, [u8; 16])>, _: usize) -> (Vec<EntityRecord>, bool) {

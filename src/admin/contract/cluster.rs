@@ -1,11 +1,11 @@
 //! The operations that show the cluster, its limits and its traffic.
 
-use crate::admin::contract::operation::{ApiOperation, ApiResponse, PathOperations, ResponseContent, json};
+use crate::admin::contract::operation::{ApiOperation, ApiResponse, PathOperations, ResponseContent, empty, json};
 use crate::admin::contract::shape::JsonShape::{
     Any, Boolean, Either, Integer, List, Map, Named, Nullable, Number, Object, Page, Text, Uuid, Word,
 };
 use crate::admin::contract::shape::{JsonMember, JsonShape, member, optional};
-use crate::admin::contract::shared::{MESSAGE, PAGING, REFERENCE, SIZE};
+use crate::admin::contract::shared::{ERROR, MESSAGE, PAGING, REFERENCE, SIZE};
 
 pub(crate) const SHOW: ApiOperation<'static> = ApiOperation::own(
     "GET",
@@ -35,6 +35,17 @@ pub(crate) const LEAVE: PathOperations = &[ApiOperation::own(
         "The id of this node; any other node refuses the request. Browsers must send it.",
     )]),
 ))];
+
+pub(crate) const REMOVE: PathOperations = &[ApiOperation::own(
+    "DELETE",
+    "remove_node",
+    "Removes a node that is dead or has left from the list of members, on all nodes.",
+    &[
+        empty(204, "The node is removed. It becomes a member again if it connects."),
+        json(404, "No member has this id.", ERROR),
+        json(409, "The node is alive or suspect.", ERROR),
+    ],
+)];
 
 pub(crate) const LIMITS: ApiOperation<'static> = ApiOperation::own(
     "GET",
@@ -122,6 +133,15 @@ const CLUSTER: JsonShape = Named(
         member("revision", REVISION, "The revision of this node's configuration."),
         member("nodes", List(&NODE), "The members, with this node."),
         member("limits", LIMIT_MODE, "How this node decides limits."),
+        member("problems", List(&PROBLEM), "What is wrong, as this node sees it."),
+    ]),
+);
+
+const PROBLEM: JsonShape = Named(
+    "ClusterProblem",
+    &Object(&[
+        member("code", Text, "The stable name of the problem, such as `nodes_dead`."),
+        member("message", Text, "The cause and the way out."),
     ]),
 );
 

@@ -17,8 +17,8 @@ use crate::admin::message::query::{encode_offset, link};
 use crate::admin::message::reply::{self, Reply};
 use crate::admin::server::cross_site;
 use crate::cluster::core::view::{ClusterView, Member, MemberState};
-use crate::entity::Doc;
 use crate::entity::catalog::conflicts::{DanglingReference, KeyConflict};
+use crate::entity::{Doc, Kind};
 use crate::pace;
 
 const DEPRECATION: HeaderName = HeaderName::from_static("deprecation");
@@ -27,6 +27,7 @@ const DEPRECATION: HeaderName = HeaderName::from_static("deprecation");
 pub(crate) fn show(handles: &AdminHandles) -> Reply {
     let view = handles.cluster.view();
     let nodes: Vec<Value> = view.nodes.iter().map(|member| node(member, member.node_id == view.me)).collect();
+    let problem = |(code, message): (&str, String)| json!({ "code": code, "message": message });
     reply::ok(&json!({
         "cluster_id": view.cluster_id,
         "self": view.me,
@@ -34,7 +35,55 @@ pub(crate) fn show(handles: &AdminHandles) -> Reply {
         "revision": view.vector.revision(),
         "nodes": nodes,
         "limits": LimitMode::new(&view, &handles.cluster.stats().limits).to_json(),
+        "problems": problems(handles, &view).into_iter().map(problem).collect::<Vec<_>>(),
     }))
+}
+
+/// Returns the problems of this node as (code, sentence): dead members, and those on the board.
+pub(crate) fn problems(handles: &AdminHandles, view: &ClusterView) -> Vec<(&'static str, String)> {
+    let dead = view.nodes.iter().filter(|member| member.state == MemberState::Dead);
+    let dead: Vec<&str> = dead.map(|member| member.node_id.as_str()).collect();
+    let sentence = match dead[..] {
+        [] => None,
+        [id] => Some(format!(
+            "the node {id} is dead: start it or repair its network; if it is gone for good, run 'tidegate cluster \
+             remove {id}'"
+        )),
+        _ => Some(format!(
+            "{} nodes are dead: start them or repair their network; run 'tidegate cluster remove NODE' for each that \
+             is gone for good",
+            dead.len()
+        )),
+    };
+    sentence.map(|sentence| ("nodes_dead", sentence)).into_iter().chain(handles.ledger.problems().list()).collect()
+}
+
+/// `DELETE /cluster/nodes/{node_id}`: removes a node that has ended from the list of members, on all nodes. The id may
+/// also be the UUID that `GET /clustering/data-planes` shows.
+pub(crate) fn remove(handles: &AdminHandles, key: &str) -> Reply {
+    let ids = handles.cluster.view().nodes.into_iter().map(|member| member.node_id);
+    let mut ids = ids.chain(handles.cluster.removed().into_keys());
+    let found = ids.find(|id| id == key || key.eq_ignore_ascii_case(&uuid_of_node(id).to_string()));
+    let Some(node_id) = found.or_else(|| is_named_by_weights(handles, key).then(|| key.to_owned())) else {
+        let text = format!("cannot remove the node '{key}': it is not a member; 'tidegate cluster status' lists them");
+        return reply::message(StatusCode::NOT_FOUND, &text);
+    };
+    let Err(state) = handles.cluster.remove(&node_id) else {
+        tracing::info!(peer = node_id, "node removed from the cluster: requested by DELETE /cluster/nodes");
+        return reply::empty(StatusCode::NO_CONTENT);
+    };
+    let way_out = match state {
+        MemberState::Suspect => "try again in some seconds, when it counts as dead",
+        MemberState::Alive | MemberState::Dead | MemberState::Left => "run 'tidegate cluster leave' on that node",
+    };
+    let text = format!("cannot remove the node '{node_id}': it is {}; {way_out}", state.name());
+    reply::message(StatusCode::CONFLICT, &text)
+}
+
+/// Whether the weights of strict limits name a node. They may do so long after the members have dropped it.
+fn is_named_by_weights(handles: &AdminHandles, node_id: &str) -> bool {
+    let entities: Vec<_> = handles.ledger.read(|catalog| catalog.all(Kind::STRICT_WEIGHTS).cloned().collect());
+    entities.iter().any(|entity| entity.doc().get("weights").is_some_and(|weights| weights.get(node_id).is_some()))
 }
 
 /// `GET /cluster/conflicts`: entities that were written on different nodes at the same time and contradict each other:

@@ -42,6 +42,7 @@ static TABLE: &[FixedEndpoint] = &[
         cluster::leave(call.handles, call.headers, &call.request.body.into_doc())
     }),
     direct("/cluster/limits", &[of_cluster::LIMITS], |call| limits::list(call.handles, &call.request.query, true)),
+    direct("/cluster/nodes/{node_id}", of_cluster::REMOVE, |call| cluster::remove(call.handles, call.key())),
     direct("/cluster/tail", of_cluster::TAIL, |call| tail::follow(call.handles, &call.request.query)),
     awaited("/cluster/traffic", of_cluster::TRAFFIC, |call| {
         async move { traffic::show(call.handles, &call.request.query).await }.boxed()

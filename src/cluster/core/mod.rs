@@ -9,6 +9,7 @@ pub mod cluster_id;
 pub mod hybrid_clock;
 pub mod members;
 pub mod plausibility;
+pub mod problems;
 pub mod registers;
 pub mod replica;
 pub mod replica_storage;

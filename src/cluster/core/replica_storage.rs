@@ -1,9 +1,13 @@
 //! Storage of the entities that nodes replicate, as the cluster layer uses it. The `node` module implements it with the
 //! ledger.
 
+use std::sync::Arc;
+
 use futures_util::future::BoxFuture;
 use tidegate_proto::VersionVector;
 use tidegate_proto::frame::{EntityRecord, Span};
+
+use crate::cluster::core::problems::ProblemBoard;
 
 /// Entities of this node and the transactions that led to them.
 pub trait ReplicaStorage: Send + Sync + 'static {
@@ -47,6 +51,11 @@ pub trait ReplicaStorage: Send + Sync + 'static {
     /// version of tidegate.
     fn update_peers(&self, clock_offset_ms: i64, has_one_version: bool) {
         let _ = (clock_offset_ms, has_one_version);
+    }
+
+    /// Returns the board on which the cluster layer sets its problems. Called once.
+    fn problems(&self) -> Arc<ProblemBoard> {
+        Arc::default()
     }
 
     /// Returns records in order of (kind, id), tombstones included, starting after `after`: as many as fit in

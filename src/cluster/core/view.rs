@@ -289,6 +289,16 @@ pub trait Cluster: Send + Sync {
         let _ = (topic, arguments);
         Vec::new()
     }
+    /// Removes a node from the list of members on all nodes, because an operator states that it has ended. The error is
+    /// the state of a node that may run.
+    fn remove(&self, node_id: &str) -> Result<(), MemberState> {
+        if node_id == self.view().me { Err(MemberState::Alive) } else { Ok(()) }
+    }
+    /// Returns the nodes that an operator removed within the last day and that have not returned, each with its greatest
+    /// removed incarnation.
+    fn removed(&self) -> std::collections::BTreeMap<String, u64> {
+        std::collections::BTreeMap::new()
+    }
     /// Announces to all peers that this node leaves the cluster, and closes the connections.
     fn leave(&self) -> futures_util::future::BoxFuture<'_, ()>;
 }

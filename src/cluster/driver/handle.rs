@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::poll_fn;
+use tidegate_core::clock::unix_ms;
 use tidegate_core::lock::Lock;
 use tidegate_proto::VersionVector;
 use tidegate_proto::frame::{Frame, Query, TargetHealth};
@@ -16,6 +17,7 @@ use uuid::Uuid;
 use crate::balancer::manual_health::ManualHealth;
 use crate::cluster::core::clock_sync::ClockSync;
 use crate::cluster::core::members::Members;
+use crate::cluster::core::problems::ProblemBoard;
 use crate::cluster::core::view::{Cluster, ClusterStats, ClusterView, CounterUsage, MemberState, PeerAnswer};
 use crate::cluster::driver::limit_sync::LimitSync;
 use crate::cluster::driver::peer_positions::PeerPositions;
@@ -33,6 +35,8 @@ pub struct ClusterHandle {
     pub stats: ClusterTaskStats,
     started: Instant,
     pub limit_sync: Arc<LimitSync>,
+    #[allow(dead_code)]
+    pub problems: Arc<ProblemBoard>,
     shutdown: ShutdownSenders,
 }
 
@@ -66,11 +70,17 @@ pub struct ClusterTaskStats {
 }
 
 impl ClusterHandle {
-    pub fn new(state: ClusterState, mesh: Mesh, limit_sync: Arc<LimitSync>, shutdown: ShutdownSenders) -> Self {
+    pub fn new(
+        state: ClusterState,
+        mesh: Mesh,
+        limit_sync: Arc<LimitSync>,
+        problems: Arc<ProblemBoard>,
+        shutdown: ShutdownSenders,
+    ) -> Self {
         let (changed, _) = watch::channel(());
         let cluster_id = watch::Sender::new(state.members.cluster_id().to_owned());
         let (state, stats, started) = (Mutex::new(state), ClusterTaskStats::default(), Instant::now());
-        Self { state, changed, cluster_id, mesh, stats, started, limit_sync, shutdown }
+        Self { state, changed, cluster_id, mesh, stats, started, limit_sync, problems, shutdown }
     }
 
     pub fn with_state<T>(&self, f: impl FnOnce(&mut ClusterState) -> T) -> T {
@@ -170,6 +180,15 @@ impl Cluster for ClusterHandle {
         let query = Query { topic: topic.to_owned(), arguments, extensions: Vec::new() };
         let stream = |mut reports: mpsc::Receiver<Vec<u8>>| poll_fn(move |cx| reports.poll_recv(cx)).boxed();
         self.mesh.query(&query).into_iter().map(|(node, reports)| (node, stream(reports))).collect()
+    }
+
+    fn remove(&self, node_id: &str) -> Result<(), MemberState> {
+        let now_ms = self.now_ms();
+        self.with_state(|state| state.members.remove(node_id, unix_ms(), now_ms))
+    }
+
+    fn removed(&self) -> std::collections::BTreeMap<String, u64> {
+        self.with_state(|state| state.members.removed())
     }
 
     fn leave(&self) -> BoxFuture<'_, ()> {

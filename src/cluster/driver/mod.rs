@@ -120,7 +120,7 @@ pub async fn start(
     };
     let ((leave_sender, leave), (drain_sender, drain)) = (mpsc::channel(1), mpsc::channel(1));
     let shutdown = ShutdownSenders { leave: leave_sender, drain: drain_sender };
-    let handle = Arc::new(ClusterHandle::new(state, mesh.clone(), limit_sync, shutdown));
+    let handle = Arc::new(ClusterHandle::new(state, mesh.clone(), limit_sync, storage.problems(), shutdown));
 
     let (hint_sender, hints) = mpsc::channel(HINTS_MAX);
     let stop = CancellationToken::new();

@@ -28,6 +28,7 @@ use tidegate_proto::Revision;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout_at};
 
+use crate::cluster::core::problems::ProblemBoard;
 use crate::entity::catalog::Catalog;
 use crate::entity::catalog::conflicts::EntitiesInForce;
 use crate::entity::catalog::draft::Draft;
@@ -60,6 +61,7 @@ pub struct Ledger {
     /// Whether the last operation of the store succeeded.
     reachable: AtomicBool,
     peers: Peers,
+    problems: Arc<ProblemBoard>,
 }
 
 /// Why a write failed.
@@ -85,11 +87,17 @@ impl Ledger {
             waiting: Semaphore::new(WAITING_MAX),
             reachable: AtomicBool::new(true),
             peers: Peers::default(),
+            problems: Arc::default(),
         }
     }
 
     pub fn store(&self) -> &Arc<dyn Store> {
         &self.store
+    }
+
+    /// Returns the board with the problems of the whole node.
+    pub fn problems(&self) -> &Arc<ProblemBoard> {
+        &self.problems
     }
 
     /// Calls `read` with the catalog, under its read lock. Keep the call short: clone shared entities and process them

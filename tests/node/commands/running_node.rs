@@ -85,8 +85,8 @@ fn cluster_status_shows_builds_and_missing_nodes() {
     assert!(fleet.nodes[0].command("cluster status --check").output().unwrap().status.success());
     fleet.nodes[1].kill();
     fleet.until("the node stays alive", |fleet| fleet.member_state(0, 1) != "alive");
-    check(&fleet.nodes[0], "cluster status", 0, "1 of 2 nodes alive", "");
-    check(&fleet.nodes[0], "cluster status --check", 2, "1 of 2 nodes alive", "");
+    check(&fleet.nodes[0], "cluster status", 0, "1 of 2 alive", "");
+    check(&fleet.nodes[0], "cluster status --check", 2, "1 of 2 alive", "");
 }
 
 #[test]

@@ -5,9 +5,11 @@
 
 use tidegate_proto::Revision;
 
+use crate::admin::endpoints::cluster;
 use crate::admin::endpoints::limits::LimitMode;
 use crate::admin::endpoints::metrics::limits;
 use crate::admin::endpoints::metrics::page::{MetricsPage, escaped};
+use crate::admin::handles::AdminHandles;
 use crate::cluster::core::view::{Cluster, ClusterStats, ClusterView, Member, MemberState};
 
 const STATES: [MemberState; 4] = [MemberState::Alive, MemberState::Suspect, MemberState::Dead, MemberState::Left];
@@ -20,6 +22,16 @@ pub(crate) fn render(page: &mut MetricsPage, cluster: &dyn Cluster, epochs_adopt
     traffic(page, &stats);
     limits::render(page, &stats.limits, &LimitMode::new(&view, &stats.limits));
     events(page, &stats, epochs_adopted);
+}
+
+pub(crate) fn problems(page: &mut MetricsPage, handles: &AdminHandles) {
+    let problems = cluster::problems(handles, &handles.cluster.view());
+    page.family("tidegate_cluster_problems", "gauge", "Number of problems that this node reports.");
+    page.sample("tidegate_cluster_problems", "", problems.len());
+    page.family("tidegate_cluster_problem", "gauge", "1 for each problem that this node reports, by code.");
+    for (code, _) in problems {
+        page.sample("tidegate_cluster_problem", &format!("code=\"{code}\""), 1);
+    }
 }
 
 fn members(page: &mut MetricsPage, view: &ClusterView) {

@@ -91,6 +91,7 @@ fn node_metrics(page: &mut MetricsPage, node_info: &NodeInfo, handles: &AdminHan
         upstreams::render(page, &snapshot.upstreams);
     }
     mesh::render(page, handles.cluster.as_ref(), handles.ledger.epochs_adopted());
+    mesh::problems(page, handles);
     page.family("tidegate_admin_exposed", "gauge", "Whether the Admin API is open beyond loopback without a token.");
     page.sample("tidegate_admin_exposed", "", u64::from(node_info.exposed));
     page.family("tidegate_admin_log_lines_dropped_total", "counter", "Lines lost because the log was too slow.");

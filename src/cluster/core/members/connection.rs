@@ -1,7 +1,7 @@
 //! Heartbeat state of the connection to one peer: sequence numbers, timestamps for measuring the round trip, and
 //! whether the peer needs a new heartbeat.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use tidegate_proto::frame::Heartbeat;
 use tidegate_proto::{Revision, VersionVector};
@@ -30,6 +30,8 @@ pub struct PeerConnection {
     pub unheard: Vec<String>,
     /// Ids of nodes that have left, to be reported in the next heartbeat.
     pub departures: Vec<String>,
+    /// Ids of removed nodes whose removal was not sent over this connection.
+    pub unsent_removals: BTreeSet<String>,
 }
 
 impl PeerConnection {

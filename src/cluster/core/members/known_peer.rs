@@ -206,6 +206,11 @@ impl KnownPeer {
         self.is_current() && self.since_last_frame_ms(now_ms) <= UNHEARD_MS
     }
 
+    /// Whether this node or another member received a frame within the last `duration_ms`.
+    pub fn was_heard_within(&self, duration_ms: u64, now_ms: u64) -> bool {
+        self.last_heard_ms().is_some() && self.since_last_heard_ms(now_ms) < duration_ms
+    }
+
     /// Returns the time at which this node or another member last received a frame.
     fn last_heard_ms(&self) -> Option<u64> {
         self.last_frame_ms.max(self.reported_ms)

@@ -13,13 +13,14 @@ mod events;
 mod jitter;
 mod known_peer;
 mod peer_table;
+mod removals;
 mod reports;
+mod roster;
 mod schedule;
 
 #[cfg(test)]
 mod tests;
 
-use tidegate_core::version::split_build;
 use tidegate_proto::VersionVector;
 use tidegate_proto::frame::{Heartbeat, Hello, extension};
 
@@ -30,8 +31,9 @@ pub use crate::cluster::core::members::peer_table::PEERS_MAX;
 use crate::cluster::core::cluster_id::{CLUSTER_ID, is_replaced_by};
 use crate::cluster::core::members::known_peer::{KnownPeer, UNHEARD_MS};
 use crate::cluster::core::members::peer_table::PeerTable;
+use crate::cluster::core::members::removals::{REMOVALS, removals_in};
 use crate::cluster::core::members::reports::{
-    PEER_REPORTS, PeerReport, UNHEARD, encode_names, encode_reports, peer_reports, unheard,
+    PEER_REPORTS, PeerReport, REPORTS_LEN_MAX, UNHEARD, encode_names, encode_reports, peer_reports, unheard,
 };
 use crate::cluster::core::members::schedule::{HeartbeatKind, HeartbeatSchedule, round_interval_ms};
 use crate::cluster::core::rights::{PROMISE, Promise};
@@ -111,7 +113,7 @@ impl Members {
             MemberEvent::Connected(hello) => self.connected(hello, now_ms),
             MemberEvent::Disconnected { node_id } => self.peers.disconnected(&node_id, now_ms),
             MemberEvent::Heartbeat { node_id, heartbeat } => self.heartbeat_received(&node_id, &heartbeat, now_ms),
-            MemberEvent::Frame { node_id } => self.frame_received(&node_id, now_ms),
+            MemberEvent::Frame { node_id } => self.peers.frame_received(&node_id, now_ms),
             MemberEvent::Transactions { node_id, vector, are_forwarded } => {
                 self.transactions_received(&node_id, vector, are_forwarded)
             }
@@ -210,38 +212,6 @@ impl Members {
         Some(ClockSample { offset_ms, rtt_ms: rtt_ms as u64 })
     }
 
-    /// Whether this node has peers, and a connection to each of them.
-    pub fn is_complete(&self) -> bool {
-        self.peers.len() > 0 && self.peers.missing_count() == 0
-    }
-
-    /// Returns the number of known peers in any state, without this node.
-    pub fn peer_count(&self) -> usize {
-        self.peers.len()
-    }
-
-    pub fn cluster_id(&self) -> &str {
-        &self.me.cluster_id
-    }
-
-    /// Returns the number of alive peers.
-    pub fn alive_count(&self, now_ms: u64) -> usize {
-        self.peers.iter().filter(|peer| peer.state(now_ms) == MemberState::Alive).count()
-    }
-
-    /// Returns the ids of the alive peers in this node's region that do not shut down.
-    pub fn serving_in_region(&self, now_ms: u64) -> Vec<String> {
-        let near = self.peers.iter().filter(|peer| peer.hello.region == self.me.region);
-        let serving = near.filter(|peer| peer.state(now_ms) == MemberState::Alive && !peer.draining);
-        serving.map(|peer| peer.hello.node_id.clone()).collect()
-    }
-
-    /// Whether all peers that have not left run the same version of the program as this node, in any build.
-    pub fn has_one_version(&self) -> bool {
-        let (own, _) = split_build(&self.me.version);
-        self.peers.iter().all(|peer| peer.left_ms.is_some() || split_build(&peer.hello.version).0 == own)
-    }
-
     /// Returns the reports in a heartbeat about peers that this node asked about, and about departures of known peers.
     /// Others are ignored, so a member cannot invent nodes.
     pub fn reports_in(&self, heartbeat: &Heartbeat) -> Vec<PeerReport> {
@@ -318,6 +288,8 @@ impl Members {
                 reports.extend(self.peers.peer(subject).and_then(|subject| subject.report(now_ms)));
             }
         }
+        let reports = encode_reports(&reports);
+        let removals = self.peers.take_unsent_removals(node_id, REPORTS_LEN_MAX - reports.len(), now_ms);
         let peer = self.peers.peer_mut(node_id)?;
         let lacks_id = is_replaced_by(&peer.hello.cluster_id, &self.me.cluster_id);
         if lacks_id {
@@ -328,8 +300,9 @@ impl Members {
             self.promise.map(|promise| (PROMISE, promise.to_bytes())),
             lacks_id.then(|| (CLUSTER_ID, self.me.cluster_id.clone().into_bytes())),
             (!self.unheard.is_empty()).then(|| (UNHEARD, encode_names(&self.unheard))),
-            (!reports.is_empty()).then(|| (PEER_REPORTS, encode_reports(&reports))),
+            (!reports.is_empty()).then_some((PEER_REPORTS, reports)),
             (kind == HeartbeatKind::Request).then(|| (ANSWER_REQUEST, Vec::new())),
+            (!removals.is_empty()).then_some((REMOVALS, removals)),
         ];
         self.sequence += 1;
         Some(Heartbeat {
@@ -375,15 +348,9 @@ impl Members {
         self.announce(now_ms);
     }
 
-    fn frame_received(&mut self, node_id: &str, now_ms: u64) {
-        if let Some(peer) = self.peers.peer_mut(node_id) {
-            peer.frame_received(now_ms);
-        }
-    }
-
     /// Ignores heartbeats over the connection of a process that was replaced by a newer incarnation.
     fn heartbeat_received(&mut self, node_id: &str, heartbeat: &Heartbeat, now_ms: u64) {
-        self.frame_received(node_id, now_ms);
+        self.peers.frame_received(node_id, now_ms);
         let Some(peer) = self.peers.peer_mut(node_id).filter(|peer| peer.is_current()) else { return };
         let Some(connection) = peer.connection.as_mut() else { return };
         if heartbeat.sequence <= connection.received_sequence {
@@ -406,6 +373,7 @@ impl Members {
                 self.schedule.push(peer, HeartbeatKind::Request);
             }
         }
+        removals_in(&heartbeat.extensions).iter().for_each(|removal| self.peers.apply_removal(removal, now_ms));
         if let Some(id) = extension(&heartbeat.extensions, CLUSTER_ID).and_then(|id| std::str::from_utf8(id).ok()) {
             self.adopt_cluster_id(id, now_ms);
         }

@@ -7,6 +7,7 @@ use tidegate_proto::frame::Hello;
 use crate::cluster::core::members::connection::PeerConnection;
 use crate::cluster::core::members::jitter::Jitter;
 use crate::cluster::core::members::known_peer::{KnownPeer, UNHEARD_MS, UNHEARD_UNTIL_MS};
+use crate::cluster::core::members::removals::{Removal, Removals};
 use crate::cluster::core::members::reports::{PeerReport, UNHEARD_MAX, names_that_fit};
 use crate::cluster::core::view::MemberState;
 
@@ -57,6 +58,10 @@ pub struct PeerTable {
     /// Removed processes by node id: the incarnation of the process, and the time until which gossip about that
     /// incarnation is ignored.
     removed: BTreeMap<String, (u64, u64)>,
+    /// Nodes that an operator removed.
+    pub removals: Removals,
+    /// Peers that an operator removed while their connection was still open. They return if a frame arrives.
+    lingering: BTreeMap<String, KnownPeer>,
     /// Time of the last new connection.
     connected_ms: u64,
     jitter: Jitter,
@@ -69,6 +74,8 @@ impl PeerTable {
             me: me.to_owned(),
             peers: BTreeMap::new(),
             removed: BTreeMap::new(),
+            removals: Removals::default(),
+            lingering: BTreeMap::new(),
             connected_ms: 0,
             jitter: Jitter(seed),
         }
@@ -99,7 +106,10 @@ impl PeerTable {
     pub fn connected(&mut self, hello: Hello, now_ms: u64) {
         let incarnation = hello.incarnation;
         self.removed.remove(&hello.node_id);
+        self.removals.cancel(&hello.node_id);
+        self.lingering.remove(&hello.node_id);
         self.connected_ms = now_ms;
+        let unsent_removals = self.removals.incarnations().into_keys().collect();
         let Some(peer) = self.find_or_insert(hello.clone(), now_ms) else { return };
         if peer.hello.incarnation == incarnation {
             // The peer's own description is more complete than that from gossip.
@@ -107,13 +117,51 @@ impl PeerTable {
             peer.failed_dials = 0;
             // A write may still wait for the confirmation of transactions that arrived over the replaced connection.
             let awaited = peer.connection.take().and_then(|replaced| replaced.awaited);
-            peer.connection.insert(PeerConnection::new(incarnation, now_ms)).awaited = awaited;
+            let connection = peer.connection.insert(PeerConnection::new(incarnation, now_ms));
+            (connection.awaited, connection.unsent_removals) = (awaited, unsent_removals);
             peer.has_sent_leave = false;
             peer.frame_received(now_ms);
         }
     }
 
+    /// Records a frame from a peer. A removed peer that sends a frame is a member again.
+    pub fn frame_received(&mut self, node_id: &str, now_ms: u64) {
+        if let Some(peer) = self.lingering.remove(node_id) {
+            self.removals.cancel(node_id);
+            self.peers.entry(node_id.to_owned()).or_insert(peer);
+        }
+        if let Some(peer) = self.peers.get_mut(node_id) {
+            peer.frame_received(now_ms);
+        }
+    }
+
+    /// Removes a node at the request of an operator, and queues the removal for all peers. Does nothing if the node is
+    /// alive, has restarted, or has sent a frame since the request.
+    pub fn apply_removal(&mut self, removal: &Removal, now_ms: u64) {
+        let runs = |peer: &KnownPeer| {
+            let is_heard = peer.left_ms.is_none() && peer.was_heard_within(removal.age_ms.into(), now_ms);
+            is_heard || peer.state(now_ms) == MemberState::Alive || peer.hello.incarnation > removal.incarnation
+        };
+        let node_id = &removal.node_id;
+        if *node_id == self.me || self.peers.get(node_id).is_some_and(runs) || !self.removals.insert(removal, now_ms) {
+            return;
+        }
+        if let Some(peer) = self.peers.remove(node_id).filter(|peer| peer.is_connected() && !peer.has_sent_leave) {
+            self.lingering.insert(node_id.clone(), peer);
+        }
+        for connection in self.peers.values_mut().filter_map(|peer| peer.connection.as_mut()) {
+            connection.unsent_removals.insert(node_id.clone());
+        }
+    }
+
+    /// Returns the removals for the next heartbeat to a peer, in at most `len_max` bytes.
+    pub fn take_unsent_removals(&mut self, node_id: &str, len_max: usize, now_ms: u64) -> Vec<u8> {
+        let connection = self.peers.get_mut(node_id).and_then(|peer| peer.connection.as_mut());
+        connection.map(|to| self.removals.encode(&mut to.unsent_removals, len_max, now_ms)).unwrap_or_default()
+    }
+
     pub fn disconnected(&mut self, node_id: &str, now_ms: u64) {
+        self.lingering.remove(node_id);
         let Some(peer) = self.peers.get_mut(node_id) else { return };
         let has_restarted = peer.has_stale_connection();
         peer.connection = None;
@@ -128,13 +176,15 @@ impl PeerTable {
     pub fn discovered(&mut self, hello: Hello, now_ms: u64) {
         let stale = self.removed.get(&hello.node_id).is_some_and(|(incarnation, _)| hello.incarnation <= *incarnation);
         let known = self.peers.get(&hello.node_id).map(|peer| peer.hello.incarnation);
-        if stale || known.is_some_and(|known| hello.incarnation < known) {
+        let is_removed = self.removals.covers(&hello.node_id, hello.incarnation);
+        if stale || is_removed || known.is_some_and(|known| hello.incarnation < known) {
             return;
         }
         if known == Some(hello.incarnation) {
             return self.peer_mut(&hello.node_id).into_iter().for_each(|peer| peer.gossip_received(now_ms));
         }
         let node_id = hello.node_id.clone();
+        self.removals.cancel(&node_id);
         self.find_or_insert(hello, now_ms);
         self.plan_first_dial(&node_id, now_ms);
     }
@@ -249,6 +299,7 @@ impl PeerTable {
             self.remove(&node_id, now_ms);
         }
         self.removed.retain(|_, (_, until)| *until > now_ms);
+        self.removals.remove_expired(now_ms);
     }
 
     /// Returns the entry of a node, updated to the given incarnation if that is newer. `None`: the table is full of

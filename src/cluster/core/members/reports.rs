@@ -22,7 +22,7 @@ pub const PEER_REPORTS: u16 = 5;
 pub const UNHEARD_MAX: usize = 16;
 /// Maximum length of `PEER_REPORTS` in bytes. With it, and the names that it answers, a heartbeat stays below its maximum
 /// length of 1 KiB. Peers whose reports would not fit are named once others are heard again or dead.
-const REPORTS_LEN_MAX: usize = 480;
+pub const REPORTS_LEN_MAX: usize = 480;
 /// Length in bytes of a report without its node id.
 const REPORT_LEN: usize = 1 + 4 + 4 * 8;
 
@@ -84,13 +84,13 @@ pub fn peer_reports(extensions: &Extensions) -> Vec<PeerReport> {
     std::iter::from_fn(|| take_report(&mut rest)).take(UNHEARD_MAX).collect()
 }
 
-fn push_name(bytes: &mut Vec<u8>, name: &str) {
+pub fn push_name(bytes: &mut Vec<u8>, name: &str) {
     // Node ids have at most `NAME_LEN_MAX` bytes, which fits into one byte.
     bytes.push(u8::try_from(name.len()).unwrap_or(0));
     bytes.extend(name.as_bytes());
 }
 
-fn take_name(rest: &mut &[u8]) -> Option<String> {
+pub fn take_name(rest: &mut &[u8]) -> Option<String> {
     let (len, remaining) = rest.split_first()?;
     let (name, remaining) = remaining.split_at_checked(usize::from(*len))?;
     *rest = remaining;

@@ -471,3 +471,66 @@ fn a_peer_is_still_dialled_if_only_another_member_reported_its_departure() {
     members.on(MemberEvent::Connected(hello("peer-1", 1)), 20_000);
     assert_eq!(state(&members, "peer-1", 20_000), Some((MemberState::Alive, 1)));
 }
+
+/// Returns the members of the node `me`, which lost its connection to the process 7 of the node `gone` at the time 0.
+fn after_a_failure(me: &str) -> Members {
+    let mut members = Members::new(&hello(me, 1), VersionVector::default());
+    members.on(MemberEvent::Connected(hello("gone", 7)), 0);
+    members.on(MemberEvent::Disconnected { node_id: "gone".into() }, 0);
+    members
+}
+
+/// Connects two nodes, and delivers the first heartbeat of `from`.
+fn meet(from: &mut Members, to: &mut Members, now_ms: u64) {
+    from.on(MemberEvent::Connected(to.me.clone()), now_ms);
+    to.on(MemberEvent::Connected(from.me.clone()), now_ms);
+    let heartbeat = from.heartbeat_to(&to.me.node_id, HeartbeatKind::Notification, now_ms, 1).unwrap();
+    to.on(MemberEvent::Heartbeat { node_id: from.me.node_id.clone(), heartbeat }, now_ms);
+}
+
+#[test]
+fn only_a_node_that_has_ended_can_be_removed() {
+    let mut members = after_a_failure("a");
+    assert_eq!(members.remove("a", 99, 1_000), Err(MemberState::Alive));
+    assert_eq!(members.remove("gone", 99, 1_000), Err(MemberState::Alive));
+    assert_eq!(members.remove("gone", 99, 6_000), Err(MemberState::Suspect));
+    assert!(members.removed().is_empty());
+    assert_eq!((members.remove("gone", 99, 9_000), members.remove("expired", 99, 9_000)), (Ok(()), Ok(())));
+    assert_eq!(members.removed(), [("expired".to_owned(), 99), ("gone".to_owned(), 7)].into());
+    assert!(members.peer_count() == 0 && members.due_to_dial(DIALS_MAX, 20_000).is_empty());
+}
+
+#[test]
+fn a_removal_reaches_nodes_that_were_away_and_outlasts_gossip() {
+    let [mut a, mut b, mut c] = ["a", "b", "c"].map(after_a_failure);
+    a.remove("gone", 99, 9_000).unwrap();
+    meet(&mut a, &mut b, 60_000);
+    meet(&mut b, &mut c, 120_000);
+    c.on(discovered("gone", 7), 120_001);
+    assert_eq!((state(&c, "gone", 120_001), c.removed()), (None, a.removed()));
+    let next = b.heartbeat_to("c", HeartbeatKind::Notification, 120_002, 1).unwrap();
+    assert_eq!(extension(&next.extensions, REMOVALS), None, "a removal is sent once");
+    c.on(discovered("gone", 8), 120_003);
+    assert_eq!((state(&c, "gone", 120_003), c.removed().len()), (Some((MemberState::Suspect, 8)), 0));
+}
+
+#[test]
+fn a_removal_does_not_affect_a_node_that_ran_after_it() {
+    let [mut a, mut b] = ["a", "b"].map(after_a_failure);
+    a.remove("gone", 99, 9_000).unwrap();
+    b.on(MemberEvent::Connected(hello("gone", 7)), 20_000);
+    meet(&mut a, &mut b, 60_000);
+    assert_eq!((state(&b, "gone", 60_000), b.removed().len()), (Some((MemberState::Dead, 7)), 0));
+    a.on(MemberEvent::Connected(hello("gone", 7)), 61_000);
+    assert_eq!((state(&a, "gone", 61_000), a.removed().len()), (Some((MemberState::Alive, 7)), 0));
+}
+
+#[test]
+fn a_removed_node_returns_if_its_connection_recovers() {
+    let mut members = members();
+    members.on(MemberEvent::Connected(hello("a", 7)), 0);
+    members.remove("a", 99, 9_000).unwrap();
+    assert_eq!(state(&members, "a", 9_000), None);
+    receive_heartbeat(&mut members, "a", 1, 9_500);
+    assert_eq!((state(&members, "a", 9_500), members.removed().len()), (Some((MemberState::Alive, 7)), 0));
+}
