@@ -22,6 +22,11 @@ names! {
     X_FORWARDED_PORT = "x-forwarded-port";
     X_FORWARDED_PATH = "x-forwarded-path";
     X_FORWARDED_PREFIX = "x-forwarded-prefix";
+    X_FORWARDED_SSL = "x-forwarded-ssl";
+    FLY_CLIENT_IP = "fly-client-ip";
+    FLY_FORWARDED_PORT = "fly-forwarded-port";
+    FLY_FORWARDED_PROTO = "fly-forwarded-proto";
+    FLY_FORWARDED_SSL = "fly-forwarded-ssl";
     REQUEST_ID = "x-kong-request-id";
     PROXY_LATENCY = "x-kong-proxy-latency";
     UPSTREAM_LATENCY = "x-kong-upstream-latency";

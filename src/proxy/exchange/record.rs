@@ -20,6 +20,7 @@ use crate::proxy::exchange::facts::ExchangeFacts;
 use crate::proxy::exchange::log_capture::{CaptureNeeds, ResponseCapture};
 use crate::proxy::exchange::phase_state::PhaseStateCell;
 use crate::proxy::exchange::plugin_run::PluginRun;
+use crate::proxy::exchange::request::fly_proxy;
 use crate::proxy::exchange::request_view::RequestView;
 use crate::proxy::exchange::visible_fields::visible_fields;
 use crate::proxy::upstream::failure::UpstreamTiming;
@@ -58,11 +59,15 @@ impl ExchangeRecord {
     /// Starts the record of a request whose head was just received. `fields`: the parsed fields of `head`.
     pub fn start(
         connection: &Rc<ClientConnection>,
-        head: Rc<RequestHead>,
-        fields: RequestFields,
+        mut head: Rc<RequestHead>,
+        mut fields: RequestFields,
         snapshot: SnapshotHandle,
     ) -> Self {
         connection.begin_exchange();
+        if connection.worker.is_behind_fly && connection.worker.real_ip.trusts(connection.peer_ip) {
+            // Copies nothing, because this is the only reference.
+            fly_proxy::correct_headers(&mut Rc::make_mut(&mut head).headers, &mut fields);
+        }
         let path = match path::normalise(head.target.path()) {
             std::borrow::Cow::Borrowed(path) => head.target.path_and_query().slice(..path.len()),
             std::borrow::Cow::Owned(path) => Bytes::from(path),

@@ -7,6 +7,7 @@ mod client_timeouts;
 mod early_responses;
 mod exchanges;
 mod failures;
+mod fly_proxy;
 mod gateway;
 mod http2;
 mod invalid_requests;

@@ -20,6 +20,7 @@ use crate::proxy::exchange::connection::client_memory::ClientMemory;
 use crate::proxy::exchange::connection::open_connections::OpenConnections;
 use crate::proxy::exchange::phase_state::PhaseStateCell;
 use crate::proxy::exchange::request::client_address::RealIp;
+use crate::proxy::exchange::request::fly_proxy;
 use crate::proxy::exchange::request::identity_headers::IdentityHeaders;
 use crate::proxy::exchange::request::request_id::RequestIdGenerator;
 use crate::proxy::gzip::GzipOptions;
@@ -45,6 +46,8 @@ const POOLED_MAX: usize = 64;
 pub struct WorkerContext {
     pub options: Arc<ProxyOptions>,
     pub real_ip: RealIp,
+    /// Whether the trusted peers are the proxy of Fly.io.
+    pub is_behind_fly: bool,
     pub counters: Arc<Counters>,
     pub traffic: Arc<Traffic>,
     /// Records the exchanges of this worker in `traffic`.
@@ -142,6 +145,7 @@ impl WorkerContext {
                 recursive: options.real_ip_recursive,
                 from_proxy_protocol: options.real_ip_from_proxy_protocol,
             },
+            is_behind_fly: fly_proxy::is_selected_by(&options.real_ip_header),
             connector: connector.when_full(move || clients.close_for_upstreams()).counted_in(traffic.clone()),
             buffers,
             open_connections,
