@@ -141,7 +141,7 @@ fn pages() -> Vec<String> {
 }
 
 /// Returns all commands in the code blocks of a page. A configuration file (`ini`) becomes a command that checks it.
-/// Functions of plugins (`lua`) are left out.
+/// Functions of plugins (`lua`) and parts of fly.toml (`toml`, which `tests/fly` deploys) are left out.
 fn commands(page: &str) -> Vec<String> {
     let text = read(page);
     let mut found = Vec::new();
@@ -151,7 +151,7 @@ fn commands(page: &str) -> Vec<String> {
             "sh" => found.extend(lines.join("\n").replace("\\\n", " ").lines().map(str::to_owned)),
             "console" => found.extend(lines.iter().filter_map(|line| line.strip_prefix("$ ")).map(str::to_owned)),
             "ini" => found.push(format!("tidegate check /dev/stdin <<'END'\n{}\nEND", lines.join("\n"))),
-            "lua" => {}
+            "lua" | "toml" => {}
             other => panic!("{page}: code block with the language {other:?}, which this test does not support"),
         }
     }
