@@ -8,6 +8,7 @@
 #
 # The run ends with a list of what was skipped. If the variable CI is set, a missing tool is a failure. With --long, the
 # ignored tests of the rings node and sim also run, in a release build, and the program is installed from its packages.
+# As root, --long also deploys fly.toml in a look-alike of Fly.io.
 #
 # The tests run in parallel groups, called rings: node, unit and sim. Every check runs even when an earlier one failed,
 # so one run reports all failures. Only a failed build ends the run early. The logs of the rings stay in the folder
@@ -78,6 +79,11 @@ install_missing_packages() {
     compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || missing+=(postgresql)
     python3 -c 'import ensurepip, venv' 2>/dev/null || missing+=(python3-venv)
     type -P go >/dev/null || missing+=(golang-go)
+    if [ -n "$long" ]; then
+        for program in dnsmasq:dnsmasq-base haproxy:haproxy ip:iproute2; do
+            PATH=$PATH:/usr/sbin type -P "${program%:*}" >/dev/null || missing+=("${program#*:}")
+        done
+    fi
     if [ ${#missing[@]} = 0 ]; then
         step "packages: all are installed"
         return
@@ -95,7 +101,7 @@ install_missing_packages() {
     fi
     # The tests start servers of their own. A masked service is not enabled for the next boot, and the policy keeps it
     # from being started now, also without systemd.
-    for program in nginx prometheus slapd; do
+    for program in haproxy nginx prometheus slapd; do
         if [[ " ${missing[*]} " == *" $program "* ]]; then
             temporary+=("/etc/systemd/system/$program.service")
             "${sudo[@]}" mkdir -p /etc/systemd/system
@@ -379,6 +385,11 @@ if [ -n "$long" ]; then
     await_rings
     start_long_ring sim
     await_rings
+    if unshare --net true 2>/dev/null && [ -w /dev/net/tun ]; then
+        check "look-alike of Fly.io" timeout "$ring_limit" python3 -B tests/fly/main.py "$target/release/tidegate"
+    else
+        skipped+=("look-alike of Fly.io: it needs root, network namespaces and /dev/net/tun")
+    fi
     check "installation from the packages and from git" tests/packages/install.sh
 fi
 

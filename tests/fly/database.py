@@ -1,0 +1,83 @@
+"""Managed Postgres: PostgreSQL behind PgBouncer in session mode, with TLS and a name that has only an IPv6 address."""
+
+import shutil
+import signal
+from pathlib import Path
+
+from host import run, start, wait_for
+from network import Network
+
+PASSWORD = "p@ss/word"
+AS_POSTGRES = {"user": "postgres", "group": "postgres", "extra_groups": [], "cwd": "/"}
+
+
+def program(name: str) -> Path:
+    return max(Path("/usr/lib/postgresql").glob(f"*/bin/{name}"), key=lambda path: float(path.parts[-3]))
+
+
+class Database:
+    """A new cluster in `region`. With `backup`, it is a physical copy, as after `fly mpg restore`."""
+
+    def __init__(self, folder: Path, network: Network, number: int, region: str, backup: Path | None = None):
+        self.folder = folder / f"database{number}"
+        self.folder.mkdir()
+        for file in ["key.pem", "certificate.pem"]:
+            shutil.copy(folder / file, self.folder)
+        run("chown", "-R", "postgres:", self.folder)
+        self.start_server(number, backup)
+        address, name = f"fdaa:0:1:0:1::{number}", f"pgbouncer.cluster{number}.flympg.net"
+        network.add_address(address, region)
+        self.start_pooler(number, address)
+        network.publish(address, [name])
+        # The form that `fly mpg attach` sets: without a port and without sslmode.
+        self.url = f"postgresql://fly-user:p%40ss%2Fword@{name}/fly-db"
+
+    def start_server(self, number: int, backup: Path | None) -> None:
+        data = self.folder / "data"
+        if backup:
+            run("cp", "-a", backup, data)
+            run("touch", data / "recovery.signal", **AS_POSTGRES)
+        else:
+            run(program("initdb"), "--no-sync", "--auth=trust", "--encoding=UTF8", "--locale=C", data, **AS_POSTGRES)
+        options = ["--listen_addresses=", "--fsync=off", "--shared_buffers=32MB", "--restore_command=false"]
+        command = [program("postgres"), "-D", data, "-k", self.folder, *options]
+        self.server = start(f"postgres{number}", *command, **AS_POSTGRES)
+        status = data / "postmaster.pid"
+        wait_for("PostgreSQL starts", lambda: "ready" in status.read_text())
+        wait_for("PostgreSQL accepts writes", lambda: self.sql("SELECT pg_is_in_recovery()", "postgres") == "f")
+        if not backup:
+            self.sql('CREATE ROLE "fly-user" LOGIN', "postgres")
+            self.sql('CREATE DATABASE "fly-db" OWNER "fly-user"', "postgres")
+
+    def start_pooler(self, number: int, address: str) -> None:
+        (self.folder / "users").write_text(f'"fly-user" "{PASSWORD}"\n')
+        (self.folder / "pgbouncer.ini").write_text(f"""
+[databases]
+fly-db = host={self.folder}
+[pgbouncer]
+listen_addr = {address}
+listen_port = 5432
+unix_socket_dir =
+pool_mode = session
+default_pool_size = 50
+auth_type = scram-sha-256
+auth_file = {self.folder}/users
+client_tls_sslmode = require
+client_tls_key_file = {self.folder}/key.pem
+client_tls_cert_file = {self.folder}/certificate.pem
+""")
+        self.pooler = start(f"pgbouncer{number}", "pgbouncer", self.folder / "pgbouncer.ini", **AS_POSTGRES)
+        wait_for("PgBouncer listens", lambda: f"[{address}]:5432" in run("ss", "--listening", "--tcp", "--numeric"))
+
+    def sql(self, statement: str, database: str = "fly-db") -> str:
+        return run(program("psql"), "-XAtc", statement, "-h", self.folder, database, **AS_POSTGRES).strip()
+
+    def back_up(self) -> Path:
+        backup = self.folder / "backup"
+        run(program("pg_basebackup"), "--checkpoint=fast", "--no-sync", "-h", self.folder, "-D", backup, **AS_POSTGRES)
+        return backup
+
+    def destroy(self) -> None:
+        for process in [self.pooler, self.server]:
+            process.send_signal(signal.SIGQUIT)
+            process.wait()

@@ -1,0 +1,65 @@
+"""Runs programs in the namespaces of the test. Their end also ends all processes and removes all mounts and devices."""
+
+import os
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+FOLDER = "FLY_LOOK_ALIKE_FOLDER"
+# Seconds until a condition must hold. Generous, because the machine may be busy.
+WAIT_LIMIT = 90
+
+
+def isolate() -> Path:
+    """Starts this script again in new namespaces, and returns an empty folder there. The first process exits."""
+    if FOLDER not in os.environ:
+        with tempfile.TemporaryDirectory(prefix="tidegate-fly") as folder:
+            unshare = ["unshare", "--net", "--mount", "--pid", "--ipc", "--kill-child", "--mount-proc"]
+            environment = os.environ | {FOLDER: folder, "PATH": os.environ["PATH"] + ":/usr/sbin:/sbin"}
+            sys.exit(subprocess.call([*unshare, sys.executable, "-B", *sys.argv], env=environment))
+    folder = Path(os.environ[FOLDER])
+    run("mount", "-t", "tmpfs", "-o", "mode=755", "tmpfs", folder)
+    # `ip netns` keeps its names in /run.
+    run("mount", "-t", "tmpfs", "-o", "mode=755", "tmpfs", "/run")
+    (folder / "logs").mkdir()
+    return folder
+
+
+def run(*command: object, **options) -> str:
+    """Runs a command that must succeed, and returns its output."""
+    words = [str(word) for word in command]
+    done = subprocess.run(words, capture_output=True, text=True, check=False, **options)
+    assert done.returncode == 0, f"{' '.join(words)}: status {done.returncode}\n{done.stdout}{done.stderr}"
+    return done.stdout
+
+
+def start(name: str, *command: object, **options) -> subprocess.Popen:
+    """Starts a command whose output is appended to the log `name`."""
+    with log_path(name).open("a") as log:
+        words = [str(word) for word in command]
+        return subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=log, stderr=log, **options)
+
+
+def log_path(name: str) -> Path:
+    return Path(os.environ[FOLDER]) / "logs" / name
+
+
+def wait_for(description: str, condition: Callable[[], object], interval: float = 0.2) -> None:
+    """Waits until `condition` returns a true value. An OSError counts as false."""
+    deadline = time.monotonic() + WAIT_LIMIT
+    while True:
+        try:
+            if outcome := condition():
+                return
+        except OSError as error:
+            outcome = error
+        assert time.monotonic() < deadline, f"not within {WAIT_LIMIT} s: {description} (last result: {outcome})"
+        time.sleep(interval)
+
+
+def seconds(duration: str | float) -> float:
+    """Converts a duration of fly.toml, such as 60 or "5s"."""
+    return float(str(duration).removesuffix("s"))

@@ -1,0 +1,218 @@
+"""Follows the section on Fly.io of docs/install.md in a look-alike of Fly.io, which reads fly.toml and the Dockerfile.
+
+    python3 tests/fly/main.py PROGRAM
+
+Needs root, /dev/net/tun, and the Debian packages dnsmasq-base, haproxy, iproute2, openssl, pgbouncer and postgresql.
+Everything runs in namespaces of its own, without a connection to other networks. After a failure, the ends of all logs
+are printed. The look-alike has no limits of CPU or memory, and does not restart a Machine whose process ends.
+"""
+
+import re
+import statistics
+import sys
+import time
+import tomllib
+from pathlib import Path
+
+from clients import HOST, Response, Service, Traffic, private, public
+from database import Database
+from fly_proxy import CLIENT_ADDRESS
+from host import isolate, run, wait_for
+from machines import REPOSITORY, App, Machine
+from network import RESOLVER, Network
+
+TOKEN = {"Kong-Admin-Token": "token of the look-alike"}
+KEY = {"apikey": "key-of-ann"}
+FORGED = {
+    "Fly-Client-IP": "192.0.2.66",
+    "X-Real-IP": "192.0.2.66",
+    "X-Forwarded-Host": "forged.test",
+    "X-Forwarded-Path": "/forged",
+    "X-Forwarded-Prefix": "/forged",
+    "X-Forwarded-Port": "1",
+    "X-Forwarded-Proto": "forged",
+}
+
+
+def expect(actual: object, expected: object) -> None:
+    assert actual == expected, f"expected {expected}, but got {actual}"
+
+
+def admin(machine: Machine, method: str, path: str, body: dict | None = None) -> Response:
+    return private(machine.ipv6, 8001, method, path, TOKEN, body)
+
+
+def create(machine: Machine, path: str, **entity: object) -> None:
+    response = admin(machine, "POST", path, entity)
+    assert response.status == 201, f"POST {path} in {machine.region}: {response}"
+
+
+def states(machine: Machine) -> dict[str, str]:
+    return {node["region"]: node["state"] for node in admin(machine, "GET", "/cluster").body["nodes"]}
+
+
+class Deployment:
+    """The steps of the test. Each builds on those before it."""
+
+    def __init__(self, folder: Path, program: Path):
+        self.folder, self.network = folder, Network(folder)
+        key, certificate = folder / "key.pem", folder / "certificate.pem"
+        request = f"req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN={HOST}"
+        run("openssl", *request.split(), "-keyout", key, "-out", certificate)
+        (folder / "both.pem").write_text(certificate.read_text() + key.read_text())
+        Service(self.network, "fra")
+        self.database = Database(folder, self.network, 1, "fra")
+        self.app = App(folder, self.network, tomllib.loads((REPOSITORY / "fly.toml").read_text()), program)
+        self.machines = self.app.machines
+
+    def wait_for_cluster(self) -> None:
+        alive = {machine.region: "alive" for machine in self.machines}
+        for machine in self.machines:
+            wait_for(f"{machine.region} has all members", lambda machine=machine: states(machine) == alive)
+        for machine in self.machines:
+            wait_for("all converge", lambda machine=machine: admin(machine, "GET", "/cluster").body["converged"])
+
+    def statuses(self, path: str, headers: dict) -> list[int]:
+        return [private(machine.ipv6, 8000, "GET", path, headers).status for machine in self.machines]
+
+    def expect_everywhere(self, path: str, headers: dict, status: int) -> None:
+        expect(self.statuses(path, headers), [status] * len(self.machines))
+
+    def expect_each_node_to_serve_its_database(self, moved: int) -> None:
+        expected = [404] * moved + [200] * (len(self.machines) - moved)
+        wait_for(f"the statuses are {expected}", lambda: self.statuses("/after-the-backup", KEY) == expected)
+        for _ in range(20):
+            time.sleep(0.2)
+            expect(self.statuses("/after-the-backup", KEY), expected)
+
+    def nodes_form_a_cluster(self) -> None:
+        self.app.secrets = {
+            "DATABASE_URL": self.database.url,
+            "TIDEGATE_ADMIN_TOKEN": TOKEN["Kong-Admin-Token"],
+            "TIDEGATE_CLUSTER_SECRET": run("openssl", "rand", "-hex", "32").strip(),
+        }
+        self.app.deploy()
+        self.app.add_machine("iad")
+        self.app.add_machine("syd")
+        self.wait_for_cluster()
+        for machine in self.machines:
+            expect(admin(machine, "GET", "/cluster").body["self"], machine.id)
+            expect(Path(f"/proc/{machine.process.pid}").stat().st_uid, 1000)
+            expect(private(machine.ipv6, 8001, "GET", "/services", {}).status, 401)
+            for metrics in self.app.config["metrics"]:
+                assert "tidegate_cluster_members" in machine.probe(metrics, 30)[1]
+        print(self.machines[-1].console("tidegate cluster status"))
+
+    def a_far_node_writes(self) -> None:
+        times = []
+        for number in range(9):
+            began = time.monotonic()
+            create(self.machines[-1], "/consumers", username=f"far{number}")
+            times.append((time.monotonic() - began) * 1000)
+        print(f"   first write {times[0]:.0f} ms, median {statistics.median(times):.0f} ms")
+        expect(self.database.sql("SELECT count(*) FROM consumers"), "9")
+
+    def changes_reach_all_nodes(self) -> None:
+        fra, iad, syd = self.machines
+        create(fra, "/services", name="echo", url=Service.url)
+        create(iad, "/services/echo/routes?wait=all", paths=["/echo"])
+        self.expect_everywhere("/echo", {}, 200)
+        create(syd, "/services/echo/plugins?wait=all", name="key-auth")
+        self.expect_everywhere("/echo", {}, 401)
+        create(syd, "/consumers", username="ann")
+        create(fra, "/consumers/ann/key-auth?wait=all", key=KEY["apikey"])
+        self.expect_everywhere("/echo", KEY, 200)
+
+    def forged_headers_do_not_reach_the_service(self) -> None:
+        names = ["x-real-ip", *(f"x-forwarded-{name}" for name in ["host", "path", "prefix", "port", "proto"])]
+        for headers in [KEY, KEY | FORGED] * len(self.machines):
+            received = public("/echo/x", headers).body
+            expect([received[name] for name in names], [CLIENT_ADDRESS, HOST, "/echo/x", "/echo", "443", "https"])
+        as_fly = {"Fly-Forwarded-Port": "443", "Fly-Forwarded-Proto": "https"}
+        received = private(self.machines[0].ipv6, 8000, "GET", "/echo/x", KEY | FORGED | as_fly).body
+        expect([received[name] for name in names], [RESOLVER, HOST, "/echo/x", "/echo", "8000", "http"])
+        expect(public("/echo", KEY, port=80).status, 301)
+
+    def a_route_to_the_admin_api_needs_the_token(self) -> None:
+        create(self.machines[0], "/services", name="admin-api", url="http://localhost:8001")
+        create(self.machines[0], "/services/admin-api/routes?wait=all", paths=["/admin-api"])
+        expect([public("/admin-api/services", headers).status for headers in [{}, TOKEN]], [401, 200])
+
+    def a_rolling_deployment_loses_no_request(self) -> None:
+        with Traffic("/echo", KEY) as traffic:
+            self.app.deploy()
+            self.wait_for_cluster()
+        expect(len(set(traffic.outcomes)), len(self.machines))
+
+    def a_move_to_a_restored_database_loses_no_request(self) -> None:
+        backup, old = self.database.back_up(), self.database
+        create(self.machines[0], "/services/echo/routes?wait=all", paths=["/after-the-backup"])
+        self.expect_everywhere("/after-the-backup", KEY, 200)
+        self.database = Database(self.folder, self.network, 2, "fra", backup)
+        self.app.secrets["DATABASE_URL"] = self.database.url
+        with Traffic("/echo", KEY) as traffic:
+            self.app.deploy(after_each=self.expect_each_node_to_serve_its_database)
+            self.wait_for_cluster()
+            old.destroy()
+            create(self.machines[-1], "/services/echo/routes?wait=all", name="moved", paths=["/moved"])
+        expect(len(set(traffic.outcomes)), len(self.machines))
+        self.expect_everywhere("/after-the-backup", KEY, 404)
+        self.expect_everywhere("/moved", KEY, 200)
+        expect(self.database.sql("SELECT count(*) FROM routes WHERE name = 'moved'"), "1")
+
+    def stopped_machines_leave_the_cluster(self) -> None:
+        while len(self.machines) > 1:
+            self.machines.pop().stop()
+        expected = {"fra": "alive", "iad": "left", "syd": "left"}
+        wait_for("the members have left", lambda: states(self.machines[0]) == expected)
+
+    def the_documented_additions_to_fly_toml_work(self) -> None:
+        for block in re.findall(r"```toml\n(.*?)```", (REPOSITORY / "docs/install.md").read_text(), re.DOTALL):
+            addition = tomllib.loads(block)
+            self.app.config["env"] |= addition["env"]
+            self.app.config["services"] = self.app.config["services"] + addition["services"]
+        self.app.deploy()
+        expect([public("/services", headers, port=10001).status for headers in [{}, TOKEN]], [401, 200])
+        expect(admin(self.machines[0], "GET", "/services").status, 200)
+
+    def a_node_starts_from_its_volume_without_the_database(self) -> None:
+        self.database.destroy()
+        self.machines[0].stop()
+        self.machines[0].start()
+        expect(public("/moved", KEY).status, 200)
+
+
+STEPS = [
+    Deployment.nodes_form_a_cluster,
+    Deployment.a_far_node_writes,
+    Deployment.changes_reach_all_nodes,
+    Deployment.forged_headers_do_not_reach_the_service,
+    Deployment.a_route_to_the_admin_api_needs_the_token,
+    Deployment.a_rolling_deployment_loses_no_request,
+    Deployment.a_move_to_a_restored_database_loses_no_request,
+    Deployment.stopped_machines_leave_the_cluster,
+    Deployment.the_documented_additions_to_fly_toml_work,
+    Deployment.a_node_starts_from_its_volume_without_the_database,
+]
+
+
+def main() -> None:
+    if len(sys.argv) != 2:
+        sys.exit(__doc__)
+    folder = isolate()
+    sys.stdout.reconfigure(line_buffering=True)
+    try:
+        deployment = Deployment(folder, Path(sys.argv[1]).resolve())
+        for step in STEPS:
+            print(time.strftime("%X"), step.__name__.replace("_", " "))
+            step(deployment)
+    except Exception:
+        for log in sorted((folder / "logs").iterdir()):
+            lines = [line for line in log.read_text().splitlines() if " HTTP/1.1" not in line]
+            print(f"\n---- {log.name}", *lines[-30:], sep="\n")
+        raise
+    print("all steps passed")
+
+
+if __name__ == "__main__":
+    main()
