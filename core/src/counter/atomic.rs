@@ -5,7 +5,7 @@
 //! compare-and-swap fails, and the hit starts again, if the count, the window or the key has changed since the words
 //! were loaded.
 //!
-//! The own count grows by admitted requests only and never shrinks, so it can be reported to peers at any moment.
+//! The own count only grows, so it can be reported to peers at any moment.
 //! A count is never incremented first and decremented after a refusal, because a peer may receive the higher number in
 //! between, and it keeps the highest number it receives.
 //!
@@ -25,6 +25,8 @@ use zerocopy::IntoBytes;
 use zerocopy::KnownLayout;
 
 use crate::counter::admission::RefusalReason;
+use crate::counter::any_period::AnyPeriod;
+use crate::counter::calendar::AnyWindow;
 use crate::counter::calendar::Window;
 use crate::counter::hit::CounterHit;
 use crate::counter::hit::HitOutcome;
@@ -39,8 +41,10 @@ use crate::counter::packed::mode_in;
 use crate::counter::packed::pack_mode;
 use crate::counter::period::Consistency;
 use crate::counter::period::Period;
+use crate::counter::sliding::WindowCounts;
 use crate::counter::state::CounterState;
 use crate::counter::view::AdmissionMode;
+use crate::counter::view::AnyReading;
 use crate::counter::view::CounterReading;
 use crate::counter::view::PeerUsage;
 
@@ -68,7 +72,8 @@ pub(crate) struct Counter {
     forecast: AtomicU64,
     /// Which caps apply in addition to the limit (`AdmissionMode`), and in which window.
     mode: AtomicU64,
-    /// Forecast rate of peers in the next window, and the maximum own count before they report; a `PackedRate`.
+    /// Forecast rate of peers in the next window, and the maximum own count before they report; a `PackedRate`. A
+    /// sliding counter has the count of peers in the previous window instead of that maximum.
     next_window: AtomicU64,
     /// Limit, period, consistency and flags; a `CounterMetadata`.
     metadata: AtomicU64,
@@ -82,14 +87,14 @@ impl Counter {
     }
 
     /// Assigns a free entry to a key. The caller holds the shard's lock.
-    pub(crate) fn assign(&self, key: u64, window: Window, limit: u64, consistency: Consistency) {
+    pub(crate) fn assign(&self, key: u64, window: AnyWindow, limit: u64, consistency: Consistency) {
         let tag = WindowTag::of(window.number);
         let generation = TaggedCount::unpack(self.own.load(Relaxed)).extra + 1;
         self.own.store(TaggedCount { tag, extra: generation, count: 0 }.pack(), Relaxed);
         for word in [&self.peers, &self.forecast, &self.mode, &self.next_window] {
             word.store(0, Relaxed);
         }
-        let (period, refused_tag) = (window.period, tag.no_window_16());
+        let (period, refused_tag) = (window.period.calendar().unwrap_or(Period::Second), tag.no_window_16());
         let metadata = CounterMetadata {
             limit,
             period,
@@ -134,6 +139,11 @@ impl Counter {
         Some(HitOutcome { in_next_window: state.window != hit.window, ..outcome })
     }
 
+    /// Returns the counts that would decide a hit; `None` if the entry belongs to another key.
+    pub(crate) fn counts(&self, hit: &CounterHit<'_>) -> Option<WindowCounts> {
+        Some(self.load_state(hit)?.counts(hit.now_ms))
+    }
+
     /// Counts the request or records its refusal; `None` if the entry belongs to another key.
     #[inline]
     pub(crate) fn hit(&self, hit: &CounterHit<'_>) -> Option<HitOutcome> {
@@ -148,6 +158,9 @@ impl Counter {
     /// was changed, and `hit_slow` has to decide. A test checks that both decide alike.
     #[inline]
     fn hit_fast(&self, hit: &CounterHit<'_>) -> Option<u64> {
+        if hit.window.period.is_sliding() {
+            return None;
+        }
         let word = self.own.load(Acquire);
         let metadata = CounterMetadata::unpack(self.metadata.load(Relaxed));
         let [peers, forecast, mode, _] =
@@ -182,21 +195,35 @@ impl Counter {
             let refusal = state.refusal(hit);
             let is_first = state.tag != state.own.tag;
             let before = if is_first { 0 } else { state.own.count };
-            let added = if refusal.is_none() { hit.amount } else { 0 };
+            let added = if refusal.is_none() || hit.has_penalty { hit.amount } else { 0 };
             let after = TaggedCount { tag: state.tag, extra: state.own.extra, count: before.saturating_add(added) };
             let counted = added > 0 || is_first;
+            if is_first && hit.window.period.is_sliding() {
+                self.announce_previous(state.own, state.tag);
+            }
             if counted && self.own.compare_exchange(state.own.pack(), after.pack(), AcqRel, Relaxed).is_err() {
                 continue;
             }
             if is_first {
                 self.start_window(state.own, state.tag);
             }
-            let newly_dirty = self.update_metadata(hit, state.tag, refusal);
+            let newly_dirty = self.update_metadata(hit, state.tag, refusal.filter(|_| !hit.has_penalty));
             let needs_name = !state.metadata.named && refusal.is_none() && after.count >= naming_threshold(hit.limit);
             let in_next_window = state.window != hit.window;
             let usage = state.reported_usage(hit, refusal);
             return Some(HitOutcome { usage, refusal, needs_name, newly_dirty, in_next_window });
         }
+    }
+
+    /// Records the count of the previous window before the own count moves on to the window `tag`. Otherwise a
+    /// concurrent hit could find neither, and would admit a request too many.
+    fn announce_previous(&self, before: TaggedCount, tag: WindowTag) {
+        let Some(count) = before.in_window(tag.previous()) else { return };
+        let (low, count) = (before.tag.low_8(), u32::try_from(count).unwrap_or(u32::MAX));
+        update(&self.history, |word| match CounterHistory::unpack(word) {
+            history if history.tag == low => word,
+            history => CounterHistory { tag: low, count, ..history }.pack(),
+        });
     }
 
     /// Records the count of the previous window and clears its refusals, after the first hit of a new window.
@@ -254,7 +281,7 @@ impl Counter {
     /// Loads all words for one hit; `None` if the entry belongs to another key.
     fn load_state(&self, hit: &CounterHit<'_>) -> Option<CounterState> {
         let own = TaggedCount::unpack(self.own.load(Acquire));
-        let metadata = CounterMetadata::unpack(self.metadata.load(Relaxed));
+        let (metadata, history) = (CounterMetadata::unpack(self.metadata.load(Relaxed)), self.history.load(Relaxed));
         let [peers, forecast, mode, next_window] =
             if hit.consistency == Consistency::Local { [0; 4] } else { self.load_published() };
         fence(Acquire);
@@ -267,7 +294,7 @@ impl Counter {
         // Another thread with a slightly later time has already moved the counter to the next window.
         let in_next_window = hit.tag.after(latest) == -1;
         let (window, tag) = if in_next_window { (hit.window.next(), latest) } else { (hit.window, hit.tag) };
-        Some(CounterState { own, metadata, peers, forecast, mode, next_window, window, tag })
+        Some(CounterState { own, metadata, peers, forecast, mode, next_window, history, window, tag })
     }
 
     /// Returns the words `peers`, `forecast`, `mode` and `next_window` as one publication wrote them. After `READS_MAX`
@@ -300,10 +327,10 @@ impl Counter {
     }
 
     /// Returns the counter's numbers. The caller holds the shard's lock.
-    pub(crate) fn read(&self, now_ms: u64) -> CounterReading {
+    pub(crate) fn read(&self, period: AnyPeriod, now_ms: u64) -> AnyReading {
         let (own, metadata) = (TaggedCount::unpack(self.own.load(Acquire)), self.metadata());
         let history = CounterHistory::unpack(self.history.load(Acquire));
-        let running = Window::at(metadata.period, now_ms / 1000);
+        let running = Window::at(period, now_ms / 1000);
         let number = own.tag.number_near(running.number);
         let window = if own.count == 0 { running } else { Window { number, ..running } };
         let back = history.tag.wrapping_sub(own.tag.low_8()) as i8;
@@ -322,23 +349,30 @@ impl Counter {
     }
 
     /// Returns the latest window in which this node or a peer has counted a request. The caller holds the shard's lock.
-    pub(crate) fn latest_window(&self, now_ms: u64) -> Window {
+    pub(crate) fn latest_window(&self, period: AnyPeriod, now_ms: u64) -> AnyWindow {
         let (own, peers) = (TaggedCount::unpack(self.own.load(Acquire)), TaggedCount::unpack(self.peers.load(Relaxed)));
         let later = peers.extra != 0 && peers.tag.after(own.tag) > 0;
-        let running = Window::at(self.metadata().period, now_ms / 1000);
+        let running = Window::at(period, now_ms / 1000);
         Window { number: if later { peers.tag } else { own.tag }.number_near(running.number), ..running }
     }
 
-    /// Returns the count of this node and its peers in the latest window, divided by the limit. The caller holds the
+    /// Returns the usage by this node and its peers in the latest window, divided by the limit. The caller holds the
     /// shard's lock.
-    pub(crate) fn usage_ratio(&self) -> f64 {
-        let (own, peers) = (TaggedCount::unpack(self.own.load(Acquire)), TaggedCount::unpack(self.peers.load(Relaxed)));
-        let ahead = if peers.extra == 0 { -1 } else { peers.tag.after(own.tag) };
-        let count = match ahead {
-            0 => own.count + peers.count,
-            1.. => peers.count,
-            _ => own.count,
+    pub(crate) fn usage_ratio(&self, period: AnyPeriod, now_ms: u64) -> f64 {
+        let running = Window::at(period, now_ms / 1000);
+        let window = self.latest_window(period, now_ms).max(running);
+        let state = CounterState {
+            own: TaggedCount::unpack(self.own.load(Acquire)),
+            metadata: self.metadata(),
+            peers: TaggedCount::unpack(self.peers.load(Relaxed)),
+            forecast: 0,
+            mode: 0,
+            next_window: self.next_window.load(Relaxed),
+            history: self.history.load(Relaxed),
+            window,
+            tag: WindowTag::of(window.number),
         };
+        let count = state.counts(now_ms).usage();
         let limit = self.metadata().limit;
         // Peers may report a counter without its limit.
         if limit == 0 { 0.0 } else { count as f64 / limit as f64 }
@@ -346,26 +380,48 @@ impl Counter {
 
     /// Stores the usage that peers reported. Returns `false`, and changes nothing, if the period is another, the window
     /// has not begun, or a later one was published already. The caller holds the shard's lock.
-    pub(crate) fn publish(&self, update: &PeerUsage, now_ms: u64) -> bool {
-        let (metadata, old) = (self.metadata(), TaggedCount::unpack(self.peers.load(Relaxed)));
-        let (tag, running) = (WindowTag::of(update.window.number), Window::at(metadata.period, now_ms / 1000));
+    pub(crate) fn publish<P: Copy + Into<AnyPeriod>>(
+        &self,
+        period: AnyPeriod,
+        update: &PeerUsage<P>,
+        now_ms: u64,
+    ) -> bool {
+        let old = TaggedCount::unpack(self.peers.load(Relaxed));
+        let (tag, running) = (WindowTag::of(update.window.number), Window::at(period, now_ms / 1000));
         // A published window that lies in the future was written before the clock was set back, so it is ignored.
         let is_valid = old.extra != 0 && old.tag.after(WindowTag::of(running.number)) <= 0;
-        if update.window.period != metadata.period
+        if update.window.any().period != period
             || update.window.number > running.number
             || (is_valid && tag.after(old.tag) < 0)
         {
             return false;
         }
         let before = if is_valid { old.in_window(tag).unwrap_or(0) } else { 0 };
+        let value = match (period.is_sliding(), is_valid) {
+            (false, _) => update.next_cap,
+            (true, true) if old.tag == tag => PackedRate::unpack(self.next_window.load(Relaxed)).value.into(),
+            (true, true) => old.in_window(tag.previous()).unwrap_or(0),
+            (true, false) => 0,
+        };
         self.write_published(old, TaggedCount { tag, extra: 0, count: update.admitted.max(before) }, || {
             self.mode.store(pack_mode(tag, update.mode), Relaxed);
             let forecast = PackedRate { per_ms: update.rate_per_ms, value: update.forecast_from_ms as u32 };
             self.forecast.store(forecast.pack(), Relaxed);
-            let next_cap = u32::try_from(update.next_cap).unwrap_or(u32::MAX);
-            self.next_window.store(PackedRate { per_ms: update.next_rate_per_ms, value: next_cap }.pack(), Relaxed);
+            let value = u32::try_from(value).unwrap_or(u32::MAX);
+            self.next_window.store(PackedRate { per_ms: update.next_rate_per_ms, value }.pack(), Relaxed);
         });
         true
+    }
+
+    /// Raises the count of peers in the window before `window`, if `window` was published last. The caller holds the
+    /// shard's lock, and has checked that the period is sliding.
+    pub(crate) fn publish_previous(&self, window: AnyWindow, count: u64) {
+        let peers = TaggedCount::unpack(self.peers.load(Relaxed));
+        if peers.extra != 0 && peers.tag == WindowTag::of(window.number) {
+            let old = PackedRate::unpack(self.next_window.load(Relaxed));
+            let value = old.value.max(u32::try_from(count).unwrap_or(u32::MAX));
+            self.next_window.store(PackedRate { value, ..old }.pack(), Relaxed);
+        }
     }
 
     /// Runs `write` under the sequence lock: the version is odd meanwhile, so that hits retry until it is done.

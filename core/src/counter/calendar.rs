@@ -1,10 +1,11 @@
-//! Fixed windows: the calendar's seconds, minutes, hours, days, months and years in UTC.
+//! Windows: the calendar's seconds, minutes, hours, days, months and years in UTC, and multiples of any length.
 //!
 //! A window is identified by its period and a number that counts the windows since 1970. All nodes compute the same
 //! number for the same time. It needs half the bits of a start time in seconds, which saves space in counters and in
 //! frames between nodes. The dates are computed with integer arithmetic, because limits per month need them for every
 //! request; the tests compare the results with a date library.
 
+use crate::counter::any_period::AnyPeriod;
 use crate::counter::period::Period;
 
 const DAY_S: u64 = 86_400;
@@ -15,53 +16,73 @@ const ERA_YEARS: u64 = 400;
 /// A window. Its number is the Unix time in seconds divided by the length; months and years are counted from January
 /// 1970.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Window {
-    pub period: Period,
+pub struct Window<P = Period> {
+    pub period: P,
     pub number: u32,
 }
 
-impl Window {
+/// A window of any period.
+pub type AnyWindow = Window<AnyPeriod>;
+
+impl<P: Copy + Into<AnyPeriod>> Window<P> {
     /// Returns the window that contains `unix_s`. Times after the last 32-bit number (for seconds: the year 2106) all
     /// belong to the last window.
-    pub fn at(period: Period, unix_s: u64) -> Window {
-        let number = match period {
-            // Written out, so that the compiler replaces each division by a multiplication.
-            Period::Second => unix_s,
-            Period::Minute => unix_s / 60,
-            Period::Hour => unix_s / 3_600,
-            Period::Day => unix_s / DAY_S,
-            Period::Month => month(unix_s / DAY_S),
-            Period::Year => year(unix_s / DAY_S).0,
-        };
-        Window { period, number: u32::try_from(number).unwrap_or(u32::MAX) }
+    #[inline]
+    pub fn at(period: P, unix_s: u64) -> Window<P> {
+        Window { period, number: u32::try_from(number_at(period.into(), unix_s)).unwrap_or(u32::MAX) }
     }
 
     /// Returns the Unix time in seconds at which the window begins.
     pub fn start_s(self) -> u64 {
-        let number = u64::from(self.number);
-        match self.period {
-            Period::Second | Period::Minute | Period::Hour | Period::Day => number * self.period.length_s(),
-            Period::Month => DAY_S * month_start(number),
-            Period::Year => DAY_S * year_start(number),
-        }
+        start_of(self.period.into(), self.number.into())
     }
 
     /// Returns the Unix time in seconds at which the window ends; it belongs to the next window.
     pub fn end_s(self) -> u64 {
-        let number = u64::from(self.number) + 1;
-        match self.period {
-            Period::Second | Period::Minute | Period::Hour | Period::Day => number * self.period.length_s(),
-            Period::Month => DAY_S * month_start(number),
-            Period::Year => DAY_S * year_start(number),
-        }
+        start_of(self.period.into(), u64::from(self.number) + 1)
     }
 
-    pub fn next(self) -> Window {
+    pub fn next(self) -> Window<P> {
         Window { number: self.number.saturating_add(1), ..self }
     }
 
-    pub fn previous(self) -> Window {
+    pub fn previous(self) -> Window<P> {
         Window { number: self.number.saturating_sub(1), ..self }
+    }
+
+    /// Returns the same window as an `AnyWindow`.
+    pub fn any(self) -> AnyWindow {
+        Window { period: self.period.into(), number: self.number }
+    }
+}
+
+impl AnyWindow {
+    /// Returns the same window if its period is one of the calendar.
+    pub fn calendar(self) -> Option<Window> {
+        Some(Window { period: self.period.calendar()?, number: self.number })
+    }
+}
+
+#[inline]
+fn number_at(period: AnyPeriod, unix_s: u64) -> u64 {
+    match period.calendar() {
+        // Written out, so that the compiler replaces each division by a multiplication.
+        Some(Period::Second) => unix_s,
+        Some(Period::Minute) => unix_s / 60,
+        Some(Period::Hour) => unix_s / 3_600,
+        Some(Period::Day) => unix_s / DAY_S,
+        Some(Period::Month) => month(unix_s / DAY_S),
+        Some(Period::Year) => year(unix_s / DAY_S).0,
+        None => unix_s / period.length_s(),
+    }
+}
+
+#[inline]
+fn start_of(period: AnyPeriod, number: u64) -> u64 {
+    match period.calendar() {
+        Some(Period::Month) => DAY_S * month_start(number),
+        Some(Period::Year) => DAY_S * year_start(number),
+        Some(Period::Second | Period::Minute | Period::Hour | Period::Day) | None => number * period.length_s(),
     }
 }
 

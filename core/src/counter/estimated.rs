@@ -4,23 +4,28 @@
 //! request which one limit refuses is not counted in the others; then each counter counts the request. If a concurrent
 //! request exhausts a limit between the two steps, this request is refused, but may remain counted in limits that are
 //! earlier in the list. Those counters are not decremented again, because peers may have received the higher count
-//! already.
+//! already. With the penalty, every counter counts the request whatever the others decide.
 
 use smallvec::SmallVec;
 
 use crate::counter::admission::RefusalReason;
+use crate::counter::any_period::AnyPeriod;
 use crate::counter::atomic::Counter;
+use crate::counter::calendar::AnyWindow;
 use crate::counter::calendar::Window;
 use crate::counter::dirty_queue::DirtyQueue;
 use crate::counter::hit::CounterHit;
 use crate::counter::hit::HitOutcome;
 use crate::counter::keys::key_of;
+use crate::counter::limit::AnyLimit;
+use crate::counter::limit::Charge;
 use crate::counter::limit::Limit;
 use crate::counter::limit::Verdict;
 use crate::counter::packed::WindowTag;
 use crate::counter::parameters::ClusterParameters;
 use crate::counter::period::Consistency;
 use crate::counter::sketch::CountMinSketch;
+use crate::counter::sliding::WindowCounts;
 use crate::counter::stats::HitStats;
 use crate::counter::table::CounterTable;
 
@@ -53,21 +58,33 @@ impl EstimatedCounters {
     }
 
     /// Decides a request and counts it in all limits if it is admitted; see [`crate::counter::Counters::hit`].
-    pub(crate) fn hit(&self, subject: u64, consistency: Consistency, limits: &[Limit], unix_ms: u64) -> Verdict {
+    pub(crate) fn hit<P: Copy + Into<AnyPeriod>>(
+        &self,
+        subject: u64,
+        consistency: Consistency,
+        limits: &[Limit<P>],
+        charge: Charge,
+        unix_ms: u64,
+    ) -> Verdict {
         let now_ms = self.parameters.cluster_ms(unix_ms);
-        let hit = |limit: &Limit| self.one_hit(subject, consistency, limit, now_ms);
+        let Charge { amount, has_penalty, is_shadow } = charge;
+        let hit = |limit: &Limit<P>| CounterHit {
+            amount,
+            has_penalty,
+            ..self.one_hit(subject, consistency, &limit.any(), now_ms)
+        };
         let empty_verdict = || Verdict { admitted: true, at_ms: now_ms, ..Verdict::default() };
         let mut verdict = empty_verdict();
         if let [limit] = limits {
             let hit = hit(limit);
             let outcome = hit_counter(self, &hit);
             add_outcome(&mut verdict, hit.window, &outcome);
-            verdict.admitted = record_decision(self, &[outcome.refusal]);
+            verdict.admitted = record_decision(self, &[outcome.refusal], is_shadow);
             verdict.needs_name = outcome.needs_name && verdict.admitted;
             return verdict;
         }
         let mut refusals: SmallVec<[Option<RefusalReason>; 6]> = SmallVec::new();
-        for limit in limits {
+        for limit in limits.iter().filter(|_| !has_penalty) {
             let hit = hit(limit);
             let outcome = peek(self, &hit);
             add_outcome(&mut verdict, hit.window, &outcome);
@@ -77,21 +94,21 @@ impl EstimatedCounters {
             for (limit, _) in limits.iter().zip(&refusals).filter(|(_, refusal)| refusal.is_some()) {
                 hit_counter(self, &CounterHit { amount: 0, ..hit(limit) });
             }
-            verdict.admitted = record_decision(self, &refusals);
+            verdict.admitted = record_decision(self, &refusals, is_shadow);
             return verdict;
         }
         refusals.clear();
         verdict = empty_verdict();
-        let mut amount = 1;
+        let mut amount = amount;
         for limit in limits {
             let hit = CounterHit { amount, ..hit(limit) };
             let outcome = hit_counter(self, &hit);
-            amount *= u64::from(outcome.refusal.is_none());
+            amount *= u64::from(outcome.refusal.is_none() || has_penalty);
             add_outcome(&mut verdict, hit.window, &outcome);
             verdict.needs_name |= outcome.needs_name;
             refusals.push(outcome.refusal);
         }
-        verdict.admitted = record_decision(self, &refusals);
+        verdict.admitted = record_decision(self, &refusals, is_shadow);
         verdict.needs_name &= verdict.admitted;
         verdict
     }
@@ -105,22 +122,36 @@ impl EstimatedCounters {
         unix_ms: u64,
     ) -> SmallVec<[u64; 6]> {
         let now_ms = self.parameters.cluster_ms(unix_ms);
-        limits.iter().map(|limit| peek(self, &self.one_hit(subject, consistency, limit, now_ms)).usage).collect()
+        limits.iter().map(|limit| peek(self, &self.one_hit(subject, consistency, &limit.any(), now_ms)).usage).collect()
     }
 
-    /// See [`crate::counter::Counters::add`].
-    pub(crate) fn add(
+    /// See [`crate::counter::Counters::window_counts`].
+    pub(crate) fn counts(
         &self,
         subject: u64,
         consistency: Consistency,
-        limits: &[Limit],
-        amount: u64,
+        period: AnyPeriod,
+        unix_ms: u64,
+    ) -> WindowCounts {
+        let at_ms = self.parameters.cluster_ms(unix_ms);
+        let hit = self.one_hit(subject, consistency, &Limit { period, limit: 0.0 }, at_ms);
+        let found = self.table.find(hit.key).and_then(|(_, counter)| counter.counts(&hit));
+        found.unwrap_or(WindowCounts { window: hit.window, current: 0, previous: 0, at_ms })
+    }
+
+    /// See [`crate::counter::Counters::add`]. With `has_penalty`, limits that are reached count `amount` too.
+    pub(crate) fn add<P: Copy + Into<AnyPeriod>>(
+        &self,
+        subject: u64,
+        consistency: Consistency,
+        limits: &[Limit<P>],
+        Charge { amount, has_penalty, .. }: Charge,
         unix_ms: u64,
     ) -> bool {
         let now_ms = self.parameters.cluster_ms(unix_ms);
         let mut needs_name = false;
         for limit in limits {
-            let hit = CounterHit { amount, ..self.one_hit(subject, consistency, limit, now_ms) };
+            let hit = CounterHit { amount, has_penalty, ..self.one_hit(subject, consistency, &limit.any(), now_ms) };
             needs_name |= hit_counter(self, &hit).needs_name;
         }
         needs_name
@@ -128,7 +159,7 @@ impl EstimatedCounters {
 
     /// Returns the hit of one request on the counter of one limit. `now_ms` is cluster time.
     #[inline]
-    fn one_hit(&self, subject: u64, consistency: Consistency, limit: &Limit, now_ms: u64) -> CounterHit<'_> {
+    fn one_hit(&self, subject: u64, consistency: Consistency, limit: &AnyLimit, now_ms: u64) -> CounterHit<'_> {
         let window = Window::at(limit.period, now_ms / 1000);
         CounterHit {
             key: key_of(subject, limit.period),
@@ -138,6 +169,7 @@ impl EstimatedCounters {
             consistency,
             now_ms,
             amount: 1,
+            has_penalty: false,
             parameters: &self.parameters,
         }
     }
@@ -145,7 +177,7 @@ impl EstimatedCounters {
 
 /// Adds the outcome for one limit to the verdict. A request that was counted in the next window is reported as decided
 /// at the start of that window.
-fn add_outcome(verdict: &mut Verdict, window: Window, outcome: &HitOutcome) {
+fn add_outcome(verdict: &mut Verdict, window: AnyWindow, outcome: &HitOutcome) {
     verdict.usage.push(outcome.usage);
     if outcome.in_next_window {
         verdict.at_ms = verdict.at_ms.max(window.end_s().saturating_mul(1000));
@@ -153,11 +185,11 @@ fn add_outcome(verdict: &mut Verdict, window: Window, outcome: &HitOutcome) {
 }
 
 /// Updates the statistics with the decision of one request. Returns whether it is admitted.
-fn record_decision(counters: &EstimatedCounters, refusals: &[Option<RefusalReason>]) -> bool {
-    let shard = counters.stats.local();
-    if refusals.iter().all(Option::is_none) {
+fn record_decision(counters: &EstimatedCounters, refusals: &[Option<RefusalReason>], is_shadow: bool) -> bool {
+    let (shard, admitted) = (counters.stats.local(), refusals.iter().all(Option::is_none));
+    if admitted || is_shadow {
         shard.increment(|shard| &shard.admitted);
-        return true;
+        return admitted;
     }
     shard.increment(|shard| &shard.refused);
     if refusals.iter().flatten().all(|refusal| matches!(refusal, RefusalReason::Forecast | RefusalReason::NodeCap)) {
@@ -205,7 +237,8 @@ fn hit_entry(counters: &EstimatedCounters, entry: u32, counter: &Counter, hit: &
 /// Decides and counts by the count-min sketch, because the table is full.
 fn hit_sketch(counters: &EstimatedCounters, hit: &CounterHit<'_>) -> HitOutcome {
     counters.stats.local().increment(|shard| &shard.sketched);
-    let (usage, admitted) =
-        counters.table.with_shard_locked(hit.key, || counters.sketch.hit(hit.key, hit.window, hit.limit, hit.amount));
+    let (usage, admitted) = counters
+        .table
+        .with_shard_locked(hit.key, || counters.sketch.hit(hit.key, hit.window, hit.limit, hit.amount, hit.now_ms));
     HitOutcome::new(usage, (!admitted).then_some(RefusalReason::LimitReached))
 }

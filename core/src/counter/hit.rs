@@ -1,7 +1,7 @@
 //! Input and outcome of one request at one counter.
 
 use crate::counter::admission::RefusalReason;
-use crate::counter::calendar::Window;
+use crate::counter::calendar::AnyWindow;
 use crate::counter::packed::WindowTag;
 use crate::counter::parameters::ClusterParameters;
 use crate::counter::period::Consistency;
@@ -11,7 +11,7 @@ use crate::counter::period::Consistency;
 pub(crate) struct CounterHit<'a> {
     pub key: u64,
     /// The window that contains `now_ms`.
-    pub window: Window,
+    pub window: AnyWindow,
     /// The tag of `window`.
     pub tag: WindowTag,
     pub limit: u64,
@@ -19,6 +19,8 @@ pub(crate) struct CounterHit<'a> {
     pub now_ms: u64,
     /// Number that is counted if this counter admits the request. 0: only a refusal is recorded.
     pub amount: u64,
+    /// Whether a refused request is counted like an admitted one, instead of being recorded as a refusal.
+    pub has_penalty: bool,
     pub parameters: &'a ClusterParameters,
 }
 

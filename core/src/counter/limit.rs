@@ -2,15 +2,30 @@
 
 use smallvec::SmallVec;
 
+use crate::counter::any_period::AnyPeriod;
 use crate::counter::packed::COUNT_MAX;
 use crate::counter::period::Period;
 
 /// Maximum number of requests per period.
 #[derive(Clone, Copy, Debug)]
-pub struct Limit {
-    pub period: Period,
+pub struct Limit<P = Period> {
+    pub period: P,
     /// As configured. Kong accepts fractions.
     pub limit: f64,
+}
+
+/// A limit of any period.
+pub type AnyLimit = Limit<AnyPeriod>;
+
+/// How a request is counted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Charge {
+    /// Number that is counted in each limit. With 0, the request is only decided.
+    pub amount: u64,
+    /// Whether a refused request is counted too, in every limit.
+    pub has_penalty: bool,
+    /// Whether the caller lets a refused request pass, so that the statistics count it as admitted.
+    pub is_shadow: bool,
 }
 
 /// The decision about one request.
@@ -18,8 +33,8 @@ pub struct Limit {
 pub struct Verdict {
     pub admitted: bool,
     /// For each limit, in the order of the limits: how many requests the current window contained when this request
-    /// arrived, by the counts that are available on this node. The number does not decrease within a window; after a
-    /// refusal it is at least the limit.
+    /// arrived, by the counts that are available on this node. The number does not decrease within a fixed window;
+    /// after a refusal it is at least the limit.
     pub usage: SmallVec<[u64; 6]>,
     /// Cluster time of the decision in Unix ms; at least the start of the window in which the request counts.
     pub at_ms: u64,
@@ -27,7 +42,17 @@ pub struct Verdict {
     pub needs_name: bool,
 }
 
-impl Limit {
+impl Charge {
+    /// One request, counted if it is admitted.
+    pub const ONE: Charge = Charge { amount: 1, has_penalty: false, is_shadow: false };
+}
+
+impl<P: Copy + Into<AnyPeriod>> Limit<P> {
+    /// Returns the same limit as an `AnyLimit`.
+    pub fn any(&self) -> AnyLimit {
+        Limit { period: self.period.into(), limit: self.limit }
+    }
+
     /// Returns how many requests are admitted per window: the limit rounded up. Kong admits while `limit - usage` is
     /// above zero, so a limit of 0.5 admits one request and 1.5 two.
     pub fn max_requests(&self) -> u64 {

@@ -1,17 +1,21 @@
-//! Counts requests per subject and fixed time window, and decides whether a request is within its limits.
+//! Counts requests per subject and time window, and decides whether a request is within its limits.
 //!
 //! [`Counters::hit`] reads the counters of a subject, decides, and increments them. Time is an argument. A count is
 //! stored in one word together with the window it belongs to, so it can never be read as the count of another window.
 //!
-//! A node's own count of a window only grows, and only when a request is admitted. One task writes what other nodes
+//! A node's own count of a window only grows, by admitted requests and by the penalty. One task writes what other nodes
 //! reported (`publish`): their counts, and a forecast of the requests they have admitted since. `hit` decides from
 //! these numbers alone; on an existing counter it takes no lock and allocates nothing. Limits that must never be
 //! exceeded in the whole cluster are decided by `strict` instead.
 //!
 //! There is one counter per subject and period, reused from window to window: the forecast of a window needs the
 //! count of the previous one, and no window should begin with an allocation.
+//!
+//! A [`Period`] is a unit of the calendar. An [`AnyPeriod`] may also be a length in seconds, with fixed or sliding
+//! windows. The types that contain a period exist for both, and methods whose names end in `_any` use the second.
 
 mod admission;
+mod any_period;
 mod atomic;
 mod block;
 mod calendar;
@@ -26,8 +30,10 @@ mod names;
 mod packed;
 mod parameters;
 mod period;
+mod shadow;
 mod siphash;
 mod sketch;
+mod sliding;
 mod state;
 mod stats;
 pub mod strict;
@@ -42,12 +48,20 @@ use std::sync::Arc;
 use smallvec::SmallVec;
 use uuid::Uuid;
 
+pub use crate::counter::any_period::AnyPeriod;
+pub use crate::counter::calendar::AnyWindow;
 pub use crate::counter::calendar::Window;
+pub use crate::counter::limit::AnyLimit;
+pub use crate::counter::limit::Charge;
 pub use crate::counter::limit::Limit;
 pub use crate::counter::limit::Verdict;
 pub use crate::counter::period::Consistency;
 pub use crate::counter::period::Period;
+pub use crate::counter::shadow::ShadowRefusals;
+pub use crate::counter::shadow::ShadowedSubject;
+pub use crate::counter::sliding::WindowCounts;
 pub use crate::counter::view::AdmissionMode;
+pub use crate::counter::view::AnyReading;
 pub use crate::counter::view::CounterHandle;
 pub use crate::counter::view::CounterName;
 pub use crate::counter::view::CounterReading;
@@ -75,6 +89,7 @@ pub struct Counters {
     key: [u8; 16],
     estimated: EstimatedCounters,
     strict: StrictCounters,
+    shadow: ShadowRefusals,
 }
 
 impl Counters {
@@ -83,6 +98,7 @@ impl Counters {
             key: options.key,
             estimated: EstimatedCounters::new(options.capacity),
             strict: StrictCounters::new(options.capacity / 4),
+            shadow: ShadowRefusals::default(),
         }
     }
 
@@ -94,12 +110,12 @@ impl Counters {
     }
 
     /// Returns the key of the counter for a subject and period; it is the same on all nodes of a cluster.
-    pub fn key(subject: u64, period: Period) -> u64 {
+    pub fn key(subject: u64, period: impl Into<AnyPeriod>) -> u64 {
         keys::key_of(subject, period)
     }
 
     /// Returns the subject of a counter key; the inverse of `key`.
-    pub fn subject_of(key: u64, period: Period) -> u64 {
+    pub fn subject_of(key: u64, period: impl Into<AnyPeriod>) -> u64 {
         keys::subject_of(key, period)
     }
 
@@ -111,9 +127,24 @@ impl Counters {
     /// The request counts in the window that contains `unix_ms`, corrected to cluster time. If other requests have
     /// already moved the counter to the following window, the request counts there.
     pub fn hit(&self, subject: u64, consistency: Consistency, limits: &[Limit], unix_ms: u64) -> Verdict {
+        self.hit_any(subject, consistency, limits, Charge::ONE, unix_ms)
+    }
+
+    /// Like `hit`, for limits of any period. Strict limits need fixed windows, and treat every charge as `Charge::ONE`.
+    #[inline]
+    pub fn hit_any<P: Copy + Into<AnyPeriod>>(
+        &self,
+        subject: u64,
+        consistency: Consistency,
+        limits: &[Limit<P>],
+        charge: Charge,
+        unix_ms: u64,
+    ) -> Verdict {
         match consistency {
             Consistency::Strict => self.strict.hit(subject, limits, unix_ms),
-            Consistency::Local | Consistency::Cluster => self.estimated.hit(subject, consistency, limits, unix_ms),
+            Consistency::Local | Consistency::Cluster => {
+                self.estimated.hit(subject, consistency, limits, charge, unix_ms)
+            }
         }
     }
 
@@ -126,12 +157,40 @@ impl Counters {
     /// Counts `amount` at once in each limit that is not reached, even if the limit is exceeded then. Not for limits
     /// with `Consistency::Strict`. Returns whether the caller should provide a display name through `set_name`.
     pub fn add(&self, subject: u64, consistency: Consistency, limits: &[Limit], amount: u64, unix_ms: u64) -> bool {
-        self.estimated.add(subject, consistency, limits, amount, unix_ms)
+        self.estimated.add(subject, consistency, limits, Charge { amount, ..Charge::ONE }, unix_ms)
+    }
+
+    /// Like `add`, for limits of any period, and also in limits that are reached.
+    pub fn add_any(
+        &self,
+        subject: u64,
+        consistency: Consistency,
+        limits: &[AnyLimit],
+        amount: u64,
+        unix_ms: u64,
+    ) -> bool {
+        self.estimated.add(subject, consistency, limits, Charge { amount, has_penalty: true, ..Charge::ONE }, unix_ms)
+    }
+
+    /// Returns the counts of a subject without counting anything. Not for limits with `Consistency::Strict`.
+    pub fn window_counts(
+        &self,
+        subject: u64,
+        consistency: Consistency,
+        period: AnyPeriod,
+        unix_ms: u64,
+    ) -> WindowCounts {
+        self.estimated.counts(subject, consistency, period, unix_ms)
     }
 
     /// Stores a display name for the counters of a subject. To be called after a verdict with `needs_name`. Up to 4,096
     /// names are kept.
-    pub fn set_name(&self, subject: u64, limits: &[Limit], name: impl FnOnce() -> CounterName) {
+    pub fn set_name<P: Copy + Into<AnyPeriod>>(
+        &self,
+        subject: u64,
+        limits: &[Limit<P>],
+        name: impl FnOnce() -> CounterName,
+    ) {
         let Some(name) = self.strict.set_name(subject, limits, name) else { return };
         let name = name();
         for limit in limits {
@@ -156,9 +215,14 @@ impl Counters {
         DrainStatus { overflowed: self.estimated.dirty.drain(max, take) }
     }
 
-    /// Returns the numbers of a counter; `None` if it no longer exists. `now_ms` is cluster time.
+    /// Like `read_any`, and `None` if the period is not one of the calendar.
     pub fn read(&self, handle: CounterHandle, now_ms: u64) -> Option<CounterReading> {
-        self.estimated.table.with(handle, |counter| counter.read(now_ms))
+        self.read_any(handle, now_ms)?.calendar()
+    }
+
+    /// Returns the numbers of a counter; `None` if it no longer exists. `now_ms` is cluster time.
+    pub fn read_any(&self, handle: CounterHandle, now_ms: u64) -> Option<AnyReading> {
+        self.estimated.table.with_period(handle, |counter, period| counter.read(period, now_ms))
     }
 
     /// Returns the handle of the counter with this key, if it exists. Does not find strict counters.
@@ -168,16 +232,31 @@ impl Counters {
 
     /// Returns the counter of a key that a peer reported, creating it with `Consistency::Cluster` if this node has
     /// none. `None` if the table is full.
-    pub fn open(&self, key: u64, period: Period, limit: u64, now_ms: u64) -> Option<CounterHandle> {
-        let window = Window::at(period, now_ms / 1000);
+    pub fn open(&self, key: u64, period: impl Into<AnyPeriod>, limit: u64, now_ms: u64) -> Option<CounterHandle> {
+        let window = AnyWindow::at(period.into(), now_ms / 1000);
         let (entry, _) = self.estimated.table.obtain(key, (window, limit, Consistency::Cluster), now_ms)?;
         Some(CounterHandle { entry, key })
     }
 
     /// Stores the usage that peers reported for a counter. Returns `false`, and changes nothing, if the counter no
     /// longer exists, its period is another, the window has not begun, or a later window was published already.
-    pub fn publish(&self, handle: CounterHandle, usage: &PeerUsage, now_ms: u64) -> bool {
-        self.estimated.table.with(handle, |counter| counter.publish(usage, now_ms)).unwrap_or(false)
+    pub fn publish<P: Copy + Into<AnyPeriod>>(&self, handle: CounterHandle, usage: &PeerUsage<P>, now_ms: u64) -> bool {
+        self.estimated
+            .table
+            .with_period(handle, |counter, period| counter.publish(period, usage, now_ms))
+            .unwrap_or(false)
+    }
+
+    /// Stores what peers counted in the window before `window`, which must be the one that was published last. Does
+    /// nothing if the counter is not sliding, or if a higher number was stored before.
+    pub fn publish_previous(&self, handle: CounterHandle, window: AnyWindow, count: u64) {
+        if window.period.is_sliding() {
+            self.estimated.table.with_period(handle, |counter, period| {
+                if period == window.period {
+                    counter.publish_previous(window, count);
+                }
+            });
+        }
     }
 
     /// Returns the next counters of a round over all of them, at most `entries_max`. An empty result ends the round;
@@ -186,7 +265,7 @@ impl Counters {
         self.estimated.table.scan(cursor, entries_max).into_iter()
     }
 
-    /// Frees counters whose window ended longer ago than its grace period: 10 s, or the window's length up to 60 s.
+    /// Frees counters whose window ended longer ago than `AnyPeriod::grace_s`.
     /// Checks at most `entries_max` entries and continues at `cursor` in the next call.
     pub fn expire(&self, cursor: &mut ScanCursor, now_ms: u64, entries_max: usize) {
         self.estimated.table.expire(cursor, now_ms, entries_max);
@@ -232,6 +311,11 @@ impl Counters {
             capacity: self.estimated.table.capacity() as u64,
             names: self.estimated.table.names.len() as u64,
         }
+    }
+
+    /// Returns the subjects that limits in shadow mode would have refused.
+    pub fn shadow(&self) -> &ShadowRefusals {
+        &self.shadow
     }
 
     /// Returns the counters of limits with `Consistency::Strict`.

@@ -34,6 +34,10 @@ impl WindowTag {
         number.saturating_add_signed(self.after(WindowTag::of(number)))
     }
 
+    pub(crate) fn previous(self) -> WindowTag {
+        WindowTag::of(self.0.wrapping_sub(1))
+    }
+
     pub(crate) fn low_16(self) -> u16 {
         self.0 as u16
     }
@@ -82,6 +86,7 @@ impl TaggedCount {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CounterMetadata {
     pub limit: u64,
+    /// Without meaning if the period is not one of the calendar; the table keeps such periods.
     pub period: Period,
     pub consistency: Consistency,
     /// Whether the counter is in the queue of changed counters.
@@ -151,8 +156,8 @@ impl CounterHistory {
     }
 }
 
-/// A rate in requests per ms and a 32-bit value: the time at which a forecast is 0, or the maximum own count in the
-/// next window.
+/// A rate in requests per ms and a 32-bit value: the time at which a forecast is 0, the maximum own count in the next
+/// window, or the count of peers in the previous window.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct PackedRate {
     pub per_ms: f32,

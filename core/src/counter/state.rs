@@ -4,8 +4,9 @@ use crate::counter::admission::AdmissionCheck;
 use crate::counter::admission::RefusalReason;
 use crate::counter::admission::cold_start_cap;
 use crate::counter::admission::unreported_cap;
-use crate::counter::calendar::Window;
+use crate::counter::calendar::AnyWindow;
 use crate::counter::hit::CounterHit;
+use crate::counter::packed::CounterHistory;
 use crate::counter::packed::CounterMetadata;
 use crate::counter::packed::PackedRate;
 use crate::counter::packed::TaggedCount;
@@ -13,6 +14,7 @@ use crate::counter::packed::WindowTag;
 use crate::counter::packed::mode_in;
 use crate::counter::period::Consistency;
 use crate::counter::period::Period;
+use crate::counter::sliding::WindowCounts;
 use crate::counter::view::AdmissionMode;
 
 /// The words of a counter and the window in which the request counts. `Counter` in `atomic.rs` describes the words.
@@ -23,8 +25,9 @@ pub(crate) struct CounterState {
     pub forecast: u64,
     pub mode: u64,
     pub next_window: u64,
+    pub history: u64,
     /// The window in which the request counts, and its tag.
-    pub window: Window,
+    pub window: AnyWindow,
     pub tag: WindowTag,
 }
 
@@ -39,28 +42,51 @@ impl CounterState {
         self.peers.in_window(self.tag).filter(|_| self.peers.extra != 0)
     }
 
+    /// Returns the counts of this node and its peers together.
+    #[inline]
+    pub(crate) fn counts(&self, at_ms: u64) -> WindowCounts {
+        let current = self.own_count().saturating_add(self.peer_count().unwrap_or(0));
+        let previous = if self.window.period.is_sliding() { self.previous_count() } else { 0 };
+        WindowCounts { window: self.window, current, previous, at_ms }
+    }
+
+    /// Returns the count of this node and its peers in the previous window. Each count is still in its word if nothing
+    /// was counted or published since that window.
+    fn previous_count(&self) -> u64 {
+        let (tag, history) = (self.tag.previous(), CounterHistory::unpack(self.history));
+        let recorded = (self.own.tag == self.tag && history.tag == tag.low_8()).then_some(history.count.into());
+        let peers = match self.peer_count() {
+            Some(_) => PackedRate::unpack(self.next_window).value.into(),
+            None => self.peers.in_window(tag).unwrap_or(0),
+        };
+        self.own.in_window(tag).or(recorded).unwrap_or(0) + peers
+    }
+
     /// Whether the limit was raised since the last hit. A cap that was published before does not apply then, because it
     /// was computed from the lower limit. `metadata.limit` is 0 if only peers have reported the counter.
     fn is_raised(&self, hit: &CounterHit<'_>) -> bool {
         self.metadata.limit != 0 && hit.limit > self.metadata.limit
     }
 
-    /// Whether a request was refused in the window and the limit has not been raised since.
+    /// Whether a request was refused in the window and the limit has not been raised since. Never in a sliding window,
+    /// which gains room as time passes.
     fn was_refused(&self, hit: &CounterHit<'_>) -> bool {
-        self.metadata.refused_in(self.tag) && hit.limit <= self.metadata.limit
+        !self.window.period.is_sliding() && self.metadata.refused_in(self.tag) && hit.limit <= self.metadata.limit
     }
 
     /// Returns why the request is refused; `None` if it is admitted.
     pub(crate) fn refusal(&self, hit: &CounterHit<'_>) -> Option<RefusalReason> {
+        let counts = self.counts(hit.now_ms);
         match hit.consistency {
-            Consistency::Local => (self.own_count() >= hit.limit).then_some(RefusalReason::LimitReached),
-            Consistency::Cluster => self.admission_check(hit).refusal(),
+            Consistency::Local => (counts.usage() >= hit.limit).then_some(RefusalReason::LimitReached),
+            Consistency::Cluster => self.admission_check(hit, counts.carried()).refusal(),
             // Strict limits are decided by `StrictCounters`. If one gets here after all, the request is refused.
             Consistency::Strict => Some(RefusalReason::LimitReached),
         }
     }
 
-    fn admission_check(&self, hit: &CounterHit<'_>) -> AdmissionCheck {
+    /// `carried` is the part of the limit that the previous window still uses.
+    fn admission_check(&self, hit: &CounterHit<'_>, carried: u64) -> AdmissionCheck {
         let (peer_count, parameters) = (self.peer_count(), hit.parameters);
         let start_ms = || self.window.start_s().saturating_mul(1000);
         let (rate, forecast, next) = if peer_count.is_some() {
@@ -74,7 +100,7 @@ impl CounterState {
         let unreported = next.filter(|_| self.window.period == Period::Second);
         let is_cold_start = hit.now_ms < parameters.guard_until_ms() && start_ms() < parameters.boot_ms();
         AdmissionCheck {
-            limit: hit.limit,
+            limit: hit.limit.saturating_sub(carried),
             own: self.own_count(),
             peers: peer_count.unwrap_or(0),
             forecast,
@@ -86,11 +112,10 @@ impl CounterState {
         }
     }
 
-    /// Returns the usage to report to the client. It must not decrease within a window, so after a refusal it is at
-    /// least the limit.
+    /// Returns the usage to report to the client. It must not decrease within a fixed window, so after a refusal it
+    /// is at least the limit.
     pub(crate) fn reported_usage(&self, hit: &CounterHit<'_>, refusal: Option<RefusalReason>) -> u64 {
-        let peer_count = if hit.consistency == Consistency::Local { 0 } else { self.peer_count().unwrap_or(0) };
-        let usage = self.own_count().saturating_add(peer_count);
+        let usage = self.counts(hit.now_ms).usage();
         if refusal.is_some() || self.was_refused(hit) { usage.max(hit.limit) } else { usage }
     }
 }

@@ -25,10 +25,11 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
+use crate::counter::any_period::AnyPeriod;
 use crate::counter::atomic::Counter;
 use crate::counter::block::BLOCK_LEN;
 use crate::counter::block::allocate_block;
-use crate::counter::calendar::Window;
+use crate::counter::calendar::AnyWindow;
 use crate::counter::free_entries::FreeEntries;
 use crate::counter::index::CounterIndex;
 use crate::counter::index::ENTRIES_MAX;
@@ -97,6 +98,26 @@ struct Allocator {
     sweep: u32,
     /// First entry of the next sample for an eviction.
     sample: u32,
+    /// By entry: the code of a period that is not one of the calendar, else 0. A `Counter` has no room for it, and hits
+    /// bring their period with them. Empty while there are only calendar periods.
+    period_codes: Vec<u32>,
+}
+
+impl Allocator {
+    fn set_period(&mut self, entry: u32, period: AnyPeriod) {
+        let (at, code) = (entry as usize, if period.calendar().is_some() { 0 } else { period.code() });
+        if code != 0 && at >= self.period_codes.len() {
+            self.period_codes.resize(at + 1, 0);
+        }
+        if let Some(stored) = self.period_codes.get_mut(at) {
+            *stored = code;
+        }
+    }
+
+    fn period(&self, entry: u32, counter: &Counter) -> AnyPeriod {
+        let code = self.period_codes.get(entry as usize).copied().filter(|code| *code != 0);
+        code.and_then(AnyPeriod::from_code).unwrap_or_else(|| counter.metadata().period.into())
+    }
 }
 
 impl CounterTable {
@@ -120,7 +141,7 @@ impl CounterTable {
     pub(crate) fn obtain(
         &self,
         key: u64,
-        (window, limit, consistency): (Window, u64, Consistency),
+        (window, limit, consistency): (AnyWindow, u64, Consistency),
         now_ms: u64,
     ) -> Option<(u32, &Counter)> {
         let at = self.shard(key);
@@ -134,6 +155,7 @@ impl CounterTable {
                 shard.index.reserve(shard.len.load(Relaxed), shard.keys(allocator.used));
                 allocator.used = allocator.used.max(entry + 1);
                 allocator.free_entries.allocate(entry);
+                allocator.set_period(entry, window.period);
                 shard.counter(entry)?.assign(key, window, limit, consistency);
                 shard.index.insert(key, entry);
                 shard.len.fetch_add(1, Relaxed);
@@ -152,9 +174,19 @@ impl CounterTable {
 
     /// Runs `with` on the counter of the handle, which is not freed meanwhile; `None` if it no longer exists.
     pub(crate) fn with<R>(&self, handle: CounterHandle, with: impl FnOnce(&Counter) -> R) -> Option<R> {
-        let shard = self.shards.get((handle.entry >> 24) as usize)?;
-        let _allocator = shard.lock();
-        shard.counter(handle.entry & 0xff_ffff).filter(|counter| counter.key() == handle.key).map(with)
+        self.with_period(handle, |counter, _| with(counter))
+    }
+
+    /// Like `with`, and passes the period of the counter too.
+    pub(crate) fn with_period<R>(
+        &self,
+        handle: CounterHandle,
+        with: impl FnOnce(&Counter, AnyPeriod) -> R,
+    ) -> Option<R> {
+        let (shard, entry) = (self.shards.get((handle.entry >> 24) as usize)?, handle.entry & 0xff_ffff);
+        let allocator = shard.lock();
+        let counter = shard.counter(entry).filter(|counter| counter.key() == handle.key)?;
+        Some(with(counter, allocator.period(entry, counter)))
     }
 
     /// Clears the dirty flag of an entry and returns the handle of its counter; `None` if the entry is free.
@@ -264,7 +296,9 @@ impl CounterTable {
                 if self.expire_entry(shard, allocator, entry, now_ms) {
                     return;
                 }
-                let candidate = shard.counter(entry).and_then(|counter| evictable(counter, now_ms));
+                let candidate = shard
+                    .counter(entry)
+                    .and_then(|counter| evictable(counter, allocator.period(entry, counter), now_ms));
                 let Some((ratio, own)) = candidate else { continue };
                 if least.is_none_or(|(other, ..)| ratio < other) {
                     least = Some((ratio, entry, own));
@@ -290,7 +324,7 @@ impl CounterTable {
     /// Frees an entry if its window ended longer ago than its grace period. Returns whether the entry was freed.
     fn expire_entry(&self, shard: &TableShard, allocator: &mut Allocator, entry: u32, now_ms: u64) -> bool {
         let Some(counter) = shard.counter(entry).filter(|counter| counter.key() != 0) else { return false };
-        let (own, window) = (counter.own(), counter.latest_window(now_ms));
+        let (own, window) = (counter.own(), counter.latest_window(allocator.period(entry, counter), now_ms));
         if now_ms / 1000 < window.end_s().saturating_add(window.period.grace_s()) {
             return false;
         }
@@ -319,17 +353,19 @@ fn largest_power_of_two(entries: u32) -> u32 {
     1 << entries.max(2).ilog2()
 }
 
-/// Returns the usage of a counter that may be evicted, as a share of its limit (-1 if its window has ended), and its
+/// Returns the usage of a counter that may be evicted, as a share of its limit (-1 if no window counts any more), and its
 /// packed own count. `None` if the entry is free or the counter has used half of its limit.
-fn evictable(counter: &Counter, now_ms: u64) -> Option<(f64, u64)> {
+fn evictable(counter: &Counter, period: AnyPeriod, now_ms: u64) -> Option<(f64, u64)> {
     let (key, own) = (counter.key(), counter.own());
     if key == 0 {
         return None;
     }
-    if counter.latest_window(now_ms).end_s() <= now_ms / 1000 {
+    let latest = counter.latest_window(period, now_ms);
+    let last_counted = if period.is_sliding() { latest.next() } else { latest };
+    if last_counted.end_s() <= now_ms / 1000 {
         return Some((-1.0, own));
     }
-    Some((counter.usage_ratio(), own)).filter(|(ratio, _)| *ratio < 0.5)
+    Some((counter.usage_ratio(period, now_ms), own)).filter(|(ratio, _)| *ratio < 0.5)
 }
 
 impl TableShard {

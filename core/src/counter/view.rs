@@ -2,8 +2,10 @@
 
 use uuid::Uuid;
 
+use crate::counter::any_period::AnyPeriod;
 use crate::counter::calendar::Window;
 use crate::counter::period::Consistency;
+use crate::counter::period::Period;
 
 /// Display name of a counter.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,15 +38,15 @@ pub struct DrainStatus {
 
 /// The numbers that this node has counted for one counter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CounterReading {
+pub struct CounterReading<P = Period> {
     pub key: u64,
     /// The latest window with a hit on this node. If all hits in it were refused, the current window instead.
-    pub window: Window,
+    pub window: Window<P>,
     /// Requests admitted by this node in `window`; never decreases.
     pub own: u64,
     /// The last window with hits before `window`, and how many requests this node admitted in it. `None` if there was
     /// none or it is too long ago.
-    pub previous: Option<(Window, u64)>,
+    pub previous: Option<(Window<P>, u64)>,
     /// Requests refused since the counter was created; wraps at 2^24.
     pub refused: u32,
     /// The limit of the last hit, rounded up; if only peers have hits, the limit that they reported.
@@ -54,10 +56,31 @@ pub struct CounterReading {
     pub has_refusals: bool,
 }
 
+/// The numbers of a counter of any period.
+pub type AnyReading = CounterReading<AnyPeriod>;
+
+impl AnyReading {
+    /// Returns the same numbers if the period is one of the calendar.
+    pub(crate) fn calendar(self) -> Option<CounterReading> {
+        let CounterReading { key, window, own, previous, refused, limit, consistency, has_refusals } = self;
+        let previous = previous.and_then(|(window, count)| Some((window.calendar()?, count)));
+        Some(CounterReading {
+            key,
+            window: window.calendar()?,
+            own,
+            previous,
+            refused,
+            limit,
+            consistency,
+            has_refusals,
+        })
+    }
+}
+
 /// The usage that peers reported for one counter, and the admission mode that follows from it for this node.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct PeerUsage {
-    pub window: Window,
+pub struct PeerUsage<P = Period> {
+    pub window: Window<P>,
     /// Requests that peers have admitted in `window`. A number lower than one published before is ignored.
     pub admitted: u64,
     /// Forecast rate at which peers admit requests since their last report.

@@ -10,7 +10,7 @@ use crate::admin::handles::AdminHandles;
 use crate::admin::message::query::QueryArguments;
 use crate::admin::message::reply::{self, Reply};
 use crate::cluster::core::view::{ClusterView, CounterUsage, LimitStats, Member, MemberState};
-use crate::counter::Window;
+use crate::counter::{AnyPeriod, Window};
 
 /// Number of counters in the response of `GET /cluster/limits` if the query has no `size`.
 const SIZE_DEFAULT: usize = 20;
@@ -86,7 +86,7 @@ pub(crate) fn list(handles: &AdminHandles, query: &QueryArguments, identifiers: 
     };
     let view = handles.cluster.view();
     let stats = handles.cluster.stats().limits;
-    let rows: Vec<Value> = handles.cluster.top_counters(size).iter().map(|usage| row(usage, identifiers)).collect();
+    let rows: Vec<Value> = handles.cluster.top_counters_any(size).iter().map(|usage| row(usage, identifiers)).collect();
     let mut summary = LimitMode::new(&view, &stats).to_json();
     summary["counters"] = stats.counters.into();
     summary["tracked"] = stats.tracked.into();
@@ -96,12 +96,12 @@ pub(crate) fn list(handles: &AdminHandles, query: &QueryArguments, identifiers: 
 }
 
 /// Returns a counter as JSON. Times are Unix seconds; the forecast is rounded to one decimal.
-fn row(row: &CounterUsage, identifiers: bool) -> Value {
+fn row(row: &CounterUsage<AnyPeriod>, identifiers: bool) -> Value {
     let window = Window::at(row.period, row.window_start_s);
     let name = row.name.as_ref();
     json!({
         "limit": row.limit,
-        "period": row.period.name(),
+        "period": row.period.to_string(),
         "limit_by": name.map(|name| name.limit_by),
         "identifier": name.filter(|_| identifiers).map(|name| name.identifier.as_str()),
         "key": format!("{:016x}", row.key),

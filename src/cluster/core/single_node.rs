@@ -10,9 +10,9 @@ use uuid::Uuid;
 use crate::balancer::manual_health::ManualHealth;
 use crate::cluster::core::rights::StrictStatus;
 use crate::cluster::core::view::{
-    Cluster, ClusterStats, ClusterView, CounterUsage, LimitStats, Member, keep_most_used,
+    Cluster, ClusterStats, ClusterView, CounterUsage, LimitStats, Member, keep_most_used, of_calendar,
 };
-use crate::counter::{Counters, ScanCursor, Window};
+use crate::counter::{AnyPeriod, AnyWindow, Consistency, Counters, ScanCursor, Window};
 
 /// Number of counters read at a time, which bounds the memory of a scan.
 const PART: usize = 4_096;
@@ -55,19 +55,30 @@ impl Cluster for SingleNodeCluster {
     }
 
     fn top_counters(&self, max: usize) -> Vec<CounterUsage> {
+        of_calendar(self.top_counters_any(max))
+    }
+
+    fn top_counters_any(&self, max: usize) -> Vec<CounterUsage<AnyPeriod>> {
         let (now_ms, mut cursor, mut rows) = ((self.unix_ms)(), ScanCursor::default(), Vec::new());
         loop {
             let part: Vec<_> = self.counters.scan(&mut cursor, PART).collect();
             if part.is_empty() {
                 break;
             }
-            let readings = part.into_iter().filter_map(|handle| self.counters.read(handle, now_ms));
-            let is_current = |window: Window| window == Window::at(window.period, now_ms / 1000);
+            let readings = part.into_iter().filter_map(|handle| self.counters.read_any(handle, now_ms));
+            let is_current = |window: AnyWindow| window == Window::at(window.period, now_ms / 1000);
             let counted = readings.filter(|reading| reading.own > 0 && is_current(reading.window));
             rows.extend(counted.map(|reading| CounterUsage::from_reading(&reading, None)));
             keep_most_used(&mut rows, max);
         }
-        rows.iter_mut().for_each(|row| row.name = self.counters.name_of(row.key));
+        for row in &mut rows {
+            row.name = self.counters.name_of(row.key);
+            if row.period.is_sliding() {
+                let subject = Counters::subject_of(row.key, row.period);
+                let counts = self.counters.window_counts(subject, Consistency::Cluster, row.period, now_ms);
+                row.remaining = row.limit.saturating_sub(counts.usage());
+            }
+        }
         rows
     }
 
@@ -88,7 +99,7 @@ mod tests {
 
     use super::*;
     use crate::cluster::core::view::{MemberState, Reachability};
-    use crate::counter::{Consistency, Limit, Period};
+    use crate::counter::{Limit, Period};
 
     const NOW_MS: u64 = 1_795_519_399_500;
 

@@ -6,7 +6,7 @@ use tidegate_proto::{Revision, VersionVector};
 use uuid::Uuid;
 
 use crate::balancer::manual_health::ManualHealth;
-use crate::counter::{self, Consistency, CounterName, CounterReading, Period};
+use crate::counter::{self, AnyPeriod, Consistency, CounterName, CounterReading, Period};
 
 /// Extension number in `Hello::extensions` of the machine's host name, UTF-8.
 pub const HOSTNAME: u16 = 1;
@@ -128,10 +128,10 @@ pub struct ClusterStats {
 
 /// Usage of one limit by one subject in the current window.
 #[derive(Clone, Debug, PartialEq)]
-pub struct CounterUsage {
+pub struct CounterUsage<P = Period> {
     /// Keyed hash that identifies the counter in frames between nodes.
     pub key: u64,
-    pub period: Period,
+    pub period: P,
     /// Unix time in seconds.
     pub window_start_s: u64,
     /// Number of hits that the limit admits per window.
@@ -154,9 +154,9 @@ pub struct CounterUsage {
     pub name: Option<CounterName>,
 }
 
-impl CounterUsage {
+impl<P: Copy + Into<AnyPeriod>> CounterUsage<P> {
     /// Returns the usage by this node alone, without the counts of peers.
-    pub fn from_reading(reading: &CounterReading, name: Option<CounterName>) -> Self {
+    pub fn from_reading(reading: &CounterReading<P>, name: Option<CounterName>) -> Self {
         let remaining = if reading.has_refusals { 0 } else { reading.limit.saturating_sub(reading.own) };
         Self {
             key: reading.key,
@@ -178,13 +178,24 @@ impl CounterUsage {
     pub fn used_fraction(&self) -> f64 {
         (self.own + self.remote) as f64 / self.limit.max(1) as f64
     }
+
+    fn with_period<Q>(self, period: Q) -> CounterUsage<Q> {
+        let Self { key, period: _, window_start_s, limit, own, remote, forecast, remaining, sources, strict, name } =
+            self;
+        CounterUsage { key, period, window_start_s, limit, own, remote, forecast, remaining, sources, strict, name }
+    }
+}
+
+/// Returns the counters whose period is one of the calendar.
+pub(crate) fn of_calendar(rows: Vec<CounterUsage<AnyPeriod>>) -> Vec<CounterUsage> {
+    rows.into_iter().filter_map(|row| row.period.calendar().map(|period| row.with_period(period))).collect()
 }
 
 /// Sorts counters by the used fraction of their limit, largest first, and keeps the first `max`. Counters with the same
 /// fraction are sorted by their number of requests, largest first.
-pub fn keep_most_used(rows: &mut Vec<CounterUsage>, max: usize) {
-    let by_fraction = |a: &CounterUsage, b: &CounterUsage| b.used_fraction().total_cmp(&a.used_fraction());
-    let by_hits = |a: &CounterUsage, b: &CounterUsage| (b.own + b.remote).cmp(&(a.own + a.remote));
+pub fn keep_most_used<P: Copy + Into<AnyPeriod>>(rows: &mut Vec<CounterUsage<P>>, max: usize) {
+    let by_fraction = |a: &CounterUsage<P>, b: &CounterUsage<P>| b.used_fraction().total_cmp(&a.used_fraction());
+    let by_hits = |a: &CounterUsage<P>, b: &CounterUsage<P>| (b.own + b.remote).cmp(&(a.own + a.remote));
     rows.sort_by(|a, b| by_fraction(a, b).then(by_hits(a, b)).then(a.key.cmp(&b.key)));
     rows.truncate(max);
 }
@@ -273,8 +284,16 @@ pub trait Cluster: Send + Sync {
         Box::pin(async move { if id == known { std::future::pending().await } else { id } })
     }
     fn stats(&self) -> ClusterStats;
-    /// Returns the counters that have used the largest part of their limit, at most `max`.
+    /// Returns those of `top_counters_any` whose period is one of the calendar.
     fn top_counters(&self, max: usize) -> Vec<CounterUsage>;
+    /// Returns the counters that have used the largest part of their limit, at most `max`.
+    fn top_counters_any(&self, max: usize) -> Vec<CounterUsage<AnyPeriod>> {
+        let any = |row: CounterUsage| {
+            let period = row.period.into();
+            row.with_period(period)
+        };
+        self.top_counters(max).into_iter().map(any).collect()
+    }
     /// Waits until every alive node has applied the transactions in `vector`. `Err` after `timeout`: the ids of the
     /// nodes that have not.
     fn wait_until_applied(

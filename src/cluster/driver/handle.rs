@@ -18,11 +18,14 @@ use crate::balancer::manual_health::ManualHealth;
 use crate::cluster::core::clock_sync::ClockSync;
 use crate::cluster::core::members::Members;
 use crate::cluster::core::problems::ProblemBoard;
-use crate::cluster::core::view::{Cluster, ClusterStats, ClusterView, CounterUsage, MemberState, PeerAnswer};
+use crate::cluster::core::view::{
+    Cluster, ClusterStats, ClusterView, CounterUsage, MemberState, PeerAnswer, of_calendar,
+};
 use crate::cluster::driver::limit_sync::LimitSync;
 use crate::cluster::driver::peer_positions::PeerPositions;
 use crate::cluster::driver::target_health;
 use crate::cluster::transport::Mesh;
+use crate::counter::AnyPeriod;
 
 /// Handle to the running cluster layer; implements `Cluster` for the Admin API.
 pub struct ClusterHandle {
@@ -152,6 +155,10 @@ impl Cluster for ClusterHandle {
     }
 
     fn top_counters(&self, max: usize) -> Vec<CounterUsage> {
+        of_calendar(self.top_counters_any(max))
+    }
+
+    fn top_counters_any(&self, max: usize) -> Vec<CounterUsage<AnyPeriod>> {
         self.limit_sync.most_used(max)
     }
 

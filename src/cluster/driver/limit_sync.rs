@@ -16,7 +16,7 @@ use crate::cluster::core::rights::{Now, PersistedShares, Promise, Rights};
 use crate::cluster::core::tally::{Tally, TallyIdentity, TallyInput, TallyOptions};
 use crate::cluster::core::view::{CounterUsage, LimitStats, keep_most_used};
 use crate::cluster::driver::strict;
-use crate::counter::Counters;
+use crate::counter::{AnyPeriod, Counters};
 
 /// Shared state of the exchange of counts (`tally`) and of the strict limits (`rights`).
 pub struct LimitSync {
@@ -52,9 +52,9 @@ impl LimitSync {
     }
 
     /// Returns the `max` counters that have used the greatest part of their limits.
-    pub fn most_used(&self, max: usize) -> Vec<CounterUsage> {
-        let mut rows = self.with_tally(|tally| tally.most_used(max, self.now_ms()));
-        rows.extend(self.with_rights(|rights| rights.most_used(max, self.now())));
+    pub fn most_used(&self, max: usize) -> Vec<CounterUsage<AnyPeriod>> {
+        let mut rows = self.with_tally(|tally| tally.most_used_any(max, self.now_ms()));
+        rows.extend(self.with_rights(|rights| rights.most_used_any(max, self.now())));
         keep_most_used(&mut rows, max);
         rows
     }

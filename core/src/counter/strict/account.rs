@@ -1,6 +1,8 @@
 //! Types through which other modules read strict counters, and the schedule of this node's shares.
 
+use crate::counter::any_period::AnyPeriod;
 use crate::counter::calendar::Window;
+use crate::counter::period::Period;
 use crate::counter::strict::share::Share;
 use crate::counter::view::CounterName;
 
@@ -19,8 +21,8 @@ pub struct ShareSchedule {
 
 /// The rights of this node in one window of a counter. One right admits one request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct WindowRights {
-    pub window: Window,
+pub struct WindowRights<P = Period> {
+    pub window: Window<P>,
     /// The limit, rounded up, when the window was opened.
     pub limit: u64,
     /// Rights from this node's share of the limit.
@@ -37,10 +39,10 @@ pub struct WindowRights {
 
 /// The numbers of a strict counter.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StrictReading {
+pub struct StrictReading<P = Period> {
     pub key: u64,
     /// Newest first.
-    pub windows: Vec<WindowRights>,
+    pub windows: Vec<WindowRights<P>>,
     /// Display name; `None` if this node has admitted too few requests for a name, or already keeps the maximum number
     /// of names.
     pub name: Option<CounterName>,
@@ -68,10 +70,34 @@ pub struct StrictStats {
     pub counters: u64,
 }
 
-impl WindowRights {
+impl<P> WindowRights<P> {
     /// Returns the rights that are neither spent nor given away.
     pub fn spare(&self) -> u64 {
         (self.base + self.received).saturating_sub(self.admitted + self.given)
+    }
+}
+
+impl WindowRights<AnyPeriod> {
+    /// Returns the same numbers with the period in the type that the caller has named it in.
+    pub(crate) fn with_period<P>(self, period: P) -> WindowRights<P> {
+        let WindowRights { window, limit, base, received, given, admitted, refused } = self;
+        WindowRights {
+            window: Window { period, number: window.number },
+            limit,
+            base,
+            received,
+            given,
+            admitted,
+            refused,
+        }
+    }
+}
+
+impl StrictReading<AnyPeriod> {
+    /// See `WindowRights::with_period`.
+    pub(crate) fn with_period<P: Copy>(self, period: P) -> StrictReading<P> {
+        let windows = self.windows.into_iter().map(|rights| rights.with_period(period)).collect();
+        StrictReading { key: self.key, windows, name: self.name }
     }
 }
 

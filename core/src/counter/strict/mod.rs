@@ -38,6 +38,7 @@ pub use crate::counter::strict::account::StrictReading;
 pub use crate::counter::strict::account::StrictStats;
 pub use crate::counter::strict::account::WindowRights;
 
+use crate::counter::any_period::AnyPeriod;
 use crate::counter::calendar::Window;
 use crate::counter::keys;
 use crate::counter::limit::Limit;
@@ -84,7 +85,7 @@ impl StrictCounters {
     }
 
     /// Decides a request and spends its rights if it is admitted; see [`crate::counter::Counters::hit`].
-    pub(crate) fn hit(&self, subject: u64, limits: &[Limit], unix_ms: u64) -> Verdict {
+    pub(crate) fn hit<P: Copy + Into<AnyPeriod>>(&self, subject: u64, limits: &[Limit<P>], unix_ms: u64) -> Verdict {
         let now_ms = unix_ms.saturating_add_signed(self.offset_ms.load(Ordering::Relaxed));
         let (verdict, outcome) = self.shard_of(subject).hit(subject, limits, now_ms);
         if outcome.refused_early {
@@ -123,9 +124,17 @@ impl StrictCounters {
         self.refused_early.swap(false, Ordering::AcqRel)
     }
 
+    /// Like `drain_changed_any`, and drops the counters whose period is not one of the calendar.
+    pub fn drain_changed(&self, into: &mut Vec<(u64, Period)>, max: usize) -> bool {
+        let mut changed = Vec::new();
+        let is_complete = self.drain_changed_any(&mut changed, max.saturating_sub(into.len()));
+        into.extend(changed.into_iter().filter_map(|(key, period)| Some((key, period.calendar()?))));
+        is_complete
+    }
+
     /// Appends the counters that were hit since the last call that returned them, until `into` has `max` elements.
     /// Returns `false` if there are more.
-    pub fn drain_changed(&self, into: &mut Vec<(u64, Period)>, max: usize) -> bool {
+    pub fn drain_changed_any(&self, into: &mut Vec<(u64, AnyPeriod)>, max: usize) -> bool {
         if !self.has_changes.swap(false, Ordering::AcqRel) {
             return true;
         }
@@ -139,32 +148,39 @@ impl StrictCounters {
     }
 
     /// Returns the numbers of a counter; `None` if it does not exist.
-    pub fn read(&self, key: u64, period: Period) -> Option<StrictReading> {
-        self.shard_by(key, period).read(key)
+    pub fn read<P: Copy + Into<AnyPeriod>>(&self, key: u64, period: P) -> Option<StrictReading<P>> {
+        self.shard_by(key, period).read(key).map(|reading| reading.with_period(period))
     }
 
     /// Returns this node's rights in one window of a counter; `None` if this node has not opened it.
-    pub fn rights(&self, key: u64, window: Window) -> Option<WindowRights> {
-        self.shard_by(key, window.period).rights(key, window)
+    pub fn rights<P: Copy + Into<AnyPeriod>>(&self, key: u64, window: Window<P>) -> Option<WindowRights<P>> {
+        self.shard_by(key, window.period).rights(key, window.any()).map(|rights| rights.with_period(window.period))
     }
 
     /// Opens a window with the limit `limit` unless it is open. Returns `false` if it may not be opened or the table is
     /// full.
-    pub fn open(&self, key: u64, window: Window, limit: u64) -> bool {
-        self.shard_by(key, window.period).open(key, window, limit.min(STRICT_LIMIT_MAX)).is_ok()
+    pub fn open<P: Copy + Into<AnyPeriod>>(&self, key: u64, window: Window<P>, limit: u64) -> bool {
+        self.shard_by(key, window.period).open(key, window.any(), limit.min(STRICT_LIMIT_MAX)).is_ok()
     }
 
     /// Adds rights that a peer gave to this node. Returns `false` if the window is not open here; the rights are lost
     /// then.
-    pub fn receive(&self, key: u64, window: Window, more: u64) -> bool {
-        self.shard_by(key, window.period).receive(key, window, more)
+    pub fn receive<P: Copy + Into<AnyPeriod>>(&self, key: u64, window: Window<P>, more: u64) -> bool {
+        self.shard_by(key, window.period).receive(key, window.any(), more)
     }
 
     /// Removes up to `wish` unspent rights from this node, to be given to a peer. This node keeps at least `need`
     /// unspent ones, or half of them if that is less. If this node has not opened the window, it is opened with the
     /// limit `limit`. `None` if it may not be opened or the table is full.
-    pub fn give(&self, key: u64, window: Window, limit: u64, wish: u64, need: u64) -> Option<Donation> {
-        self.shard_by(key, window.period).give(key, window, limit, wish, need)
+    pub fn give<P: Copy + Into<AnyPeriod>>(
+        &self,
+        key: u64,
+        window: Window<P>,
+        limit: u64,
+        wish: u64,
+        need: u64,
+    ) -> Option<Donation> {
+        self.shard_by(key, window.period).give(key, window.any(), limit, wish, need)
     }
 
     /// Frees the counters whose windows all ended at least 10 s ago. `now_ms` is cluster time.
@@ -175,9 +191,17 @@ impl StrictCounters {
         }
     }
 
+    /// Like `for_each_any`, for the counters whose period is one of the calendar.
+    pub fn for_each(&self, mut visit: impl FnMut(&StrictReading) -> bool) {
+        self.for_each_any(|reading| {
+            let period = reading.windows.first().and_then(|rights| rights.window.period.calendar());
+            period.is_none_or(|period| visit(&reading.clone().with_period(period)))
+        });
+    }
+
     /// Calls `visit` with each counter until it returns `false`. One shard is locked at a time, and none during the
     /// calls.
-    pub fn for_each(&self, mut visit: impl FnMut(&StrictReading) -> bool) {
+    pub fn for_each_any(&self, mut visit: impl FnMut(&StrictReading<AnyPeriod>) -> bool) {
         for shard in &self.shards {
             let readings = shard.locked().all();
             if !readings.iter().all(&mut visit) {
@@ -201,7 +225,12 @@ impl StrictCounters {
 
     /// Gives the strict counters of a subject a display name, unless `NAMES_MAX` names exist. Returns `name` unused if
     /// the subject has no strict counter.
-    pub(crate) fn set_name<N: FnOnce() -> CounterName>(&self, subject: u64, limits: &[Limit], name: N) -> Option<N> {
+    pub(crate) fn set_name<P: Copy + Into<AnyPeriod>, N: FnOnce() -> CounterName>(
+        &self,
+        subject: u64,
+        limits: &[Limit<P>],
+        name: N,
+    ) -> Option<N> {
         let mut shard = self.shard_of(subject);
         let keys = limits.iter().map(|limit| keys::key_of(subject, limit.period));
         let mut keys = keys.filter(|key| shard.contains(*key)).peekable();
@@ -250,7 +279,7 @@ impl StrictCounters {
         self.shards[(subject >> 40) as usize % SHARDS].locked()
     }
 
-    fn shard_by(&self, key: u64, period: Period) -> MutexGuard<'_, StrictShard> {
+    fn shard_by(&self, key: u64, period: impl Into<AnyPeriod>) -> MutexGuard<'_, StrictShard> {
         self.shard_of(keys::subject_of(key, period))
     }
 }

@@ -5,11 +5,11 @@ use std::collections::HashMap;
 use foldhash::fast::FixedState;
 use smallvec::SmallVec;
 
-use crate::counter::calendar::Window;
+use crate::counter::any_period::AnyPeriod;
+use crate::counter::calendar::AnyWindow;
 use crate::counter::keys;
 use crate::counter::limit::Limit;
 use crate::counter::limit::Verdict;
-use crate::counter::period::Period;
 use crate::counter::strict::account::Donation;
 use crate::counter::strict::account::STRICT_LIMIT_MAX;
 use crate::counter::strict::account::ShareSchedule;
@@ -37,10 +37,10 @@ pub(crate) struct StrictShard {
     /// safe.
     counters: HashMap<u64, StrictCounter, FixedState>,
     /// Counters that changed since they were last drained.
-    changed: Vec<(u64, Period)>,
-    /// For each period, the number of the newest window whose counter was freed. This window and earlier ones are not
-    /// opened again.
-    newest_dropped: [Option<u32>; 6],
+    changed: Vec<(u64, AnyPeriod)>,
+    /// For each class of periods, the end in Unix seconds of the newest window whose counter was freed. Windows that
+    /// end no later are not opened again.
+    dropped_until_s: [u64; 6],
     /// Maximum number of counters.
     capacity: usize,
 }
@@ -57,7 +57,7 @@ pub(crate) struct StrictHitOutcome {
 struct StrictCounter {
     /// Newest first, at most two: clocks of nodes differ slightly, so a window may begin before the previous one has
     /// ended.
-    windows: SmallVec<[WindowRights; WINDOWS_MAX]>,
+    windows: SmallVec<[WindowRights<AnyPeriod>; WINDOWS_MAX]>,
     /// Number of the newest window that was removed from `windows`.
     newest_dropped: Option<u32>,
     /// Whether the counter is in `StrictShard::changed`.
@@ -87,7 +87,7 @@ impl StrictShard {
             stats: StrictStats::default(),
             counters: HashMap::default(),
             changed: Vec::new(),
-            newest_dropped: [None; 6],
+            dropped_until_s: [0; 6],
             capacity,
         }
     }
@@ -101,17 +101,22 @@ impl StrictShard {
     }
 
     /// Admits a request if there is an unspent right for every limit, and then spends one of each.
-    pub fn hit(&mut self, subject: u64, limits: &[Limit], now_ms: u64) -> (Verdict, StrictHitOutcome) {
+    pub fn hit<P: Copy + Into<AnyPeriod>>(
+        &mut self,
+        subject: u64,
+        limits: &[Limit<P>],
+        now_ms: u64,
+    ) -> (Verdict, StrictHitOutcome) {
         let mut verdict = Verdict { admitted: true, at_ms: now_ms, ..Verdict::default() };
         let mut outcome = StrictHitOutcome::default();
         for limit in limits {
-            let window = Window::at(limit.period, now_ms / 1000);
+            let window = AnyWindow::at(limit.period.into(), now_ms / 1000);
             let limit = limit.max_requests().min(STRICT_LIMIT_MAX);
             let admits = self.check(subject, window, limit, &mut verdict, &mut outcome);
             verdict.admitted &= admits;
         }
         for limit in limits {
-            let window = Window::at(limit.period, now_ms / 1000);
+            let window = AnyWindow::at(limit.period.into(), now_ms / 1000);
             self.record(keys::key_of(subject, limit.period), window, &mut verdict, &mut outcome);
         }
         self.stats.admitted += u64::from(verdict.admitted);
@@ -124,7 +129,7 @@ impl StrictShard {
     fn check(
         &mut self,
         subject: u64,
-        window: Window,
+        window: AnyWindow,
         limit: u64,
         verdict: &mut Verdict,
         outcome: &mut StrictHitOutcome,
@@ -168,7 +173,7 @@ impl StrictShard {
     }
 
     /// Counts the request as admitted or refused, as the verdict says.
-    fn record(&mut self, key: u64, window: Window, verdict: &mut Verdict, outcome: &mut StrictHitOutcome) {
+    fn record(&mut self, key: u64, window: AnyWindow, verdict: &mut Verdict, outcome: &mut StrictHitOutcome) {
         let Some((counter, at)) = self.window_mut(key, window) else { return };
         let rights = &mut counter.windows[at];
         if verdict.admitted {
@@ -186,7 +191,7 @@ impl StrictShard {
     }
 
     /// Appends changed counters until `into` has `max` elements. Returns `false` if there are more.
-    pub fn drain_changed(&mut self, into: &mut Vec<(u64, Period)>, max: usize) -> bool {
+    pub fn drain_changed(&mut self, into: &mut Vec<(u64, AnyPeriod)>, max: usize) -> bool {
         while into.len() < max
             && let Some((key, period)) = self.changed.pop()
         {
@@ -198,21 +203,21 @@ impl StrictShard {
         self.changed.is_empty()
     }
 
-    pub fn read(&self, key: u64) -> Option<StrictReading> {
+    pub fn read(&self, key: u64) -> Option<StrictReading<AnyPeriod>> {
         self.counters.get(&key).map(|counter| counter.reading(key))
     }
 
-    pub fn all(&self) -> Vec<StrictReading> {
+    pub fn all(&self) -> Vec<StrictReading<AnyPeriod>> {
         self.counters.iter().map(|(key, counter)| counter.reading(*key)).collect()
     }
 
-    pub fn rights(&self, key: u64, window: Window) -> Option<WindowRights> {
+    pub fn rights(&self, key: u64, window: AnyWindow) -> Option<WindowRights<AnyPeriod>> {
         let counter = self.counters.get(&key)?;
         counter.windows.iter().find(|rights| rights.window == window).copied()
     }
 
     /// Adds rights that a peer gave to this node. Returns `false` if the window is not open.
-    pub fn receive(&mut self, key: u64, window: Window, more: u64) -> bool {
+    pub fn receive(&mut self, key: u64, window: AnyWindow, more: u64) -> bool {
         let Some((counter, at)) = self.window_mut(key, window) else { return false };
         let rights = &mut counter.windows[at];
         rights.received = rights.received.saturating_add(more).min(STRICT_LIMIT_MAX);
@@ -221,7 +226,7 @@ impl StrictShard {
 
     /// Removes up to `wish` unspent rights, to be given to a peer. At least `need` of them remain, or half if that is
     /// less. `None` if the window cannot be opened.
-    pub fn give(&mut self, key: u64, window: Window, limit: u64, wish: u64, need: u64) -> Option<Donation> {
+    pub fn give(&mut self, key: u64, window: AnyWindow, limit: u64, wish: u64, need: u64) -> Option<Donation> {
         self.open(key, window, limit.min(STRICT_LIMIT_MAX)).ok()?;
         let (counter, at) = self.window_mut(key, window)?;
         let rights = &mut counter.windows[at];
@@ -233,14 +238,14 @@ impl StrictShard {
 
     /// Frees expired counters. Returns how many of them had a display name.
     pub fn expire(&mut self, now_ms: u64) -> u64 {
-        let newest_dropped = &mut self.newest_dropped;
+        let dropped_until_s = &mut self.dropped_until_s;
         let mut dropped_names = 0;
         self.counters.retain(|_, counter| {
             let Some(newest) = counter.windows.first().map(|rights| rights.window) else { return false };
             let over = newest.end_s().saturating_add(GRACE_S) <= now_ms / 1000;
             if over {
-                let newest_dropped = &mut newest_dropped[newest.period as usize];
-                *newest_dropped = (*newest_dropped).max(Some(newest.number));
+                let until_s = &mut dropped_until_s[newest.period.class()];
+                *until_s = (*until_s).max(newest.end_s());
                 dropped_names += u64::from(counter.name.is_some());
             }
             !over
@@ -257,14 +262,14 @@ impl StrictShard {
     }
 
     /// Returns a counter and the position of one of its windows.
-    fn window_mut(&mut self, key: u64, window: Window) -> Option<(&mut StrictCounter, usize)> {
+    fn window_mut(&mut self, key: u64, window: AnyWindow) -> Option<(&mut StrictCounter, usize)> {
         let counter = self.counters.get_mut(&key)?;
         let at = counter.windows.iter().position(|rights| rights.window == window)?;
         Some((counter, at))
     }
 
     /// Opens a window unless it is open. This is the only place where base rights are assigned.
-    pub fn open(&mut self, key: u64, window: Window, limit: u64) -> Result<(), OpenError> {
+    pub fn open(&mut self, key: u64, window: AnyWindow, limit: u64) -> Result<(), OpenError> {
         let table_full = self.counters.len() >= self.capacity;
         let counter = self.counters.get_mut(&key);
         let (windows, newest_dropped) =
@@ -273,7 +278,9 @@ impl StrictShard {
             return Ok(());
         }
         let oldest = windows.get(WINDOWS_MAX - 1).map(|rights| rights.window.number);
-        if newest_dropped.max(oldest).max(self.newest_dropped[window.period as usize]) >= Some(window.number) {
+        if newest_dropped.max(oldest) >= Some(window.number)
+            || window.end_s() <= self.dropped_until_s[window.period.class()]
+        {
             return Err(OpenError::Past);
         }
         if window.start_s() >= self.schedule.until_s {
@@ -297,7 +304,7 @@ impl StrictShard {
 
 impl StrictCounter {
     /// Adds a window, which must be newer than the older of two existing ones; that one is removed.
-    fn open(&mut self, rights: WindowRights) {
+    fn open(&mut self, rights: WindowRights<AnyPeriod>) {
         if self.windows.len() == WINDOWS_MAX
             && let Some(dropped) = self.windows.pop()
         {
@@ -307,7 +314,7 @@ impl StrictCounter {
         self.windows.insert(at, rights);
     }
 
-    fn reading(&self, key: u64) -> StrictReading {
+    fn reading(&self, key: u64) -> StrictReading<AnyPeriod> {
         StrictReading { key, windows: self.windows.to_vec(), name: self.name.as_deref().cloned() }
     }
 }

@@ -9,6 +9,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
+mod any_period;
 mod model;
 
 const NOW_S: u64 = 1_795_519_399;

@@ -100,10 +100,10 @@ pub use crate::cluster::core::rights::transfer::TransferStats;
 
 use crate::cluster::core::rights::share_protocol::ShareProtocol;
 use crate::cluster::core::rights::transfer::RightsTransfers;
-use crate::cluster::core::view::{CounterUsage, keep_most_used};
+use crate::cluster::core::view::{CounterUsage, keep_most_used, of_calendar};
 use crate::counter::strict::WindowRights;
 use crate::counter::strict::share::Share;
-use crate::counter::{Counters, Window};
+use crate::counter::{AnyPeriod, Counters, Window};
 
 /// Extension number in `Heartbeat::extensions` of the sender's promise, 24 bytes (`Promise::to_bytes`).
 pub const PROMISE: u16 = 2;
@@ -220,8 +220,13 @@ impl Rights {
         self.transfers.stats
     }
 
-    /// Returns the strict counters that have used the largest part of their limit, at most `max`.
+    /// Returns those of `most_used_any` whose period is one of the calendar.
     pub fn most_used(&self, max: usize, now: Now) -> Vec<CounterUsage> {
+        of_calendar(self.most_used_any(max, now))
+    }
+
+    /// Returns the strict counters that have used the largest part of their limit, at most `max`.
+    pub(crate) fn most_used_any(&self, max: usize, now: Now) -> Vec<CounterUsage<AnyPeriod>> {
         let mut rows = strict_usage(&self.counters, max, now.cluster_ms);
         for row in &mut rows {
             let window = Window::at(row.period, row.window_start_s);
@@ -240,10 +245,11 @@ impl Rights {
 /// Returns the usage of strict counters in current windows: those that have used the largest part of their limit, at
 /// most `max`. `own` is the number of requests admitted here, `remote` the rights given to peers, and `remaining` the
 /// unspent rights of this node.
-fn strict_usage(counters: &Counters, max: usize, now_ms: u64) -> Vec<CounterUsage> {
+fn strict_usage(counters: &Counters, max: usize, now_ms: u64) -> Vec<CounterUsage<AnyPeriod>> {
     let mut rows = Vec::new();
-    counters.strict().for_each(|reading| {
-        let is_current = |rights: &&WindowRights| rights.window == Window::at(rights.window.period, now_ms / 1000);
+    counters.strict().for_each_any(|reading| {
+        let is_current =
+            |rights: &&WindowRights<AnyPeriod>| rights.window == Window::at(rights.window.period, now_ms / 1000);
         if let Some(rights) = reading.windows.iter().find(is_current) {
             rows.push(CounterUsage {
                 key: reading.key,

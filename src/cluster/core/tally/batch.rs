@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tidegate_proto::frame::{Counts, Slot, SlotGroup};
 
-use crate::counter::Window;
+use crate::counter::{AnyWindow, Period};
 
 /// Value of `Counts::complete_periods` with the bits of all six periods set.
 pub const ALL_PERIODS: u8 = 0x3f;
@@ -15,7 +15,7 @@ pub const ALL_PERIODS: u8 = 0x3f;
 pub struct SlotGroups(BTreeMap<GroupKey, Vec<Slot>>);
 
 /// The process that counted (`None`: this one), the window, and the limit.
-type GroupKey = (Option<(String, u64)>, Window, u64);
+type GroupKey = (Option<(String, u64)>, AnyWindow, u64);
 
 /// Keys of the counters that have something to send with the next batch of their period.
 #[derive(Debug, Default)]
@@ -27,7 +27,7 @@ pub struct PendingKeys {
 }
 
 impl SlotGroups {
-    pub fn add(&mut self, source: Option<(String, u64)>, window: Window, limit: u64, slot: Slot) {
+    pub fn add(&mut self, source: Option<(String, u64)>, window: AnyWindow, limit: u64, slot: Slot) {
         self.0.entry((source, window, limit)).or_default().push(slot);
     }
 
@@ -36,19 +36,16 @@ impl SlotGroups {
     }
 
     pub fn into_counts(self, time_ms: u64, complete_periods: u8) -> Counts {
-        let group = |((source, window, limit), slots): (GroupKey, Vec<Slot>)| SlotGroup {
-            source,
-            period: window.period as u8,
-            window: window.number,
-            limit,
-            slots,
+        let group = |((source, window, limit), slots): (GroupKey, Vec<Slot>)| {
+            let (period, limit) = window.period.to_wire(limit);
+            SlotGroup { source, period, window: window.number, limit, slots }
         };
         Counts { time_ms, complete_periods, groups: self.0.into_iter().map(group).collect() }
     }
 }
 
-/// Returns the time in ms between two batches of counters with windows like this one: a fiftieth of the window's
-/// length, between 20 ms and 5 s.
-pub fn batch_interval_ms(window: Window) -> u64 {
-    (window.period.length_s() * 20).clamp(20, 5_000)
+/// Returns the time in ms between two batches of a class of periods: a fiftieth of the length of its calendar
+/// period, between 20 ms and 5 s.
+pub fn batch_interval_ms(class: usize) -> u64 {
+    (Period::ALL[class].length_s() * 20).clamp(20, 5_000)
 }

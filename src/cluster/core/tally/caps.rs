@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use crate::cluster::core::tally::conditions::Conditions;
 use crate::cluster::core::tally::own_counts::OwnCounts;
-use crate::counter::Window;
+use crate::counter::AnyWindow;
 
 /// While at least this many quota rounds are left in a window, each round gives out only half of the remaining hits.
 const ROUNDS_FOR_HALVES: u64 = 10;
@@ -75,7 +75,7 @@ impl Quota {
         own: &OwnCounts,
         left: f64,
         peer_demand: f64,
-        window: Window,
+        window: AnyWindow,
         conditions: &Conditions,
     ) -> u64 {
         let now_ms = conditions.now_ms;

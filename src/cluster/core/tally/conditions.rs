@@ -1,6 +1,6 @@
 //! State of the cluster at one moment, as far as it affects every shared counter alike.
 
-use crate::counter::Window;
+use crate::counter::AnyWindow;
 
 /// Inputs of forecasts and caps that do not depend on the counter.
 #[derive(Clone, Copy, Debug)]
@@ -24,7 +24,7 @@ impl Conditions {
     }
 
     /// Number of quota rounds that fit into the rest of `window`.
-    pub fn rounds_left(&self, window: Window) -> u64 {
+    pub fn rounds_left(&self, window: AnyWindow) -> u64 {
         (window.end_s() * 1_000).saturating_sub(self.now_ms) / self.round_interval_ms()
     }
 }

@@ -81,7 +81,7 @@ impl Tally {
             }
             self.early_batch_due_ms[period as usize] = now_ms + EARLY_BATCH_INTERVAL_MS;
             if is_due {
-                self.batch_due_ms[period as usize] = now_ms + batch_interval_ms(Window { period, number: 0 });
+                self.batch_due_ms[period as usize] = now_ms + batch_interval_ms(period as usize);
                 self.flush_period(period, &peers, now_ms, &mut outputs);
             } else {
                 self.flush_early(period, &peers, now_ms, &mut outputs);
@@ -234,7 +234,7 @@ impl Tally {
             self.budget.exceeded_ms = Some(now_ms);
         }
         for handle in handles {
-            let Some(reading) = self.counters.read(handle, now_ms) else { continue };
+            let Some(reading) = self.counters.read_any(handle, now_ms) else { continue };
             if (reading.own as f64) < self.withheld_max(reading.limit) {
                 self.stats.withheld += 1;
                 continue;
@@ -301,6 +301,10 @@ impl Tally {
     pub fn all_own_slots(&mut self, now_ms: u64) -> SlotGroups {
         let mut all = SlotGroups::default();
         for (key, counter) in &self.shared {
+            let (previous, count) = (counter.window.previous(), counter.own_previous());
+            if count > 0 {
+                all.add(None, previous, counter.limit, Slot { key: *key, count, demand: 0, stopped: true });
+            }
             if counter.own.admitted > 0 {
                 all.add(None, counter.window, counter.limit, own_slot(*key, counter));
             }
@@ -315,7 +319,7 @@ impl Tally {
                 if handles.is_empty() {
                     break;
                 }
-                for reading in handles.into_iter().filter_map(|handle| self.counters.read(handle, now_ms)) {
+                for reading in handles.into_iter().filter_map(|handle| self.counters.read_any(handle, now_ms)) {
                     let is_current = Window::at(reading.window.period, now_ms / 1_000) == reading.window;
                     let is_cluster_wide = reading.consistency == Consistency::Cluster;
                     if is_current && is_cluster_wide && reading.own > 0 && !self.shared.contains_key(&reading.key) {

@@ -12,7 +12,7 @@ use crate::cluster::core::tally::own_counts::OwnCounts;
 use crate::cluster::core::tally::peer_slot::PeerSlot;
 use crate::cluster::core::tally::rate::time_constant_ms;
 use crate::cluster::core::tally::sources::{CountSource, CountSources};
-use crate::counter::Window;
+use crate::counter::AnyWindow;
 
 /// Time in ms in which the demand expected of a departed peer halves.
 const HALF_LIFE_MS: f64 = 30_000.0;
@@ -42,14 +42,14 @@ pub struct Forecast {
 
 impl Forecast {
     pub fn new(
-        (window, limit): (Window, u64),
+        (window, limit): (AnyWindow, u64),
         own: &OwnCounts,
         slots: &[PeerSlot],
         sources: &CountSources,
         conditions: &Conditions,
     ) -> Self {
         let now_ms = conditions.now_ms;
-        let interval_ms = batch_interval_ms(window);
+        let interval_ms = batch_interval_ms(window.period.class());
         let total_demand: f64 = slots.iter().map(|slot| slot.demand_per_ms).sum::<f64>() + own.rate.per_ms();
         let mut forecast = Self::default();
         // Demand, and age in ms of the last report, of every peer that reports regularly.
@@ -65,11 +65,11 @@ impl Forecast {
                 continue;
             }
             forecast.next_rate_per_ms += per_ms;
-            if is_current && slot.stopped {
+            if slot.stopped && (is_current || window.period.is_sliding()) {
                 continue;
             }
             forecast.active_sources += 1;
-            let watermark_ms = source.watermarks[window.period as usize];
+            let watermark_ms = source.watermarks[window.period.class()];
             let known_until_ms = slot.at_ms.max(window.start_s() * 1_000).max(watermark_ms);
             let age_ms = now_ms.saturating_sub(known_until_ms) as f64;
             if source.is_fresh(interval_ms, now_ms) {
@@ -87,7 +87,7 @@ impl Forecast {
     }
 
     /// Adds the unreported hits of peers that report regularly. `left`: hits that reported counts leave of the limit.
-    fn add_reporting(&mut self, reporting: &[(f64, f64)], left: f64, window: Window, conditions: &Conditions) {
+    fn add_reporting(&mut self, reporting: &[(f64, f64)], left: f64, window: AnyWindow, conditions: &Conditions) {
         // More hits than this would have caused an urgent report, which would have arrived after `delay_ms`.
         let silent_max = (urgent_step(left, self.active_sources) - 1.0).max(0.0);
         let delay_ms = conditions.delay_ms as f64;
@@ -101,6 +101,10 @@ impl Forecast {
             self.unreported += unreported;
             variance += unreported;
         }
+        // No margin in a sliding window: with the penalty, a hit that is refused too early uses up the limit as well.
+        if window.period.is_sliding() {
+            return;
+        }
         let margin = if conditions.rounds_left(window) >= 2 { MARGIN } else { MARGIN_AT_END };
         // Hits arrive at random, so the variance of their number equals its mean. The constants 1.0 make the margin
         // grow slowly from 0; with a larger margin for few hits, a small limit could never be used up.
@@ -110,11 +114,11 @@ impl Forecast {
 
 /// Returns the hits per ms that a peer process is expected to receive now: the reported demand, less what later reports
 /// and disconnections suggest.
-fn expected_demand(slot: &PeerSlot, source: &CountSource, window: Window, conditions: &Conditions) -> f64 {
+fn expected_demand(slot: &PeerSlot, source: &CountSource, window: AnyWindow, conditions: &Conditions) -> f64 {
     if source.replaced {
         return 0.0;
     }
-    let watermark_ms = source.watermarks[window.period as usize];
+    let watermark_ms = source.watermarks[window.period.class()];
     // Batches that do not mention this counter mean that the peer admitted nothing. A peer that refuses hits admits
     // nothing anyway, so its batches say nothing about demand until the next window starts.
     let idle_since_ms = match (slot.stopped, slot.window == window.number) {
@@ -122,7 +126,16 @@ fn expected_demand(slot: &PeerSlot, source: &CountSource, window: Window, condit
         (true, false) => window.start_s() * 1_000,
         (false, _) => slot.at_ms,
     };
-    let idle_ms = watermark_ms.saturating_sub(idle_since_ms) as f64;
+    let idle_ms = match window.period.is_sliding() {
+        // A peer reports a sliding counter in every batch while it has hits, also refused ones. Its batches end soon
+        // after its last hit, so their absence counts too.
+        true if source.connected => {
+            let overdue_ms = 2 * batch_interval_ms(window.period.class()) + conditions.delay_ms;
+            watermark_ms.max(conditions.now_ms.saturating_sub(overdue_ms)).saturating_sub(slot.at_ms)
+        }
+        true => watermark_ms.saturating_sub(slot.at_ms),
+        false => watermark_ms.saturating_sub(idle_since_ms),
+    } as f64;
     let mut per_ms = slot.demand_per_ms * (-idle_ms / time_constant_ms(window.period.length_s())).exp();
     if let (Some(gone_ms), true) = (source.gone_ms, conditions.releases_reserve) {
         per_ms *= (-(conditions.now_ms.saturating_sub(gone_ms) as f64) / HALF_LIFE_MS).exp2();

@@ -8,6 +8,7 @@
 //!    counts that merge by maximum, so lost, repeated and reordered frames do no harm, and nothing is acknowledged.
 //! 2. A slot is sent at once when the limit is near, and with the next batch otherwise (`flush`).
 //! 3. Between two reports of a peer, its count is extrapolated from its demand (`forecast`).
+//! 4. The room that a sliding window gains over time is divided among the nodes that refuse hits (`pace`).
 //!
 //! Nodes send totals, because each increment would have to arrive exactly once. A counter has no owner node, because
 //! then either every request waits for a round trip, or counts are out of date by two network delays instead of one.
@@ -24,6 +25,7 @@ mod flush;
 mod forecast;
 mod forwarding;
 mod own_counts;
+mod pace;
 mod peer_slot;
 mod rate;
 mod receive;
@@ -52,7 +54,7 @@ use crate::cluster::core::tally::recovery::{SlotReplies, SlotRequests};
 use crate::cluster::core::tally::shared_counter::SharedCounter;
 use crate::cluster::core::tally::sources::CountSources;
 use crate::cluster::core::view::LimitStats;
-use crate::counter::{Consistency, CounterHandle, CounterReading, Counters, ScanCursor, Window};
+use crate::counter::{AnyReading, AnyWindow, Consistency, CounterHandle, Counters, ScanCursor, Window};
 
 /// Maximum number of shared counters.
 pub const SHARED_COUNTERS_MAX: usize = 65_536;
@@ -124,17 +126,17 @@ pub struct Tally {
     active: BTreeSet<u64>,
     /// Keys of the shared counters whose forecast lacks received slots.
     outdated: BTreeSet<u64>,
-    /// By period: counters that were hit but have no `SharedCounter`, until their next batch.
+    /// By class of periods: counters that were hit but have no `SharedCounter`, until their next batch.
     untracked: [HashSet<CounterHandle, FixedState>; 6],
-    /// By period: shared counters with something to send in the next batch.
+    /// By class of periods: shared counters with something to send in the next batch.
     pending: [PendingKeys; 6],
-    /// By period: earliest time of the next batch.
+    /// By class of periods: earliest time of the next batch.
     batch_due_ms: [u64; 6],
-    /// By period: earliest time of the next early batch, which contains only considerable changes.
+    /// By class of periods: earliest time of the next early batch, which contains only considerable changes.
     early_batch_due_ms: [u64; 6],
-    /// By period: time until which batches are sent even if they are empty.
+    /// By class of periods: time until which batches are sent even if they are empty.
     batches_until_ms: [u64; 6],
-    /// By period: time of the last batch to all peers.
+    /// By class of periods: time of the last batch to all peers.
     last_batch_ms: [u64; 6],
     last_urgent_ms: u64,
     last_scan_ms: u64,
@@ -286,13 +288,13 @@ impl Tally {
     fn drain(&mut self, now_ms: u64) {
         (self.is_draining, self.batch_due_ms) = (true, [now_ms; 6]);
         for (key, counter) in self.shared.iter().filter(|(_, counter)| counter.needs_batch()) {
-            self.pending[counter.window.period as usize].own.insert(*key);
+            self.pending[counter.window.period.class()].own.insert(*key);
         }
     }
 
     /// Returns the shared counter of a key, and creates it if necessary. `None`: there are too many shared counters, or
     /// the counter table is full.
-    fn share_counter(&mut self, key: u64, window: Window, limit: u64, now_ms: u64) -> Option<&mut SharedCounter> {
+    fn share_counter(&mut self, key: u64, window: AnyWindow, limit: u64, now_ms: u64) -> Option<&mut SharedCounter> {
         if !self.shared.contains_key(&key) {
             if self.shared.len() >= SHARED_COUNTERS_MAX {
                 self.stats.withheld += 1;
@@ -300,7 +302,7 @@ impl Tally {
             }
             let handle = self.counters.find(key).or_else(|| self.counters.open(key, window.period, limit, now_ms))?;
             let mut counter = SharedCounter::new(handle, window, limit, now_ms);
-            if let Some(reading) = self.counters.read(handle, now_ms) {
+            if let Some(reading) = self.counters.read_any(handle, now_ms) {
                 counter.own.skip_refused(reading.refused);
             }
             self.shared.insert(key, counter);
@@ -326,7 +328,7 @@ impl Tally {
             }
         }
         for handle in changed.drain(..) {
-            let Some(reading) = self.counters.read(handle, now_ms) else { continue };
+            let Some(reading) = self.counters.read_any(handle, now_ms) else { continue };
             if reading.consistency == Consistency::Cluster {
                 self.counter_hit(handle, &reading, now_ms);
             }
@@ -350,8 +352,8 @@ impl Tally {
         }
     }
 
-    fn counter_hit(&mut self, handle: CounterHandle, reading: &CounterReading, now_ms: u64) {
-        let period = reading.window.period as usize;
+    fn counter_hit(&mut self, handle: CounterHandle, reading: &AnyReading, now_ms: u64) {
+        let period = reading.window.period.class();
         if self.share_counter(reading.key, reading.window, reading.limit, now_ms).is_none() {
             let untracked = &mut self.untracked[period];
             if untracked.len() < UNTRACKED_MAX {
@@ -361,7 +363,7 @@ impl Tally {
             }
             return;
         }
-        self.batches_until_ms[period] = now_ms + 3 * batch_interval_ms(reading.window) + 1_000;
+        self.batches_until_ms[period] = now_ms + 3 * batch_interval_ms(period) + 1_000;
         self.active.insert(reading.key);
         self.pending[period].own.insert(reading.key);
         if let Some(counter) = self.shared.get_mut(&reading.key) {
@@ -378,7 +380,7 @@ impl Tally {
                 self.active.remove(&key);
                 continue;
             };
-            let Some(reading) = self.counters.read(counter.handle, now_ms) else {
+            let Some(reading) = self.counters.read_any(counter.handle, now_ms) else {
                 // The table entry was evicted.
                 self.remove_counter(key);
                 continue;
@@ -389,6 +391,7 @@ impl Tally {
             counter.updated_ms = now_ms;
             let usage = counter.peer_usage(&conditions);
             self.counters.publish(counter.handle, &usage, now_ms);
+            self.counters.publish_previous(counter.handle, counter.window, counter.peers_previous);
             if now_ms > counter.touched_ms + ACTIVE_MS {
                 self.active.remove(&key);
             }
@@ -411,7 +414,8 @@ impl Tally {
             }
             let has_forecast = counter.forecast.rate_per_ms > 0.0 || counter.forecast.unreported > 0.0;
             let window_ended = Window::at(counter.window.period, now_ms / 1_000) != counter.window;
-            if has_forecast || window_ended || idle_ms < 2 * SWEEP_INTERVAL_MS {
+            let is_paced = counter.own.stopped && counter.window.period.is_sliding();
+            if has_forecast || is_paced || window_ended || idle_ms < 2 * SWEEP_INTERVAL_MS {
                 outdated.insert(*key);
             }
         }

@@ -1,15 +1,17 @@
 //! Hits that this node counted for one shared counter.
 
 use crate::cluster::core::tally::rate::{Rate, time_constant_ms};
-use crate::counter::Period;
+use crate::counter::AnyPeriod;
 
 /// Counts and demand of this node.
 #[derive(Debug)]
 pub struct OwnCounts {
     /// Hits admitted in the current window.
     pub admitted: u64,
-    /// Whether a hit was refused in the current window.
+    /// Whether a hit was refused in the current window; for a sliding window, within the last moments.
     pub stopped: bool,
+    /// Time of the reading that contained the last refused hit; 0 if there was none.
+    pub refused_ms: u64,
     /// Number of the previous window, and the hits admitted in it.
     pub previous: Option<(u32, u64)>,
     /// Rate of all hits, admitted and refused: the demand at this node.
@@ -27,6 +29,7 @@ impl OwnCounts {
         Self {
             admitted: 0,
             stopped: false,
+            refused_ms: 0,
             previous: None,
             rate: Rate::default(),
             refused: 0,
@@ -61,7 +64,7 @@ impl OwnCounts {
     }
 
     /// Adds `hits` to the demand. Calls within the same millisecond are measured together.
-    pub fn measure(&mut self, hits: u64, period: Period, now_ms: u64) {
+    pub fn measure(&mut self, hits: u64, period: AnyPeriod, now_ms: u64) {
         self.unmeasured += hits;
         let elapsed_ms = now_ms.saturating_sub(self.measured_ms);
         if elapsed_ms > 0 {

@@ -96,7 +96,7 @@ fn weight_of(elapsed_ms: f64, time_constant_ms: f64) -> f64 {
 
 /// Returns the time constant, in ms, of the rates of counters whose windows have this length.
 pub fn time_constant_ms(length_s: u64) -> f64 {
-    if length_s < 2 { 500.0 } else { 2_000.0 }
+    if length_s < 10 { 500.0 } else { 2_000.0 }
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use tidegate_proto::frame::{Counts, SlotGroup};
 use crate::cluster::core::tally::peer_slot::{SlotChange, SlotReport};
 use crate::cluster::core::tally::sources::SourceIndex;
 use crate::cluster::core::tally::{AGE_MAX_MS, SLOTS_UPDATED_AT_ONCE, Tally, URGENT_INTERVAL_MS};
-use crate::counter::{Period, Window};
+use crate::counter::{AnyPeriod, Window};
 
 impl Tally {
     /// Merges a `Counts` frame from a connected peer, and publishes the result to the request path.
@@ -48,7 +48,7 @@ impl Tally {
 
     /// Merges one group of slots, and adds the keys of its counters to `changed`.
     fn merge_group(&mut self, peer: SourceIndex, group: &SlotGroup, at_ms: u64, now_ms: u64, changed: &mut Vec<u64>) {
-        let Some(period) = Period::ALL.get(usize::from(group.period)).copied() else { return };
+        let Some((period, limit)) = AnyPeriod::from_wire(group.period, group.limit) else { return };
         let window = Window { period, number: group.window };
         let current = Window::at(period, now_ms / 1_000);
         if current.number.abs_diff(window.number) > 1 {
@@ -73,12 +73,15 @@ impl Tally {
                 stopped: slot.stopped,
                 at_ms,
             };
-            let Some(counter) = self.share_counter(slot.key, window, group.limit, now_ms) else { continue };
+            let Some(counter) = self.share_counter(slot.key, window, limit, now_ms) else { continue };
+            if counter.window.period != period {
+                continue;
+            }
             counter.advance_to(if current.number < window.number { window } else { current });
             let change = counter.merge_slot(index, window.number, report, now_ms);
             if group.source.is_none() && matches!(change, SlotChange::New | SlotChange::Updated) {
                 counter.needs_relay = true;
-                self.pending[period as usize].relay.insert(slot.key);
+                self.pending[period.class()].relay.insert(slot.key);
             }
             if change == SlotChange::New
                 && let Some(source) = self.sources.source_mut(index)

@@ -2,13 +2,18 @@
 
 use crate::cluster::core::tally::Tally;
 use crate::cluster::core::tally::shared_counter::SharedCounter;
-use crate::cluster::core::view::{CounterUsage, LimitStats, keep_most_used};
-use crate::counter::Window;
+use crate::cluster::core::view::{CounterUsage, LimitStats, keep_most_used, of_calendar};
+use crate::counter::{AnyPeriod, Window};
 
 impl Tally {
-    /// Returns the shared counters that have used the largest part of their limit, at most `max`.
+    /// Returns those of `most_used_any` whose period is one of the calendar.
     pub fn most_used(&self, max: usize, now_ms: u64) -> Vec<CounterUsage> {
-        let mut rows: Vec<CounterUsage> =
+        of_calendar(self.most_used_any(max, now_ms))
+    }
+
+    /// Returns the shared counters that have used the largest part of their limit, at most `max`.
+    pub fn most_used_any(&self, max: usize, now_ms: u64) -> Vec<CounterUsage<AnyPeriod>> {
+        let mut rows: Vec<_> =
             self.shared.iter().filter_map(|(key, counter)| self.usage(*key, counter, now_ms)).collect();
         keep_most_used(&mut rows, max);
         rows
@@ -30,10 +35,10 @@ impl Tally {
     }
 
     /// Adds up the hits admitted beyond limits, for each window that ended long enough ago for all reports to have
-    /// arrived.
+    /// arrived. Not for sliding windows, whose counts may contain the penalty.
     pub fn measure_overshoot(&mut self, now_ms: u64) {
         let delay_ms = self.delay_ms() + 100;
-        for counter in self.shared.values_mut() {
+        for counter in self.shared.values_mut().filter(|counter| !counter.window.period.is_sliding()) {
             let Some((number, _)) = counter.own.previous else { continue };
             let window = Window { period: counter.window.period, number };
             if counter.checked_window == Some(number) || now_ms < window.end_s() * 1_000 + delay_ms {
@@ -48,8 +53,8 @@ impl Tally {
         }
     }
 
-    fn usage(&self, key: u64, counter: &SharedCounter, now_ms: u64) -> Option<CounterUsage> {
-        let reading = self.counters.read(counter.handle, now_ms)?;
+    fn usage(&self, key: u64, counter: &SharedCounter, now_ms: u64) -> Option<CounterUsage<AnyPeriod>> {
+        let reading = self.counters.read_any(counter.handle, now_ms)?;
         let current = Window::at(counter.window.period, now_ms / 1_000);
         let own = if reading.window == current { reading.own } else { 0 };
         let (remote, forecast, sources) = if counter.window == current {
@@ -57,7 +62,7 @@ impl Tally {
         } else {
             (0, 0.0, 0)
         };
-        let stopped = reading.window == current && reading.has_refusals;
+        let stopped = reading.window == current && reading.has_refusals && !current.period.is_sliding();
         Some(CounterUsage {
             key,
             period: counter.window.period,
@@ -66,7 +71,7 @@ impl Tally {
             own,
             remote,
             forecast,
-            remaining: if stopped { 0 } else { counter.limit.saturating_sub(own + remote) },
+            remaining: if stopped { 0 } else { counter.limit.saturating_sub(own + remote + counter.carried) },
             sources: sources + u32::from(own > 0),
             strict: false,
             name: self.counters.name_of(key),

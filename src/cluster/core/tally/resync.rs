@@ -78,7 +78,7 @@ impl Tally {
         }
     }
 
-    /// Returns the slots that the selected processes have reported, in current windows.
+    /// Returns the slots that the selected processes have reported, in the windows that count now.
     pub fn slots_of(&self, is_selected: impl Fn(&CountSource) -> bool) -> SlotGroups {
         let mut all = SlotGroups::default();
         for (key, counter) in &self.shared {
@@ -91,6 +91,11 @@ impl Tally {
                 let relayed = Slot { key: *key, count: slot.count, demand, stopped: slot.stopped };
                 let process = Some((source.node_id.clone(), source.incarnation));
                 all.add(process, window, counter.limit, relayed);
+            }
+            for (index, count) in counter.previous_slots() {
+                let Some(source) = self.sources.source(index).filter(|source| is_selected(source)) else { continue };
+                let process = Some((source.node_id.clone(), source.incarnation));
+                all.add(process, window.previous(), counter.limit, Slot { key: *key, count, demand: 0, stopped: true });
             }
         }
         all

@@ -1,6 +1,7 @@
 //! Demand for one strict counter at this node: how many hits per ms arrive.
 
 use crate::cluster::core::rights::events::Now;
+use crate::counter::AnyPeriod;
 use crate::counter::strict::WindowRights;
 
 /// Time constant in ms of the average that measures demand.
@@ -27,7 +28,7 @@ impl Demand {
     }
 
     /// Measures the hits since the last call, and returns the average rate per ms.
-    pub fn update(&mut self, rights: &WindowRights, now: Now) -> f64 {
+    pub fn update(&mut self, rights: &WindowRights<AnyPeriod>, now: Now) -> f64 {
         let hits = rights.admitted + rights.refused;
         let Some(measured_ms) = self.measured_ms else {
             // The first measurement is the average since the start of the window.

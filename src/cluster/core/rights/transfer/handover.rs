@@ -14,7 +14,7 @@ use tidegate_proto::frame::RightsGrant;
 use crate::cluster::core::rights::events::{Now, RightsOutput};
 use crate::cluster::core::rights::transfer::limit_field::limit_in;
 use crate::cluster::core::rights::transfer::{AccountId, PARTNERS_MAX, Peer, RightsTransfers};
-use crate::counter::Window;
+use crate::counter::AnyWindow;
 use crate::counter::strict::STRICT_LIMIT_MAX;
 
 /// Maximum number of counters whose rights are given away at shutdown.
@@ -30,9 +30,9 @@ impl RightsTransfers {
     /// beyond the maximum numbers are lost.
     pub fn leave(&mut self, now: Now) -> Vec<RightsOutput> {
         (self.idle, self.leaving) = (true, true);
-        let mut unspent: Vec<(u64, u64, Window)> = Vec::new();
+        let mut unspent: Vec<(u64, u64, AnyWindow)> = Vec::new();
         let end_min_s = (now.cluster_ms + REMAINING_MIN_MS).div_ceil(1000);
-        self.counters.strict().for_each(|reading| {
+        self.counters.strict().for_each_any(|reading| {
             let windows = reading.windows.iter();
             let useful = windows.filter(|rights| rights.spare() > 0 && rights.window.end_s() > end_min_s);
             unspent.extend(useful.map(|rights| (rights.spare(), reading.key, rights.window)));
@@ -95,7 +95,7 @@ impl RightsTransfers {
 }
 
 /// Sorts by the end of the window, latest first, then by the number of rights, and keeps the first `max`.
-fn keep_longest(unspent: &mut Vec<(u64, u64, Window)>, max: usize) {
+fn keep_longest(unspent: &mut Vec<(u64, u64, AnyWindow)>, max: usize) {
     unspent.sort_unstable_by_key(|(spare, key, window)| (Reverse(window.end_s()), Reverse(*spare), *key));
     unspent.truncate(max);
 }

@@ -14,6 +14,7 @@
 mod demand;
 mod handover;
 mod limit_field;
+mod period_field;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,7 +24,7 @@ use tidegate_proto::frame::{Frame, RightsGrant, RightsRequest};
 use crate::cluster::core::rights::events::{Now, RightsOutput};
 use crate::cluster::core::rights::transfer::demand::Demand;
 use crate::counter::strict::STRICT_LIMIT_MAX;
-use crate::counter::{Counters, Period, Window};
+use crate::counter::{AnyPeriod, AnyWindow, Counters, Window};
 
 /// Maximum number of accounts. An account contains the transfers of one counter in one window. Without one, the counter
 /// has only its base rights.
@@ -53,7 +54,7 @@ const RTT_MS: f64 = 50.0;
 const GRACE_S: u64 = 10;
 
 /// Key of a counter, and one of its windows.
-type AccountId = (u64, Window);
+type AccountId = (u64, AnyWindow);
 
 /// All transfers of this process.
 pub struct RightsTransfers {
@@ -63,8 +64,8 @@ pub struct RightsTransfers {
     counters: Arc<Counters>,
     peers: BTreeMap<String, Peer>,
     accounts: BTreeMap<AccountId, Account>,
-    /// By period: number of the latest window whose accounts were removed.
-    expired_windows: [Option<u32>; 6],
+    /// By class of periods: end in Unix seconds of the latest window whose accounts were removed.
+    expired_until_s: [u64; 6],
     /// Accounts that need regular checks: with unanswered requests, or with peers to offer rights to.
     watched: BTreeSet<AccountId>,
     next_check_ms: u64,
@@ -123,7 +124,7 @@ impl RightsTransfers {
             counters,
             peers: BTreeMap::new(),
             accounts: BTreeMap::new(),
-            expired_windows: [None; 6],
+            expired_until_s: [0; 6],
             watched: BTreeSet::new(),
             next_check_ms: 0,
             next_expiry_ms: 0,
@@ -160,7 +161,11 @@ impl RightsTransfers {
     /// Answers a peer's request with a grant. Ignores requests to or from another incarnation.
     pub fn receive_request(&mut self, peer: &str, request: &RightsRequest, now: Now) -> Vec<RightsOutput> {
         let is_current = self.peers.get(peer).is_some_and(|peer| peer.incarnation == request.incarnation);
-        let Some(window) = self.open_window(request.period, request.window, now) else { return Vec::new() };
+        let Some(window) =
+            self.open_window(period_field::window_in(request.period, request.window, &request.extensions), now)
+        else {
+            return Vec::new();
+        };
         let is_valid = request.limit > 0 && request.wanted_total <= STRICT_LIMIT_MAX;
         if !is_current || request.donor_incarnation != self.incarnation || !is_valid {
             return Vec::new();
@@ -193,7 +198,11 @@ impl RightsTransfers {
 
     /// Adds the rights of a grant that this process has not received yet, and records the peer's spare rights.
     pub fn receive_grant(&mut self, peer: &str, grant: &RightsGrant, now: Now) -> Vec<RightsOutput> {
-        let Some(window) = self.open_window(grant.period, grant.window, now) else { return Vec::new() };
+        let Some(window) =
+            self.open_window(period_field::window_in(grant.period, grant.window, &grant.extensions), now)
+        else {
+            return Vec::new();
+        };
         let id = (grant.key, window);
         self.open_for_grant(peer, grant, id);
         let Some(account) = self.accounts.get_mut(&id).filter(|_| grant.incarnation == self.incarnation) else {
@@ -226,7 +235,7 @@ impl RightsTransfers {
     pub fn poll(&mut self, now: Now) -> Vec<RightsOutput> {
         let mut outputs = Vec::new();
         let mut changed = Vec::new();
-        let all_read = self.counters.strict().drain_changed(&mut changed, CHANGES_MAX);
+        let all_read = self.counters.strict().drain_changed_any(&mut changed, CHANGES_MAX);
         for (key, period) in changed {
             self.counter_hit(key, period, now, &mut outputs);
         }
@@ -252,29 +261,29 @@ impl RightsTransfers {
     }
 
     /// Returns the number of processes that this one exchanged rights with in a window, plus one for itself.
-    pub fn partners(&self, key: u64, window: Window) -> usize {
+    pub fn partners(&self, key: u64, window: AnyWindow) -> usize {
         self.accounts.get(&(key, window)).map_or(1, |account| {
             let received = account.received.keys();
             1 + received.chain(account.given.keys()).collect::<BTreeSet<_>>().len()
         })
     }
 
-    /// Returns the window with this number if it is the current one or adjacent to it, as seen by a slightly different
-    /// clock, and has not expired.
-    fn open_window(&self, period: u8, number: u32, now: Now) -> Option<Window> {
-        let period = *Period::ALL.get(usize::from(period))?;
-        let current = Window::at(period, now.cluster_ms / 1000);
-        let is_expired = self.expired_windows[period as usize] >= Some(number);
-        (current.number.abs_diff(number) <= 1 && !is_expired).then_some(Window { period, number })
+    /// Returns the window if it is the current one or adjacent to it, as seen by a slightly different clock, and has
+    /// not expired.
+    fn open_window(&self, window: Option<AnyWindow>, now: Now) -> Option<AnyWindow> {
+        window.filter(|window| {
+            let current = Window::at(window.period, now.cluster_ms / 1000);
+            current.number.abs_diff(window.number) <= 1 && window.end_s() > self.expired_until_s[window.period.class()]
+        })
     }
 
     /// Requests rights for the windows of a counter that was hit, if they are low.
-    fn counter_hit(&mut self, key: u64, period: Period, now: Now, outputs: &mut Vec<RightsOutput>) {
+    fn counter_hit(&mut self, key: u64, period: AnyPeriod, now: Now, outputs: &mut Vec<RightsOutput>) {
         let Some(reading) = self.counters.strict().read(key, period) else { return };
         for rights in reading.windows {
             let id = (key, rights.window);
             let is_low = rights.refused > 0 || rights.spare() * 2 < rights.base + rights.received;
-            let needs_account = || is_low && self.open_window(period as u8, rights.window.number, now).is_some();
+            let needs_account = || is_low && self.open_window(Some(rights.window), now).is_some();
             if self.accounts.contains_key(&id) || needs_account() {
                 outputs.extend(self.request_if_low(id, now));
             }
@@ -312,13 +321,13 @@ impl RightsTransfers {
         self.stats.requests_sent += 1;
         let request = RightsRequest {
             key,
-            period: window.period as u8,
+            period: period_field::number(window.period),
             window: window.number,
             limit: rights.limit,
             wanted_total: (received + more).min(STRICT_LIMIT_MAX),
             incarnation: self.incarnation,
             donor_incarnation,
-            extensions: Vec::new(),
+            extensions: period_field::to_extension(window.period).into_iter().collect(),
         };
         Some(RightsOutput::Send { peer: donor, frame: Frame::RightsRequest(request) })
     }
@@ -398,13 +407,17 @@ impl RightsTransfers {
     ) -> RightsOutput {
         let grant = RightsGrant {
             key,
-            period: window.period as u8,
+            period: period_field::number(window.period),
             window: window.number,
             total,
             incarnation,
             donor_incarnation: self.incarnation,
             spare,
-            extensions: limit.map(limit_field::to_extension).into_iter().collect(),
+            extensions: limit
+                .map(limit_field::to_extension)
+                .into_iter()
+                .chain(period_field::to_extension(window.period))
+                .collect(),
         };
         RightsOutput::Send { peer: peer.to_owned(), frame: Frame::RightsGrant(grant) }
     }
@@ -413,7 +426,7 @@ impl RightsTransfers {
     /// expired, or there are too many accounts.
     fn account_mut(&mut self, id: AccountId) -> Option<&mut Account> {
         let (key, window) = id;
-        if self.expired_windows[window.period as usize] >= Some(window.number) {
+        if window.end_s() <= self.expired_until_s[window.period.class()] {
             return None;
         }
         if !self.accounts.contains_key(&id) {
@@ -433,12 +446,12 @@ impl RightsTransfers {
     /// account, and with it the received total, is gone.
     fn expire(&mut self, now: Now) {
         self.counters.strict().expire(now.cluster_ms);
-        let expired_windows = &mut self.expired_windows;
+        let expired_until_s = &mut self.expired_until_s;
         self.accounts.retain(|(_, window), _| {
             let is_expired = window.end_s().saturating_add(GRACE_S) <= now.cluster_ms / 1000;
             if is_expired {
-                let latest = &mut expired_windows[window.period as usize];
-                *latest = (*latest).max(Some(window.number));
+                let latest = &mut expired_until_s[window.period.class()];
+                *latest = (*latest).max(window.end_s());
             }
             !is_expired
         });

@@ -1,0 +1,106 @@
+//! Windows of any length, sliding windows and the penalty.
+
+use super::*;
+
+/// A multiple of all lengths in these tests.
+const START_MS: u64 = 1_795_500_000_000;
+const PENALTY: Charge = Charge { has_penalty: true, ..Charge::ONE };
+
+fn sliding(length_s: u64, limit: f64) -> AnyLimit {
+    Limit { period: AnyPeriod::sliding(length_s).expect("a period"), limit }
+}
+
+/// Returns how many of `hits` requests at `after_ms` are admitted.
+fn admits(counters: &Counters, limits: &[AnyLimit], charge: Charge, after_ms: u64, hits: usize) -> usize {
+    (0..hits)
+        .filter(|_| counters.hit_any(1, Consistency::Cluster, limits, charge, START_MS + after_ms).admitted)
+        .count()
+}
+
+#[test]
+fn fixed_windows_begin_at_multiples_of_their_length() {
+    let (counters, limits) = (small(9), [Limit { period: AnyPeriod::fixed(7).expect("a period"), limit: 3.0 }]);
+    let found = [0, 6_999, 7_000, 13_999, 14_000].map(|at_ms| admits(&counters, &limits, Charge::ONE, at_ms, 5));
+    assert_eq!(found, [3, 0, 3, 0, 3]);
+}
+
+#[test]
+fn a_sliding_window_gives_no_second_limit_across_its_edge() {
+    let (counters, limits) = (small(9), [sliding(60, 10.0)]);
+    let times_ms = [59_000, 60_000, 65_999, 66_000, 90_000, 120_000, 240_000];
+    assert_eq!(times_ms.map(|at_ms| admits(&counters, &limits, Charge::ONE, at_ms, 12)), [10, 0, 0, 1, 4, 5, 10]);
+}
+
+#[test]
+fn the_penalty_counts_a_refused_request_in_every_limit() {
+    let (counters, limits) = (small(9), [sliding(10, 5.0), sliding(60, 100.0)]);
+    assert_eq!(admits(&counters, &limits, PENALTY, 0, 20), 5);
+    let count = |limit: AnyLimit| counters.window_counts(1, Consistency::Cluster, limit.period, START_MS).current;
+    assert_eq!(limits.map(count), [20, 20]);
+    assert_eq!([15_000, 19_000].map(|at_ms| admits(&counters, &limits, PENALTY, at_ms, 1)), [0, 1]);
+}
+
+#[test]
+fn the_previous_window_of_peers_counts_also_when_it_is_reported_late() {
+    let (counters, limit) = (small(9), sliding(10, 100.0));
+    let handle = counters.open(Counters::key(1, limit.period), limit.period, 100, START_MS).expect("room");
+    let publish = |after_ms: u64, admitted: u64| {
+        let window = Window::at(limit.period, (START_MS + after_ms) / 1000);
+        let mode = AdmissionMode::Forecast;
+        let usage = PeerUsage {
+            window,
+            admitted,
+            rate_per_ms: 0.0,
+            forecast_from_ms: 0,
+            next_rate_per_ms: 0.0,
+            mode,
+            next_cap: 9,
+        };
+        assert!(counters.publish(handle, &usage, START_MS + after_ms));
+        window
+    };
+    let usage = || counters.window_counts(1, Consistency::Cluster, limit.period, START_MS + 15_000).usage();
+    publish(0, 60);
+    assert_eq!(usage(), 30);
+    let window = publish(15_000, 7);
+    assert_eq!(usage(), 37);
+    counters.publish_previous(handle, window, 80);
+    publish(15_000, 8);
+    assert_eq!(usage(), 48);
+    assert_eq!(admits(&counters, &[limit], Charge::ONE, 15_000, 100), 52);
+}
+
+#[test]
+fn a_sliding_counter_is_neither_evicted_nor_freed_while_its_previous_window_counts() {
+    let (counters, limits) = (small(64), [sliding(600, 10.0)]);
+    assert_eq!(admits(&counters, &limits, Charge::ONE, 0, 10), 10);
+    for subject in 2..2_000_u64 {
+        let subject = subject.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        counters.hit_any(subject, Consistency::Cluster, &limits, Charge::ONE, START_MS + 720_000);
+    }
+    counters.expire(&mut ScanCursor::default(), START_MS + 720_000, 1_000);
+    assert_eq!(admits(&counters, &limits, Charge::ONE, 720_000, 10), 2);
+    counters.expire(&mut ScanCursor::default(), START_MS + 1_860_000, 1_000);
+    assert_eq!(counters.stats().counters, 0);
+}
+
+proptest! {
+    #[test]
+    fn decisions_are_those_of_the_formula(
+        length_s in 1_u64..20, limit in 1_u64..12, has_penalty: bool,
+        gaps_ms in prop::collection::vec(0_u64..3_000, 1..200),
+    ) {
+        let (counters, limits) = (small(9), [sliding(length_s, limit as f64)]);
+        let (length_ms, mut now_ms, mut counts) = (length_s * 1000, START_MS, HashMap::<u64, u64>::new());
+        for gap_ms in gaps_ms {
+            now_ms += gap_ms;
+            let (number, left_ms) = (now_ms / length_ms, length_ms - now_ms % length_ms);
+            let previous = counts.get(&(number - 1)).copied().unwrap_or(0);
+            let current = counts.entry(number).or_default();
+            let expected = (*current + 1) * length_ms + previous * left_ms <= limit * length_ms;
+            *current += u64::from(expected || has_penalty);
+            let verdict = counters.hit_any(1, Consistency::Local, &limits, Charge { has_penalty, ..Charge::ONE }, now_ms);
+            prop_assert_eq!(verdict.admitted, expected);
+        }
+    }
+}
