@@ -13,6 +13,7 @@ pub(crate) mod handles;
 mod message;
 mod openapi;
 mod paths;
+pub(crate) mod readiness;
 mod server;
 pub(crate) mod status;
 
@@ -38,6 +39,7 @@ pub use crate::admin::server::cross_site::web_origin;
 use crate::admin::api::AdminApi;
 use crate::admin::endpoints::config::ConfigLoader;
 use crate::admin::endpoints::info::NodeInfo;
+use crate::admin::readiness::Readiness;
 use crate::admin::server::cross_site::SitePolicy;
 use crate::admin::server::memory::MemoryBudget;
 use crate::admin::server::service::AdminHeaderOptions;
@@ -49,7 +51,7 @@ use crate::listen::access_log::AccessLog;
 use crate::listen::bind::ListenAddress;
 use crate::listen::tls::Certificates;
 
-/// Maximum size of a request body on the status listener, in bytes. Its only body is `{"status":"draining"}`.
+/// Maximum size of a request body on the status listener, in bytes. Its longest body is `{"status":"draining"}`.
 const STATUS_BODY_BYTES: usize = 4096;
 
 /// Minimum memory for the heads and bodies of the requests to a listener in bytes, and for the responses that clients
@@ -95,6 +97,7 @@ pub struct Admin {
     admin: Vec<SocketAddr>,
     /// Bound addresses of the status listener.
     status: Vec<SocketAddr>,
+    pub(crate) readiness: Arc<Readiness>,
     stop: ServerShutdown,
 }
 
@@ -129,6 +132,7 @@ impl Admin {
         Ok(Self {
             admin: bound(options.admin_listen.iter().map(on_admin).collect())?,
             status: bound(options.status_listen.iter().map(on_status).collect())?,
+            readiness: status.service.readiness.clone(),
             stop: stop.clone(),
         })
     }
@@ -185,7 +189,16 @@ fn status(
     let header_options = header_options(options, false);
     let is_private = options.status_listen.iter().all(|address| address.socket.ip().to_canonical().is_loopback());
     let admin_auth = auth(options);
-    StatusApi { node_info, handles, loader, header_options, auth: TokenAuth::default(), admin_auth, is_private }
+    StatusApi {
+        readiness: Arc::default(),
+        node_info,
+        handles,
+        loader,
+        header_options,
+        auth: TokenAuth::default(),
+        admin_auth,
+        is_private,
+    }
 }
 
 fn auth(options: &AdminOptions) -> TokenAuth {

@@ -3,8 +3,8 @@
 //! A node is ready as soon as it has a snapshot to serve requests with. Kong is not ready while its database is
 //! unreachable. Tidegate serves requests without the database, so removing such nodes from a load balancer would turn a
 //! database outage into an outage of the gateway. Reading requires no token, except for the identifiers in
-//! `/cluster/limits` if other machines can connect. Starting to drain requires the token of the Admin API, if there is
-//! one.
+//! `/cluster/limits` if other machines can connect. Starting and ending a drain require the token of the Admin API, if
+//! there is one.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,6 +13,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, Method, Request, StatusCode};
+use tidegate_core::lock::Lock;
 
 use crate::admin::contract;
 use crate::admin::contract::operation::{ApiOperation, allowed_methods};
@@ -26,6 +27,7 @@ use crate::admin::handles::AdminHandles;
 use crate::admin::message::body::{MediaType, ParsedBody};
 use crate::admin::message::query::QueryArguments;
 use crate::admin::message::reply::{self, Reply};
+use crate::admin::readiness::Readiness;
 use crate::admin::server::service::{self, AdminHeaderOptions, AdminService};
 use crate::admin::server::token::TokenAuth;
 
@@ -66,6 +68,7 @@ const fn read(path: &'static str, operation: ApiOperation<'static>, show: ReadHa
 pub(crate) struct StatusApi {
     pub node_info: Arc<NodeInfo>,
     pub handles: AdminHandles,
+    pub readiness: Arc<Readiness>,
     pub loader: Arc<ConfigLoader>,
     pub header_options: AdminHeaderOptions,
     /// Accepts every request, because health checks send no token.
@@ -119,29 +122,33 @@ impl StatusApi {
 
     fn readiness(&self) -> Reply {
         match self.not_ready_reason() {
-            Some(why) => reply::message(StatusCode::SERVICE_UNAVAILABLE, why),
+            Some(why) => reply::message(StatusCode::SERVICE_UNAVAILABLE, &why),
             None => reply::message(StatusCode::OK, "ready"),
         }
     }
 
-    /// Returns the reason why the node is not ready, in Kong's words; `None` if it is ready.
-    fn not_ready_reason(&self) -> Option<&'static str> {
+    /// Returns the reason why the node is not ready, in Kong's words if Kong has the reason; `None` if it is ready.
+    fn not_ready_reason(&self) -> Option<String> {
         let declarative = !self.handles.ledger.store().writable();
-        if self.handles.draining.is_cancelled() {
-            return Some("draining");
+        if self.handles.draining.is_cancelled() || self.readiness.is_drain_requested.load(Ordering::Relaxed) {
+            return Some("draining".to_owned());
         }
-        if declarative && self.loader.is_empty(&self.handles.ledger) {
-            return Some(EMPTY_CONFIGURATION);
+        // Read first: the obstacle is set before the proxy opens.
+        let is_proxy_open = self.handles.is_proxy_open.load(Ordering::Acquire);
+        if let Some(obstacle) = self.readiness.join_obstacle.locked().clone() {
+            return Some(obstacle);
         }
-        match self.handles.is_proxy_open.load(Ordering::Acquire) {
-            true => None,
-            false if declarative => Some("no configuration available (configuration hash is not initialized)"),
-            false => Some("router builds not yet complete"),
-        }
+        let reason = match is_proxy_open {
+            _ if declarative && self.loader.is_empty(&self.handles.ledger) => EMPTY_CONFIGURATION,
+            true => return None,
+            false if declarative => "no configuration available (configuration hash is not initialized)",
+            false => "router builds not yet complete",
+        };
+        Some(reason.to_owned())
     }
 
     /// `POST /status/ready` with `{"status":"draining"}`: the node reports that it is not ready, so that load balancers
-    /// stop sending requests. It continues to serve until it receives a stop signal.
+    /// stop sending requests. It continues to serve. `{"status":"ready"}` ends that, unless the node stops.
     async fn set_draining(&self, headers: &HeaderMap, body: Bytes) -> Reply {
         if let Some(refusal) = self.admin_auth.rejection(&Method::POST, headers) {
             return refusal;
@@ -151,11 +158,18 @@ impl StatusApi {
             Ok(input) => input.into_doc(),
             Err(error) => return error.reply(),
         };
-        if requested.get("status").and_then(|status| status.as_str()) != Some("draining") {
-            return reply::bad_request("status must be \"draining\"");
+        let is_requested = match requested.get("status").and_then(|status| status.as_str()) {
+            Some("draining") => true,
+            Some("ready") => false,
+            _ => return reply::bad_request("status must be \"draining\" or \"ready\""),
+        };
+        if !is_requested && (self.handles.draining.is_cancelled() || self.handles.leave.is_cancelled()) {
+            return reply::message(StatusCode::CONFLICT, "cannot end the drain: the node is stopping; start it again");
         }
-        tracing::info!("draining: requested by POST /status/ready");
-        self.handles.draining.cancel();
+        let event = if is_requested { "draining" } else { "the drain has ended" };
+        tracing::info!("{event}: requested by POST /status/ready");
+        self.readiness.is_drain_requested.store(is_requested, Ordering::Relaxed);
+        self.handles.cluster.set_drain_requested(is_requested);
         reply::empty(StatusCode::NO_CONTENT)
     }
 }

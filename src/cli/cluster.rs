@@ -132,7 +132,7 @@ fn member_row(node: &Value, is_own: bool) -> [String; 8] {
     [
         if is_own { format!("{} *", text("node_id")) } else { text("node_id") },
         text("region"),
-        text("state"),
+        if node["draining"] == true && node["state"] == "alive" { "draining".to_owned() } else { text("state") },
         text("address"),
         revision(&node["revision"]),
         duration("rtt_ms", node["state"] == "alive"),

@@ -125,17 +125,23 @@ pub async fn start(
 }
 
 /// Returns a future that ends when a new node may serve requests. `None` if the node need not wait for peers: it is not
-/// connected to others, already has a configuration, has no seeds, or does not use the embedded store.
+/// connected to others, already has a configuration, has no seeds, or does not use the embedded store. `admitted` is
+/// cancelled once the seeds do not keep the node out.
 pub fn wait_for_configuration(
     settings: &Settings,
     ledger: &Ledger,
     cluster: &Arc<dyn Cluster>,
+    admitted: CancellationToken,
 ) -> Option<impl Future<Output = ()> + Send + use<>> {
     let listen = settings.cluster.listen?;
     let is_new = matches!(settings.database, Database::Embedded) && ledger.vector().counts.is_empty();
     let seeds = seeds(&settings.cluster, listen.port());
     let waits = is_new && !seeds.is_empty();
-    waits.then(|| join::wait_for_configuration(cluster.clone(), seeds, listen, settings.cluster.join_timeout))
+    let (cluster, timeout, started) = (cluster.clone(), settings.cluster.join_timeout, std::time::Instant::now());
+    waits.then_some(async move {
+        admitted.cancelled().await;
+        join::wait_for_configuration(cluster, seeds, listen, timeout.saturating_sub(started.elapsed())).await;
+    })
 }
 
 /// Stores the id of the cluster whenever the node has adopted another one.
@@ -286,7 +292,7 @@ fn hello(settings: &Settings, cluster_id: &str, node_id: &str, incarnation: u64)
 }
 
 /// Returns the configured seeds as `HOST:PORT`. `port` is used for seeds without a port.
-fn seeds(cluster: &ClusterSettings, port: u16) -> Vec<String> {
+pub fn seeds(cluster: &ClusterSettings, port: u16) -> Vec<String> {
     let named = |(host, own): &(IpOrName, Option<u16>)| match host {
         IpOrName::Ip(ip) => SocketAddr::new(*ip, own.unwrap_or(port)).to_string(),
         IpOrName::Name(name) => format!("{name}:{}", own.unwrap_or(port)),

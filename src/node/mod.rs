@@ -6,6 +6,7 @@ mod listener_resources;
 mod outbound;
 mod plugin_tools;
 pub(crate) mod process;
+mod seed_watch;
 pub(crate) mod start;
 pub(crate) mod stores;
 mod tasks;

@@ -26,6 +26,7 @@ use crate::node::plugin_tools::LedgerEntityWriter;
 use crate::node::process::identity::hostname;
 use crate::node::process::signals::{SignalAction, Signals};
 use crate::node::process::{build_id, private_files};
+use crate::node::seed_watch::SeedWatch;
 use crate::node::stores::{self, OpenedStore};
 use crate::node::tasks::follow::StoreFollower;
 use crate::node::tasks::publisher::Publisher;
@@ -115,7 +116,7 @@ struct Node {
     /// Cancelled to make the node leave the cluster and stop, for example by the Admin API. A stop signal does not
     /// cancel it.
     leave: CancellationToken,
-    /// Cancelled when the node begins to report that it drains: after a stop signal, or by `POST /status/ready`.
+    /// Cancelled when the node begins to stop. It then reports that it drains.
     draining: CancellationToken,
     /// Cancelled after the drain; ends the background tasks.
     stop: CancellationToken,
@@ -153,6 +154,7 @@ impl Node {
             draining: &draining,
             stop: &stop,
         };
+        let seed_watch = SeedWatch::new(&settings, identity.as_ref(), &ledger)?;
         let cluster = cluster::start(&settings, identity.clone(), &node_id, &parts).await?;
         if let (Some(identity), Some(certificates)) = (identity, listener_resources.proxy_certificates()) {
             let share = session_tickets::share(certificates, identity, cluster.clone());
@@ -190,6 +192,11 @@ impl Node {
         };
         let admin = Admin::start(listener_resources.admin_options(&settings, &node_id)?, handles)
             .map_err(|error| error.to_string())?;
+        let admitted = CancellationToken::new();
+        if let Some(seed_watch) = seed_watch {
+            let watch = seed_watch.start(cluster.clone(), admin.readiness.clone(), admitted.clone());
+            tasks.spawn(stop.clone().run_until_cancelled_owned(watch));
+        }
         let (unsupported, flavor) = (settings.node.unsupported_plugins, settings.node.router_flavor);
         let region = settings.node.region.as_str().into();
         let publisher = Publisher::new(ledger.clone(), live.clone(), tools, unsupported, flavor, region);
@@ -217,15 +224,15 @@ impl Node {
             tasks,
             settings,
         };
-        node.start_tasks(opened);
+        node.start_tasks(opened, admitted);
         node.tasks.spawn(cache_purges::run(node.ledger.clone(), response_cache, node.stop.clone()));
         Ok(node)
     }
 
     /// Starts the background tasks that the store needs, and publishes the configuration if it was loaded from the
     /// disk.
-    fn start_tasks(&mut self, opened: OpenedStore) {
-        if let Some(waiting) = cluster::wait_for_configuration(&self.settings, &self.ledger, &self.cluster) {
+    fn start_tasks(&mut self, opened: OpenedStore, admitted: CancellationToken) {
+        if let Some(waiting) = cluster::wait_for_configuration(&self.settings, &self.ledger, &self.cluster, admitted) {
             tracing::info!("new node: the proxy opens when the configuration of the cluster has arrived");
             let (sender, receiver) = oneshot::channel();
             self.first_configuration = Some(receiver);

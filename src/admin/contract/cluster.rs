@@ -159,6 +159,7 @@ const NODE: JsonShape = Named(
         member("rtt_ms", Nullable(&Number), "The round-trip time; null before the first measurement."),
         member("last_heard_ms", Integer, "The time since a member last received a frame from the node."),
         member("reachable", Word(&["direct", "indirect", "none"]), "How frames of the node arrive here."),
+        member("draining", Boolean, "Whether the node asks load balancers to send it no requests."),
     ]),
 );
 

@@ -82,17 +82,21 @@ pub(crate) const READINESS: ApiOperation<'static> = ApiOperation::kong(
     "Reports whether a load balancer should send requests to this node.",
     &[
         json(200, "The node is ready, also while its database is unreachable.", MESSAGE),
-        json(503, "The node has no configuration or is draining; `message` has the reason.", ERROR),
+        json(
+            503,
+            "The node has no configuration, is refused by its seeds, or is draining; `message` has the reason.",
+            ERROR,
+        ),
     ],
 );
 
 pub(crate) const DRAIN: ApiOperation<'static> = ApiOperation::kong(
     "POST",
     "drain",
-    "Makes the node report that it is not ready, while it continues to serve requests.",
-    &[empty(204, "The node is draining.")],
+    "Makes the node report that it is not ready while it continues to serve requests, or ends that.",
+    &[empty(204, "The drain has begun or ended."), json(409, "The node is stopping, so its drain cannot end.", ERROR)],
 )
-.body(Object(&[member("status", Word(&["draining"]), "The new state.")]));
+.body(Object(&[member("status", Word(&["draining", "ready"]), "The new state.")]));
 
 pub(crate) const TIMERS: PathOperations = &[ApiOperation::kong(
     "GET",

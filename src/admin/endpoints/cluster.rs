@@ -204,6 +204,7 @@ fn node(member: &Member, is_me: bool) -> Value {
         "rtt_ms": rtt_ms,
         "last_heard_ms": member.since_last_heard_ms,
         "reachable": member.reachable.name(),
+        "draining": member.draining,
     })
 }
 

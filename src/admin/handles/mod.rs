@@ -45,7 +45,7 @@ pub struct AdminHandles {
     pub response_cache: Arc<ResponseCache>,
     /// Cancelled by `POST /cluster/leave`. The node then drains, leaves the cluster and exits.
     pub leave: CancellationToken,
-    /// Cancelled when the node begins to report that it drains: after a stop signal or `POST /status/ready`.
+    /// Cancelled when the node begins to stop. It then reports that it drains, which cannot be undone.
     pub draining: CancellationToken,
     pub log_level: Arc<dyn LogLevel>,
 }

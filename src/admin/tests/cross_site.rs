@@ -138,7 +138,7 @@ async fn pages_of_other_sites_cannot_drain_a_node_through_the_status_listener() 
         let is_shown = answer.status == 200 && answer.header("access-control-allow-origin").is_some();
         assert!(!is_shown, "{page}: {answer:?}");
     }
-    assert!(!node.handles.draining.is_cancelled());
+    assert!(!node.status.readiness.is_drain_requested.load(std::sync::atomic::Ordering::Relaxed));
 }
 
 #[tokio::test]

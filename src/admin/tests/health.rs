@@ -152,13 +152,17 @@ async fn a_node_is_ready_once_its_proxy_is_open_and_stays_so_without_its_databas
 }
 
 #[tokio::test]
-async fn draining_node_is_not_ready() {
+async fn a_drain_can_be_undone_until_the_node_stops() {
     let node = AdminTestNode::new();
     go_live(&node);
     assert_eq!(node.call_status("POST /status/ready", "{\"status\":\"tired\"}").await.status, 400);
     assert_eq!(node.call_status("POST /status/ready", "{\"status\":\"draining\"}").await.status, 204);
     node.call_status("GET /status/ready", "").await.check(503, json!({ "message": "draining" }));
-    assert!(node.handles.draining.is_cancelled());
+    assert_eq!(node.call_status("POST /status/ready", "{\"status\":\"ready\"}").await.status, 204);
+    node.call_status("GET /status/ready", "").await.check(200, json!({ "message": "ready" }));
+    node.handles.draining.cancel();
+    assert_eq!(node.call_status("POST /status/ready", "{\"status\":\"ready\"}").await.status, 409);
+    node.call_status("GET /status/ready", "").await.check(503, json!({ "message": "draining" }));
 }
 
 #[tokio::test]

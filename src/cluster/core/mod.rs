@@ -10,6 +10,7 @@ pub mod hybrid_clock;
 pub mod members;
 pub mod plausibility;
 pub mod problems;
+pub mod refusal;
 pub mod registers;
 pub mod replica;
 pub mod replica_storage;

@@ -1,6 +1,7 @@
 //! The `Cluster` of a node that runs without peers, so that the Admin API needs no special case for it.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -20,6 +21,7 @@ const PART: usize = 4_096;
 /// A cluster whose only member is this node.
 pub struct SingleNodeCluster {
     me: Member,
+    is_drain_requested: AtomicBool,
     counters: Arc<Counters>,
     vector: Box<dyn Fn() -> VersionVector + Send + Sync>,
     unix_ms: Box<dyn Fn() -> u64 + Send + Sync>,
@@ -34,14 +36,21 @@ impl SingleNodeCluster {
         vector: impl Fn() -> VersionVector + Send + Sync + 'static,
         unix_ms: impl Fn() -> u64 + Send + Sync + 'static,
     ) -> Self {
-        Self { me, counters, vector: Box::new(vector), unix_ms: Box::new(unix_ms) }
+        Self {
+            me,
+            is_drain_requested: AtomicBool::new(false),
+            counters,
+            vector: Box::new(vector),
+            unix_ms: Box::new(unix_ms),
+        }
     }
 }
 
 impl Cluster for SingleNodeCluster {
     fn view(&self) -> ClusterView {
         let vector = (self.vector)();
-        let me = Member { revision: vector.revision(), ..self.me.clone() };
+        let draining = self.me.draining || self.is_drain_requested.load(Ordering::Relaxed);
+        let me = Member { revision: vector.revision(), draining, ..self.me.clone() };
         ClusterView { cluster_id: me.node_id.clone(), me: me.node_id.clone(), vector, converged: true, nodes: vec![me] }
     }
 
@@ -87,6 +96,10 @@ impl Cluster for SingleNodeCluster {
     }
 
     fn send_health_change(&self, _: Uuid, _: ManualHealth) {}
+
+    fn set_drain_requested(&self, is_requested: bool) {
+        self.is_drain_requested.store(is_requested, Ordering::Relaxed);
+    }
 
     fn leave(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {})

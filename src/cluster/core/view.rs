@@ -6,6 +6,7 @@ use tidegate_proto::{Revision, VersionVector};
 use uuid::Uuid;
 
 use crate::balancer::manual_health::ManualHealth;
+use crate::cluster::core::refusal::HandshakeRefusal;
 use crate::counter::{self, AnyPeriod, Consistency, CounterName, CounterReading, Period};
 
 /// Extension number in `Hello::extensions` of the machine's host name, UTF-8.
@@ -307,6 +308,14 @@ pub trait Cluster: Send + Sync {
     fn query(&self, topic: &str, arguments: Vec<u8>) -> Vec<PeerAnswer> {
         let _ = (topic, arguments);
         Vec::new()
+    }
+    /// Returns the addresses at which this node's attempts to connect are refused, the oldest first.
+    fn refusals(&self) -> Vec<HandshakeRefusal> {
+        Vec::new()
+    }
+    /// Reports to all peers that an operator has begun or ended a drain of this node.
+    fn set_drain_requested(&self, is_requested: bool) {
+        let _ = is_requested;
     }
     /// Removes a node from the list of members on all nodes, because an operator states that it has ended. The error is
     /// the state of a node that may run.

@@ -1,6 +1,6 @@
 //! State of the cluster layer that its tasks share with the rest of the program.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -18,6 +18,7 @@ use crate::balancer::manual_health::ManualHealth;
 use crate::cluster::core::clock_sync::ClockSync;
 use crate::cluster::core::members::Members;
 use crate::cluster::core::problems::ProblemBoard;
+use crate::cluster::core::refusal::HandshakeRefusal;
 use crate::cluster::core::view::{
     Cluster, ClusterStats, ClusterView, CounterUsage, MemberState, PeerAnswer, of_calendar,
 };
@@ -40,6 +41,8 @@ pub struct ClusterHandle {
     pub limit_sync: Arc<LimitSync>,
     #[allow(dead_code)]
     pub problems: Arc<ProblemBoard>,
+    /// Whether an operator has requested a drain. The next tick reports a change to the peers.
+    pub is_drain_requested: AtomicBool,
     shutdown: ShutdownSenders,
 }
 
@@ -83,7 +86,18 @@ impl ClusterHandle {
         let (changed, _) = watch::channel(());
         let cluster_id = watch::Sender::new(state.members.cluster_id().to_owned());
         let (state, stats, started) = (Mutex::new(state), ClusterTaskStats::default(), Instant::now());
-        Self { state, changed, cluster_id, mesh, stats, started, limit_sync, problems, shutdown }
+        Self {
+            state,
+            changed,
+            is_drain_requested: AtomicBool::new(false),
+            cluster_id,
+            mesh,
+            stats,
+            started,
+            limit_sync,
+            problems,
+            shutdown,
+        }
     }
 
     pub fn with_state<T>(&self, f: impl FnOnce(&mut ClusterState) -> T) -> T {
@@ -187,6 +201,14 @@ impl Cluster for ClusterHandle {
         let query = Query { topic: topic.to_owned(), arguments, extensions: Vec::new() };
         let stream = |mut reports: mpsc::Receiver<Vec<u8>>| poll_fn(move |cx| reports.poll_recv(cx)).boxed();
         self.mesh.query(&query).into_iter().map(|(node, reports)| (node, stream(reports))).collect()
+    }
+
+    fn refusals(&self) -> Vec<HandshakeRefusal> {
+        self.mesh.refusals()
+    }
+
+    fn set_drain_requested(&self, is_requested: bool) {
+        self.is_drain_requested.store(is_requested, Ordering::Relaxed);
     }
 
     fn remove(&self, node_id: &str) -> Result<(), MemberState> {

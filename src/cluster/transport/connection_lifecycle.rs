@@ -26,6 +26,7 @@ use tidegate_proto::close::CloseReason;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
+use crate::cluster::core::refusal::{HandshakeRefusal, RefusalCause};
 use crate::cluster::transport::channels;
 use crate::cluster::transport::connections::PeerLink;
 use crate::cluster::transport::endpoint;
@@ -33,6 +34,7 @@ use crate::cluster::transport::events::MeshEvent;
 use crate::cluster::transport::handshake;
 use crate::cluster::transport::handshake::{HandshakeResult, refuse};
 use crate::cluster::transport::inbound;
+use crate::cluster::transport::refusals::canonical;
 use crate::cluster::transport::state::MeshState;
 
 /// Maximum time for which an incoming connection waits for its turn. The dialer would soon give up.
@@ -91,15 +93,21 @@ fn accept_incoming(mesh: &Arc<MeshState>, incoming: Incoming) {
     };
     let mesh = mesh.clone();
     mesh.tasks.clone().spawn(async move {
-        // A listener on `[::]` reports the address of an IPv4 peer as a mapped one.
-        let address = SocketAddr::new(incoming.remote_address().ip().to_canonical(), incoming.remote_address().port());
+        let address = canonical(incoming.remote_address());
         mesh.dials().begin_accept(address);
         let result = accept_in_turn(&mesh, incoming).await;
         mesh.dials().end_accept(address);
         drop(place);
         match result {
             Ok((link, send, recv)) => run_connection(mesh, link, send, recv).await,
-            Err(reason) => count_refusal(&mesh, reason),
+            Err(reason) => {
+                count_refusal(&mesh, reason);
+                if let Some(cause) = reason.and_then(RefusalCause::of_label)
+                    && mesh.refusals.incoming_refused(address, cause)
+                {
+                    tracing::warn!("the node at {address} cannot join this node: {}", cause.advice());
+                }
+            }
         }
     });
 }
@@ -131,9 +139,13 @@ async fn accept_handshake(mesh: &MeshState, incoming: Incoming) -> HandshakeResu
 
 async fn connect(mesh: &Arc<MeshState>, address: SocketAddr, started: Instant) {
     match dial_handshake(mesh, address, started).await {
-        Some(Ok(connection)) => exchange_hellos(mesh, connection).await,
+        Some(Ok(connection)) => exchange_hellos(mesh, address, connection).await,
         Some(Err(error)) if !matches!(error, ConnectionError::TimedOut) => {
-            count_refusal(mesh, Some(handshake::error_label(&error)));
+            let label = handshake::error_label(&error);
+            count_refusal(mesh, Some(label));
+            if let Some(cause) = RefusalCause::of_label(label) {
+                mesh.refusals.dial_refused(HandshakeRefusal { address, node_id: None, cause });
+            }
         }
         Some(Err(_)) | None => {}
     }
@@ -152,7 +164,10 @@ async fn dial_handshake(
     tokio::select! {
         result = &mut connecting => return Some(result),
         () = answered.notified() => {}
-        () = tokio::time::sleep(limit) => return None,
+        () = tokio::time::sleep(limit) => {
+            mesh.refusals.dial_unanswered(address);
+            return None;
+        }
     }
     if !mesh.dials().answered(address, started) {
         return None;
@@ -160,13 +175,24 @@ async fn dial_handshake(
     timeout(endpoint::HANDSHAKE_TIMEOUT, connecting).await.ok()
 }
 
-async fn exchange_hellos(mesh: &Arc<MeshState>, connection: Connection) {
+async fn exchange_hellos(mesh: &Arc<MeshState>, address: SocketAddr, connection: Connection) {
     let Some(name) = handshake::peer_name(&connection) else {
         return count_refusal(mesh, refuse(&connection, CloseReason::Identity, "no_name"));
     };
-    if name.node == mesh.hello.node_id || !mesh.table().begin_handshake(&name.node) {
-        let close = if name.node == mesh.hello.node_id { CloseReason::Identity } else { CloseReason::Duplicate };
-        refuse(&connection, close, "");
+    let refused = |cause| {
+        mesh.refusals.dial_refused(HandshakeRefusal { address, node_id: Some(name.node.clone()), cause });
+    };
+    if name.node == mesh.hello.node_id {
+        let is_itself = handshake::is_own_certificate(mesh, &connection);
+        refuse(&connection, CloseReason::Identity, "");
+        return refused(if is_itself { RefusalCause::OwnAddress } else { RefusalCause::IdInUse });
+    }
+    if !mesh.table().begin_handshake(&name.node) {
+        refuse(&connection, CloseReason::Duplicate, "");
+        // The address may be a further one of a connected peer.
+        if mesh.table().link(&name.node).is_some() {
+            mesh.refusals.connected(address);
+        }
         return;
     }
     let result = timeout(endpoint::HANDSHAKE_TIMEOUT, handshake::initiate(mesh, &connection, &name)).await;
@@ -176,13 +202,23 @@ async fn exchange_hellos(mesh: &Arc<MeshState>, connection: Connection) {
             let mesh = mesh.clone();
             mesh.tasks.clone().spawn(run_connection(mesh, link, send, recv));
         }
-        Err(reason) => count_refusal(mesh, reason),
+        Err(reason) => {
+            count_refusal(mesh, reason);
+            let closed = connection.close_reason().map(|error| handshake::error_label(&error));
+            let is_in_use = closed == Some(CloseReason::Identity.name());
+            if let Some(cause) = reason.and_then(RefusalCause::of_label).or(is_in_use.then_some(RefusalCause::IdInUse))
+            {
+                refused(cause);
+            }
+        }
     }
 }
 
 /// Sends and receives frames until the connection ends, and reports the end as an event.
 async fn run_connection(mesh: Arc<MeshState>, link: Arc<PeerLink>, send: SendStream, recv: RecvStream) {
     tracing::debug!(peer = link.hello.node_id, address = link.hello.address, outbound = link.outbound, "connected");
+    let addresses = [Some(canonical(link.connection.remote_address())), link.hello.address.parse().ok()];
+    addresses.into_iter().flatten().for_each(|address| mesh.refusals.connected(address));
     let replaced = async {
         link.replaced.cancelled().await;
         tokio::time::sleep(LINGER_TIME).await;

@@ -14,6 +14,7 @@ use tidegate_proto::close::CloseReason;
 use tidegate_proto::frame::{Frame, Hello, VERSION};
 use tidegate_proto::kind::FrameKind;
 
+use crate::cluster::core::refusal::RefusalCause;
 use crate::cluster::transport::auth::identity::CertificateName;
 use crate::cluster::transport::auth::identity::certificate_name;
 use crate::cluster::transport::connections::PeerLink;
@@ -71,6 +72,13 @@ pub async fn accept(mesh: &MeshState, connection: &Connection) -> HandshakeResul
 pub fn peer_name(connection: &Connection) -> Option<CertificateName> {
     let chain = connection.peer_identity()?.downcast::<Vec<CertificateDer<'static>>>().ok()?;
     certificate_name(chain.first()?)
+}
+
+/// Whether the peer presented a certificate of this node, so that the connection leads back to this node.
+pub fn is_own_certificate(mesh: &MeshState, connection: &Connection) -> bool {
+    let chain = connection.peer_identity().and_then(|chain| chain.downcast::<Vec<CertificateDer<'static>>>().ok());
+    let configs = mesh.configs.load();
+    chain.is_some_and(|chain| configs.credentials.leaves.iter().any(|own| own.certified.cert.first() == chain.first()))
 }
 
 /// Closes a connection during the handshake. Returns `reason`, the label under which the failure is counted; `None` if
@@ -212,7 +220,9 @@ async fn register(mesh: &MeshState, link: &Arc<PeerLink>) -> Result<(), CloseRea
         && liveness::is_alive(&earlier.connection).await
     {
         let (address, in_use) = (link.connection.remote_address(), earlier.connection.remote_address());
-        tracing::warn!(peer = link.hello.node_id, %address, %in_use, "connection rejected: its node id is in use");
+        if mesh.refusals.incoming_refused(address, RefusalCause::IdInUse) {
+            tracing::warn!(peer = link.hello.node_id, %address, %in_use, "connection rejected: its node id is in use");
+        }
         return Err(CloseReason::Identity);
     }
     let events_permit = mesh.events.cluster.reserve().await.map_err(|_| CloseReason::Stopping)?;

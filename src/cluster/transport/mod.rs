@@ -24,6 +24,7 @@ mod options;
 mod outbox;
 mod proof;
 mod queries;
+mod refusals;
 mod reload;
 mod requests;
 mod runtime;
@@ -41,6 +42,7 @@ use tidegate_proto::frame::{Chunk, Counts, Fetch, Frame, Hello, Query};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
+use crate::cluster::core::refusal::HandshakeRefusal;
 use crate::cluster::core::replica_storage::ReplicaStorage;
 use crate::cluster::core::view::{ClusterStats, QueryResponder};
 use crate::cluster::transport::connections::PeerLink;
@@ -99,6 +101,11 @@ impl Mesh {
     /// down.
     pub fn dial_vacancies(&self) -> usize {
         self.state.dials().vacancies(Instant::now())
+    }
+
+    /// Returns the addresses at which this node's attempts to connect are refused, the oldest first.
+    pub(crate) fn refusals(&self) -> Vec<HandshakeRefusal> {
+        self.state.refusals.of_dials()
     }
 
     /// Queues a frame for `peer`. Returns `false` if there is no connection or if the queue for this kind of frame is

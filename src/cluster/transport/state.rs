@@ -23,6 +23,7 @@ use crate::cluster::transport::endpoint::QuicConfigs;
 use crate::cluster::transport::events::EventSenders;
 use crate::cluster::transport::metrics::MeshMetrics;
 use crate::cluster::transport::options::MeshOptions;
+use crate::cluster::transport::refusals::RecentRefusals;
 
 /// Maximum number of incoming connections whose handshake is not complete. Further ones are ignored.
 const HANDSHAKES_MAX: usize = 256;
@@ -48,6 +49,7 @@ pub struct MeshState {
     pub queries: Arc<dyn QueryResponder>,
     pub events: EventSenders,
     pub metrics: MeshMetrics,
+    pub refusals: RecentRefusals,
     /// Permits for transfers of the full configuration to peers.
     pub transfer_permits: Arc<Semaphore>,
     /// Permits for the queries that are answered now.
@@ -96,6 +98,7 @@ impl MeshState {
             queries,
             events,
             metrics: MeshMetrics::new(),
+            refusals: RecentRefusals::new(),
             transfer_permits: Arc::new(Semaphore::new(TRANSFERS_MAX)),
             query_permits: Semaphore::new(QUERIES_MAX),
             tasks: TaskTracker::new(),

@@ -1,6 +1,6 @@
 //! Stores values that identify this node and its process in small files under `prefix`: the node id (used unless the
 //! setting `node_id` or the id of the Fly Machine determines it), the id of the cluster, the key of the QUIC endpoint,
-//! and the incarnation, a number that grows with each start.
+//! the incarnation, a number that grows with each start, and the credentials with which the node was last admitted.
 
 use std::fs;
 use std::io;
@@ -24,6 +24,16 @@ pub fn cluster_id(prefix: &Path) -> io::Result<String> {
 /// Replaces the stored id of the cluster.
 pub fn store_cluster_id(prefix: &Path, id: &str) -> io::Result<()> {
     replace_file(prefix, "cluster_id", id)
+}
+
+/// Returns the fingerprint of the credentials with which this node was last admitted to its cluster.
+pub fn admission(prefix: &Path) -> Option<String> {
+    fs::read_to_string(prefix.join("admitted")).ok().map(|text| text.trim().to_owned()).filter(|text| is_uuid(text))
+}
+
+/// Replaces the fingerprint that `admission` returns.
+pub fn store_admission(prefix: &Path, fingerprint: &str) -> io::Result<()> {
+    replace_file(prefix, "admitted", fingerprint)
 }
 
 /// Returns the random key from which this node's QUIC endpoint derives its connection ids and stateless resets. It is

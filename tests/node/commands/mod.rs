@@ -1,5 +1,6 @@
 //! The commands of the program, the files that they read, and the start and stop of a node.
 
+mod cluster_problems;
 pub mod command;
 pub mod demo;
 mod documentation;

@@ -90,17 +90,6 @@ fn cluster_status_shows_builds_and_missing_nodes() {
 }
 
 #[test]
-fn cluster_status_reports_a_secret_that_differs() {
-    let secret = "b7a1c04e95d3f2684c1e7a90d5b3f8e2260c9d47a1e5b8f3097c2d6e4a8b1f53";
-    let mut fleet = Fleet::new(2, |node| Vec::from_iter((node == 1).then(|| ("cluster_secret".into(), secret.into()))));
-    fleet.nodes.iter_mut().for_each(Node::start);
-    fleet.until("the command does not name the secret", |fleet| {
-        let output = fleet.nodes[1].command("cluster status").output().unwrap();
-        String::from_utf8_lossy(&output.stdout).contains("their cluster_secret or cluster_ca_cert differs")
-    });
-}
-
-#[test]
 fn tail_warns_of_an_unknown_route_and_ends_with_its_reader_or_its_node() {
     let mut node = Node::started(NO_SETTINGS);
     let tail = |words: &str| node.command(words).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();

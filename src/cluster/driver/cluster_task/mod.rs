@@ -432,8 +432,8 @@ impl ClusterTask {
             self.handle.stats.epochs_adopted.fetch_add(1, Ordering::Relaxed);
         }
         self.handle.with_state(|state| state.positions.record_own(applied.digest(), &applied));
-        let (vector, draining) = (self.announced.vector().clone(), self.draining.is_cancelled());
-        self.update_members(MemberEvent::LocalState { vector, draining });
+        let draining = self.draining.is_cancelled() || self.handle.is_drain_requested.load(Ordering::Relaxed);
+        self.update_members(MemberEvent::LocalState { vector: self.announced.vector().clone(), draining });
     }
 
     /// Sends the heartbeats that are due.
