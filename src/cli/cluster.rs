@@ -119,7 +119,16 @@ fn format_members(document: &Value) -> String {
     let line = |problem: &Value| format!("problem: {}\n", printable(&problem["message"]));
     let problems: String = elements(&document["problems"]).iter().map(line).collect();
     let members = table(MEMBER_COLUMNS, MEMBER_COLUMNS.len(), rows);
-    format!("{members}\n{count}, {agreed}, revision {revision}\n{degraded}{problems}")
+    let databases = other_databases(document);
+    format!("{members}\n{count}, {agreed}, revision {revision}\n{degraded}{databases}{problems}")
+}
+
+/// Returns a line with the alive nodes that use another database than the node that sent the response, or nothing.
+fn other_databases(document: &Value) -> String {
+    let alive = elements(&document["nodes"]).iter().filter(|node| node["state"] == "alive");
+    let names: Vec<String> =
+        alive.filter(|node| node["database"] == "other").map(|node| printable(&node["node_id"])).collect();
+    if names.is_empty() { String::new() } else { format!("on another database: {}\n", names.join(", ")) }
 }
 
 fn member_row(node: &Value, is_own: bool) -> [String; 8] {

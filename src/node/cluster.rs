@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::admin::handles::node_queries::NodeQueries;
 use crate::balancer::probe_sharing::ProbeSharing;
+use crate::cluster::core::databases::OwnDatabase;
 use crate::cluster::core::problems::ProblemBoard;
 use crate::cluster::core::replica_storage::ReplicaStorage;
 use crate::cluster::core::rights::ShareAssignment;
@@ -390,6 +391,18 @@ impl ReplicaStorage for ReplicatedLedger {
 
     fn update_peers(&self, clock_offset_ms: i64, has_one_version: bool) {
         self.0.peers().update(clock_offset_ms, has_one_version);
+    }
+
+    fn database(&self) -> Option<watch::Receiver<OwnDatabase>> {
+        self.0.store().address().map(|_| self.0.database())
+    }
+
+    fn read_database(&self) -> BoxFuture<'_, bool> {
+        Box::pin(async { self.0.catch_up().await.is_ok() })
+    }
+
+    fn set_shares_database(&self, peer: &str, shares: bool) {
+        self.0.peers().set_shares_database(peer, shares);
     }
 
     fn problems(&self) -> Arc<ProblemBoard> {

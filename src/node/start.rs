@@ -30,7 +30,7 @@ use crate::node::seed_watch::SeedWatch;
 use crate::node::stores::{self, OpenedStore};
 use crate::node::tasks::follow::StoreFollower;
 use crate::node::tasks::publisher::Publisher;
-use crate::node::tasks::{cache_purges, retire, session_tickets, snapshot_writer, sweep};
+use crate::node::tasks::{cache_purges, retire, session_tickets, snapshot_writer, sweep, undone_changes};
 use crate::node::telemetry::{self, Telemetry};
 use crate::node::{cluster, plugin_tools};
 use crate::plugin::tools::exchange_metrics::ExchangeMetrics;
@@ -245,6 +245,11 @@ impl Node {
             });
         } else if opened.loaded {
             self.start_publisher();
+        }
+        if let Some(local) = &opened.local {
+            let moved_from = if opened.loaded { None } else { local.load_foreign() };
+            let prefix = self.settings.node.prefix.clone();
+            self.tasks.spawn(undone_changes::run(self.ledger.clone(), prefix, moved_from, self.stop.clone()));
         }
         if let Some(poll) = opened.poll_interval {
             let (sender, receiver) = oneshot::channel();

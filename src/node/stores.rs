@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidegate_core::clock::unix_s;
+use tidegate_proto::Revision;
+use uuid::Uuid;
 
 use crate::entity::Entity;
 use crate::entity::declarative::{self, LoadedConfig};
@@ -18,7 +20,7 @@ use crate::store::embedded::EmbeddedStore;
 use crate::store::ledger::Ledger;
 use crate::store::local_snapshot::LocalSnapshot;
 use crate::store::postgres::{PostgresOptions, PostgresStore};
-use crate::store::{Store, StoreContents};
+use crate::store::{ConfirmedRevision, Store, StoreContents};
 
 /// An open store and the ledger on top of it.
 pub struct OpenedStore {
@@ -78,10 +80,16 @@ fn open_postgres(prefix: &Path, settings: &PostgresSettings) -> Result<OpenedSto
     let description = options.origin();
     let store = PostgresStore::new(options).map_err(|error| error.to_string())?;
     let local = LocalSnapshot::new(prefix, "postgres", description.clone());
-    let found = local.load();
+    let (found, instances) = local.load_with_instances();
     found.skipped.iter().for_each(|problem| tracing::warn!("local snapshot skipped: {problem}"));
     let loaded = found.contents.is_some();
-    let ledger = ledger(store, found.contents.unwrap_or_default());
+    let mut contents = found.contents.unwrap_or_default();
+    if contents.entities.is_empty() {
+        // The snapshot may show a database in the middle of a restore, so it is compared with the complete contents.
+        contents.confirmed = Some(ConfirmedRevision { revision: Revision::default(), fingerprint: Uuid::nil() });
+    }
+    let ledger = ledger(store, contents);
+    ledger.restore_instances(instances);
     Ok(OpenedStore { ledger, loaded, local: Some(local), poll_interval: Some(settings.poll_interval), description })
 }
 

@@ -23,6 +23,10 @@ use crate::store::{ConfirmedRevision, StoreContents};
 /// Older program versions skip the record.
 const CONFIRMED_REVISION: &str = "(anchor)";
 
+/// Kind name of the records with the instances of the database (`Store::instance`), newest first. The text is the
+/// decimal number. Older program versions skip these records, too.
+const INSTANCE: &str = "(instance)";
+
 /// Paths of the current, the previous and the temporary snapshot file of one store.
 #[derive(Clone, Debug)]
 pub struct LocalSnapshot {
@@ -37,6 +41,13 @@ pub struct LocalSnapshot {
 struct ChecksummedFile {
     file: File,
     checksum: digest::Context,
+}
+
+/// One snapshot file.
+struct SnapshotFile {
+    origin: String,
+    contents: StoreContents,
+    instances: Vec<u64>,
 }
 
 /// The result of loading a snapshot.
@@ -58,28 +69,46 @@ impl LocalSnapshot {
 
     /// Loads the current snapshot, or the previous one if the current one cannot be read.
     pub fn load(&self) -> LoadedSnapshot {
+        self.load_with_instances().0
+    }
+
+    /// Like `load`; also returns the instances of the database.
+    pub(crate) fn load_with_instances(&self) -> (LoadedSnapshot, Vec<u64>) {
         let mut found = LoadedSnapshot::default();
         for path in [&self.current, &self.previous] {
-            match self.read(path) {
-                Ok(contents) => {
+            match read(path) {
+                Ok(SnapshotFile { origin, contents, instances }) if origin == self.origin => {
                     found.contents = Some(contents);
-                    break;
+                    return (found, instances);
+                }
+                Ok(SnapshotFile { origin, .. }) => {
+                    found.skipped.push(format!("{}: it belongs to {origin}, not to {}", path.display(), self.origin));
                 }
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => found.skipped.push(format!("{}: {error}", path.display())),
             }
         }
-        found
+        (found, Vec::new())
+    }
+
+    /// Loads the current snapshot if it belongs to another store.
+    pub(crate) fn load_foreign(&self) -> Option<StoreContents> {
+        read(&self.current).ok().filter(|file| file.origin != self.origin).map(|file| file.contents)
     }
 
     /// Saves a snapshot without a confirmed revision.
     pub fn save_entities(&self, revision: Revision, entities: &[Arc<Entity>]) -> io::Result<()> {
-        self.write(revision, entities, None)
+        self.write(revision, entities, None, &[])
     }
 
     /// Saves the contents as the current snapshot. They are durable when this function returns.
     pub fn save(&self, contents: &StoreContents) -> io::Result<()> {
-        self.write(contents.revision, &contents.entities, contents.confirmed)
+        self.save_with_instances(contents, &[])
+    }
+
+    /// Like `save`, with the instances of the database.
+    pub(crate) fn save_with_instances(&self, contents: &StoreContents, instances: &[u64]) -> io::Result<()> {
+        self.write(contents.revision, &contents.entities, contents.confirmed, instances)
     }
 
     fn write(
@@ -87,6 +116,7 @@ impl LocalSnapshot {
         revision: Revision,
         entities: &[Arc<Entity>],
         confirmed: Option<ConfirmedRevision>,
+        instances: &[u64],
     ) -> io::Result<()> {
         let text = confirmed.map(|confirmed| confirmed.revision.to_string()).unwrap_or_default();
         let confirmed = confirmed.map(|confirmed| SnapshotRecord {
@@ -94,7 +124,7 @@ impl LocalSnapshot {
             id: *confirmed.fingerprint.as_bytes(),
             text: &text,
         });
-        let count = entities.len() + usize::from(confirmed.is_some());
+        let count = entities.len() + usize::from(confirmed.is_some()) + instances.len();
         let mut checksummed =
             ChecksummedFile { file: File::create(&self.temporary)?, checksum: digest::Context::new(&digest::SHA256) };
         let mut buffered = pace::yielding_writer(&mut checksummed);
@@ -102,6 +132,9 @@ impl LocalSnapshot {
             SnapshotWriter::begin(&mut buffered, &self.origin, revision, count).map_err(io::Error::other)?;
         if let Some(confirmed) = confirmed {
             pieces.add(&confirmed).map_err(io::Error::other)?;
+        }
+        for text in instances.iter().map(u64::to_string) {
+            pieces.add(&SnapshotRecord { kind: INSTANCE, id: [0; 16], text: &text }).map_err(io::Error::other)?;
         }
         for entity in entities {
             let text = entity.text();
@@ -121,24 +154,24 @@ impl LocalSnapshot {
         // The renames are durable once the directory is synced.
         self.current.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all())
     }
+}
 
-    fn read(&self, path: &Path) -> io::Result<StoreContents> {
-        let mut bytes = Vec::new();
-        File::open(path)?.take(SNAPSHOT_LEN_MAX as u64 + 64).read_to_end(&mut bytes)?;
-        let damaged = |reason: &str| io::Error::new(io::ErrorKind::InvalidData, reason.to_owned());
-        let split = bytes.len().checked_sub(digest::SHA256_OUTPUT_LEN).ok_or_else(|| damaged("too short"))?;
-        let (bytes, expected) = bytes.split_at(split);
-        if sha256(bytes).as_ref() != expected {
-            return Err(damaged("the checksum does not match"));
-        }
-        let snapshot = Snapshot::decode(bytes).map_err(|error| damaged(&error.to_string()))?;
-        if snapshot.origin != self.origin {
-            return Err(damaged(&format!("it belongs to {}, not to {}", snapshot.origin, self.origin)));
-        }
-        let confirmed = snapshot.records.iter().find_map(confirmed);
-        let entities = snapshot.records.iter().filter_map(entity).map(Arc::new).collect();
-        Ok(StoreContents { revision: snapshot.revision, entities, confirmed, replicated: None })
+fn read(path: &Path) -> io::Result<SnapshotFile> {
+    let mut bytes = Vec::new();
+    File::open(path)?.take(SNAPSHOT_LEN_MAX as u64 + 64).read_to_end(&mut bytes)?;
+    let damaged = |reason: &str| io::Error::new(io::ErrorKind::InvalidData, reason.to_owned());
+    let split = bytes.len().checked_sub(digest::SHA256_OUTPUT_LEN).ok_or_else(|| damaged("too short"))?;
+    let (bytes, expected) = bytes.split_at(split);
+    if sha256(bytes).as_ref() != expected {
+        return Err(damaged("the checksum does not match"));
     }
+    let snapshot = Snapshot::decode(bytes).map_err(|error| damaged(&error.to_string()))?;
+    let confirmed = snapshot.records.iter().find_map(confirmed);
+    let entities = snapshot.records.iter().filter_map(entity).map(Arc::new).collect();
+    let instances = snapshot.records.iter().filter(|record| record.kind == INSTANCE);
+    let instances = instances.filter_map(|record| record.text.parse().ok()).collect();
+    let contents = StoreContents { revision: snapshot.revision, entities, confirmed, replicated: None };
+    Ok(SnapshotFile { origin: snapshot.origin.to_owned(), contents, instances })
 }
 
 impl Write for ChecksummedFile {
@@ -197,14 +230,16 @@ mod tests {
     }
 
     #[test]
-    fn the_confirmed_revision_is_saved() {
+    fn the_confirmed_revision_and_the_instances_are_saved() {
         let directory = tempfile::tempdir().unwrap();
         let local = LocalSnapshot::new(directory.path(), "config", "here");
         let confirmed = Some(ConfirmedRevision { revision: Revision::new(1, 7), fingerprint: Uuid::from_u128(9) });
         let contents =
             StoreContents { revision: Revision::new(1, 8), entities: vec![service(1)], confirmed, replicated: None };
-        local.save(&contents).unwrap();
-        let found = local.load().contents.unwrap();
+        local.save_with_instances(&contents, &[u64::MAX, 3]).unwrap();
+        let (found, instances) = local.load_with_instances();
+        let found = found.contents.unwrap();
+        assert_eq!(instances, [u64::MAX, 3]);
         assert_eq!(
             (found.revision, found.entities, found.confirmed),
             (contents.revision, contents.entities, confirmed)

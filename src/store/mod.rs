@@ -39,9 +39,8 @@ pub trait Store: Send + Sync + 'static {
     /// Returns what was committed after `seen`, without taking a lock.
     fn since(&self, seen: Revision) -> BoxFuture<'_, Result<StoreUpdates, StoreError>>;
 
-    /// Starts a new epoch if the store's epoch is not greater than that of `seen`. Called if the store lacks revisions
-    /// that this node or its peers have, for example because it was restored from an older backup; `seen` is the latest
-    /// of them.
+    /// Starts a new epoch if the store's epoch is not greater than that of `seen`. Called if the store was replaced,
+    /// for example by an older backup, and lacks revisions that this node has; `seen` is the latest of them.
     fn start_epoch(&self, seen: Revision) -> BoxFuture<'_, Result<(), StoreError>> {
         let _ = seen;
         Box::pin(async { Ok(()) })
@@ -57,6 +56,17 @@ pub trait Store: Send + Sync + 'static {
     /// Restores the fingerprint of a revision that was saved in a local snapshot before the node restarted.
     fn restore_fingerprint(&self, revision: Revision, fingerprint: Uuid) {
         let _ = (revision, fingerprint);
+    }
+
+    /// Returns a hash of the configured address, for a database that nodes share.
+    fn address(&self) -> Option<u64> {
+        None
+    }
+
+    /// Returns the instance of the shared database that this process has read last: a number that no copy has, and that
+    /// changes with each restart, failover and restore.
+    fn instance(&self) -> Option<u64> {
+        None
     }
 
     /// Waits for the store to announce a new revision. Announcements are only hints and may be lost, so callers also

@@ -160,6 +160,11 @@ const NODE: JsonShape = Named(
         member("last_heard_ms", Integer, "The time since a member last received a frame from the node."),
         member("reachable", Word(&["direct", "indirect", "none"]), "How frames of the node arrive here."),
         member("draining", Boolean, "Whether the node asks load balancers to send it no requests."),
+        member(
+            "database",
+            Nullable(&Word(&["same", "other", "unknown"])),
+            "Whether the node uses the same PostgreSQL database as this node; null without PostgreSQL or a cluster.",
+        ),
     ]),
 );
 

@@ -16,6 +16,7 @@ use crate::admin::handles::AdminHandles;
 use crate::admin::message::query::{encode_offset, link};
 use crate::admin::message::reply::{self, Reply};
 use crate::admin::server::cross_site;
+use crate::cluster::core::databases::DatabaseRelation;
 use crate::cluster::core::view::{ClusterView, Member, MemberState};
 use crate::entity::catalog::conflicts::{DanglingReference, KeyConflict};
 use crate::entity::{Doc, Kind};
@@ -26,7 +27,9 @@ const DEPRECATION: HeaderName = HeaderName::from_static("deprecation");
 /// `GET /cluster`: the members of the cluster as this node sees them.
 pub(crate) fn show(handles: &AdminHandles) -> Reply {
     let view = handles.cluster.view();
-    let nodes: Vec<Value> = view.nodes.iter().map(|member| node(member, member.node_id == view.me)).collect();
+    let databases = handles.cluster.database_relations();
+    let shown = |member: &Member| node(member, member.node_id == view.me, databases.get(&member.node_id).copied());
+    let nodes: Vec<Value> = view.nodes.iter().map(shown).collect();
     let problem = |(code, message): (&str, String)| json!({ "code": code, "message": message });
     reply::ok(&json!({
         "cluster_id": view.cluster_id,
@@ -189,7 +192,7 @@ pub(crate) fn status(handles: &AdminHandles, now_s: i64) -> Reply {
 
 /// Returns a node as `GET /cluster` shows it. `rtt_ms` is 0 for this node, and null for a peer whose round trip was not
 /// measured yet.
-fn node(member: &Member, is_me: bool) -> Value {
+fn node(member: &Member, is_me: bool, database: Option<DatabaseRelation>) -> Value {
     let rtt_ms = if is_me { Some(0.0) } else { member.rtt_ms.map(|rtt_ms| (rtt_ms * 10.0).round() / 10.0) };
     let (version, build) = split_build(&member.version);
     json!({
@@ -205,6 +208,7 @@ fn node(member: &Member, is_me: bool) -> Value {
         "last_heard_ms": member.since_last_heard_ms,
         "reachable": member.reachable.name(),
         "draining": member.draining,
+        "database": database.map(DatabaseRelation::name),
     })
 }
 

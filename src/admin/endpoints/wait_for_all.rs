@@ -11,6 +11,7 @@ use serde_json::json;
 use crate::admin::handles::AdminHandles;
 use crate::admin::message::query::QueryArguments;
 use crate::admin::message::reply::{self, REVISION, Reply};
+use crate::cluster::core::databases::DatabaseRelation;
 
 const TIMEOUT_MS_DEFAULT: u64 = 5_000;
 const TIMEOUT_MS_MAX: u64 = 60_000;
@@ -35,13 +36,18 @@ impl WaitForAll {
     }
 
     /// Returns `reply` once every alive node has applied all changes that this node has now, or a response with status
-    /// 504 after the time limit. Returns at once if the write was rejected.
+    /// 504 after the time limit or if nodes use another database. Returns at once if the write was rejected.
     pub(crate) async fn hold(self, reply: Reply, handles: &AdminHandles) -> Reply {
         let Some(revision) = reply.headers().get(REVISION).cloned() else { return reply };
         let Err(missing) = handles.cluster.wait_until_applied(handles.ledger.vector(), self.0).await else {
             return reply;
         };
-        let text = "the write stands, and was not yet applied by every node when time was up";
+        let databases = handles.cluster.database_relations();
+        let text = if missing.iter().any(|node| databases.get(node) == Some(&DatabaseRelation::Other)) {
+            "the write stands, but nodes that use another database do not apply it"
+        } else {
+            "the write stands, and was not yet applied by every node when time was up"
+        };
         let body = json!({ "message": text, "missing": missing });
         let mut late = reply::json(StatusCode::GATEWAY_TIMEOUT, &body);
         late.headers_mut().insert(REVISION, revision);

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use tidegate_proto::VersionVector;
 use tidegate_proto::frame::{EntityRecord, Span};
+use tokio::sync::watch;
 
+use crate::cluster::core::databases::OwnDatabase;
 use crate::cluster::core::problems::ProblemBoard;
 
 /// Entities of this node and the transactions that led to them.
@@ -51,6 +53,21 @@ pub trait ReplicaStorage: Send + Sync + 'static {
     /// version of tidegate.
     fn update_peers(&self, clock_offset_ms: i64, has_one_version: bool) {
         let _ = (clock_offset_ms, has_one_version);
+    }
+
+    /// Returns a channel with the state of the database that this node shares with its peers; `None` if there is none.
+    fn database(&self) -> Option<watch::Receiver<OwnDatabase>> {
+        None
+    }
+
+    /// Reads the changes of the shared database, and returns whether that succeeded.
+    fn read_database(&self) -> BoxFuture<'_, bool> {
+        Box::pin(async { false })
+    }
+
+    /// Records whether a peer is connected and uses the same database.
+    fn set_shares_database(&self, peer: &str, shares: bool) {
+        let _ = (peer, shares);
     }
 
     /// Returns the board on which the cluster layer sets its problems. Called once.

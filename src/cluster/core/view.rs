@@ -6,6 +6,7 @@ use tidegate_proto::{Revision, VersionVector};
 use uuid::Uuid;
 
 use crate::balancer::manual_health::ManualHealth;
+use crate::cluster::core::databases::DatabaseRelation;
 use crate::cluster::core::refusal::HandshakeRefusal;
 use crate::counter::{self, AnyPeriod, Consistency, CounterName, CounterReading, Period};
 
@@ -91,7 +92,7 @@ pub struct ClusterView {
     /// Transactions that this node has applied.
     pub vector: VersionVector,
     /// Whether all alive nodes have applied the same transactions, as far as this node knows. If the database is the
-    /// only writer, peers may also be ahead of this node.
+    /// only writer, peers may also be ahead of this node, but have to use the same database.
     pub converged: bool,
     /// This node first, then its peers in order of their node ids.
     pub nodes: Vec<Member>,
@@ -285,6 +286,11 @@ pub trait Cluster: Send + Sync {
         Box::pin(async move { if id == known { std::future::pending().await } else { id } })
     }
     fn stats(&self) -> ClusterStats;
+    /// Returns for each member, by node id, whether it uses the same database as this node. Empty without PostgreSQL,
+    /// and without a mesh.
+    fn database_relations(&self) -> std::collections::BTreeMap<String, DatabaseRelation> {
+        std::collections::BTreeMap::new()
+    }
     /// Returns those of `top_counters_any` whose period is one of the calendar.
     fn top_counters(&self, max: usize) -> Vec<CounterUsage>;
     /// Returns the counters that have used the largest part of their limit, at most `max`.
@@ -296,7 +302,7 @@ pub trait Cluster: Send + Sync {
         self.top_counters(max).into_iter().map(any).collect()
     }
     /// Waits until every alive node has applied the transactions in `vector`. `Err` after `timeout`: the ids of the
-    /// nodes that have not.
+    /// nodes that have not. Nodes that use another database are not awaited, but are part of the `Err`.
     fn wait_until_applied(
         &self,
         vector: VersionVector,

@@ -32,6 +32,12 @@ impl AnnouncedVector {
         &self.announced
     }
 
+    /// Announces a version vector that may be smaller than the previous ones.
+    pub fn reset(&mut self, applied: VersionVector) {
+        self.waiting.clear();
+        self.announced = applied;
+    }
+
     /// Records the version vector of the storage, and returns whether the announced one has changed. Before the first
     /// snapshot the node serves no requests, so it announces what it has applied.
     pub fn update(&mut self, applied: &VersionVector) -> bool {

@@ -16,11 +16,12 @@ use uuid::Uuid;
 
 use crate::balancer::manual_health::ManualHealth;
 use crate::cluster::core::clock_sync::ClockSync;
+use crate::cluster::core::databases::{DatabaseComparison, DatabaseRelation};
 use crate::cluster::core::members::Members;
 use crate::cluster::core::problems::ProblemBoard;
 use crate::cluster::core::refusal::HandshakeRefusal;
 use crate::cluster::core::view::{
-    Cluster, ClusterStats, ClusterView, CounterUsage, MemberState, PeerAnswer, of_calendar,
+    Cluster, ClusterStats, ClusterView, CounterUsage, Member, MemberState, PeerAnswer, of_calendar,
 };
 use crate::cluster::driver::limit_sync::LimitSync;
 use crate::cluster::driver::peer_positions::PeerPositions;
@@ -39,7 +40,6 @@ pub struct ClusterHandle {
     pub stats: ClusterTaskStats,
     started: Instant,
     pub limit_sync: Arc<LimitSync>,
-    #[allow(dead_code)]
     pub problems: Arc<ProblemBoard>,
     /// Whether an operator has requested a drain. The next tick reports a change to the peers.
     pub is_drain_requested: AtomicBool,
@@ -60,6 +60,8 @@ pub struct ClusterState {
     pub positions: PeerPositions,
     /// Clocks of the peers.
     pub clock: ClockSync,
+    /// `None` without PostgreSQL.
+    pub(crate) databases: Option<DatabaseComparison>,
 }
 
 /// Statistics of `ClusterTask`.
@@ -73,6 +75,19 @@ pub struct ClusterTaskStats {
     pub full_transfers: AtomicU64,
     /// Number of times that the configuration changed to a greater epoch.
     pub epochs_adopted: AtomicU64,
+}
+
+impl ClusterState {
+    /// Returns the relation to the database of a peer; `None` without PostgreSQL, or without a connection to the peer.
+    fn relation(&self, peer: &Member) -> Option<DatabaseRelation> {
+        self.databases.as_ref()?.relation_to_process(&peer.node_id, peer.incarnation)
+    }
+
+    /// Returns the relations to the databases of the alive peers.
+    pub fn alive_relations(&self, view: &ClusterView) -> Vec<DatabaseRelation> {
+        let alive = view.nodes.iter().filter(|node| node.state == MemberState::Alive);
+        alive.filter_map(|node| self.relation(node)).collect()
+    }
 }
 
 impl ClusterHandle {
@@ -130,14 +145,20 @@ impl ClusterHandle {
         u64::try_from(self.now().as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// Returns the ids of the alive peers that have not confirmed all transactions in `vector`.
-    fn lagging_peers(&self, vector: &VersionVector) -> Vec<String> {
+    /// Returns the ids of the alive peers that have not confirmed all transactions in `vector`, each with whether it
+    /// may still do so.
+    fn lagging_peers(&self, vector: &VersionVector) -> Vec<(String, bool)> {
         let now_ms = self.now_ms();
         self.with_state(|state| {
             let view = state.members.view(now_ms);
             let peers =
                 view.nodes.into_iter().filter(|node| node.node_id != view.me && node.state == MemberState::Alive);
-            peers.map(|node| node.node_id).filter(|peer| !state.positions.covers(peer, vector)).collect()
+            let lagging = |peer: Member| match state.relation(&peer) {
+                Some(DatabaseRelation::Other) => Some((peer.node_id, false)),
+                Some(DatabaseRelation::Same) | None if state.positions.covers(&peer.node_id, vector) => None,
+                Some(DatabaseRelation::Same | DatabaseRelation::Unknown) | None => Some((peer.node_id, true)),
+            };
+            peers.filter_map(lagging).collect()
         })
     }
 }
@@ -145,7 +166,23 @@ impl ClusterHandle {
 impl Cluster for ClusterHandle {
     fn view(&self) -> ClusterView {
         let now_ms = self.now_ms();
-        self.with_state(|state| state.members.view(now_ms))
+        self.with_state(|state| {
+            let mut view = state.members.view(now_ms);
+            view.converged &= state.alive_relations(&view).iter().all(|relation| *relation == DatabaseRelation::Same);
+            view
+        })
+    }
+
+    fn database_relations(&self) -> std::collections::BTreeMap<String, DatabaseRelation> {
+        let view = self.view();
+        self.with_state(|state| {
+            let relation = |node: &Member| {
+                let relation =
+                    if node.node_id == view.me { Some(DatabaseRelation::Same) } else { state.relation(node) };
+                (node.node_id.clone(), relation.unwrap_or(DatabaseRelation::Unknown))
+            };
+            view.nodes.iter().filter(|_| state.databases.is_some()).map(relation).collect()
+        })
     }
 
     fn next_cluster_id<'a>(&'a self, known: &'a str) -> BoxFuture<'a, String> {
@@ -185,8 +222,9 @@ impl Cluster for ClusterHandle {
                 if lagging.is_empty() {
                     return Ok(());
                 }
-                if !matches!(tokio::time::timeout_at(deadline, changed.changed()).await, Ok(Ok(()))) {
-                    return Err(lagging);
+                let is_final = lagging.iter().all(|(_, may_confirm)| !may_confirm);
+                if is_final || !matches!(tokio::time::timeout_at(deadline, changed.changed()).await, Ok(Ok(()))) {
+                    return Err(lagging.into_iter().map(|(peer, _)| peer).collect());
                 }
             }
         })

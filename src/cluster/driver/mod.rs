@@ -6,6 +6,7 @@
 mod announced_vector;
 mod cluster_task;
 mod config_transfer;
+mod database_watch;
 mod handle;
 mod limit_sync;
 mod limit_sync_task;
@@ -27,6 +28,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::balancer::probe_sharing::ProbeSharing;
 use crate::cluster::core::clock_sync::ClockSync;
+use crate::cluster::core::databases::add_address;
 use crate::cluster::core::members::Members;
 use crate::cluster::core::replica::Replica;
 use crate::cluster::core::replica_storage::ReplicaStorage;
@@ -35,6 +37,7 @@ use crate::cluster::core::view::{Cluster, HOSTNAME, QueryResponder};
 use crate::cluster::driver::announced_vector::AnnouncedVector;
 use crate::cluster::driver::cluster_task::{ClusterTask, ClusterTaskInputs};
 use crate::cluster::driver::config_transfer::ConfigTransfers;
+use crate::cluster::driver::database_watch::DatabaseWatch;
 use crate::cluster::driver::handle::{ClusterHandle, ClusterState, ShutdownSenders};
 use crate::cluster::driver::limit_sync::LimitSync;
 use crate::cluster::driver::peer_positions::PeerPositions;
@@ -98,6 +101,10 @@ pub async fn start(
     } = options;
     let (advertise, listen) = (transport.advertise, transport.listen);
     transport.hello.extensions.push((HOSTNAME, hostname.into_bytes()));
+    if let Some(own) = storage.database() {
+        add_address(own.borrow().address, &mut transport.hello.extensions);
+    }
+    let (database, databases) = storage.database().map(DatabaseWatch::new).unzip();
     let (event_sender, events) = mpsc::channel(EVENTS_MAX);
     let (limit_event_sender, limit_events) = mpsc::channel(LIMIT_EVENTS_MAX);
     let mesh = Mesh::start(
@@ -113,6 +120,7 @@ pub async fn start(
         members: Members::new(&me, vector.clone()),
         positions: PeerPositions::new(&me.node_id, me.store == "postgres"),
         clock: ClockSync::default(),
+        databases,
     };
     let limit_sync = {
         let me = tally::TallyIdentity { node_id: me.node_id.clone(), incarnation: me.incarnation };
@@ -139,6 +147,7 @@ pub async fn start(
         storage,
         spans,
         storage_queue,
+        database,
         membership,
         seeds: Seeds::new(seeds, BTreeSet::from([advertise, listen])),
         transfers: ConfigTransfers::new(transfer_sender),

@@ -7,3 +7,4 @@ pub(super) mod retire;
 pub(super) mod session_tickets;
 pub(super) mod snapshot_writer;
 pub(super) mod sweep;
+pub(super) mod undone_changes;

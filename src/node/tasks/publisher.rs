@@ -102,10 +102,12 @@ impl Publisher {
 
     /// Publishes the current revision if it is not live yet, and then every new one, until the ledger is dropped.
     pub async fn run(mut self) {
-        let mut revisions = self.ledger.revisions();
+        let (mut revisions, mut published_rollbacks) = (self.ledger.revisions(), 0);
         loop {
             let revision = *revisions.borrow_and_update();
-            if *self.published.borrow() != Some(revision) {
+            let rollbacks = self.ledger.rollbacks();
+            if *self.published.borrow() != Some(revision) || published_rollbacks != rollbacks {
+                published_rollbacks = rollbacks;
                 self.publish().await;
             }
             if revisions.changed().await.is_err() {

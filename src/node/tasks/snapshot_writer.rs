@@ -18,10 +18,13 @@ const PAUSE_FACTOR: u32 = 20;
 /// lacks the latest changes.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
+/// What a snapshot on the disk shows: the revision, the number of rollbacks, and the instances of the database.
+type WrittenState = (Revision, u64, Vec<u64>);
+
 /// Writes the latest revision after each change, with a pause between two writes, and once more when `stop` is
 /// cancelled.
 pub async fn run(ledger: Arc<Ledger>, local: LocalSnapshot, stop: CancellationToken) {
-    let mut revisions = ledger.revisions();
+    let (mut revisions, mut database) = (ledger.revisions(), ledger.database());
     let mut written = None;
     loop {
         let begun = Instant::now();
@@ -30,6 +33,7 @@ pub async fn run(ledger: Arc<Ledger>, local: LocalSnapshot, stop: CancellationTo
         tokio::select! {
             () = stop.cancelled() => break,
             changed = revisions.changed() => if changed.is_err() { break },
+            Ok(()) = database.changed() => {}
         }
         tokio::select! {
             () = stop.cancelled() => break,
@@ -40,20 +44,23 @@ pub async fn run(ledger: Arc<Ledger>, local: LocalSnapshot, stop: CancellationTo
     write(&ledger, &local, written).await;
 }
 
-/// Writes the snapshot if the catalog has changed since the revision `written`, and returns the revision on the disk. A
-/// failed write is logged and retried after the next change.
-async fn write(ledger: &Arc<Ledger>, local: &LocalSnapshot, written: Option<Revision>) -> Option<Revision> {
-    let (ledger, local) = (ledger.clone(), local.clone());
+/// Writes the snapshot if the catalog has changed since `written`, and returns the state on the disk. A failed write is
+/// logged and retried after the next change.
+async fn write(ledger: &Arc<Ledger>, local: &LocalSnapshot, written: Option<WrittenState>) -> Option<WrittenState> {
+    let (ledger, local, on_disk) = (ledger.clone(), local.clone(), written.clone());
     let save = move || {
+        // Read first, so that the contents are not older than the instance.
+        let database = ledger.database().borrow().clone();
         let contents = ledger.contents();
+        let state = Some((contents.revision, database.rollbacks, database.instances.clone()));
         // An empty catalog means that nothing was loaded yet. It must not replace an existing snapshot.
-        if Some(contents.revision) == written || contents.revision == Revision::default() {
-            return Ok(written);
+        if state == on_disk || contents.revision == Revision::default() {
+            return Ok(on_disk);
         }
-        local.save(&contents).map(|()| Some(contents.revision))
+        local.save_with_instances(&contents, &database.instances).map(|()| state)
     };
     match pace::run_in_background(save).await {
-        Ok(Ok(revision)) => revision,
+        Ok(Ok(state)) => state,
         Ok(Err(error)) => {
             tracing::error!(%error, "cannot write the local snapshot");
             written

@@ -12,14 +12,16 @@
 
 mod clock;
 mod group;
+mod history;
 mod merge;
 mod origins;
 mod peers;
+pub(crate) mod replacement;
 mod replicate;
 mod spans;
 mod state;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -80,8 +82,10 @@ impl Ledger {
         if let Some(confirmed) = contents.confirmed {
             store.restore_fingerprint(confirmed.revision, confirmed.fingerprint);
         }
+        let state = Arc::new(LedgerState::new(contents));
+        state.database.send_modify(|database| database.address = store.address().unwrap_or_default());
         Self {
-            state: Arc::new(LedgerState::new(contents)),
+            state,
             store,
             write_lock: Arc::default(),
             waiting: Semaphore::new(WAITING_MAX),
@@ -137,8 +141,10 @@ impl Ledger {
     pub fn contents(&self) -> StoreContents {
         let confirmed = self.state.position().confirmed;
         let (entities, revision) = self.entities();
-        let confirmed =
-            self.store.fingerprint(confirmed).map(|fingerprint| ConfirmedRevision { revision: confirmed, fingerprint });
+        // Without a confirmed revision, the next process would take a configuration from peers for one of the store.
+        let fingerprint =
+            self.store.fingerprint(confirmed).or((confirmed == Revision::default()).then(uuid::Uuid::nil));
+        let confirmed = fingerprint.map(|fingerprint| ConfirmedRevision { revision: confirmed, fingerprint });
         StoreContents { revision, entities, confirmed, replicated: None }
     }
 
@@ -155,24 +161,6 @@ impl Ledger {
             let (entities, position) = catalog.in_force_since(position);
             (entities, position, catalog.revision())
         })
-    }
-
-    /// Applies all changes that the store has and this node lacks. Returns whether there were any.
-    pub async fn catch_up(&self) -> Result<bool, StoreError> {
-        // If the store lacks changes that this node has, it gets a new epoch, and the second round reads its contents.
-        for _ in 0..2 {
-            let position = self.state.position();
-            let updates = self.track_reachability(self.store.since(position.confirmed).await)?;
-            match self.state.apply_store_updates(position, PreparedUpdates::prepare(updates).await?) {
-                UpdateOutcome::Unchanged => return Ok(false),
-                UpdateOutcome::Applied => return Ok(true),
-                UpdateOutcome::Forked => {
-                    self.log_dropped();
-                    self.track_reachability(self.store.start_epoch(self.revision()).await)?;
-                }
-            }
-        }
-        self.track_reachability(Err(history_unstable()))
     }
 
     /// Applies updates that do not come from this node's store. Updates that are not newer than the catalog are
@@ -275,14 +263,11 @@ impl Ledger {
         for _ in 0..2 {
             let position = self.state.position();
             let mut transaction = self.with_deadline(deadline, self.store.begin(position.confirmed)).await?;
-            if self.state.apply_store_updates(position, PreparedUpdates::prepare(transaction.updates()).await?)
-                != UpdateOutcome::Forked
-            {
+            if self.take_updates(position, transaction.updates()).await? != UpdateOutcome::Forked {
                 return Ok((write_lock, WriteGroup::new(transaction, deadline, self.peers.cluster_ms())));
             }
             drop(transaction);
-            self.log_dropped();
-            self.with_deadline(deadline, self.store.start_epoch(self.revision())).await?;
+            self.with_deadline(deadline, self.resolve_fork(position)).await?;
         }
         self.track_reachability(Err(history_unstable()))
     }
@@ -306,21 +291,8 @@ impl Ledger {
 
     /// Whether peers forwarded changes of the database that this node has not read from it yet.
     pub fn has_unconfirmed(&self) -> bool {
-        !self.state.unconfirmed().is_empty()
-    }
-
-    /// Logs the members that sent transactions which the database does not have. This node drops them when it adopts
-    /// the contents of the database.
-    fn log_dropped(&self) {
-        let numbers = self.state.unconfirmed();
-        let members: BTreeSet<String> = numbers.iter().map(|number| self.peers.sender("", *number)).collect();
-        if !numbers.is_empty() {
-            tracing::warn!(
-                ?members,
-                transactions = numbers.len(),
-                "members sent transactions that the database does not have: dropping them"
-            );
-        }
+        let position = self.state.position();
+        position.confirmed < position.catalog_revision
     }
 
     /// Records for `reachable` whether an operation of the store succeeded. Returns `result` unchanged.

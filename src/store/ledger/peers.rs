@@ -1,7 +1,7 @@
-//! What the ledger has to know about the other members: the time of the cluster, whether all have the same version, and
-//! who sent which transaction.
+//! What the ledger has to know about the other members: the time of the cluster, whether all have the same version,
+//! which use the same database, and who sent which transaction.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
@@ -19,6 +19,8 @@ pub struct Peers {
     clock_offset_ms: AtomicI64,
     /// Whether all members have the same version of tidegate as this node.
     has_one_version: AtomicBool,
+    /// The connected peers that use the same database.
+    sharing_database: Mutex<BTreeSet<String>>,
     /// Origin and number of received transactions, with the member that sent them.
     senders: Mutex<VecDeque<(String, u64, String)>>,
 }
@@ -33,6 +35,19 @@ impl Peers {
 
     pub fn has_one_version(&self) -> bool {
         self.has_one_version.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_shares_database(&self, peer: &str, shares: bool) {
+        let mut sharing = self.sharing_database.locked();
+        if shares {
+            sharing.insert(peer.to_owned());
+        } else {
+            sharing.remove(peer);
+        }
+    }
+
+    pub(super) fn shares_database(&self, peer: &str) -> bool {
+        self.sharing_database.locked().contains(peer)
     }
 
     /// Returns the current Unix time in ms according to the cluster's clock.

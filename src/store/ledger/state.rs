@@ -3,8 +3,8 @@
 //!
 //! With a shared database, peers forward its transactions before this node reads them from the database.
 //! `StoreConfirmation` tracks these unconfirmed changes until the database's own log has shown them. If the log lacks
-//! them, the database has another history: it was restored from a backup, or a standby was promoted too early. This is
-//! detected even if the revision number of that history has grown beyond the known one.
+//! them, the catalog has forked (`history`). This is detected even if the revision number of the database has grown
+//! beyond the known one.
 
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,10 +15,12 @@ use tidegate_proto::{Revision, VersionVector};
 use tokio::sync::{broadcast, watch};
 use uuid::Uuid;
 
+use crate::cluster::core::databases::OwnDatabase;
 use crate::entity::catalog::Catalog;
 use crate::entity::{Change, Kind};
 use crate::pace;
 use crate::store::ledger::merge::{MergeState, MergeStep};
+use crate::store::ledger::replacement::{Replacement, contents_of};
 use crate::store::ledger::spans::{self, DecodedSpan};
 use crate::store::{StoreContents, StoreError, StoreUpdates};
 
@@ -29,6 +31,9 @@ const SPANS_MAX: usize = 1_024;
 /// Maximum number of unconfirmed changes. Beyond that the complete contents are read from the database.
 const UNCONFIRMED_MAX: usize = 10_000;
 
+/// Maximum number of replacements that wait for a slow receiver; each holds two configurations.
+const REPLACEMENTS_MAX: usize = 2;
+
 /// The catalog, and the channels for its revision and for the changes that led there.
 pub struct LedgerState {
     state: RwLock<CatalogState>,
@@ -38,6 +43,9 @@ pub struct LedgerState {
     spans: broadcast::Sender<Arc<Span>>,
     /// Number of times that another epoch was adopted since the start.
     epochs_adopted: AtomicU64,
+    replacements: broadcast::Sender<Arc<Replacement>>,
+    /// The shared database, as this node has read it.
+    pub database: watch::Sender<OwnDatabase>,
 }
 
 /// The catalog, and how its changes are ordered.
@@ -68,7 +76,7 @@ pub struct StorePosition {
     /// The revision after which the store's changes are requested.
     pub confirmed: Revision,
     /// The revision of the catalog.
-    catalog_revision: Revision,
+    pub catalog_revision: Revision,
 }
 
 /// The effect of updates from the store.
@@ -94,6 +102,8 @@ impl LedgerState {
             state: RwLock::new(state),
             spans: broadcast::Sender::new(SPANS_MAX),
             epochs_adopted: AtomicU64::new(0),
+            replacements: broadcast::Sender::new(REPLACEMENTS_MAX),
+            database: watch::Sender::default(),
         }
     }
 
@@ -109,21 +119,17 @@ impl LedgerState {
         self.spans.subscribe()
     }
 
+    pub(crate) fn replacements(&self) -> broadcast::Receiver<Arc<Replacement>> {
+        self.replacements.subscribe()
+    }
+
     pub fn epochs_adopted(&self) -> u64 {
         self.epochs_adopted.load(Ordering::Relaxed)
     }
 
     /// Returns the position for the next request to the store.
     pub fn position(&self) -> StorePosition {
-        self.read(|state| {
-            let catalog_revision = state.catalog.revision();
-            match &state.write_mode {
-                WriteMode::SingleLeader(confirmation) => {
-                    StorePosition { confirmed: confirmation.confirmed, catalog_revision }
-                }
-                WriteMode::MultiLeader(_) => StorePosition { confirmed: catalog_revision, catalog_revision },
-            }
-        })
+        self.read(|state| StorePosition { confirmed: state.confirmed(), catalog_revision: state.catalog.revision() })
     }
 
     /// Applies the updates that the store returned for `position`, unless the catalog has a later revision by now.
@@ -141,7 +147,7 @@ impl LedgerState {
         });
         // The replaced catalog is dropped after the lock was released.
         if let Some(previous) = previous {
-            previous.release();
+            self.release_replaced(previous, false);
         }
         if outcome == UpdateOutcome::Applied {
             self.announce(position.catalog_revision, span);
@@ -162,12 +168,41 @@ impl LedgerState {
             (moved, previous)
         });
         if let Some(previous) = previous {
-            previous.release();
+            self.release_replaced(previous, false);
         }
         if moved {
             self.announce(before, None);
         }
         moved
+    }
+
+    /// Replaces the catalog by the contents of the store, although their revision may not be greater. Returns false if
+    /// the store has confirmed a later revision since they were read.
+    pub fn roll_back(&self, stored: CatalogState) -> bool {
+        let previous = self.write(|state| {
+            let is_current = state.confirmed() <= stored.catalog.revision();
+            is_current.then(|| std::mem::replace(state, stored))
+        });
+        let Some(previous) = previous else { return false };
+        let before = previous.catalog.revision();
+        self.database.send_modify(|database| database.rollbacks += 1);
+        self.release_replaced(previous, true);
+        self.announce(before, None);
+        // Wakes the receivers also if the revision is the same.
+        self.published.send_modify(|_| ());
+        true
+    }
+
+    /// Frees a catalog that was replaced as a whole. Reports the replacement if it belongs to another history.
+    fn release_replaced(&self, previous: CatalogState, is_rollback: bool) {
+        let (before, epoch) = (previous.catalog.revision(), self.read(|state| state.catalog.revision().epoch));
+        let is_other_history = before != Revision::default() && (is_rollback || before.epoch != epoch);
+        if is_other_history && self.replacements.receiver_count() > 0 {
+            let (before, after) = (contents_of(&previous.catalog), self.read(|state| contents_of(&state.catalog)));
+            // Fails only if there is no receiver.
+            let _ = self.replacements.send(Arc::new(Replacement { before, after }));
+        }
+        previous.release();
     }
 
     /// Applies changes that this node committed to a single-leader store, at the revision that they got.
@@ -317,6 +352,14 @@ impl CatalogState {
         match &self.write_mode {
             WriteMode::SingleLeader(_) => VersionVector::of_database(self.catalog.revision()),
             WriteMode::MultiLeader(merge) => merge.vector.clone(),
+        }
+    }
+
+    /// Returns the latest revision that was read from the store.
+    fn confirmed(&self) -> Revision {
+        match &self.write_mode {
+            WriteMode::SingleLeader(confirmation) => confirmation.confirmed,
+            WriteMode::MultiLeader(_) => self.catalog.revision(),
         }
     }
 

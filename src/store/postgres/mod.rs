@@ -103,6 +103,14 @@ impl Store for PostgresStore {
         self.connector.fingerprints.insert(revision, fingerprint);
     }
 
+    fn address(&self) -> Option<u64> {
+        Some(fingerprints::short_hash(&self.connector.options.origin()))
+    }
+
+    fn instance(&self) -> Option<u64> {
+        self.connector.fingerprints.instance()
+    }
+
     fn next_announcement(&self) -> BoxFuture<'_, Revision> {
         Box::pin(self.notifications.next())
     }

@@ -12,13 +12,25 @@ use uuid::Uuid;
 use crate::entity::{Change, Entity};
 use crate::store::postgres::connect::LeasedConnection;
 use crate::store::postgres::error::{PostgresError, within};
+use crate::store::postgres::fingerprints::short_hash;
 use crate::store::postgres::rows::{change, entity};
 use crate::store::{StoreContents, StoreUpdates};
 
 /// Mode of reading transactions.
 const READING: &str = "ISOLATION LEVEL REPEATABLE READ READ ONLY";
 
-const FIRST_LOGGED_REVISION: &str = "SELECT min(number) FROM changes";
+/// Returns the first revision in the log, the text that identifies the instance, and whether no restore is running.
+///
+/// The instance consists of the start time of the server and the object ids of the database and of a table. A physical
+/// copy runs in another server, and a logical copy has other object ids. Not a random id in a table, because each copy
+/// has that, too.
+///
+/// `pg_restore` and the scripts of `pg_dump` commit table by table, and add a primary key after the rows of its table.
+const DATABASE_STATE: &str = "SELECT (SELECT min(number) FROM changes), \
+     concat_ws('/', (extract(epoch FROM pg_postmaster_start_time()) * 1000000)::bigint, \
+         (SELECT oid FROM pg_database WHERE datname = current_database()), 'revision'::regclass::oid), \
+     (SELECT count(*) = 4 FROM pg_index WHERE indisprimary \
+         AND indrelid IN ('revision'::regclass, 'entities'::regclass, 'changes'::regclass, 'marks'::regclass))";
 
 const LOGGED_CHANGES: &str = "SELECT kind, id, doc::text FROM changes WHERE number > $1 ORDER BY ordinal LIMIT $2";
 
@@ -45,12 +57,22 @@ pub struct RevisionRead {
     pub forked: bool,
     /// The fingerprint of `revision`.
     fingerprint: Option<Uuid>,
+    /// Why nothing that was read can be used; `updates` returns this error.
+    pub obstacle: Option<PostgresError>,
 }
 
 impl RevisionRead {
+    fn unusable(obstacle: PostgresError) -> Self {
+        let (revision, changes, obstacle) = (Revision::default(), Vec::new(), Some(obstacle));
+        Self { revision, changes, is_complete: false, forked: false, fingerprint: None, obstacle }
+    }
+
     /// Returns the updates for the reader. Reads the complete contents in the same transaction if the changes are not
     /// complete.
     pub async fn updates(self, leased: &LeasedConnection) -> Result<StoreUpdates, PostgresError> {
+        if let Some(obstacle) = self.obstacle {
+            return Err(obstacle);
+        }
         if let Some(fingerprint) = self.fingerprint {
             leased.connector.fingerprints.insert(self.revision, fingerprint);
         }
@@ -102,17 +124,26 @@ pub async fn read_revision(
     let parameters: [(&(dyn ToSql + Sync), Type); 2] = [(&after, Type::INT8), (&(CHANGES_MAX as i64 + 1), Type::INT8)];
     let revision = format!("SELECT epoch, number FROM revision {lock}");
     // The futures are polled in this order, so the queries are sent in this order.
-    let ((), revision, first, logged, fingerprints) = try_join5(
+    let ((), revision, database, logged, fingerprints) = try_join5(
         client.batch_execute(prelude),
-        client.query_typed_one(&revision, &[]),
-        client.query_typed_one(FIRST_LOGGED_REVISION, &[]),
+        client.query_typed(&revision, &[]),
+        client.query_typed_one(DATABASE_STATE, &[]),
         client.query_typed(LOGGED_CHANGES, &parameters),
         client.query_typed(FINGERPRINTS, &parameters[..1]),
     )
     .await?;
-    let revision = Revision::new(unsigned(&revision, 0)?, unsigned(&revision, 1)?);
+    let (Some(revision), true) = (revision.first(), database.try_get::<_, bool>(2)?) else {
+        let reason = "a restore of the database has not finished: tidegate's tables lack rows or primary keys";
+        return Ok(RevisionRead::unusable(PostgresError::unavailable(reason)));
+    };
+    if !leased.connector.fingerprints.accept_instance(short_hash(database.try_get(1)?)) {
+        let mut obstacle = PostgresError::unavailable("the address of the database leads to several servers");
+        obstacle.connection_lost = true;
+        return Ok(RevisionRead::unusable(obstacle));
+    }
+    let revision = Revision::new(unsigned(revision, 0)?, unsigned(revision, 1)?);
     // The oldest revision in the log may be incomplete, because the log is limited by the number of changes.
-    let first = first.try_get::<_, Option<i64>>(0)?.map(i64::unsigned_abs);
+    let first = database.try_get::<_, Option<i64>>(0)?.map(i64::unsigned_abs);
     let is_complete = seen.epoch == revision.epoch
         && logged.len() <= CHANGES_MAX
         && (seen.number == revision.number || first.is_some_and(|first| seen.number >= first));
@@ -129,7 +160,7 @@ pub async fn read_revision(
     let other_history =
         leased.connector.fingerprints.find(seen).zip(fingerprint_of_seen).is_some_and(|(known, value)| known != value);
     let forked = revision < seen || seen.epoch == revision.epoch && other_history;
-    Ok(RevisionRead { revision, changes, is_complete, forked, fingerprint })
+    Ok(RevisionRead { revision, changes, is_complete, forked, fingerprint, obstacle: None })
 }
 
 /// Reads all entities. The time limit applies to each row, not to the whole query.

@@ -93,6 +93,9 @@ pub async fn start_epoch(leased: LeasedConnection, seen: Revision) -> Result<(),
     let prelude = leased.connector.prelude(WRITING);
     let reading = read::read_revision(&leased, &prelude, "FOR UPDATE", Revision::default());
     let state = within(leased.timeout() * 2, reading).await?;
+    if let Some(obstacle) = state.obstacle {
+        return Err(obstacle);
+    }
     if state.revision.epoch <= seen.epoch {
         return commit_new_epoch(leased, state.revision, seen).await;
     }

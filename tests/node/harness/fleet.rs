@@ -1,7 +1,7 @@
 //! A cluster of several node processes, connected by a simulated network with delay, loss and cuts.
 
 use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::thread::sleep;
@@ -145,6 +145,7 @@ impl Fleet {
 /// A TCP forwarder to a port on this machine that tests can close and open.
 pub struct PortForwarder {
     pub port: u16,
+    target: Arc<AtomicU16>,
     open: Arc<AtomicBool>,
     streams: Arc<Mutex<Vec<TcpStream>>>,
 }
@@ -154,10 +155,12 @@ impl PortForwarder {
     pub fn to(port: u16) -> Self {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let listen_port = listener.local_addr().unwrap().port();
-        let forwarder = Self { port: listen_port, open: Arc::new(AtomicBool::new(true)), streams: Arc::default() };
-        let (open, streams) = (forwarder.open.clone(), forwarder.streams.clone());
+        let (target, open) = (Arc::new(AtomicU16::new(port)), Arc::new(AtomicBool::new(true)));
+        let forwarder = Self { port: listen_port, target: target.clone(), open: open.clone(), streams: Arc::default() };
+        let streams = forwarder.streams.clone();
         thread::spawn(move || {
             for client in listener.incoming().flatten() {
+                let port = target.load(Ordering::SeqCst);
                 let Ok(server) = TcpStream::connect((Ipv4Addr::LOCALHOST, port)) else { continue };
                 if open.load(Ordering::SeqCst) {
                     let both = [&client, &server].map(|stream| stream.try_clone().unwrap());
@@ -176,6 +179,11 @@ impl PortForwarder {
         for stream in self.streams.lock().unwrap().drain(..) {
             let _ = stream.shutdown(Shutdown::Both);
         }
+    }
+
+    /// Forwards new connections to another port.
+    pub fn move_to(&self, port: u16) {
+        self.target.store(port, Ordering::SeqCst);
     }
 
     pub fn open(&self) {

@@ -5,6 +5,7 @@ pub mod curl;
 pub mod fleet;
 pub mod http2_frames;
 pub mod postgres;
+pub mod postgres_copies;
 pub mod process;
 pub mod relay;
 pub mod signal;

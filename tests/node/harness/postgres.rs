@@ -18,9 +18,9 @@ use tempfile::TempDir;
 use tidegate::store::postgres::{self, PostgresOptions};
 
 /// Name of the superuser on every test server.
-const USER: &str = "kong";
+pub(super) const USER: &str = "kong";
 /// Password of the superuser.
-const PASSWORD: &str = "it's a secret";
+pub(super) const PASSWORD: &str = "it's a secret";
 
 /// Database with the current schema that new databases are copied from.
 const TEMPLATE: &str = "tidegate_template";
@@ -88,6 +88,20 @@ impl Server {
         };
         server.start_again();
         server
+    }
+
+    /// Starts a server with a copy of this server's files, which is in the folder `data` of `directory`.
+    pub(super) fn start_copy(&self, directory: TempDir) -> Server {
+        let (certificate, shell, template) = (self.certificate.clone(), Mutex::new(None), self.template.clone());
+        let databases = AtomicU32::new(self.databases.load(Ordering::Relaxed));
+        let server = Server { directory, certificate, port: free_port(), shell, databases, template };
+        server.start_again();
+        server
+    }
+
+    /// Returns the database of this server that has this name.
+    pub fn database(&self, name: &str) -> Database {
+        Database { port: self.port, name: name.to_owned() }
     }
 
     /// Starts a stopped server with the same data and port, and waits until it accepts connections.
@@ -231,7 +245,7 @@ fn binaries() -> &'static Path {
     })
 }
 
-fn command(program: &str) -> Command {
+pub(super) fn command(program: &str) -> Command {
     let mut command = Command::new(binaries().join(program));
     run_as_postgres_user(&mut command);
     command
@@ -245,7 +259,7 @@ fn run_as_postgres_user(command: &mut Command) {
     command.current_dir("/");
 }
 
-fn give_to_postgres_user(path: &Path) {
+pub(super) fn give_to_postgres_user(path: &Path) {
     if let Some((user, group)) = postgres_user() {
         chown(path, Some(user), Some(group)).unwrap();
     }

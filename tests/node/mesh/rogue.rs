@@ -67,6 +67,7 @@ async fn changes_that_the_database_does_not_have_are_dropped_and_their_sender_is
     until("the forged change is not dropped", || (0..2).all(|node| pair.usernames(node) == ["first"])).await;
     pair.nodes[1].admin_ok("POST", "/consumers", &json!({ "username": "second" }));
     until("writes are not replicated", || (0..2).all(|node| pair.usernames(node) == ["first", "second"])).await;
+    assert_eq!(database.sql("SELECT epoch FROM revision"), "1");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -192,6 +192,71 @@ async fn a_standby_without_the_last_commits_starts_a_new_epoch() {
 }
 
 #[tokio::test]
+async fn a_restored_database_that_has_used_a_lost_revision_again_starts_a_new_epoch() {
+    let database = Server::shared().create_database();
+    let (asking, following) = (ledger(&database), ledger(&database));
+    replace_services(&asking, &[(1, "a")]).await;
+    following.catch_up().await.unwrap();
+    let copy = backup(&database);
+    let mut spans = asking.spans();
+    replace_services(&asking, &[(1, "lost")]).await;
+    following.apply_spans(received_spans(&mut spans)).await.unwrap();
+    replace_services(&ledger(&copy), &[(1, "b")]).await;
+    restore(&database, &copy);
+    assert!(following.catch_up().await.unwrap());
+    assert_eq!((hosts(&following), following.vector().revision()), (vec![(1, "b".to_owned())], Revision::new(2, 2)));
+}
+
+#[tokio::test]
+async fn configurations_of_peers_never_change_the_epoch_of_the_database() {
+    let (database, elsewhere) = (Server::shared().create_database(), Server::shared().create_database());
+    let (own, peer) = (ledger(&database), ledger(&elsewhere));
+    replace_services(&own, &[(1, "own")]).await;
+    replace_services(&peer, &[(1, "peer")]).await;
+    let records = peer.records(None, usize::MAX).0;
+    let check = async |ledger: &Ledger| {
+        assert!(ledger.has_unconfirmed() && hosts(ledger) == [(1, "peer".to_owned())]);
+        assert!(ledger.catch_up().await.unwrap());
+        assert_eq!((hosts(ledger), ledger.vector().revision()), (vec![(1, "own".to_owned())], Revision::new(1, 1)));
+        assert_eq!(database.sql("SELECT epoch FROM revision"), "1");
+    };
+
+    let mut spans = peer.spans();
+    replace_services(&peer, &[(1, "peer"), (2, "peer")]).await;
+    replace_services(&peer, &[(1, "other")]).await;
+    replace_services(&peer, &[(1, "peer")]).await;
+    own.apply_spans(received_spans(&mut spans)).await.unwrap();
+    check(&own).await;
+    // A complete configuration with a greater epoch, before and after a restart.
+    own.adopt(VersionVector::of_database(Revision::new(7, 1)), records.clone()).await.unwrap();
+    let restarted = Ledger::new(postgres_in(&database), own.contents());
+    check(&own).await;
+    check(&restarted).await;
+    // One with the same revision as the database.
+    let new = ledger(&database);
+    new.adopt(own.vector(), records).await.unwrap();
+    check(&new).await;
+}
+
+#[tokio::test]
+async fn a_database_is_not_used_before_its_restore_has_finished() {
+    let (original, restored) = (Server::shared().create_database(), Server::shared().create_empty_database());
+    replace_services(&ledger(&original), &[(1, "a")]).await;
+    let reader = ledger(&restored);
+    restored.sql(&original.dump(&["--section=pre-data"]));
+    for tables in ["--exclude-table-data=entities", "--table=entities"] {
+        restored.sql(&original.dump(&["--section=data", tables]));
+        let (read, written) = (reader.catch_up().await, reader.replace_all(vec![service(2, "b")]).await);
+        for refused in [read.err(), written.err()] {
+            assert!(matches!(&refused, Some(StoreError::Unavailable(why)) if why.contains("restore")), "{refused:?}");
+        }
+    }
+    restored.sql(&original.dump(&["--section=post-data"]));
+    assert!(reader.catch_up().await.unwrap());
+    assert_eq!((hosts(&reader), reader.vector().revision()), (vec![(1, "a".to_owned())], Revision::new(1, 1)));
+}
+
+#[tokio::test]
 async fn continuing_the_same_history_keeps_the_epoch() {
     let database = Server::shared().create_database();
     let (first, second) = (ledger(&database), ledger(&database));

@@ -10,6 +10,7 @@ use crate::admin::endpoints::limits::LimitMode;
 use crate::admin::endpoints::metrics::limits;
 use crate::admin::endpoints::metrics::page::{MetricsPage, escaped};
 use crate::admin::handles::AdminHandles;
+use crate::cluster::core::databases::DatabaseRelation;
 use crate::cluster::core::view::{Cluster, ClusterStats, ClusterView, Member, MemberState};
 
 const STATES: [MemberState; 4] = [MemberState::Alive, MemberState::Suspect, MemberState::Dead, MemberState::Left];
@@ -17,6 +18,7 @@ const STATES: [MemberState; 4] = [MemberState::Alive, MemberState::Suspect, Memb
 pub(crate) fn render(page: &mut MetricsPage, cluster: &dyn Cluster, epochs_adopted: u64) {
     let view = cluster.view();
     members(page, &view);
+    databases(page, cluster, &view);
     peers(page, &view);
     let stats = cluster.stats();
     traffic(page, &stats);
@@ -51,6 +53,14 @@ fn members(page: &mut MetricsPage, view: &ClusterView) {
         "Number of transactions of this epoch that this node has applied.",
     );
     page.sample("tidegate_cluster_revision_number", "", revision.number);
+}
+
+fn databases(page: &mut MetricsPage, cluster: &dyn Cluster, view: &ClusterView) {
+    let relations = cluster.database_relations();
+    let alive = view.nodes.iter().filter(|member| member.state == MemberState::Alive);
+    let count = alive.filter(|member| relations.get(&member.node_id) == Some(&DatabaseRelation::Other)).count();
+    page.family("tidegate_cluster_nodes_on_other_database", "gauge", "Alive peers that use another database.");
+    page.sample("tidegate_cluster_nodes_on_other_database", "", count);
 }
 
 fn peers(page: &mut MetricsPage, view: &ClusterView) {

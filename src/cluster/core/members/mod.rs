@@ -236,6 +236,13 @@ impl Members {
         unheard(&heartbeat.extensions).into_iter().filter(|node_id| is_established(node_id)).collect()
     }
 
+    /// Queues a heartbeat to a peer.
+    pub(crate) fn notify(&mut self, node_id: &str) {
+        if let Some(peer) = self.peers.peer(node_id) {
+            self.schedule.push(peer, HeartbeatKind::Notification);
+        }
+    }
+
     /// Queues the regular heartbeats. Of two nodes, the one with the smaller id sends a request.
     fn start_round(&mut self, now_ms: u64) {
         self.choose_relays(now_ms);

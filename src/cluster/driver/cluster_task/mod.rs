@@ -3,6 +3,7 @@
 //! It passes every event to the state machines `Members` and `Replica` and executes their outputs. Slow operations run
 //! in other tasks and report their results as events, so this task never waits for them.
 
+mod databases;
 mod peer_claims;
 
 use std::collections::BTreeSet;
@@ -25,6 +26,7 @@ use crate::cluster::core::replica_storage::ReplicaStorage;
 use crate::cluster::core::rights::{PROMISE, Promise};
 use crate::cluster::driver::announced_vector::AnnouncedVector;
 use crate::cluster::driver::config_transfer::{ConfigTransfers, TransferOutcome, TransferReport};
+use crate::cluster::driver::database_watch::DatabaseWatch;
 use crate::cluster::driver::handle::ClusterHandle;
 use crate::cluster::driver::storage_queue::{StorageJob, StorageQueue, StorageResult};
 use crate::cluster::driver::target_health::HealthExchange;
@@ -69,6 +71,8 @@ pub struct ClusterTask {
     /// Transactions that this node committed or read from its store.
     pub spans: broadcast::Receiver<Arc<Span>>,
     pub storage_queue: StorageQueue,
+    /// `None` without PostgreSQL.
+    pub(crate) database: Option<DatabaseWatch>,
     pub membership: Membership,
     pub seeds: Seeds,
     pub transfers: ConfigTransfers,
@@ -105,6 +109,7 @@ impl ClusterTask {
                 Some(left) = inputs.leave.recv() => return self.leave(left).await,
                 Some(stored) = inputs.stored.recv() => self.on_stored(stored),
                 Some(report) = inputs.transfers.recv() => self.on_transfer_end(report),
+                event = DatabaseWatch::next_event(&mut self.database) => self.on_database_event(event),
                 span = self.spans.recv(), if !spans_closed => match span {
                     Ok(span) => self.on_local_span(&span),
                     Err(RecvError::Lagged(_)) => self.report_position(),
@@ -168,10 +173,9 @@ impl ClusterTask {
         self.connected.insert(peer.clone());
         self.update_connection_count();
         self.membership.connected(&peer, address);
-        self.handle.with_state(|state| state.positions.remove(&peer));
+        self.connect_replica(&hello);
         self.update_members(MemberEvent::Connected(hello));
         self.health_exchange.send_all(self.mesh(), &peer);
-        self.step_replica(ReplicaInput::Connected { peer });
         self.tick_soon();
     }
 
@@ -184,7 +188,7 @@ impl ClusterTask {
         self.membership.disconnected(peer);
         self.update_members(MemberEvent::Disconnected { node_id: peer.to_owned() });
         self.shorten_tick();
-        self.step_replica(ReplicaInput::Disconnected { peer: peer.to_owned() });
+        self.disconnect_replica(peer);
     }
 
     fn update_connection_count(&self) {
@@ -196,6 +200,7 @@ impl ClusterTask {
         match frame {
             Frame::Heartbeat(heartbeat) => self.on_heartbeat(peer, heartbeat),
             Frame::Spans(spans) => self.on_spans(peer, spans),
+            Frame::Pull(_) if self.is_left_out(&peer) => self.refuse_pull(&peer),
             Frame::Pull(pull) => {
                 self.check_origin(&peer, &pull.vector);
                 self.step_replica(ReplicaInput::Pull { peer, pull });
@@ -228,6 +233,7 @@ impl ClusterTask {
     fn on_heartbeat(&mut self, peer: String, heartbeat: Heartbeat) {
         self.measure_rtt(&peer);
         self.measure_clock(&peer, &heartbeat);
+        self.compare(|databases, own| databases.heartbeat(&peer, &heartbeat, own));
         if let Some(promise) = extension(&heartbeat.extensions, PROMISE).and_then(Promise::from_bytes) {
             self.handle.limit_sync.on_promise(&peer, promise);
         }
@@ -266,6 +272,11 @@ impl ClusterTask {
     }
 
     fn step_replica(&mut self, input: ReplicaInput) {
+        self.refresh_own_database();
+        self.run_replica(input);
+    }
+
+    fn run_replica(&mut self, input: ReplicaInput) {
         for output in self.replica.on(input, self.handle.now_ms()) {
             self.perform(output);
         }
@@ -324,6 +335,9 @@ impl ClusterTask {
     fn on_transfer_end(&mut self, report: TransferReport) {
         let Some((peer, partial, outcome)) = self.transfers.finish(report) else { return };
         match outcome {
+            TransferOutcome::Complete | TransferOutcome::Interrupted if self.is_left_out(&peer) => {
+                self.step_replica(ReplicaInput::FetchFailed { peer });
+            }
             TransferOutcome::Complete => {
                 tracing::info!(peer, records = partial.records.len(), "received the full configuration");
                 let (mut vector, mut records) = (partial.vector(), partial.records);
@@ -354,6 +368,7 @@ impl ClusterTask {
         self.step_replica(ReplicaInput::Tick);
         self.update_local_state();
         self.update_storage_peers();
+        self.tick_databases();
         self.transfers.expire_partial(now);
         self.handle.with_state(|state| state.members.check_peers(as_millis(now)));
         self.dial_members(now);
@@ -438,11 +453,13 @@ impl ClusterTask {
 
     /// Sends the heartbeats that are due.
     fn send_heartbeats(&mut self) {
+        self.refresh_own_database();
         let now_ms = self.handle.now_ms();
         let (heartbeats, wake_ms) = self.handle.with_state(|state| {
             let mut heartbeats = state.members.due_heartbeats(now_ms, unix_ms());
             for (peer, heartbeat) in &mut heartbeats {
                 state.positions.add_acknowledgement(peer, self.announced.vector(), heartbeat);
+                state.databases.iter().for_each(|databases| databases.add_claim(peer, heartbeat));
             }
             (heartbeats, state.members.wake_ms())
         });

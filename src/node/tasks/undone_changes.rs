@@ -1,0 +1,160 @@
+//! Reports the changes that a restore or a failover of PostgreSQL has undone: lists them in the log, and saves the
+//! replaced configuration under `prefix` as a file for `tidegate config db_import`.
+
+use std::fs::{self, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use tidegate_plugins::bundled;
+use tidegate_proto::Revision;
+use tokio::sync::broadcast::error::RecvError;
+use tokio_util::sync::CancellationToken;
+
+use crate::entity::{Entity, declarative};
+use crate::pace;
+use crate::store::StoreContents;
+use crate::store::ledger::Ledger;
+use crate::store::ledger::replacement::{Replacement, ReplacementEffect, differences};
+
+/// Start and end of the names of saved files. The time between them makes the names sort by age.
+const FILE_NAME: (&str, &str) = ("replaced-", ".yml");
+/// Maximum number of saved files; the oldest are removed.
+const FILES_MAX: usize = 5;
+/// Maximum number of entities that the log lists for one replacement. The file lists all.
+const LOGGED_MAX: usize = 100;
+
+/// Returns a task that reports each replacement until `stop` is cancelled. `moved_from` is the last configuration that
+/// the node had from a database at another address. It counts as replaced if the new database has an older revision.
+pub fn run(
+    ledger: Arc<Ledger>,
+    prefix: PathBuf,
+    moved_from: Option<StoreContents>,
+    stop: CancellationToken,
+) -> impl Future<Output = ()> + Send + use<> {
+    let (mut replacements, mut revisions) = (ledger.replacements(), ledger.revisions());
+    async move {
+        if let Some(before) = moved_from {
+            let loaded = async { revisions.wait_for(|revision| *revision != Revision::default()).await.is_ok() };
+            let is_loaded = stop.run_until_cancelled(loaded).await == Some(true);
+            let after = ledger.contents();
+            if is_loaded && after.revision < before.revision {
+                report(prefix.clone(), Arc::new(Replacement { before, after })).await;
+            }
+        }
+        loop {
+            match stop.run_until_cancelled(replacements.recv()).await {
+                Some(Ok(replacement)) => report(prefix.clone(), replacement).await,
+                Some(Err(RecvError::Lagged(count))) => {
+                    tracing::error!(count, "cannot save replaced configurations: the history changes too often");
+                }
+                Some(Err(RecvError::Closed)) | None => return,
+            }
+        }
+    }
+}
+
+async fn report(prefix: PathBuf, replacement: Arc<Replacement>) {
+    if let Err(error) = pace::run_in_background(move || save_and_log(&prefix, &replacement)).await {
+        tracing::error!(%error, "cannot save the replaced configuration");
+    }
+}
+
+fn save_and_log(prefix: &Path, Replacement { before, after }: &Replacement) {
+    let undone = differences(&before.entities, &after.entities);
+    if undone.is_empty() {
+        return;
+    }
+    let lines: Vec<String> = undone.iter().map(|(effect, entity)| describe(*effect, entity)).collect();
+    let mut text = format!(
+        "# The configuration at revision {}, which revision {} has replaced.\n\
+         # `tidegate config db_import FILE` restores the removed and the reverted entities.\n\
+         # An import deletes nothing: delete the entities that reappeared yourself.\n",
+        before.revision, after.revision
+    );
+    text.extend(lines.iter().map(|line| format!("# {line}\n")));
+    text.push_str(&declarative::export(&before.entities, &bundled::declarations()));
+    let time = jiff::Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string();
+    let path = prefix.join(format!("{}{time}-{}{}", FILE_NAME.0, before.revision, FILE_NAME.1));
+    let saved = save(&path, &text);
+    for line in lines.iter().take(LOGGED_MAX) {
+        tracing::warn!("undone change: {line}");
+    }
+    let (file, entities, before, revision) = (path.display(), lines.len(), before.revision, after.revision);
+    match saved {
+        Ok(()) => tracing::warn!(
+            entities,
+            %before,
+            %revision,
+            "the database lacks changes that were in effect: {file} lists them and has the previous configuration; \
+             `tidegate config db_import {file}` restores it"
+        ),
+        Err(error) => tracing::error!(
+            entities,
+            %before,
+            %revision,
+            "the database lacks changes that were in effect, and the previous configuration is lost: cannot write \
+             {file}: {error}"
+        ),
+    }
+    if let Err(error) = remove_old_files(prefix) {
+        tracing::warn!(%error, "cannot remove old replaced configurations from {}", prefix.display());
+    }
+}
+
+/// Returns one line with the effect, the kind, the id and the name of an entity. Contains no credentials.
+fn describe(effect: ReplacementEffect, entity: &Entity) -> String {
+    let doc = entity.doc();
+    let name = ["name", "username"].iter().find_map(|field| doc.get(*field)?.as_str());
+    let name = name.map(|name| format!(" {name:?}")).unwrap_or_default();
+    format!("{} {} {}{name}", effect.name(), entity.kind().name, entity.id())
+}
+
+/// Writes a file that only the node's user can read. A crash leaves no incomplete file with this name.
+fn save(path: &Path, text: &str) -> io::Result<()> {
+    let temporary = path.with_file_name("replaced.new");
+    let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
+    file.write_all(text.as_bytes())?;
+    file.sync_all()?;
+    fs::rename(temporary, path)
+}
+
+fn remove_old_files(prefix: &Path) -> io::Result<()> {
+    let names = fs::read_dir(prefix)?.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
+    let mut saved: Vec<String> =
+        names.filter(|name| name.starts_with(FILE_NAME.0) && name.ends_with(FILE_NAME.1)).collect();
+    saved.sort_unstable();
+    saved.iter().rev().skip(FILES_MAX).try_for_each(|name| fs::remove_file(prefix.join(name)))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use uuid::Uuid;
+
+    use super::*;
+    use crate::entity::Kind;
+
+    #[test]
+    fn a_name_stays_within_its_line() {
+        let text = json!({ "id": Uuid::nil(), "username": "a\nb\u{2028}\u{1b}" }).to_string();
+        assert_eq!(
+            describe(ReplacementEffect::Removed, &Entity::from_text(Kind::CONSUMERS, &text).unwrap()),
+            r#"removed consumers 00000000-0000-0000-0000-000000000000 "a\nb\u{2028}\u{1b}""#
+        );
+    }
+
+    #[test]
+    fn only_the_oldest_saved_files_are_removed() {
+        let prefix = tempfile::tempdir().unwrap();
+        let saved: Vec<String> = (1..=7).map(|day| format!("replaced-2026010{day}T000000Z-1.5.yml")).collect();
+        for name in saved.iter().map(String::as_str).chain(["kong.yml"]) {
+            fs::write(prefix.path().join(name), "").unwrap();
+        }
+        remove_old_files(prefix.path()).unwrap();
+        let kept: Vec<bool> = saved.iter().map(|name| prefix.path().join(name).exists()).collect();
+        assert_eq!(kept, [false, false, true, true, true, true, true]);
+        assert!(prefix.path().join("kong.yml").exists());
+    }
+}
