@@ -18,6 +18,8 @@ mod limits_accuracy;
 mod limits_failures;
 #[path = "limits/fuzz.rs"]
 mod limits_fuzz;
+#[path = "limits/sliding.rs"]
+mod limits_sliding;
 mod membership;
 mod node;
 mod performance;

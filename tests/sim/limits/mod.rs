@@ -9,6 +9,8 @@
 //! of a poll are bounded, and that no node polls in an endless loop. Tests additionally check accuracy, and that all
 //! nodes converge to the same counts.
 
+#[allow(dead_code, reason = "`tidegate-bench-limits` has no sliding windows")]
+pub mod central;
 pub mod event_queue;
 pub mod network;
 pub mod oracle;

@@ -10,10 +10,11 @@ use std::rc::Rc;
 
 use tidegate::cluster::core::tally::{PartitionPolicy, TallyInput, TallyOutput};
 use tidegate::cluster::core::view::CounterUsage;
-use tidegate::counter::{Consistency, Limit, Period, Window};
+use tidegate::counter::{AnyPeriod, AnyWindow, Charge, Consistency, Limit, Period, Window};
 use tidegate_proto::codec::Decoded;
 use tidegate_proto::frame::{Counts, Frame, Leave, VERSION};
 
+use crate::limits::central::CentralCounter;
 use crate::limits::event_queue::EventQueue;
 use crate::limits::network::{Delays, Delivery, IDLE_US, Network, Transport};
 use crate::limits::oracle::{Actor, CounterWindow, Decision, LimitsOracle};
@@ -58,11 +59,13 @@ impl LimitsWorldOptions {
 pub struct LimitedKey {
     /// Hash of the client to which the limit applies.
     pub subject: u64,
-    pub period: Period,
+    pub period: AnyPeriod,
     pub limit: f64,
     pub consistency: Consistency,
     /// Limits of nodes with a different configuration, by node index.
     pub limit_at: HashMap<usize, f64>,
+    /// The reference of a sliding window.
+    pub central: Option<CentralCounter>,
     traffic: Traffic,
     /// Node that receives the next request, which is already in the queue.
     next_request_node: usize,
@@ -151,8 +154,8 @@ impl LimitsWorld {
     }
 
     /// Adds a rate limit with its traffic. Returns the index of its key.
-    pub fn add(&mut self, period: Period, limit: f64, phases: &[Phase]) -> usize {
-        let key_index = self.keys.len();
+    pub fn add(&mut self, period: impl Into<AnyPeriod>, limit: f64, phases: &[Phase]) -> usize {
+        let (period, key_index) = (period.into(), self.keys.len());
         let counters = &self.nodes[0].process.as_ref().expect("node 0 is running").counters;
         let subject = counters.subject(uuid::Uuid::nil(), uuid::Uuid::nil(), format!("key {key_index}").as_bytes());
         self.key_indices.insert(tidegate::counter::Counters::key(subject, period), key_index as u16);
@@ -164,6 +167,7 @@ impl LimitsWorld {
             limit,
             consistency: Consistency::Cluster,
             limit_at,
+            central: None,
             traffic,
             next_request_node: 0,
         });
@@ -186,7 +190,7 @@ impl LimitsWorld {
     }
 
     /// Returns the current window of a key by the true clock.
-    pub fn window(&self, key: usize) -> Window {
+    pub fn window(&self, key: usize) -> AnyWindow {
         Window::at(self.keys[key].period, self.unix_us() / 1_000_000)
     }
 
@@ -360,19 +364,26 @@ impl LimitsWorld {
         let limit = Limit { period: key.period, limit: *key.limit_at.get(&node).unwrap_or(&key.limit) };
         let unix_ms = self.nodes[node].unix_ms(self.now_us);
         let process = self.process(node);
-        let verdict = process.counters.hit(key.subject, key.consistency, &[limit], unix_ms);
+        let has_penalty = key.central.as_ref().is_some_and(|central| central.has_penalty);
+        let charge = Charge { has_penalty, ..Charge::ONE };
+        let verdict = process.counters.hit_any(key.subject, key.consistency, &[limit], charge, unix_ms);
         let (actor, woken) = (process.actor, process.take_wakeup());
         let decision = Decision {
             actor,
             key: key_index as u16,
             window: Window::at(key.period, verdict.at_ms / 1_000).number,
             true_window: Window::at(key.period, self.unix_us() / 1_000_000).number,
-            admitted: verdict.admitted,
-            usage: verdict.usage.first().copied().unwrap_or(0),
+            // The oracle checks counts. The usage of a sliding window may fall.
+            admitted: verdict.admitted || has_penalty,
+            usage: verdict.usage.first().copied().filter(|_| !key.period.is_sliding()).unwrap_or(0),
             limit: limit.limit.max(0.0).ceil() as u64,
             now_us: self.now_us,
         };
         self.oracle.decided(&decision);
+        let true_ms = self.unix_us() / 1_000;
+        if let Some(central) = &mut self.keys[key_index].central {
+            central.decide(decision.limit, true_ms, verdict.admitted);
+        }
         if woken {
             self.schedule_poll(node);
         }
