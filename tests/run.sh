@@ -70,7 +70,7 @@ install_missing_packages() {
     local missing=() sudo=() program policy=/usr/sbin/policy-rc.d temporary=() status=0
     type -P cc >/dev/null || missing+=(gcc libc6-dev)
     # Programs whose packages have the same names. LuaJIT is built with make.
-    for program in make curl openssl chromium nginx prometheus slapd shellcheck; do
+    for program in make curl openssl chromium nginx pgbouncer prometheus slapd shellcheck; do
         PATH=$PATH:/usr/sbin type -P "$program" >/dev/null || missing+=("$program")
     done
     # The root certificates, which cargo needs for downloads.
@@ -101,7 +101,7 @@ install_missing_packages() {
     fi
     # The tests start servers of their own. A masked service is not enabled for the next boot, and the policy keeps it
     # from being started now, also without systemd.
-    for program in haproxy nginx prometheus slapd; do
+    for program in haproxy nginx pgbouncer prometheus slapd; do
         if [[ " ${missing[*]} " == *" $program "* ]]; then
             temporary+=("/etc/systemd/system/$program.service")
             "${sudo[@]}" mkdir -p /etc/systemd/system

@@ -241,7 +241,7 @@ pub(crate) enum ConfigCommand {
     /// Write all entities of the database to a file
     #[command(after_help = examples!(
         "tidegate config db_export backup.yml",
-        "tidegate config db_export --running - | gzip > backup.yml.gz"
+        "tidegate config db_export - | gzip > backup.yml.gz"
     ))]
     DbExport(ExportOptions),
 }
@@ -251,7 +251,7 @@ pub(crate) struct ExportOptions {
     /// The new file, or - for stdout
     #[arg(default_value = "kong.yml", value_hint = ValueHint::FilePath)]
     pub file: String,
-    /// Export through the Admin API of the running node
+    /// Export through the Admin API of the running node, also if its store is not the embedded one
     #[arg(long)]
     pub running: bool,
     #[command(flatten)]

@@ -14,6 +14,7 @@ use crate::settings::Settings;
 use crate::settings::database::Database;
 use crate::settings::edge::ClientCertificates;
 use crate::settings::listen::ListenEntry;
+use crate::store::postgres::PostgresStore;
 
 pub(crate) fn run(global: &GlobalOptions, file: Option<String>) -> Result<(), CommandFailure> {
     let file = file.or_else(|| global.conf.clone()).map(PathBuf::from);
@@ -29,8 +30,14 @@ pub(crate) fn run(global: &GlobalOptions, file: Option<String>) -> Result<(), Co
 
 /// Checks the host names and the files that the settings name, and prints the mistakes.
 pub(crate) fn files(settings: &Settings) -> Result<(), CommandFailure> {
-    let problems =
-        [listeners(settings), certificates(settings), settings.file_problems(), declarative(settings)].concat();
+    let problems = [
+        listeners(settings),
+        certificates(settings),
+        settings.file_problems(),
+        postgres(settings),
+        declarative(settings),
+    ]
+    .concat();
     if problems.is_empty() { Ok(()) } else { Err(failure(problems)) }
 }
 
@@ -81,6 +88,14 @@ fn certificates(Settings { proxy, admin, cluster, .. }: &Settings) -> Vec<String
         problems.extend(read.err().map(|why| format!("{name}: {}: {why}", path.display())));
     }
     problems
+}
+
+/// Loads the certificates and the key for PostgreSQL, without connecting.
+fn postgres(settings: &Settings) -> Vec<String> {
+    let Database::Postgres(postgres) = &settings.database else { return Vec::new() };
+    // `certificates` reports the files that `postgres_access` cannot read.
+    let access = stores::postgres_access(settings, postgres).ok();
+    Vec::from_iter(access.and_then(|access| PostgresStore::new(access).err()).map(|error| error.to_string()))
 }
 
 /// Loads the declarative configuration of a node without a database, and logs the warnings about it.

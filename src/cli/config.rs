@@ -90,10 +90,17 @@ fn db_import(file: &str, settings: &Settings) -> Result<(), CommandFailure> {
 }
 
 fn db_export(global: &GlobalOptions, options: &ExportOptions) -> Result<(), CommandFailure> {
+    let from_node = |node| database::block_on(export_from_node(node));
     let (text, source) = if options.running || options.remote.admin.is_some() {
-        database::block_on(export_from_node(SelectedNode::new(global, &options.remote)?))?
+        from_node(SelectedNode::new(global, &options.remote)?)?
     } else {
-        export_from_store(&load(global)?)?
+        let settings = load(global)?;
+        // Only one process can open the embedded store.
+        if matches!(settings.database, Database::Embedded) && pid_file::running(&settings.node.prefix).is_some() {
+            from_node(SelectedNode::local(&settings, global, &options.remote)?)?
+        } else {
+            export_from_store(&settings)?
+        }
     };
     write_new(&options.file, &text)?;
     // Each entity is an element of a list at the top level.
@@ -106,17 +113,11 @@ fn db_export(global: &GlobalOptions, options: &ExportOptions) -> Result<(), Comm
 fn export_from_store(settings: &Settings) -> Result<(String, String), CommandFailure> {
     needs_database("db_export", settings)?;
     let (prefix, store) = (&settings.node.prefix, store_name(settings));
-    if matches!(settings.database, Database::Embedded) {
-        // Opening the store would create an empty one, and the backup would be empty.
-        if matches!(prefix.join(STORE_FILE).try_exists(), Ok(false)) {
-            return Err(format!(
-                "{store} does not exist: name the prefix of the node with -p, or its settings with -c"
-            )
-            .into());
-        }
-        if pid_file::running(prefix).is_some() {
-            return Err(format!("{store} is in use by another process: export from that node with --running").into());
-        }
+    // Opening the store would create an empty one, and the backup would be empty.
+    if matches!(settings.database, Database::Embedded) && matches!(prefix.join(STORE_FILE).try_exists(), Ok(false)) {
+        return Err(
+            format!("{store} does not exist: name the prefix of the node with -p, or its settings with -c").into()
+        );
     }
     let (progress, mut text) = (StepProgress::new(false), String::new());
     database::with_ledger(settings, &progress, async |ledger| {
@@ -171,5 +172,7 @@ fn write_new(file: &str, text: &str) -> Result<(), String> {
         return try_print(text).map_err(|error| format!("cannot write to stdout: {error}"));
     }
     let mut created = OpenOptions::new().write(true).create_new(true).open(file).map_err(failed)?;
-    created.write_all(text.as_bytes()).map_err(failed)
+    // The beginning of an export would pass for a backup.
+    let written = created.write_all(text.as_bytes()).and_then(|()| created.sync_all());
+    written.inspect_err(|_| drop(fs::remove_file(file))).map_err(failed)
 }

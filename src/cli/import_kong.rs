@@ -21,9 +21,7 @@ use crate::entity::catalog::Catalog;
 use crate::entity::declarative::kong_import::{KongImport, SkippedRows};
 use crate::entity::kind::plugin_declaration::UnsupportedPlugins;
 use crate::entity::{Change, Entity, Kind};
-use crate::node::stores::{self};
-use crate::settings::database::PostgresSettings;
-use crate::store::postgres::{self, KongTables, PostgresOptions, PostgresStore};
+use crate::store::postgres::{self, KongTables, PostgresAccess, PostgresStore};
 use crate::store::{Store, StoreError, StoreUpdates};
 
 /// Schema that the configuration is copied to if `pg_schema` is Kong's own.
@@ -40,14 +38,13 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(crate) fn run(
     flags: &MigrationOptions,
-    address: &PostgresSettings,
+    access: &PostgresAccess,
     unsupported: UnsupportedPlugins,
 ) -> Result<(), CommandFailure> {
     let progress = &StepProgress::new(flags.quiet);
     progress.step("connecting to the database".to_owned());
-    let options = stores::postgres_options(address)?;
     database::block_on(async {
-        let (tables, target) = open(options.clone()).await?;
+        let (tables, target) = open(access).await?;
         let release = tables.release;
         progress.print(&format!("Reading the tables of Kong {release}...\n"));
         let plugins = bundled::declarations().with_policy(unsupported);
@@ -60,9 +57,9 @@ pub(crate) fn run(
             return Err("nothing was imported: change these rows in Kong, or leave them out with --partial".to_owned());
         }
         let entities = import.into_entities();
-        let schema = target.schema.clone();
+        let schema = target.options.schema.clone();
         write(target, entities, flags, progress).await?;
-        if schema != options.schema && !flags.dry_run {
+        if schema != access.options.schema && !flags.dry_run {
             let schema = schema.unwrap_or_default();
             progress.print(&format!("Set pg_schema = {schema} before you start tidegate\n"));
         }
@@ -72,14 +69,15 @@ pub(crate) fn run(
 
 /// Finds Kong's tables, in `pg_schema` or else in Kong's default schema. Also returns the connection options with the
 /// schema that the configuration is copied to.
-async fn open(options: PostgresOptions) -> Result<(KongTables, PostgresOptions), String> {
-    if let Some(tables) = KongTables::open(options.clone()).await.map_err(text)? {
-        let is_shared = postgres::status(options.clone()).await.map_err(text)?.is_bootstrapped();
+async fn open(access: &PostgresAccess) -> Result<(KongTables, PostgresAccess), String> {
+    let options = &access.options;
+    if let Some(tables) = KongTables::open(access.clone()).await.map_err(text)? {
+        let is_shared = postgres::status(access.clone()).await.map_err(text)?.is_bootstrapped();
         let schema = if is_shared { options.schema.clone() } else { Some(NEW_SCHEMA.to_owned()) };
-        return Ok((tables, PostgresOptions { schema, ..options }));
+        return Ok((tables, access.with_schema(schema)));
     }
-    let in_public = KongTables::open(PostgresOptions { schema: None, ..options.clone() }).await.map_err(text)?;
-    in_public.map(|tables| (tables, options.clone())).ok_or_else(|| {
+    let in_public = KongTables::open(access.with_schema(None)).await.map_err(text)?;
+    in_public.map(|tables| (tables, access.clone())).ok_or_else(|| {
         let (database, schema) = (&options.database, options.schema.as_deref().unwrap_or("public"));
         format!(
             "the database '{database}' has no tables of Kong in the schema '{schema}' or 'public': \
@@ -134,12 +132,12 @@ fn report(import: &KongImport<'_>, progress: &StepProgress) {
 
 /// Replaces the contents of tidegate's schema in one transaction. Creates or updates the schema first.
 async fn write(
-    target: PostgresOptions,
+    target: PostgresAccess,
     entities: Vec<Arc<Entity>>,
     flags: &MigrationOptions,
     progress: &StepProgress,
 ) -> Result<(), String> {
-    let schema = target.schema.clone().unwrap_or_else(|| "public".to_owned());
+    let schema = target.options.schema.clone().unwrap_or_else(|| "public".to_owned());
     let check_existing = |existing: usize| match existing {
         1.. if !flags.replace => {
             Err(format!("the schema '{schema}' already has {existing} entities: replace all of them with --replace"))

@@ -12,9 +12,9 @@ use crate::cli::import_kong;
 use crate::cli::terminal::print;
 use crate::node::stores;
 use crate::settings::Settings;
-use crate::settings::database::{Database, PostgresSettings};
+use crate::settings::database::Database;
 use crate::store::StoreError;
-use crate::store::postgres::{self, MigrationStatus, PostgresOptions};
+use crate::store::postgres::{self, MigrationStatus, PostgresAccess};
 
 pub(crate) fn run(options: &MigrationOptions, settings: &Settings) -> Result<(), CommandFailure> {
     let print_unless_quiet = |text: &str| {
@@ -27,7 +27,7 @@ pub(crate) fn run(options: &MigrationOptions, settings: &Settings) -> Result<(),
     if let Some((option, _)) = of_import.into_iter().find(|(_, is_given)| !is_import && *is_given) {
         return Err(format!("{option} is an option of `tidegate migrations import-kong` only").into());
     }
-    let Database::Postgres(address) = &settings.database else {
+    let Database::Postgres(postgres) = &settings.database else {
         if is_import {
             let database = settings.database.name();
             return Err(format!(
@@ -39,26 +39,27 @@ pub(crate) fn run(options: &MigrationOptions, settings: &Settings) -> Result<(),
         print_unless_quiet(&format!("Nothing to migrate with database = {}\n", settings.database.name()));
         return Ok(());
     };
+    let access = &stores::postgres_access(settings, postgres)?;
     match options.command {
-        MigrationCommand::Bootstrap => bootstrap(address, &print_unless_quiet),
-        MigrationCommand::Up => up(address, &print_unless_quiet),
-        MigrationCommand::Finish => finish(address, &print_unless_quiet),
-        MigrationCommand::List => list(address, &print_unless_quiet),
-        MigrationCommand::Status => print_status(address),
-        MigrationCommand::ImportKong => import_kong::run(options, address, settings.node.unsupported_plugins),
+        MigrationCommand::Bootstrap => bootstrap(access, &print_unless_quiet),
+        MigrationCommand::Up => up(access, &print_unless_quiet),
+        MigrationCommand::Finish => finish(access, &print_unless_quiet),
+        MigrationCommand::List => list(access, &print_unless_quiet),
+        MigrationCommand::Status => print_status(access),
+        MigrationCommand::ImportKong => import_kong::run(options, access, settings.node.unsupported_plugins),
     }
 }
 
 /// Creates or updates the schema for `tidegate start --run-migrations`.
 pub fn bring_up(settings: &Settings) -> Result<(), CommandFailure> {
     match &settings.database {
-        Database::Postgres(address) => bootstrap(address, &print),
+        Database::Postgres(postgres) => bootstrap(&stores::postgres_access(settings, postgres)?, &print),
         Database::Embedded | Database::Off(_) => Ok(()),
     }
 }
 
-fn bootstrap(address: &PostgresSettings, print_unless_quiet: &dyn Fn(&str)) -> Result<(), CommandFailure> {
-    let status = status(address)?;
+fn bootstrap(access: &PostgresAccess, print_unless_quiet: &dyn Fn(&str)) -> Result<(), CommandFailure> {
+    let status = status(access)?;
     if let Some(problem) = status.blocking_problem() {
         return Err(problem.into());
     }
@@ -67,14 +68,14 @@ fn bootstrap(address: &PostgresSettings, print_unless_quiet: &dyn Fn(&str)) -> R
         return Ok(());
     }
     print_unless_quiet("Bootstrapping database...\n");
-    let applied = apply(address, async |options| postgres::bootstrap(options).await)?;
+    let applied = apply(access, async |options| postgres::bootstrap(options).await)?;
     print_applied(&applied, print_unless_quiet);
     print_unless_quiet("Database is up-to-date\n");
     Ok(())
 }
 
-fn up(address: &PostgresSettings, print_unless_quiet: &dyn Fn(&str)) -> Result<(), CommandFailure> {
-    let applied = apply(address, async |options| postgres::up(options).await)?;
+fn up(access: &PostgresAccess, print_unless_quiet: &dyn Fn(&str)) -> Result<(), CommandFailure> {
+    let applied = apply(access, async |options| postgres::up(options).await)?;
     if applied.is_empty() {
         print_unless_quiet("Database is already up-to-date\n");
         return Ok(());
@@ -86,8 +87,8 @@ fn up(address: &PostgresSettings, print_unless_quiet: &dyn Fn(&str)) -> Result<(
 
 /// Does nothing on an up-to-date schema. In Kong this command executes the second half of a migration. Here migrations
 /// have only one part, which old and new nodes both support.
-fn finish(address: &PostgresSettings, print_unless_quiet: &dyn Fn(&str)) -> Result<(), CommandFailure> {
-    if let Some(problem) = status(address)?.problem() {
+fn finish(access: &PostgresAccess, print_unless_quiet: &dyn Fn(&str)) -> Result<(), CommandFailure> {
+    if let Some(problem) = status(access)?.problem() {
         return Err(problem.into());
     }
     print_unless_quiet("No pending migrations to finish\n");
@@ -96,8 +97,8 @@ fn finish(address: &PostgresSettings, print_unless_quiet: &dyn Fn(&str)) -> Resu
 
 /// Lists the migrations. As in Kong, the exit status is 3 if the schema does not exist, and 5 if there are pending
 /// migrations.
-fn list(address: &PostgresSettings, print_unless_quiet: &dyn Fn(&str)) -> Result<(), CommandFailure> {
-    let status = status(address)?;
+fn list(access: &PostgresAccess, print_unless_quiet: &dyn Fn(&str)) -> Result<(), CommandFailure> {
+    let status = status(access)?;
     if !status.is_bootstrapped() {
         return Err(CommandFailure { message: problem(&status), status: 3 });
     }
@@ -112,8 +113,8 @@ fn list(address: &PostgresSettings, print_unless_quiet: &dyn Fn(&str)) -> Result
     }
 }
 
-fn print_status(address: &PostgresSettings) -> Result<(), CommandFailure> {
-    let status = status(address)?;
+fn print_status(access: &PostgresAccess) -> Result<(), CommandFailure> {
+    let status = status(access)?;
     let document = json!({
         "bootstrapped": status.is_bootstrapped(),
         "executed_migrations": status.applied,
@@ -126,16 +127,15 @@ fn print_status(address: &PostgresSettings) -> Result<(), CommandFailure> {
     Ok(())
 }
 
-fn status(address: &PostgresSettings) -> Result<MigrationStatus, CommandFailure> {
-    apply(address, async |options| postgres::status(options).await)
+fn status(access: &PostgresAccess) -> Result<MigrationStatus, CommandFailure> {
+    apply(access, async |options| postgres::status(options).await)
 }
 
 fn apply<T>(
-    address: &PostgresSettings,
-    work: impl AsyncFnOnce(PostgresOptions) -> Result<T, StoreError>,
+    access: &PostgresAccess,
+    work: impl AsyncFnOnce(PostgresAccess) -> Result<T, StoreError>,
 ) -> Result<T, CommandFailure> {
-    let options = stores::postgres_options(address)?;
-    database::block_on(async { work(options).await.map_err(|error| format!("[PostgreSQL error] {error}")) })
+    database::block_on(async { work(access.clone()).await.map_err(|error| format!("[PostgreSQL error] {error}")) })
 }
 
 fn print_applied(applied: &[String], print_unless_quiet: &dyn Fn(&str)) {

@@ -19,7 +19,7 @@ use crate::store::declarative::DeclarativeStore;
 use crate::store::embedded::EmbeddedStore;
 use crate::store::ledger::Ledger;
 use crate::store::local_snapshot::LocalSnapshot;
-use crate::store::postgres::{PostgresOptions, PostgresStore};
+use crate::store::postgres::{PostgresAccess, PostgresOptions, PostgresStore};
 use crate::store::{ConfirmedRevision, Store, StoreContents};
 
 /// An open store and the ledger on top of it.
@@ -40,9 +40,14 @@ pub async fn open(settings: &Settings, plugins: &Plugins) -> Result<OpenedStore,
     let prefix = &settings.node.prefix;
     match &settings.database {
         Database::Embedded => open_embedded(prefix, settings.node.id.clone()).await,
-        Database::Postgres(settings) => open_postgres(prefix, settings),
+        Database::Postgres(postgres) => open_postgres(prefix, postgres, postgres_access(settings, postgres)?),
         Database::Off(declarative) => open_declarative(prefix, declarative, plugins).await,
     }
+}
+
+/// Returns `postgres_options` with the other parameters of the connection URL, and with the client certificate.
+pub(crate) fn postgres_access(settings: &Settings, postgres: &PostgresSettings) -> Result<PostgresAccess, String> {
+    Ok(PostgresAccess { options: postgres_options(postgres)?, parameters: settings.postgres_parameters.clone() })
 }
 
 /// Returns the connection options for PostgreSQL. Reads the PEM files with additional certificate authorities.
@@ -75,10 +80,9 @@ async fn open_embedded(prefix: &Path, node_id: Option<String>) -> Result<OpenedS
     Ok(OpenedStore { ledger: ledger(store, contents), loaded: true, local: None, poll_interval: None, description })
 }
 
-fn open_postgres(prefix: &Path, settings: &PostgresSettings) -> Result<OpenedStore, String> {
-    let options = postgres_options(settings)?;
-    let description = options.origin();
-    let store = PostgresStore::new(options).map_err(|error| error.to_string())?;
+fn open_postgres(prefix: &Path, settings: &PostgresSettings, access: PostgresAccess) -> Result<OpenedStore, String> {
+    let description = access.options.origin();
+    let store = PostgresStore::new(access).map_err(|error| error.to_string())?;
     let local = LocalSnapshot::new(prefix, "postgres", description.clone());
     let (found, instances) = local.load_with_instances();
     found.skipped.iter().for_each(|problem| tracing::warn!("local snapshot skipped: {problem}"));

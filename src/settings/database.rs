@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::settings::reader::SettingsReader;
+use crate::store::postgres::ServerAddress;
 
 /// The store that holds the entities.
 #[derive(Clone, Debug)]
@@ -14,9 +15,10 @@ pub enum Database {
     Off(DeclarativeSettings),
 }
 
-/// Settings `pg_*`: the connection to PostgreSQL.
+/// Settings `pg_*`, with the parts of the connection URL: the connection to PostgreSQL.
 #[derive(Clone, Debug)]
 pub struct PostgresSettings {
+    /// One server, or several with commas between them.
     pub host: String,
     pub port: u16,
     pub user: String,
@@ -68,6 +70,9 @@ impl PostgresSettings {
     fn read(reader: &mut SettingsReader) -> Self {
         let text = |name| reader.text(name).unwrap_or_default();
         let (host, user, database) = (text("pg_host"), text("pg_user"), text("pg_database"));
+        if let Some(Err(why)) = reader.text("pg_host").map(|host| ServerAddress::parse_list(&host, 1)) {
+            reader.add_problem(format!("pg_host is not valid: {why}; a URL belongs into database_url"));
+        }
         let bundles = reader.list("lua_ssl_trusted_certificate");
         let poll = reader.seconds("db_update_frequency").unwrap_or(Duration::from_secs(1));
         Self {

@@ -21,6 +21,8 @@ pub mod value;
 
 mod admin_access;
 mod conf_file;
+mod connection_url;
+mod database_url;
 mod directives;
 mod log_target;
 mod named_files;
@@ -33,6 +35,7 @@ use std::path::PathBuf;
 use crate::entity::syntax::invisible;
 use crate::settings::raw::{RawSettings, SettingsSources};
 use crate::settings::reader::SettingsReader;
+use crate::store::postgres::ConnectionParameters;
 
 /// All settings, converted and validated.
 #[derive(Clone, Debug)]
@@ -42,6 +45,8 @@ pub struct Settings {
     pub proxy: edge::ProxySettings,
     pub admin: edge::AdminSettings,
     pub database: database::Database,
+    /// The parameters of the connection to PostgreSQL that `database` cannot express.
+    pub(crate) postgres_parameters: ConnectionParameters,
     pub cluster: cluster::ClusterSettings,
     /// Whether `pg_host` is set but `database` is not. Kong would use PostgreSQL; tidegate uses the embedded store and
     /// warns about it.
@@ -66,11 +71,13 @@ impl Settings {
         let environment = &sources.environment;
         let mut reader = SettingsReader::new(&raw, environment, problems);
         let node = general::NodeSettings::read(&mut reader, environment);
+        let postgres_parameters = database_url::apply(&mut reader, &raw, environment, &node.prefix);
         let mut settings = Self {
             logs: general::LogSettings::read(&mut reader, &node.prefix),
             proxy: edge::ProxySettings::read(&mut reader),
             admin: edge::AdminSettings::read(&mut reader),
             database: database::Database::read(&mut reader),
+            postgres_parameters,
             cluster: cluster::ClusterSettings::read(&mut reader, environment),
             document: reader.document(),
             without_effect: raw::without_effect(&raw).into_iter().map(str::to_owned).collect(),

@@ -32,6 +32,10 @@ impl Property {
         }
         match self.value_type.read(self.name, text) {
             Err(_) if self.effect == Effect::Ignored => Ok(SettingValue::Text(text.to_owned())),
+            // The URL is not quoted, because it can contain a password.
+            Err(_) if self.name == "database" && text.contains("://") => {
+                Err("database is a URL: set database = postgres, and put the URL into database_url".to_owned())
+            }
             read => read,
         }
     }

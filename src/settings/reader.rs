@@ -43,6 +43,11 @@ impl SettingsReader {
         Self { values, problems, warnings: Vec::new(), from_directives, secrets: Arc::new(secrets) }
     }
 
+    /// Replaces the value of a setting by one that follows from another setting.
+    pub(super) fn set(&mut self, name: &'static str, value: SettingValue) {
+        self.values.insert(name, value);
+    }
+
     pub fn add_problem(&mut self, problem: String) {
         self.problems.push(problem);
     }

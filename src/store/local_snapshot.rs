@@ -96,6 +96,13 @@ impl LocalSnapshot {
         read(&self.current).ok().filter(|file| file.origin != self.origin).map(|file| file.contents)
     }
 
+    /// Whether there is a current snapshot of this store. Reads only the beginning of the file, which has the origin.
+    pub(crate) fn exists(&self) -> bool {
+        let (mut beginning, origin) = (Vec::new(), self.origin.as_bytes());
+        let read = File::open(&self.current).and_then(|file| file.take(1024).read_to_end(&mut beginning));
+        read.is_ok() && beginning.windows(origin.len().max(1)).any(|bytes| bytes == origin)
+    }
+
     /// Saves a snapshot without a confirmed revision.
     pub fn save_entities(&self, revision: Revision, entities: &[Arc<Entity>]) -> io::Result<()> {
         self.write(revision, entities, None, &[])

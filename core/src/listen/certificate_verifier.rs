@@ -88,7 +88,7 @@ impl CertificateVerifier {
     }
 
     /// Checks that the certificate is trusted itself, or that a trusted authority has issued it.
-    fn verify_chain(
+    pub fn verify_chain(
         &self,
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
@@ -106,7 +106,11 @@ impl CertificateVerifier {
     }
 
     /// Checks that the certificate is for the server name or one of the other accepted names.
-    fn verify_name(&self, end_entity: &CertificateDer<'_>, server_name: &ServerName<'_>) -> Result<(), rustls::Error> {
+    pub fn verify_name(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        server_name: &ServerName<'_>,
+    ) -> Result<(), rustls::Error> {
         let certificate = ParsedCertificate::try_from(end_entity)?;
         let of_server = verify_server_name(&certificate, server_name);
         let is_for = |name: &String| {
@@ -153,7 +157,7 @@ fn has_uri(certificate: &CertificateDer<'_>, accepted: &[String]) -> bool {
 }
 
 /// Whether a host name is the common name of a certificate that has no alternative DNS name.
-fn is_common_name(certificate: &CertificateDer<'_>, server_name: &ServerName<'_>) -> bool {
+pub fn is_common_name(certificate: &CertificateDer<'_>, server_name: &ServerName<'_>) -> bool {
     let (ServerName::DnsName(host), Ok(certificate)) = (server_name, parse(certificate)) else { return false };
     if alternative_names(&certificate).any(|name| matches!(name, GeneralName::DNSName(_))) {
         return false;

@@ -12,6 +12,9 @@ use redb::{Builder, Database};
 
 use crate::store::StoreError;
 
+/// Size of the page cache; redb's default is 1 GiB. Entities are read once and then kept in memory, so only writes use it.
+const CACHE_BYTES: usize = 16 << 20;
+
 /// Creates the file at `path`, unless it exists.
 pub fn create_if_missing(path: &Path) -> Result<(), StoreError> {
     let create = || -> Result<(), redb::Error> {
@@ -35,7 +38,7 @@ pub fn open(path: &Path) -> Result<Database, redb::Error> {
     if fs::metadata(path)?.len() == 0 {
         return Err(redb::Error::Corrupted("the file is empty".to_owned()));
     }
-    Ok(Builder::new().set_check_integrity_on_open(true).open(path)?)
+    Ok(Builder::new().set_cache_size(CACHE_BYTES).set_check_integrity_on_open(true).open(path)?)
 }
 
 /// Whether an error means that the content of the file is damaged.

@@ -1,28 +1,20 @@
-//! Connections to PostgreSQL: TLS, timeouts and age limits, and pools of one connection.
+//! Connections to PostgreSQL: age limits, and pools of one connection.
 
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::CryptoProvider;
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{ClientConfig, DigitallySignedStruct, SignatureScheme};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::task::AbortHandle;
-use tokio_postgres::config::SslMode;
-use tokio_postgres::{AsyncMessage, Client, Config};
-use tokio_postgres_rustls::MakeRustlsConnect;
+use tokio_postgres::{AsyncMessage, Client};
 
-use crate::entity::syntax::pem;
-use crate::listen::certificate_verifier::{CertificateVerifier, TrustedCertificates};
-use crate::listen::resolver;
 use crate::store::StoreError;
 use crate::store::postgres::error::{PostgresError, within};
 use crate::store::postgres::fingerprints::RevisionFingerprints;
-use crate::store::postgres::options::{PostgresOptions, quoted};
+use crate::store::postgres::options::{PostgresAccess, PostgresOptions, quoted};
 use crate::store::postgres::schema;
+use crate::store::postgres::servers::PostgresServers;
 
 /// Maximum age of a connection. Fly.io's proxy closes connections 600 s after it begins to restart, so they are
 /// replaced earlier.
@@ -34,9 +26,7 @@ const IDLE_MAX: Duration = Duration::from_secs(240);
 /// Opens connections.
 pub struct PostgresConnector {
     pub(super) options: PostgresOptions,
-    /// The connection parameters without the server's addresses.
-    config: Config,
-    tls: MakeRustlsConnect,
+    servers: PostgresServers,
     /// Whether the schema was checked and fits this program. It is then not checked again: during a deployment, newer
     /// migrations are applied before the last node of this version stops.
     verified: AtomicBool,
@@ -67,26 +57,11 @@ pub struct LeasedConnection {
 }
 
 impl PostgresConnector {
-    pub fn new(options: PostgresOptions) -> Result<Self, StoreError> {
-        let mut config = Config::new();
-        config
-            .user(&options.user)
-            .dbname(&options.database)
-            .application_name("tidegate")
-            .ssl_mode(if options.ssl { SslMode::Require } else { SslMode::Disable })
-            .connect_timeout(options.timeout)
-            .tcp_user_timeout(options.timeout * 2)
-            .keepalives_idle(Duration::from_secs(30))
-            .keepalives_interval(Duration::from_secs(10))
-            .keepalives_retries(3);
-        if let Some(password) = &options.password {
-            config.password(password);
-        }
-        let tls = MakeRustlsConnect::new(tls(&options).map_err(StoreError::Broken)?);
+    pub fn new(access: impl Into<PostgresAccess>) -> Result<Self, StoreError> {
+        let access = access.into();
         Ok(Self {
-            options,
-            config,
-            tls,
+            servers: PostgresServers::new(&access).map_err(StoreError::Broken)?,
+            options: access.options,
             verified: AtomicBool::new(false),
             fingerprints: RevisionFingerprints::default(),
         })
@@ -102,10 +77,7 @@ impl PostgresConnector {
         &self,
         receive: impl Fn(&str) + Send + 'static,
     ) -> Result<PostgresConnection, PostgresError> {
-        let config = self.config_with_addresses().await?;
-        // The driver tries several addresses in turn, each with its own time limit.
-        let connecting = config.connect(self.tls.clone());
-        let (client, mut driver) = within(self.options.timeout * 2, connecting).await?;
+        let (client, mut driver) = self.servers.connect().await?;
         let driver = tokio::spawn(async move {
             while let Some(message) = poll_fn(|context| driver.poll_message(context)).await {
                 match message {
@@ -120,21 +92,6 @@ impl PostgresConnector {
         });
         let now = Instant::now();
         Ok(PostgresConnection { client, driver: driver.abort_handle(), opened_at: now, released_at: now })
-    }
-
-    /// Returns the connection parameters with the current addresses of the server.
-    async fn config_with_addresses(&self) -> Result<Config, PostgresError> {
-        let (PostgresOptions { host, port, timeout, .. }, mut config) = (&self.options, self.config.clone());
-        if host.starts_with('/') {
-            config.host(host).port(*port);
-            return Ok(config);
-        }
-        let resolved = tokio::time::timeout(*timeout, resolver::addresses(host, *port)).await;
-        let resolved = resolved.unwrap_or_else(|_| Err("timeout".to_owned()));
-        for address in resolved.map_err(|why| PostgresError::unavailable(format!("cannot resolve {host}: {why}")))? {
-            config.host(host).hostaddr(address.ip()).port(address.port());
-        }
-        Ok(config)
     }
 
     /// Opens a connection and checks the schema, unless an earlier check succeeded.
@@ -220,79 +177,5 @@ impl PostgresConnection {
 impl Drop for PostgresConnection {
     fn drop(&mut self) {
         self.driver.abort();
-    }
-}
-
-/// Creates the TLS client configuration.
-fn tls(options: &PostgresOptions) -> Result<ClientConfig, String> {
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let verifier: Arc<dyn ServerCertVerifier> = if options.ssl && options.ssl_verify {
-        Arc::new(CertificateVerifier::new(trusted_certificates(options)?, provider.signature_verification_algorithms))
-    } else {
-        Arc::new(AcceptAnyCertificate(provider.clone()))
-    };
-    let config = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .map_err(|error| error.to_string())?
-        .dangerous()
-        .with_custom_certificate_verifier(verifier)
-        .with_no_client_auth();
-    Ok(config)
-}
-
-/// Returns the trusted certificates of the system and of the options. Unreadable ones of the system are skipped.
-fn trusted_certificates(options: &PostgresOptions) -> Result<Arc<TrustedCertificates>, String> {
-    let bundles = options.roots.iter().filter(|bundle| !bundle.trim_ascii().is_empty());
-    let certificates = bundles.map(|bundle| pem::certificates(bundle)).collect::<Result<Vec<_>, _>>();
-    let certificates = certificates.map_err(|why| format!("cannot read a trusted certificate: {why}"))?;
-    Ok(TrustedCertificates::of_system_and(certificates.concat()))
-}
-
-/// Accepts any server certificate: `pg_ssl` without `pg_ssl_verify`. Handshake signatures are still verified.
-#[derive(Debug)]
-struct AcceptAnyCertificate(Arc<CryptoProvider>);
-
-impl ServerCertVerifier for AcceptAnyCertificate {
-    fn verify_server_cert(
-        &self,
-        _end_entity: &CertificateDer<'_>,
-        _intermediates: &[CertificateDer<'_>],
-        _server_name: &ServerName<'_>,
-        _ocsp_response: &[u8],
-        _now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        rustls::crypto::verify_tls12_signature(
-            message,
-            certificate,
-            signature,
-            &self.0.signature_verification_algorithms,
-        )
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        rustls::crypto::verify_tls13_signature(
-            message,
-            certificate,
-            signature,
-            &self.0.signature_verification_algorithms,
-        )
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
     }
 }

@@ -14,7 +14,7 @@ use crate::entity::Doc;
 use crate::store::StoreError;
 use crate::store::postgres::connect::{PostgresConnection, PostgresConnector};
 use crate::store::postgres::error::{PostgresError, within};
-use crate::store::postgres::options::{PostgresOptions, quoted};
+use crate::store::postgres::options::{PostgresAccess, quoted};
 use crate::store::postgres::schema::HAS_KONG_TABLES;
 
 /// Begins the transaction in which all tables are read.
@@ -50,12 +50,14 @@ struct SubsystemMigrations {
 }
 
 impl KongTables {
-    /// Opens the tables in the schema of `options`. Returns `None` if the schema has no tables of Kong, and an error if
+    /// Opens the tables in the schema of `access`. Returns `None` if the schema has no tables of Kong, and an error if
     /// they belong to a release that is not supported.
-    pub async fn open(options: PostgresOptions) -> Result<Option<Self>, StoreError> {
+    pub async fn open(access: impl Into<PostgresAccess>) -> Result<Option<Self>, StoreError> {
+        let connector = PostgresConnector::new(access)?;
+        let options = &connector.options;
         let (schema, timeout) = (quoted(options.schema()), options.timeout);
         let name = options.schema().to_owned();
-        let connection = PostgresConnector::new(options)?.connect().await?;
+        let connection = connector.connect().await?;
         let client = &connection.client;
         within(timeout, client.batch_execute(READING)).await?;
         let quoted_name: [(&(dyn ToSql + Sync), Type); 1] = [(&schema, Type::TEXT)];

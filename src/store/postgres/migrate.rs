@@ -12,7 +12,7 @@ use tokio_postgres::types::{ToSql, Type};
 use crate::store::StoreError;
 use crate::store::postgres::connect::PostgresConnector;
 use crate::store::postgres::error::{PostgresError, within};
-use crate::store::postgres::options::{PostgresOptions, quoted};
+use crate::store::postgres::options::{PostgresAccess, quoted};
 use crate::store::postgres::schema::{HAS_KONG_TABLES, MIGRATIONS, MigrationStatus, check, read, without_migrations};
 
 /// Time limit for waiting for another migration and for the migrations themselves.
@@ -22,25 +22,25 @@ const LIMIT: Duration = Duration::from_secs(120);
 const LOCK: i64 = 0x7469_6465_6761_7465;
 
 /// Creates the schema if it does not exist, and applies all pending migrations. Returns their names.
-pub async fn bootstrap(options: PostgresOptions) -> Result<Vec<String>, StoreError> {
-    Ok(migrate(options, true).await?)
+pub async fn bootstrap(access: impl Into<PostgresAccess>) -> Result<Vec<String>, StoreError> {
+    Ok(migrate(access.into(), true).await?)
 }
 
 /// Applies all pending migrations to an existing schema. Returns their names.
-pub async fn up(options: PostgresOptions) -> Result<Vec<String>, StoreError> {
-    Ok(migrate(options, false).await?)
+pub async fn up(access: impl Into<PostgresAccess>) -> Result<Vec<String>, StoreError> {
+    Ok(migrate(access.into(), false).await?)
 }
 
 /// Returns the state of the schema without changing it.
-pub async fn status(options: PostgresOptions) -> Result<MigrationStatus, StoreError> {
-    let connector = PostgresConnector::new(options)?;
+pub async fn status(access: impl Into<PostgresAccess>) -> Result<MigrationStatus, StoreError> {
+    let connector = PostgresConnector::new(access)?;
     let connection = connector.connect().await?;
     Ok(within(connector.options.timeout, check(&connection.client, &connector.options)).await?)
 }
 
 /// Connects and applies the migrations. `create` allows creating the schema.
-async fn migrate(options: PostgresOptions, create: bool) -> Result<Vec<String>, PostgresError> {
-    let connector = PostgresConnector::new(options).map_err(|error| PostgresError { error, connection_lost: false })?;
+async fn migrate(access: PostgresAccess, create: bool) -> Result<Vec<String>, PostgresError> {
+    let connector = PostgresConnector::new(access).map_err(|error| PostgresError { error, connection_lost: false })?;
     let connection = connector.connect().await?;
     within(LIMIT, run(&connection.client, connector.options.schema(), create)).await
 }
@@ -48,8 +48,10 @@ async fn migrate(options: PostgresOptions, create: bool) -> Result<Vec<String>, 
 /// Applies the migrations in one transaction.
 async fn run(client: &Client, schema: &str, create: bool) -> Result<Vec<String>, PostgresError> {
     let name = quoted(schema);
+    // With a stricter level as the database's default, the snapshot would be older than the lock.
+    let begin = "BEGIN ISOLATION LEVEL READ COMMITTED";
     client
-        .batch_execute(&format!("BEGIN; SELECT pg_advisory_xact_lock({LOCK}); SET LOCAL search_path TO {name}"))
+        .batch_execute(&format!("{begin}; SELECT pg_advisory_xact_lock({LOCK}); SET LOCAL search_path TO {name}"))
         .await?;
     let named: [(&(dyn ToSql + Sync), Type); 1] = [(&name, Type::TEXT)];
     let query = format!(
@@ -69,6 +71,9 @@ async fn run(client: &Client, schema: &str, create: bool) -> Result<Vec<String>,
     if !create && !status.is_bootstrapped() {
         return Err(PostgresError::schema(status.problem().unwrap_or_default()));
     }
+    if !has_table {
+        check_encoding(client).await?;
+    }
     if !has_schema {
         client.batch_execute(&format!("CREATE SCHEMA {name}")).await?;
     }
@@ -86,4 +91,17 @@ async fn run(client: &Client, schema: &str, create: bool) -> Result<Vec<String>,
     }
     client.batch_execute("COMMIT").await?;
     Ok(status.pending)
+}
+
+/// Refuses a database that cannot store all characters. `SQL_ASCII` stores any bytes.
+async fn check_encoding(client: &Client) -> Result<(), PostgresError> {
+    let encoding: String =
+        client.query_typed_one("SELECT current_setting('server_encoding')", &[]).await?.try_get(0)?;
+    if matches!(encoding.as_str(), "UTF8" | "SQL_ASCII") {
+        return Ok(());
+    }
+    Err(PostgresError::schema(format!(
+        "the database has the encoding {encoding}, which cannot store all characters: create one with \
+         `CREATE DATABASE NAME ENCODING 'UTF8' LOCALE 'C' TEMPLATE template0`"
+    )))
 }

@@ -17,11 +17,15 @@ mod options;
 mod read;
 mod rows;
 mod schema;
+mod servers;
+mod tls;
+mod version_1;
 mod write;
 
 pub use kong::{KongRelease, KongTables};
 pub use migrate::{bootstrap, status, up};
-pub use options::PostgresOptions;
+pub(crate) use options::{ConnectionParameters, ServerAddress};
+pub use options::{PostgresAccess, PostgresOptions};
 pub use schema::MigrationStatus;
 
 use std::sync::Arc;
@@ -46,9 +50,9 @@ pub struct PostgresStore {
 
 impl PostgresStore {
     /// Creates the store without connecting, because a node can start while the database is unreachable. An error means
-    /// that `options` are not valid.
-    pub fn new(options: PostgresOptions) -> Result<Self, StoreError> {
-        let connector = Arc::new(PostgresConnector::new(options)?);
+    /// that `access` is not valid.
+    pub fn new(access: impl Into<PostgresAccess>) -> Result<Self, StoreError> {
+        let connector = Arc::new(PostgresConnector::new(access)?);
         let pool = || SingleConnectionPool::new(connector.clone());
         let (writer, reader, notifications) = (pool(), pool(), RevisionNotifications::new(connector.clone()));
         Ok(Self { writer, reader, connector, notifications })

@@ -1,8 +1,11 @@
 //! Notifications of new revisions by `LISTEN`, so that a node reads them without waiting for its next poll.
 //!
 //! The connection is opened when `next` is called and closed after `next` was not called for a while, so nodes that do
-//! not poll the database cost it no connection. Notifications may be lost, and a pooler in transaction mode delivers
-//! none, so nothing depends on them. A failed connection is retried with exponential backoff.
+//! not poll the database cost it no connection. Notifications may be lost, so nothing depends on them. A failed
+//! connection is retried with exponential backoff.
+//!
+//! A pooler in transaction mode delivers no notifications. `LISTEN` would stay on one of its connections, which it
+//! closes with a warning at the next notification. So the node does not listen once it finds that its session is shared.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -12,11 +15,15 @@ use tidegate_proto::Revision;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
+use tokio_postgres::Client;
 
 use crate::store::postgres::connect::PostgresConnector;
 use crate::store::postgres::error::{PostgresError, within};
 
 const LISTEN: &str = "LISTEN tidegate_revision";
+
+/// Returns the process of the session, and whether the driver itself has started it: a pooler sets the encoding later.
+const SESSION: &str = "SELECT pg_backend_pid(), source = 'client' FROM pg_settings WHERE name = 'client_encoding'";
 
 /// Pause before the connection is retried for the first time; it doubles with each failure.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -39,6 +46,12 @@ pub struct RevisionNotifications {
     last_used: Arc<Mutex<Instant>>,
     /// The task that owns the connection.
     listening: Mutex<Option<JoinHandle<()>>>,
+}
+
+/// Why a connection that has not failed was closed.
+enum ListeningEnd {
+    Unused,
+    SharedSession,
 }
 
 impl RevisionNotifications {
@@ -90,7 +103,12 @@ async fn listen(
     let mut pause = PAUSE_MIN;
     while is_used() {
         match receive(&connector, &announced, &is_used).await {
-            Ok(()) => pause = PAUSE_MIN,
+            Ok(ListeningEnd::Unused) => pause = PAUSE_MIN,
+            Ok(ListeningEnd::SharedSession) => {
+                tracing::info!("a pooler in transaction mode delivers no notifications: polling finds all changes");
+                // A finished task would be started again.
+                return std::future::pending().await;
+            }
             Err(error) => {
                 tracing::debug!(error = %error.error, "cannot listen for notifications of the database; retrying")
             }
@@ -105,16 +123,35 @@ async fn receive(
     connector: &PostgresConnector,
     announced: &Arc<watch::Sender<Revision>>,
     is_used: &impl Fn() -> bool,
-) -> Result<(), PostgresError> {
+) -> Result<ListeningEnd, PostgresError> {
     let sender = announced.clone();
     let receive =
         move |payload: &str| payload.parse().into_iter().for_each(|revision| _ = sender.send_replace(revision));
     let connection = connector.connect_with_notifications(receive).await?;
-    within(connector.options.timeout, connection.client.batch_execute(LISTEN)).await?;
-    while is_used() && !connection.client.is_closed() {
-        tokio::time::sleep(CHECK_INTERVAL).await;
-        // The empty query also keeps firewalls and load balancers from dropping the idle connection.
-        within(connector.options.timeout, connection.client.batch_execute("")).await?;
+    let (client, timeout) = (&connection.client, connector.options.timeout);
+    let (process, is_direct) = within(timeout, session(client)).await?;
+    // A pooler in session mode may have no connection left for the test.
+    if !is_direct && matches!(within(timeout, is_shared(connector, client, process)).await, Ok(true)) {
+        return Ok(ListeningEnd::SharedSession);
     }
-    Ok(())
+    within(timeout, client.batch_execute(LISTEN)).await?;
+    while is_used() {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        // The query also keeps firewalls and load balancers from dropping the idle connection.
+        if within(timeout, session(client)).await?.0 != process {
+            return Ok(ListeningEnd::SharedSession);
+        }
+    }
+    Ok(ListeningEnd::Unused)
+}
+
+async fn session(client: &Client) -> Result<(i32, bool), tokio_postgres::Error> {
+    let row = client.query_typed_one(SESSION, &[]).await?;
+    Ok((row.try_get(0)?, row.try_get(1)?))
+}
+
+/// Whether another connection gets the session of `client`, which is in `process`, or `client` then gets another one.
+async fn is_shared(connector: &PostgresConnector, client: &Client, process: i32) -> Result<bool, PostgresError> {
+    let other = connector.connect().await?;
+    Ok(session(&other.client).await?.0 == process || session(client).await?.0 != process)
 }

@@ -85,8 +85,8 @@ fn a_prefix_can_run_one_node_and_health_reports_it() {
     assert_eq!(run(&node, "health").0, Some(0));
     let (code, again) = run(&node, "start");
     assert!(code == Some(1) && again.starts_with("Error: tidegate is already running in "), "{again}");
-    let (code, export) = run(&node, "config db_export never.yml");
-    assert!(code == Some(1) && export.contains("in use"), "{export}");
+    let (code, export) = run(&node, "config db_export -");
+    assert!(code == Some(0) && export.contains("from the node at"), "{export}");
     assert_eq!(run(&node, "stop").0, Some(0));
     assert_eq!(node.wait_for_exit(WAIT_MAX), Some(0));
     assert_eq!(run(&node, "health").0, Some(1));

@@ -120,7 +120,7 @@ fn a_running_node_is_exported_like_its_store() {
     node.wait_ready(START_LIMIT);
     node.admin_ok("POST", "/services", &json!({ "name": "orders", "host": "a.test", "tags": ["a", "b"] }));
     node.admin_ok("POST", "/services/orders/plugins", &json!({ "name": "key-auth" }));
-    check(&node, "config db_export -", 1, "", "export from that node with --running");
+    check(&node, "config db_export -", 0, "name: orders", "Exported 2 entities from the node at http://");
     check(&node, "config db_export --running live.yml", 0, "", "Exported 2 entities from the node at http://");
     node.stop(START_LIMIT);
     let live = node.prefix().join("live.yml");

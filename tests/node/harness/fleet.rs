@@ -153,7 +153,12 @@ pub struct PortForwarder {
 impl PortForwarder {
     /// Starts an open forwarder to `port`. Its threads run until the test process ends.
     pub fn to(port: u16) -> Self {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        Self::at((Ipv4Addr::LOCALHOST, 0), port)
+    }
+
+    /// Like [`PortForwarder::to`], but listens at `address`.
+    pub fn at(address: impl std::net::ToSocketAddrs, port: u16) -> Self {
+        let listener = TcpListener::bind(address).unwrap();
         let listen_port = listener.local_addr().unwrap().port();
         let (target, open) = (Arc::new(AtomicU16::new(port)), Arc::new(AtomicBool::new(true)));
         let forwarder = Self { port: listen_port, target: target.clone(), open: open.clone(), streams: Arc::default() };

@@ -136,6 +136,22 @@ impl Server {
         }
     }
 
+    /// Replaces files in the data directory, and waits until the server has read its configuration again.
+    pub fn reconfigure(&self, files: &[(&str, &str)]) {
+        for (name, text) in files {
+            let path = self.directory.path().join("data").join(name);
+            std::fs::write(&path, text).unwrap();
+            give_to_postgres_user(&path);
+        }
+        let admin = Database { port: self.port, name: "postgres".to_owned() };
+        let before = admin.sql("SELECT pg_conf_load_time() FROM pg_reload_conf()");
+        let deadline = Instant::now() + Duration::from_secs(30);
+        while admin.sql(&format!("SELECT pg_conf_load_time() > '{before}'")) != "t" {
+            assert!(Instant::now() < deadline, "PostgreSQL does not reload");
+            admin.sql("SELECT pg_reload_conf()");
+        }
+    }
+
     /// Creates a database with the current schema.
     pub fn create_database(&self) -> Database {
         self.template.get_or_init(|| {
@@ -216,6 +232,11 @@ impl Database {
         ]
     }
 
+    /// Returns the connection URL of the superuser, without parameters.
+    pub fn url(&self) -> String {
+        format!("postgres://{USER}:{}@127.0.0.1:{}/{}", PASSWORD.replace(' ', "%20"), self.port, self.name)
+    }
+
     /// Runs SQL with `psql` and returns its output, unaligned and without headers. Panics if a statement fails.
     pub fn sql(&self, statements: &str) -> String {
         self.try_sql(statements).unwrap_or_else(|error| panic!("{statements}: {error}"))
@@ -232,6 +253,13 @@ impl Database {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
         if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
     }
+}
+
+/// Whether `psql` can connect with a URL alone.
+pub fn psql_connects(url: &str) -> bool {
+    let mut psql = Command::new(binaries().join("psql"));
+    psql.env_clear().env("HOME", "/nonexistent").args(["-X", "-w", "-c", "", url]);
+    psql.output().unwrap().status.success()
 }
 
 /// Returns the folder with the programs of the newest installed PostgreSQL version.
@@ -252,7 +280,7 @@ pub(super) fn command(program: &str) -> Command {
 }
 
 /// Runs the command as the user `postgres` if this process is root, because PostgreSQL refuses to run as root.
-fn run_as_postgres_user(command: &mut Command) {
+pub fn run_as_postgres_user(command: &mut Command) {
     if let Some((user, group)) = postgres_user() {
         command.uid(user).gid(group);
     }

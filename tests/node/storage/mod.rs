@@ -1,9 +1,13 @@
 //! The stores: durability, outages, restores, and what earlier releases stored.
 
+mod certificates;
+mod connections;
 mod crash;
 mod databases;
 mod history;
 mod outage;
+mod poolers;
 mod releases;
 mod restore;
+mod several_hosts;
 pub mod store;
