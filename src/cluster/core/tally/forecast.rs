@@ -21,6 +21,8 @@ const HALF_LIFE_MS: f64 = 30_000.0;
 const MARGIN: f64 = 2.5;
 /// Smaller safety margin near the end of a window, when no time is left for such rounds.
 const MARGIN_AT_END: f64 = 1.0;
+/// Mean time in ms from a hit until its urgent report is sent: half of the interval of such reports.
+const SEND_DELAY_MS: u64 = 3;
 
 /// Usage by all peers in the current window.
 #[derive(Clone, Copy, Debug, Default)]
@@ -40,6 +42,16 @@ pub struct Forecast {
     pub active_sources: u32,
 }
 
+/// A peer that reports regularly.
+struct ReportingPeer {
+    /// Its expected demand.
+    per_ms: f64,
+    /// Age of its last report.
+    age_ms: f64,
+    /// Time from one of its hits until an urgent report about it arrives.
+    delay_ms: f64,
+}
+
 impl Forecast {
     pub fn new(
         (window, limit): (AnyWindow, u64),
@@ -52,8 +64,7 @@ impl Forecast {
         let interval_ms = batch_interval_ms(window.period.class());
         let total_demand: f64 = slots.iter().map(|slot| slot.demand_per_ms).sum::<f64>() + own.rate.per_ms();
         let mut forecast = Self::default();
-        // Demand, and age in ms of the last report, of every peer that reports regularly.
-        let mut reporting: SmallVec<[(f64, f64); 32]> = SmallVec::new();
+        let mut reporting: SmallVec<[ReportingPeer; 32]> = SmallVec::new();
         for slot in slots {
             let Some(source) = sources.source(slot.source) else { continue };
             let is_current = slot.window == window.number;
@@ -73,7 +84,11 @@ impl Forecast {
             let known_until_ms = slot.at_ms.max(window.start_s() * 1_000).max(watermark_ms);
             let age_ms = now_ms.saturating_sub(known_until_ms) as f64;
             if source.is_fresh(interval_ms, now_ms) {
-                reporting.push((per_ms, age_ms));
+                // In a sliding window, hits that are refused too early are not made up for, so the estimate must not
+                // lean to the safe side.
+                let delay_ms =
+                    if window.period.is_sliding() { source.one_way_ms + SEND_DELAY_MS } else { conditions.delay_ms };
+                reporting.push(ReportingPeer { per_ms, age_ms, delay_ms: delay_ms as f64 });
             } else {
                 // The peer forecasts this node's hits as well, so it admits no more than its share of the demand.
                 let share = slot.demand_per_ms / total_demand.max(1e-12) * limit as f64;
@@ -82,20 +97,32 @@ impl Forecast {
             }
         }
         let left = (limit as f64 - own.admitted as f64 - forecast.reported as f64).max(0.0);
-        forecast.add_reporting(&reporting, left, window, conditions);
+        let step = forecast.urgent_step(left, window, slots.len(), conditions.delay_ms);
+        forecast.add_reporting(&reporting, step, window, conditions);
         forecast
     }
 
-    /// Adds the unreported hits of peers that report regularly. `left`: hits that reported counts leave of the limit.
-    fn add_reporting(&mut self, reporting: &[(f64, f64)], left: f64, window: AnyWindow, conditions: &Conditions) {
+    /// Returns how many hits a node may admit before it reports them at once instead of with the next batch: half of an
+    /// even part of the hits that are `left`, at least 1. `peers`: number of peer processes with a slot.
+    pub fn urgent_step(&self, left: f64, window: AnyWindow, peers: usize, delay_ms: u64) -> f64 {
+        // In a sliding window, peers that refuse hits admit some too. And it has no safety margin, so every hit is
+        // reported from one delay before the limit is reached.
+        let (left, others) = match window.period.is_sliding() {
+            true => (left - self.next_rate_per_ms * delay_ms as f64, peers as f64),
+            false => (left, f64::from(self.active_sources)),
+        };
+        (left / 2.0 / (others + 1.0)).max(1.0)
+    }
+
+    /// Adds the unreported hits of peers that report regularly. `step`: see `urgent_step`.
+    fn add_reporting(&mut self, reporting: &[ReportingPeer], step: f64, window: AnyWindow, conditions: &Conditions) {
         // More hits than this would have caused an urgent report, which would have arrived after `delay_ms`.
-        let silent_max = (urgent_step(left, self.active_sources) - 1.0).max(0.0);
-        let delay_ms = conditions.delay_ms as f64;
+        let silent_max = step - 1.0;
         let mut variance = 0.0;
-        for (per_ms, age_ms) in reporting {
+        for &ReportingPeer { per_ms, age_ms, delay_ms } in reporting {
             let most = silent_max + per_ms * age_ms.min(delay_ms);
             let unreported = (per_ms * age_ms).min(most);
-            if *age_ms <= delay_ms || per_ms * age_ms < most {
+            if age_ms <= delay_ms || per_ms * age_ms < most {
                 self.rate_per_ms += per_ms;
             }
             self.unreported += unreported;
@@ -141,10 +168,4 @@ fn expected_demand(slot: &PeerSlot, source: &CountSource, window: AnyWindow, con
         per_ms *= (-(conditions.now_ms.saturating_sub(gone_ms) as f64) / HALF_LIFE_MS).exp2();
     }
     per_ms
-}
-
-/// Returns how many hits a node may admit before it reports them at once instead of with the next batch: half of an
-/// even part of the hits that are left, at least 1.
-pub fn urgent_step(left: f64, others: u32) -> f64 {
-    (left / 2.0 / f64::from(others + 1)).max(1.0)
 }

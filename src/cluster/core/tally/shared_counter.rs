@@ -4,7 +4,7 @@
 use crate::cluster::core::tally::batch::batch_interval_ms;
 use crate::cluster::core::tally::caps::{BurstCap, Quota};
 use crate::cluster::core::tally::conditions::Conditions;
-use crate::cluster::core::tally::forecast::{Forecast, urgent_step};
+use crate::cluster::core::tally::forecast::Forecast;
 use crate::cluster::core::tally::own_counts::OwnCounts;
 use crate::cluster::core::tally::pace::{PACED_MS, Pace, Room};
 use crate::cluster::core::tally::peer_slot::{PeerSlot, SlotChange, SlotReport};
@@ -238,7 +238,7 @@ impl SharedCounter {
             return true;
         }
         let unsent = self.own.admitted.saturating_sub(self.sent.latest.count);
-        let is_large = unsent as f64 >= urgent_step(self.left(), self.forecast.active_sources);
+        let is_large = unsent as f64 >= self.forecast.urgent_step(self.left(), self.window, self.slots.len(), delay_ms);
         unsent > 0 && (is_large || self.is_new_rush(nodes, delay_ms))
     }
 
