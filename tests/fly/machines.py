@@ -50,9 +50,10 @@ class Machine:
         run("install", "-d", "-o", app.image.user, "-g", app.image.user, self.volume)
         self.process: subprocess.Popen | None = None
 
-    def enter(self, command: list[str], has_volume: bool = True) -> list[str]:
-        """Returns the command line that runs a command in this Machine, as the image's user."""
+    def enter(self, command: list[str], has_volume: bool = True, user: str | None = None) -> list[str]:
+        """Returns the command line that runs a command in this Machine, by default as the image's user."""
         config, image = self.app.config, self.app.image
+        user = user or image.user
         env = {"PATH": "/usr/local/bin:/usr/bin:/bin", "HOME": "/home/kong"} | image.env | config["env"]
         env |= self.app.secrets | {"FLY_APP_NAME": config["app"], "PRIMARY_REGION": config["primary_region"]}
         env |= {"FLY_MACHINE_ID": self.id, "FLY_REGION": self.region, "FLY_PRIVATE_IP": self.ipv6}
@@ -61,13 +62,13 @@ class Machine:
         return [
             *["nsenter", f"--net=/run/netns/{self.id}", "unshare", "--mount"],
             *["sh", "-ec", f'{script if has_volume else ":"}; exec "$@"', "-"],
-            *["chroot", f"--userspec={image.user}:{image.user}", "--groups=", str(image.root)],
+            *["chroot", f"--userspec={user}:{user}", "--groups=", str(image.root)],
             *["env", "-i", "-C", image.folder, *(f"{name}={value}" for name, value in env.items()), *command],
         ]
 
     def console(self, command: str) -> str:
-        """`fly ssh console -C COMMAND`, but as the image's user."""
-        return run(*self.enter(shlex.split(command)))
+        """`fly ssh console -C COMMAND`, which runs as root."""
+        return run(*self.enter(shlex.split(command), user="0"))
 
     def start(self) -> None:
         """Starts the Machine, and waits for its checks as flyctl does."""
