@@ -58,7 +58,7 @@ const KINDS: &[KindProperties] = &[
     properties(FrameKind::RightsGrant, 14, "grant", 2, 1 << 10),
     properties(FrameKind::TargetHealth, 15, "target_health", 2, 64 << 10),
     properties(FrameKind::ProbeFailures, 16, "probe_failures", 2, 64 << 10),
-    properties(FrameKind::Query, 17, "query", 2, 4 << 10),
+    properties(FrameKind::Query, 17, "query", 2, 256 << 10),
     properties(FrameKind::Report, 18, "report", 2, 1 << 20),
     #[cfg(test)]
     properties(FrameKind::Probe, 40_000, "probe", 3, 4 << 10),

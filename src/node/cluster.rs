@@ -24,7 +24,7 @@ use crate::cluster::core::replica_storage::ReplicaStorage;
 use crate::cluster::core::rights::ShareAssignment;
 use crate::cluster::core::single_node::SingleNodeCluster;
 use crate::cluster::core::tally;
-use crate::cluster::core::view::{Cluster, ClusterView, Member, MemberState, Reachability};
+use crate::cluster::core::view::{Cluster, Member, MemberState, Reachability};
 use crate::cluster::driver;
 use crate::cluster::driver::strict;
 use crate::cluster::transport;
@@ -33,6 +33,7 @@ use crate::cluster::transport::auth::secret::ClusterSecret;
 use crate::counter::{Counters, ScanCursor};
 use crate::entity::Kind;
 use crate::listen::resolver;
+use crate::node::database_access::WriteResponder;
 use crate::node::join;
 use crate::node::process::{build_id, identity};
 use crate::settings::Settings;
@@ -43,14 +44,6 @@ use crate::snapshot::compile_cache::CompileCache;
 use crate::snapshot::live::LiveSnapshot;
 use crate::store::ledger::Ledger;
 
-/// Number of nodes that poll the database at the configured interval. The other nodes receive changes from these.
-const FREQUENT_POLLERS: usize = 3;
-/// Polling interval of all other nodes. Each node adds a random part of up to `POLL_SPREAD_MS`, so that they do not
-/// poll at the same time.
-const INFREQUENT_POLL: Duration = Duration::from_secs(30);
-const POLL_SPREAD_MS: u128 = 10_000;
-/// Interval at which a node checks whether it is one of the frequent pollers.
-const POLLER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Pause after a failed attempt to store the id of the cluster.
 const CLUSTER_ID_RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// Interval at which a node without a mesh removes expired counters, and number of counters checked each time.
@@ -111,7 +104,10 @@ pub async fn start(
         counters: counters.clone(),
         live: live.clone(),
         probe_sharing: probe_sharing.clone(),
-        queries: queries.clone(),
+        queries: match settings.database {
+            Database::Postgres(_) => Arc::new(WriteResponder { ledger: ledger.clone(), others: queries.clone() }),
+            Database::Embedded | Database::Off(_) => queries.clone(),
+        },
         limits: tally::TallyOptions {
             budget_per_s: COUNT_BYTES_PER_S,
             partition: tally::PartitionPolicy::Redistribute,
@@ -216,28 +212,6 @@ async fn publish_strict_settings(ledger: Arc<Ledger>, sender: watch::Sender<stri
             changed = revisions.changed() => if changed.is_err() { return },
         }
     }
-}
-
-/// Sets how often this node polls the database, until `stop` is cancelled. The `FREQUENT_POLLERS` alive nodes with the
-/// lowest ids use the configured interval, the others a long one.
-pub async fn adjust_poll_interval(
-    cluster: Arc<dyn Cluster>,
-    configured: Duration,
-    poll_interval: watch::Sender<Duration>,
-    stop: CancellationToken,
-) {
-    let spread = uuid::Uuid::new_v4().as_u128() % POLL_SPREAD_MS;
-    let infrequent = INFREQUENT_POLL + Duration::from_millis(u64::try_from(spread).unwrap_or_default());
-    let mut ticks = tokio::time::interval(POLLER_CHECK_INTERVAL);
-    while stop.run_until_cancelled(ticks.tick()).await.is_some() {
-        let interval = if is_frequent_poller(&cluster.view()) { configured } else { infrequent.max(configured) };
-        poll_interval.send_if_modified(|poll_interval| std::mem::replace(poll_interval, interval) != interval);
-    }
-}
-
-fn is_frequent_poller(view: &ClusterView) -> bool {
-    let alive = view.nodes.iter().filter(|node| node.state == MemberState::Alive && node.node_id != view.me);
-    alive.filter(|node| node.node_id < view.me).count() < FREQUENT_POLLERS
 }
 
 /// Returns the cluster layer of a node that is not connected to others.
@@ -439,44 +413,6 @@ impl ReplicaStorage for NothingToReplicate {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn view(me: &str, others: &[(&str, MemberState)]) -> ClusterView {
-        let member = |(id, state): &(&str, MemberState)| Member {
-            node_id: (*id).to_owned(),
-            region: String::new(),
-            address: String::new(),
-            state: *state,
-            incarnation: 1,
-            version: String::new(),
-            revision: Revision::default(),
-            digest: 0,
-            rtt_ms: None,
-            since_last_heard_ms: 0,
-            reachable: Reachability::Direct,
-            hostname: String::new(),
-            draining: false,
-        };
-        let nodes = std::iter::once(&(me, MemberState::Alive)).chain(others).map(member).collect();
-        ClusterView {
-            cluster_id: String::new(),
-            me: me.to_owned(),
-            vector: VersionVector::default(),
-            converged: true,
-            nodes,
-        }
-    }
-
-    #[test]
-    fn the_three_lowest_alive_nodes_poll_often() {
-        let others =
-            [("a", MemberState::Alive), ("b", MemberState::Dead), ("c", MemberState::Alive), ("e", MemberState::Alive)];
-        assert!(
-            is_frequent_poller(&view("d", &others))
-                && is_frequent_poller(&view("b2", &others))
-                && is_frequent_poller(&view("z", &[]))
-        );
-        assert!(!is_frequent_poller(&view("f", &others)));
-    }
 
     #[tokio::test]
     async fn advertised_address_is_reachable_by_peers() {

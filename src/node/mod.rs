@@ -1,6 +1,7 @@
 //! Assembles and runs a node: settings, telemetry, background tasks, and the commands of the program.
 
 mod cluster;
+mod database_access;
 mod join;
 mod listener_resources;
 mod outbound;

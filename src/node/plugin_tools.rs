@@ -120,7 +120,7 @@ impl EntityWriter for LedgerEntityWriter {
     fn delete(&self, kind: Kind, id: Uuid) -> BoxFuture<'static, Result<bool, EntityWriteError>> {
         let shared = self.shared.clone();
         self.write(async move {
-            let written = shared.ledger.write(unix_s(), |draft| draft.delete(kind, id)).await;
+            let written = shared.ledger.write_from_anywhere(unix_s(), |draft| draft.delete(kind, id)).await;
             let (deleted, revision) = written.map_err(write_failed)?;
             shared.live.wait_for(revision).await;
             Ok(deleted)
@@ -132,9 +132,9 @@ impl WriterState {
     /// Creates an entity. With an id, replaces the existing entity with that id.
     async fn put(&self, kind: Kind, id: Option<Uuid>, doc: Doc) -> Result<Doc, EntityWriteError> {
         let now_s = unix_s();
-        let written = self.ledger.write(now_s, |draft| {
+        let written = self.ledger.write_from_anywhere(now_s, |draft| {
             let intent = if id.is_some() { Intent::Replace { id } } else { Intent::Insert };
-            let checked = prepare(kind, doc, intent, draft, &self.plugins, now_s)?;
+            let checked = prepare(kind, doc.clone(), intent, draft, &self.plugins, now_s)?;
             if id.is_some() { draft.put(checked) } else { draft.insert(checked) }
         });
         let (entity, revision) = written.await.map_err(write_failed)?;

@@ -20,6 +20,7 @@ use crate::balancer::probe_sharing::ProbeSharing;
 use crate::cluster::core::view::Cluster;
 use crate::counter::{CounterOptions, Counters};
 use crate::listen::access_log::LogTarget;
+use crate::node::database_access::DatabaseAccess;
 use crate::node::listener_resources::{ListenerResources, body_options};
 use crate::node::outbound::NodeOutbound;
 use crate::node::plugin_tools::LedgerEntityWriter;
@@ -255,7 +256,9 @@ impl Node {
             let (sender, receiver) = oneshot::channel();
             self.first_configuration = Some(receiver);
             let (interval, intervals) = watch::channel(poll);
-            self.tasks.spawn(cluster::adjust_poll_interval(self.cluster.clone(), poll, interval, self.stop.clone()));
+            let access = DatabaseAccess::new(self.ledger.clone(), self.cluster.clone());
+            let has_seeds = self.settings.cluster.listen.is_some() && !self.settings.cluster.seeds.is_empty();
+            self.tasks.spawn(self.stop.clone().run_until_cancelled_owned(access.run(has_seeds, poll, interval)));
             let follower =
                 StoreFollower { ledger: self.ledger.clone(), poll_interval: intervals, first_result: Some(sender) };
             self.tasks.spawn(follower.run(self.stop.clone()));

@@ -19,6 +19,7 @@ pub mod postgres;
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tidegate_proto::{Revision, VersionVector};
@@ -35,6 +36,33 @@ pub trait Store: Send + Sync + 'static {
     /// the transaction rolls it back. `seen` is the latest revision that the caller knows; `Transaction::updates`
     /// returns what was committed after it.
     fn begin(&self, seen: Revision) -> BoxFuture<'_, Result<Box<dyn Transaction>, StoreError>>;
+
+    /// Like `begin`, for a caller that commits within moments. If it falls silent, the store releases the lock sooner.
+    fn begin_brief(&self, seen: Revision) -> BoxFuture<'_, Result<Box<dyn Transaction>, StoreError>> {
+        self.begin(seen)
+    }
+
+    /// Returns the revision that contains the write `id` (`Transaction::record`). After `None`, the write can never be
+    /// committed.
+    fn settle(&self, id: Uuid) -> BoxFuture<'_, Result<Option<Revision>, StoreError>> {
+        let _ = id;
+        Box::pin(async { Err(StoreError::Broken("this store keeps no ids of writes".into())) })
+    }
+
+    /// Returns the round trip to the store; `None` for a remote store that has not answered this process.
+    fn round_trip(&self) -> Option<Duration> {
+        Some(Duration::ZERO)
+    }
+
+    /// Whether idle connections to the store stay open.
+    fn keeps_connections(&self) -> bool {
+        true
+    }
+
+    /// Sets whether idle connections stay open, and closes those that are not needed. Call this regularly.
+    fn keep_connections(&self, keeps: bool) {
+        let _ = keeps;
+    }
 
     /// Returns what was committed after `seen`, without taking a lock.
     fn since(&self, seen: Revision) -> BoxFuture<'_, Result<StoreUpdates, StoreError>>;
@@ -94,6 +122,11 @@ pub trait Store: Send + Sync + 'static {
 pub trait Transaction: Send {
     /// Returns what was committed after the revision that was passed to `Store::begin`.
     fn updates(&mut self) -> StoreUpdates;
+
+    /// Adds the id of a write to the commit, for `Store::settle`. The commit fails if the write was settled before.
+    fn record(&mut self, id: Uuid) {
+        let _ = id;
+    }
 
     /// Commits all `changes` atomically and returns their revision. After `StoreError::Unknown` the changes may have
     /// been committed or not.

@@ -48,19 +48,19 @@ pub(crate) fn plan<'a>(
         let text = format!("a batch can have {OPERATIONS_MAX} operations, not {}: split it", operations.len());
         return Err(reply::bad_request(&text));
     }
-    Ok(Box::new(move |draft| Ok(execute_all(entities, operations, methods_of, draft))))
+    Ok(Box::new(move |draft| Ok(execute_all(entities, &operations, methods_of, draft))))
 }
 
 /// Executes all operations on the draft. If one fails, all changes are removed from the draft, and the response has the
 /// status of the failed operation.
 fn execute_all(
     entities: EntityApi<'_>,
-    operations: Vec<Operation>,
+    operations: &[Operation],
     methods_of: FixedMethods,
     draft: &mut Draft<'_>,
 ) -> Reply {
     let (mut results, mut notices) = (Vec::with_capacity(operations.len()), Vec::new());
-    for (index, operation) in operations.into_iter().enumerate() {
+    for (index, operation) in operations.iter().enumerate() {
         pace::yield_point();
         let name = format!("{} {}", operation.method, operation.path);
         let reply = operation.execute(entities, methods_of, draft);
@@ -86,7 +86,7 @@ fn failed(index: usize, name: &str, status: StatusCode, body: &Value) -> Reply {
 type FixedMethods = fn(&str) -> Option<String>;
 
 impl Operation {
-    fn execute(self, entities: EntityApi<'_>, methods_of: FixedMethods, draft: &mut Draft<'_>) -> Reply {
+    fn execute(&self, entities: EntityApi<'_>, methods_of: FixedMethods, draft: &mut Draft<'_>) -> Reply {
         let endpoint = paths::find(&self.path, entities.plugins);
         let methods =
             endpoint.as_ref().map(|endpoint| endpoint.methods().to_owned()).or_else(|| methods_of(&self.path));
@@ -103,7 +103,7 @@ impl Operation {
         if let Some(refusal) = conditions.check(&method, &endpoint, draft) {
             return refusal;
         }
-        let body = ParsedBody::of_doc(self.body.unwrap_or_default());
+        let body = ParsedBody::of_doc(self.body.clone().unwrap_or_default());
         let request = AdminRequest { method, path: &self.path, query: QueryArguments::default(), body };
         match kind_endpoints::plan_write(&endpoint, entities, request) {
             Ok(write) => write(draft).unwrap_or_else(|rejection| reply::rejected(&rejection)),

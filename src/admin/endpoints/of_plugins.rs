@@ -29,8 +29,8 @@ pub(crate) async fn respond(
 }
 
 async fn announce(handles: &AdminHandles, kind: Kind, doc: Doc, now_s: i64) -> Reply {
-    let written = handles.ledger.write(now_s, |draft| {
-        let checked = prepare(kind, doc, Intent::Insert, draft, &handles.plugins, now_s)?;
+    let written = handles.ledger.write_from_anywhere(now_s, |draft| {
+        let checked = prepare(kind, doc.clone(), Intent::Insert, draft, &handles.plugins, now_s)?;
         draft.insert(checked).map(drop)
     });
     match written.await {

@@ -20,8 +20,9 @@ use crate::entity::{Doc, Kind};
 use crate::store::ledger::WriteError;
 
 /// Executes a write on a draft and returns the response. After an error response, the draft has no changes of this
-/// write. After a `Rejection` it may have some, so the draft must be dropped.
-pub(crate) type PlannedWrite<'a> = Box<dyn FnOnce(&mut Draft<'_>) -> Result<Reply, Rejection> + Send + 'a>;
+/// write. After a `Rejection` it may have some, so the draft must be dropped. A forwarded write may be
+/// executed several times, on different drafts.
+pub(crate) type PlannedWrite<'a> = Box<dyn Fn(&mut Draft<'_>) -> Result<Reply, Rejection> + Send + Sync + 'a>;
 
 /// The write of a request, or the error response if the request is invalid whatever the stored entities are.
 pub(crate) type PlanResult<'a> = Result<PlannedWrite<'a>, Reply>;
@@ -50,7 +51,7 @@ impl<'a> EntityApi<'a> {
         let writer = self.writer(kind);
         let of_body = body.warnings(kind);
         let input = body.into_entity_doc(kind, self.plugins, None);
-        self.planned(kind, of_body, move |draft| writer.insert(draft, input))
+        self.planned(kind, of_body, move |draft| writer.insert(draft, input.clone()))
     }
 
     /// PUT, PATCH and DELETE of `/services/{service}`.
@@ -65,6 +66,7 @@ impl<'a> EntityApi<'a> {
             {
                 return Ok(WriteOutcome::Unlisted(list.not_found.unwrap_or_default()));
             }
+            let body = body.clone();
             match method {
                 Method::PUT => writer.replace(draft, &address, body.into_entity_doc(kind, self.plugins, None)),
                 Method::PATCH => {
@@ -85,7 +87,7 @@ impl<'a> EntityApi<'a> {
         let writer = self.writer(kind);
         let of_body = body.warnings(kind);
         let input = body.into_entity_doc(kind, self.plugins, None);
-        Ok(self.planned(kind, of_body, move |draft| writer.insert_child(draft, &parent_in_path, input)))
+        Ok(self.planned(kind, of_body, move |draft| writer.insert_child(draft, &parent_in_path, input.clone())))
     }
 
     /// PUT, PATCH and DELETE of `/services/{service}/routes/{route}`.
@@ -97,12 +99,12 @@ impl<'a> EntityApi<'a> {
         let (method, body) = (request.method, request.body);
         Ok(self.planned(kind, body.warnings(kind), move |draft| match method {
             Method::PUT if kind.nesting == Nesting::Ordinary => {
-                let input = body.into_entity_doc(kind, self.plugins, None);
+                let input = body.clone().into_entity_doc(kind, self.plugins, None);
                 writer.replace_child(draft, &parent_in_path, &address, input)
             }
             Method::PUT | Method::PATCH => {
                 let plugin = writer.plugin_name(draft, &address);
-                let input = body.into_entity_doc(kind, self.plugins, plugin.as_deref());
+                let input = body.clone().into_entity_doc(kind, self.plugins, plugin.as_deref());
                 writer.update_child(draft, &parent_in_path, &address, input)
             }
             _ => writer.remove_child(draft, &parent_in_path, &address),
@@ -124,8 +126,8 @@ impl<'a> EntityApi<'a> {
         let (method, of_body) = (request.method, request.body.warnings(kind));
         let input = request.body.into_entity_doc(kind, self.plugins, None);
         Ok(self.planned(kind, of_body, move |draft| match method {
-            Method::PUT => writer.replace_parent(draft, &child_in_path, input),
-            Method::PATCH => writer.update_parent(draft, &child_in_path, input),
+            Method::PUT => writer.replace_parent(draft, &child_in_path, input.clone()),
+            Method::PATCH => writer.update_parent(draft, &child_in_path, input.clone()),
             _ if child_in_path.parent(draft).is_some() => Ok(WriteOutcome::NotAllowed),
             _ => Ok(WriteOutcome::Missing),
         }))
@@ -137,7 +139,7 @@ impl<'a> EntityApi<'a> {
         if !self.ledger.store().writable() {
             return self.try_out(write);
         }
-        match self.ledger.write(self.now_s, write).await {
+        match self.ledger.write_from_anywhere(self.now_s, write).await {
             // After an error response, nothing was written.
             Ok((reply, _)) if !reply.status().is_success() => reply,
             Ok((reply, revision)) => {
@@ -162,9 +164,9 @@ impl<'a> EntityApi<'a> {
         self,
         kind: Kind,
         of_body: Vec<String>,
-        decide: impl FnOnce(&mut Draft<'_>) -> Result<WriteOutcome, Rejection> + Send + 'a,
+        decide: impl Fn(&mut Draft<'_>) -> Result<WriteOutcome, Rejection> + Send + Sync + 'a,
     ) -> PlannedWrite<'a> {
-        Box::new(move |draft| decide(draft).map(|outcome| self.write_response(kind, &outcome, draft, of_body)))
+        Box::new(move |draft| decide(draft).map(|outcome| self.write_response(kind, &outcome, draft, of_body.clone())))
     }
 
     fn write_response(&self, kind: Kind, outcome: &WriteOutcome, draft: &Draft<'_>, mut notices: Vec<String>) -> Reply {

@@ -44,7 +44,7 @@ pub(crate) enum MediaType {
 }
 
 /// A parsed request body. The values of a form are still strings.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct ParsedBody {
     doc: Doc,
     is_form: bool,

@@ -1,6 +1,8 @@
 //! The cluster as this node sees it, in plain values for the Admin API and metrics: members, usage of limits,
 //! statistics. The `Cluster` trait provides them.
 
+use std::collections::BTreeMap;
+
 use futures_util::stream::BoxStream;
 use tidegate_proto::{Revision, VersionVector};
 use uuid::Uuid;
@@ -330,8 +332,23 @@ pub trait Cluster: Send + Sync {
     }
     /// Returns the nodes that an operator removed within the last day and that have not returned, each with its greatest
     /// removed incarnation.
-    fn removed(&self) -> std::collections::BTreeMap<String, u64> {
-        std::collections::BTreeMap::new()
+    fn removed(&self) -> BTreeMap<String, u64> {
+        BTreeMap::new()
+    }
+    /// Like `query`, for one peer. `None` if it is not connected, so that nothing was sent.
+    fn query_peer(&self, peer: &str, topic: &str, arguments: Vec<u8>) -> Option<BoxStream<'static, Vec<u8>>> {
+        let _ = (peer, topic, arguments);
+        None
+    }
+    /// Tells all nodes a fact about this one, of at most 4 KiB. It travels by gossip and may arrive late. Every change is
+    /// copied to all nodes, so the value should rarely change.
+    fn publish(&self, key: &'static str, value: String) {
+        let _ = (key, value);
+    }
+    /// Returns what the latest process of each peer has published under `key`, by node id.
+    fn published(&self, key: &str) -> BTreeMap<String, String> {
+        let _ = key;
+        BTreeMap::new()
     }
     /// Announces to all peers that this node leaves the cluster, and closes the connections.
     fn leave(&self) -> futures_util::future::BoxFuture<'_, ()>;

@@ -1,12 +1,13 @@
 //! State of the cluster layer that its tasks share with the rest of the program.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
-use futures_util::stream::poll_fn;
+use futures_util::stream::{BoxStream, poll_fn};
 use tidegate_core::clock::unix_ms;
 use tidegate_core::lock::Lock;
 use tidegate_proto::VersionVector;
@@ -26,6 +27,7 @@ use crate::cluster::core::view::{
 use crate::cluster::driver::limit_sync::LimitSync;
 use crate::cluster::driver::peer_positions::PeerPositions;
 use crate::cluster::driver::target_health;
+use crate::cluster::membership::facts::Facts;
 use crate::cluster::transport::Mesh;
 use crate::counter::AnyPeriod;
 
@@ -37,6 +39,7 @@ pub struct ClusterHandle {
     /// Copy of the cluster's id in a channel, so that tasks can wait for a change. Updated at each tick.
     cluster_id: watch::Sender<String>,
     pub mesh: Mesh,
+    pub facts: Arc<Facts>,
     pub stats: ClusterTaskStats,
     started: Instant,
     pub limit_sync: Arc<LimitSync>,
@@ -107,6 +110,7 @@ impl ClusterHandle {
             is_drain_requested: AtomicBool::new(false),
             cluster_id,
             mesh,
+            facts: Arc::default(),
             stats,
             started,
             limit_sync,
@@ -254,8 +258,22 @@ impl Cluster for ClusterHandle {
         self.with_state(|state| state.members.remove(node_id, unix_ms(), now_ms))
     }
 
-    fn removed(&self) -> std::collections::BTreeMap<String, u64> {
+    fn removed(&self) -> BTreeMap<String, u64> {
         self.with_state(|state| state.members.removed())
+    }
+
+    fn query_peer(&self, peer: &str, topic: &str, arguments: Vec<u8>) -> Option<BoxStream<'static, Vec<u8>>> {
+        let query = Query { topic: topic.to_owned(), arguments, extensions: Vec::new() };
+        let mut reports = self.mesh.query_peer(peer, query)?;
+        Some(poll_fn(move |cx| reports.poll_recv(cx)).boxed())
+    }
+
+    fn publish(&self, key: &'static str, value: String) {
+        self.facts.publish(key, value);
+    }
+
+    fn published(&self, key: &str) -> BTreeMap<String, String> {
+        self.facts.of_peers(key)
     }
 
     fn leave(&self) -> BoxFuture<'_, ()> {

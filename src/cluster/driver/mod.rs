@@ -132,7 +132,8 @@ pub async fn start(
 
     let (hint_sender, hints) = mpsc::channel(HINTS_MAX);
     let stop = CancellationToken::new();
-    let membership = Membership::start(me.clone(), advertise, mesh, hint_sender, stop.clone());
+    let facts = handle.facts.clone();
+    let membership = Membership::start_with_facts(me.clone(), advertise, mesh, hint_sender, facts, stop.clone());
     let (storage_queue, stored) = StorageQueue::start(storage.clone());
     let (transfer_sender, transfers) = mpsc::channel(1);
     let (seed_address_sender, seed_addresses) = mpsc::channel(1);

@@ -2,12 +2,14 @@
 //! seeds.
 //!
 //! The result is only a hint that a node exists at an address. Connections and heartbeats determine which nodes are
-//! alive. So a failure of the gossip protocol, or false information in it, affects only the discovery of new nodes.
+//! alive. So a failure of the gossip protocol, or false information in it, affects only the discovery of new nodes, and
+//! the facts that nodes publish about themselves (`facts`).
 //!
 //! The version of chitchat is 0.11.2. Later versions do not export their message codec, which is necessary to use
 //! another transport than their own.
 
 mod envelope;
+pub(crate) mod facts;
 pub mod seeds;
 mod socket;
 
@@ -23,12 +25,13 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::cluster::core::members::MemberEvent;
+use crate::cluster::membership::facts::Facts;
 use crate::cluster::membership::socket::{AddressBook, MeshTransport, ReceivedEnvelope};
 use crate::cluster::transport::Mesh;
 
 /// Interval between two rounds of gossip with three random peers while the members do not change.
 const GOSSIP_INTERVAL: Duration = Duration::from_secs(10);
-/// Time from the discovery of a node to an additional exchange of gossip, so that all nodes learn of it soon. Further
+/// Time from a new node or fact to an additional exchange of gossip, so that all nodes learn of it soon. Further
 /// exchanges follow at doubling intervals, until these reach `REPORT_INTERVAL`.
 const SPREAD_INTERVAL: Duration = Duration::from_millis(250);
 /// Maximum time between two reports of the nodes with new gossip heartbeats.
@@ -44,7 +47,7 @@ const RESTART_DELAY: Duration = Duration::from_secs(1);
 /// Maximum number of restarts with a generation number of their own, per incarnation of the node. Later restarts share
 /// the last number.
 const RESTARTS_MAX: u64 = 255;
-/// Maximum length of a value that a node publishes through gossip, in bytes. Longer values are ignored.
+/// Maximum length of the id, region and version of a node, in bytes. Longer values are ignored.
 const VALUE_LEN_MAX: usize = 64;
 /// Maximum number of new peers that wait for a first gossip message. Further ones receive gossip in a later round.
 const WAITING_PEERS_MAX: usize = 64;
@@ -66,6 +69,7 @@ struct Supervisor {
     addresses: AddressBook,
     new_peers: mpsc::Receiver<SocketAddr>,
     hints: mpsc::Sender<Vec<MemberEvent>>,
+    facts: Arc<Facts>,
     /// Last reported gossip heartbeat of each node.
     reported: HashMap<ChitchatId, u64>,
     stop: CancellationToken,
@@ -82,6 +86,18 @@ impl Membership {
         hints: mpsc::Sender<Vec<MemberEvent>>,
         stop: CancellationToken,
     ) -> Self {
+        Self::start_with_facts(me, address, mesh, hints, Arc::default(), stop)
+    }
+
+    /// Like `start`, and exchanges `facts` with the other nodes.
+    pub(crate) fn start_with_facts(
+        me: Hello,
+        address: SocketAddr,
+        mesh: Mesh,
+        hints: mpsc::Sender<Vec<MemberEvent>>,
+        facts: Arc<Facts>,
+        stop: CancellationToken,
+    ) -> Self {
         let addresses = AddressBook::default();
         let transport = MeshTransport::new(mesh, addresses.clone());
         let (sender, new_peers) = mpsc::channel(WAITING_PEERS_MAX);
@@ -92,6 +108,7 @@ impl Membership {
             addresses: addresses.clone(),
             new_peers,
             hints,
+            facts,
             reported: HashMap::new(),
             stop,
         };
@@ -152,7 +169,8 @@ impl Supervisor {
         tokio::pin!(ended);
         let discovered = Arc::new(Notify::new());
         let notify = discovered.clone();
-        let _listener = node.0.chitchat().lock().await.subscribe_event("version", move |_| notify.notify_one());
+        let _listener = node.0.chitchat().lock().await.subscribe_event("", move |_| notify.notify_one());
+        let mut own_facts = self.facts.own();
         let mut rounds = 0;
         let (mut interval, mut next_report) = (SPREAD_INTERVAL, Instant::now());
         loop {
@@ -160,6 +178,15 @@ impl Supervisor {
                 end = &mut ended => return end.err().map_or_else(|| "protocol ended without an error".to_owned(), |error| error.to_string()),
                 Some(address) = self.new_peers.recv() => {
                     let _ = node.0.gossip(address);
+                }
+                Ok(()) = own_facts.changed() => {
+                    let own = own_facts.borrow_and_update().clone();
+                    let protocol = node.0.chitchat();
+                    let mut protocol = protocol.lock().await;
+                    own.into_iter().for_each(|(key, value)| protocol.self_node_state().set(key, value));
+                    for address in (rounds..rounds + FIRST_PEERS).filter_map(|peer| self.addresses.nth(peer)) {
+                        let _ = node.0.gossip(address);
+                    }
                 }
                 () = discovered.notified() => {
                     self.report(&node.0).await;
@@ -180,7 +207,7 @@ impl Supervisor {
         }
     }
 
-    /// Sends the active nodes to `hints`.
+    /// Sends the active nodes to `hints`, and updates the facts about peers.
     async fn report(&mut self, protocol: &ChitchatHandle) {
         let events = protocol.with_chitchat(|state| self.active_nodes(state)).await;
         if !events.is_empty() {
@@ -193,6 +220,7 @@ impl Supervisor {
     /// are left out; otherwise failed nodes would be dialled for ever.
     fn active_nodes(&mut self, state: &Chitchat) -> Vec<MemberEvent> {
         let nodes = state.node_states();
+        self.facts.update_peers(nodes.iter().filter(|(id, _)| *id.node_id != *self.me.node_id));
         self.reported.retain(|id, _| nodes.contains_key(id));
         let mut events = Vec::new();
         for (id, node) in nodes {
@@ -232,8 +260,7 @@ fn discovery(id: &ChitchatId, node: &NodeState) -> Option<MemberEvent> {
     })
 }
 
-/// Returns the values that this node publishes through gossip. They are short and constant, because every change is
-/// copied to all nodes.
+/// Returns the values by which other nodes discover this one.
 fn node_values(me: &Hello) -> Vec<(String, String)> {
     [("region", &me.region), ("version", &me.version)].map(|(name, value)| (name.to_owned(), value.clone())).into()
 }

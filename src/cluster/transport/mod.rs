@@ -145,6 +145,12 @@ impl Mesh {
         links.into_iter().map(ask).collect()
     }
 
+    /// Like `query`, for one peer. `None` if it is not connected.
+    pub fn query_peer(&self, peer: &str, query: Query) -> Option<mpsc::Receiver<Vec<u8>>> {
+        let link = self.state.table().link(peer);
+        link.map(|link| queries::ask(&self.state, link, query))
+    }
+
     /// Returns the round-trip time of the connection to `peer`, as measured by QUIC.
     pub fn rtt(&self, peer: &str) -> Option<Duration> {
         self.state.table().link(peer).map(|link| link.connection.rtt())

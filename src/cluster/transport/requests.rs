@@ -16,7 +16,7 @@ use crate::cluster::transport::{queries, transfers};
 
 /// Reads the request of a stream and answers it.
 pub async fn serve(mesh: Arc<MeshState>, link: Arc<PeerLink>, send: SendStream, mut recv: RecvStream) {
-    let request = timeout(STEP_TIMEOUT, framing::next(&mut recv, FrameKind::Fetch.len_max(), &mesh.metrics)).await;
+    let request = timeout(STEP_TIMEOUT, framing::next(&mut recv, FrameKind::Query.len_max(), &mesh.metrics)).await;
     match request {
         Ok(Ok(Some(Frame::Fetch(fetch)))) => transfers::answer(&mesh, &link, fetch, send).await,
         Ok(Ok(Some(Frame::Query(query)))) => queries::answer(&mesh, &link, &query, send).await,

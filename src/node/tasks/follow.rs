@@ -19,7 +19,8 @@ const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// Time after which the store is polled to confirm changes that peers forwarded, however long the polling interval is.
-/// Changes that the store does not contain are then dropped.
+/// Changes that the store does not contain are then dropped. A node that has to connect for this adds a random time of
+/// up to the same length, so that the database does not get the connections of all nodes at once.
 const CONFIRM_DELAY: Duration = Duration::from_secs(5);
 
 /// The reason why the store cannot be read. Within an outage, each change of the cause is logged.
@@ -106,7 +107,8 @@ async fn confirmation_due(ledger: &Ledger) {
             return std::future::pending().await;
         }
     }
-    tokio::time::sleep(CONFIRM_DELAY).await;
+    let spread = if ledger.store().keeps_connections() { 0 } else { uuid::Uuid::new_v4().as_bytes()[0] };
+    tokio::time::sleep(CONFIRM_DELAY + CONFIRM_DELAY / 256 * u32::from(spread)).await;
 }
 
 impl OutageCause {

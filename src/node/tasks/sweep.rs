@@ -41,7 +41,7 @@ async fn sweep(ledger: &Arc<Ledger>, now_s: i64) -> Result<usize, WriteError> {
     if found.is_empty() {
         return Ok(0);
     }
-    ledger.write(now_s, |draft| Ok(draft.delete_expired(&found))).await.map(|(deleted, _)| deleted)
+    ledger.write_from_anywhere(now_s, |draft| Ok(draft.delete_expired(&found))).await.map(|(deleted, _)| deleted)
 }
 
 /// Returns the kinds and ids of up to `BATCH_MAX` expired entities.

@@ -28,8 +28,8 @@ pub const CHANGES_MAX: usize = 100;
 /// Time that each change adds to the time limits, so that large imports are not aborted.
 const PER_CHANGE: Duration = Duration::from_millis(1);
 
-/// Time after the limit of a group's first writer in which the commit may still complete in the background.
-pub const COMMIT_LIMIT: Duration = Duration::from_secs(10);
+/// Time after the limit of a group's first writer in which the store has to find out whether it has committed.
+pub const COMMIT_LIMIT: Duration = Duration::from_secs(18);
 
 /// The lock of all writers. It holds the open group: a group that is not committed yet, and whose committing task waits
 /// for the lock.
@@ -72,7 +72,7 @@ impl WriteGroup {
 }
 
 /// Returns a time limit that takes the number of changes into account.
-pub fn extended(deadline: Instant, changes: usize) -> Instant {
+fn extended(deadline: Instant, changes: usize) -> Instant {
     deadline + PER_CHANGE.saturating_mul(u32::try_from(changes).unwrap_or(u32::MAX))
 }
 

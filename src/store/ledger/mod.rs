@@ -11,19 +11,22 @@
 //! with the node's own writes.
 
 mod clock;
+mod forward;
 mod group;
 mod history;
 mod merge;
+pub(crate) mod near_peers;
 mod origins;
 mod peers;
+mod proposal;
 pub(crate) mod replacement;
 mod replicate;
 mod spans;
 mod state;
 
 use std::collections::HashMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tidegate_proto::Revision;
@@ -39,15 +42,23 @@ use crate::entity::validate::rejection::Rejection;
 use crate::entity::{Change, Entity, Kind};
 use crate::pace;
 use crate::store::ledger::group::{CHANGES_MAX, CommitOutcome, WriteGroup, WriteLock, WriteLockGuard};
+use crate::store::ledger::near_peers::WriteForwarding;
 use crate::store::ledger::peers::Peers;
 use crate::store::ledger::state::{LedgerState, PreparedUpdates, UpdateOutcome};
-use crate::store::{ConfirmedRevision, Store, StoreContents, StoreError, StoreUpdates};
+use crate::store::{ConfirmedRevision, Store, StoreContents, StoreError, StoreUpdates, Transaction};
 
 /// Maximum number of writers that wait for their transaction to begin; further ones fail as unavailable.
 pub const WAITING_MAX: usize = 256;
 
 /// Time limit of a write if the store does not respond. Clients get their answer within 2 s, so it is a little less.
 const WRITE_LIMIT: Duration = Duration::from_millis(1_800);
+
+/// The time limit for a distant store is 1 s and this many round trips: eight to connect, three for the write, and some
+/// for earlier writers.
+const WRITE_ROUND_TRIPS: u32 = 16;
+
+/// The round trip that is assumed for a store that has not answered this process: once around the world.
+const ROUND_TRIP_ASSUMED: Duration = Duration::from_millis(400);
 
 /// Time limit for replacing the whole configuration, and for merging changes of peers.
 const REPLACE_LIMIT: Duration = Duration::from_secs(60);
@@ -63,7 +74,20 @@ pub struct Ledger {
     /// Whether the last operation of the store succeeded.
     reachable: AtomicBool,
     peers: Peers,
+    /// Not set on a node that always writes by itself.
+    forwarding: OnceLock<WriteForwarding>,
     problems: Arc<ProblemBoard>,
+}
+
+/// The conditions under which a writer gets its transaction.
+#[derive(Clone, Copy)]
+struct Turn {
+    /// Time limit for the beginning of the transaction.
+    deadline: Instant,
+    /// The writer joins the open group if that has fewer changes than this.
+    joined_max: usize,
+    /// As for `Store::begin_brief`.
+    is_brief: bool,
 }
 
 /// Why a write failed.
@@ -91,6 +115,7 @@ impl Ledger {
             waiting: Semaphore::new(WAITING_MAX),
             reachable: AtomicBool::new(true),
             peers: Peers::default(),
+            forwarding: OnceLock::new(),
             problems: Arc::default(),
         }
     }
@@ -119,8 +144,8 @@ impl Ledger {
     /// commits the draft's changes, and applies them to the catalog. Concurrent writes are committed together
     /// (`group`). Nothing is committed if the draft has no changes.
     ///
-    /// Returns the result of `decide` and the revision. If the store does not respond, this fails within 2 s plus 1 ms
-    /// per change. At most `WAITING_MAX` writers wait for the lock; further ones fail as unavailable.
+    /// Returns the result of `decide` and the revision. If the store does not respond, this fails within 2 s, or later
+    /// if the store is far away. A commit that was sent is awaited until its outcome is known, for about 20 s. At most `WAITING_MAX` writers wait for the lock; further ones fail as unavailable.
     pub async fn write<T>(
         &self,
         now_s: i64,
@@ -129,12 +154,32 @@ impl Ledger {
     where
         T: Send,
     {
-        let decide = |catalog: &Catalog, earlier: &[Change]| {
+        let turn = Turn { is_brief: false, ..self.brief_turn(Instant::now()) };
+        self.write_draft(turn, now_s, decide).await
+    }
+
+    /// Executes a write with the changes that `decide` makes to a draft.
+    async fn write_draft<T>(
+        &self,
+        turn: Turn,
+        now_s: i64,
+        decide: impl FnOnce(&mut Draft<'_>) -> Result<T, Rejection>,
+    ) -> Result<(T, Revision), WriteError> {
+        let decide = |catalog: &Catalog, earlier: &[Change], _: &mut dyn Transaction| {
             let mut draft = Draft::following(catalog, earlier, now_s);
             let result = decide(&mut draft)?;
             Ok((result, draft.into_changes()))
         };
-        self.write_in_group(WRITE_LIMIT, CHANGES_MAX, decide).await
+        self.write_in_group(turn, decide).await
+    }
+
+    /// Returns the turn of a small write that arrived at `start`.
+    fn brief_turn(&self, start: Instant) -> Turn {
+        // A node that starts from its local snapshot takes writes before the store has answered.
+        let has_hope = self.reachable() && self.revision() != Revision::default();
+        let round_trip = self.store.round_trip().or(has_hope.then_some(ROUND_TRIP_ASSUMED)).unwrap_or_default();
+        let limit = WRITE_LIMIT.max(Duration::from_secs(1) + round_trip * WRITE_ROUND_TRIPS);
+        Turn { deadline: start + limit, joined_max: CHANGES_MAX, is_brief: true }
     }
 
     /// Returns the contents for a local snapshot.
@@ -173,7 +218,7 @@ impl Ledger {
     /// Replaces all entities with a declarative configuration.
     pub async fn replace_all(&self, entities: Vec<Arc<Entity>>) -> Result<Revision, StoreError> {
         if self.store.writable() {
-            let replaced = self.transact(REPLACE_LIMIT, |catalog| Ok(((), difference(catalog, &entities)))).await;
+            let replaced = self.transact(|catalog| Ok(((), difference(catalog, &entities)))).await;
             return replaced.map(|((), revision)| revision).map_err(|error| match error {
                 WriteError::Store(error) => error,
                 WriteError::Rejected(rejection) => StoreError::Broken(format!("{rejection:?}")),
@@ -205,50 +250,44 @@ impl Ledger {
     /// that `decide` gets a catalog with them.
     async fn transact<T>(
         &self,
-        limit: Duration,
         decide: impl FnOnce(&Catalog) -> Result<(T, Vec<Change>), Rejection>,
     ) -> Result<(T, Revision), WriteError> {
-        self.write_in_group(limit, 0, |catalog, _| decide(catalog)).await
+        self.write_in_group(Turn::for_replacing(), |catalog, _, _| decide(catalog)).await
     }
 
     /// Executes a write as part of a group. `decide` gets the catalog and the changes of the group's earlier writers,
-    /// and returns these changes together with its own. The writer joins the open group if that has fewer than
-    /// `joined_max` changes.
+    /// and returns these changes together with its own.
     async fn write_in_group<T>(
         &self,
-        limit: Duration,
-        joined_max: usize,
-        decide: impl FnOnce(&Catalog, &[Change]) -> Result<(T, Vec<Change>), Rejection>,
+        turn: Turn,
+        decide: impl FnOnce(&Catalog, &[Change], &mut dyn Transaction) -> Result<(T, Vec<Change>), Rejection>,
     ) -> Result<(T, Revision), WriteError> {
         if !self.store.writable() {
             return Err(WriteError::Store(StoreError::ReadOnly));
         }
-        let deadline = Instant::now() + limit;
-        let (mut write_lock, mut group) = self.begin(deadline, joined_max).await.map_err(WriteError::Store)?;
-        let (result, changes) = match self.read(|catalog| decide(catalog, &group.changes)) {
+        let (mut write_lock, mut group) = self.begin(turn).await.map_err(WriteError::Store)?;
+        let (result, changes) = match self.read(|catalog| decide(catalog, &group.changes, &mut *group.transaction)) {
             Ok((result, changes)) => (Ok(result), changes),
             Err(rejection) => (Err(WriteError::Rejected(rejection)), std::mem::take(&mut group.changes)),
         };
         if changes.is_empty() && group.is_new() {
             return result.map(|result| (result, self.revision()));
         }
-        let deadline = group::extended(deadline, changes.len());
         if group.is_new() {
             tokio::spawn(group::commit_next(self.write_lock.clone(), self.state.clone()));
         }
         let outcome = group.add_writer(changes);
         *write_lock = Some(group);
         drop(write_lock);
-        let revision = self.committed(outcome, deadline).await.map_err(WriteError::Store)?;
+        let revision = self.committed(outcome).await.map_err(WriteError::Store)?;
         result.map(|result| (result, revision))
     }
 
-    /// Waits for the write lock. Returns it with the group of the writer: the open group if that has fewer than
-    /// `joined_max` changes, else a new one. For a new group, locks the store and applies the changes that this node
-    /// lacks.
-    async fn begin(&self, deadline: Instant, joined_max: usize) -> Result<(WriteLockGuard, WriteGroup), StoreError> {
-        let _waiting =
-            self.waiting.try_acquire().map_err(|_| unavailable("too many writes are waiting for the database"))?;
+    /// Waits for the write lock. Returns it with the group of the writer: the open group if it may join that, else a
+    /// new one. For a new group, locks the store and applies the changes that this node lacks.
+    async fn begin(&self, turn: Turn) -> Result<(WriteLockGuard, WriteGroup), StoreError> {
+        let Turn { deadline, joined_max, is_brief } = turn;
+        let _waiting = self.waiting.try_acquire().map_err(|_| too_many_writes())?;
         let in_progress = |_| unavailable("earlier writes are still in progress");
         let mut write_lock = timeout_at(deadline, self.write_lock.clone().lock_owned()).await.map_err(in_progress)?;
         if let Some(group) = write_lock.take_if(|group| group.changes.len() < joined_max) {
@@ -262,7 +301,8 @@ impl Ledger {
         }
         for _ in 0..2 {
             let position = self.state.position();
-            let mut transaction = self.with_deadline(deadline, self.store.begin(position.confirmed)).await?;
+            let begin = if is_brief { Store::begin_brief } else { Store::begin };
+            let mut transaction = self.with_deadline(deadline, begin(&*self.store, position.confirmed)).await?;
             if self.take_updates(position, transaction.updates()).await? != UpdateOutcome::Forked {
                 return Ok((write_lock, WriteGroup::new(transaction, deadline, self.peers.cluster_ms())));
             }
@@ -272,11 +312,10 @@ impl Ledger {
         self.track_reachability(Err(history_unstable()))
     }
 
-    /// Waits until `deadline` for the outcome of a commit. The catalog gets the changes even if the client disconnects
-    /// or the time limit has passed.
-    async fn committed(&self, outcome: CommitOutcome, deadline: Instant) -> Result<Revision, StoreError> {
-        let committed = timeout_at(deadline, outcome).await.ok().and_then(Result::ok);
-        self.track_reachability(committed.unwrap_or_else(|| Err(group::unconfirmed())))
+    /// Waits for the outcome of a commit, which has a time limit of its own. The catalog gets the changes even if the
+    /// client disconnects.
+    async fn committed(&self, outcome: CommitOutcome) -> Result<Revision, StoreError> {
+        self.track_reachability(outcome.await.unwrap_or_else(|_| Err(group::unconfirmed())))
     }
 
     /// Waits for an operation of the store, at most until `deadline`.
@@ -306,6 +345,17 @@ impl Ledger {
         }
         result
     }
+}
+
+impl Turn {
+    /// Returns the turn for replacing the whole configuration, or for merging changes of peers.
+    fn for_replacing() -> Self {
+        Self { deadline: Instant::now() + REPLACE_LIMIT, joined_max: 0, is_brief: false }
+    }
+}
+
+fn too_many_writes() -> StoreError {
+    unavailable("too many writes are waiting for the database")
 }
 
 /// Returns an error that tells the client to retry.

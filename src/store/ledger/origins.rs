@@ -10,7 +10,7 @@ use crate::store::StoreError;
 use crate::store::ledger::clock::random;
 use crate::store::ledger::replicate::run_sized;
 use crate::store::ledger::state::{CatalogState, WriteMode};
-use crate::store::ledger::{Ledger, REPLACE_LIMIT, WriteError, spans};
+use crate::store::ledger::{Ledger, WriteError, spans};
 
 impl Ledger {
     /// Compares the transactions of this node with those that `peer` has. Returns the origin of this process if the
@@ -70,6 +70,6 @@ impl Ledger {
         if retirements.is_empty() {
             return Ok(0);
         }
-        self.transact(REPLACE_LIMIT, |_| Ok((retirements.len(), retirements.clone()))).await.map(|(retired, _)| retired)
+        self.transact(|_| Ok((retirements.len(), retirements.clone()))).await.map(|(retired, _)| retired)
     }
 }

@@ -10,7 +10,6 @@ use tidegate_plugins::bundled;
 use tidegate_proto::VersionVector;
 use tidegate_proto::frame::{EntityRecord, Span};
 use tokio::sync::broadcast;
-use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::cluster::core::registers::{Presence, Registers};
@@ -21,7 +20,7 @@ use crate::store::ledger::merge::{MergeState, MergeStep};
 use crate::store::ledger::peers::Peers;
 use crate::store::ledger::spans::DecodedSpan;
 use crate::store::ledger::state::{CatalogState, LedgerState, PreparedUpdates, WriteMode};
-use crate::store::ledger::{Ledger, REPLACE_LIMIT, spans};
+use crate::store::ledger::{Ledger, Turn, spans};
 use crate::store::{StoreContents, StoreError, StoreUpdates};
 
 /// Spans with more changes than this are decoded on a background thread.
@@ -137,7 +136,7 @@ impl Ledger {
         &self,
         decide: impl FnOnce(&MergeState, &Catalog) -> Option<MergeStep>,
     ) -> Result<VersionVector, StoreError> {
-        let (write_lock, group) = self.begin(Instant::now() + REPLACE_LIMIT, 0).await?;
+        let (write_lock, group) = self.begin(Turn::for_replacing()).await?;
         let step = self.state.read(|catalog_state| match &catalog_state.write_mode {
             WriteMode::MultiLeader(merge) => Ok(decide(merge, &catalog_state.catalog)),
             WriteMode::SingleLeader(_) => {

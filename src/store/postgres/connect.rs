@@ -1,13 +1,11 @@
-//! Connections to PostgreSQL: age limits, and pools of one connection.
+//! Opens connections to PostgreSQL, and checks the schema.
 
 use std::future::poll_fn;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use tokio::sync::{Mutex, OwnedMutexGuard};
-use tokio::task::AbortHandle;
 use tokio_postgres::{AsyncMessage, Client};
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::store::StoreError;
 use crate::store::postgres::error::{PostgresError, within};
@@ -16,12 +14,8 @@ use crate::store::postgres::options::{PostgresAccess, PostgresOptions, quoted};
 use crate::store::postgres::schema;
 use crate::store::postgres::servers::PostgresServers;
 
-/// Maximum age of a connection. Fly.io's proxy closes connections 600 s after it begins to restart, so they are
-/// replaced earlier.
-const LIFETIME_MAX: Duration = Duration::from_secs(540);
-
-/// Maximum idle time of a connection. Firewalls and load balancers drop idle connections after 300 s or more.
-const IDLE_MAX: Duration = Duration::from_secs(240);
+/// Time limit for telling the server that a connection ends.
+const CLOSE_LIMIT: Duration = Duration::from_secs(1);
 
 /// Opens connections.
 pub struct PostgresConnector {
@@ -37,23 +31,7 @@ pub struct PostgresConnector {
 /// an open transaction.
 pub struct PostgresConnection {
     pub client: Client,
-    driver: AbortHandle,
-    opened_at: Instant,
-    /// Time at which the connection was last released.
-    released_at: Instant,
-}
-
-/// Keeps one connection open and lends it to one task at a time.
-pub struct SingleConnectionPool {
-    connector: Arc<PostgresConnector>,
-    connection_slot: Arc<Mutex<Option<PostgresConnection>>>,
-}
-
-/// A borrowed connection. `release` returns it to its pool; otherwise it is closed.
-pub struct LeasedConnection {
-    pub connection: PostgresConnection,
-    pub connector: Arc<PostgresConnector>,
-    connection_slot: OwnedMutexGuard<Option<PostgresConnection>>,
+    driver: AbortOnDropHandle<()>,
 }
 
 impl PostgresConnector {
@@ -90,12 +68,11 @@ impl PostgresConnector {
                 }
             }
         });
-        let now = Instant::now();
-        Ok(PostgresConnection { client, driver: driver.abort_handle(), opened_at: now, released_at: now })
+        Ok(PostgresConnection { client, driver: AbortOnDropHandle::new(driver) })
     }
 
     /// Opens a connection and checks the schema, unless an earlier check succeeded.
-    async fn connect_verified(&self) -> Result<PostgresConnection, PostgresError> {
+    pub async fn connect_verified(&self) -> Result<PostgresConnection, PostgresError> {
         let connection = self.connect().await?;
         if !self.verified.load(Ordering::Relaxed) {
             let status = within(self.options.timeout, schema::check(&connection.client, &self.options)).await?;
@@ -105,6 +82,11 @@ impl PostgresConnector {
             self.verified.store(true, Ordering::Relaxed);
         }
         Ok(connection)
+    }
+
+    /// Makes the next connection check the schema again.
+    pub fn distrust_schema(&self) {
+        self.verified.store(false, Ordering::Relaxed);
     }
 
     /// Returns the SQL that begins a transaction. `mode` is its isolation level, and may contain further statements.
@@ -118,64 +100,11 @@ impl PostgresConnector {
     }
 }
 
-impl SingleConnectionPool {
-    pub fn new(connector: Arc<PostgresConnector>) -> Self {
-        Self { connector, connection_slot: Arc::default() }
-    }
-
-    /// Runs `work` on the pool's connection. Opens a new one if there is none. If `work` finds that the server has
-    /// closed the connection, `work` runs once more, on a new one. If `work` fails or is dropped, the connection is
-    /// closed.
-    pub async fn run<T, F: Future<Output = Result<T, PostgresError>>>(
-        &self,
-        work: impl Fn(LeasedConnection) -> F,
-    ) -> Result<T, PostgresError> {
-        let mut connection_slot = self.connection_slot.clone().lock_owned().await;
-        if let Some(connection) = connection_slot.take().filter(PostgresConnection::is_usable) {
-            match work(LeasedConnection { connection, connector: self.connector.clone(), connection_slot }).await {
-                Err(error) if error.connection_lost => {
-                    connection_slot = self.connection_slot.clone().lock_owned().await
-                }
-                Err(error) => return Err(self.recheck_schema_after(error)),
-                result => return result,
-            }
-        }
-        let connection = self.connector.connect_verified().await?;
-        work(LeasedConnection { connection, connector: self.connector.clone(), connection_slot })
-            .await
-            .map_err(|error| self.recheck_schema_after(error))
-    }
-
-    /// After an error about the schema, the next connection checks it again.
-    fn recheck_schema_after(&self, error: PostgresError) -> PostgresError {
-        if matches!(error.error, StoreError::Schema(_)) {
-            self.connector.verified.store(false, Ordering::Relaxed);
-        }
-        error
-    }
-}
-
-impl LeasedConnection {
-    /// Returns the connection to its pool. No transaction may be open.
-    pub fn release(mut self) {
-        self.connection.released_at = Instant::now();
-        *self.connection_slot = Some(self.connection);
-    }
-
-    pub fn timeout(&self) -> Duration {
-        self.connector.options.timeout
-    }
-}
-
 impl PostgresConnection {
-    /// Whether the connection can still be used.
-    fn is_usable(&self) -> bool {
-        !self.client.is_closed() && self.opened_at.elapsed() < LIFETIME_MAX && self.released_at.elapsed() < IDLE_MAX
-    }
-}
-
-impl Drop for PostgresConnection {
-    fn drop(&mut self) {
-        self.driver.abort();
+    /// Closes the connection in an orderly way, so that the server logs no error. No transaction may be open.
+    pub fn close(self) {
+        let Self { client, driver } = self;
+        drop(client);
+        tokio::spawn(tokio::time::timeout(CLOSE_LIMIT, driver));
     }
 }

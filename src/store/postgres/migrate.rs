@@ -13,13 +13,19 @@ use crate::store::StoreError;
 use crate::store::postgres::connect::PostgresConnector;
 use crate::store::postgres::error::{PostgresError, within};
 use crate::store::postgres::options::{PostgresAccess, quoted};
-use crate::store::postgres::schema::{HAS_KONG_TABLES, MIGRATIONS, MigrationStatus, check, read, without_migrations};
+use crate::store::postgres::schema::{
+    ADDITIONS, HAS_KONG_TABLES, MIGRATIONS, MigrationStatus, REQUIRED, check, read, without_migrations,
+};
 
 /// Time limit for waiting for another migration and for the migrations themselves.
 const LIMIT: Duration = Duration::from_secs(120);
 
 /// Key of the advisory lock; arbitrary, but it must never change.
 const LOCK: i64 = 0x7469_6465_6761_7465;
+
+/// Columns of the tables of applied migrations.
+const COLUMNS: &str = "number integer PRIMARY KEY, name text NOT NULL, checksum text NOT NULL, \
+    applied_at timestamptz NOT NULL DEFAULT now()";
 
 /// Creates the schema if it does not exist, and applies all pending migrations. Returns their names.
 pub async fn bootstrap(access: impl Into<PostgresAccess>) -> Result<Vec<String>, StoreError> {
@@ -55,13 +61,13 @@ async fn run(client: &Client, schema: &str, create: bool) -> Result<Vec<String>,
         .await?;
     let named: [(&(dyn ToSql + Sync), Type); 1] = [(&name, Type::TEXT)];
     let query = format!(
-        "SELECT to_regnamespace($1) IS NOT NULL, to_regclass($1 || '.tidegate_migrations') IS NOT NULL, \
-         {HAS_KONG_TABLES}"
+        "SELECT to_regnamespace($1) IS NOT NULL, to_regclass($1 || '.{REQUIRED}') IS NOT NULL, \
+         {HAS_KONG_TABLES}, to_regclass($1 || '.{ADDITIONS}') IS NOT NULL"
     );
     let found = client.query_typed_one(&query, &named).await?;
     let (has_schema, has_table): (bool, bool) = (found.try_get(0)?, found.try_get(1)?);
     let status = if has_table {
-        read(client, "tidegate_migrations").await?
+        read(client, &name, found.try_get(3)?).await?
     } else {
         without_migrations(found.try_get(2)?, schema)
     };
@@ -77,17 +83,18 @@ async fn run(client: &Client, schema: &str, create: bool) -> Result<Vec<String>,
     if !has_schema {
         client.batch_execute(&format!("CREATE SCHEMA {name}")).await?;
     }
-    if !has_table {
-        client.batch_execute("CREATE TABLE tidegate_migrations (number integer PRIMARY KEY, name text NOT NULL, checksum text NOT NULL, applied_at timestamptz NOT NULL DEFAULT now())").await?;
+    for (table, exists) in [(REQUIRED, has_table), (ADDITIONS, found.try_get(3)?)] {
+        if !exists {
+            client.batch_execute(&format!("CREATE TABLE {table} ({COLUMNS})")).await?;
+        }
     }
     for migration in MIGRATIONS.iter().filter(|migration| status.pending.contains(&migration.title())) {
         client.batch_execute(migration.sql).await?;
         let checksum = migration.checksum();
         let row: [(&(dyn ToSql + Sync), Type); 3] =
             [(&migration.number, Type::INT4), (&migration.name, Type::TEXT), (&checksum, Type::TEXT)];
-        client
-            .execute_typed("INSERT INTO tidegate_migrations (number, name, checksum) VALUES ($1, $2, $3)", &row)
-            .await?;
+        let insert = format!("INSERT INTO {} (number, name, checksum) VALUES ($1, $2, $3)", migration.table());
+        client.execute_typed(&insert, &row).await?;
     }
     client.batch_execute("COMMIT").await?;
     Ok(status.pending)

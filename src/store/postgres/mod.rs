@@ -2,10 +2,9 @@
 //! locks first.
 //!
 //! Each operation is one transaction with unnamed statements and `SET LOCAL`, so it works through a connection pooler
-//! in transaction mode. Two connections stay open, one for writing and one for reading; a third one receives
-//! notifications while the node polls the database. There is no connection pool, because writes run one at a time, and
-//! requests never use the database. A connection that was closed while idle is replaced; an operation is not retried
-//! once a change was sent.
+//! in transaction mode. A node has at most three connections: for writing, for reading, and for notifications. More
+//! would not help, because writes run one at a time, and requests never use the database. A connection that was closed
+//! while idle is replaced; an operation is not retried once a change was sent.
 
 mod connect;
 mod error;
@@ -14,6 +13,8 @@ mod kong;
 mod migrate;
 mod notifications;
 mod options;
+mod outcome;
+mod pool;
 mod read;
 mod rows;
 mod schema;
@@ -29,14 +30,17 @@ pub use options::{PostgresAccess, PostgresOptions};
 pub use schema::MigrationStatus;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tidegate_proto::Revision;
 use uuid::Uuid;
 
-use crate::store::postgres::connect::{PostgresConnector, SingleConnectionPool};
+use crate::store::postgres::connect::PostgresConnector;
 use crate::store::postgres::error::PostgresError;
 use crate::store::postgres::notifications::RevisionNotifications;
+use crate::store::postgres::pool::{Pooling, SingleConnectionPool};
 use crate::store::postgres::write::{BeginOutcome, PostgresTransaction};
 use crate::store::{Store, StoreContents, StoreError, StoreUpdates, Transaction};
 
@@ -45,6 +49,7 @@ pub struct PostgresStore {
     writer: SingleConnectionPool,
     reader: SingleConnectionPool,
     connector: Arc<PostgresConnector>,
+    pooling: Arc<Pooling>,
     notifications: RevisionNotifications,
 }
 
@@ -53,17 +58,19 @@ impl PostgresStore {
     /// that `access` is not valid.
     pub fn new(access: impl Into<PostgresAccess>) -> Result<Self, StoreError> {
         let connector = Arc::new(PostgresConnector::new(access)?);
-        let pool = || SingleConnectionPool::new(connector.clone());
+        let pooling = Arc::new(Pooling::new());
+        let pool = || SingleConnectionPool::new(connector.clone(), pooling.clone());
         let (writer, reader, notifications) = (pool(), pool(), RevisionNotifications::new(connector.clone()));
-        Ok(Self { writer, reader, connector, notifications })
+        Ok(Self { writer, reader, connector, pooling, notifications })
     }
 
     /// Begins a writing transaction.
-    async fn open(&self, seen: Revision) -> Result<PostgresTransaction, PostgresError> {
+    async fn open(&self, seen: Revision, is_brief: bool) -> Result<PostgresTransaction, PostgresError> {
         // If the database has another history than `seen`, the first round gives it a new epoch, and the second one
         // succeeds.
         for _ in 0..2 {
-            if let BeginOutcome::Open(transaction) = self.writer.run(|leased| write::begin(leased, seen)).await? {
+            let begin = |leased| write::begin(leased, self.writer.clone(), seen, is_brief);
+            if let BeginOutcome::Open(transaction) = self.writer.run(begin).await? {
                 return Ok(*transaction);
             }
         }
@@ -75,7 +82,7 @@ impl PostgresStore {
         for _ in 0..2 {
             match self.reader.run(|leased| read::since(leased, seen)).await? {
                 read::SinceOutcome::Updates(updates) => return Ok(updates),
-                read::SinceOutcome::Forked => drop(self.open(seen).await?),
+                read::SinceOutcome::Forked => drop(self.open(seen, true).await?),
             }
         }
         Err(PostgresError::unavailable("the history of the database keeps changing"))
@@ -88,7 +95,32 @@ impl Store for PostgresStore {
     }
 
     fn begin(&self, seen: Revision) -> BoxFuture<'_, Result<Box<dyn Transaction>, StoreError>> {
-        Box::pin(async move { Ok(Box::new(self.open(seen).await?) as Box<dyn Transaction>) })
+        Box::pin(async move { Ok(Box::new(self.open(seen, false).await?) as Box<dyn Transaction>) })
+    }
+
+    fn begin_brief(&self, seen: Revision) -> BoxFuture<'_, Result<Box<dyn Transaction>, StoreError>> {
+        Box::pin(async move { Ok(Box::new(self.open(seen, true).await?) as Box<dyn Transaction>) })
+    }
+
+    fn settle(&self, id: Uuid) -> BoxFuture<'_, Result<Option<Revision>, StoreError>> {
+        Box::pin(outcome::settle(&self.writer, id))
+    }
+
+    fn round_trip(&self) -> Option<Duration> {
+        self.pooling.round_trip()
+    }
+
+    fn keeps_connections(&self) -> bool {
+        self.pooling.keeps_connections.load(Ordering::Relaxed)
+    }
+
+    fn keep_connections(&self, keeps: bool) {
+        self.pooling.keeps_connections.store(keeps, Ordering::Relaxed);
+        self.writer.close_unneeded();
+        self.reader.close_unneeded();
+        if !keeps {
+            self.notifications.close();
+        }
     }
 
     fn since(&self, seen: Revision) -> BoxFuture<'_, Result<StoreUpdates, StoreError>> {
@@ -116,7 +148,7 @@ impl Store for PostgresStore {
     }
 
     fn next_announcement(&self) -> BoxFuture<'_, Revision> {
-        Box::pin(self.notifications.next())
+        if self.keeps_connections() { Box::pin(self.notifications.next()) } else { Box::pin(std::future::pending()) }
     }
 
     fn name(&self) -> &'static str {

@@ -73,6 +73,13 @@ impl RevisionNotifications {
         *announced.borrow()
     }
 
+    /// Closes the connection. The next call of `next` opens another one.
+    pub fn close(&self) {
+        if let Some(task) = self.listening.locked().take() {
+            task.abort();
+        }
+    }
+
     /// Records the use of the connection, and starts its task if necessary.
     fn mark_used(&self) {
         *self.last_used.locked() = Instant::now();

@@ -10,9 +10,9 @@ use tokio_postgres::types::{ToSql, Type};
 use uuid::Uuid;
 
 use crate::entity::{Change, Entity};
-use crate::store::postgres::connect::LeasedConnection;
 use crate::store::postgres::error::{PostgresError, within};
 use crate::store::postgres::fingerprints::short_hash;
+use crate::store::postgres::pool::LeasedConnection;
 use crate::store::postgres::rows::{change, entity};
 use crate::store::{StoreContents, StoreUpdates};
 
@@ -105,8 +105,7 @@ pub async fn since(leased: LeasedConnection, seen: Revision) -> Result<SinceOutc
         return Ok(SinceOutcome::Forked);
     }
     let updates = state.updates(&leased).await?;
-    within(leased.timeout(), leased.connection.client.batch_execute("COMMIT")).await?;
-    leased.release();
+    leased.end_reading().await?;
     Ok(SinceOutcome::Updates(updates))
 }
 

@@ -22,7 +22,16 @@ pub static MIGRATIONS: &[Migration] = &[
         name: "views_of_all_kinds",
         sql: include_str!("../../../migrations/0005_views_of_all_kinds.sql"),
     },
+    Migration { number: 6, name: "writes", sql: include_str!("../../../migrations/0006_writes.sql") },
 ];
+
+/// Tables of applied migrations. A program refuses a database with a migration in `REQUIRED` that it does not know, and
+/// ignores one in `ADDITIONS`. So a node of the previous release can still start during a deployment, or after it.
+pub const REQUIRED: &str = "tidegate_migrations";
+pub const ADDITIONS: &str = "tidegate_additions";
+
+/// Number of the first migration that is recorded in `ADDITIONS`.
+const FIRST_ADDITION: i32 = 6;
 
 /// One file of `migrations/`.
 pub struct Migration {
@@ -90,10 +99,13 @@ impl MigrationStatus {
 pub async fn check(client: &Client, options: &PostgresOptions) -> Result<MigrationStatus, tokio_postgres::Error> {
     let schema = quoted(options.schema());
     let named: [(&(dyn ToSql + Sync), Type); 1] = [(&schema, Type::TEXT)];
-    let query = format!("SELECT to_regclass($1 || '.tidegate_migrations') IS NOT NULL, {HAS_KONG_TABLES}");
+    let query = format!(
+        "SELECT to_regclass($1 || '.{REQUIRED}') IS NOT NULL, {HAS_KONG_TABLES}, \
+         to_regclass($1 || '.{ADDITIONS}') IS NOT NULL"
+    );
     let found = client.query_typed_one(&query, &named).await?;
     if found.try_get(0)? {
-        return read(client, &format!("{schema}.tidegate_migrations")).await;
+        return read(client, &schema, found.try_get(2)?).await;
     }
     Ok(without_migrations(found.try_get(1)?, options.schema()))
 }
@@ -103,11 +115,20 @@ pub fn without_migrations(has_kong_tables: bool, schema: &str) -> MigrationStatu
     MigrationStatus { kong_schema: has_kong_tables.then(|| schema.to_owned()), ..compare(&[]) }
 }
 
-/// Compares the migrations recorded in `table` with this program's.
-pub async fn read(client: &Client, table: &str) -> Result<MigrationStatus, tokio_postgres::Error> {
-    let query = format!("SELECT number, name, checksum FROM {table} ORDER BY number");
+/// Compares the migrations recorded in `schema`, which is quoted, with this program's. `has_additions`: whether the
+/// table `ADDITIONS` exists.
+pub async fn read(
+    client: &Client,
+    schema: &str,
+    has_additions: bool,
+) -> Result<MigrationStatus, tokio_postgres::Error> {
+    let mut query = format!("SELECT number, name, checksum FROM {schema}.{REQUIRED}");
+    if has_additions {
+        let last = MIGRATIONS.last().map_or(0, |migration| migration.number);
+        query += &format!(" UNION ALL SELECT number, name, checksum FROM {schema}.{ADDITIONS} WHERE number <= {last}");
+    }
     let mut rows = Vec::new();
-    for row in client.query_typed(&query, &[]).await? {
+    for row in client.query_typed(&format!("{query} ORDER BY number"), &[]).await? {
         rows.push((row.try_get(0)?, row.try_get(1)?, row.try_get(2)?));
     }
     Ok(compare(&rows))
@@ -135,6 +156,11 @@ impl Migration {
     /// Returns the name of the file without its extension, such as `0001_entities`.
     pub fn title(&self) -> String {
         title(self.number, self.name)
+    }
+
+    /// Returns the table that records this migration.
+    pub fn table(&self) -> &'static str {
+        if self.number < FIRST_ADDITION { REQUIRED } else { ADDITIONS }
     }
 
     /// Returns the SHA-256 of the file in hexadecimal.

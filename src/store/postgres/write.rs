@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use aws_lc_rs::digest;
-use futures_util::future::{BoxFuture, try_join, try_join_all};
+use futures_util::future::{BoxFuture, try_join, try_join_all, try_join3};
 use tidegate_core::hex::hex;
 use tidegate_proto::Revision;
 use tokio_postgres::Client;
@@ -13,22 +13,29 @@ use uuid::Uuid;
 use crate::entity::catalog::{references, unique_keys};
 use crate::entity::declare::{FieldType, OnDelete};
 use crate::entity::{Change, Doc, Kind};
-use crate::store::postgres::connect::LeasedConnection;
 use crate::store::postgres::error::{PostgresError, is_commit_rejected, with_causes, within};
-use crate::store::postgres::read;
+use crate::store::postgres::pool::{LeasedConnection, SingleConnectionPool};
 use crate::store::postgres::rows::entity;
+use crate::store::postgres::{outcome, read};
 use crate::store::{StoreError, StoreUpdates, Transaction};
 
 /// Maximum number of changes in the log. A reader that lacks more gets the complete contents.
 const LOG_MAX: i64 = 100_000;
 
-/// Mode of writing transactions.
-const WRITING: &str = "ISOLATION LEVEL READ COMMITTED; SET LOCAL statement_timeout = 60000";
+/// Mode of writing transactions. The server probes a silent connection, because all other writers wait for it.
+const WRITING: &str = "ISOLATION LEVEL READ COMMITTED; SET LOCAL statement_timeout = 60000; \
+    SET LOCAL tcp_keepalives_idle = 2; SET LOCAL tcp_keepalives_interval = 1; SET LOCAL tcp_keepalives_count = 2";
+
+/// Makes the server end the transaction of a writer that is silent for 4 s, also behind a proxy that answers the probes.
+const BRIEF: &str = "SET LOCAL idle_in_transaction_session_timeout = 4000";
+
+/// Reverts `BRIEF`.
+const LONG: &str = "SET LOCAL idle_in_transaction_session_timeout = 15000";
 
 /// Maximum number of entities edited in SQL whose keys and references one write updates; the next write continues.
 const EDITED_IN_SQL_MAX: i64 = 200;
 
-/// Time limit for the statements of a write, in addition to 1 ms per change.
+/// Time limit for the statements of a write, in addition to 1 ms per change and two round trips.
 const STATEMENTS_LIMIT: Duration = Duration::from_millis(1_500);
 
 /// Maximum length in bytes of a stored unique key. Longer ones are stored as their SHA-256, because an index entry
@@ -46,6 +53,10 @@ pub enum BeginOutcome {
 pub struct PostgresTransaction {
     /// `None` once the commit has started.
     leased: Option<LeasedConnection>,
+    /// Provides another connection, to learn the outcome of a commit that was not confirmed.
+    pool: SingleConnectionPool,
+    /// The ids under which the commit is recorded: its own, and those of forwarded writes.
+    ids: Vec<Uuid>,
     /// The latest revision before this transaction.
     revision: Revision,
     /// What was committed after the revision that the caller knows. `None` once `updates` has returned it.
@@ -73,10 +84,15 @@ struct IndexEntries {
     references: Vec<(&'static str, &'static str, Uuid, &'static str)>,
 }
 
-/// Begins a writing transaction.
-pub async fn begin(leased: LeasedConnection, seen: Revision) -> Result<BeginOutcome, PostgresError> {
+/// Begins a writing transaction on a connection of `pool`. `is_brief`: as for `Store::begin_brief`.
+pub async fn begin(
+    leased: LeasedConnection,
+    pool: SingleConnectionPool,
+    seen: Revision,
+    is_brief: bool,
+) -> Result<BeginOutcome, PostgresError> {
     let client = &leased.connection.client;
-    let prelude = leased.connector.prelude(WRITING);
+    let prelude = format!("{}; {}", leased.connector.prelude(WRITING), if is_brief { BRIEF } else { LONG });
     let reading = try_join(read::read_revision(&leased, &prelude, "FOR UPDATE", seen), read_edited_in_sql(client));
     let (state, edited_in_sql) = within(leased.timeout() * 2, reading).await?;
     if state.forked {
@@ -84,8 +100,13 @@ pub async fn begin(leased: LeasedConnection, seen: Revision) -> Result<BeginOutc
         return Ok(BeginOutcome::Renewed);
     }
     let revision = state.revision;
-    let updates = Some(state.updates(&leased).await?);
-    Ok(BeginOutcome::Open(Box::new(PostgresTransaction { leased: Some(leased), revision, updates, edited_in_sql })))
+    let updates = state.updates(&leased).await?;
+    if is_brief && matches!(updates, StoreUpdates::Full(_)) {
+        // The caller has to index all entities before it can decide.
+        within(leased.timeout(), client.batch_execute(LONG)).await?;
+    }
+    let (leased, ids, updates) = (Some(leased), vec![Uuid::new_v4()], Some(updates));
+    Ok(BeginOutcome::Open(Box::new(PostgresTransaction { leased, pool, ids, revision, updates, edited_in_sql })))
 }
 
 /// Starts a new epoch, unless the database already has a later one than `seen`.
@@ -99,9 +120,7 @@ pub async fn start_epoch(leased: LeasedConnection, seen: Revision) -> Result<(),
     if state.revision.epoch <= seen.epoch {
         return commit_new_epoch(leased, state.revision, seen).await;
     }
-    within(leased.timeout(), leased.connection.client.batch_execute("ROLLBACK")).await?;
-    leased.release();
-    Ok(())
+    leased.end_reading().await
 }
 
 /// Starts a new epoch and commits, in the transaction that holds the lock.
@@ -120,6 +139,10 @@ impl Transaction for PostgresTransaction {
         self.updates.take().unwrap_or(nothing)
     }
 
+    fn record(&mut self, id: Uuid) {
+        self.ids.push(id);
+    }
+
     fn commit(mut self: Box<Self>, changes: Vec<Change>) -> BoxFuture<'static, Result<Revision, StoreError>> {
         Box::pin(async move {
             let leased =
@@ -127,17 +150,35 @@ impl Transaction for PostgresTransaction {
             let next = self.revision.next();
             let number = i64::try_from(next.number).unwrap_or(i64::MAX);
             let statements = statements(&self.edited_in_sql, &changes, number);
-            let limit = STATEMENTS_LIMIT + Duration::from_millis(changes.len() as u64);
+            let limit = STATEMENTS_LIMIT + leased.round_trip() * 2 + Duration::from_millis(changes.len() as u64);
             // All statements are sent at once and run in order. The first error is returned, and the connection is
             // closed.
             let client = &leased.connection.client;
             let writing = try_join_all(statements.iter().map(|statement| statement.run(client)));
-            let (_, fingerprint) = within(limit, try_join(writing, fingerprint(client, number))).await?;
-            finish(&leased).await?;
-            if let Some(fingerprint) = fingerprint {
-                leased.connector.fingerprints.insert(next, fingerprint);
+            let recording = outcome::record(client, &self.ids, number);
+            let (_, are_new, fingerprint) =
+                within(limit, try_join3(writing, recording, fingerprint(client, number))).await?;
+            if !are_new {
+                return Err(StoreError::Unavailable("a node has given up on a write of the same transaction".into()));
             }
-            leased.release();
+            let connector = leased.connector.clone();
+            match finish(&leased).await {
+                Ok(()) => leased.release(),
+                Err(StoreError::Unknown(why)) => {
+                    drop(leased);
+                    match outcome::settle(&self.pool, self.ids[0]).await {
+                        Ok(Some(_)) => {}
+                        Ok(None) => {
+                            return Err(StoreError::Unavailable("the commit did not reach the database".into()));
+                        }
+                        Err(_) => return Err(StoreError::Unknown(why)),
+                    }
+                }
+                Err(error) => return Err(error),
+            }
+            if let Some(fingerprint) = fingerprint {
+                connector.fingerprints.insert(next, fingerprint);
+            }
             Ok(next)
         })
     }
@@ -149,11 +190,7 @@ impl Drop for PostgresTransaction {
         if let Some(leased) = self.leased.take()
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {
-            runtime.spawn(async move {
-                if within(leased.timeout(), leased.connection.client.batch_execute("ROLLBACK")).await.is_ok() {
-                    leased.release();
-                }
-            });
+            runtime.spawn(leased.end_reading());
         }
     }
 }

@@ -2,6 +2,7 @@
 
 pub mod backend;
 pub mod curl;
+pub mod distance;
 pub mod fleet;
 pub mod http2_frames;
 pub mod postgres;

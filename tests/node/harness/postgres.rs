@@ -106,6 +106,11 @@ impl Server {
 
     /// Starts a stopped server with the same data and port, and waits until it accepts connections.
     pub fn start_again(&self) {
+        self.start_again_with(&[]);
+    }
+
+    /// Like [`Server::start_again`], with further settings of the form `name=value`.
+    pub fn start_again_with(&self, settings: &[&str]) {
         let mut shell = Command::new("sh");
         shell.args(["-c", WATCH_SCRIPT, "watch"]).arg(self.directory.path()).arg(binaries().join("postgres"));
         shell.arg("-D").arg(self.directory.path().join("data")).arg("-p").arg(self.port.to_string());
@@ -121,6 +126,7 @@ impl Server {
         ] {
             shell.arg("-c").arg(setting);
         }
+        shell.args(settings.iter().flat_map(|setting| ["-c", setting]));
         let log = std::fs::File::options().create(true).append(true).open(self.log()).unwrap();
         shell.stdin(Stdio::piped()).stdout(log.try_clone().unwrap()).stderr(log);
         run_as_postgres_user(&mut shell);

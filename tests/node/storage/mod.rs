@@ -4,6 +4,7 @@ mod certificates;
 mod connections;
 mod crash;
 mod databases;
+mod far;
 mod history;
 mod outage;
 mod poolers;

@@ -465,7 +465,10 @@ async fn parallel_migrations_run_once() {
         applied.extend(migrator.await.unwrap().unwrap());
     }
     let status = postgres::status(database.options()).await.unwrap();
-    assert_eq!(applied, ["0001_entities", "0002_edits_by_hand", "0003_views", "0004_marks", "0005_views_of_all_kinds"]);
+    let files = std::fs::read_dir("migrations").unwrap().map(|file| file.unwrap().file_name().into_string().unwrap());
+    let mut files: Vec<_> = files.filter_map(|name| name.strip_suffix(".sql").map(str::to_owned)).collect();
+    files.sort();
+    assert_eq!(applied, files);
     assert_eq!(status, MigrationStatus { applied, ..MigrationStatus::default() });
     assert_eq!(postgres::up(database.options()).await.unwrap(), [""; 0]);
 }

@@ -6,11 +6,12 @@
 //! A draft does not copy the catalog, so the cost of a write does not grow with the number of entities.
 
 use std::collections::{BTreeSet, HashSet};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use serde_json::Value;
 use uuid::Uuid;
 
+use crate::entity::catalog::lookup::Lookup;
 use crate::entity::catalog::{Catalog, foreign_keys, key_text, together_text, unique_keys};
 use crate::entity::declare::violations::Violations;
 use crate::entity::declare::{EntityLookup, FieldType, OnDelete};
@@ -19,6 +20,7 @@ use crate::entity::kind::Kind;
 use crate::entity::stored::checked::{Checked, expired};
 use crate::entity::stored::{Change, Entity};
 use crate::entity::validate::rejection::Rejection;
+use crate::lock::Lock;
 
 /// A transaction on a catalog. Reads include the transaction's own writes. A write that breaks a rule returns an error
 /// and changes nothing, except that it may remove expired entities.
@@ -32,6 +34,8 @@ pub struct Draft<'a> {
     written: Catalog,
     /// Entities of `catalog` that this or an earlier transaction replaced or deleted.
     hidden: HashSet<(Kind, Uuid)>,
+    /// Receives everything that the transaction looks up.
+    lookups: Option<&'a Mutex<BTreeSet<Lookup>>>,
 }
 
 impl<'a> Draft<'a> {
@@ -43,19 +47,48 @@ impl<'a> Draft<'a> {
     /// Starts a transaction that follows on `earlier`: changes of other transactions that will be committed together
     /// with this one. `into_changes` returns them too.
     pub fn following(catalog: &'a Catalog, earlier: &'a [Change], now_s: i64) -> Self {
-        let mut draft = Self { catalog, earlier, now_s, written: Catalog::default(), hidden: HashSet::new() };
-        for change in earlier {
-            draft.remove(change.kind, change.id);
+        let (written, hidden) = (Catalog::default(), HashSet::new());
+        let mut draft = Self { catalog, earlier, now_s, written, hidden, lookups: None };
+        draft.apply(earlier);
+        draft
+    }
+
+    /// Like `new`, and adds to `lookups` all that the transaction reads. It has the same result on any catalog in which
+    /// they have the same `outcome`.
+    pub fn recording(catalog: &'a Catalog, now_s: i64, lookups: &'a Mutex<BTreeSet<Lookup>>) -> Self {
+        Self { lookups: Some(lookups), ..Self::new(catalog, now_s) }
+    }
+
+    /// Returns a hash of the entities that a lookup finds.
+    pub fn outcome(&self, lookup: &Lookup) -> u128 {
+        let Some(kind) = self.kind_named(lookup.kind()) else { return 0 };
+        let digest = |kind, id| self.stored(kind, id).map_or(0, |entity| entity.digest());
+        match lookup {
+            Lookup::Entity(_, id) => digest(kind, *id),
+            Lookup::Key(_, key) => self.key_owner(kind, key).map_or(0, |entity| entity.digest()),
+            Lookup::Children(_, field, parent) => {
+                self.child_ids(kind, field, *parent).into_iter().map(|id| digest(kind, id)).fold(0, u128::wrapping_add)
+            }
+            Lookup::Referrers(_, id) => {
+                self.referrers(kind, *id).into_iter().map(|(kind, id, _)| digest(kind, id)).fold(0, u128::wrapping_add)
+            }
+            Lookup::All(_) => self.digest(kind),
+        }
+    }
+
+    /// Makes the changes of another transaction, without checking the rules again.
+    pub fn apply(&mut self, changes: &[Change]) {
+        for change in changes {
+            self.remove(change.kind, change.id);
             if let Some(entity) = &change.entity {
-                draft.written.put(entity.clone());
+                self.written.put(entity.clone());
             }
         }
-        draft
     }
 
     /// Drops all changes of this transaction.
     pub fn reset(&mut self) {
-        *self = Self::following(self.catalog, self.earlier, self.now_s);
+        *self = Self { lookups: self.lookups, ..Self::following(self.catalog, self.earlier, self.now_s) };
     }
 
     pub fn get(&self, kind: Kind, id: Uuid) -> Option<Arc<Entity>> {
@@ -80,6 +113,7 @@ impl<'a> Draft<'a> {
 
     /// Returns a hash of all entities of a kind (`Catalog::digest`).
     pub fn digest(&self, kind: Kind) -> u128 {
+        self.record(kind, Lookup::All);
         let hidden = self.hidden.iter().filter(|(of, _)| *of == kind).filter_map(|(_, id)| self.catalog.get(kind, *id));
         let unchanged = hidden.fold(self.catalog.digest(kind), |sum, entity| sum.wrapping_sub(entity.digest()));
         unchanged.wrapping_add(self.written.digest(kind))
@@ -158,25 +192,36 @@ impl<'a> Draft<'a> {
             .collect()
     }
 
+    /// Every method that reads `catalog` calls this. `lookup` gets the name of the kind.
+    fn record(&self, kind: Kind, lookup: impl FnOnce(String) -> Lookup) {
+        if let Some(lookups) = self.lookups {
+            lookups.locked().insert(lookup(kind.name.to_owned()));
+        }
+    }
+
     /// Returns an entity, even when it has expired.
     fn stored(&self, kind: Kind, id: Uuid) -> Option<&Arc<Entity>> {
+        self.record(kind, |kind| Lookup::Entity(kind, id));
         let unchanged = || self.catalog.get(kind, id).filter(|_| !self.hidden.contains(&(kind, id)));
         self.written.get(kind, id).or_else(unchanged)
     }
 
     /// Returns all entities of a kind, also expired ones.
     fn visible(&self, kind: Kind) -> impl Iterator<Item = &Arc<Entity>> {
+        self.record(kind, Lookup::All);
         let unchanged = self.catalog.all(kind).filter(move |entity| !self.hidden.contains(&(kind, entity.id())));
         unchanged.chain(self.written.all(kind))
     }
 
     /// Returns the entity that owns a unique key, even when it has expired.
     fn key_owner(&self, kind: Kind, key: &str) -> Option<&Arc<Entity>> {
+        self.record(kind, |kind| Lookup::Key(kind, key.to_owned()));
         let is_visible = |entity: &&Arc<Entity>| !self.hidden.contains(&(kind, entity.id()));
         self.written.by_key_text(kind, key).or_else(|| self.catalog.entities_with_key(kind, key).find(is_visible))
     }
 
     fn child_ids(&self, kind: Kind, field: &str, parent: Uuid) -> BTreeSet<Uuid> {
+        self.record(kind, |kind| Lookup::Children(kind, field.to_owned(), parent));
         let of = |catalog: &'_ Catalog| -> Vec<Uuid> {
             catalog.table(kind).map_or_else(Vec::new, |table| table.children_of(field, parent, None).collect())
         };
@@ -226,9 +271,10 @@ impl<'a> Draft<'a> {
         Ok(entity)
     }
 
-    /// Returns the kind with this name. `None` if neither the catalog nor the transaction has had entities of the kind.
+    /// Returns the kind with this name. `None` if it is not declared and has never had entities.
     fn kind_named(&self, name: &str) -> Option<Kind> {
-        self.written.tables.get(name).or_else(|| self.catalog.tables.get(name)).map(|table| table.kind)
+        let table = self.written.tables.get(name).or_else(|| self.catalog.tables.get(name));
+        table.map(|table| table.kind).or_else(|| Kind::named(name))
     }
 
     /// Removes an expired entity and the entities that are deleted with it.
@@ -238,6 +284,7 @@ impl<'a> Draft<'a> {
 
     /// Removes an entity from the view of this transaction, without checking rules.
     fn remove(&mut self, kind: Kind, id: Uuid) {
+        self.record(kind, |kind| Lookup::Entity(kind, id));
         self.written.remove(kind, id);
         if self.catalog.get(kind, id).is_some() {
             self.hidden.insert((kind, id));
@@ -270,6 +317,7 @@ impl<'a> Draft<'a> {
 
     /// Returns the entities that refer to `id`, with the effect that its deletion has on them.
     fn referrers(&self, kind: Kind, id: Uuid) -> Vec<(Kind, Uuid, OnDelete)> {
+        self.record(kind, |kind| Lookup::Referrers(kind, id));
         let kinds: BTreeSet<Kind> = [self.catalog, &self.written]
             .iter()
             .flat_map(|catalog| catalog.tables.values().map(|table| table.kind))

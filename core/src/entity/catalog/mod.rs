@@ -11,6 +11,7 @@
 pub mod conflicts;
 pub mod draft;
 pub mod journal;
+pub mod lookup;
 mod merge;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};

@@ -86,6 +86,7 @@ fn node_metrics(page: &mut MetricsPage, node_info: &NodeInfo, handles: &AdminHan
     plugin_queues(page, &handles.plugin_queues.totals());
     page.family("kong_datastore_reachable", "gauge", "Datastore reachable from Kong, 0 is unreachable");
     page.sample("kong_datastore_reachable", "", u64::from(handles.ledger.reachable()));
+    database(page, handles);
     revisions(page, handles);
     if let Some(snapshot) = handles.live.load() {
         upstreams::render(page, &snapshot.upstreams);
@@ -96,6 +97,21 @@ fn node_metrics(page: &mut MetricsPage, node_info: &NodeInfo, handles: &AdminHan
     page.sample("tidegate_admin_exposed", "", u64::from(node_info.exposed));
     page.family("tidegate_admin_log_lines_dropped_total", "counter", "Lines lost because the log was too slow.");
     page.sample("tidegate_admin_log_lines_dropped_total", "", node_info.lines_dropped());
+}
+
+/// Adds how this node uses the database.
+fn database(page: &mut MetricsPage, handles: &AdminHandles) {
+    let store = handles.ledger.store();
+    page.family("tidegate_database_round_trip_seconds", "gauge", "Round trip to the database, once it has answered.");
+    if let Some(round_trip) = store.round_trip() {
+        page.sample("tidegate_database_round_trip_seconds", "", round_trip.as_secs_f64());
+    }
+    let help = "Whether this node is one of those that keep connections to the database.";
+    page.family("tidegate_database_keeps_connections", "gauge", help);
+    page.sample("tidegate_database_keeps_connections", "", u64::from(store.keeps_connections()));
+    let help = "Writes of this node that a peer near the database has committed.";
+    page.family("tidegate_database_forwarded_writes_total", "counter", help);
+    page.sample("tidegate_database_forwarded_writes_total", "", handles.ledger.forwarded_writes());
 }
 
 /// Adds the metrics of the plugin `prometheus`, while it is in use, and ends the page. Returns its text in parts.

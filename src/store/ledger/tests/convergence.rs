@@ -197,7 +197,7 @@ impl Nodes {
         let Some((origin, count)) = origins.nth(position) else { return };
         let (id, text) = retired_origins::document(origin, *count);
         let changes = vec![spans::decode_entity(retired_origins::KIND, id, &text).unwrap()];
-        ledger.transact(REPLACE_LIMIT, |_| Ok(((), changes))).await.unwrap();
+        ledger.transact(|_| Ok(((), changes))).await.unwrap();
     }
 
     async fn send_spans(&self, from: usize, to: usize, last: usize) {

@@ -189,18 +189,22 @@ async fn a_write_is_decided_on_the_latest_committed_state() {
 #[tokio::test(start_paused = true)]
 async fn a_write_fails_within_two_seconds_if_the_store_hangs() {
     let (ledger, store) = ledger();
-    for behaviour in [StoreBehaviour::HangAtBegin, StoreBehaviour::SlowCommit] {
-        store.behaviour(behaviour);
-        let started = Instant::now();
-        let error = add(&ledger, 1).await.unwrap_err();
-        assert!(started.elapsed() < Duration::from_secs(2), "{behaviour:?}");
-        match (behaviour, error) {
-            (StoreBehaviour::HangAtBegin, WriteError::Store(StoreError::Unavailable(_))) => {}
-            (StoreBehaviour::SlowCommit, WriteError::Store(StoreError::Unknown(_))) => {}
-            (behaviour, error) => panic!("{behaviour:?}: {error:?}"),
-        }
-        assert!(!ledger.reachable());
-    }
+    store.behaviour(StoreBehaviour::HangAtBegin);
+    let started = Instant::now();
+    assert!(matches!(add(&ledger, 1).await, Err(WriteError::Store(StoreError::Unavailable(_)))));
+    assert!(started.elapsed() < Duration::from_secs(2));
+    assert!(!ledger.reachable());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_commit_is_awaited() {
+    let (ledger, store) = ledger();
+    store.behaviour(StoreBehaviour::SlowCommit);
+    let resume = async {
+        tokio::time::sleep(COMMIT_LIMIT).await;
+        store.0.resume.notify_one();
+    };
+    assert_eq!(tokio::join!(add(&ledger, 1), resume).0.unwrap(), Revision::new(1, 1));
 }
 
 #[tokio::test(start_paused = true)]
@@ -210,9 +214,6 @@ async fn a_commit_with_an_unknown_outcome_is_visible_to_the_next_write() {
     assert!(matches!(add(&ledger, 1).await, Err(WriteError::Store(StoreError::Unknown(_)))));
     assert_eq!(consumer_numbers(&ledger), [0; 0]);
     store.behaviour(StoreBehaviour::Respond);
-    // The first commit is still pending.
-    assert!(matches!(add(&ledger, 2).await, Err(WriteError::Store(StoreError::Unavailable(_)))));
-    tokio::time::sleep(COMMIT_LIMIT).await;
     assert!(matches!(add(&ledger, 1).await, Err(WriteError::Rejected(Rejection::UniqueTaken { .. }))));
     assert_eq!(add(&ledger, 2).await.unwrap(), Revision::new(1, 2));
     assert_eq!(consumer_numbers(&ledger), [1, 2]);

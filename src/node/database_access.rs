@@ -1,0 +1,147 @@
+//! How a node of a cluster uses the shared database: whether it keeps connections, how often it polls, and through which
+//! peer it writes. `cluster::core::database_distance` decides, from the distances that the nodes publish.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
+use futures_util::stream::{self, BoxStream};
+use tidegate_core::lock::Lock;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use crate::cluster::core::database_distance::{self, Candidate};
+use crate::cluster::core::view::{Cluster, Member, MemberState, QueryResponder, Reachability};
+use crate::store::ledger::Ledger;
+use crate::store::ledger::near_peers::{NearPeer, NearPeers};
+
+/// Key of a node's round trip to the database in ms. The value is empty while the node does not reach the database.
+const DISTANCE: &str = "database_rtt_ms";
+
+/// Topic of the queries that carry forwarded writes.
+const TOPIC: &str = "write";
+
+/// Polling interval of the nodes that keep no connection. Each adds a random part of up to a half, so that they do not
+/// connect at the same time.
+const INFREQUENT_POLL: Duration = Duration::from_secs(300);
+
+/// Interval at which a node checks its role, and the shorter one until it has published its distance.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const FIRST_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Time after its start in which a node with seeds keeps no connection, because it does not know its peers.
+const JOIN_TIME: Duration = Duration::from_secs(3);
+
+/// Time for which no writes go to a process that has left one unanswered.
+const AVOID_TIME: Duration = Duration::from_secs(10);
+
+/// The access of one node.
+#[derive(Clone)]
+pub(super) struct DatabaseAccess {
+    ledger: Arc<Ledger>,
+    cluster: Arc<dyn Cluster>,
+    /// By node id: the incarnation of the peer, and the end of the time in which it is avoided.
+    avoided: Arc<Mutex<HashMap<String, (u64, Instant)>>>,
+}
+
+/// Commits the writes that peers forward, and passes other queries on.
+pub(super) struct WriteResponder {
+    pub ledger: Arc<Ledger>,
+    pub others: Arc<dyn QueryResponder>,
+}
+
+impl DatabaseAccess {
+    /// Lets the ledger forward its writes.
+    pub(super) fn new(ledger: Arc<Ledger>, cluster: Arc<dyn Cluster>) -> Self {
+        let access = Self { ledger, cluster, avoided: Arc::default() };
+        let view = access.cluster.view();
+        if view.has_mesh() {
+            access.ledger.forward_through(view.me, Box::new(access.clone()));
+        }
+        access
+    }
+
+    /// Publishes the node's distance, and follows its role. Nodes that keep connections poll at the `configured`
+    /// interval, and so do nodes that wait for the end of an outage.
+    pub(super) async fn run(self, has_seeds: bool, configured: Duration, poll_interval: watch::Sender<Duration>) {
+        let spread = INFREQUENT_POLL / 2_000 * u32::try_from(uuid::Uuid::new_v4().as_u128() % 1_000).unwrap_or(0);
+        let infrequent = configured.max(INFREQUENT_POLL + spread);
+        let joined_at = Instant::now() + if has_seeds { JOIN_TIME } else { Duration::ZERO };
+        let mut published = None;
+        loop {
+            published = self.own_distance().map(|measured| database_distance::to_publish(published, measured));
+            let is_first = published.is_none() && self.ledger.reachable();
+            if !is_first {
+                let value = published.map(|distance| distance.as_millis().to_string());
+                self.cluster.publish(DISTANCE, value.unwrap_or_default());
+            }
+            let (me, keepers) = self.keepers(published);
+            let (is_keeper, has_joined) = (keepers.iter().any(|node| node.node_id == me), joined_at <= Instant::now());
+            self.ledger.store().keep_connections(is_keeper && has_joined);
+            let interval = if is_keeper || !has_joined || published.is_none() { configured } else { infrequent };
+            poll_interval.send_if_modified(|current| std::mem::replace(current, interval) != interval);
+            tokio::time::sleep(if is_first { FIRST_CHECK_INTERVAL } else { CHECK_INTERVAL }).await;
+        }
+    }
+
+    /// Returns this node's round trip to the database; `None` if it does not reach it.
+    fn own_distance(&self) -> Option<Duration> {
+        self.ledger.store().round_trip().filter(|_| self.ledger.reachable())
+    }
+
+    /// Returns this node's id, and the nodes that keep connections. `own`: this node's distance.
+    fn keepers(&self, own: Option<Duration>) -> (String, Vec<Candidate>) {
+        let (view, distances, now) = (self.cluster.view(), self.cluster.published(DISTANCE), Instant::now());
+        let mut avoided = self.avoided.locked();
+        avoided.retain(|_, (_, until)| now < *until);
+        let candidate = |node: &Member| {
+            let node_id = node.node_id.clone();
+            if node_id == view.me {
+                return Some(Candidate { node_id, to_database: own?, from_here: None });
+            }
+            (node.state == MemberState::Alive && !node.draining).then_some(())?;
+            self.ledger.shares_database_with(&node_id).then_some(())?;
+            let to_database = Duration::from_millis(distances.get(&node_id)?.parse::<u16>().ok()?.into());
+            let can_be_asked = node.reachable == Reachability::Direct
+                && avoided.get(&node_id).is_none_or(|(incarnation, _)| *incarnation != node.incarnation);
+            // A round trip that is not measured is taken from the difference of the distances to the database.
+            let measured = node.rtt_ms.and_then(|rtt_ms| Duration::try_from_secs_f64(rtt_ms / 1e3).ok());
+            let from_here = measured.unwrap_or_else(|| own.unwrap_or_default().abs_diff(to_database));
+            Some(Candidate { node_id, to_database, from_here: can_be_asked.then_some(from_here) })
+        };
+        let keepers = database_distance::keepers(view.nodes.iter().filter_map(candidate).collect());
+        (view.me, keepers)
+    }
+}
+
+impl NearPeers for DatabaseAccess {
+    fn best(&self) -> Option<NearPeer> {
+        let own = self.own_distance();
+        let (me, keepers) = self.keepers(own.filter(|_| self.ledger.store().keeps_connections()));
+        let peer = database_distance::route(&keepers, &me, own)?;
+        Some(NearPeer { node_id: peer.node_id.clone(), round_trip: peer.from_here? })
+    }
+
+    fn ask(&self, peer: &NearPeer, request: Vec<u8>) -> BoxFuture<'static, Option<Vec<u8>>> {
+        let answer = self.cluster.query_peer(&peer.node_id, TOPIC, request);
+        Box::pin(async { answer?.next().await })
+    }
+
+    fn avoid(&self, peer: &NearPeer) {
+        if let Some(node) = self.cluster.view().nodes.into_iter().find(|node| node.node_id == peer.node_id) {
+            self.avoided.locked().insert(node.node_id, (node.incarnation, Instant::now() + AVOID_TIME));
+        }
+    }
+}
+
+impl QueryResponder for WriteResponder {
+    fn answer(&self, topic: &str, arguments: &[u8]) -> BoxStream<'static, Vec<u8>> {
+        if topic != TOPIC {
+            return self.others.answer(topic, arguments);
+        }
+        let (ledger, request) = (self.ledger.clone(), arguments.to_vec());
+        stream::once(async move { ledger.answer_peer(&request).await }).boxed()
+    }
+}
