@@ -254,6 +254,13 @@ mod tests {
     }
 
     #[test]
+    fn the_stored_sample_with_instances_is_read() {
+        let file = read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/releases/with-instances.snapshot")).unwrap();
+        assert_eq!(file.instances, [3_504_289_725_025_012_451, 3_225_809_543_526_943_334]);
+        assert_eq!((file.contents.revision, file.contents.entities.len()), (Revision::new(3, 4), 4));
+    }
+
+    #[test]
     fn a_missing_snapshot_is_not_an_error() {
         let directory = tempfile::tempdir().unwrap();
         let found = LocalSnapshot::new(directory.path(), "config", "here").load();

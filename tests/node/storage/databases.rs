@@ -140,6 +140,10 @@ fn all_nodes_move_to_a_restored_server_without_a_failed_request() {
     let (server, backend) = (Server::start(), Backend::responding_ok());
     let original = server.create_database();
     let mut fleet = start(&backend, |_| original.clone());
+    // Otherwise node 0 is its own seed, and has to wait for its peers after a restart.
+    let seed = fleet.relay.address(1).to_string();
+    fleet.nodes[0].restart_with("cluster_seeds", &seed);
+    fleet.until("node 0 does not return", |fleet| fleet.is_converged(3));
     let restored_server = server.start_from_base_backup();
     let restored = restored_server.database(&original.name);
     add_route(&fleet, 0, "later", WAIT_ALL);

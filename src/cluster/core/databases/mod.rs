@@ -10,7 +10,8 @@
 //! 3. A node that cannot read its database *follows* a peer that has the same address, or that has found a new instance
 //!    in place of one of this node's: it reports the peer's instance as its own.
 //! 4. A peer whose revision the database lacks is left out until this node has reached that revision. This is checked
-//!    for peers that report no instance or cannot read their database, and for all peers after a rollback.
+//!    for peers that report no instance or cannot read their database, and for all peers after a rollback. A peer that
+//!    reports no instance then counts as using another database, until an epoch changes.
 
 mod claim;
 
@@ -200,11 +201,17 @@ impl DatabaseComparison {
     pub fn set_own(&mut self, own: OwnDatabase, revision: Revision) -> Vec<DatabaseAction> {
         if own.rollbacks != self.local.own.rollbacks {
             for peer in self.peers.values_mut() {
-                (peer.trust, peer.relation) = (RevisionTrust::Unchecked, DatabaseRelation::Unknown);
+                peer.relation = DatabaseRelation::Unknown;
+                if peer.trust == RevisionTrust::Trusted {
+                    peer.trust = RevisionTrust::Unchecked;
+                }
             }
         }
-        self.report(own.reported_instances());
-        self.local.own = own;
+        // A node that follows a peer continues to do so after a further failed read.
+        if own != self.local.own {
+            self.report(own.reported_instances());
+            self.local.own = own;
+        }
         self.compare_all(revision)
     }
 
@@ -214,7 +221,7 @@ impl DatabaseComparison {
         for (node_id, peer) in &self.peers {
             if let Some(other) = peer.claim.instance().filter(|other| Some(*other) != self.local.instance()) {
                 check.instances.extend(Some(other).filter(|other| !self.local.checked.contains(other)));
-            } else if ![RevisionTrust::Trusted, RevisionTrust::Ahead(peer.revision)].contains(&peer.trust) {
+            } else if peer.has_unchecked_revision() {
                 check.revisions.push((node_id.clone(), peer.revision));
             }
         }
@@ -322,6 +329,23 @@ impl OwnDatabase {
     }
 }
 
+impl PeerDatabase {
+    fn has_unchecked_revision(&self) -> bool {
+        match self.trust {
+            RevisionTrust::Trusted => false,
+            RevisionTrust::Unchecked => true,
+            RevisionTrust::Ahead(checked) => checked != self.revision && !self.has_other_history(),
+        }
+    }
+
+    /// Whether the peer reports no instance, and is still in an epoch in which it was ahead of the database. Such a peer
+    /// starts a new epoch when its database lacks its revision.
+    fn has_other_history(&self) -> bool {
+        let is_same_epoch = |checked: Revision| checked.epoch == self.revision.epoch;
+        self.address.is_none() && matches!(self.trust, RevisionTrust::Ahead(checked) if is_same_epoch(checked))
+    }
+}
+
 impl LocalDatabase {
     fn instance(&self) -> Option<u64> {
         self.instances.first().copied()
@@ -330,7 +354,9 @@ impl LocalDatabase {
     /// Updates the relation to a peer and the claim for it.
     fn compare(&self, node_id: &str, peer: &mut PeerDatabase, revision: Revision, actions: &mut Vec<DatabaseAction>) {
         let cannot_check = self.own.status == ReadStatus::Unreachable && peer.trust == RevisionTrust::Unchecked;
-        if peer.revision <= revision || cannot_check {
+        let has_reached =
+            if peer.has_other_history() { peer.revision.epoch < revision.epoch } else { peer.revision <= revision };
+        if has_reached || cannot_check {
             peer.trust = RevisionTrust::Trusted;
         }
         let (relation, claim) = (self.relation_to(peer), self.claim_for(peer));

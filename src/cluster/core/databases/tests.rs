@@ -199,15 +199,19 @@ fn a_node_without_access_stays_with_the_peers_that_read_its_instance() {
 }
 
 #[test]
-fn a_peer_that_reports_no_database_is_left_out_while_it_is_ahead_of_the_database() {
+fn a_peer_that_reports_no_database_and_is_ahead_of_the_database_is_left_out_until_an_epoch_changes() {
     let silent = TestNode { reports: false, revision: Revision::new(1, 9), ..TestNode::started(1, Some(OLD)) };
     let mut cluster = TestCluster::of(vec![TestNode::started(1, Some(OLD)), silent]);
     assert_eq!((cluster.relations(0), cluster.nodes[0].reads), (vec![Other], 2));
-    cluster.nodes[0].revision = Revision::new(1, 9);
+    // Both databases get further transactions.
+    (cluster.nodes[0].revision, cluster.nodes[1].revision) = (Revision::new(1, 12), Revision::new(1, 10));
+    cluster.settle();
+    assert_eq!(cluster.relations(0), [Other]);
+    (cluster.nodes[0].revision, cluster.nodes[1].revision) = (Revision::new(2, 9), Revision::new(2, 9));
     cluster.settle();
     assert_eq!(cluster.relations(0), [Same]);
     // Its further transactions need no check.
-    cluster.nodes[1].revision = Revision::new(1, 10);
+    cluster.nodes[1].revision = Revision::new(2, 10);
     cluster.settle();
     assert_eq!((cluster.relations(0), cluster.nodes[0].reads), (vec![Same], 2));
 }

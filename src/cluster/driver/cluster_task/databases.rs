@@ -11,6 +11,8 @@ use crate::cluster::driver::database_watch::{DatabaseEvent, DatabaseWatch};
 
 /// Time in ms after which a peer whose pull was refused may pull again. A comparison usually ends within this time.
 const PULL_RETRY_MS: u32 = 250;
+/// The same time for a peer that uses another database.
+const OTHER_PULL_RETRY_MS: u32 = 5_000;
 
 /// Code and sentence of the problem that alive peers use another database. The sentence names no nodes, so that a move
 /// of all nodes is logged once.
@@ -48,13 +50,14 @@ impl ClusterTask {
 
     /// Whether a peer is connected, but not known to use the same database.
     pub(super) fn is_left_out(&self, peer: &str) -> bool {
-        let relation = self.handle.with_state(|state| state.databases.as_ref()?.relation(peer));
-        relation.is_some_and(|relation| relation != DatabaseRelation::Same)
+        self.relation(peer).is_some_and(|relation| relation != DatabaseRelation::Same)
     }
 
     /// Answers the pull of a peer with which this node exchanges no configuration.
     pub(super) fn refuse_pull(&self, peer: &str) {
-        self.mesh().send(peer, &Frame::Busy(Busy { retry_after_ms: PULL_RETRY_MS, extensions: Vec::new() }));
+        let is_other = self.relation(peer) == Some(DatabaseRelation::Other);
+        let retry_after_ms = if is_other { OTHER_PULL_RETRY_MS } else { PULL_RETRY_MS };
+        self.mesh().send(peer, &Frame::Busy(Busy { retry_after_ms, extensions: Vec::new() }));
     }
 
     /// Applies a change of this node's database. Called before anything is sent, so that no peer receives the contents
@@ -98,6 +101,10 @@ impl ClusterTask {
         } else if !relations.contains(&DatabaseRelation::Unknown) {
             self.handle.problems.clear(OTHER_DATABASE.0);
         }
+    }
+
+    fn relation(&self, peer: &str) -> Option<DatabaseRelation> {
+        self.handle.with_state(|state| state.databases.as_ref()?.relation(peer))
     }
 
     fn start_due_check(&mut self) {
