@@ -16,7 +16,8 @@ use crate::serverless::{aws_lambda, azure_functions, post_function, pre_function
 #[cfg(any(test, feature = "testing"))]
 use crate::test_plugins;
 use crate::traffic::{
-    proxy_cache, rate_limiting, redirect, request_size_limiting, request_termination, response_ratelimiting,
+    concurrency_limiting, proxy_cache, rate_limiting, redirect, request_size_limiting, request_termination,
+    response_ratelimiting,
 };
 use crate::transform::{correlation_id, grpc_gateway, grpc_web, request_transformer, response_transformer};
 
@@ -41,6 +42,7 @@ pub static PLUGINS: &[&PluginDefinition] = &[
     &acl::PLUGIN,
     &rate_limiting::PLUGIN,
     &response_ratelimiting::PLUGIN,
+    &concurrency_limiting::PLUGIN,
     &request_transformer::PLUGIN,
     &response_transformer::PLUGIN,
     &redirect::PLUGIN,

@@ -24,7 +24,7 @@ use crate::cluster::core::replica_storage::ReplicaStorage;
 use crate::cluster::core::rights::ShareAssignment;
 use crate::cluster::core::single_node::SingleNodeCluster;
 use crate::cluster::core::tally;
-use crate::cluster::core::view::{Cluster, Member, MemberState, Reachability};
+use crate::cluster::core::view::{Cluster, Member, MemberState, QueryResponder, Reachability};
 use crate::cluster::driver;
 use crate::cluster::driver::strict;
 use crate::cluster::transport;
@@ -35,6 +35,7 @@ use crate::entity::Kind;
 use crate::listen::resolver;
 use crate::node::database_access::WriteResponder;
 use crate::node::join;
+use crate::node::limits::LimitQueries;
 use crate::node::process::{build_id, identity};
 use crate::settings::Settings;
 use crate::settings::cluster::ClusterSettings;
@@ -88,6 +89,10 @@ pub async fn start(
         return Ok(Arc::new(single_node(settings, node_id, incarnation, ledger, counters)));
     };
     let cluster_id = identity::cluster_id(prefix).map_err(failed("cluster_id"))?;
+    let queries: Arc<dyn QueryResponder> = match settings.database {
+        Database::Postgres(_) => Arc::new(WriteResponder { ledger: ledger.clone(), others: queries.clone() }),
+        Database::Embedded | Database::Off(_) => queries.clone(),
+    };
     let options = driver::ClusterOptions {
         transport: transport::MeshOptions {
             listen,
@@ -104,10 +109,7 @@ pub async fn start(
         counters: counters.clone(),
         live: live.clone(),
         probe_sharing: probe_sharing.clone(),
-        queries: match settings.database {
-            Database::Postgres(_) => Arc::new(WriteResponder { ledger: ledger.clone(), others: queries.clone() }),
-            Database::Embedded | Database::Off(_) => queries.clone(),
-        },
+        queries: LimitQueries::start(node_id, counters, queries, stop),
         limits: tally::TallyOptions {
             budget_per_s: COUNT_BYTES_PER_S,
             partition: tally::PartitionPolicy::Redistribute,

@@ -3,6 +3,7 @@
 mod cluster;
 mod database_access;
 mod join;
+mod limits;
 mod listener_resources;
 mod outbound;
 mod plugin_tools;

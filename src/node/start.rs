@@ -33,7 +33,7 @@ use crate::node::tasks::follow::StoreFollower;
 use crate::node::tasks::publisher::Publisher;
 use crate::node::tasks::{cache_purges, retire, session_tickets, snapshot_writer, sweep, undone_changes};
 use crate::node::telemetry::{self, Telemetry};
-use crate::node::{cluster, plugin_tools};
+use crate::node::{cluster, limits, plugin_tools};
 use crate::plugin::tools::exchange_metrics::ExchangeMetrics;
 use crate::plugin::tools::response_cache::ResponseCache;
 use crate::plugin::tools::{NodeIdentity, Tools};
@@ -227,6 +227,9 @@ impl Node {
         };
         node.start_tasks(opened, admitted);
         node.tasks.spawn(cache_purges::run(node.ledger.clone(), response_cache, node.stop.clone()));
+        let places = node.counters.in_progress().clone();
+        let follow = limits::places::follow_peers(node.ledger.clone(), node.cluster.clone(), places);
+        node.tasks.spawn(node.stop.clone().run_until_cancelled_owned(follow));
         Ok(node)
     }
 

@@ -23,6 +23,7 @@ mod dirty_queue;
 mod estimated;
 mod free_entries;
 mod hit;
+pub mod in_progress;
 mod index;
 mod keys;
 mod limit;
@@ -72,6 +73,7 @@ pub use crate::counter::view::ScanCursor;
 
 use crate::counter::atomic::Counter;
 use crate::counter::estimated::EstimatedCounters;
+use crate::counter::in_progress::InProgress;
 use crate::counter::strict::StrictCounters;
 
 #[derive(Clone, Copy, Debug)]
@@ -90,6 +92,7 @@ pub struct Counters {
     estimated: EstimatedCounters,
     strict: StrictCounters,
     shadow: ShadowRefusals,
+    in_progress: Arc<InProgress>,
 }
 
 impl Counters {
@@ -99,6 +102,7 @@ impl Counters {
             estimated: EstimatedCounters::new(options.capacity),
             strict: StrictCounters::new(options.capacity / 4),
             shadow: ShadowRefusals::default(),
+            in_progress: Arc::default(),
         }
     }
 
@@ -321,6 +325,11 @@ impl Counters {
     /// Returns the counters of limits with `Consistency::Strict`.
     pub fn strict(&self) -> &StrictCounters {
         &self.strict
+    }
+
+    /// Returns the requests in progress.
+    pub fn in_progress(&self) -> &Arc<InProgress> {
+        &self.in_progress
     }
 }
 

@@ -91,6 +91,10 @@ impl Cluster for SingleNodeCluster {
         rows
     }
 
+    fn counters(&self) -> Option<&Arc<Counters>> {
+        Some(&self.counters)
+    }
+
     fn wait_until_applied(&self, _: VersionVector, _: Duration) -> BoxFuture<'_, Result<(), Vec<String>>> {
         Box::pin(async { Ok(()) })
     }

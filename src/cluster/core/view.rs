@@ -15,6 +15,9 @@ use crate::counter::{self, AnyPeriod, Consistency, CounterName, CounterReading, 
 /// Extension number in `Hello::extensions` of the machine's host name, UTF-8.
 pub const HOSTNAME: u16 = 1;
 
+/// Topic of the query for a node's requests in progress. Its answer has no end.
+pub(crate) const IN_PROGRESS_TOPIC: &str = "in_progress";
+
 /// A node of the cluster, as this node sees it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Member {
@@ -302,6 +305,10 @@ pub trait Cluster: Send + Sync {
             row.with_period(period)
         };
         self.top_counters(max).into_iter().map(any).collect()
+    }
+    /// Returns the counters of this node.
+    fn counters(&self) -> Option<&std::sync::Arc<counter::Counters>> {
+        None
     }
     /// Waits until every alive node has applied the transactions in `vector`. `Err` after `timeout`: the ids of the
     /// nodes that have not. Nodes that use another database are not awaited, but are part of the `Err`.

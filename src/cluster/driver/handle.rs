@@ -30,6 +30,7 @@ use crate::cluster::driver::target_health;
 use crate::cluster::membership::facts::Facts;
 use crate::cluster::transport::Mesh;
 use crate::counter::AnyPeriod;
+use crate::counter::Counters;
 
 /// Handle to the running cluster layer; implements `Cluster` for the Admin API.
 pub struct ClusterHandle {
@@ -215,6 +216,10 @@ impl Cluster for ClusterHandle {
 
     fn top_counters_any(&self, max: usize) -> Vec<CounterUsage<AnyPeriod>> {
         self.limit_sync.most_used(max)
+    }
+
+    fn counters(&self) -> Option<&Arc<Counters>> {
+        Some(&self.limit_sync.counters)
     }
 
     fn wait_until_applied(&self, vector: VersionVector, limit: Duration) -> BoxFuture<'_, Result<(), Vec<String>>> {

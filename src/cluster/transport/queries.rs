@@ -15,6 +15,7 @@ use tidegate_proto::kind::FrameKind;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
+use crate::cluster::core::view::IN_PROGRESS_TOPIC;
 use crate::cluster::transport::connections::PeerLink;
 use crate::cluster::transport::framing::{self, FramingError};
 use crate::cluster::transport::state::MeshState;
@@ -66,7 +67,9 @@ async fn receive(
 /// Answers a query of a peer. If too many are answered already, the query waits until one ends, for at most
 /// `PERMIT_TIMEOUT`, and then gets an empty answer.
 pub async fn answer(mesh: &MeshState, link: &PeerLink, query: &Query, mut send: SendStream) {
-    let Ok(Ok(_permit)) = timeout(PERMIT_TIMEOUT, mesh.query_permits.acquire()).await else {
+    // Every peer may keep this query open. The limit on the streams of a connection bounds their number.
+    let permits = u32::from(query.topic != IN_PROGRESS_TOPIC);
+    let Ok(Ok(_permit)) = timeout(PERMIT_TIMEOUT, mesh.query_permits.acquire_many(permits)).await else {
         return drop(send.finish());
     };
     let mut reports = mesh.queries.answer(&query.topic, &query.arguments);

@@ -7,6 +7,7 @@ use crate::admin::endpoints::limits::LimitMode;
 use crate::admin::endpoints::metrics::page::MetricsPage;
 use crate::cluster::core::rights::StrictStatus;
 use crate::cluster::core::view::LimitStats;
+use crate::counter::in_progress::PlaceStats;
 
 pub(crate) fn render(page: &mut MetricsPage, stats: &LimitStats, mode: &LimitMode) {
     decisions(page, stats);
@@ -14,6 +15,14 @@ pub(crate) fn render(page: &mut MetricsPage, stats: &LimitStats, mode: &LimitMod
     exchange(page, stats);
     page.family("tidegate_limits_degraded", "gauge", "Whether the counts of some member are missing or out of date.");
     page.sample("tidegate_limits_degraded", "", u64::from(mode.is_degraded()));
+}
+
+/// Adds the metrics of the plugin `concurrency-limiting`.
+pub(crate) fn in_progress(page: &mut MetricsPage, stats: PlaceStats) {
+    gauge(page, "tidegate_limits_in_progress", "Requests on this node that count for a concurrency limit.", stats.held);
+    gauge(page, "tidegate_limits_queued", "Requests that wait because a concurrency limit is reached.", stats.waiting);
+    let help = "Requests that a concurrency limit refused, at once or after waiting.";
+    total(page, "tidegate_limits_refused_concurrency_total", help, stats.refused);
 }
 
 fn decisions(page: &mut MetricsPage, stats: &LimitStats) {

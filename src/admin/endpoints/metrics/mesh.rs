@@ -23,6 +23,7 @@ pub(crate) fn render(page: &mut MetricsPage, cluster: &dyn Cluster, epochs_adopt
     let stats = cluster.stats();
     traffic(page, &stats);
     limits::render(page, &stats.limits, &LimitMode::new(&view, &stats.limits));
+    limits::in_progress(page, cluster.counters().map(|counters| counters.in_progress().stats()).unwrap_or_default());
     events(page, &stats, epochs_adopted);
 }
 

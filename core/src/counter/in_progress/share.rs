@@ -1,0 +1,93 @@
+//! Divides the places of one limit among the nodes that want them.
+//!
+//! Every node computes its own part from the latest reports of its peers. The parts are max-min fair: a node that wants
+//! less than an equal part gets what it wants, and the others share the rest equally. So nodes under overload agree on
+//! parts that add up to the limit, and none of them takes a place that another one has just freed and will fill again
+//! before the next report arrives.
+
+use smallvec::SmallVec;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+/// What a node reports about one subject.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PlaceReport {
+    /// Number of requests in progress: those that started minus those that finished.
+    pub held: u32,
+    /// Number of places that the node would fill; more than `held` while it refuses or queues requests.
+    pub wanted: u32,
+}
+
+/// Orders the nodes for places that cannot be divided equally. All nodes compute the same order.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Lottery {
+    /// Hash of this node's id.
+    pub me: u64,
+    /// Changes regularly, so that every node gets a turn when there are fewer places than nodes.
+    pub round: u64,
+}
+
+/// Returns how many requests this node may have in progress. `peers`: the hash of each peer's id, and its report.
+pub(crate) fn allowance(limit: u32, peers: &[(u64, PlaceReport)], lottery: Lottery) -> u32 {
+    let held = peers.iter().fold(0_u32, |sum, (_, report)| sum.saturating_add(report.held));
+    fair_part(limit, peers, lottery).min(limit.saturating_sub(held))
+}
+
+/// Returns the part that this node gets if it wants all places.
+fn fair_part(limit: u32, peers: &[(u64, PlaceReport)], lottery: Lottery) -> u32 {
+    let mut rivals: SmallVec<[(u32, u64); 8]> = peers.iter().map(|(peer, report)| (report.wanted, *peer)).collect();
+    rivals.sort_unstable_by(|a, b| b.cmp(a));
+    let nodes = |rivals: &[(u32, u64)]| rivals.len() as u32 + 1;
+    let mut left = limit;
+    while let Some(&(wanted, _)) = rivals.last()
+        && wanted <= left / nodes(&rivals)
+    {
+        left -= wanted;
+        rivals.pop();
+    }
+    let lot = |node: u64| xxh3_64_with_seed(&node.to_le_bytes(), lottery.round);
+    let ahead = rivals.iter().filter(|(_, peer)| lot(*peer) < lot(lottery.me)).count() as u32;
+    left / nodes(&rivals) + u32::from(ahead < left % nodes(&rivals))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn numbered(reports: &[(u32, u32)]) -> Vec<(u64, PlaceReport)> {
+        (1..).zip(reports.iter().map(|&(held, wanted)| PlaceReport { held, wanted })).collect()
+    }
+
+    #[test]
+    fn a_node_gets_what_the_others_leave_but_at_least_an_equal_part() {
+        let check = |reports: &[(u32, u32)], expected: u32| {
+            assert_eq!(allowance(100, &numbered(reports), Lottery::default()), expected, "{reports:?}");
+        };
+        check(&[], 100);
+        check(&[(3, 3), (7, 7)], 90);
+        check(&[(10, 10), (20, 80)], 45);
+        check(&[(19, 26); 4], 20);
+        check(&[(95, 120)], 5);
+        check(&[(u32::MAX, u32::MAX); 2], 0);
+    }
+
+    proptest! {
+        #[test]
+        fn the_parts_of_overloaded_nodes_add_up_to_the_limit(limit in 1_u32..500, nodes in 1_u64..40, round: u64) {
+            let part = |me: u64| {
+                let hungry = PlaceReport { held: 0, wanted: limit };
+                let peers: Vec<_> = (0..nodes).filter(|node| *node != me).map(|node| (node, hungry)).collect();
+                allowance(limit, &peers, Lottery { me, round })
+            };
+            prop_assert_eq!((0..nodes).map(part).sum::<u32>(), limit);
+        }
+
+        #[test]
+        fn free_places_are_available_while_no_peer_wants_more(held in prop::collection::vec(1_u32..30, 0..8)) {
+            let reports: Vec<_> = held.iter().map(|held| (*held, *held)).collect();
+            let free = 100_u32.saturating_sub(held.iter().sum());
+            prop_assert_eq!(allowance(100, &numbered(&reports), Lottery::default()), free);
+        }
+    }
+}

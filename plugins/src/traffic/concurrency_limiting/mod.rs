@@ -1,0 +1,175 @@
+//! The plugin `concurrency-limiting`: limits the number of requests that a subject, such as a consumer, may have in
+//! progress. Kong has no such plugin.
+//!
+//! The place of a request is stored in the extensions of its exchange, which the proxy drops when the exchange ends.
+//! The places belong to the node and not to the instance, so they remain when the configuration changes.
+
+use std::borrow::Cow;
+use std::time::Duration;
+
+use http::header::RETRY_AFTER;
+use http::{HeaderValue, StatusCode};
+use serde::Deserialize;
+use tidegate_core::counter::in_progress::{Place, PlaceLimit, PlaceOutcome};
+use tidegate_core::entity::Entity;
+use tidegate_core::entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema, format};
+use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_core::http1::header_name::{StaticHeaderName, header_name};
+use tidegate_core::plugin::values::short_value;
+use tidegate_core::plugin::{
+    BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginResponse, Resume, Step,
+};
+use uuid::Uuid;
+
+use crate::decode::header_config;
+use crate::fields::flag;
+use crate::traffic::rate_limiting::subject::LimitBy;
+
+/// The definition of `concurrency-limiting`.
+pub static PLUGIN: PluginDefinition =
+    PluginDefinition { declaration: &DECLARATION, credentials: None, build: Some(build) };
+
+static DECLARATION: PluginDeclaration = PluginDeclaration {
+    name: "concurrency-limiting",
+    // After the rate limits, so that a request which they refuse does not wait; before the plugins that call servers.
+    priority: 890,
+    config: RecordSchema::of(&[
+        Field::integer("limit").required().checks(&[Check::Between(1, 1_000_000)]),
+        Field::string("limit_by").required().default(Literal::Str("consumer")).checks(&[Check::OneOf(&[
+            "consumer",
+            "credential",
+            "ip",
+            "header",
+            "route",
+            "service",
+        ])]),
+        Field::string("header_name").checks(&[Check::Format(&format::HEADER_NAME)]),
+        Field::string("policy")
+            .required()
+            .default(Literal::Str("local"))
+            .checks(&[Check::OneOf(&["local", "cluster"])]),
+        Field::integer("queue_size").required().default(Literal::Int(0)).checks(&[Check::Between(0, 100_000)]),
+        Field::integer("queue_timeout").required().default(Literal::Int(5_000)).checks(&[Check::Between(1, 600_000)]),
+        flag("hide_client_headers", false).required(),
+        Field::integer("error_code").required().default(Literal::Int(429)).checks(&[Check::Between(400, 599)]),
+        Field::string("error_message").required().default(Literal::Str("Too many requests in progress")),
+    ]),
+    rules: &[DocumentRule::when(
+        "config.limit_by",
+        FieldMatch::Eq("header"),
+        "config.header_name",
+        FieldMatch::Required,
+    )],
+    ..PluginDeclaration::EMPTY
+};
+
+static LIMIT: StaticHeaderName = header_name!("x-concurrency-limit");
+static REMAINING: StaticHeaderName = header_name!("x-concurrency-remaining");
+
+/// Whether a plugin entity limits the requests in progress of the whole cluster, even if the instance is disabled.
+pub fn is_shared(plugin: &Entity) -> bool {
+    plugin.contains(DECLARATION.name) && {
+        let doc = plugin.doc();
+        doc.get("name").is_some_and(|name| name == DECLARATION.name)
+            && doc.get("config").is_some_and(|config| config["policy"] == "cluster")
+    }
+}
+
+#[derive(Deserialize)]
+struct Config {
+    limit: u32,
+    limit_by: String,
+    header_name: Option<String>,
+    policy: String,
+    queue_size: usize,
+    queue_timeout: u64,
+    hide_client_headers: bool,
+    error_code: u16,
+    error_message: String,
+}
+
+/// An instance of the plugin.
+struct ConcurrencyLimiting {
+    /// Id of the plugin entity. Each entity has places of its own.
+    id: Uuid,
+    limit: PlaceLimit,
+    /// `None`: by route.
+    limit_by: Option<LimitBy>,
+    queue_timeout: Duration,
+    responses: Responses,
+}
+
+/// What clients receive.
+#[derive(Clone)]
+struct Responses {
+    /// `None`: responses have no headers about the limit.
+    limit: Option<HeaderValue>,
+    error_code: StatusCode,
+    error_message: Cow<'static, str>,
+}
+
+fn build(build: BuildContext<'_>) -> BuildResult {
+    let config = Config::deserialize(build.config).map_err(|error| error.to_string())?;
+    let limit_by = match (config.limit_by.as_str(), &config.header_name) {
+        ("consumer", _) => Some(LimitBy::Consumer),
+        ("credential", _) => Some(LimitBy::Credential),
+        ("ip", _) => Some(LimitBy::Address),
+        ("header", Some(name)) => Some(LimitBy::Header(header_config::header_name(name)?)),
+        ("service", _) => Some(LimitBy::Service),
+        ("route", _) => None,
+        (other, _) => return Err(format!("cannot limit by {other}")),
+    };
+    Ok(Box::new(ConcurrencyLimiting {
+        id: build.id,
+        limit: PlaceLimit { places: config.limit, queue_len: config.queue_size, is_shared: config.policy == "cluster" },
+        limit_by,
+        queue_timeout: Duration::from_millis(config.queue_timeout),
+        responses: Responses {
+            limit: (!config.hide_client_headers).then(|| config.limit.into()),
+            error_code: header_config::final_status(config.error_code)?,
+            error_message: config.error_message.into(),
+        },
+    }))
+}
+
+impl Plugin for ConcurrencyLimiting {
+    fn access(&self, exchange: &mut Exchange<'_>) -> Step {
+        let subject = match &self.limit_by {
+            Some(limit_by) => exchange.counters.subject(self.id, Uuid::nil(), &limit_by.identifier(exchange)),
+            None => exchange.counters.subject(self.id, exchange.route_id.unwrap_or_default(), &[]),
+        };
+        match exchange.counters.in_progress().take(subject, self.limit) {
+            PlaceOutcome::Taken(place, free) => self.responses.conclude(exchange, Some(place), free),
+            PlaceOutcome::Refused => self.responses.conclude(exchange, None, 0),
+            PlaceOutcome::Queued(queued) => {
+                let (responses, timeout) = (self.responses.clone(), self.queue_timeout);
+                Step::Wait(Box::pin(async move {
+                    let place = queued.wait(timeout).await;
+                    let resume: Resume = Box::new(move |exchange| responses.conclude(exchange, place, 0));
+                    resume
+                }))
+            }
+        }
+    }
+}
+
+impl Responses {
+    /// Lets the request continue with its place, or refuses it if it has none. `free`: the remaining places.
+    fn conclude(&self, exchange: &mut Exchange<'_>, place: Option<Place>, free: u32) -> Step {
+        if let Some(limit) = &self.limit {
+            exchange.response_headers.push((&LIMIT, limit.clone()));
+            exchange.response_headers.push((&REMAINING, short_value::number(free.into())));
+        }
+        let Some(place) = place else {
+            let (status, message) = (self.error_code, self.error_message.clone());
+            let headers = vec![(RETRY_AFTER, HeaderValue::from_static("1"))];
+            return Step::Respond(PluginResponse::Error { status, message, headers });
+        };
+        exchange.extensions.insert(place);
+        Step::Continue
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests;
