@@ -98,6 +98,15 @@ pub(crate) enum ProgramCommand {
         "tidegate explain POST https://example.com/orders -H x-version:2 --consumer ann"
     ))]
     Explain(ExplainOptions),
+    /// Show how much of its limits a client has used, or correct that
+    #[command(args_conflicts_with_subcommands = true)]
+    #[command(after_help = examples!("tidegate limits", "tidegate limits --consumer ann", "tidegate limits --ip 192.0.2.7"))]
+    Limits {
+        #[command(subcommand)]
+        command: Option<LimitsCommand>,
+        #[command(flatten)]
+        options: UsageOptions,
+    },
     /// Print the requests of all nodes as they end
     #[command(after_help = examples!("tidegate tail --route orders --status 5xx", "tidegate tail --sample 0.1 --json"))]
     Tail(TailOptions),
@@ -369,6 +378,61 @@ pub(crate) struct ExplainOptions {
     /// The consumer that sends the request, by name or id
     #[arg(long, value_name = "NAME")]
     pub consumer: Option<String>,
+    /// Print JSON
+    #[arg(long)]
+    pub json: bool,
+    #[command(flatten)]
+    pub remote: RemoteOptions,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum LimitsCommand {
+    /// Set the usage in the current windows to 0, on all nodes
+    #[command(after_help = examples!("tidegate limits reset --ip 192.0.2.7 --route login"))]
+    Reset(UsageOptions),
+    /// Allow more requests in the current window of one limit, on all nodes
+    #[command(after_help = examples!("tidegate limits credit 5000 --consumer ann --period month"))]
+    Credit {
+        /// The number of further requests
+        amount: u64,
+        #[command(flatten)]
+        options: UsageOptions,
+    },
+}
+
+/// The options that select counters. Without any, `limits` lists the most used counters.
+#[derive(Debug, Args)]
+pub(crate) struct UsageOptions {
+    /// The consumer of the client, by name or id
+    #[arg(long, value_name = "NAME")]
+    pub consumer: Option<String>,
+    /// The credential of the client
+    #[arg(long, value_name = "ID")]
+    pub credential: Option<String>,
+    /// The address of the client
+    #[arg(long)]
+    pub ip: Option<String>,
+    /// A header that the client sends; can be repeated
+    #[arg(short = 'H', long, value_name = "NAME:VALUE")]
+    pub header: Vec<String>,
+    /// The path that the client requests
+    #[arg(long)]
+    pub path: Option<String>,
+    /// Only limits of this service, by name or id
+    #[arg(long, value_name = "NAME")]
+    pub service: Option<String>,
+    /// Only limits of this route, by name or id
+    #[arg(long, value_name = "NAME")]
+    pub route: Option<String>,
+    /// Only limits of this plugin, by name, instance name or id
+    #[arg(long, value_name = "NAME")]
+    pub plugin: Option<String>,
+    /// Only this period, such as month or '30s sliding'
+    #[arg(long)]
+    pub period: Option<String>,
+    /// Only this unit of response-ratelimiting
+    #[arg(long)]
+    pub unit: Option<String>,
     /// Print JSON
     #[arg(long)]
     pub json: bool,

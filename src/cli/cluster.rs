@@ -151,7 +151,7 @@ fn member_row(node: &Value, is_own: bool) -> [String; 8] {
 }
 
 /// Formats the response of `GET /cluster/limits` as a table.
-fn format_limits(document: &Value) -> String {
+pub(crate) fn format_limits(document: &Value) -> String {
     let rows = elements(&document["data"]).iter().map(|counter| {
         let members = ["identifier", "limit_by", "period", "limit", "own", "remote", "remaining"];
         members.map(|name| counter[name].as_number().map_or_else(|| printable(&counter[name]), ToString::to_string))

@@ -21,6 +21,7 @@ use crate::cluster::core::view::Cluster;
 use crate::counter::{CounterOptions, Counters};
 use crate::listen::access_log::LogTarget;
 use crate::node::database_access::DatabaseAccess;
+use crate::node::limits::credits::CreditKeeper;
 use crate::node::listener_resources::{ListenerResources, body_options};
 use crate::node::outbound::NodeOutbound;
 use crate::node::plugin_tools::LedgerEntityWriter;
@@ -227,6 +228,8 @@ impl Node {
         };
         node.start_tasks(opened, admitted);
         node.tasks.spawn(cache_purges::run(node.ledger.clone(), response_cache, node.stop.clone()));
+        let credits = CreditKeeper::open(&node.node_id, &node.counters, &node.ledger, &node.settings.node.prefix);
+        node.tasks.spawn(credits.run(node.ledger.clone(), node.cluster.clone(), node.stop.clone()));
         let places = node.counters.in_progress().clone();
         let follow = limits::places::follow_peers(node.ledger.clone(), node.cluster.clone(), places);
         node.tasks.spawn(node.stop.clone().run_until_cancelled_owned(follow));

@@ -69,6 +69,11 @@ impl Snapshot {
         explained.filter_map(|route| Some((&**self.plans.get(route.rule)?, route.mismatches))).collect()
     }
 
+    /// Returns the plans of all routes.
+    pub(crate) fn plans(&self) -> impl Iterator<Item = &RoutePlan> {
+        self.plans.iter().map(|(_, plan)| &**plan)
+    }
+
     /// Returns the plan of the route that `find` found in this snapshot.
     pub fn plan(&self, found: &RouteMatch) -> Option<&RoutePlan> {
         self.plans.get(found.rule).map(Arc::as_ref)

@@ -337,6 +337,12 @@ def check_traffic(api: Api, proxy: str) -> None:
         while not api.call(name)["data"]:
             assert time.monotonic() < deadline, f"{name} shows nothing"
             time.sleep(0.1)
+    api.call("create_consumer", body={"username": "metered"})
+    client = {"ip": "127.0.0.1", "route": "shop"}
+    for suffix, keys in [("", []), ("_of_consumer", ["metered"])]:
+        api.call(f"get_usage{suffix}", *keys, params=client)
+        api.call(f"credit_usage{suffix}", *keys, body={"amount": 1} | ({"route": "shop"} if keys else client))
+        api.call(f"reset_usage{suffix}", *keys, body=client)
     for url in ["/shop?a=b", "/s", "https://a.test/none"]:
         api.call("explain_request", params={"url": url, "header": ["A: 1", "B: 2"]})
     for health in ["unhealthy", "healthy"]:

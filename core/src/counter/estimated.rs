@@ -114,11 +114,11 @@ impl EstimatedCounters {
     }
 
     /// See [`crate::counter::Counters::usage`].
-    pub(crate) fn usage(
+    pub(crate) fn usage<P: Copy + Into<AnyPeriod>>(
         &self,
         subject: u64,
         consistency: Consistency,
-        limits: &[Limit],
+        limits: &[Limit<P>],
         unix_ms: u64,
     ) -> SmallVec<[u64; 6]> {
         let now_ms = self.parameters.cluster_ms(unix_ms);

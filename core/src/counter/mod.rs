@@ -39,6 +39,7 @@ mod state;
 mod stats;
 pub mod strict;
 mod table;
+pub mod usage;
 mod view;
 
 use std::hash::BuildHasher;
@@ -75,6 +76,10 @@ use crate::counter::atomic::Counter;
 use crate::counter::estimated::EstimatedCounters;
 use crate::counter::in_progress::InProgress;
 use crate::counter::strict::StrictCounters;
+use crate::counter::usage::NodeUsage;
+use crate::counter::usage::UsageQuery;
+use crate::counter::usage::credits::Credits;
+use crate::counter::usage::credits::RaisedLimits;
 
 #[derive(Clone, Copy, Debug)]
 pub struct CounterOptions {
@@ -93,6 +98,7 @@ pub struct Counters {
     strict: StrictCounters,
     shadow: ShadowRefusals,
     in_progress: Arc<InProgress>,
+    credits: Credits,
 }
 
 impl Counters {
@@ -103,6 +109,7 @@ impl Counters {
             strict: StrictCounters::new(options.capacity / 4),
             shadow: ShadowRefusals::default(),
             in_progress: Arc::default(),
+            credits: Credits::default(),
         }
     }
 
@@ -146,22 +153,50 @@ impl Counters {
     ) -> Verdict {
         match consistency {
             Consistency::Strict => self.strict.hit(subject, limits, unix_ms),
-            Consistency::Local | Consistency::Cluster => {
-                self.estimated.hit(subject, consistency, limits, charge, unix_ms)
-            }
+            Consistency::Local | Consistency::Cluster => match self.raise(subject, limits, unix_ms) {
+                None => self.estimated.hit(subject, consistency, limits, charge, unix_ms),
+                Some(raised) => {
+                    let mut verdict = self.estimated.hit(subject, consistency, &raised.limits, charge, unix_ms);
+                    raised.deduct(&mut verdict.usage);
+                    verdict
+                }
+            },
         }
+    }
+
+    /// Returns the limits with the credits of a subject; `None` if it has none.
+    #[inline]
+    fn raise<P: Copy + Into<AnyPeriod>>(
+        &self,
+        subject: u64,
+        limits: &[Limit<P>],
+        unix_ms: u64,
+    ) -> Option<RaisedLimits> {
+        if !self.credits.exist() {
+            return None;
+        }
+        self.credits.raise(subject, limits.iter().map(Limit::any), self.cluster_ms(unix_ms))
     }
 
     /// Returns the usage of each limit in its current window without counting anything, in the order of the limits.
     /// Not for limits with `Consistency::Strict`.
     pub fn usage(&self, subject: u64, consistency: Consistency, limits: &[Limit], unix_ms: u64) -> SmallVec<[u64; 6]> {
-        self.estimated.usage(subject, consistency, limits, unix_ms)
+        let Some(raised) = self.raise(subject, limits, unix_ms) else {
+            return self.estimated.usage(subject, consistency, limits, unix_ms);
+        };
+        let mut usage = self.estimated.usage(subject, consistency, &raised.limits, unix_ms);
+        raised.deduct(&mut usage);
+        usage
     }
 
     /// Counts `amount` at once in each limit that is not reached, even if the limit is exceeded then. Not for limits
     /// with `Consistency::Strict`. Returns whether the caller should provide a display name through `set_name`.
     pub fn add(&self, subject: u64, consistency: Consistency, limits: &[Limit], amount: u64, unix_ms: u64) -> bool {
-        self.estimated.add(subject, consistency, limits, Charge { amount, ..Charge::ONE }, unix_ms)
+        let charge = Charge { amount, ..Charge::ONE };
+        match self.raise(subject, limits, unix_ms) {
+            None => self.estimated.add(subject, consistency, limits, charge, unix_ms),
+            Some(raised) => self.estimated.add(subject, consistency, &raised.limits, charge, unix_ms),
+        }
     }
 
     /// Like `add`, for limits of any period, and also in limits that are reached.
@@ -173,10 +208,12 @@ impl Counters {
         amount: u64,
         unix_ms: u64,
     ) -> bool {
+        let raised = self.raise(subject, limits, unix_ms);
+        let limits = raised.as_ref().map_or(limits, |raised| &raised.limits);
         self.estimated.add(subject, consistency, limits, Charge { amount, has_penalty: true, ..Charge::ONE }, unix_ms)
     }
 
-    /// Returns the counts of a subject without counting anything. Not for limits with `Consistency::Strict`.
+    /// Returns the counts of a subject, less its credits, without counting anything. Not for strict limits.
     pub fn window_counts(
         &self,
         subject: u64,
@@ -184,7 +221,13 @@ impl Counters {
         period: AnyPeriod,
         unix_ms: u64,
     ) -> WindowCounts {
-        self.estimated.counts(subject, consistency, period, unix_ms)
+        let mut counts = self.estimated.counts(subject, consistency, period, unix_ms);
+        if self.credits.exist() {
+            let credits = self.credits.here(subject, counts.window, counts.at_ms);
+            counts.current = counts.current.saturating_sub(credits.current);
+            counts.previous = counts.previous.saturating_sub(credits.previous);
+        }
+        counts
     }
 
     /// Stores a display name for the counters of a subject. To be called after a verdict with `needs_name`. Up to 4,096
@@ -325,6 +368,21 @@ impl Counters {
     /// Returns the counters of limits with `Consistency::Strict`.
     pub fn strict(&self) -> &StrictCounters {
         &self.strict
+    }
+
+    /// Returns the credits and resets, which raise all limits that are not strict.
+    pub fn credits(&self) -> &Credits {
+        &self.credits
+    }
+
+    /// Returns the counts of this node, without credits, in the order of the query.
+    pub fn node_usage(&self, query: &UsageQuery) -> Vec<NodeUsage> {
+        query.answer(&self.estimated, &self.strict, &self.in_progress)
+    }
+
+    /// Returns the cluster time in ms for a Unix time of this node.
+    pub fn cluster_ms(&self, unix_ms: u64) -> u64 {
+        self.estimated.parameters.cluster_ms(unix_ms)
     }
 
     /// Returns the requests in progress.

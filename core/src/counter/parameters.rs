@@ -44,6 +44,11 @@ impl ClusterParameters {
         unix_ms.saturating_add_signed(self.offset_ms.load(Relaxed))
     }
 
+    /// The inverse of `cluster_ms`.
+    pub(crate) fn unix_ms(&self, cluster_ms: u64) -> u64 {
+        cluster_ms.saturating_add_signed(self.offset_ms.load(Relaxed).saturating_neg())
+    }
+
     pub(crate) fn set_peers(&self, nodes: u32, guard_until_ms: u64, boot_ms: u64) {
         self.nodes.store(nodes.max(1), Relaxed);
         self.boot_ms.store(boot_ms, Relaxed);

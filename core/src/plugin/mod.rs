@@ -34,6 +34,7 @@ use serde_json::Value;
 use uuid::Uuid;
 
 use crate::counter::Counters;
+use crate::counter::usage::Meter;
 use crate::entity::Doc;
 use crate::entity::kind::plugin_declaration::PluginDeclaration;
 use crate::http1::header_name::StaticHeaderName;
@@ -104,6 +105,13 @@ pub trait Plugin: Send + Sync {
     fn preread(&self, session: &mut StreamSession<'_>) -> Step {
         let _ = session;
         Step::Continue
+    }
+
+    /// Returns the counters in which this instance would count a request, without counting it. The Admin API calls this
+    /// to show and correct the usage of a client.
+    fn meters(&self, exchange: &Exchange<'_>) -> Vec<Meter> {
+        let _ = exchange;
+        Vec::new()
     }
 
     /// Returns state, such as caches and queues, that the next build of the same instance receives in

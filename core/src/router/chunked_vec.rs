@@ -25,7 +25,7 @@ impl<T> ChunkedVec<T> {
     }
 
     /// Returns all values with their positions.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (usize, &T)> {
+    pub fn iter(&self) -> impl Iterator<Item = (usize, &T)> {
         let all = self.chunks.iter().flat_map(|chunk| chunk.iter());
         all.enumerate().filter_map(|(position, value)| Some((position, value.as_ref()?)))
     }

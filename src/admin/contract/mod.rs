@@ -11,3 +11,4 @@ pub(crate) mod node;
 pub(crate) mod operation;
 pub(crate) mod shape;
 pub(crate) mod shared;
+pub(crate) mod usage;

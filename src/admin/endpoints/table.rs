@@ -12,9 +12,10 @@ use serde_json::json;
 use tidegate_plugins::bundled;
 
 use crate::admin::contract::operation::{PathOperations, allowed_methods};
-use crate::admin::contract::{cluster as of_cluster, configuration, node};
+use crate::admin::contract::{cluster as of_cluster, configuration, node, usage as of_usage};
 use crate::admin::endpoints::config::{self, ConfigLoader};
 use crate::admin::endpoints::info::{self, NodeInfo};
+use crate::admin::endpoints::usage::{self, UsageAction};
 use crate::admin::endpoints::{
     audit, batch, cluster, explain, kind_endpoints, limits, log_level, metrics, of_plugins, schemas, tags, tail,
     traffic,
@@ -55,6 +56,13 @@ static TABLE: &[FixedEndpoint] = &[
     }),
     awaited("/config", configuration::CONFIG, declarative)
         .with(BodyUse::Configuration, WriteEffect::ChangesUnlessDryRun),
+    awaited("/consumers/{consumers}/usage", of_usage::SHOW_OF_CONSUMER, |call| usage_of(call, UsageAction::Show)),
+    awaited("/consumers/{consumers}/usage/credit", of_usage::CREDIT_OF_CONSUMER, |call| {
+        usage_of(call, UsageAction::Credit)
+    }),
+    awaited("/consumers/{consumers}/usage/reset", of_usage::RESET_OF_CONSUMER, |call| {
+        usage_of(call, UsageAction::Reset)
+    }),
     direct("/debug/cluster/log-level/{log_level}", node::SET_CLUSTER_LOG_LEVEL, set_log_level),
     awaited("/debug/match", node::EXPLAIN, |call| {
         async move { explain::explain(call.handles, &call.request.query).await }.boxed()
@@ -86,6 +94,9 @@ static TABLE: &[FixedEndpoint] = &[
         tags::list(&call.handles.ledger, Some(call.key()), &call.request)
     }),
     direct("/timers", node::TIMERS, |_| reply::ok(&info::timers())),
+    awaited("/usage", of_usage::SHOW, |call| usage_of(call, UsageAction::Show)),
+    awaited("/usage/credit", of_usage::CREDIT, |call| usage_of(call, UsageAction::Credit)),
+    awaited("/usage/reset", of_usage::RESET, |call| usage_of(call, UsageAction::Reset)),
 ];
 
 static OF_PLUGINS: LazyLock<Vec<FixedEndpoint>> =
@@ -255,6 +266,10 @@ fn set_log_level(call: EndpointCall<'_>) -> Reply {
 
 fn declarative(call: EndpointCall<'_>) -> BoxFuture<'_, Reply> {
     config::respond(call.loader, call.handles, call.headers, call.request, call.raw_body).boxed()
+}
+
+fn usage_of(call: EndpointCall<'_>, action: UsageAction) -> BoxFuture<'_, Reply> {
+    usage::respond(call.handles, action, call.keys.first().map(|key| &**key), call.request).boxed()
 }
 
 fn write_batch(call: EndpointCall<'_>) -> BoxFuture<'_, Reply> {

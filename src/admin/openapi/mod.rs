@@ -58,7 +58,7 @@ pub(super) fn document(
 /// Returns the tag of a path, by which generators group operations.
 fn tag(path: &str) -> &'static str {
     match path.split('/').nth(1).unwrap_or_default() {
-        "cluster" | "clustering" => "cluster",
+        "cluster" | "clustering" | "usage" => "cluster",
         "audit" | "batch" | "config" | "tags" => "configuration",
         "schemas" => "schemas",
         first => Kind::all().iter().find(|kind| kind.path == Some(first)).map_or("node", |kind| kind.name),

@@ -17,6 +17,8 @@ pub const HOSTNAME: u16 = 1;
 
 /// Topic of the query for a node's requests in progress. Its answer has no end.
 pub(crate) const IN_PROGRESS_TOPIC: &str = "in_progress";
+/// Topic of the query for a node's counts of some counters.
+pub(crate) const USAGE_TOPIC: &str = "usage";
 
 /// A node of the cluster, as this node sees it.
 #[derive(Clone, Debug, PartialEq)]

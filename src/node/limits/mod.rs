@@ -1,18 +1,22 @@
 //! The parts of limits that nodes exchange by queries, outside the exchange of counts.
 
+pub(super) mod credits;
 pub(super) mod places;
 
 use std::sync::Arc;
 
-use futures_util::stream::BoxStream;
+use futures_util::StreamExt;
+use futures_util::stream::{self, BoxStream};
+use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::core::view::{IN_PROGRESS_TOPIC, QueryResponder};
+use crate::cluster::core::view::{IN_PROGRESS_TOPIC, QueryResponder, USAGE_TOPIC};
 use crate::counter::Counters;
 use crate::node::limits::places::PlaceFeed;
 
 /// Answers the queries of peers about limits, and passes other queries on.
 pub(super) struct LimitQueries {
+    counters: Arc<Counters>,
     places: PlaceFeed,
     others: Arc<dyn QueryResponder>,
 }
@@ -27,7 +31,7 @@ impl LimitQueries {
     ) -> Arc<Self> {
         let places = PlaceFeed::new(node_id, counters.in_progress().clone());
         tokio::spawn(stop.clone().run_until_cancelled_owned(places.clone().run()));
-        Arc::new(Self { places, others })
+        Arc::new(Self { counters: counters.clone(), places, others })
     }
 }
 
@@ -35,6 +39,11 @@ impl QueryResponder for LimitQueries {
     fn answer(&self, topic: &str, arguments: &[u8]) -> BoxStream<'static, Vec<u8>> {
         match topic {
             IN_PROGRESS_TOPIC => self.places.subscribe(),
+            USAGE_TOPIC => {
+                let usage = serde_json::from_slice(arguments).ok().map(|query| self.counters.node_usage(&query));
+                stream::iter(usage.map(|usage| json!(usage).to_string().into_bytes())).boxed()
+            }
+            credits::TOPIC => credits::answer(&self.counters),
             _ => self.others.answer(topic, arguments),
         }
     }

@@ -73,7 +73,7 @@ fn load_or_create_file(
 }
 
 /// Replaces a file atomically. Only the user that the node runs as can read it.
-fn replace_file(prefix: &Path, name: &str, line: &str) -> io::Result<()> {
+pub(crate) fn replace_file(prefix: &Path, name: &str, line: &str) -> io::Result<()> {
     fs::create_dir_all(prefix)?;
     let temporary = prefix.join(format!("{name}.new"));
     let mut file = fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;

@@ -5,3 +5,4 @@ mod limits;
 pub mod limits_cluster;
 mod limits_policy;
 mod strict;
+mod usage;

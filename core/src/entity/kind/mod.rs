@@ -14,7 +14,7 @@ use crate::entity::kinds::credentials::{
 };
 use crate::entity::kinds::{
     acme_storage, ca_certificate, cache_purge, certificate, consumer, consumer_group, consumer_group_consumer,
-    filter_chain, key, key_set, plugin, route, service, sni, strict_weights, target, upstream, vault,
+    filter_chain, key, key_set, limit_credit, plugin, route, service, sni, strict_weights, target, upstream, vault,
 };
 
 /// A handle to a kind's declaration. Two handles are equal when their declarations have the same name.
@@ -50,6 +50,7 @@ static KINDS: &[Kind] = &[
     Kind(&acme_storage::DECLARATION),
     Kind(&strict_weights::DECLARATION),
     Kind(&cache_purge::DECLARATION),
+    Kind(&limit_credit::DECLARATION),
 ];
 
 impl Kind {
@@ -82,6 +83,7 @@ impl Kind {
     pub const ACME_STORAGE: Kind = Kind(&acme_storage::DECLARATION);
     pub const STRICT_WEIGHTS: Kind = Kind(&strict_weights::DECLARATION);
     pub const CACHE_PURGES: Kind = Kind(&cache_purge::DECLARATION);
+    pub const LIMIT_CREDITS: Kind = Kind(&limit_credit::DECLARATION);
 
     /// Returns all declared kinds. A kind comes after the kinds that it refers to.
     pub fn all() -> &'static [Kind] {

@@ -11,6 +11,7 @@ pub mod credentials;
 pub mod filter_chain;
 pub mod key;
 pub mod key_set;
+pub(crate) mod limit_credit;
 pub(super) mod link_notices;
 pub mod plugin;
 pub mod route;

@@ -10,7 +10,9 @@ use std::time::Duration;
 use http::header::RETRY_AFTER;
 use http::{HeaderValue, StatusCode};
 use serde::Deserialize;
+use tidegate_core::counter::Consistency;
 use tidegate_core::counter::in_progress::{Place, PlaceLimit, PlaceOutcome};
+use tidegate_core::counter::usage::Meter;
 use tidegate_core::entity::Entity;
 use tidegate_core::entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema, format};
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
@@ -132,13 +134,27 @@ fn build(build: BuildContext<'_>) -> BuildResult {
     }))
 }
 
-impl Plugin for ConcurrencyLimiting {
-    fn access(&self, exchange: &mut Exchange<'_>) -> Step {
-        let subject = match &self.limit_by {
+impl ConcurrencyLimiting {
+    fn subject(&self, exchange: &Exchange<'_>) -> u64 {
+        match &self.limit_by {
             Some(limit_by) => exchange.counters.subject(self.id, Uuid::nil(), &limit_by.identifier(exchange)),
             None => exchange.counters.subject(self.id, exchange.route_id.unwrap_or_default(), &[]),
+        }
+    }
+}
+
+impl Plugin for ConcurrencyLimiting {
+    fn meters(&self, exchange: &Exchange<'_>) -> Vec<Meter> {
+        let name = match &self.limit_by {
+            Some(limit_by) => limit_by.display_name(exchange),
+            None => ("route", exchange.route_id.unwrap_or_default().to_string()),
         };
-        match exchange.counters.in_progress().take(subject, self.limit) {
+        let consistency = if self.limit.is_shared { Consistency::Cluster } else { Consistency::Local };
+        vec![Meter::new(self.subject(exchange), name, consistency, self.limit.places.into())]
+    }
+
+    fn access(&self, exchange: &mut Exchange<'_>) -> Step {
+        match exchange.counters.in_progress().take(self.subject(exchange), self.limit) {
             PlaceOutcome::Taken(place, free) => self.responses.conclude(exchange, Some(place), free),
             PlaceOutcome::Refused => self.responses.conclude(exchange, None, 0),
             PlaceOutcome::Queued(queued) => {

@@ -20,6 +20,7 @@ use std::borrow::Cow;
 use http::{HeaderValue, StatusCode};
 use serde::Deserialize;
 use smallvec::SmallVec;
+use tidegate_core::counter::usage::Meter;
 use tidegate_core::counter::{Consistency, CounterName, Limit, Period};
 use tidegate_core::entity::Entity;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginResponse, Step};
@@ -92,6 +93,11 @@ fn build(build: BuildContext<'_>) -> BuildResult {
 }
 
 impl Plugin for RateLimiting {
+    fn meters(&self, exchange: &Exchange<'_>) -> Vec<Meter> {
+        let subject = exchange.counters.subject(self.route, self.service, &self.limit_by.identifier(exchange));
+        Meter::new(subject, self.limit_by.display_name(exchange), self.consistency, 0).for_limits(&self.limits)
+    }
+
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
         let subject = exchange.counters.subject(self.route, self.service, &self.limit_by.identifier(exchange));
         let verdict = exchange.counters.hit(subject, self.consistency, &self.limits, exchange.now_ms);

@@ -10,6 +10,7 @@ use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HeaderName, H
 use serde::Deserialize;
 use serde_json::Value;
 use smallvec::SmallVec;
+use tidegate_core::counter::usage::Meter;
 use tidegate_core::counter::{Consistency, CounterName, Limit, Period};
 use tidegate_core::entity::Doc;
 use tidegate_core::entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema};
@@ -177,6 +178,15 @@ impl UnitLimits {
 impl Plugin for ResponseRateLimiting {
     fn phases(&self) -> Phases {
         Phases { header_filter: true, body_filter: true, ..Phases::default() }
+    }
+
+    fn meters(&self, exchange: &Exchange<'_>) -> Vec<Meter> {
+        let of_unit = |unit: &UnitLimits| {
+            let (subject, name) = (self.subject(exchange, &unit.unit), self.limit_by.display_name(exchange));
+            let meter = Meter { unit: Some(unit.unit.to_string()), ..Meter::new(subject, name, self.consistency, 0) };
+            meter.for_limits(&unit.limits)
+        };
+        self.limits.iter().flat_map(of_unit).collect()
     }
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {

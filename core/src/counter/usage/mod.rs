@@ -1,0 +1,105 @@
+//! What the Admin API needs to show and correct usage: where a plugin counts a client, and the counts of each node.
+
+pub mod credits;
+
+use serde::{Deserialize, Serialize};
+
+use crate::counter::any_period::AnyPeriod;
+use crate::counter::calendar::AnyWindow;
+use crate::counter::estimated::EstimatedCounters;
+use crate::counter::in_progress::InProgress;
+use crate::counter::keys::key_of;
+use crate::counter::limit::Limit;
+use crate::counter::period::Consistency;
+use crate::counter::strict::StrictCounters;
+
+/// One counter in which a plugin counts the requests of a client, with its limit.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Meter {
+    /// The attributes of a request that select the counter, such as `consumer`.
+    pub limit_by: Vec<&'static str>,
+    /// The values of these attributes, as far as they may be shown.
+    pub identifier: String,
+    /// What is counted, if not requests.
+    pub unit: Option<String>,
+    pub subject: u64,
+    pub consistency: Consistency,
+    /// `None`: requests in progress.
+    pub period: Option<AnyPeriod>,
+    pub limit: u64,
+}
+
+/// The question to a node for its counts.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct UsageQuery {
+    /// Cluster time in Unix ms, so that all nodes read the same windows.
+    at_ms: u64,
+    /// For each counter: the subject, `AnyPeriod::code`, and whether the limit is strict.
+    counters: Vec<(u64, Option<u32>, bool)>,
+}
+
+/// The counts of one node for one counter. The arrays have the current and the previous window.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeUsage {
+    /// The requests to this node.
+    pub own: [u64; 2],
+    /// The requests to all nodes, as far as they were reported to this one.
+    pub total: [u64; 2],
+    /// The requests that wait for a place.
+    pub waiting: u64,
+}
+
+impl Meter {
+    /// Returns the meter of a subject's requests in progress, from which `for_limits` derives those of windows. `name`:
+    /// the attribute that identifies the subject, and its value.
+    pub fn new(subject: u64, name: (&'static str, String), consistency: Consistency, limit: u64) -> Self {
+        Self { limit_by: vec![name.0], identifier: name.1, unit: None, subject, consistency, period: None, limit }
+    }
+
+    /// Returns one meter of the same subject for each limit.
+    pub fn for_limits<P: Copy + Into<AnyPeriod>>(&self, limits: &[Limit<P>]) -> Vec<Self> {
+        let meter =
+            |limit: &Limit<P>| Self { period: Some(limit.period.into()), limit: limit.max_requests(), ..self.clone() };
+        limits.iter().map(meter).collect()
+    }
+}
+
+impl UsageQuery {
+    /// `at_ms` is cluster time.
+    pub fn new<'a>(meters: impl Iterator<Item = &'a Meter>, at_ms: u64) -> Self {
+        let counter = |meter: &Meter| {
+            (meter.subject, meter.period.map(AnyPeriod::code), meter.consistency == Consistency::Strict)
+        };
+        Self { at_ms, counters: meters.map(counter).collect() }
+    }
+
+    /// Returns the counts of this node, in the order of the query.
+    pub(crate) fn answer(
+        &self,
+        estimated: &EstimatedCounters,
+        strict: &StrictCounters,
+        in_progress: &InProgress,
+    ) -> Vec<NodeUsage> {
+        let unix_ms = estimated.parameters.unix_ms(self.at_ms);
+        let usage = |&(subject, code, is_strict): &(u64, Option<u32>, bool)| {
+            let Some(code) = code else {
+                let (held, waiting) = in_progress.read(subject);
+                return Some(NodeUsage { own: [held, 0], total: [0; 2], waiting });
+            };
+            let period = AnyPeriod::from_code(code)?;
+            if is_strict {
+                let rights = strict.rights(key_of(subject, period), AnyWindow::at(period, self.at_ms / 1000))?;
+                return Some(NodeUsage { own: [rights.admitted, 0], ..NodeUsage::default() });
+            }
+            let [own, total] = [Consistency::Local, Consistency::Cluster].map(|consistency| {
+                let counts = estimated.counts(subject, consistency, period, unix_ms);
+                [counts.current, counts.previous]
+            });
+            Some(NodeUsage { own, total, waiting: 0 })
+        };
+        self.counters.iter().map(|counter| usage(counter).unwrap_or_default()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,23 @@
+//! The kind `limit_credits`: credits and resets of rate limits; see `counter::usage::credits`.
+//!
+//! Kong has no such entity, and the Admin API has no endpoint for the kind. An entity expires with its window.
+
+use crate::entity::declare::fields::{CREATED_AT, ID};
+use crate::entity::declare::{Declaration, Field};
+
+pub static DECLARATION: Declaration = Declaration {
+    name: "limit_credits",
+    fields: &[
+        ID,
+        CREATED_AT,
+        Field::string("counter").required(),
+        Field::integer("window_start").required(),
+        Field::integer("until").required(),
+        Field::integer("amount").required(),
+        Field::boolean("is_reset").required(),
+        Field::string("node"),
+    ],
+    ttl: true,
+    exported: false,
+    ..Declaration::EMPTY
+};

@@ -1,0 +1,160 @@
+//! Gives this node the credits and resets of rate limits that any node has received.
+//!
+//! With a store they are entities, which last and spread like all others. With `database = off`, each node keeps them
+//! in a file, publishes a digest of their ids, and fetches those of a peer whose digest is another.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::{self, BoxStream};
+use serde_json::json;
+use tidegate_core::clock::unix_ms;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use crate::cluster::core::view::Cluster;
+use crate::counter::Counters;
+use crate::counter::usage::credits::{CREDITS_MAX, Credit};
+use crate::entity::Kind;
+use crate::node::process::identity::replace_file;
+use crate::store::ledger::Ledger;
+
+/// Topic of the query for all credits of a node, and name of the published digest.
+pub(super) const TOPIC: &str = "credits";
+/// Name of the file under the prefix.
+const FILE: &str = "credits.json";
+/// Maximum number of credits in one part of an answer, which then has less than 1 MB.
+const PART_LEN: usize = 2_000;
+/// Time without changes of the configuration after which expired credits are dropped.
+const EXPIRE_INTERVAL: Duration = Duration::from_secs(60);
+/// Interval at which a node without a store saves its credits and compares them with those of its peers.
+const EXCHANGE_INTERVAL: Duration = Duration::from_secs(1);
+/// Time limit for fetching the credits of a peer.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Keeps the credits in `counters` complete.
+pub(crate) struct CreditKeeper {
+    node_id: String,
+    counters: Arc<Counters>,
+    /// `None`: the credits are entities.
+    prefix: Option<PathBuf>,
+    /// Digest of the credits that were written last.
+    saved: u128,
+}
+
+impl CreditKeeper {
+    /// Reads the file of a node without a store.
+    pub(crate) fn open(node_id: &str, counters: &Arc<Counters>, ledger: &Ledger, prefix: &Path) -> Self {
+        let prefix = (!ledger.store().writable()).then(|| prefix.to_owned());
+        let keeper = Self { node_id: node_id.to_owned(), counters: counters.clone(), prefix, saved: 0 };
+        if let Some(file) = keeper.prefix.as_ref().map(|prefix| prefix.join(FILE)).filter(|file| file.exists()) {
+            match std::fs::read(&file).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)) {
+                Ok(credits) => keeper.merge(credits),
+                Err(error) => tracing::warn!(file = %file.display(), %error, "cannot read the credits of rate limits"),
+            }
+        }
+        keeper
+    }
+
+    /// Runs until `stop` is cancelled.
+    pub(crate) async fn run(mut self, ledger: Arc<Ledger>, cluster: Arc<dyn Cluster>, stop: CancellationToken) {
+        if self.prefix.is_none() {
+            stop.run_until_cancelled(self.follow(&ledger)).await;
+        } else {
+            stop.run_until_cancelled(self.exchange(&*cluster)).await;
+            self.save().await;
+        }
+    }
+
+    /// Reads new entities whenever the configuration changes.
+    async fn follow(&self, ledger: &Ledger) {
+        let (mut revisions, mut known) = (ledger.revisions(), None);
+        loop {
+            revisions.borrow_and_update();
+            let mut entities = ledger.read(|catalog| {
+                let digest = catalog.digest(Kind::LIMIT_CREDITS);
+                let has_changed = known.replace(digest) != Some(digest);
+                Vec::from_iter(catalog.all(Kind::LIMIT_CREDITS).take_while(|_| has_changed).cloned())
+            });
+            if !entities.is_empty() {
+                self.counters.credits().with_all(|all| entities.retain(|entity| !all.contains_key(&entity.id())));
+                self.merge(entities.iter().filter_map(|entity| entity.read().ok()).collect());
+            }
+            match timeout(EXPIRE_INTERVAL, revisions.changed()).await {
+                Ok(Ok(())) => {}
+                Ok(Err(_)) => return,
+                Err(_) => self.merge(Vec::new()),
+            }
+        }
+    }
+
+    /// Saves and publishes the credits of this node, and fetches those of peers.
+    async fn exchange(&mut self, cluster: &dyn Cluster) {
+        let (mut published, mut fetched) = (0, BTreeMap::<String, String>::new());
+        loop {
+            self.merge(Vec::new());
+            self.save().await;
+            if std::mem::replace(&mut published, self.saved) != self.saved {
+                cluster.publish(TOPIC, published.to_string());
+            }
+            let peers = cluster.published(TOPIC);
+            fetched.retain(|peer, digest| peers.get(peer) == Some(&*digest));
+            for (peer, digest) in peers {
+                if !fetched.contains_key(&peer)
+                    && (digest == self.digest().to_string()
+                        || timeout(FETCH_TIMEOUT, self.fetch(cluster, &peer)).await == Ok(Some(())))
+                {
+                    fetched.insert(peer, digest);
+                }
+            }
+            sleep(EXCHANGE_INTERVAL).await;
+        }
+    }
+
+    /// Adds the credits of a peer. `None` if its answer is incomplete.
+    async fn fetch(&self, cluster: &dyn Cluster, peer: &str) -> Option<()> {
+        let mut parts = cluster.query_peer(peer, TOPIC, Vec::new())?.take(CREDITS_MAX / PART_LEN + 1);
+        loop {
+            let credits: Vec<Credit> = serde_json::from_slice(&parts.next().await?).ok()?;
+            if credits.is_empty() {
+                return Some(());
+            }
+            self.merge(credits);
+        }
+    }
+
+    /// Writes the file of a node without a store, if the credits have changed.
+    async fn save(&mut self) {
+        let Some(prefix) = self.prefix.clone() else { return };
+        let (digest, counters) = (self.digest(), self.counters.clone());
+        if std::mem::replace(&mut self.saved, digest) == digest {
+            return;
+        }
+        let write = move || replace_file(&prefix, FILE, &json!(all(&counters)).to_string());
+        if let Ok(Err(error)) = tokio::task::spawn_blocking(write).await {
+            tracing::warn!(file = FILE, %error, "cannot save the credits of rate limits: a restart may lose them");
+        }
+    }
+
+    fn merge(&self, credits: Vec<Credit>) {
+        self.counters.credits().merge(credits, &self.node_id, unix_ms() / 1000);
+    }
+
+    fn digest(&self) -> u128 {
+        self.counters.credits().with_all(|all| all.keys().fold(0, |digest, id| digest ^ id.as_u128()))
+    }
+}
+
+/// Returns the answer to a peer's query. Its last part is an empty list.
+pub(super) fn answer(counters: &Counters) -> BoxStream<'static, Vec<u8>> {
+    let credits = all(counters);
+    let parts = credits.chunks(PART_LEN).chain([&[][..]]).map(|part| json!(part).to_string().into_bytes());
+    stream::iter(parts.collect::<Vec<_>>()).boxed()
+}
+
+fn all(counters: &Counters) -> Vec<Credit> {
+    counters.credits().with_all(|all| all.values().cloned().collect())
+}

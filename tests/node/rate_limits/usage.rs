@@ -1,0 +1,175 @@
+//! Reading and correcting usage: through the Admin API and `tidegate limits`, on one node and in a cluster.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::harness::backend::Backend;
+use crate::harness::fleet::Fleet;
+use crate::harness::process::Node;
+
+const WAIT_MAX: Duration = Duration::from_secs(60);
+
+/// Returns a configuration with the routes `/a` and `/b` of two services, the consumers `ann` and `bob` with two keys
+/// and one, and these plugins besides `key-auth`.
+fn configuration(backend: &Backend, plugins: Value) -> Value {
+    let service = |name: &str| {
+        let routes = [json!({"name": name, "paths": [format!("/{name}")]})];
+        json!({"name": name, "url": backend.url(), "routes": routes})
+    };
+    let consumers = json!([
+        {"username": "ann", "keyauth_credentials": [{"key": "ann"}, {"key": "ann-2"}]},
+        {"username": "bob", "keyauth_credentials": [{"key": "bob"}]},
+    ]);
+    let plugins = [plugins.as_array().unwrap().clone(), vec![json!({"name": "key-auth"})]].concat();
+    let services = [service("a"), service("b")];
+    json!({"_format_version": "3.0", "services": services, "consumers": consumers, "plugins": plugins})
+}
+
+/// Returns a limit per year for the service `a` and all nodes, and one for the service `b` and each node.
+fn two_limits(backend: &Backend) -> Value {
+    let limit = |service: &str, policy: &str| {
+        let config = json!({"year": 4, "policy": policy});
+        json!({"name": "rate-limiting", "service": service, "config": config})
+    };
+    configuration(backend, json!([limit("a", "cluster"), limit("b", "local")]))
+}
+
+/// Sends requests with a key, and returns how many were admitted.
+fn admitted(node: &Node, path: &str, key: &str, requests: usize) -> usize {
+    let statuses = (0..requests).map(|_| node.get(node.proxy, &format!("{path}?apikey={key}")).unwrap().status);
+    statuses.inspect(|status| assert!([200, 429].contains(status), "{status}")).filter(|status| *status == 200).count()
+}
+
+/// Returns these members of each counter in a response, in alphabetical order of the lines.
+fn lines(usage: &Value, members: &[&str]) -> Vec<String> {
+    let line =
+        |row: &Value| Vec::from_iter(members.iter().map(|name| row[*name].to_string().replace('"', ""))).join(" ");
+    let mut lines: Vec<_> = usage["data"].as_array().unwrap().iter().map(line).collect();
+    lines.sort();
+    lines
+}
+
+fn usage(node: &Node, query: &str, members: &[&str]) -> Vec<String> {
+    lines(&node.admin_ok("GET", &format!("/usage?{query}"), &Value::Null), members)
+}
+
+#[test]
+fn a_lookup_shows_the_limits_that_apply_and_uses_none_of_them() {
+    let (backend, node) = (Backend::responding_ok(), Node::started([("database", "off")]));
+    let limit = |mut plugin: Value, config: Value| {
+        (plugin["name"], plugin["config"]) = ("rate-limiting".into(), config);
+        plugin
+    };
+    let videos = json!({"limits": {"video": {"year": 3}}, "limit_by": "credential"});
+    let plugins = json!([
+        limit(json!({"service": "a"}), json!({"month": 50, "year": 100})),
+        limit(json!({"service": "a", "consumer": "bob"}), json!({"year": 7, "limit_by": "ip"})),
+        limit(json!({"service": "b"}), json!({"year": 9, "limit_by": "header", "header_name": "Host"})),
+        {"name": "response-ratelimiting", "route": "a", "config": videos},
+        {"name": "concurrency-limiting", "config": {"limit": 20, "limit_by": "route"}},
+    ]);
+    node.admin_ok("POST", "/config", &configuration(&backend, plugins));
+    for (path, key, requests) in [("/a", "ann", 3), ("/a", "bob", 2), ("/b", "bob", 1)] {
+        assert_eq!(admitted(&node, path, key, requests), requests);
+    }
+
+    let (shown, video) = (["limit_by", "period", "unit", "used", "remaining"], "credential year video 0 3");
+    let of_ann = ["consumer month null 3 47", "consumer year null 3 97", video, video];
+    assert_eq!(lines(&node.admin_ok("GET", "/consumers/ann/usage", &Value::Null), &shown), of_ann);
+    assert_eq!(usage(&node, "consumer=ann&service=a", &shown), of_ann);
+    let key = node.admin_ok("GET", "/key-auths/ann-2", &Value::Null)["id"].as_str().unwrap().to_owned();
+    assert_eq!(usage(&node, &format!("credential={key}"), &shown), of_ann[..3]);
+    let of_bob = "consumer=bob&ip=127.0.0.1&plugin=rate-limiting&route=a";
+    assert_eq!(usage(&node, of_bob, &shown), ["ip year null 2 5"]);
+    assert_eq!(usage(&node, &format!("header=Host:{}", node.proxy), &shown), ["header year null 1 8"]);
+    assert_eq!(usage(&node, "route=b", &["limit_by", "period", "limit", "waiting"]), ["route null 20 0"]);
+
+    for (request, body, status, message) in [
+        ("GET /usage", Value::Null, 400, "name at least one of"),
+        ("GET /usage?ip=x", Value::Null, 400, "ip: 'x' is not an IP address"),
+        ("GET /consumers/eve/usage", Value::Null, 404, "consumer: none has the id or name 'eve'"),
+        ("POST /consumers/ann/usage/reset", json!({"periods": "year"}), 400, "unknown argument 'periods'"),
+        ("POST /consumers/ann/usage/reset", json!({"consumer": "bob"}), 400, "consumer: give it only once"),
+        ("POST /consumers/ann/usage/reset", json!({"period": "day"}), 404, "no rate limit counts such requests"),
+        ("POST /consumers/ann/usage/credit", json!({"amount": -1}), 400, "amount: '-1' is not a whole number"),
+        ("POST /consumers/ann/usage/credit", json!({"amount": 1}), 400, "a credit is for one counter, but 4 match"),
+    ] {
+        let (method, target) = request.split_once(' ').unwrap();
+        let response = node.admin(method, target, &body).unwrap();
+        assert!(response.status == status && response.text().contains(message), "{request}: {}", response.text());
+    }
+
+    let run = |words: &str| {
+        let output = node.command(words).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    };
+    let credited = run("limits credit 10 --consumer ann --period month --json");
+    assert_eq!(lines(&serde_json::from_str(&credited).unwrap(), &["counted", "credit", "remaining"]), ["3 10 57"]);
+    assert_eq!(run("limits reset --consumer ann").lines().count(), 5);
+    let table = run("limits --consumer ann --period year --plugin rate-limiting");
+    assert!(table.ends_with(" 100       3     0        100\n"), "{table}");
+    assert!(run("limits").starts_with("IDENTIFIER "));
+    assert_eq!(usage(&node, of_bob, &["used"]), ["2"]);
+}
+
+/// Uses up the limits of [`two_limits`], and corrects them while the second node runs and while it is away.
+fn corrections_reach_all_nodes_and_last(mut fleet: Fleet) {
+    let until = |fleet: &Fleet, node: usize, expected: [&str; 2]| {
+        fleet.until(&format!("node {node} does not show {expected:?}"), |fleet| {
+            usage(&fleet.nodes[node], "consumer=ann", &["policy", "counted", "remaining", "nodes"]) == expected
+        });
+    };
+    // A node that has just started admits only a part of a limit at first.
+    let use_up = |fleet: &Fleet, path: &str, expected: usize| {
+        let mut count = 0;
+        fleet.until(&format!("{path} admits fewer than {expected} requests"), |fleet| {
+            count += admitted(&fleet.nodes[1], path, "ann", 6);
+            count >= expected
+        });
+        assert_eq!(count, expected, "{path}");
+    };
+    ["/a", "/b"].iter().for_each(|path| use_up(&fleet, path, 4));
+    assert_eq!(admitted(&fleet.nodes[0], "/b", "ann", 1), 1);
+    until(&fleet, 0, ["cluster 4 0 null", "local 4 0 {node-0:1,node-1:4}"]);
+
+    for _ in 0..2 {
+        fleet.nodes[0].admin_ok("POST", "/consumers/ann/usage/reset?wait=all&timeout_ms=60000", &json!({}));
+    }
+    until(&fleet, 1, ["cluster 4 4 null", "local 4 4 {node-0:0,node-1:0}"]);
+    ["/a", "/b"].iter().for_each(|path| use_up(&fleet, path, 4));
+
+    fleet.nodes[1].stop(WAIT_MAX);
+    fleet.nodes[0].admin_ok("POST", "/usage/credit", &json!({"consumer": "ann", "service": "a", "amount": 3}));
+    fleet.nodes[1].start();
+    fleet.nodes[1].wait_ready(WAIT_MAX);
+    until(&fleet, 1, ["cluster 8 3 null", "local 8 0 {node-0:0,node-1:4}"]);
+
+    fleet.nodes.iter_mut().for_each(|node| _ = node.stop(WAIT_MAX));
+    fleet.nodes.iter_mut().for_each(Node::start);
+    fleet.nodes.iter_mut().for_each(|node| _ = node.wait_ready(WAIT_MAX));
+    until(&fleet, 1, ["cluster 8 3 null", "local 8 0 {node-0:0,node-1:4}"]);
+    use_up(&fleet, "/a", 3);
+}
+
+#[test]
+fn corrections_are_stored_with_the_configuration() {
+    let (backend, file) = (Backend::responding_ok(), tempfile::NamedTempFile::new().unwrap());
+    std::fs::write(file.path(), two_limits(&backend).to_string()).unwrap();
+    let mut fleet = Fleet::new(2, |_| vec![("database".to_owned(), "embedded".to_owned())]);
+    let imported = fleet.nodes[0].command("config db_import").arg(file.path()).output().unwrap();
+    assert!(imported.status.success(), "{imported:?}");
+    fleet.nodes.iter_mut().for_each(Node::start);
+    fleet.until("the nodes do not form one cluster", |fleet| fleet.is_converged(2));
+    fleet.nodes.iter_mut().for_each(|node| _ = node.wait_ready(WAIT_MAX));
+    corrections_reach_all_nodes_and_last(fleet);
+}
+
+#[test]
+fn corrections_need_no_store() {
+    let backend = Backend::responding_ok();
+    let settings = [("database", "off".to_owned()), ("declarative_config_string", two_limits(&backend).to_string())];
+    let settings = settings.map(|(name, value)| (name.to_owned(), value));
+    corrections_reach_all_nodes_and_last(Fleet::start(2, |_| settings.to_vec()));
+}
