@@ -6,6 +6,7 @@ mod join;
 mod limits;
 mod listener_resources;
 mod outbound;
+mod peer_plugins;
 mod plugin_tools;
 pub(crate) mod process;
 mod seed_watch;

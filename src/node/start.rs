@@ -34,12 +34,13 @@ use crate::node::tasks::follow::StoreFollower;
 use crate::node::tasks::publisher::Publisher;
 use crate::node::tasks::{cache_purges, retire, session_tickets, snapshot_writer, sweep, undone_changes};
 use crate::node::telemetry::{self, Telemetry};
-use crate::node::{cluster, limits, plugin_tools};
+use crate::node::{cluster, limits, peer_plugins, plugin_tools};
 use crate::plugin::tools::exchange_metrics::ExchangeMetrics;
 use crate::plugin::tools::response_cache::ResponseCache;
 use crate::plugin::tools::{NodeIdentity, Tools};
 use crate::proxy::Proxy;
 use crate::settings::Settings;
+use crate::settings::database::Database;
 use crate::snapshot::live::LiveSnapshot;
 use crate::store::ledger::Ledger;
 use crate::traffic::Traffic;
@@ -176,6 +177,8 @@ impl Node {
             response_cache: response_cache.clone(),
             ..plugin_tools::of_node(node, outbound, entity_writer, stop.clone(), tasks.clone())
         };
+        let is_replicated = settings.cluster.listen.is_some() && !matches!(settings.database, Database::Off(_));
+        let plugins = if is_replicated { peer_plugins::share(plugins, &cluster) } else { plugins };
         let is_proxy_open = Arc::<AtomicBool>::default();
         let handles = AdminHandles {
             is_proxy_open: is_proxy_open.clone(),

@@ -3,6 +3,8 @@
 use std::net::{SocketAddr, UdpSocket};
 use std::time::Duration;
 
+use serde_json::{Value, json};
+
 use crate::commands::command::check;
 use crate::harness::fleet::SECRET;
 use crate::harness::process::{Node, free_address};
@@ -182,4 +184,21 @@ fn peers_see_a_drain_begin_and_end() {
         assert_eq!((response.unwrap().status, readiness(&b).0), (204, ready));
         wait_for_list(&mut a, "nodes", "draining", draining);
     }
+}
+
+#[test]
+fn the_write_of_a_plugin_names_the_nodes_that_lack_it() {
+    let seeds = [free_address()];
+    let mut a = start_ready("a", seeds[0], &seeds, &[]);
+    let _b = start_ready("b", free_address(), &seeds, &[("plugins", "key-auth")]);
+    let warning = |node: &Node, plugin: Value| {
+        let response = node.admin("POST", "/plugins?dry_run=1", &plugin).unwrap();
+        assert_eq!(response.status, 201, "{}", response.text());
+        response.header("warning").unwrap_or_default().to_owned()
+    };
+    a.wait_for("the write has no warning", WAIT_MAX, |node| {
+        warning(node, json!({ "name": "cors" })).contains("the plugin 'cors' cannot run on b,")
+    });
+    assert_eq!(warning(&a, json!({ "name": "key-auth" })), "");
+    assert_eq!(warning(&a, json!({ "name": "cors", "enabled": false })), "");
 }
