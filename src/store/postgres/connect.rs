@@ -84,6 +84,14 @@ impl PostgresConnector {
         Ok(connection)
     }
 
+    /// Adds host and port to an outage that an open connection has reported.
+    pub fn with_server(&self, error: PostgresError) -> PostgresError {
+        if !matches!(error.error, StoreError::Unavailable(_)) {
+            return error;
+        }
+        error.reworded(|reason| format!("{reason} (server {})", self.servers.current()))
+    }
+
     /// Makes the next connection check the schema again.
     pub fn distrust_schema(&self) {
         self.verified.store(false, Ordering::Relaxed);

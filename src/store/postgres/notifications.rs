@@ -25,6 +25,9 @@ const LISTEN: &str = "LISTEN tidegate_revision";
 /// Returns the process of the session, and whether the driver itself has started it: a pooler sets the encoding later.
 const SESSION: &str = "SELECT pg_backend_pid(), source = 'client' FROM pg_settings WHERE name = 'client_encoding'";
 
+/// Number of tests for a shared session. In one test, the pooler's other clients can hide the sharing by chance.
+const SHARING_TESTS: usize = 4;
+
 /// Pause before the connection is retried for the first time; it doubles with each failure.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 
@@ -160,5 +163,10 @@ async fn session(client: &Client) -> Result<(i32, bool), tokio_postgres::Error> 
 /// Whether another connection gets the session of `client`, which is in `process`, or `client` then gets another one.
 async fn is_shared(connector: &PostgresConnector, client: &Client, process: i32) -> Result<bool, PostgresError> {
     let other = connector.connect().await?;
-    Ok(session(&other.client).await?.0 == process || session(client).await?.0 != process)
+    let mut is_shared = false;
+    for _ in 0..SHARING_TESTS {
+        is_shared = is_shared || session(&other.client).await?.0 == process || session(client).await?.0 != process;
+    }
+    other.close();
+    Ok(is_shared)
 }

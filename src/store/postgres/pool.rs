@@ -106,10 +106,10 @@ impl SingleConnectionPool {
         if let Some(idle) = slot.take().filter(|idle| self.pooling.is_usable(idle)) {
             match work(self.lease(idle.connection, idle.opened_at, slot)).await {
                 Err(error) if error.connection_lost => slot = self.slot.clone().lock_owned().await,
-                result => return result.map_err(|error| self.recheck_schema_after(error)),
+                result => return result.map_err(|error| self.failed(error)),
             }
         }
-        work(self.open(slot).await?).await.map_err(|error| self.recheck_schema_after(error))
+        work(self.open(slot).await?).await.map_err(|error| self.failed(error))
     }
 
     /// Closes the connection if it is idle and should not be kept.
@@ -154,12 +154,12 @@ impl SingleConnectionPool {
         LeasedConnection { connection, connector, pooling, opened_at, slot }
     }
 
-    /// After an error about the schema, the next connection checks it again.
-    fn recheck_schema_after(&self, error: PostgresError) -> PostgresError {
+    /// Names the server in an error. After an error about the schema, the next connection checks it again.
+    fn failed(&self, error: PostgresError) -> PostgresError {
         if matches!(error.error, StoreError::Schema(_)) {
             self.connector.distrust_schema();
         }
-        error
+        self.connector.with_server(error)
     }
 }
 

@@ -97,6 +97,11 @@ impl PostgresServers {
         standby.filter(|_| !failures.iter().any(PostgresError::is_server_full)).ok_or_else(|| combined(failures))
     }
 
+    /// Returns host and port of the latest primary, or else of the first host.
+    pub fn current(&self) -> String {
+        self.primary.locked().as_ref().or(self.hosts.first()).map(ToString::to_string).unwrap_or_default()
+    }
+
     async fn resolve(&self, host: &Endpoint) -> Result<Vec<Endpoint>, PostgresError> {
         let Endpoint { server, ip } = host;
         if ip.is_some() || server.is_socket() {

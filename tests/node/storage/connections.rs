@@ -5,6 +5,7 @@ use std::process::Stdio;
 use serde_json::{Value, json};
 use tidegate::store::Store;
 use tidegate::store::postgres::PostgresStore;
+use tidegate_proto::Revision;
 
 use crate::commands::command::check;
 use crate::harness::postgres::{Database, Server, psql_connects};
@@ -130,6 +131,15 @@ fn only_encodings_for_all_characters_are_bootstrapped() {
     std::fs::write(&file, "_format_version: '3.0'\nconsumers:\n- username: 東京\n").unwrap();
     check(&node, &format!("config db_import {}", file.display()), 0, "import successful", "");
     check(&node, "config db_export -", 0, "東京", "");
+}
+
+#[tokio::test]
+async fn errors_of_an_open_connection_name_the_server() {
+    let database = Server::shared().create_database();
+    database.sql(&format!("ALTER DATABASE {} SET default_transaction_read_only = on", database.name));
+    let store = PostgresStore::new(database.options()).unwrap();
+    let error = store.begin(Revision::new(1, 0)).await.err().unwrap().to_string();
+    assert!(error.ends_with(&format!("(25006) (server 127.0.0.1:{})", database.port)), "{error}");
 }
 
 #[test]
