@@ -14,6 +14,7 @@ use crate::admin::endpoints::audit;
 use crate::admin::endpoints::config::ConfigLoader;
 use crate::admin::endpoints::info::NodeInfo;
 use crate::admin::endpoints::kind_endpoints::{self, EndpointContext};
+use crate::admin::endpoints::strict;
 use crate::admin::endpoints::table::{self, BodyUse, EndpointCall, FixedEndpoint, WriteEffect};
 use crate::admin::endpoints::wait_for_all::WaitForAll;
 use crate::admin::entities::conditional::{self, RequestConditions};
@@ -145,6 +146,7 @@ impl AdminService for AdminApi {
             Err(error) => return error.reply(),
         };
         let fields = if is_audited { request.body.field_names() } else { Vec::new() };
+        let may_be_strict = is_audited && strict::is_mentioned(&body);
         let reply = match &target {
             Target::Fixed(endpoint, keys) => {
                 let Self { node_info, handles, loader, .. } = self;
@@ -166,6 +168,7 @@ impl AdminService for AdminApi {
                 queries.audit.add(entry);
             }
         }
+        let reply = if may_be_strict { strict::after_write(&self.handles, reply).await } else { reply };
         match wait {
             Some(wait) => wait.hold(reply, &self.handles).await,
             None => reply,

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tidegate_core::clock::unix_ms;
-use tidegate_plugins::traffic::rate_limiting;
 use tidegate_proto::frame::{EntityRecord, Hello, Span};
 use tidegate_proto::{Revision, VersionVector};
 use tokio::sync::{broadcast, watch};
@@ -21,27 +20,26 @@ use crate::balancer::probe_sharing::ProbeSharing;
 use crate::cluster::core::databases::OwnDatabase;
 use crate::cluster::core::problems::ProblemBoard;
 use crate::cluster::core::replica_storage::ReplicaStorage;
-use crate::cluster::core::rights::ShareAssignment;
 use crate::cluster::core::single_node::SingleNodeCluster;
 use crate::cluster::core::tally;
 use crate::cluster::core::view::{Cluster, Member, MemberState, QueryResponder, Reachability};
 use crate::cluster::driver;
-use crate::cluster::driver::strict;
+use crate::cluster::driver::rights_handle::RightsHandle;
+use crate::cluster::driver::strict::StandaloneRights;
 use crate::cluster::transport;
 use crate::cluster::transport::Identity;
 use crate::cluster::transport::auth::secret::ClusterSecret;
 use crate::counter::{Counters, ScanCursor};
-use crate::entity::Kind;
 use crate::listen::resolver;
 use crate::node::database_access::WriteResponder;
 use crate::node::join;
 use crate::node::limits::LimitQueries;
 use crate::node::process::{build_id, identity};
+use crate::node::strict::StrictLimits;
 use crate::settings::Settings;
 use crate::settings::cluster::ClusterSettings;
 use crate::settings::database::Database;
 use crate::settings::listen::IpOrName;
-use crate::snapshot::compile_cache::CompileCache;
 use crate::snapshot::live::LiveSnapshot;
 use crate::store::ledger::Ledger;
 
@@ -59,6 +57,7 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct ClusterParts<'a> {
     pub ledger: &'a Arc<Ledger>,
     pub counters: &'a Arc<Counters>,
+    pub strict: &'a StrictLimits,
     pub live: &'a Arc<LiveSnapshot>,
     pub probe_sharing: &'a Arc<ProbeSharing>,
     /// Answers the queries of peers.
@@ -76,17 +75,18 @@ pub async fn start(
     node_id: &str,
     parts: &ClusterParts<'_>,
 ) -> Result<Arc<dyn Cluster>, String> {
-    let ClusterParts { ledger, counters, live, probe_sharing, queries, draining, stop } = *parts;
+    let ClusterParts { ledger, counters, strict, live, probe_sharing, queries, draining, stop } = *parts;
     let prefix = &settings.node.prefix;
     let failed = |name| move |error| format!("cannot write the file '{name}' in {}: {error}", prefix.display());
     let incarnation = identity::incarnation(prefix, unix_ms()).map_err(failed("incarnation"))?;
     let (Some(listen), Some(identity)) = (settings.cluster.listen, identity) else {
         // Nodes with a mesh remove expired counters when they exchange counts.
         tokio::spawn(stop.clone().run_until_cancelled_owned(expire_counters(counters.clone())));
-        let rights =
-            strict::run_standalone(node_id.to_owned(), incarnation, counters.clone(), strict_options(settings, ledger));
-        tokio::spawn(stop.clone().run_until_cancelled_owned(rights));
-        return Ok(Arc::new(single_node(settings, node_id, incarnation, ledger, counters)));
+        let rights = StandaloneRights::new(node_id.to_owned(), incarnation, counters.clone(), &strict.options().file);
+        tokio::spawn(stop.clone().run_until_cancelled_owned(rights.clone().run(strict.options())));
+        let cluster = Arc::new(single_node(settings, node_id, incarnation, ledger, counters));
+        strict.start(cluster.clone(), RightsHandle::standalone(rights), stop);
+        return Ok(cluster);
     };
     let cluster_id = identity::cluster_id(prefix).map_err(failed("cluster_id"))?;
     let queries: Arc<dyn QueryResponder> = match settings.database {
@@ -105,19 +105,20 @@ pub async fn start(
         seeds: seeds(&settings.cluster, listen.port()),
         hostname: identity::hostname(),
         draining: draining.clone(),
-        strict: strict_options(settings, ledger),
+        strict: strict.options(),
         counters: counters.clone(),
         live: live.clone(),
         probe_sharing: probe_sharing.clone(),
-        queries: LimitQueries::start(node_id, counters, queries, stop),
+        queries: strict.responder(LimitQueries::start(node_id, counters, queries, stop)),
         limits: tally::TallyOptions {
             budget_per_s: COUNT_BYTES_PER_S,
             partition: tally::PartitionPolicy::Redistribute,
         },
     };
     let (storage, spans) = storage(settings, ledger);
-    let started = driver::start(options, storage, spans).await;
-    let cluster = started.map_err(|error| format!("cannot start the cluster on {listen}: {error}"))?;
+    let started = driver::start_with_rights(options, storage, spans);
+    let (cluster, rights) = started.map_err(|error| format!("cannot start the cluster on {listen}: {error}"))?;
+    strict.start(cluster.clone(), rights, stop);
     let keep_id = keep_cluster_id(cluster.clone(), prefix.clone(), cluster_id);
     tokio::spawn(stop.clone().run_until_cancelled_owned(keep_id));
     Ok(cluster)
@@ -178,42 +179,6 @@ pub fn load_identity(settings: &ClusterSettings) -> Result<Option<Identity>, Str
 pub fn counter_key(identity: &Identity) -> Result<[u8; 16], String> {
     let key = transport::identity::counter_key(identity);
     key.map_err(|error| format!("cannot derive the key for counter names: {error}"))
-}
-
-/// Returns the options for strict limits: the file for their persistent state, and a channel with their configuration.
-fn strict_options(settings: &Settings, ledger: &Arc<Ledger>) -> strict::StrictOptions {
-    let (sender, config) = watch::channel(None);
-    tokio::spawn(publish_strict_settings(ledger.clone(), sender));
-    strict::StrictOptions { file: settings.node.prefix.join("strict.json"), config }
-}
-
-/// Sends the configuration of strict limits to `sender` whenever plugins or weights change, until the receiver is
-/// dropped.
-async fn publish_strict_settings(ledger: Arc<Ledger>, sender: watch::Sender<strict::StrictConfig>) {
-    let mut revisions = ledger.revisions();
-    // For each plugin entity, whether its limits are strict. Only changed entities are evaluated again, without holding
-    // the lock.
-    let mut plugins = CompileCache::<bool>::default();
-    let mut sent_digests = None;
-    loop {
-        let kinds = [Kind::PLUGINS, Kind::STRICT_WEIGHTS];
-        let changed = ledger.read(|catalog| {
-            let digests = kinds.map(|kind| catalog.digest(kind));
-            let all = |kind| catalog.all(kind).cloned().collect::<Vec<_>>();
-            (sent_digests.replace(digests) != Some(digests)).then(|| kinds.map(all))
-        });
-        if let Some([entities, weights]) = changed {
-            let assignment =
-                ShareAssignment::latest(weights.iter().filter_map(|entity| serde_json::from_str(&entity.text()).ok()));
-            plugins.refresh_all(entities, |plugin, _| (Some(rate_limiting::is_strict(plugin)), None));
-            let in_use = assignment.is_some() || plugins.compiled().any(|is_strict| *is_strict);
-            sender.send_replace(Some((assignment, in_use)));
-        }
-        tokio::select! {
-            () = sender.closed() => return,
-            changed = revisions.changed() => if changed.is_err() { return },
-        }
-    }
 }
 
 /// Returns the cluster layer of a node that is not connected to others.

@@ -12,6 +12,7 @@ pub(crate) mod process;
 mod seed_watch;
 pub(crate) mod start;
 pub(crate) mod stores;
+mod strict;
 mod tasks;
 pub(crate) mod telemetry;
 

@@ -30,6 +30,7 @@ use crate::node::process::signals::{SignalAction, Signals};
 use crate::node::process::{build_id, private_files};
 use crate::node::seed_watch::SeedWatch;
 use crate::node::stores::{self, OpenedStore};
+use crate::node::strict::StrictLimits;
 use crate::node::tasks::follow::StoreFollower;
 use crate::node::tasks::publisher::Publisher;
 use crate::node::tasks::{cache_purges, retire, session_tickets, snapshot_writer, sweep, undone_changes};
@@ -96,6 +97,7 @@ struct Node {
     live: Arc<LiveSnapshot>,
     probe_sharing: Arc<ProbeSharing>,
     counters: Arc<Counters>,
+    strict: StrictLimits,
     traffic: Arc<Traffic>,
     admin: Admin,
     /// `None` until the first snapshot is published.
@@ -148,7 +150,9 @@ impl Node {
             traffic: traffic.clone(),
             audit: Arc::default(),
         });
+        let strict = StrictLimits::new(&settings, &ledger, &counters);
         let parts = cluster::ClusterParts {
+            strict: &strict,
             queries: &queries,
             ledger: &ledger,
             counters: &counters,
@@ -211,6 +215,7 @@ impl Node {
             live,
             probe_sharing,
             counters,
+            strict,
             traffic,
             admin,
             proxy: None,
@@ -366,6 +371,7 @@ impl Node {
             () = wind_down => {}
             () = next_stop_signal(signals) => tracing::warn!("second stop signal: stopping without waiting for running requests"),
         }
+        self.strict.stop(self.leave.is_cancelled()).await;
         let _ = tokio::time::timeout(CLEANUP_TIMEOUT, self.cluster.leave()).await;
         self.stop.cancel();
         self.tasks.close();

@@ -55,6 +55,18 @@ pub(crate) const LIMITS: ApiOperation<'static> = ApiOperation::own(
 )
 .query(&[optional("size", Integer, "Maximum number of counters, from 1 to 1000; 20 by default.")]);
 
+pub(crate) const BEGIN_STRICT: PathOperations = &[ApiOperation::own(
+    "POST",
+    "begin_strict_limits",
+    "Lets the nodes share strict limits equally. A cluster with `database = embedded` needs this once.",
+    &[
+        json(200, "There are weights already.", MESSAGE),
+        json(201, "The nodes have written their first weights.", MESSAGE),
+        json(202, "The nodes write their first weights when all of them can follow them.", MESSAGE),
+        json(409, "A node is not reachable.", MESSAGE),
+    ],
+)];
+
 pub(crate) const TAIL: PathOperations = &[ApiOperation::own(
     "GET",
     "follow_requests",

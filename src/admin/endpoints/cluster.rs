@@ -85,8 +85,10 @@ pub(crate) fn remove(handles: &AdminHandles, key: &str) -> Reply {
 
 /// Whether the weights of strict limits name a node. They may do so long after the members have dropped it.
 fn is_named_by_weights(handles: &AdminHandles, node_id: &str) -> bool {
-    let entities: Vec<_> = handles.ledger.read(|catalog| catalog.all(Kind::STRICT_WEIGHTS).cloned().collect());
-    entities.iter().any(|entity| entity.doc().get("weights").is_some_and(|weights| weights.get(node_id).is_some()))
+    [(Kind::STRICT_WEIGHTS, "weights"), (Kind::AUTOMATIC_WEIGHTS, "nodes")].into_iter().any(|(kind, field)| {
+        let entities: Vec<_> = handles.ledger.read(|catalog| catalog.all(kind).cloned().collect());
+        entities.iter().any(|entity| entity.doc().get(field).is_some_and(|nodes| nodes.get(node_id).is_some()))
+    })
 }
 
 /// `GET /cluster/conflicts`: entities that were written on different nodes at the same time and contradict each other:

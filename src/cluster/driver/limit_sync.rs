@@ -28,6 +28,8 @@ pub struct LimitSync {
     pub(super) offset_ms: AtomicI64,
     /// Wakes `LimitSyncTask`.
     pub(super) wake: Arc<Notify>,
+    /// Makes `LimitSyncTask` poll at once, because another task has changed the rights.
+    pub(super) rights_changed: Notify,
 }
 
 impl LimitSync {
@@ -48,7 +50,7 @@ impl LimitSync {
             Mutex::new(Rights::new(me, counters.clone(), persisted, now))
         };
         let tally = Mutex::new(Tally::new(me, counters.clone(), options, unix_ms()));
-        Self { tally, rights, started, counters, offset_ms: AtomicI64::new(0), wake }
+        Self { tally, rights, started, counters, offset_ms: AtomicI64::new(0), wake, rights_changed: Notify::new() }
     }
 
     /// Returns the `max` counters that have used the greatest part of their limits.

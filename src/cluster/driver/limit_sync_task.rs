@@ -84,7 +84,7 @@ impl LimitSyncTask {
     /// Runs until `stop` is cancelled.
     pub async fn run(mut self, mut inputs: LimitSyncInputs, stop: CancellationToken) {
         loop {
-            let wake = self.limit_sync.wake.clone();
+            let limit_sync = self.limit_sync.clone();
             let wait = self.time_until_wake();
             tokio::select! {
                 biased;
@@ -97,7 +97,8 @@ impl LimitSyncTask {
                         self.on_event(event);
                     }
                 }
-                () = wake.notified() => self.woken = true,
+                () = limit_sync.wake.notified() => self.woken = true,
+                () = limit_sync.rights_changed.notified() => self.poll(),
                 Ok(()) = self.strict.config.changed() => {
                     let config = self.strict.config.borrow_and_update().clone();
                     self.in_use = config.as_ref().is_some_and(|(_, in_use)| *in_use);

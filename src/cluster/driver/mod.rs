@@ -11,6 +11,7 @@ mod handle;
 mod limit_sync;
 mod limit_sync_task;
 mod peer_positions;
+pub(crate) mod rights_handle;
 mod storage_queue;
 pub mod strict;
 mod target_health;
@@ -41,6 +42,7 @@ use crate::cluster::driver::database_watch::DatabaseWatch;
 use crate::cluster::driver::handle::{ClusterHandle, ClusterState, ShutdownSenders};
 use crate::cluster::driver::limit_sync::LimitSync;
 use crate::cluster::driver::peer_positions::PeerPositions;
+use crate::cluster::driver::rights_handle::RightsHandle;
 use crate::cluster::driver::storage_queue::StorageQueue;
 use crate::cluster::driver::target_health::HealthExchange;
 use crate::cluster::membership::Membership;
@@ -87,6 +89,15 @@ pub async fn start(
     storage: Arc<dyn ReplicaStorage>,
     spans: broadcast::Receiver<Arc<Span>>,
 ) -> std::io::Result<Arc<dyn Cluster>> {
+    start_with_rights(options, storage, spans).map(|(cluster, _)| cluster)
+}
+
+/// Like `start`, and also returns the rights of strict limits.
+pub(crate) fn start_with_rights(
+    options: ClusterOptions,
+    storage: Arc<dyn ReplicaStorage>,
+    spans: broadcast::Receiver<Arc<Span>>,
+) -> std::io::Result<(Arc<dyn Cluster>, RightsHandle)> {
     let ClusterOptions {
         mut transport,
         seeds,
@@ -124,7 +135,7 @@ pub async fn start(
     };
     let limit_sync = {
         let me = tally::TallyIdentity { node_id: me.node_id.clone(), incarnation: me.incarnation };
-        Arc::new(LimitSync::new(me, counters, limits, strict::load(&strict.file)))
+        Arc::new(LimitSync::new(me, counters, limits, strict::load_at_start(&strict.file)))
     };
     let ((leave_sender, leave), (drain_sender, drain)) = (mpsc::channel(1), mpsc::channel(1));
     let shutdown = ShutdownSenders { leave: leave_sender, drain: drain_sender };
@@ -168,5 +179,6 @@ pub async fn start(
         task.run(inputs).await;
         stop.cancel();
     });
-    Ok(handle)
+    let rights = RightsHandle::of_cluster(handle.limit_sync.clone());
+    Ok((handle, rights))
 }

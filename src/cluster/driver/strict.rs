@@ -1,5 +1,5 @@
 //! IO for strict limits: reads and writes the file with this node's shares of the limits, passes the configured weights
-//! to `Rights`, and logs changes of the status.
+//! to `Rights`, and polls the rights of a node without peers.
 //!
 //! The file is replaced atomically: the new content is written and synced under a temporary name, then renamed.
 
@@ -7,11 +7,12 @@ use std::fs;
 use std::io;
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tidegate_core::clock::unix_ms;
-use tokio::sync::watch;
+use tidegate_core::lock::Lock;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use crate::cluster::core::rights::{
@@ -19,7 +20,7 @@ use crate::cluster::core::rights::{
 };
 use crate::counter::Counters;
 
-/// Interval at which a node without peers checks for changed strict limits, and renews its rights to admit requests.
+/// Interval at which a node without peers checks whether it has to renew its rights to admit requests.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Current share assignment, if there is one, and whether the configuration has strict limits. `None` until the
@@ -34,8 +35,15 @@ pub struct StrictOptions {
     pub config: watch::Receiver<StrictConfig>,
 }
 
-/// Reads the shares of this node from the file. Returns `None` if the file is missing or damaged. A node with peers
-/// then has no rights until the epoch of the strict weights is increased.
+/// The rights of a node without peers, which may use every limit completely.
+pub(crate) struct StandaloneRights {
+    rights: Mutex<Rights>,
+    started: Instant,
+    /// Makes `run` poll at once.
+    pub(super) changed: Notify,
+}
+
+/// Reads the shares of this node from the file. Returns `None` if the file is missing or damaged.
 pub fn load(file: &Path) -> Option<PersistedShares> {
     let text = match fs::read_to_string(file) {
         Ok(text) => text,
@@ -47,9 +55,15 @@ pub fn load(file: &Path) -> Option<PersistedShares> {
     };
     let shares = PersistedShares::from_text(&text);
     if shares.is_none() {
-        tracing::error!(file = %file.display(), "the strict-limit file is damaged: raise the epoch of the strict weights");
+        tracing::error!(file = %file.display(), "the strict-limit file is damaged: the rights in current windows are lost");
     }
     shares
+}
+
+/// Like `load`, but a file that exists and cannot be read stands for rights that may have been spent.
+pub(super) fn load_at_start(file: &Path) -> Option<PersistedShares> {
+    let is_missing = matches!(file.try_exists(), Ok(false));
+    load(file).or_else(|| (!is_missing).then(|| PersistedShares::after_loss(unix_ms() / 1000)))
 }
 
 /// Replaces the content of the file and syncs it to the disk.
@@ -86,58 +100,49 @@ pub fn config_inputs(config: &StrictConfig) -> Vec<RightsInput> {
     }
 }
 
-/// Logs a change of the status. Problems are logged only if strict limits are in use.
+/// Logs that weights have taken effect, if strict limits are in use. The board of problems logs the other states.
 pub fn log_status(status: &StrictStatus, in_use: bool) {
-    match status {
-        StrictStatus::Standalone => {}
-        StrictStatus::Skewed if !in_use => {}
-        StrictStatus::Skewed => {
-            tracing::error!("strict limits reject all requests: clock differs too much from the peers: synchronize it");
-        }
-        StrictStatus::NoWeights if !in_use => {}
-        StrictStatus::NoWeights => {
-            tracing::warn!(
-                "strict limits reject all requests: no weights are configured: create a strict_weights entity"
-            );
-        }
-        StrictStatus::NewDisk { epoch } => {
-            tracing::warn!(epoch, "strict weights not applied: the disk of this node is new: increase their epoch");
-        }
-        StrictStatus::MissingNode { epoch, node } => {
-            tracing::error!(
-                epoch,
-                node,
-                "strict weights not applied: node is missing: give it weight 0 or list it as gone"
-            );
-        }
-        StrictStatus::Waiting { epoch, nodes } => {
-            tracing::info!(epoch, ?nodes, "strict weights are waiting for the confirmation of other nodes");
-        }
-        StrictStatus::Active { epoch } => tracing::info!(epoch, "strict weights are active"),
+    if let (StrictStatus::Active { epoch }, true) = (status, in_use) {
+        tracing::info!(epoch, "strict weights are active");
     }
 }
 
 /// Runs the strict limits of a node without peers, which may use every limit completely. Never returns.
-pub async fn run_standalone(node_id: String, incarnation: u64, counters: Arc<Counters>, mut options: StrictOptions) {
-    let started = Instant::now();
-    let now = || Now { mono_ms: as_millis(started.elapsed()), cluster_ms: unix_ms() };
-    let me = RightsIdentity { node_id, incarnation, standalone: true };
-    let mut rights = Rights::new(me, counters, load(&options.file), now());
-    let mut ticks = tokio::time::interval(POLL_INTERVAL);
-    loop {
-        ticks.tick().await;
-        if options.config.has_changed().unwrap_or(false) {
-            let config = options.config.borrow_and_update().clone();
-            for input in config_inputs(&config) {
-                rights.on(input, now());
+pub async fn run_standalone(node_id: String, incarnation: u64, counters: Arc<Counters>, options: StrictOptions) {
+    StandaloneRights::new(node_id, incarnation, counters, &options.file).run(options).await;
+}
+
+impl StandaloneRights {
+    pub fn new(node_id: String, incarnation: u64, counters: Arc<Counters>, file: &Path) -> Arc<StandaloneRights> {
+        let me = RightsIdentity { node_id, incarnation, standalone: true };
+        let rights = Rights::new(me, counters, load_at_start(file), Now { mono_ms: 0, cluster_ms: unix_ms() });
+        Arc::new(StandaloneRights { rights: Mutex::new(rights), started: Instant::now(), changed: Notify::new() })
+    }
+
+    /// Polls the rights and writes their file. Never returns.
+    pub async fn run(self: Arc<Self>, mut options: StrictOptions) {
+        loop {
+            let outputs = self.with(Rights::poll);
+            let content = outputs.into_iter().find_map(|output| match output {
+                RightsOutput::Persist(content) => Some(content),
+                RightsOutput::Send { .. } | RightsOutput::Promise(_) | RightsOutput::Status(_) => None,
+            });
+            let inputs = match content {
+                Some(content) => vec![persist(options.file.clone(), content).await],
+                None => tokio::select! {
+                    Ok(()) = options.config.changed() => config_inputs(&options.config.borrow_and_update()),
+                    () = self.changed.notified() => Vec::new(),
+                    () = tokio::time::sleep(POLL_INTERVAL) => Vec::new(),
+                },
+            };
+            for input in inputs {
+                self.with(|rights, now| rights.on(input, now));
             }
         }
-        for output in rights.poll(now()) {
-            if let RightsOutput::Persist(shares) = output {
-                let result = persist(options.file.clone(), shares).await;
-                rights.on(result, now());
-            }
-        }
+    }
+
+    pub(super) fn with<T>(&self, f: impl FnOnce(&mut Rights, Now) -> T) -> T {
+        f(&mut self.rights.locked(), Now { mono_ms: as_millis(self.started.elapsed()), cluster_ms: unix_ms() })
     }
 }
 
@@ -156,11 +161,11 @@ mod tests {
     fn shares_round_trip_and_damaged_files_are_ignored() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("strict.json");
-        assert_eq!(load(&file), None);
+        assert_eq!((load(&file), load_at_start(&file)), (None, None));
         write_file(&file, &PersistedShares::default()).unwrap();
         assert_eq!(load(&file), Some(PersistedShares::default()));
         fs::write(&file, "{\"until_s\":").unwrap();
-        assert_eq!(load(&file), None);
+        assert!(load(&file).is_none() && load_at_start(&file).is_some());
         assert!(write_file(&folder.path().join("none/strict.json"), &PersistedShares::default()).is_err());
     }
 }

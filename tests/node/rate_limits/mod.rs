@@ -5,4 +5,5 @@ mod limits;
 pub mod limits_cluster;
 mod limits_policy;
 mod strict;
+mod strict_automatic;
 mod usage;

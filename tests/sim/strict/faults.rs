@@ -7,6 +7,8 @@ use crate::random::Random;
 pub const NODES: usize = 5;
 /// Number of nodes that have a part of the limits from the start. The others may receive one later.
 pub const MEMBERS: usize = 3;
+/// Number of subjects, each with limits of its own.
+pub const SUBJECTS: usize = 5;
 
 #[derive(Clone, Debug)]
 pub enum Fault {
@@ -28,10 +30,15 @@ pub enum Fault {
         pause_ms: u64,
         new_disk: bool,
     },
-    /// A graceful shutdown, in which the node transfers its rights, and a restart.
+    /// A graceful shutdown, in which the node leaves the automatic weights and passes its rights on, and a restart.
     Stop {
         node: usize,
         pause_ms: u64,
+        has_heir: bool,
+    },
+    /// An operator removes a node if it does not run.
+    Remove {
+        node: usize,
     },
     /// The clock check of a node reports a large difference or none, independent of its actual clock.
     ClockCheck {
@@ -83,13 +90,18 @@ pub fn plan(seed: u64, until_ms: u64) -> Vec<(u64, Fault)> {
         // Single restarts and changes of weights without other faults.
         let quiet_ms = random.between(5_000, 45_000);
         for part in 1..4 {
-            let pick = random.below(4);
+            let (pick, at_ms) = (random.below(6), at_ms + quiet_ms / 4 * part);
             let parts = std::array::from_fn(|_| random.between(0, 5));
             let node = random.below(NODES);
             match pick {
-                0 => faults.push((at_ms + quiet_ms / 4 * part, Fault::Weights { node, parts })),
-                1 => faults.push((at_ms + quiet_ms / 4 * part, Fault::Crash { node, pause_ms: 500, new_disk: false })),
-                2 => faults.push((at_ms + quiet_ms / 4 * part, Fault::Stop { node, pause_ms: 500 })),
+                0 => faults.push((at_ms, Fault::Weights { node, parts })),
+                1 => faults.push((at_ms, Fault::Crash { node, pause_ms: 500, new_disk: false })),
+                2 => faults.push((at_ms, Fault::Stop { node, pause_ms: 500, has_heir: false })),
+                3 => faults.push((at_ms, Fault::Stop { node, pause_ms: 8_000 * parts[0], has_heir: true })),
+                4 => faults.extend([
+                    (at_ms, Fault::Crash { node, pause_ms: 2_000 + 8_000 * parts[0], new_disk: false }),
+                    (at_ms + 1_000, Fault::Remove { node }),
+                ]),
                 _ => {}
             }
         }
@@ -101,7 +113,7 @@ pub fn plan(seed: u64, until_ms: u64) -> Vec<(u64, Fault)> {
 /// Returns a random fault.
 fn fault(random: &mut Random) -> Fault {
     let node = random.below(NODES);
-    match random.below(18) {
+    match random.below(20) {
         0 | 1 => {
             let side = std::array::from_fn(|_| random.chance(0.5));
             Fault::Cut { side, one_way: random.chance(0.3) }
@@ -115,9 +127,10 @@ fn fault(random: &mut Random) -> Fault {
         8 => Fault::ClockJump { node, by_ms: random.between(0, 6_000) as i64 - 3_000 },
         9 => Fault::ClockJump { node, by_ms: random.between(0, 240_000) as i64 - 120_000 },
         10 | 11 => Fault::Weights { node, parts: std::array::from_fn(|_| random.between(0, 5)) },
-        12 => Fault::Limit { subject: random.below(4), factor: [0.1, 0.5, 2.0, 5.0][random.below(4)] },
+        12 => Fault::Limit { subject: random.below(SUBJECTS), factor: [0.1, 0.5, 2.0, 5.0][random.below(4)] },
         13 => Fault::Disk { node, fails: random.chance(0.4) },
-        14 => Fault::Stop { node, pause_ms: random.between(1, 5_000) },
+        14 | 16 => Fault::Stop { node, pause_ms: random.between(1, 5_000), has_heir: random.chance(0.4) },
+        17 => Fault::Remove { node },
         15 => Fault::ClockCheck { node, skewed: random.chance(0.5) },
         _ => Fault::Traffic { shares: std::array::from_fn(|_| random.between(0, 9).pow(2)) },
     }

@@ -4,10 +4,12 @@
 //! takes microseconds. It has nodes with the production counters and rights, a network that loses, duplicates, delays
 //! and cuts, disks that write late or fail, and clocks that differ and jump. After each request, the sum over all nodes
 //! is compared with the greatest limit that any node had for that window.
+//! By the seed, the weights come from an operator, or from the nodes with either store.
 //!
 //! `cargo test --release --test sim -- --ignored --nocapture strict::` simulates 10^8 requests; `REQUESTS=1000000000`
 //! sets another number. A failure names the seed and the smallest number of its faults that is sufficient.
 
+mod automatic;
 mod faults;
 mod world;
 
@@ -17,6 +19,7 @@ use tidegate::counter::{Limit, Period};
 
 use crate::random::seeds;
 use crate::regions::rtt_us;
+use crate::strict::automatic::Writer;
 use crate::strict::faults::{Fault, NODES, plan};
 use crate::strict::world::{BEGIN_MS, StrictWorld};
 
@@ -27,16 +30,23 @@ const SHORT_MS: u64 = 120_000;
 struct RunTotals {
     requests: u64,
     admitted: u64,
+    /// Whether an operator has written weights.
+    is_manual: bool,
 }
 
 fn run(seed: u64, faults: &[(u64, Fault)], until_ms: u64, hits_per_ms: f64) -> RunTotals {
-    let mut world = StrictWorld::new(seed, NODES, hits_per_ms);
+    let writer = [Writer::Database, Writer::Embedded, Writer::Database, Writer::Operator][seed as usize % 4];
+    let mut world = StrictWorld::new(seed, writer, NODES, hits_per_ms);
     for (at_ms, fault) in faults {
         world.run_until(*at_ms);
         world.apply_fault(fault);
     }
     world.run_until(until_ms);
-    RunTotals { requests: world.requests, admitted: world.admitted }
+    RunTotals {
+        requests: world.requests,
+        admitted: world.admitted,
+        is_manual: writer == Writer::Operator || world.is_manual,
+    }
 }
 
 /// Runs a simulation with faults. If it fails, prints the last faults of the shortest sequence with which it also
@@ -56,31 +66,33 @@ fn check(seed: u64, until_ms: u64, hits_per_ms: f64) -> RunTotals {
     }
 }
 
-/// Faults: restarts, lost and duplicated frames, jumping clocks, limits that change within a window, partitions, and
+/// Faults: joins, departures, removals, restarts, lost and duplicated frames, jumping clocks, limits that change within a window, partitions, and
 /// changes of weights on both sides of a partition.
 #[test]
 fn limits_are_never_exceeded_under_faults() {
     seeds(4, |seed| {
-        let RunTotals { requests, admitted } = check(seed, SHORT_MS, 1.5);
+        let RunTotals { requests, admitted, .. } = check(seed, SHORT_MS, 1.5);
         assert!(requests > 100_000 && admitted > 1_000, "seed {seed}: {admitted} of {requests}");
     });
 }
 
-/// The same faults with at least `REQUESTS` requests.
+/// The same faults with at least `REQUESTS` requests under automatic weights.
 #[test]
 #[ignore = "10^8 requests, in release: cargo test --release --test sim -- --ignored --nocapture strict::"]
 fn limits_are_never_exceeded_in_10_to_the_8_requests() {
     let requests_min = std::env::var("REQUESTS").ok().and_then(|text| text.parse().ok()).unwrap_or(100_000_000_u64);
-    let (mut requests, mut admitted, mut runs) = (0, 0, 0);
-    while requests < requests_min {
+    let (mut requests, mut automatic, mut admitted, mut runs) = (0, 0, 0, 0);
+    while automatic < requests_min {
         runs += 1;
-        let done = check(1_000 + runs, LONG_MS, 10.0);
+        let done = check(1_000 + runs, LONG_MS, 3.0);
         requests += done.requests;
+        automatic += if done.is_manual { 0 } else { done.requests };
         admitted += done.admitted;
     }
     let virtual_h = runs as f64 * LONG_MS as f64 / 3_600_000.0;
     println!(
-        "{requests} requests in {runs} runs, {virtual_h:.1} h of virtual time: {admitted} admitted, none above a limit"
+        "{requests} requests ({automatic} with automatic weights only) in {runs} runs, {virtual_h:.1} h of virtual time: \
+         {admitted} admitted, none above a limit"
     );
 }
 
@@ -107,7 +119,8 @@ fn region_delays_ms(count: usize) -> Vec<Vec<u64>> {
 fn assert_used(name: &str, limit: u64, times: f64, shares: &[u64], minutes: u64) {
     let nodes = shares.len();
     let minute = Limit { period: Period::Minute, limit: limit as f64 };
-    let mut world = StrictWorld::quiet(minute, region_delays_ms(nodes), shares, limit as f64 * times / 60_000.0);
+    let mut world =
+        StrictWorld::quiet(Writer::Operator, minute, region_delays_ms(nodes), shares, limit as f64 * times / 60_000.0);
     let (mean, worst) = used(&mut world, limit, minutes);
     let frames = world.frames as f64 / (minutes + 2) as f64;
     let (mean_pct, worst_pct) = (mean * 100.0, worst * 100.0);
@@ -138,14 +151,15 @@ fn the_limit_can_be_used_up_during_a_rolling_restart() {
     const LIMIT: u64 = 600;
     let minute = Limit { period: Period::Minute, limit: LIMIT as f64 };
     let used_with = |end: fn(usize) -> Fault| {
-        let mut world = StrictWorld::quiet(minute, region_delays_ms(3), &[1; 3], LIMIT as f64 * 3.0 / 60_000.0);
+        let mut world =
+            StrictWorld::quiet(Writer::Database, minute, region_delays_ms(3), &[1; 3], LIMIT as f64 * 3.0 / 60_000.0);
         for node in 0..3 {
             world.run_until(3 * 60_000 + 3_000 + 6_000 * node as u64);
             world.apply_fault(&end(node));
         }
         used(&mut world, LIMIT, 2).1
     };
-    let stopped = used_with(|node| Fault::Stop { node, pause_ms: 2_000 });
+    let stopped = used_with(|node| Fault::Stop { node, pause_ms: 2_000, has_heir: false });
     let killed = used_with(|node| Fault::Crash { node, pause_ms: 2_000, new_disk: false });
     println!(
         "three restarts within a minute: {:.2} % of the limit used; with kills {:.2} %",
@@ -153,6 +167,44 @@ fn the_limit_can_be_used_up_during_a_rolling_restart() {
         killed * 100.0
     );
     assert!(stopped >= 0.99 && killed < stopped, "{stopped} {killed}");
+}
+
+/// Returns how many requests of a subject were admitted in all windows.
+fn admitted(world: &StrictWorld, subject: usize) -> u64 {
+    world.windows.iter().filter(|((of, _), _)| *of == subject).map(|(_, (sum, _))| sum).sum()
+}
+
+#[test]
+fn a_small_limit_is_used_up_exactly_in_one_of_many_regions() {
+    let hour = Limit { period: Period::Hour, limit: 5.0 };
+    let mut world = StrictWorld::quiet(Writer::Database, hour, region_delays_ms(20), &[0; 20], 0.002);
+    world.run_until(3_000);
+    world.nodes[7].traffic_share = 1;
+    while world.requests < 5 {
+        world.run_until(world.now_ms + 5);
+    }
+    assert_eq!(admitted(&world, 0), 5, "the first five requests");
+    world.run_until(world.now_ms + 3_000);
+    assert_eq!(admitted(&world, 0), 5);
+}
+
+/// Regular stops lose nothing: neither of the counters in use, nor of a limit that is added afterwards.
+#[test]
+fn a_quota_is_whole_after_restarts_and_departures() {
+    let month = Limit { period: Period::Month, limit: 900.0 };
+    for writer in [Writer::Database, Writer::Embedded] {
+        let mut world = StrictWorld::quiet(writer, month, region_delays_ms(4), &[1; 4], 0.04);
+        let stops = [(0, 1_000, false), (1, 1_000, false), (2, u64::MAX / 2, true), (3, u64::MAX / 2, true)];
+        for (step, (node, pause_ms, has_heir)) in (1..).zip(stops) {
+            world.run_until(4_000 * step);
+            world.apply_fault(&Fault::Stop { node, pause_ms, has_heir });
+        }
+        world.run_until(20_000);
+        assert!(admitted(&world, 0) < 900);
+        world.add_limit(Limit { period: Period::Year, limit: 200.0 });
+        world.run_until(70_000);
+        assert_eq!((admitted(&world, 0), admitted(&world, 1)), (900, 200), "{writer:?}");
+    }
 }
 
 #[test]

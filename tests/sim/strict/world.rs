@@ -7,14 +7,16 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use tidegate::cluster::core::rights::{
-    Now, PersistedShares, Promise, Rights, RightsIdentity, RightsInput, RightsOutput, ShareAssignment, StrictStatus,
+    Now, PersistedShares, Promise, Rights, RightsIdentity, RightsInput, RightsOutput, StrictStatus,
 };
+use tidegate::counter::strict::RightWait;
 use tidegate::counter::{Consistency, CounterOptions, Counters, Limit, Period, Window};
 use tidegate::entity::kinds::strict_weights::StrictWeights;
 use tidegate_proto::frame::Frame;
 
 use crate::random::Random;
-use crate::strict::faults::{Fault, MEMBERS, NODES};
+use crate::strict::automatic::{Stopping, Writer, Written};
+use crate::strict::faults::{Fault, MEMBERS, NODES, SUBJECTS};
 
 /// Unix time in ms at the start of a run.
 pub const BEGIN_MS: u64 = 1_795_519_380_000;
@@ -24,6 +26,9 @@ const TICK_MS: u64 = 5;
 const BEAT_MS: u64 = 1_000;
 /// Interval in ms at which nodes detect new and lost connections.
 const CONNECT_MS: u64 = 700;
+/// Requests wait for a right if their first limit is at most this, and for at most `WAIT_MS`.
+const SMALL_LIMIT: f64 = 50.0;
+const WAIT_MS: u64 = 1_000;
 
 /// Returns the initial limits of a subject.
 pub fn limits(subject: usize) -> Vec<Limit> {
@@ -32,6 +37,7 @@ pub fn limits(subject: usize) -> Vec<Limit> {
         0 => vec![limit(Period::Second, 100.0)],
         1 => vec![limit(Period::Minute, 3_000.0)],
         2 => vec![limit(Period::Second, 60.0), limit(Period::Minute, 1_500.0), limit(Period::Hour, 40_000.0)],
+        3 => vec![limit(Period::Day, 20_000.0)],
         _ => vec![limit(Period::Minute, 7.0)],
     }
 }
@@ -41,13 +47,16 @@ pub type CounterWindow = (usize, Window);
 
 pub struct Process {
     counters: Arc<Counters>,
-    rights: Rights,
+    pub rights: Rights,
     incarnation: u64,
     /// Sent in each heartbeat: the node's promise to use only its part of the limits in the latest weights, from a
     /// given time on. `None`: the node has promised nothing yet.
     promise: Option<Promise>,
     /// Incarnations of the connected peers, by node index.
-    connected: BTreeMap<usize, u64>,
+    pub connected: BTreeMap<usize, u64>,
+    /// Requests that wait for a right: their subject, and the end of their wait.
+    waiting: Vec<(usize, u64, Box<RightWait>)>,
+    pub stopping: Option<Stopping>,
     pub status: Option<StrictStatus>,
 }
 
@@ -63,28 +72,37 @@ pub struct Node {
     latest_ms: u64,
     pub process: Option<Process>,
     /// The last weights that the node has received.
-    weights: Option<Rc<StrictWeights>>,
+    pub weights: Option<Rc<StrictWeights>>,
+    pub automatic: Option<Written>,
     /// The limits that the node enforces, by subject.
     limits: Vec<Vec<Limit>>,
     /// Weight of this node in the distribution of requests.
-    traffic_share: u64,
+    pub traffic_share: u64,
     /// Fraction of a request that is left over from earlier ticks.
     pending_requests: f64,
 }
 
-enum Event {
+pub enum Event {
     Frame { from: usize, to: usize, frame: Rc<Frame> },
-    Heartbeat { from: usize, to: usize, promise: Promise },
+    Heartbeat { from: usize, to: usize, incarnation: u64, promise: Promise },
     Written { node: usize, incarnation: u64, persisted: Box<PersistedShares>, fails: bool },
     Acknowledged { node: usize, incarnation: u64, fails: bool },
     Start { node: usize },
     Weights { node: usize, weights: Rc<StrictWeights> },
+    Automatic { node: usize, weights: Written },
     Limits { node: usize, subject: usize, limits: Vec<Limit> },
 }
 
 pub struct StrictWorld {
     pub now_ms: u64,
-    random: Random,
+    pub random: Random,
+    pub writer: Writer,
+    /// The automatic weights that were written last.
+    pub database: Option<Written>,
+    /// Whether an operator has written weights.
+    pub is_manual: bool,
+    /// The node that an operator has removed, until the weights list it again.
+    pub removed: Option<usize>,
     pub nodes: Vec<Node>,
     queue: BinaryHeap<Reverse<(u64, u64)>>,
     events: HashMap<u64, Event>,
@@ -110,11 +128,15 @@ pub struct StrictWorld {
 }
 
 impl StrictWorld {
-    /// Creates a cluster in which three members have one third of the limits each. Further nodes may join.
-    pub fn new(seed: u64, count: usize, hits_per_ms: f64) -> StrictWorld {
+    /// Creates a cluster in which the first three nodes have one third of the limits each. The others join later.
+    pub fn new(seed: u64, writer: Writer, count: usize, hits_per_ms: f64) -> StrictWorld {
         let mut world = StrictWorld {
             now_ms: 0,
             random: Random(seed),
+            writer,
+            database: None,
+            is_manual: false,
+            removed: None,
             nodes: (0..count).map(node).collect(),
             queue: BinaryHeap::new(),
             events: HashMap::new(),
@@ -125,7 +147,7 @@ impl StrictWorld {
             delays_ms: None,
             cut: [[false; NODES]; NODES],
             hits_per_ms,
-            subjects: 4,
+            subjects: SUBJECTS,
             windows: HashMap::new(),
             requests: 0,
             admitted: 0,
@@ -133,6 +155,13 @@ impl StrictWorld {
             next_beat_ms: 0,
             next_connect_ms: 0,
         };
+        if writer != Writer::Operator {
+            for node in 0..count {
+                let pause_ms = if node < MEMBERS { 0 } else { world.random.between(0, 60_000) };
+                world.after(pause_ms, Event::Start { node });
+            }
+            return world;
+        }
         (0..count).for_each(|node| world.start(node));
         let weights = StrictWeights {
             epoch: 1,
@@ -144,8 +173,14 @@ impl StrictWorld {
     }
 
     /// Creates a cluster without faults: one subject, equal weights, and a fixed delay between each pair of nodes.
-    pub fn quiet(limit: Limit, delays_ms: Vec<Vec<u64>>, shares: &[u64], hits_per_ms: f64) -> StrictWorld {
-        let mut world = StrictWorld::new(1, 0, hits_per_ms);
+    pub fn quiet(
+        writer: Writer,
+        limit: Limit,
+        delays_ms: Vec<Vec<u64>>,
+        shares: &[u64],
+        hits_per_ms: f64,
+    ) -> StrictWorld {
+        let mut world = StrictWorld::new(1, writer, 0, hits_per_ms);
         world.nodes = (0..shares.len()).map(node).collect();
         world.subjects = 1;
         world.delays_ms = Some(delays_ms);
@@ -153,10 +188,19 @@ impl StrictWorld {
             (node.traffic_share, node.limits) = (*traffic_share, vec![vec![limit]]);
         }
         (0..shares.len()).for_each(|node| world.start(node));
+        if writer != Writer::Operator {
+            return world;
+        }
         let weight = 1.0 / shares.len() as f64;
         let weights = world.nodes.iter().map(|node| (node.name.clone(), weight)).collect();
         world.send_weights(0, Rc::new(StrictWeights { epoch: 1, weights, gone: None }), 4_000);
         world
+    }
+
+    /// Gives all nodes a further limit, for a subject that had none.
+    pub fn add_limit(&mut self, limit: Limit) {
+        self.nodes.iter_mut().for_each(|node| node.limits.push(vec![limit]));
+        self.subjects += 1;
     }
 
     pub fn run_until(&mut self, until_ms: u64) {
@@ -172,9 +216,11 @@ impl StrictWorld {
             }
             self.connect();
             self.beat();
+            self.maintain_weights();
             for node in 0..self.nodes.len() {
                 self.traffic(node);
                 self.poll(node);
+                self.continue_stop(node);
             }
         }
     }
@@ -200,12 +246,10 @@ impl StrictWorld {
                     self.after(*pause_ms, Event::Start { node: *node });
                 }
             }
-            Fault::Stop { node, pause_ms } => {
-                self.on_rights_input(*node, RightsInput::Leaving);
-                if self.nodes[*node].process.take().is_some() {
-                    self.after(*pause_ms, Event::Start { node: *node });
-                }
+            Fault::Stop { node, pause_ms, has_heir } => {
+                self.stop(*node, *pause_ms, *has_heir);
             }
+            Fault::Remove { node } => self.remove(*node),
             Fault::ClockCheck { node, skewed } => self.on_rights_input(*node, RightsInput::Skewed(*skewed)),
             Fault::ClockJump { node, by_ms } => self.nodes[*node].skew_ms += by_ms,
             Fault::Weights { node, parts } => self.change_weights(*node, parts),
@@ -229,7 +273,12 @@ impl StrictWorld {
     /// Changes the weights like an operator at this node: all nodes in the current weights remain in them, and the
     /// epoch increases by one.
     fn change_weights(&mut self, node: usize, parts: &[u64; NODES]) {
-        let Some(last) = self.nodes[node].weights.clone() else { return };
+        // An operator's first weights replace automatic ones in some runs, and name only some of their nodes.
+        let first = StrictWeights { epoch: 0, weights: [(self.nodes[node].name.clone(), 1.0)].into(), gone: None };
+        let may_replace = self.writer == Writer::Database && !self.is_manual && self.random.chance(0.05);
+        let first = Some(Rc::new(first)).filter(|_| may_replace && self.database.is_some());
+        let Some(last) = self.nodes[node].weights.clone().or(first) else { return };
+        self.is_manual = true;
         let mut names: Vec<String> = last.weights.keys().cloned().collect();
         if let Some(StrictStatus::MissingNode { node: missing_node, .. }) =
             self.nodes[node].process.as_ref().and_then(|process| process.status.clone())
@@ -250,10 +299,19 @@ impl StrictWorld {
     /// repaired after a partition.
     fn send_weights(&mut self, from: usize, weights: Rc<StrictWeights>, pause_ms: u64) {
         for to in 0..self.nodes.len() {
-            let reached = from == to || !self.cut[from.min(NODES - 1)][to.min(NODES - 1)];
-            let extra_delay_ms = if reached { self.random.between(0, 300) } else { self.random.between(5_000, 40_000) };
+            let extra_delay_ms = self.configuration_delay_ms(from, to);
             self.after(pause_ms + extra_delay_ms, Event::Weights { node: to, weights: weights.clone() });
         }
+    }
+
+    /// Returns the time that a change of the configuration takes from one node to another.
+    pub fn configuration_delay_ms(&mut self, from: usize, to: usize) -> u64 {
+        if self.is_cut(from, to) { self.random.between(5_000, 40_000) } else { self.random.between(0, 300) }
+    }
+
+    /// Whether packets between two nodes are dropped in either direction.
+    pub fn is_cut(&self, from: usize, to: usize) -> bool {
+        from < NODES && to < NODES && (self.cut[from][to] || self.cut[to][from])
     }
 
     fn process_event(&mut self, event: Event) {
@@ -270,13 +328,15 @@ impl StrictWorld {
                     _ => {}
                 }
             }
-            Event::Heartbeat { from, to, promise } => {
+            // A heartbeat belongs to a connection, which ends with the process.
+            Event::Heartbeat { to, incarnation, .. } if self.nodes[to].incarnation != incarnation => {}
+            Event::Heartbeat { from, to, promise, .. } => {
                 let peer = self.nodes[from].name.clone();
                 self.on_rights_input(to, RightsInput::Promise { peer, promise });
             }
             Event::Written { node, incarnation, persisted, fails } => {
-                // The last write of a process that has ended still reaches the disk.
-                if !fails {
+                // The last write of a process that has ended may still reach the disk, but not after the next start.
+                if !fails && self.nodes[node].incarnation == incarnation {
                     self.nodes[node].disk = Some(persisted.to_text());
                 }
                 let pause_ms = self.random.between(0, 10);
@@ -287,9 +347,13 @@ impl StrictWorld {
                     self.on_rights_input(node, if fails { RightsInput::PersistFailed } else { RightsInput::Persisted });
                 }
             }
-            Event::Start { node } => self.start(node),
+            Event::Start { node } if self.may_start(node) => self.start(node),
+            Event::Start { node } => self.after(1_000, Event::Start { node }),
+            Event::Automatic { node, weights } => self.receive_weights(node, weights),
             Event::Weights { node, weights } => {
                 self.nodes[node].weights = Some(weights);
+                // The database orders the writes, so a node has all automatic weights before an operator's.
+                self.nodes[node].automatic = self.database.clone();
                 self.configure(node);
             }
             Event::Limits { node, subject, limits } => self.nodes[node].limits[subject] = limits,
@@ -299,7 +363,7 @@ impl StrictWorld {
     fn start(&mut self, index: usize) {
         let now_ms = self.now_ms;
         let node = &mut self.nodes[index];
-        node.incarnation += 1;
+        node.incarnation += 1_000;
         let persisted = node.disk.as_deref().and_then(PersistedShares::from_text);
         if persisted.is_none() {
             // The clock of a node with an empty disk must not be behind the latest time that the previous process saw,
@@ -319,21 +383,18 @@ impl StrictWorld {
             incarnation: node.incarnation,
             promise: None,
             connected: BTreeMap::new(),
+            waiting: Vec::new(),
+            stopping: None,
             status: None,
         });
         self.configure(index);
     }
 
-    fn configure(&mut self, node: usize) {
-        let weights = self.nodes[node].weights.as_ref().map(|weights| ShareAssignment::new(weights));
-        self.on_rights_input(node, RightsInput::Assignment(weights));
-    }
-
-    fn process(&mut self, node: usize) -> Option<&mut Process> {
+    pub fn process(&mut self, node: usize) -> Option<&mut Process> {
         self.nodes[node].process.as_mut()
     }
 
-    fn on_rights_input(&mut self, node: usize, input: RightsInput) {
+    pub fn on_rights_input(&mut self, node: usize, input: RightsInput) {
         let now = self.nodes[node].now(self.now_ms);
         let Some(process) = self.process(node) else { return };
         let outputs = process.rights.on(input, now);
@@ -367,6 +428,7 @@ impl StrictWorld {
                     if let Some(process) = self.process(node) {
                         process.promise = Some(promise);
                     }
+                    self.send_heartbeats(node);
                 }
                 RightsOutput::Status(status) => {
                     if let Some(process) = self.process(node) {
@@ -404,8 +466,7 @@ impl StrictWorld {
             self.nodes.iter().map(|node| node.process.as_ref().map(|process| process.incarnation)).collect();
         for from in 0..self.nodes.len() {
             for to in (0..self.nodes.len()).filter(|to| *to != from) {
-                let is_cut = from < NODES && to < NODES && (self.cut[from][to] || self.cut[to][from]);
-                let reached = alive[to].filter(|_| !is_cut);
+                let reached = alive[to].filter(|_| !self.is_cut(from, to));
                 let rtt_ms = self.delays_ms.as_ref().map_or(self.delay_ms, |ways| ways[from][to] + ways[to][from]);
                 let peer = self.nodes[to].name.clone();
                 let Some(process) = self.process(from) else { continue };
@@ -433,30 +494,46 @@ impl StrictWorld {
             return;
         }
         self.next_beat_ms = self.now_ms + BEAT_MS;
-        for from in 0..self.nodes.len() {
-            let Some(promise) = self.process(from).and_then(|process| process.promise) else { continue };
-            for to in (0..self.nodes.len()).filter(|to| *to != from) {
-                self.send(from, to, || Event::Heartbeat { from, to, promise });
-            }
+        (0..self.nodes.len()).for_each(|from| self.send_heartbeats(from));
+    }
+
+    fn send_heartbeats(&mut self, from: usize) {
+        let Some(promise) = self.process(from).and_then(|process| process.promise) else { return };
+        for to in (0..self.nodes.len()).filter(|to| *to != from) {
+            let incarnation = self.nodes[to].incarnation;
+            self.send(from, to, || Event::Heartbeat { from, to, incarnation, promise });
         }
     }
 
-    /// Sends the requests of one tick to one node, which admits or refuses each of them.
+    /// Sends the requests of one tick to one node, which admits or refuses each of them or lets it wait.
     fn traffic(&mut self, index: usize) {
         let shares: u64 = self.nodes.iter().map(|node| node.traffic_share).sum();
         let now_ms = self.now_ms;
         let node = &mut self.nodes[index];
         let unix_ms = node.now(now_ms).cluster_ms;
         node.latest_ms = node.latest_ms.max(unix_ms);
-        let Some(process) = &node.process else { return };
+        let Some(process) = node.process.as_mut().filter(|process| process.stopping.is_none()) else { return };
         node.pending_requests += self.hits_per_ms * TICK_MS as f64 * node.traffic_share as f64 / shares.max(1) as f64;
         let hits = node.pending_requests as u64;
         node.pending_requests -= hits as f64;
-        for hit in 0..hits {
-            let subject = (hit as usize + self.requests as usize) % self.subjects;
-            let limits = &node.limits[subject];
+        let woken = process.waiting.extract_if(.., |(_, until_ms, wait)| wait.has_changed() || *until_ms <= now_ms);
+        let woken: Vec<(usize, u64)> = woken.map(|(subject, until_ms, _)| (subject, until_ms)).collect();
+        let first = (self.requests + now_ms / TICK_MS) as usize;
+        let new = (0..hits as usize).map(|hit| ((first + hit) % self.subjects, now_ms + WAIT_MS));
+        for (subject, until_ms) in woken.into_iter().chain(new) {
+            let (limits, hash) = (&node.limits[subject], 1 + subject as u64);
+            let verdict = match limits[0].limit <= SMALL_LIMIT && now_ms < until_ms {
+                true => process.counters.strict().hit_or_wait(hash, limits, unix_ms),
+                false => Ok(process.counters.hit(hash, Consistency::Strict, limits, unix_ms)),
+            };
+            let admitted = match verdict {
+                Ok(verdict) => verdict.admitted,
+                Err(wait) => {
+                    process.waiting.push((subject, until_ms, wait));
+                    continue;
+                }
+            };
             self.requests += 1;
-            let admitted = process.counters.hit(1 + subject as u64, Consistency::Strict, limits, unix_ms).admitted;
             self.admitted += u64::from(admitted);
             for limit in limits {
                 let window = Window::at(limit.period, unix_ms / 1000);
@@ -468,7 +545,7 @@ impl StrictWorld {
     }
 
     /// Schedules an event.
-    fn after(&mut self, pause_ms: u64, event: Event) {
+    pub fn after(&mut self, pause_ms: u64, event: Event) {
         self.sequence += 1;
         self.events.insert(self.sequence, event);
         self.queue.push(Reverse((self.now_ms + pause_ms, self.sequence)));
@@ -476,7 +553,13 @@ impl StrictWorld {
 }
 
 impl Node {
-    fn now(&self, now_ms: u64) -> Now {
+    /// Returns the Unix time from which on the node has opened no window, by its disk or by its clock.
+    pub fn until_s(&self) -> u64 {
+        let file = self.disk.as_deref().and_then(PersistedShares::from_text);
+        file.map_or(0, |file| file.schedule().until_s).max(self.latest_ms / 1000 + 15)
+    }
+
+    pub fn now(&self, now_ms: u64) -> Now {
         Now { mono_ms: now_ms, cluster_ms: (BEGIN_MS + now_ms).saturating_add_signed(self.skew_ms) }
     }
 }
@@ -491,7 +574,8 @@ fn node(index: usize) -> Node {
         latest_ms: 0,
         process: None,
         weights: None,
-        limits: (0..4).map(limits).collect(),
+        automatic: None,
+        limits: (0..SUBJECTS).map(limits).collect(),
         traffic_share: 1,
         pending_requests: 0.0,
     }

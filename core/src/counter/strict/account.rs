@@ -57,6 +57,17 @@ pub struct Donation {
     pub spare: u64,
 }
 
+/// From where a request without a right may get one soon. It waits for the right unless the answer is `None`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RightProspect {
+    /// The node has no connected peers.
+    None,
+    /// From a peer, unless all peers have reported that they have none.
+    FromPeers,
+    /// From a share that this node is about to get, or from peers that it is about to connect to.
+    FromShare,
+}
+
 /// Statistics since the start of the process; `counters` is the current number. `table_full` and `closed` count a
 /// request once for each limit that refused it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -2,12 +2,13 @@
 //!
 //! Each node may admit as many requests as it has rights. In each window of a counter it begins with its share of the
 //! limit, and it can give rights to peers and receive some. `cluster::core::rights` moves the rights between nodes; its
-//! module page describes the model and proves the bound. The proof relies on three properties of this module:
+//! module page describes the model and proves the bound. The proof relies on four properties of this module:
 //!
-//! - A process assigns itself the base rights of a window once. A window that was dropped, or that is older than the
+//! - A process assigns itself each base right of a window once. A window that was dropped, or that is older than the
 //!   two windows a counter keeps, is never opened again.
-//! - A window that starts at or after `ShareSchedule::until_s` is not opened.
+//! - A window that starts at or after `ShareSchedule::until_s`, or is longer than `set_longest` permits, is not opened.
 //! - A window keeps the limit with which it was opened.
+//! - After `close`, no right is spent or given.
 //!
 //! All numbers of a counter, and the schedule, are changed under one lock per shard, so no right can be spent twice.
 //! Strict limits do not use atomics as other limits do, because five numbers change together here.
@@ -18,7 +19,10 @@
 pub mod share;
 
 mod account;
+mod saved;
 mod shard;
+mod succession;
+mod wait;
 
 use std::sync::Arc;
 use std::sync::Mutex;
@@ -28,15 +32,23 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::AtomicI64;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use smallvec::SmallVec;
+use tokio::time::Instant;
 
 pub use crate::counter::strict::account::Donation;
+pub use crate::counter::strict::account::RightProspect;
 pub use crate::counter::strict::account::STRICT_LIMIT_MAX;
 pub use crate::counter::strict::account::ShareSchedule;
 pub use crate::counter::strict::account::StrictReading;
 pub use crate::counter::strict::account::StrictStats;
 pub use crate::counter::strict::account::WindowRights;
+pub use crate::counter::strict::saved::InheritedShare;
+pub use crate::counter::strict::saved::LostWindows;
+pub use crate::counter::strict::saved::SavedRights;
+pub use crate::counter::strict::saved::SavedWindow;
+pub use crate::counter::strict::wait::RightWait;
 
 use crate::counter::any_period::AnyPeriod;
 use crate::counter::calendar::Window;
@@ -44,8 +56,10 @@ use crate::counter::keys;
 use crate::counter::limit::Limit;
 use crate::counter::limit::Verdict;
 use crate::counter::period::Period;
+use crate::counter::strict::shard::StrictHitOutcome;
 use crate::counter::strict::shard::StrictShard;
 use crate::counter::strict::share::Share;
+use crate::counter::strict::succession::ShardWindows;
 use crate::counter::view::CounterName;
 use crate::lock::Lock;
 
@@ -61,8 +75,10 @@ pub struct StrictCounters {
     has_changes: AtomicBool,
     /// Whether the next change has to call `wakeup`.
     sleeping: AtomicBool,
-    /// Whether a request was refused because its window starts at or after `ShareSchedule::until_s`.
-    refused_early: AtomicBool,
+    /// Length in seconds of the longest window that a request needed and that may not be opened yet; 0 if there is none.
+    early_length_s: AtomicU64,
+    /// Number of requests that were refused after they had waited for the whole of their time.
+    timed_out: AtomicU64,
     /// Number of display names.
     names: AtomicU64,
     /// Cluster time minus this node's Unix time.
@@ -77,7 +93,8 @@ impl StrictCounters {
             shards: (0..SHARDS).map(|_| Mutex::new(StrictShard::new(share))).collect(),
             has_changes: AtomicBool::new(false),
             sleeping: AtomicBool::new(false),
-            refused_early: AtomicBool::new(false),
+            early_length_s: AtomicU64::new(0),
+            timed_out: AtomicU64::new(0),
             names: AtomicU64::new(0),
             offset_ms: AtomicI64::new(0),
             wakeup: OnceLock::new(),
@@ -88,22 +105,152 @@ impl StrictCounters {
     pub(crate) fn hit<P: Copy + Into<AnyPeriod>>(&self, subject: u64, limits: &[Limit<P>], unix_ms: u64) -> Verdict {
         let now_ms = unix_ms.saturating_add_signed(self.offset_ms.load(Ordering::Relaxed));
         let (verdict, outcome) = self.shard_of(subject).hit(subject, limits, now_ms);
-        if outcome.refused_early {
-            self.refused_early.store(true, Ordering::Release);
-        }
-        if outcome.newly_changed || outcome.refused_early {
-            self.has_changes.store(true, Ordering::Release);
-            self.wake();
-        }
+        self.report(outcome);
         verdict
     }
 
-    /// Replaces the schedule. For windows that start before the current `until_s`, the new schedule must have the same
-    /// shares as the current one: they may be open already.
+    /// Decides a request like [`crate::counter::Counters::hit`], unless it lacks a right that it may get soon.
+    pub fn hit_or_wait<P: Copy + Into<AnyPeriod>>(
+        &self,
+        subject: u64,
+        limits: &[Limit<P>],
+        unix_ms: u64,
+    ) -> Result<Verdict, Box<RightWait>> {
+        let now_ms = unix_ms.saturating_add_signed(self.offset_ms.load(Ordering::Relaxed));
+        let (mut shard, mut outcome) = (self.shard_of(subject), StrictHitOutcome::default());
+        let changes = shard.changes_to_await(subject, limits, now_ms, &mut outcome);
+        let result = if changes.is_empty() {
+            let (verdict, of_hit) = shard.hit(subject, limits, now_ms);
+            outcome.newly_changed |= of_hit.newly_changed;
+            outcome.early_length_s = of_hit.early_length_s;
+            Ok(verdict)
+        } else {
+            Err(Box::new(RightWait { subject, limits: limits.iter().map(Limit::any).collect(), unix_ms, changes }))
+        };
+        drop(shard);
+        self.report(outcome);
+        result
+    }
+
+    /// Decides a waiting request as soon as it has its rights or cannot get them, and after `timeout` at the latest.
+    pub async fn wait(&self, mut wait: Box<RightWait>, timeout: Duration) -> Verdict {
+        let (began, arrival_ms) = (Instant::now(), wait.unix_ms);
+        loop {
+            let _ = tokio::time::timeout_at(began + timeout, wait.changed()).await;
+            wait.changes.clear();
+            let waited = began.elapsed();
+            let unix_ms = arrival_ms.saturating_add(u64::try_from(waited.as_millis()).unwrap_or(u64::MAX));
+            if waited >= timeout {
+                let verdict = self.hit(wait.subject, &wait.limits, unix_ms);
+                self.timed_out.fetch_add(u64::from(!verdict.admitted), Ordering::Relaxed);
+                return verdict;
+            }
+            match self.hit_or_wait(wait.subject, &wait.limits, unix_ms) {
+                Ok(verdict) => return verdict,
+                Err(next) => wait = next,
+            }
+        }
+    }
+
+    /// Returns the number of requests that `wait` has refused because their time was over.
+    pub fn timed_out(&self) -> u64 {
+        self.timed_out.load(Ordering::Relaxed)
+    }
+
+    /// Replaces the schedule. For windows that start before the current `until_s`, each share of the new schedule must
+    /// contain that of the current one: they may be open already. Open windows get the additional base rights.
     pub fn set_schedule(&self, schedule: &ShareSchedule) {
         for shard in &self.shards {
-            shard.locked().schedule = schedule.clone();
+            shard.locked().set_schedule(schedule);
         }
+    }
+
+    /// Sets the length in seconds of the longest windows that may be opened, and adds windows in which the schedule
+    /// gives no rights. Waiting requests notice it at the next `set_schedule`.
+    pub fn set_longest(&self, longest_s: u64, lost: LostWindows) {
+        for shard in &self.shards {
+            let mut shard = shard.locked();
+            (shard.longest_s, shard.lost) = (longest_s, shard.lost.union(lost));
+        }
+    }
+
+    /// Returns the windows in which the schedule gives no rights to some or all counters.
+    pub fn lost(&self) -> LostWindows {
+        self.shards.iter().fold(LostWindows::default(), |lost, shard| lost.union(shard.locked().lost))
+    }
+
+    /// Gives up the shares in all windows that may be open, unless none is. To be called before subjects get other
+    /// hashes, because each subject then has new counters.
+    pub fn lose_open_windows(&self) {
+        if self.stats().counters > 0 {
+            for shard in &self.shards {
+                let mut shard = shard.locked();
+                let until_s = shard.schedule.until_s;
+                shard.lose(until_s);
+            }
+        }
+    }
+
+    /// Sets whether requests without a right wait for one.
+    pub fn set_prospect(&self, prospect: RightProspect) {
+        for shard in &self.shards {
+            shard.locked().set_prospect(prospect);
+        }
+    }
+
+    /// Returns the number of requests that wait for a right of a counter.
+    pub fn waiting(&self, key: u64, period: AnyPeriod) -> u64 {
+        self.shard_by(key, period).waiting(key)
+    }
+
+    /// Sets whether no peer has a right to give in a window. Requests without a right are then refused at once.
+    pub fn set_exhausted(&self, key: u64, window: Window<AnyPeriod>, is_exhausted: bool) {
+        self.shard_by(key, window.period).set_exhausted(key, window, is_exhausted);
+    }
+
+    /// Takes all rights out. Afterwards, every request is refused and no right is given.
+    pub fn close(&self) -> SavedRights {
+        let mut saved = SavedRights::default();
+        for shard in &self.shards {
+            shard.locked().close(&mut saved);
+        }
+        saved.inherited = self.inherited();
+        saved
+    }
+
+    /// Takes the rights that `close` returned in the previous process, before any window is opened. `until_s` is that of
+    /// its schedule. Where the table has no room for them, the shares in windows before `until_s` are lost.
+    pub fn restore(&self, saved: &SavedRights, until_s: u64) {
+        let Some(windows) = by_shard(saved) else {
+            return self.shards.iter().for_each(|shard| shard.locked().lose(until_s));
+        };
+        for (shard, windows) in self.shards.iter().zip(windows) {
+            shard.locked().restore(windows, saved, until_s);
+        }
+    }
+
+    /// Adds the rights of a peer that has stopped. Its own shares must be among `saved.inherited`. Returns `false`, and
+    /// adds nothing, if they are invalid.
+    pub fn inherit(&self, saved: &SavedRights) -> bool {
+        let Some(windows) = by_shard(saved) else { return false };
+        let limited = |share: &InheritedShare| InheritedShare { ended_s: share.ended_s.max(saved.ended_s), ..*share };
+        let shares: Vec<InheritedShare> = saved.inherited.iter().map(limited).collect();
+        for (shard, windows) in self.shards.iter().zip(windows) {
+            shard.locked().inherit(windows, &shares);
+        }
+        true
+    }
+
+    /// Returns the inherited shares that apply to all counters.
+    pub fn inherited(&self) -> Vec<InheritedShare> {
+        let mut shares = self.shards.first().map(|shard| shard.locked().inherited.clone()).unwrap_or_default();
+        for shard in &self.shards {
+            let shard = shard.locked();
+            if shard.inherited != shares {
+                shares.retain(|share| shard.inherited.contains(share));
+            }
+        }
+        shares
     }
 
     /// While suspended, the node refuses all requests with strict limits, because its clock differs too much from those
@@ -121,7 +268,13 @@ impl StrictCounters {
 
     /// Returns whether a request was refused since the last call because its window may not be opened yet.
     pub fn take_refused_early(&self) -> bool {
-        self.refused_early.swap(false, Ordering::AcqRel)
+        self.take_early_length_s() > 0
+    }
+
+    /// Returns the length of the longest window that a request needed since the last call and that may not be opened
+    /// yet; 0 if there was none.
+    pub fn take_early_length_s(&self) -> u64 {
+        self.early_length_s.swap(0, Ordering::AcqRel)
     }
 
     /// Like `drain_changed_any`, and drops the counters whose period is not one of the calendar.
@@ -275,13 +428,38 @@ impl StrictCounters {
     }
 
     fn shard_of(&self, subject: u64) -> MutexGuard<'_, StrictShard> {
-        // Not the lowest bits: they select a counter's place in the hash table of its shard.
-        self.shards[(subject >> 40) as usize % SHARDS].locked()
+        self.shards[shard_index(subject)].locked()
+    }
+
+    /// Reports the effects of a request to the task that exchanges rights with peers.
+    fn report(&self, outcome: StrictHitOutcome) {
+        if outcome.early_length_s > 0 {
+            self.early_length_s.fetch_max(outcome.early_length_s, Ordering::AcqRel);
+        }
+        if outcome.newly_changed || outcome.early_length_s > 0 {
+            self.has_changes.store(true, Ordering::Release);
+            self.wake();
+        }
     }
 
     fn shard_by(&self, key: u64, period: impl Into<AnyPeriod>) -> MutexGuard<'_, StrictShard> {
         self.shard_of(keys::subject_of(key, period))
     }
+}
+
+fn shard_index(subject: u64) -> usize {
+    // Not the lowest bits: they select a counter's place in the hash table of its shard.
+    (subject >> 40) as usize % SHARDS
+}
+
+/// Returns the saved windows by the index of their shard; `None` if one is invalid.
+fn by_shard(saved: &SavedRights) -> Option<Vec<ShardWindows>> {
+    let mut shards = vec![Vec::new(); SHARDS];
+    for window in &saved.windows {
+        let (key, rights) = window.read()?;
+        shards[shard_index(keys::subject_of(key, rights.window.period))].push((key, rights));
+    }
+    Some(shards)
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use foldhash::fast::FixedState;
 use smallvec::SmallVec;
+use tokio::sync::watch;
 
 use crate::counter::any_period::AnyPeriod;
 use crate::counter::calendar::AnyWindow;
@@ -11,11 +12,14 @@ use crate::counter::keys;
 use crate::counter::limit::Limit;
 use crate::counter::limit::Verdict;
 use crate::counter::strict::account::Donation;
+use crate::counter::strict::account::RightProspect;
 use crate::counter::strict::account::STRICT_LIMIT_MAX;
 use crate::counter::strict::account::ShareSchedule;
 use crate::counter::strict::account::StrictReading;
 use crate::counter::strict::account::StrictStats;
 use crate::counter::strict::account::WindowRights;
+use crate::counter::strict::saved::InheritedShare;
+use crate::counter::strict::saved::LostWindows;
 use crate::counter::view::CounterName;
 
 /// Time in seconds for which a counter is kept after its last window ended, for late requests and late rights from
@@ -26,21 +30,34 @@ const WINDOWS_MAX: usize = 2;
 /// Number of admitted requests at which a counter without a display name requests one. It also requests one at each
 /// request from a tenth of its limit on.
 const NAMING_THRESHOLD: u64 = 8;
+/// Maximum number of requests that wait for the rights of one counter, and of those that wait in one shard for their
+/// windows to open. Further requests are refused at once.
+const WAITING_MAX: usize = 1_024;
 
 pub(crate) struct StrictShard {
     /// The schedule of this node's shares; every shard has a copy.
     pub schedule: ShareSchedule,
+    /// Windows that are longer than this many seconds must not be opened yet.
+    pub longest_s: u64,
+    /// Windows in which the schedule gives no rights.
+    pub lost: LostWindows,
+    pub inherited: Vec<InheritedShare>,
+    /// Whether the rights were taken out, because the process stops.
+    pub is_closed: bool,
+    prospect: RightProspect,
     /// Whether all requests are refused, even if there are rights.
     pub suspended: bool,
     pub stats: StrictStats,
     /// The counters by key. Keys are keyed hashes already, so clients cannot cause collisions and a fast hasher is
     /// safe.
-    counters: HashMap<u64, StrictCounter, FixedState>,
+    pub(super) counters: HashMap<u64, StrictCounter, FixedState>,
     /// Counters that changed since they were last drained.
     changed: Vec<(u64, AnyPeriod)>,
     /// For each class of periods, the end in Unix seconds of the newest window whose counter was freed. Windows that
     /// end no later are not opened again.
-    dropped_until_s: [u64; 6],
+    pub(super) dropped_until_s: [u64; 6],
+    /// Wakes the requests that wait for their windows to open.
+    opening: watch::Sender<()>,
     /// Maximum number of counters.
     capacity: usize,
 }
@@ -50,28 +67,33 @@ pub(crate) struct StrictShard {
 pub(crate) struct StrictHitOutcome {
     /// Whether a counter was added to `StrictShard::changed`.
     pub newly_changed: bool,
-    /// Whether the request was refused because its window may not be opened yet.
-    pub refused_early: bool,
+    /// Length in seconds of the longest window of the request that may not be opened yet; 0 if there is none.
+    pub early_length_s: u64,
 }
 
-struct StrictCounter {
+#[derive(Default)]
+pub(super) struct StrictCounter {
     /// Newest first, at most two: clocks of nodes differ slightly, so a window may begin before the previous one has
     /// ended.
-    windows: SmallVec<[WindowRights<AnyPeriod>; WINDOWS_MAX]>,
+    pub windows: SmallVec<[WindowRights<AnyPeriod>; WINDOWS_MAX]>,
     /// Number of the newest window that was removed from `windows`.
     newest_dropped: Option<u32>,
     /// Whether the counter is in `StrictShard::changed`.
     is_listed: bool,
     /// Number of the latest window in which a request was refused.
     refused_in: Option<u32>,
+    /// Number of the window in which no peer has a right to give.
+    exhausted_in: Option<u32>,
+    /// Wakes the requests that wait for a right; each of them has a receiver.
+    waiting: Option<watch::Sender<()>>,
     name: Option<Box<CounterName>>,
 }
 
 /// Why a window cannot be opened.
 pub(crate) enum OpenError {
-    /// The window starts at or after `ShareSchedule::until_s`.
+    /// The window starts at or after `ShareSchedule::until_s`, or is longer than `StrictShard::longest_s`.
     NotYet,
-    /// The window is older than those that the counter keeps, or it was dropped before.
+    /// The window is older than those that the counter keeps, or it was dropped before, or the shard is closed.
     Past,
     /// The shard has reached its capacity.
     Full,
@@ -83,11 +105,17 @@ impl StrictShard {
     pub fn new(capacity: usize) -> StrictShard {
         StrictShard {
             schedule: ShareSchedule::default(),
+            longest_s: u64::MAX,
+            lost: LostWindows::default(),
+            inherited: Vec::new(),
+            is_closed: false,
+            prospect: RightProspect::None,
             suspended: false,
             stats: StrictStats::default(),
             counters: HashMap::default(),
             changed: Vec::new(),
             dropped_until_s: [0; 6],
+            opening: watch::Sender::new(()),
             capacity,
         }
     }
@@ -124,6 +152,66 @@ impl StrictShard {
         (verdict, outcome)
     }
 
+    /// Returns a channel for each limit that has no right now but may get one soon. Empty if the request can be decided:
+    /// it has all rights, or one limit refuses it in any case.
+    pub fn changes_to_await<P: Copy + Into<AnyPeriod>>(
+        &mut self,
+        subject: u64,
+        limits: &[Limit<P>],
+        now_ms: u64,
+        outcome: &mut StrictHitOutcome,
+    ) -> SmallVec<[watch::Receiver<()>; 2]> {
+        let (mut changes, prospect) = (SmallVec::new(), self.prospect);
+        for limit in limits {
+            let window = AnyWindow::at(limit.period.into(), now_ms / 1000);
+            let (key, limit) = (keys::key_of(subject, window.period), limit.max_requests().min(STRICT_LIMIT_MAX));
+            match self.open_for(subject, window, limit) {
+                Ok(()) => {}
+                Err(OpenError::NotYet) if self.opening.receiver_count() < WAITING_MAX => {
+                    outcome.early_length_s = outcome.early_length_s.max(window.period.length_s());
+                    changes.push(self.opening.subscribe());
+                    continue;
+                }
+                Err(_) => return SmallVec::new(),
+            }
+            let Some((counter, at)) = self.window_mut(key, window) else { return SmallVec::new() };
+            let rights = counter.windows[at];
+            if rights.spare() > 0 && rights.admitted < limit {
+                continue;
+            }
+            let may_come = match prospect {
+                RightProspect::None => false,
+                RightProspect::FromPeers => counter.exhausted_in != Some(window.number),
+                RightProspect::FromShare => true,
+            };
+            // More requests than the limit has left cannot all get a right.
+            let room = limit.saturating_sub(rights.admitted).min(WAITING_MAX as u64);
+            if !may_come || counter.waiting_count() >= room {
+                return SmallVec::new();
+            }
+            changes.push(counter.waiting.get_or_insert_with(|| watch::Sender::new(())).subscribe());
+            if !std::mem::replace(&mut counter.is_listed, true) {
+                self.changed.push((key, window.period));
+                outcome.newly_changed = true;
+            }
+        }
+        changes
+    }
+
+    /// Opens the window of a request unless it is open.
+    fn open_for(&mut self, subject: u64, window: AnyWindow, limit: u64) -> Result<(), OpenError> {
+        let key = keys::key_of(subject, window.period);
+        if self.suspended || limit == 0 {
+            Err(OpenError::Suspended)
+        } else if keys::subject_of(key, window.period) == subject {
+            self.open(key, window, limit)
+        } else {
+            // Two of the 2^64 subjects have the same key. Operations by key look only in the shard of one of them, so
+            // the requests of the other one are refused.
+            Err(OpenError::Full)
+        }
+    }
+
     /// Returns whether there is an unspent right for one limit, opening the window if necessary. Adds the usage to the
     /// verdict.
     fn check(
@@ -139,19 +227,12 @@ impl StrictShard {
             verdict.usage.push(0);
             return false;
         }
-        // Two of the 2^64 subjects have the same key. Operations by key look only in the shard of one of them, so the
-        // requests of the other one are refused.
-        let open = if self.suspended {
-            Err(OpenError::Suspended)
-        } else if keys::subject_of(key, window.period) == subject {
-            self.open(key, window, limit)
-        } else {
-            Err(OpenError::Full)
-        };
-        match open {
+        match self.open_for(subject, window, limit) {
             Ok(()) => {}
             Err(error) => {
-                outcome.refused_early |= matches!(error, OpenError::NotYet);
+                if matches!(error, OpenError::NotYet) {
+                    outcome.early_length_s = outcome.early_length_s.max(window.period.length_s());
+                }
                 match error {
                     OpenError::NotYet | OpenError::Past | OpenError::Suspended => self.stats.closed += 1,
                     OpenError::Full => self.stats.table_full += 1,
@@ -190,6 +271,42 @@ impl StrictShard {
         }
     }
 
+    /// Replaces the schedule. Where the share of an open window has grown, the window gets the additional base rights.
+    pub fn set_schedule(&mut self, schedule: &ShareSchedule) {
+        let has_other_shares = self.schedule.shares != schedule.shares;
+        self.schedule.clone_from(schedule);
+        self.opening.send_replace(());
+        if !has_other_shares {
+            return;
+        }
+        for counter in self.counters.values_mut() {
+            for rights in counter.windows.iter_mut().filter(|rights| !self.lost.contains(rights.window)) {
+                rights.base = rights.base.max(schedule.share(rights.window.start_s()).rights(rights.limit));
+            }
+            counter.wake();
+        }
+    }
+
+    pub fn set_prospect(&mut self, prospect: RightProspect) {
+        self.prospect = prospect;
+        self.counters.values().for_each(StrictCounter::wake);
+    }
+
+    /// Returns the number of requests that wait for a right of a counter.
+    pub fn waiting(&self, key: u64) -> u64 {
+        self.counters.get(&key).map_or(0, StrictCounter::waiting_count)
+    }
+
+    pub fn set_exhausted(&mut self, key: u64, window: AnyWindow, is_exhausted: bool) {
+        let Some((counter, _)) = self.window_mut(key, window) else { return };
+        if !is_exhausted {
+            counter.exhausted_in = counter.exhausted_in.filter(|number| *number != window.number);
+        } else if counter.exhausted_in < Some(window.number) {
+            counter.exhausted_in = Some(window.number);
+            counter.wake();
+        }
+    }
+
     /// Appends changed counters until `into` has `max` elements. Returns `false` if there are more.
     pub fn drain_changed(&mut self, into: &mut Vec<(u64, AnyPeriod)>, max: usize) -> bool {
         while into.len() < max
@@ -221,6 +338,7 @@ impl StrictShard {
         let Some((counter, at)) = self.window_mut(key, window) else { return false };
         let rights = &mut counter.windows[at];
         rights.received = rights.received.saturating_add(more).min(STRICT_LIMIT_MAX);
+        counter.wake();
         true
     }
 
@@ -268,41 +386,56 @@ impl StrictShard {
         Some((counter, at))
     }
 
-    /// Opens a window unless it is open. This is the only place where base rights are assigned.
+    /// Opens a window unless it is open. Only this and `set_schedule` assign base rights.
     pub fn open(&mut self, key: u64, window: AnyWindow, limit: u64) -> Result<(), OpenError> {
-        let table_full = self.counters.len() >= self.capacity;
-        let counter = self.counters.get_mut(&key);
+        let counter = self.counters.get(&key);
         let (windows, newest_dropped) =
-            counter.as_ref().map_or((&[][..], None), |counter| (&counter.windows[..], counter.newest_dropped));
+            counter.map_or((&[][..], None), |counter| (&counter.windows[..], counter.newest_dropped));
         if windows.iter().any(|rights| rights.window == window) {
             return Ok(());
         }
         let oldest = windows.get(WINDOWS_MAX - 1).map(|rights| rights.window.number);
         if newest_dropped.max(oldest) >= Some(window.number)
             || window.end_s() <= self.dropped_until_s[window.period.class()]
+            || self.is_closed
         {
             return Err(OpenError::Past);
         }
-        if window.start_s() >= self.schedule.until_s {
+        if window.start_s() >= self.schedule.until_s || window.period.length_s() > self.longest_s {
             return Err(OpenError::NotYet);
         }
-        let base = self.schedule.share(window.start_s()).rights(limit);
-        let rights = WindowRights { window, limit, base, received: 0, given: 0, admitted: 0, refused: 0 };
-        match counter {
-            Some(counter) => counter.open(rights),
-            None if table_full => return Err(OpenError::Full),
-            None => {
-                let windows = SmallVec::from_iter([rights]);
-                let counter =
-                    StrictCounter { windows, newest_dropped: None, is_listed: false, refused_in: None, name: None };
-                self.counters.insert(key, counter);
-            }
+        let base = if self.lost.contains(window) { 0 } else { self.schedule.share(window.start_s()).rights(limit) };
+        let received = inherited_rights(&self.inherited, window, limit);
+        self.insert(key, WindowRights { window, limit, base, received, given: 0, admitted: 0, refused: 0 })
+    }
+
+    /// Adds a window that is not open, and its counter if necessary.
+    pub(super) fn insert(&mut self, key: u64, rights: WindowRights<AnyPeriod>) -> Result<(), OpenError> {
+        if self.counters.len() >= self.capacity && !self.counters.contains_key(&key) {
+            return Err(OpenError::Full);
         }
+        self.counters.entry(key).or_default().open(rights);
         Ok(())
     }
 }
 
+/// Returns the rights that inherited shares give in a window.
+pub(super) fn inherited_rights(shares: &[InheritedShare], window: AnyWindow, limit: u64) -> u64 {
+    shares.iter().map(|share| share.in_window(window).rights(limit)).sum::<u64>().min(limit)
+}
+
 impl StrictCounter {
+    /// Makes the waiting requests try again.
+    pub fn wake(&self) {
+        if let Some(waiting) = &self.waiting {
+            waiting.send_replace(());
+        }
+    }
+
+    fn waiting_count(&self) -> u64 {
+        self.waiting.as_ref().map_or(0, |waiting| waiting.receiver_count() as u64)
+    }
+
     /// Adds a window, which must be newer than the older of two existing ones; that one is removed.
     fn open(&mut self, rights: WindowRights<AnyPeriod>) {
         if self.windows.len() == WINDOWS_MAX

@@ -161,3 +161,52 @@ fn concurrent_hits_and_transfers_use_each_right_once() {
     });
     assert_eq!(admitted.load(Ordering::Relaxed) + given.load(Ordering::Relaxed), 5_000);
 }
+
+#[test]
+fn an_open_window_gets_the_rights_by_which_its_share_grows() {
+    let counters = counters(&[(0, half())], u64::MAX);
+    assert_eq!(hits(&counters, 100, NOW_S, 200), 50);
+    for expected in [50, 0] {
+        counters.strict().set_schedule(&ShareSchedule { shares: vec![(0, Share::WHOLE)], until_s: u64::MAX });
+        assert_eq!(hits(&counters, 100, NOW_S, 200), expected);
+    }
+}
+
+#[test]
+fn rights_that_do_not_fit_into_the_next_table_are_lost() {
+    let (first, limits) = (Counters::default(), [Limit { period: MINUTE, limit: 2.0 }]);
+    let schedule = ShareSchedule { shares: vec![(0, Share::WHOLE)], until_s: NOW_S + 15 };
+    let admitted = |counters: &Counters| {
+        (1..=100).filter(|subject| counters.hit(*subject, Consistency::Strict, &limits, NOW_S * 1000).admitted).count()
+    };
+    first.strict().set_schedule(&schedule);
+    assert_eq!(admitted(&first), 100);
+    let saved = first.strict().close();
+    assert_eq!(admitted(&first), 0);
+    let second = counters(&schedule.shares, schedule.until_s);
+    second.strict().restore(&saved, schedule.until_s);
+    assert_eq!((admitted(&second), admitted(&second)), (16, 0));
+    assert!(second.strict().lost().contains(window(NOW_S).any()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_waits_until_it_has_a_right_or_cannot_get_one() {
+    let counters = counters(&[], u64::MAX);
+    let (strict, limits) = (counters.strict(), [Limit { period: MINUTE, limit: 2.0 }]);
+    let attempt = || strict.hit_or_wait(5, &limits, NOW_S * 1000);
+    let waited = async |meanwhile: &dyn Fn()| {
+        let (began, Err(wait)) = (Instant::now(), attempt()) else { return None };
+        meanwhile();
+        let verdict = strict.wait(wait, Duration::from_secs(1)).await;
+        Some((verdict.admitted, began.elapsed().as_secs()))
+    };
+    assert_eq!(waited(&|| ()).await, None, "without peers");
+    strict.set_prospect(RightProspect::FromPeers);
+    let waits = [attempt(), attempt(), attempt()];
+    assert_eq!(waits.each_ref().map(Result::is_err), [true, true, false], "no more wait than the limit has left");
+    drop(waits);
+    assert_eq!(waited(&|| ()).await, Some((false, 1)));
+    assert_eq!(waited(&|| _ = strict.receive(key(), window(NOW_S), 1)).await, Some((true, 0)));
+    assert_eq!(waited(&|| strict.set_exhausted(key(), window(NOW_S).any(), true)).await, Some((false, 0)));
+    assert_eq!((waited(&|| ()).await, strict.timed_out()), (None, 1));
+}

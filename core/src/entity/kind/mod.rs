@@ -13,8 +13,9 @@ use crate::entity::kinds::credentials::{
     oauth2_credential, oauth2_token, session,
 };
 use crate::entity::kinds::{
-    acme_storage, ca_certificate, cache_purge, certificate, consumer, consumer_group, consumer_group_consumer,
-    filter_chain, key, key_set, limit_credit, plugin, route, service, sni, strict_weights, target, upstream, vault,
+    acme_storage, automatic_weights, ca_certificate, cache_purge, certificate, consumer, consumer_group,
+    consumer_group_consumer, filter_chain, key, key_set, limit_credit, plugin, route, service, sni, strict_weights,
+    target, upstream, vault,
 };
 
 /// A handle to a kind's declaration. Two handles are equal when their declarations have the same name.
@@ -49,6 +50,7 @@ static KINDS: &[Kind] = &[
     Kind(&session::DECLARATION),
     Kind(&acme_storage::DECLARATION),
     Kind(&strict_weights::DECLARATION),
+    Kind(&automatic_weights::DECLARATION),
     Kind(&cache_purge::DECLARATION),
     Kind(&limit_credit::DECLARATION),
 ];
@@ -82,6 +84,7 @@ impl Kind {
     #[doc(hidden)]
     pub const ACME_STORAGE: Kind = Kind(&acme_storage::DECLARATION);
     pub const STRICT_WEIGHTS: Kind = Kind(&strict_weights::DECLARATION);
+    pub const AUTOMATIC_WEIGHTS: Kind = Kind(&automatic_weights::DECLARATION);
     pub const CACHE_PURGES: Kind = Kind(&cache_purge::DECLARATION);
     pub const LIMIT_CREDITS: Kind = Kind(&limit_credit::DECLARATION);
 

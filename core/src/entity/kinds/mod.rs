@@ -1,6 +1,7 @@
 //! The declaration of each kind of entity, and the fields of it that the data plane reads.
 
 pub mod acme_storage;
+pub mod automatic_weights;
 pub mod ca_certificate;
 pub mod cache_purge;
 pub mod certificate;

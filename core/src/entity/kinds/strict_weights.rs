@@ -95,10 +95,16 @@ fn check_weights(doc: &Doc) -> Vec<Violation> {
 fn check_successor(written: &ProposedWrite<'_>, entities: &dyn EntityLookup) -> Result<(), Violations> {
     let Some(new) = read(written.doc) else { return Ok(()) };
     let stored = entities.entities("strict_weights").into_iter().filter_map(|doc| read(&doc));
-    let Some(last) = stored.max_by_key(|stored| stored.epoch) else { return Ok(()) };
-    if new == last {
+    let last = stored.max_by_key(|stored| stored.epoch);
+    if last.as_ref() == Some(&new) {
         return Ok(());
     }
+    let automatic = entities.entities("automatic_weights").iter().find_map(|doc| doc.get("epoch")?.as_u64());
+    if let Some(epoch) = automatic.filter(|epoch| new.epoch <= *epoch) {
+        let text = format!("must be greater than {epoch}, the epoch of the weights that were deleted");
+        return Err(Violations::field("epoch", text));
+    }
+    let Some(last) = last else { return Ok(()) };
     if new.epoch <= last.epoch {
         let text = format!("must be greater than {}, the epoch of the weights that are stored", last.epoch);
         return Err(Violations::field("epoch", text));

@@ -13,6 +13,7 @@ use tidegate_core::entity::declare::{
 use tidegate_core::entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
 
 use crate::fields::redis::{self, redis_aliases};
+use crate::traffic::rate_limiting::strict;
 
 pub(crate) static DECLARATION: PluginDeclaration = PluginDeclaration {
     name: "rate-limiting",
@@ -55,6 +56,7 @@ static FIELDS: &[Field] = &[
     Field::string("error_message").default(Literal::Str("API rate limit exceeded")),
     Field::number("sync_rate").required().default(Literal::Int(-1)),
     Field::string("guarantee").tidegate_only().checks(&[Check::OneOf(&["forecast", "strict"])]),
+    strict::WAIT_FIELD,
 ];
 
 static PATH: DescribedCheck = DescribedCheck {

@@ -5,7 +5,7 @@
 //! The option `policy` selects whose requests count: `local` only those to this node, `cluster` those to all nodes.
 //! With `cluster`, the option `guarantee` selects how this node accounts for requests to other nodes that were not
 //! reported yet. `forecast` estimates their number. `strict` divides the limit among the nodes in advance, and each
-//! node admits only its own part.
+//! node admits only its own part; a request may wait for the part of another node.
 //!
 //! Departures from Kong: Kong's policy `cluster` queries the database for each request, and `redis` a Redis server.
 //! Here neither is contacted, and `redis` means `cluster`. Reading a counter cannot fail, so `fault_tolerant` has no
@@ -13,15 +13,18 @@
 
 pub(crate) mod declaration;
 pub(crate) mod response_headers;
+pub(crate) mod strict;
 pub(crate) mod subject;
 
 use std::borrow::Cow;
+use std::sync::Arc;
+use std::time::Duration;
 
 use http::{HeaderValue, StatusCode};
 use serde::Deserialize;
 use smallvec::SmallVec;
 use tidegate_core::counter::usage::Meter;
-use tidegate_core::counter::{Consistency, CounterName, Limit, Period};
+use tidegate_core::counter::{AnyPeriod, Consistency, CounterName, Limit, Period, Verdict};
 use tidegate_core::entity::Entity;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginResponse, Step};
 use uuid::Uuid;
@@ -38,6 +41,11 @@ pub fn is_strict(plugin: &Entity) -> bool {
     plugin.doc().get("config").is_some_and(|config| config["guarantee"] == "strict")
 }
 
+/// Returns the periods of the strict limits of a plugin entity, even if the instance is disabled.
+pub fn strict_periods(plugin: &Entity) -> Vec<AnyPeriod> {
+    strict::periods(plugin)
+}
+
 #[derive(Deserialize)]
 struct Config {
     second: Option<f64>,
@@ -51,6 +59,7 @@ struct Config {
     path: Option<String>,
     policy: Option<String>,
     guarantee: Option<String>,
+    strict_wait_ms: Option<u64>,
     hide_client_headers: bool,
     error_code: Option<f64>,
     error_message: Option<String>,
@@ -75,11 +84,15 @@ struct RateLimiting {
     error_message: Cow<'static, str>,
 }
 
+/// An instance with strict limits whose requests may wait for a right, at most for the given time.
+struct WaitingLimit(Arc<RateLimiting>, Duration);
+
 fn build(build: BuildContext<'_>) -> BuildResult {
     let scope = build.scope;
     let config = Config::deserialize(build.config).map_err(|error| error.to_string())?;
     let limits = config.limits();
-    Ok(Box::new(RateLimiting {
+    let wait = strict::wait_of(config.strict_wait_ms);
+    let instance = RateLimiting {
         limit_headers: response_headers::limit_headers(&limits),
         limits,
         limit_by: config.limit_by()?,
@@ -89,7 +102,11 @@ fn build(build: BuildContext<'_>) -> BuildResult {
         hide_client_headers: config.hide_client_headers,
         error_code: config.error_code(),
         error_message: config.error_message.map_or(Cow::Borrowed("API rate limit exceeded"), Cow::Owned),
-    }))
+    };
+    if instance.consistency == Consistency::Strict && !wait.is_zero() {
+        return Ok(Box::new(WaitingLimit(Arc::new(instance), wait)));
+    }
+    Ok(Box::new(instance))
 }
 
 impl Plugin for RateLimiting {
@@ -101,11 +118,40 @@ impl Plugin for RateLimiting {
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
         let subject = exchange.counters.subject(self.route, self.service, &self.limit_by.identifier(exchange));
         let verdict = exchange.counters.hit(subject, self.consistency, &self.limits, exchange.now_ms);
+        self.apply(exchange, subject, &verdict)
+    }
+}
+
+impl Plugin for WaitingLimit {
+    fn meters(&self, exchange: &Exchange<'_>) -> Vec<Meter> {
+        self.0.meters(exchange)
+    }
+
+    fn access(&self, exchange: &mut Exchange<'_>) -> Step {
+        let WaitingLimit(instance, timeout) = self;
+        let counters = exchange.counters;
+        let subject = counters.subject(instance.route, instance.service, &instance.limit_by.identifier(exchange));
+        match counters.strict().hit_or_wait(subject, &instance.limits, exchange.now_ms) {
+            Ok(verdict) => instance.apply(exchange, subject, &verdict),
+            Err(wait) => {
+                let instance = instance.clone();
+                strict::wait_for_right(counters.clone(), wait, *timeout, move |exchange, verdict| {
+                    instance.apply(exchange, subject, verdict)
+                })
+            }
+        }
+    }
+}
+
+impl RateLimiting {
+    /// Adds the headers of a verdict to the response, and refuses the request unless it is admitted.
+    #[inline]
+    fn apply(&self, exchange: &mut Exchange<'_>, subject: u64, verdict: &Verdict) -> Step {
         if verdict.needs_name {
             exchange.counters.set_name(subject, &self.limits, || self.name(exchange));
         }
         if !self.hide_client_headers {
-            response_headers::add(&self.limits, &self.limit_headers, &verdict, exchange.response_headers);
+            response_headers::add(&self.limits, &self.limit_headers, verdict, exchange.response_headers);
         }
         match (verdict.admitted, self.error_code) {
             (true, _) => Step::Continue,
@@ -117,9 +163,7 @@ impl Plugin for RateLimiting {
             (false, None) => Step::Fail(Cow::Borrowed("error_code is not an HTTP status")),
         }
     }
-}
 
-impl RateLimiting {
     /// Returns the name under which the Admin API shows the counter: that of the subject, and the scope of the limit.
     fn name(&self, exchange: &Exchange<'_>) -> CounterName {
         let (limit_by, identifier) = self.limit_by.display_name(exchange);

@@ -7,11 +7,16 @@ use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher13;
 
 use crate::counter::strict::share::{SHARE_PLACES, Share};
+use crate::entity::kinds::automatic_weights::AutomaticWeights;
 use crate::entity::kinds::strict_weights::StrictWeights;
 
 /// If the weights add up to at least this, they are scaled to a sum of 1. So three equal weights can be written as
 /// 0.333.
 const WHOLE_MIN: f64 = 0.999;
+/// The digest of automatic weights consists of their number and, below it, this many bits of a hash.
+const HASH_BITS: u32 = 40;
+/// Greatest number of automatic weights within one epoch.
+pub(super) const NUMBER_MAX: u64 = u64::MAX >> HASH_BITS;
 
 /// Version of an assignment. The greatest one applies. Different assignments of the same epoch differ in the digest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -20,7 +25,7 @@ pub struct AssignmentVersion {
     pub digest: u64,
 }
 
-/// The share of every node, computed from a `strict_weights` entity.
+/// The share of every node, computed from a `strict_weights` or an `automatic_weights` entity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShareAssignment {
     version: AssignmentVersion,
@@ -28,6 +33,11 @@ pub struct ShareAssignment {
     shares: BTreeMap<String, Share>,
     /// Nodes that will never run again.
     gone: BTreeSet<String>,
+    /// The automatic weights from which the shares were computed, or those that an operator's weights replace.
+    automatic: AutomaticWeights,
+    is_automatic: bool,
+    /// Unix time in seconds at which an operator's weights were written; 0 if that is unknown.
+    written_s: u64,
 }
 
 /// Promise of a node: in windows that start at `from_s` or later, its share is within the one that this version of the
@@ -38,6 +48,13 @@ pub struct Promise {
     pub version: AssignmentVersion,
     /// Unix time in seconds.
     pub from_s: u64,
+}
+
+impl AssignmentVersion {
+    /// Returns the number of automatic weights with this version.
+    pub(super) fn number(self) -> u64 {
+        self.digest >> HASH_BITS
+    }
 }
 
 impl ShareAssignment {
@@ -56,7 +73,73 @@ impl ShareAssignment {
         }
         let gone: BTreeSet<String> = weights.gone.iter().flatten().cloned().collect();
         let digest = digest(weights.epoch, &shares, &gone);
-        ShareAssignment { version: AssignmentVersion { epoch: weights.epoch, digest }, shares, gone }
+        let version = AssignmentVersion { epoch: weights.epoch, digest };
+        let automatic = AutomaticWeights::default();
+        ShareAssignment { version, shares, gone, automatic, is_automatic: false, written_s: 0 }
+    }
+
+    /// Computes equal shares for the nodes of automatic weights.
+    pub fn automatic(weights: &AutomaticWeights) -> ShareAssignment {
+        let bound = |index: usize| (u64::from(SHARE_PLACES) * index as u64 / weights.nodes.len() as u64) as u32;
+        let share = |(index, name): (usize, &String)| (name.clone(), Share::new(bound(index), bound(index + 1)));
+        let mut hasher = SipHasher13::new();
+        for (nodes, time_s) in [(&weights.nodes, weights.from_s), (&weights.gone, weights.floor_s)] {
+            hasher.write(&time_s.to_le_bytes());
+            hasher.write(&(nodes.len() as u64).to_le_bytes());
+            nodes.iter().for_each(|(name, term)| hasher.write(format!("{} {name} {term} ", name.len()).as_bytes()));
+        }
+        let digest = (weights.number.min(NUMBER_MAX) << HASH_BITS) | (hasher.finish() >> (u64::BITS - HASH_BITS));
+        ShareAssignment {
+            version: AssignmentVersion { epoch: weights.epoch, digest },
+            shares: weights.nodes.keys().enumerate().map(share).collect(),
+            gone: BTreeSet::new(),
+            automatic: weights.clone(),
+            is_automatic: true,
+            written_s: 0,
+        }
+    }
+
+    /// Returns the assignment that applies: the one with the greater version. `written`: an operator's latest weights.
+    pub fn in_force(written: Option<ShareAssignment>, automatic: Option<&AutomaticWeights>) -> Option<ShareAssignment> {
+        let Some(automatic) = automatic.filter(|weights| weights.number > 0) else { return written };
+        let written = written.map(|written| ShareAssignment { automatic: automatic.clone(), ..written });
+        written.into_iter().chain([ShareAssignment::automatic(automatic)]).max_by_key(ShareAssignment::version)
+    }
+
+    /// Records the Unix time in seconds at which an operator has written the weights.
+    #[must_use]
+    pub(crate) fn written_at(self, written_s: u64) -> ShareAssignment {
+        ShareAssignment { written_s, ..self }
+    }
+
+    pub(super) fn written_s(&self) -> u64 {
+        self.written_s
+    }
+
+    /// Whether the nodes have written the weights themselves.
+    pub fn is_automatic(&self) -> bool {
+        self.is_automatic
+    }
+
+    /// Returns the automatic weights of this assignment, or those that it replaces. They are empty if there are none.
+    pub(super) fn automatic_weights(&self) -> &AutomaticWeights {
+        &self.automatic
+    }
+
+    /// Whether a node has a share in the assignment, which may be empty.
+    pub(super) fn has_share(&self, node: &str) -> bool {
+        self.shares.contains_key(node)
+    }
+
+    /// Whether the assignment lists a node as gone, with this term or a later one.
+    pub(super) fn retires(&self, node: &str, term: u64) -> bool {
+        let has_left = self.automatic.gone.get(node).is_some_and(|gone| term <= *gone);
+        self.gone.contains(node) || has_left && !self.has_share(node)
+    }
+
+    /// Returns the sum of all shares, in places.
+    pub(super) fn places(&self) -> u32 {
+        self.shares.values().map(|share| share.bounds().1).max().unwrap_or(0)
     }
 
     /// Returns the assignment with the greatest version; `None` if there is none.

@@ -3,7 +3,8 @@
 use tidegate_proto::frame::{Frame, RightsGrant, RightsRequest};
 
 use crate::cluster::core::rights::assignment::{Promise, ShareAssignment};
-use crate::cluster::core::rights::share_protocol::{PersistedShares, StrictStatus};
+use crate::cluster::core::rights::persisted::PersistedShares;
+use crate::cluster::core::rights::share_protocol::StrictStatus;
 
 /// Identity of this process.
 #[derive(Clone, Debug)]

@@ -7,10 +7,15 @@
 //! - Every node has a *share* of every limit. Shares are disjoint. When a process opens a window, it gets the *base
 //!   rights* that its share contains.
 //! - A *transfer* moves rights between two processes: the holder subtracts them first, then sends a grant.
-//! - A *share assignment* gives every node its share. It is computed from the weights in the `strict_weights` entity
-//!   with the greatest *epoch*, a number that increases with each change of the weights.
+//! - A *share assignment* gives every node its share. It is computed from *weights*: an operator's
+//!   `strict_weights`, or else `automatic_weights`, which the nodes write and which give them equal shares. The
+//!   assignment with the greatest *version* applies. Automatic weights have the epoch 0 unless they replace deleted ones,
+//!   so an operator's are greater.
+//! - Automatic weights list a node with its *term*. A node takes a greater term when it gets a new disk, and after it
+//!   has left or was removed.
 //!
-//! `counter::strict` spends rights, `transfer` moves them, and `share_protocol` changes shares.
+//! `counter::strict` spends rights, `transfer` moves them, `share_protocol` changes shares, `automatic` decides the
+//! automatic weights, and `stop` passes the rights of a process on.
 //!
 //! # Example
 //!
@@ -22,7 +27,7 @@
 //!    it is lost, the right is lost, and the cluster admits at most 7.
 //! 2. C loses the connection to A and B. It can still admit 2 requests. A and B cannot use these rights.
 //! 3. B crashes and restarts. The new process has no base rights in this minute, because the old one may have spent
-//!    them.
+//!    them. After a regular stop, it would have continued with the rights that were left.
 //! 4. The weights change to 0.5, 0 and 0.5. B promises to use its new, empty share in all minutes that it has not
 //!    opened yet. C keeps 2 base rights per minute until A, B and C have promised the new assignment. Only then does it
 //!    get 4.
@@ -40,27 +45,45 @@
 //! lost, repeated and reordered grants never add more than the giver subtracted. A restarted process has another
 //! incarnation, so it cannot receive again what its predecessor has spent.
 //!
-//! **2. A node gets base rights at most once per window.** A process opens a window once, and only if the window starts
-//! before `until_s`, which is on the disk. The next process has base rights only in windows that start at `until_s` or
-//! later. After the loss of its disk, a node has base rights only in windows that start later than the process; this
-//! case relies on its clock.
+//! **2. Each base right of a node is created at most once.** A process opens a window once, and only if the window
+//! starts before `until_s` and is at most `longest_s` long; both are on the disk. If its share grows, an open window
+//! gets only the difference. What the next process has in such windows depends on how this one ended:
+//!
+//! - *Regular stop.* The process closes its counters, then writes them to the disk. The next one removes them from the
+//!   disk, then continues with them as if it were the same process.
+//! - *Regular stop with an heir.* The process closes its counters, and writes that it has lost its shares in all windows
+//!   before `until_s`. Then it sends these shares and the counters to one peer, once. The peer takes the unspent rights
+//!   of these counters, and the base rights of all others.
+//! - *Crash.* The disk has no counters, and the next process has no base rights in these windows. The same applies if
+//!   subjects get other hashes, and so other counters. Nodes with different hashes transfer no rights.
+//! - *Loss of the disk.* The node has base rights only in windows that start later than any that the old disk
+//!   permitted; this case relies on its clock. The exception is the first weights of a cluster, if they list the new
+//!   term: no disk has had a share before them.
 //!
 //! **3. The shares that nodes use in one window are disjoint.** Assignments are ordered by their version (epoch,
-//! digest). Nodes follow three rules:
+//! digest). Nodes follow four rules:
 //!
 //! - *Promise.* A node promises assignments in ascending order, and each promise is on the disk before it is sent: "in
-//!   windows that start at T or later, my share is within my share of assignment R". T is the node's `until_s`, so none
-//!   of these windows has been opened.
+//!   windows that start at T or later, my share is within my share of assignment R". It shrinks its share only in windows
+//!   that it has not opened, and T is after every window in which it has had more, or may have had more on an old disk.
+//!   It promises automatic weights that list it only if they have its current term.
 //! - *Growth.* A node uses more than before, up to its share of R, only when every node that R lists has promised
 //!   exactly R, and only in windows that start at or after the latest T of these promises.
-//! - *Completeness.* A node does not promise an assignment that omits a node of an earlier promised one, unless the new
-//!   assignment lists that node as gone.
+//! - *Completeness.* A node that R lists promises R only if each node of its earlier promises is listed in R, or is gone
+//!   in R with that term, or has promised R. In the last case, T is at least the T of that node.
+//! - *Departure.* Weights that list a node as gone have a *floor*, and no T is below it. A node that leaves first writes
+//!   to its disk that it has no share from the floor on. For a removed node, the floor is later than any window that it
+//!   could open. A restarted process opens no further window until it has read the weights from the database, or more
+//!   than half of the nodes have promised nothing later than itself. If it finds itself gone, its share ends there.
 //!
 //! Consider the windows that start at s, and let R be the greatest assignment to which any share has grown for s. We
 //! show that each node n with a share at s has at most its share of R. The share of n has grown to that of some Q ≤ R.
 //! If Q = R, this is clear. If Q < R, take a node z that both list. It has promised Q, which lists n, and later R. By
-//! completeness, R lists n, or lists it as gone, which it is not, because it runs. So n has promised R, with a T of at
-//! most s, and its share at s is within its share of R. The shares of R are disjoint.
+//! completeness, n has promised R with a T of at most s, so its share at s is within its share of R. Or that term of n
+//! is gone, with a floor of at most s, so it has no share at s. The shares of R are disjoint.
+//!
+//! A database orders all changes, and each change of automatic weights lists every node of the previous ones, with a
+//! share or as gone. So they need no z, and all nodes can be replaced.
 //!
 //! **4. Disjoint shares of different limits add up to at most the greatest one** (`counter::strict::share`). While
 //! nodes have different values of a limit configured, the greatest one therefore bounds the sum. ∎
@@ -70,12 +93,16 @@
 //! Step 3 needs a node z that Q and R both list. The Admin API ensures it by rejecting weights that omit a node of the
 //! previous ones. Operators have to ensure the rest:
 //!
-//! - All weights descend from one first `strict_weights` entity.
-//! - A node that is listed as gone never runs again with its disk.
+//! - All weights descend from one first entity. With PostgreSQL, the database ensures this for automatic weights. With
+//!   the embedded store, the operator asks one node for them.
+//! - A node that `strict_weights` list as gone never runs again with its disk.
+//! - A node that is removed from automatic weights does not run until the others have promised them, and its clock was
+//!   not more than 5 s ahead. It does not return cut off from the others together with half of its former peers.
 //! - If all nodes that two changes have in common are gone, the changes are not made on both sides of a partition. With
 //!   PostgreSQL, the database prevents this.
-//! - After the loss of a disk, the epoch is increased by one. The node does not promise the assignment that it finds,
-//!   because it may have promised a later one before.
+//! - After the loss of a disk, the epoch of `strict_weights` is increased by one. The node does not promise weights that
+//!   are older than its disk, because it may have promised later ones before.
+//! - No disk is copied or set back, and no node without peers serves the same limits as other nodes.
 //!
 //! # Why there is no consensus
 //!
@@ -84,9 +111,14 @@
 //! needs its own membership. So a change waits for all nodes, and limits hold meanwhile.
 
 mod assignment;
+mod automatic;
 mod events;
+mod persisted;
+mod problems;
 mod share_protocol;
+mod stop;
 mod transfer;
+pub(crate) mod weights_entity;
 
 #[cfg(test)]
 mod tests;
@@ -94,15 +126,19 @@ mod tests;
 use std::sync::Arc;
 
 pub use crate::cluster::core::rights::assignment::{AssignmentVersion, Promise, ShareAssignment};
+pub use crate::cluster::core::rights::automatic::{LEAD_S, Roster};
 pub use crate::cluster::core::rights::events::{Now, RightsIdentity, RightsInput, RightsOutput};
-pub use crate::cluster::core::rights::share_protocol::{PersistedShares, StrictStatus};
+pub use crate::cluster::core::rights::persisted::{Estate, PersistedShares};
+pub use crate::cluster::core::rights::problems::StrictFacts;
+pub(crate) use crate::cluster::core::rights::problems::{StrictCondition, Surroundings};
+pub use crate::cluster::core::rights::share_protocol::StrictStatus;
 pub use crate::cluster::core::rights::transfer::TransferStats;
 
 use crate::cluster::core::rights::share_protocol::ShareProtocol;
-use crate::cluster::core::rights::transfer::RightsTransfers;
+use crate::cluster::core::rights::transfer::{RightsTransfers, key_id};
 use crate::cluster::core::view::{CounterUsage, keep_most_used, of_calendar};
-use crate::counter::strict::WindowRights;
-use crate::counter::strict::share::Share;
+use crate::counter::strict::share::{SHARE_PLACES, Share};
+use crate::counter::strict::{LostWindows, RightProspect, ShareSchedule, WindowRights};
 use crate::counter::{AnyPeriod, Counters, Window};
 
 /// Extension number in `Heartbeat::extensions` of the sender's promise, 24 bytes (`Promise::to_bytes`).
@@ -110,9 +146,15 @@ pub const PROMISE: u16 = 2;
 
 /// Time in ms until a failed write to the disk is repeated.
 const RETRY_MS: u64 = 1_000;
+/// Time in ms after the start, or after the first strict limit was configured, in which a node without a share expects
+/// one. Requests wait for it meanwhile.
+const SETTLING_MS: u64 = 5_000;
+/// Time in ms for which requests still wait after this node has its share, because those of its peers grow later.
+const PEERS_SETTLING_MS: u64 = 700;
 
 /// Strict limits of this process: its shares, and the transfers of rights.
 pub struct Rights {
+    me: String,
     counters: Arc<Counters>,
     shares: ShareProtocol,
     transfers: RightsTransfers,
@@ -122,28 +164,63 @@ pub struct Rights {
     promise: Option<Promise>,
     /// Whether the configuration contains strict limits.
     in_use: bool,
-    /// Whether a hit was refused because no window could be opened for it. Strict limits are then in use as well.
-    refused_early: bool,
+    /// The periods of these limits; `None` if they may have any.
+    periods: Option<Vec<AnyPeriod>>,
+    /// Length of the longest window that a hit needed before it could be opened. Strict limits are then in use as well.
+    early_length_s: u64,
     /// Earliest time of the next write to the disk.
     retry_ms: u64,
+    has_disk_failed: bool,
+    /// The rights that are not in the counters: those of the previous process until they are removed from the disk, or
+    /// those of this process while it stops.
+    estate: Option<Estate>,
+    /// Whether the counters were closed, because the process stops.
+    is_closed: bool,
+    /// The lost windows when the counters were closed for an heir.
+    lost_at_close: Option<LostWindows>,
+    /// Time until which requests without a right wait for this node's share.
+    settling_until_ms: u64,
+    prospect: RightProspect,
+    /// Frames that the next `poll` returns.
+    unsent: Vec<RightsOutput>,
 }
 
 impl Rights {
     /// Creates the state at the start of the process. `persisted`: content of the file on the disk; `None` if there is
     /// none.
-    pub fn new(me: RightsIdentity, counters: Arc<Counters>, persisted: Option<PersistedShares>, now: Now) -> Rights {
-        let shares = ShareProtocol::new(&me.node_id, me.standalone, persisted, now.cluster_ms / 1000);
-        counters.strict().set_schedule(&shares.schedule());
-        Rights {
-            shares,
+    pub fn new(
+        me: RightsIdentity,
+        counters: Arc<Counters>,
+        mut persisted: Option<PersistedShares>,
+        now: Now,
+    ) -> Rights {
+        let (has_file, now_s) = (persisted.is_some(), now.cluster_ms / 1000);
+        if let Some(file) = &mut persisted {
+            file.saved.take_if(|estate| estate.key_id != key_id(&counters));
+        }
+        let mut state = PersistedShares::at_start(persisted, me.standalone, me.incarnation, now_s);
+        let estate = state.saved.as_mut().map(std::mem::take);
+        let rights = Rights {
+            shares: ShareProtocol::new(&me.node_id, me.incarnation, state, has_file, now_s),
             transfers: RightsTransfers::new(&me.node_id, me.incarnation, counters.clone()),
+            me: me.node_id,
             counters,
             status: None,
             promise: None,
             in_use: false,
-            refused_early: false,
+            periods: None,
+            early_length_s: 0,
             retry_ms: 0,
-        }
+            has_disk_failed: false,
+            estate,
+            is_closed: false,
+            lost_at_close: None,
+            settling_until_ms: now.mono_ms + SETTLING_MS,
+            prospect: RightProspect::None,
+            unsent: Vec::new(),
+        };
+        rights.apply_schedule();
+        rights
     }
 
     /// Applies an event, and returns the frames that it causes at once. The caller has to call `poll` afterwards.
@@ -157,32 +234,42 @@ impl Rights {
             }
             RightsInput::RightsGrant { peer, grant } => return self.transfers.receive_grant(&peer, &grant, now),
             RightsInput::Promise { peer, promise } => self.shares.receive_promise(&peer, promise),
-            RightsInput::Assignment(assignment) => self.shares.set_assignment(assignment, now.cluster_ms / 1000),
-            RightsInput::InUse(in_use) => self.in_use = in_use,
+            RightsInput::Assignment(assignment) => {
+                if assignment.is_some() && self.shares.assignment().is_none() {
+                    self.expect_share(now);
+                }
+                self.shares.set_assignment(assignment, now.cluster_ms / 1000);
+            }
+            RightsInput::InUse(in_use) => {
+                if in_use && !self.in_use {
+                    self.expect_share(now);
+                }
+                self.in_use = in_use;
+            }
             RightsInput::Skewed(skewed) => {
                 self.shares.set_skewed(skewed);
                 self.transfers.set_idle(skewed);
                 self.counters.strict().suspend(skewed);
             }
             RightsInput::Leaving => return self.transfers.leave(now),
-            RightsInput::Persisted => {
-                if self.shares.write_finished() {
-                    self.counters.strict().set_schedule(&self.shares.schedule());
-                }
-            }
+            RightsInput::Persisted => self.write_finished(),
             RightsInput::PersistFailed => {
                 self.shares.write_failed();
-                self.retry_ms = now.mono_ms + RETRY_MS;
+                (self.retry_ms, self.has_disk_failed) = (now.mono_ms + RETRY_MS, true);
             }
         }
+        self.update_prospect(now);
         Vec::new()
     }
 
     /// Does everything that is due, and returns the resulting actions.
     pub fn poll(&mut self, now: Now) -> Vec<RightsOutput> {
-        let mut outputs = self.transfers.poll(now);
-        self.refused_early |= self.counters.strict().take_refused_early();
-        self.shares.set_in_use(self.in_use || self.refused_early);
+        let mut outputs = std::mem::take(&mut self.unsent);
+        outputs.extend(self.transfers.poll(now));
+        self.early_length_s = self.early_length_s.max(self.counters.strict().take_early_length_s());
+        let longest = |periods: &Vec<AnyPeriod>| periods.iter().map(|period| period.length_s()).max().unwrap_or(0);
+        let configured_s = if self.in_use { self.periods.as_ref().map_or(u64::MAX, longest) } else { 0 };
+        self.shares.set_longest(configured_s.max(self.early_length_s));
         if now.mono_ms >= self.retry_ms
             && let Some(content) = self.shares.poll(now.cluster_ms / 1000)
         {
@@ -197,14 +284,84 @@ impl Rights {
             self.status = Some(status.clone());
             outputs.push(RightsOutput::Status(status));
         }
+        self.update_prospect(now);
         outputs
     }
 
     /// Returns the monotonic time in ms of the next `poll` if there is no event and no hit before.
     pub fn wake_ms(&self, now: Now) -> u64 {
-        let renewal_ms = self.shares.renewal_s().saturating_mul(1000);
+        let renewal_ms = self.shares.renewal_s().saturating_add(1).saturating_mul(1000);
         let renewal_ms = renewal_ms.saturating_sub(now.cluster_ms).saturating_add(now.mono_ms);
-        self.transfers.wake_ms().min(renewal_ms.max(self.retry_ms))
+        let settled_ms = if self.prospect == RightProspect::FromShare { self.settling_until_ms } else { u64::MAX };
+        self.transfers.wake_ms().min(renewal_ms.max(self.retry_ms)).min(settled_ms)
+    }
+
+    /// Sets the periods of the configured strict limits. A crash then closes no longer windows.
+    pub fn set_periods(&mut self, periods: Vec<AnyPeriod>) {
+        self.periods = Some(periods);
+    }
+
+    /// Records that the last `RightsInput::Assignment` was read from the database after the start of the process.
+    pub fn confirm_assignment(&mut self) {
+        self.shares.confirm();
+    }
+
+    /// Whether the node opens no further windows until `confirm_assignment` is called or most nodes agree with it.
+    pub fn needs_confirmation(&self) -> bool {
+        !self.shares.is_confirmed()
+    }
+
+    /// Records that no earlier disk can have had these limits. A node without peers then has the whole of the windows
+    /// that began before its first start.
+    pub fn confirm_first_disk(&mut self) {
+        self.shares.confirm_first_disk();
+    }
+
+    /// Returns the part of a roster that follows from the promises. This node is its only member.
+    pub fn roster(&self, now: Now) -> Roster {
+        let persisted = self.shares.persisted();
+        let with_term = |node: &String| (node.clone(), persisted.history.terms.get(node).copied().unwrap_or(0));
+        Roster {
+            me: self.me.clone(),
+            now_s: now.cluster_ms / 1000,
+            members: [(self.me.clone(), persisted.history.term)].into(),
+            promised: persisted.promised.map(|promise| promise.version),
+            required: persisted.nodes.iter().map(with_term).collect(),
+            has_peer_promise: self.shares.has_peer_promise(),
+            ..Roster::default()
+        }
+    }
+
+    /// Returns what peers need to know about this node.
+    pub fn facts(&self, now: Now) -> StrictFacts {
+        let (lost, inherited) = (self.counters.strict().lost(), self.counters.strict().inherited());
+        let held = |period: &AnyPeriod| {
+            let window = Window::at(*period, now.cluster_ms / 1000);
+            let own = Some(self.shares.share(window.start_s())).filter(|_| !lost.contains(window));
+            let shares = inherited.iter().map(|share| share.in_window(window)).chain(own);
+            (period.code(), shares.map(|share| share.bounds().1 - share.bounds().0).fold(0, u32::saturating_add))
+        };
+        let term = Some(self.shares.persisted().history.term);
+        StrictFacts { term, held: self.periods.iter().flatten().map(held).collect() }
+    }
+
+    /// Returns the state from which the problems follow.
+    pub(crate) fn condition(&self, now: Now) -> StrictCondition {
+        let (assignment, persisted) = (self.shares.assignment(), self.shares.persisted());
+        let assigned = |assignment: &ShareAssignment| match assignment.is_automatic() {
+            true => SHARE_PLACES,
+            false => assignment.places(),
+        };
+        StrictCondition {
+            status: self.shares.status(),
+            is_automatic: assignment.is_none_or(ShareAssignment::is_automatic),
+            facts: self.facts(now),
+            periods: self.periods.clone().unwrap_or_default(),
+            assigned: if persisted.standalone { SHARE_PLACES } else { assignment.map_or(0, assigned) },
+            listed: assignment.into_iter().flat_map(ShareAssignment::nodes).cloned().collect(),
+            is_unconfirmed: self.needs_confirmation(),
+            has_disk_failed: self.has_disk_failed,
+        }
     }
 
     pub fn status(&self) -> StrictStatus {
@@ -239,6 +396,62 @@ impl Rights {
     #[doc(hidden)]
     pub fn share_at(&self, start_s: u64) -> Share {
         self.shares.share(start_s)
+    }
+
+    /// Puts the content that was written into effect.
+    fn write_finished(&mut self) {
+        let (had_old_rights, shares) = (self.shares.has_old_rights(), self.shares.persisted().shares.clone());
+        self.shares.write_finished();
+        self.has_disk_failed = false;
+        if let Some(estate) = self.estate.take_if(|_| had_old_rights && !self.is_closed) {
+            let until_s = self.shares.persisted().until_s;
+            if estate.key_id == key_id(&self.counters) {
+                self.counters.strict().restore(&estate.rights, until_s);
+            } else {
+                self.counters.strict().set_longest(0, LostWindows { length_s: u64::MAX, until_s });
+            }
+        }
+        self.apply_schedule();
+        if shares != self.shares.persisted().shares {
+            self.transfers.rights_changed();
+        }
+    }
+
+    /// Lets the counters open the windows that the file permits.
+    fn apply_schedule(&self) {
+        let (strict, persisted) = (self.counters.strict(), self.shares.persisted());
+        let until_s = if self.shares.has_old_rights() { 0 } else { persisted.until_s };
+        strict.set_longest(persisted.history.longest_s, persisted.history.lost);
+        strict.set_schedule(&ShareSchedule { until_s, ..persisted.schedule() });
+    }
+
+    /// Lets requests wait for a share, unless this node has one.
+    fn expect_share(&mut self, now: Now) {
+        if self.shares.persisted().promised.is_none() {
+            self.settling_until_ms = now.mono_ms + SETTLING_MS;
+        }
+    }
+
+    fn update_prospect(&mut self, now: Now) {
+        let persisted = self.shares.persisted();
+        let is_settled = match persisted.standalone {
+            true => !persisted.history.is_unused,
+            false => matches!(self.status, Some(StrictStatus::Active { .. })),
+        };
+        if is_settled {
+            let rest_ms = if persisted.standalone { 0 } else { PEERS_SETTLING_MS };
+            self.settling_until_ms = self.settling_until_ms.min(now.mono_ms + rest_ms);
+        }
+        let prospect = if now.mono_ms < self.settling_until_ms {
+            RightProspect::FromShare
+        } else if self.transfers.has_peers() {
+            RightProspect::FromPeers
+        } else {
+            RightProspect::None
+        };
+        if std::mem::replace(&mut self.prospect, prospect) != prospect {
+            self.counters.strict().set_prospect(prospect);
+        }
     }
 }
 

@@ -2,6 +2,7 @@ use std::collections::BTreeMap;
 
 use super::*;
 use crate::counter::{Consistency, CounterOptions, Limit, Period};
+use crate::entity::kinds::automatic_weights::AutomaticWeights;
 use crate::entity::kinds::strict_weights::StrictWeights;
 use tidegate_proto::frame::{Frame, RightsGrant, RightsRequest};
 
@@ -127,8 +128,8 @@ fn a_node_with_peers_has_no_share_until_all_have_promised_the_weights() {
     b.set_weights(1, &[("a", 0.5), ("b", 0.5)], 4_000);
     a.receive_promise("b", &b, 15_000);
     assert_eq!(a.rights.status(), StrictStatus::Active { epoch: 1 });
-    // The promise of "a" applies to later windows.
-    assert_eq!(a.admit(10, 16_000, 20), 0);
+    // The promise of "b" applies to windows from the 15th second on.
+    assert_eq!((a.admit(10, 14_000, 20), a.admit(10, 16_000, 20)), (0, 5));
     a.poll(26_000);
     a.poll(31_000);
     assert_eq!(a.admit(10, 31_000, 20), 5);
@@ -349,8 +350,238 @@ fn a_node_with_a_skewed_clock_refuses_hits_and_gives_its_rights_to_peers() {
 }
 
 #[test]
-fn damaged_content_is_treated_like_a_missing_file() {
+fn damaged_content_is_not_read() {
     for text in ["", "{", "{\"promised\":3}", "null"] {
         assert_eq!(PersistedShares::from_text(text), None, "{text}");
     }
+}
+
+impl Node {
+    fn set_automatic(&mut self, weights: &AutomaticWeights, ms: u64) {
+        self.rights.on(RightsInput::Assignment(ShareAssignment::in_force(None, Some(weights))), at(ms));
+        self.poll(ms);
+    }
+
+    /// Stops regularly, and returns the content of the file.
+    fn stop(mut self, ms: u64) -> Option<String> {
+        self.rights.save(at(ms));
+        self.poll(ms);
+        assert!(self.rights.is_saved());
+        assert_eq!(self.admit_per(Period::Day, 100, ms, 1), 0);
+        self.disk
+    }
+
+    fn day(&self, ms: u64, hits: usize) -> usize {
+        self.admit_per(Period::Day, 100, ms, hits)
+    }
+}
+
+/// Lets all nodes apply the weights and receive each other's promises.
+fn agree(nodes: &mut [&mut Node], weights: &AutomaticWeights, ms: u64) {
+    nodes.iter_mut().for_each(|node| node.set_automatic(weights, ms));
+    let promises: Vec<_> = nodes.iter().filter_map(|node| Some((node.rights.me.clone(), node.promise?))).collect();
+    for node in nodes {
+        for (peer, promise) in promises.clone() {
+            node.rights.on(RightsInput::Promise { peer, promise }, at(ms));
+        }
+        node.poll(ms);
+    }
+}
+
+/// Returns the roster of the first node, with all nodes as members.
+fn roster(nodes: &[&Node], ms: u64) -> Roster {
+    let members = nodes.iter().flat_map(|node| node.rights.roster(at(ms)).members).collect();
+    Roster { members, may_begin: true, ..nodes[0].rights.roster(at(ms)) }
+}
+
+/// Returns nodes "a" and "b" with their first automatic weights.
+fn automatic_pair() -> (Node, Node, AutomaticWeights) {
+    let (mut a, mut b) = (node("a", 1, None, 0, false), node("b", 1, None, 0, false));
+    assert_eq!(a.day(0, 5), 0, "the window is open before there are weights");
+    let weights = roster(&[&a, &b], 0).next_weights(None).unwrap_or_default();
+    agree(&mut [&mut a, &mut b], &weights, 0);
+    (a, b, weights)
+}
+
+#[test]
+fn the_first_automatic_weights_give_rights_in_windows_that_have_begun() {
+    let (a, b, _) = automatic_pair();
+    assert_eq!((a.day(0, 200), b.day(0, 200)), (50, 50));
+}
+
+#[test]
+fn saved_rights_are_taken_once_and_only_with_the_same_key() {
+    let mut first = node("a", 1, None, 0, true);
+    first.rights.confirm_first_disk();
+    first.poll(0);
+    assert_eq!(first.day(0, 30), 30);
+    let saved = first.stop(1_000);
+    let second = node("a", 2, saved.as_deref(), 2_000, true);
+    assert_eq!(second.day(2_000, 30), 30);
+    assert_eq!(node("a", 3, second.disk.as_deref(), 3_000, true).day(3_000, 200), 0, "after a crash");
+    assert_eq!(node("a", 3, second.stop(3_000).as_deref(), 3_000, true).day(3_000, 200), 40);
+
+    let me = RightsIdentity { node_id: "a".into(), incarnation: 2, standalone: true };
+    let start = |key: u8| {
+        let counters = Arc::new(Counters::new(CounterOptions { capacity: 4_096, key: [key; 16] }));
+        let file = saved.as_deref().and_then(PersistedShares::from_text);
+        Node { rights: Rights::new(me.clone(), counters.clone(), file, at(0)), disk: None, counters, promise: None }
+    };
+    assert_eq!(start(7).day(0, 200), 0, "the rights are still on the disk");
+    let mut rekeyed = start(8);
+    rekeyed.poll(0);
+    assert_eq!(rekeyed.day(0, 200), 0);
+}
+
+#[test]
+fn a_crash_closes_no_window_that_is_longer_than_the_configured_ones() {
+    let counters = Arc::new(Counters::new(CounterOptions { capacity: 4_096, key: [7; 16] }));
+    let me = RightsIdentity { node_id: "a".into(), incarnation: 1, standalone: true };
+    let mut first =
+        Node { rights: Rights::new(me, counters.clone(), None, at(0)), disk: None, counters, promise: None };
+    first.rights.set_periods(vec![Period::Minute.into()]);
+    first.rights.confirm_first_disk();
+    first.rights.on(RightsInput::InUse(true), at(0));
+    first.poll(0);
+    assert_eq!((first.admit_per(Period::Minute, 9, 0, 1), first.day(0, 1)), (1, 0));
+    let second = node("a", 2, first.disk.as_deref(), 1_000, true);
+    assert_eq!((second.admit_per(Period::Minute, 9, 1_000, 9), second.day(1_000, 200)), (0, 100));
+}
+
+#[test]
+fn a_single_node_that_gets_peers_keeps_the_windows_that_have_begun() {
+    let mut alone = node("a", 1, None, 0, true);
+    let first = roster(&[&alone], 0).next_weights(None).unwrap_or_default();
+    alone.set_automatic(&first, 0);
+    assert_eq!(alone.day(0, 30), 30);
+    let (mut a, mut b) = (node("a", 2, alone.stop(0).as_deref(), 1_000, false), node("b", 1, None, 1_000, false));
+    let second = roster(&[&b, &a], 1_000).next_weights(Some(&first)).unwrap_or_default();
+    agree(&mut [&mut a, &mut b], &second, 1_000);
+    assert_eq!((a.day(1_000, 200), b.day(1_000, 200)), (70, 0));
+    assert_eq!((a.rights.share(at(30_000)), b.rights.share(at(30_000))), (0.5, 0.5));
+}
+
+#[test]
+fn an_heir_gets_the_unspent_rights_and_the_share_in_other_counters() {
+    let (mut a, mut b, first) = automatic_pair();
+    assert_eq!(a.day(0, 20), 20);
+    let departing = roster(&[&a, &b], 0);
+    assert!(departing.may_depart(&first) && a.rights.depart(true) && a.rights.bequest(at(0)).is_none());
+    a.poll(0);
+    let second = departing.without_me(&first, a.rights.departure_s().unwrap_or(0)).unwrap_or_default();
+    assert!(a.rights.bequest(at(0)).is_some_and(|estate| b.rights.inherit(&estate)));
+    assert_eq!((b.day(0, 200), b.admit_per(Period::Year, 100, 0, 200)), (80, 100));
+
+    let mut a = node("a", 2, a.stop(0).as_deref(), 1_000, false);
+    let third = roster(&[&a, &b], 1_000).next_weights(Some(&second)).unwrap_or_default();
+    agree(&mut [&mut a, &mut b], &third, 1_000);
+    assert_eq!((a.day(1_000, 9), a.admit_per(Period::Month, 100, 1_000, 9)), (0, 0));
+    assert_eq!((a.rights.share(at(30_000)), b.rights.share(at(30_000))), (0.5, 0.5));
+}
+
+#[test]
+fn a_removed_node_that_returns_does_not_use_its_old_share() {
+    let (mut a, b, first) = automatic_pair();
+    let removal = Roster { removed: [("b".to_owned(), 1)].into(), ..roster(&[&a], 5_000) };
+    let second = removal.next_weights(Some(&first)).unwrap_or_default();
+    a.set_automatic(&second, 5_000);
+    assert_eq!((a.rights.share(at(24_000)), a.rights.share(at(25_000))), (0.5, 1.0));
+
+    let mut b = node("b", 2, b.disk.as_deref(), 60_000, false);
+    b.set_automatic(&first, 70_000);
+    assert!(b.rights.needs_confirmation() && b.admit(10, 70_000, 20) == 0);
+    b.set_automatic(&second, 70_000);
+    assert!(!b.rights.needs_confirmation() && b.admit(10, 70_000, 20) == 0);
+    let third = roster(&[&a, &b], 70_000).next_weights(Some(&second)).unwrap_or_default();
+    agree(&mut [&mut a, &mut b], &third, 70_000);
+    assert_eq!((b.rights.share(at(89_000)), b.rights.share(at(90_000))), (0.0, 0.5));
+}
+
+#[test]
+fn a_new_disk_gets_no_share_of_the_windows_that_the_old_one_had() {
+    let (mut a, _, first) = automatic_pair();
+    let mut b = node("b", 9, None, 5_000, false);
+    b.set_automatic(&first, 5_000);
+    assert_eq!(b.promise, None);
+    let second = roster(&[&b, &a], 5_000).next_weights(Some(&first)).unwrap_or_default();
+    agree(&mut [&mut a, &mut b], &second, 5_000);
+    assert_eq!((a.day(5_000, 200), b.day(5_000, 200), b.rights.share(at(30_000))), (50, 0, 0.5));
+}
+
+#[test]
+fn an_operators_weights_replace_automatic_ones_when_omitted_nodes_have_promised_them() {
+    let (mut a, mut b, automatic) = automatic_pair();
+    let written = ShareAssignment::new(&StrictWeights { epoch: 1, weights: [("a".into(), 1.0)].into(), gone: None });
+    for node in [&mut a, &mut b] {
+        let in_force = ShareAssignment::in_force(Some(written.clone()), Some(&automatic));
+        node.rights.on(RightsInput::Assignment(in_force), at(1_000));
+        node.poll(1_000);
+    }
+    assert_eq!(a.rights.status(), StrictStatus::MissingNode { epoch: 1, node: "b".to_owned() });
+    a.receive_promise("b", &b, 1_000);
+    assert_eq!((a.day(1_000, 200), a.rights.share(at(30_000)), b.rights.share(at(30_000))), (50, 1.0, 0.0));
+}
+
+#[test]
+fn a_new_disk_stays_new_over_a_restart_and_takes_weights_that_were_written_after_it() {
+    let mut first = node("a", 1, None, 0, false);
+    first.set_weights(7, &[("a", 1.0)], 1_000);
+    let mut second = node("a", 2, first.disk.as_deref(), 9_000, false);
+    second.poll(20_000);
+    second.set_weights(7, &[("a", 1.0)], 20_000);
+    assert_eq!(second.rights.status(), StrictStatus::NewDisk { epoch: 7 });
+
+    let mut quick = node("a", 1, None, 0, false);
+    let weights = StrictWeights { epoch: 1, weights: [("a".into(), 1.0)].into(), gone: None };
+    quick.rights.on(RightsInput::Assignment(Some(ShareAssignment::new(&weights).written_at(BEGIN_MS / 1000))), at(300));
+    quick.poll(300);
+    assert_eq!(quick.rights.status(), StrictStatus::Active { epoch: 1 });
+}
+
+#[test]
+fn waiting_hits_get_the_last_rights_of_peers_and_then_are_refused_at_once() {
+    let (mut a, mut b, _) = automatic_pair();
+    let (ms, limits) = (6_000, [Limit { period: Period::Hour, limit: 2.0 }]);
+    a.connect("b", ms);
+    b.connect("a", ms);
+    assert_eq!(a.admit_per(Period::Hour, 2, ms, 1), 1);
+    assert!(a.poll(ms).is_empty(), "the other right stays where it is");
+    let counters = a.counters.clone();
+    let attempt = |subject: u64| counters.strict().hit_or_wait(subject, &limits, BEGIN_MS + ms);
+    let exchange = |a: &mut Node, b: &mut Node| {
+        for request in requests_to("b", a.poll(ms)) {
+            grants(b.receive_request("a", request, ms))
+                .into_iter()
+                .for_each(|(_, it)| _ = a.receive_grant("b", it, ms));
+        }
+    };
+    let wait = attempt(5).err();
+    exchange(&mut a, &mut b);
+    assert!(wait.is_some_and(|wait| wait.has_changed()) && attempt(5).is_ok_and(|verdict| verdict.admitted));
+
+    // Both nodes have spent their rights of another limit.
+    let limits = [Limit { period: Period::Day, limit: 4.0 }];
+    let attempt = || counters.strict().hit_or_wait(5, &limits, BEGIN_MS + ms);
+    assert_eq!((a.admit_per(Period::Day, 4, ms, 2), b.admit_per(Period::Day, 4, ms, 2)), (2, 2));
+    let wait = attempt().err();
+    exchange(&mut a, &mut b);
+    assert!(wait.is_some_and(|wait| wait.has_changed()) && attempt().is_ok_and(|verdict| !verdict.admitted));
+}
+
+#[test]
+fn a_file_of_the_first_release_keeps_its_share_in_later_windows_only() {
+    let until_ms = 1_798_264_311_000 - BEGIN_MS;
+    let a = node("a", 2, Some(include_str!("../../../../tests/releases/bd12468/strict.json")), until_ms - 3_000, false);
+    assert_eq!((a.admit(10, until_ms - 1_000, 20), a.day(until_ms, 20), a.admit(10, until_ms, 20)), (0, 0, 5));
+    assert_eq!(a.promise.map(|promise| promise.version.epoch), Some(1));
+}
+
+#[test]
+fn the_sample_of_saved_rights_is_read_whole() {
+    let key_id = format!("\"key_id\":{}", key_id(&node("a", 1, None, 0, false).counters));
+    let sample = include_str!("../../../../tests/releases/strict-1.json").replace("\"key_id\":0", &key_id);
+    assert_eq!(PersistedShares::from_text(&sample).map(|file| file.to_text()).as_deref(), Some(sample.trim()));
+    let a = node("a", 2, Some(&sample), 1_000, false);
+    let admitted = [Period::Minute, Period::Day, Period::Year].map(|period| a.admit_per(period, 100, 1_000, 200));
+    assert_eq!(admitted, [0, 40, 75]);
 }

@@ -3,8 +3,7 @@
 //!
 //! The rights of a counter go to a peer whose request for more was denied, else to one that has received some before,
 //! else to any; among several, to the nearest. It is a normal transfer, with the limit added, because the receiver may
-//! not have the counter yet. Without a handover, each restart of a node would lower a limit per day by that node's
-//! share.
+//! not have the counter yet. Without a handover, nobody could use these rights until the node is back.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -26,8 +25,13 @@ const HANDOVERS_PER_PEER_MAX: usize = 400;
 const REMAINING_MIN_MS: u64 = 1_000;
 
 impl RightsTransfers {
+    /// Records that a peer shuts down as well.
+    pub fn set_stopping(&mut self, peer: &str) {
+        self.peers.get_mut(peer).into_iter().for_each(|peer| peer.is_stopping = true);
+    }
+
     /// Gives the unspent rights of all current windows to peers, beginning with the windows that end last. Rights
-    /// beyond the maximum numbers are lost.
+    /// beyond the maximum numbers stay here.
     pub fn leave(&mut self, now: Now) -> Vec<RightsOutput> {
         (self.idle, self.leaving) = (true, true);
         let mut unspent: Vec<(u64, u64, AnyWindow)> = Vec::new();
@@ -58,8 +62,10 @@ impl RightsTransfers {
         let limit = self.counters.strict().rights(id.0, id.1)?.limit;
         self.account_mut(id)?;
         let account = self.accounts.get(&id)?;
-        let is_candidate = |(peer, _): &(&String, &Peer)| {
-            Some(peer.as_str()) != from && receivers.get(*peer).is_none_or(|count| *count < HANDOVERS_PER_PEER_MAX)
+        let is_candidate = |(peer, state): &(&String, &Peer)| {
+            !state.is_stopping
+                && Some(peer.as_str()) != from
+                && receivers.get(*peer).is_none_or(|count| *count < HANDOVERS_PER_PEER_MAX)
         };
         let has_received = |peer: &String| account.given.keys().any(|(receiver, _)| receiver == peer);
         let rank = |peer: &String| (!account.denied.contains(peer), !has_received(peer));

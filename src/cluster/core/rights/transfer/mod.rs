@@ -7,6 +7,7 @@
 //! 3. A peer without spare rights grants none, and remembers the node. Once it has spare rights, it sends a grant that
 //!    offers them. So a used-up limit costs one request per pair of nodes and window, and rights do not stay with a
 //!    node that has no traffic.
+//! 4. For hits that wait, several peers are asked at once (`waiting`).
 //!
 //! `RightsRequest::wanted_total` and `RightsGrant::total` are totals between two processes in one window. A repeated
 //! request therefore gets the same rights again, and a repeated grant adds nothing.
@@ -15,16 +16,19 @@ mod demand;
 mod handover;
 mod limit_field;
 mod period_field;
+mod request;
+mod waiting;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use tidegate_proto::frame::{Frame, RightsGrant, RightsRequest};
+use tidegate_proto::frame::{Extensions, Frame, RightsGrant, RightsRequest, extension};
+use uuid::Uuid;
 
 use crate::cluster::core::rights::events::{Now, RightsOutput};
 use crate::cluster::core::rights::transfer::demand::Demand;
 use crate::counter::strict::STRICT_LIMIT_MAX;
-use crate::counter::{AnyPeriod, AnyWindow, Counters, Window};
+use crate::counter::{AnyWindow, Counters, Window};
 
 /// Maximum number of accounts. An account contains the transfers of one counter in one window. Without one, the counter
 /// has only its base rights.
@@ -33,16 +37,10 @@ const ACCOUNTS_MAX: usize = 65_536;
 const CHANGES_MAX: usize = 4_096;
 /// Maximum number of processes per account that receive rights from this one, and of those that give rights to it.
 const PARTNERS_MAX: usize = 2_000;
-/// Maximum number of unanswered requests per account.
-const REQUESTS_MAX: usize = 4;
 /// Time in ms, in addition to two round trips, after which a request without an answer has failed.
 const REQUEST_TIMEOUT_MS: u64 = 200;
 /// Time in ms for which a peer gets no request after it did not answer one.
 const SKIP_MS: u64 = 1_000;
-/// Rights are requested when the unspent ones last for fewer round trips than this.
-const LOW_ROUND_TRIPS: f64 = 1.5;
-/// Number of round trips for which a request asks for rights.
-const REQUEST_ROUND_TRIPS: f64 = 3.0;
 /// A request asks for at least the limit divided by this, so that rights do not move one by one.
 const REQUEST_MIN_DIVISOR: u64 = 256;
 /// Unit, in ms, of the intervals at which watched accounts are checked (a quarter of it) and at which spare rights are
@@ -52,6 +50,12 @@ const OFFER_MS: u64 = 200;
 const RTT_MS: f64 = 50.0;
 /// Time in seconds for which an account is kept after the end of its window. Later grants are ignored.
 const GRACE_S: u64 = 10;
+/// Number of times that spare rights are offered to a peer that does not request them.
+const OFFERS_MAX: u8 = 5;
+/// Extension number in `RightsRequest::extensions`, without bytes: hits wait for the answer.
+const WAITING: u16 = 2;
+/// Extension number in both frames of the sender's `key_id`, 8 bytes little-endian.
+const KEY_ID: u16 = 3;
 
 /// Key of a counter, and one of its windows.
 type AccountId = (u64, AnyWindow);
@@ -94,6 +98,8 @@ pub struct TransferStats {
 struct Peer {
     incarnation: u64,
     rtt_ms: f64,
+    /// Whether the peer shuts down, so that it gets no handover.
+    is_stopping: bool,
 }
 
 /// Transfers of one counter in one window.
@@ -110,10 +116,22 @@ struct Account {
     spare: BTreeMap<String, u64>,
     /// Peers that did not answer, and the time until which they get no request.
     skipped: BTreeMap<String, u64>,
-    /// Peers that did not get all rights of their last request, because this node had none to spare.
+    /// Peers that were asked for the sake of waiting hits, so that their spare rights include the last one.
+    urged: BTreeSet<String>,
+    /// Peers to which this node has reported that it has no rights to spare.
     denied: BTreeSet<String>,
     /// The next offer to the `denied` peers is due `OFFER_MS` after this time; 0 before the first offer.
     offer_after_ms: u64,
+    /// Number of offers since the last denial.
+    offers: u8,
+}
+
+impl Account {
+    /// Whether a peer has no unanswered request, and has not missed one recently.
+    fn may_ask(&self, peer: &str, now: Now) -> bool {
+        !self.requests.iter().any(|(other, _)| other == peer)
+            && self.skipped.get(peer).is_none_or(|until_ms| *until_ms <= now.mono_ms)
+    }
 }
 
 impl RightsTransfers {
@@ -143,13 +161,28 @@ impl RightsTransfers {
         if peer == self.me {
             return;
         }
-        self.peers.insert(peer.to_owned(), Peer { incarnation, rtt_ms: RTT_MS });
+        self.peers.insert(peer.to_owned(), Peer { incarnation, rtt_ms: RTT_MS, is_stopping: false });
         self.reset_peer(peer);
     }
 
     pub fn disconnected(&mut self, peer: &str) {
         self.peers.remove(peer);
         self.reset_peer(peer);
+    }
+
+    pub fn has_peers(&self) -> bool {
+        !self.peers.is_empty()
+    }
+
+    /// Records that this node's shares have changed, and probably those of its peers.
+    pub fn rights_changed(&mut self) {
+        for (id, account) in &mut self.accounts {
+            account.urged.clear();
+            self.counters.strict().set_exhausted(id.0, id.1, false);
+            if !account.denied.is_empty() {
+                self.watched.insert(*id);
+            }
+        }
     }
 
     pub fn set_rtt(&mut self, peer: &str, rtt_ms: f64) {
@@ -166,12 +199,18 @@ impl RightsTransfers {
         else {
             return Vec::new();
         };
-        let is_valid = request.limit > 0 && request.wanted_total <= STRICT_LIMIT_MAX;
+        let is_valid =
+            request.limit > 0 && request.wanted_total <= STRICT_LIMIT_MAX && self.has_my_key(&request.extensions);
         if !is_current || request.donor_incarnation != self.incarnation || !is_valid {
             return Vec::new();
         }
         let id = (request.key, window);
+        // A hit that waits at the peer goes before one that is only expected here.
+        let is_urgent = extension(&request.extensions, WAITING).is_some();
+        let has_last = self.counters.strict().rights(id.0, window).is_none_or(|rights| rights.spare() <= 1);
         let need = self.own_need(id, now);
+        let need =
+            if is_urgent && has_last { 0 } else { need }.max(self.counters.strict().waiting(id.0, window.period));
         let Some(account) = self.account_mut(id) else { return Vec::new() };
         let process = (peer.to_owned(), request.incarnation);
         if account.given.len() >= PARTNERS_MAX && !account.given.contains_key(&process) {
@@ -185,9 +224,10 @@ impl RightsTransfers {
         let total = given_before + donation.given;
         let Some(account) = self.accounts.get_mut(&id) else { return Vec::new() };
         account.given.insert(process, total);
-        let spare = available(donation.spare, need);
-        if donation.given < wanted && spare == 0 {
+        let spare = if is_urgent && donation.given > 0 { donation.spare } else { available(donation.spare, need) };
+        if spare == 0 {
             account.denied.insert(peer.to_owned());
+            account.offers = 0;
             self.watched.insert(id);
         } else {
             account.denied.remove(peer);
@@ -204,6 +244,9 @@ impl RightsTransfers {
             return Vec::new();
         };
         let id = (grant.key, window);
+        if !self.has_my_key(&grant.extensions) {
+            return Vec::new();
+        }
         self.open_for_grant(peer, grant, id);
         let Some(account) = self.accounts.get_mut(&id).filter(|_| grant.incarnation == self.incarnation) else {
             return Vec::new();
@@ -217,6 +260,7 @@ impl RightsTransfers {
             if self.counters.strict().receive(grant.key, window, more) {
                 account.received.insert(process, grant.total);
                 self.stats.received += more;
+                self.watched.insert(id);
             }
         }
         if self.peers.get(peer).is_some_and(|peer| peer.incarnation == grant.donor_incarnation) {
@@ -224,11 +268,14 @@ impl RightsTransfers {
             account.spare.insert(peer.to_owned(), grant.spare);
             account.skipped.remove(peer);
         }
+        if grant.spare > 0 {
+            self.counters.strict().set_exhausted(grant.key, window, false);
+        }
         if self.leaving {
             // The grant answers an earlier request, or comes from another node that shuts down.
             return self.hand_over(id, Some(peer), &mut BTreeMap::new()).into_iter().collect();
         }
-        self.request_if_low(id, now).into_iter().collect()
+        self.requests(id, now)
     }
 
     /// Sends the requests and offers that are due, and removes expired accounts.
@@ -277,76 +324,6 @@ impl RightsTransfers {
         })
     }
 
-    /// Requests rights for the windows of a counter that was hit, if they are low.
-    fn counter_hit(&mut self, key: u64, period: AnyPeriod, now: Now, outputs: &mut Vec<RightsOutput>) {
-        let Some(reading) = self.counters.strict().read(key, period) else { return };
-        for rights in reading.windows {
-            let id = (key, rights.window);
-            let is_low = rights.refused > 0 || rights.spare() * 2 < rights.base + rights.received;
-            let needs_account = || is_low && self.open_window(Some(rights.window), now).is_some();
-            if self.accounts.contains_key(&id) || needs_account() {
-                outputs.extend(self.request_if_low(id, now));
-            }
-        }
-    }
-
-    /// Returns a request for rights if the unspent ones will soon be used up.
-    fn request_if_low(&mut self, id: AccountId, now: Now) -> Option<RightsOutput> {
-        if self.idle {
-            return None;
-        }
-        let (key, window) = id;
-        let rights = self.counters.strict().rights(key, window)?;
-        let demand = self.account_mut(id)?.demand.update(&rights, now);
-        let account = self.accounts.get(&id)?;
-        let left_ms = (window.end_s() * 1000).saturating_sub(now.cluster_ms);
-        let donor = self.choose_donor(account, now)?;
-        let rtt_ms = self.peers.get(&donor)?.rtt_ms.max(1.0);
-        let low = (demand * rtt_ms * LOW_ROUND_TRIPS).ceil() as u64;
-        // Each unanswered request is expected to bring half of what it asks for.
-        let expected = account.requests.len() as u64 * (demand * rtt_ms * REQUEST_ROUND_TRIPS / 2.0) as u64;
-        let is_enough = rights.spare() + expected >= low.max(1);
-        if left_ms == 0 || demand == 0.0 || is_enough || account.requests.len() >= REQUESTS_MAX {
-            return None;
-        }
-        let until_end = (demand * left_ms as f64).ceil() as u64;
-        let wanted = (demand * rtt_ms * REQUEST_ROUND_TRIPS).ceil() as u64;
-        let wanted = wanted.max(rights.limit / REQUEST_MIN_DIVISOR).min(until_end);
-        let more = wanted.saturating_sub(rights.spare()).max(1);
-        let donor_incarnation = self.peers.get(&donor)?.incarnation;
-        let account = self.accounts.get_mut(&id)?;
-        let received = account.received.get(&(donor.clone(), donor_incarnation)).copied().unwrap_or(0);
-        account.requests.push((donor.clone(), now.mono_ms));
-        self.watched.insert(id);
-        self.stats.requests_sent += 1;
-        let request = RightsRequest {
-            key,
-            period: period_field::number(window.period),
-            window: window.number,
-            limit: rights.limit,
-            wanted_total: (received + more).min(STRICT_LIMIT_MAX),
-            incarnation: self.incarnation,
-            donor_incarnation,
-            extensions: period_field::to_extension(window.period).into_iter().collect(),
-        };
-        Some(RightsOutput::Send { peer: donor, frame: Frame::RightsRequest(request) })
-    }
-
-    /// Returns the peer that reported most spare rights, else the nearest one that has not reported any number.
-    fn choose_donor(&self, account: &Account, now: Now) -> Option<String> {
-        let is_available = |peer: &String| {
-            !account.requests.iter().any(|(other, _)| other == peer)
-                && account.skipped.get(peer).is_none_or(|until_ms| *until_ms <= now.mono_ms)
-        };
-        let candidates = || self.peers.iter().filter(|(name, _)| is_available(name));
-        let spare = |name: &String| account.spare.get(name).copied();
-        let with_spare = candidates().filter(|(name, _)| spare(name).is_some_and(|spare| spare > 0));
-        let richest = with_spare.max_by_key(|(name, _)| spare(name));
-        let unknown = candidates().filter(|(name, _)| spare(name).is_none());
-        let nearest = || unknown.min_by(|(_, a), (_, b)| a.rtt_ms.total_cmp(&b.rtt_ms));
-        richest.or_else(nearest).map(|(name, _)| name.clone())
-    }
-
     /// Handles requests that have timed out, and offers spare rights to peers that lack some.
     fn check_watched(&mut self, id: AccountId, now: Now, outputs: &mut Vec<RightsOutput>) {
         let need = self.own_need(id, now);
@@ -361,18 +338,27 @@ impl RightsTransfers {
             .into_iter()
             .partition(|(peer, sent_ms)| sent_ms + timeout_ms(peer) > now.mono_ms);
         account.requests = pending;
-        account.skipped.retain(|_, until_ms| *until_ms > now.mono_ms);
+        if account.skipped.values().any(|until_ms| *until_ms <= now.mono_ms) {
+            account.skipped.retain(|_, until_ms| *until_ms > now.mono_ms);
+            self.counters.strict().set_exhausted(id.0, id.1, false);
+        }
         for (peer, _) in failed {
+            account.urged.remove(&peer);
             account.skipped.insert(peer, now.mono_ms + SKIP_MS);
         }
         let spare = available(rights.spare(), need);
         let mut receivers = Vec::new();
         if spare > 0 && !account.denied.is_empty() && now.mono_ms >= account.offer_after_ms + OFFER_MS {
-            // An offer may be lost, so it is repeated every second until the peer requests rights.
+            // An offer may be lost, so it is repeated every second.
             account.offer_after_ms = now.mono_ms + OFFER_MS * 4;
             receivers = account.denied.iter().filter(|peer| peers.contains_key(*peer)).cloned().collect();
+            account.offers += 1;
+            if account.offers >= OFFERS_MAX {
+                account.denied.clear();
+            }
         }
-        if account.requests.is_empty() && account.skipped.is_empty() && account.denied.is_empty() {
+        let may_offer = !account.denied.is_empty() && rights.spare() > 0;
+        if account.requests.is_empty() && account.skipped.is_empty() && !may_offer {
             self.watched.remove(&id);
         }
         for peer in receivers {
@@ -383,7 +369,7 @@ impl RightsTransfers {
             self.stats.offers_sent += 1;
         }
         // After a failed request, another peer may be asked.
-        outputs.extend(self.request_if_low(id, now));
+        outputs.extend(self.requests(id, now));
     }
 
     /// Returns the number of rights that this node will use itself until the window ends; 0 if it admits no hits.
@@ -413,13 +399,21 @@ impl RightsTransfers {
             incarnation,
             donor_incarnation: self.incarnation,
             spare,
-            extensions: limit
-                .map(limit_field::to_extension)
-                .into_iter()
-                .chain(period_field::to_extension(window.period))
-                .collect(),
+            extensions: limit.map(limit_field::to_extension).into_iter().chain(self.extensions(window)).collect(),
         };
         RightsOutput::Send { peer: peer.to_owned(), frame: Frame::RightsGrant(grant) }
+    }
+
+    /// Returns the extensions of every frame about a window.
+    fn extensions(&self, window: AnyWindow) -> Extensions {
+        let key_id = (KEY_ID, key_id(&self.counters).to_le_bytes().to_vec());
+        period_field::to_extension(window.period).into_iter().chain([key_id]).collect()
+    }
+
+    /// Whether the sender of a frame hashes subjects like this node. Otherwise one subject would have two counters here,
+    /// each with base rights.
+    fn has_my_key(&self, extensions: &Extensions) -> bool {
+        extension(extensions, KEY_ID).is_none_or(|bytes| bytes == key_id(&self.counters).to_le_bytes())
     }
 
     /// Returns an account, and creates it if necessary, with the demand of the previous window. `None`: the window has
@@ -462,13 +456,20 @@ impl RightsTransfers {
     /// Removes the pending requests and the reported spare rights of a peer, because a new process of the node may have
     /// other rights. The totals of given and received rights remain.
     fn reset_peer(&mut self, peer: &str) {
-        for account in self.accounts.values_mut() {
+        for (id, account) in &mut self.accounts {
+            self.counters.strict().set_exhausted(id.0, id.1, false);
             account.requests.retain(|(other, _)| other != peer);
+            account.urged.remove(peer);
             account.spare.remove(peer);
             account.skipped.remove(peer);
             account.denied.remove(peer);
         }
     }
+}
+
+/// Returns a fingerprint of the key with which the subjects of counters are hashed.
+pub fn key_id(counters: &Counters) -> u64 {
+    counters.subject(Uuid::max(), Uuid::max(), b"")
 }
 
 /// Returns how many of `spare` unspent rights this node would give to a peer if it needs `need` itself: the rest, or

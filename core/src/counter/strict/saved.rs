@@ -1,0 +1,82 @@
+//! The rights of a process that has stopped, in the form in which its successor or a peer takes them.
+
+use serde::{Deserialize, Serialize};
+
+use crate::counter::any_period::AnyPeriod;
+use crate::counter::calendar::AnyWindow;
+use crate::counter::strict::account::{STRICT_LIMIT_MAX, WindowRights};
+use crate::counter::strict::share::Share;
+
+/// All rights of a process, apart from those that its `ShareSchedule` gives it in windows that it has not opened.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SavedRights {
+    /// Windows that end no later than this Unix time in seconds may have been opened without being in `windows`.
+    pub ended_s: u64,
+    pub inherited: Vec<InheritedShare>,
+    pub windows: Vec<SavedWindow>,
+}
+
+/// An open window: key, code of the period, number of the window, and its limit, base, received, given and admitted
+/// rights.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SavedWindow(u64, u32, u32, [u64; 5]);
+
+/// The share that a stopped peer had in some windows. It applies to the counters that the peer had not opened.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InheritedShare {
+    /// The share applies to windows that start at this Unix time in seconds or later, and before `until_s`.
+    pub from_s: u64,
+    pub until_s: u64,
+    /// `Share::bounds`.
+    pub bounds: (u32, u32),
+    /// The share does not apply to these windows, nor to those that end no later than `ended_s`.
+    pub lost: LostWindows,
+    pub ended_s: u64,
+}
+
+/// The windows that start before `until_s` and are at most `length_s` long. A share gives no rights in them, because
+/// these may have been spent.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LostWindows {
+    pub length_s: u64,
+    /// Unix time in seconds.
+    pub until_s: u64,
+}
+
+impl SavedWindow {
+    pub(super) fn new(key: u64, rights: &WindowRights<AnyPeriod>) -> SavedWindow {
+        let numbers = [rights.limit, rights.base, rights.received, rights.given, rights.admitted];
+        SavedWindow(key, rights.window.period.code(), rights.window.number, numbers)
+    }
+
+    /// Returns the key and the rights; `None` if a number is out of range.
+    pub(super) fn read(self) -> Option<(u64, WindowRights<AnyPeriod>)> {
+        let SavedWindow(key, code, number, numbers) = self;
+        let window = AnyWindow { period: AnyPeriod::from_code(code)?, number };
+        let [limit, base, received, given, admitted] = numbers;
+        let is_valid = numbers.iter().all(|number| *number <= 2 * STRICT_LIMIT_MAX);
+        is_valid.then_some((key, WindowRights { window, limit, base, received, given, admitted, refused: 0 }))
+    }
+}
+
+impl InheritedShare {
+    /// Returns the share in a window.
+    pub fn in_window(&self, window: AnyWindow) -> Share {
+        let applies = (self.from_s..self.until_s).contains(&window.start_s())
+            && window.end_s() > self.ended_s
+            && !self.lost.contains(window);
+        if applies { Share::new(self.bounds.0, self.bounds.1) } else { Share::EMPTY }
+    }
+}
+
+impl LostWindows {
+    pub fn contains(self, window: AnyWindow) -> bool {
+        window.period.length_s() <= self.length_s && window.start_s() < self.until_s
+    }
+
+    /// Returns windows that include both these and the others.
+    #[must_use]
+    pub fn union(self, other: LostWindows) -> LostWindows {
+        LostWindows { length_s: self.length_s.max(other.length_s), until_s: self.until_s.max(other.until_s) }
+    }
+}

@@ -1,0 +1,67 @@
+//! Takes all rights out of the counters of a process that stops, and puts them into those of another process.
+
+use std::collections::HashSet;
+
+use crate::counter::any_period::AnyPeriod;
+use crate::counter::strict::account::{STRICT_LIMIT_MAX, WindowRights};
+use crate::counter::strict::saved::{InheritedShare, LostWindows, SavedRights, SavedWindow};
+use crate::counter::strict::shard::{OpenError, StrictShard, inherited_rights};
+
+/// The saved windows of one shard, with the keys of their counters.
+pub(super) type ShardWindows = Vec<(u64, WindowRights<AnyPeriod>)>;
+
+impl StrictShard {
+    /// Moves the open windows to `saved`. Afterwards, the shard opens no window.
+    pub(super) fn close(&mut self, saved: &mut SavedRights) {
+        self.is_closed = true;
+        saved.ended_s = self.dropped_until_s.into_iter().fold(saved.ended_s, u64::max);
+        for (key, counter) in self.counters.drain() {
+            saved.windows.extend(counter.windows.iter().map(|rights| SavedWindow::new(key, rights)));
+            // A counter drops a window only for a newer one.
+            if let [_, oldest] = &counter.windows[..] {
+                saved.ended_s = saved.ended_s.max(oldest.window.start_s());
+            }
+        }
+    }
+
+    /// Opens the windows of the previous process as they were. This shard must not have opened any.
+    pub(super) fn restore(&mut self, windows: ShardWindows, saved: &SavedRights, until_s: u64) {
+        self.dropped_until_s = self.dropped_until_s.map(|dropped_s| dropped_s.max(saved.ended_s));
+        self.inherited.clone_from(&saved.inherited);
+        for (key, rights) in windows {
+            if self.insert(key, rights).is_err() {
+                self.lose(until_s);
+            }
+        }
+    }
+
+    /// Adds the rights of a peer: the unspent ones of its `windows`, and those of its `shares` in all other windows.
+    pub(super) fn inherit(&mut self, windows: ShardWindows, shares: &[InheritedShare]) {
+        let opened: HashSet<_> = windows.iter().map(|(key, rights)| (*key, rights.window)).collect();
+        for (key, counter) in &mut self.counters {
+            for rights in counter.windows.iter_mut().filter(|rights| !opened.contains(&(*key, rights.window))) {
+                let more = inherited_rights(shares, rights.window, rights.limit);
+                rights.received = rights.received.saturating_add(more).min(STRICT_LIMIT_MAX);
+            }
+            counter.wake();
+        }
+        let mut has_all = true;
+        for (key, rights) in windows {
+            match self.open(key, rights.window, rights.limit) {
+                Ok(()) => has_all &= self.receive(key, rights.window, rights.spare()),
+                Err(OpenError::Past) => {}
+                Err(OpenError::NotYet | OpenError::Full | OpenError::Suspended) => has_all = false,
+            }
+        }
+        // If a window of the peer were opened later, it would get the peer's base rights a second time.
+        if has_all {
+            self.inherited.extend_from_slice(shares);
+        }
+    }
+
+    /// Gives up all shares in the windows that start before `until_s` and are not open.
+    pub(super) fn lose(&mut self, until_s: u64) {
+        self.lost = self.lost.union(LostWindows { length_s: u64::MAX, until_s });
+        self.inherited.clear();
+    }
+}

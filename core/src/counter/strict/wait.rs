@@ -1,0 +1,34 @@
+//! Requests that wait for a right, because a peer may have one or because their window is about to open.
+
+use smallvec::SmallVec;
+use tokio::sync::watch;
+
+use crate::counter::limit::AnyLimit;
+
+/// A request that has no right yet, and was not counted. While this value exists, the node requests a right for it.
+/// `StrictCounters::wait` decides it.
+#[derive(Debug)]
+pub struct RightWait {
+    pub(super) subject: u64,
+    pub(super) limits: SmallVec<[AnyLimit; 2]>,
+    /// Time of the attempt.
+    pub(super) unix_ms: u64,
+    /// One channel for each limit without a right. It changes when another attempt may have another result.
+    pub(super) changes: SmallVec<[watch::Receiver<()>; 2]>,
+}
+
+impl RightWait {
+    /// Waits until another attempt may have another result.
+    pub(super) async fn changed(&mut self) {
+        if let Some(change) = self.changes.first_mut() {
+            // A closed channel also is a change: its counter was removed.
+            let _ = change.changed().await;
+        }
+    }
+
+    /// For simulations: whether another attempt may have another result.
+    #[doc(hidden)]
+    pub fn has_changed(&self) -> bool {
+        self.changes.first().is_none_or(|change| change.has_changed().unwrap_or(true))
+    }
+}

@@ -1,0 +1,52 @@
+//! Requests rights for the hits that wait for one, from several peers at once.
+//!
+//! The first round goes to as many of the nearest peers as are expected to have two base rights. If that was not
+//! enough, the second round goes to all others. When every peer has answered that it has none, hits are refused without
+//! waiting until a peer offers rights.
+
+use std::cmp::Reverse;
+
+use crate::cluster::core::rights::events::{Now, RightsOutput};
+use crate::cluster::core::rights::transfer::{Account, AccountId, REQUEST_MIN_DIVISOR, RightsTransfers};
+
+impl RightsTransfers {
+    /// Returns the requests for the hits that wait in an account.
+    pub(super) fn request_for_waiting(&mut self, id: AccountId, now: Now) -> Vec<RightsOutput> {
+        let (key, window) = id;
+        let Some(rights) = self.counters.strict().rights(key, window) else { return Vec::new() };
+        let lacking = self.counters.strict().waiting(key, window.period).saturating_sub(rights.spare());
+        if lacking == 0 || window.end_s() * 1000 <= now.cluster_ms {
+            return Vec::new();
+        }
+        let has_account = !self.idle && self.account_mut(id).is_some();
+        let account = self.accounts.get(&id).filter(|_| has_account);
+        let donors = account.map(|account| self.donors_for(account, lacking, rights.limit, now)).unwrap_or_default();
+        if donors.is_empty() && account.is_none_or(|account| account.requests.is_empty()) {
+            self.counters.strict().set_exhausted(key, window, true);
+        }
+        let more = lacking.max(rights.limit / REQUEST_MIN_DIVISOR);
+        donors.into_iter().filter_map(|donor| self.request(id, donor, (rights.limit, more), true, now)).collect()
+    }
+
+    /// Returns the peers to ask now for `lacking` rights.
+    fn donors_for(&self, account: &Account, lacking: u64, limit: u64, now: Now) -> Vec<String> {
+        let spare = |peer: &String| account.spare.get(peer).copied().unwrap_or(0);
+        let mut available: Vec<_> = self.peers.iter().filter(|(peer, _)| account.may_ask(peer, now)).collect();
+        available.sort_by(|(a, a_peer), (b, b_peer)| {
+            Reverse(spare(a)).cmp(&Reverse(spare(b))).then(a_peer.rtt_ms.total_cmp(&b_peer.rtt_ms))
+        });
+        let is_first_round = account.spare.is_empty() && account.skipped.is_empty();
+        let expected_holders = (2 * (self.peers.len() as u64 + 1)).div_ceil(limit.max(1));
+        let count = if is_first_round { usize::try_from(expected_holders).unwrap_or(usize::MAX) } else { usize::MAX };
+        let mut expected = account.requests.iter().map(|(peer, _)| spare(peer)).fold(0, u64::saturating_add);
+        let mut donors = Vec::new();
+        for (peer, _) in available.into_iter().filter(|(peer, _)| spare(peer) > 0 || !account.urged.contains(*peer)) {
+            if expected >= lacking || donors.len() + account.requests.len() >= count {
+                break;
+            }
+            expected = expected.saturating_add(spare(peer));
+            donors.push(peer.clone());
+        }
+        donors
+    }
+}

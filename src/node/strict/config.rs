@@ -1,0 +1,63 @@
+//! Passes the strict limits and the weights of the configuration to `Rights`.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use tidegate_plugins::traffic::rate_limiting::strict_periods;
+use tokio::sync::watch;
+
+use crate::cluster::core::rights::RightsInput;
+use crate::cluster::driver::strict::StrictConfig;
+use crate::counter::AnyPeriod;
+use crate::entity::Kind;
+use crate::node::strict::context::StrictContext;
+use crate::snapshot::compile_cache::CompileCache;
+
+/// Pause after a failed attempt to read the weights from the database.
+const CONFIRM_RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// Applies the configuration whenever plugins or weights change, and sends it to `sender`.
+pub(super) async fn follow(context: &StrictContext, sender: watch::Sender<StrictConfig>) {
+    tokio::join!(follow_changes(context, sender), confirm(context));
+}
+
+async fn follow_changes(context: &StrictContext, sender: watch::Sender<StrictConfig>) {
+    let mut revisions = context.ledger.revisions();
+    // For each plugin entity, the periods of its strict limits. Only changed entities are evaluated again, without
+    // holding the lock.
+    let mut plugins = CompileCache::<Vec<AnyPeriod>>::default();
+    let mut applied_digests = None;
+    loop {
+        let changed = context.ledger.read(|catalog| {
+            let digests =
+                [Kind::PLUGINS, Kind::STRICT_WEIGHTS, Kind::AUTOMATIC_WEIGHTS].map(|kind| catalog.digest(kind));
+            (applied_digests.replace(digests) != Some(digests)).then(|| catalog.all(Kind::PLUGINS).cloned().collect())
+        });
+        if let Some(entities) = changed {
+            plugins.refresh_all(entities, |plugin, _| (Some(strict_periods(plugin)), None));
+            let periods: BTreeSet<AnyPeriod> = plugins.compiled().flatten().copied().collect();
+            let (in_use, weights) = (!periods.is_empty(), context.stored_weights());
+            // Before `sender`, because strict limits of unknown periods may have any.
+            context.rights.change(|rights, _| rights.set_periods(periods.into_iter().collect()));
+            sender.send_replace(Some((weights.in_force, in_use)));
+            context.is_needed.send_replace(in_use || weights.automatic.is_some());
+        }
+        if revisions.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Reads the weights from the database if the node has to know that it was not removed.
+async fn confirm(context: &StrictContext) {
+    while context.has_database() && context.rights.read(|rights, _| rights.needs_confirmation()) {
+        if context.ledger.catch_up().await.is_ok() {
+            let assignment = context.stored_weights().in_force;
+            return context.rights.change(|rights, now| {
+                rights.on(RightsInput::Assignment(assignment), now);
+                rights.confirm_assignment();
+            });
+        }
+        tokio::time::sleep(CONFIRM_RETRY_PAUSE).await;
+    }
+}

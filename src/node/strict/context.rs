@@ -1,0 +1,107 @@
+//! What the tasks for strict limits share: the parts of the node, and what follows from their state.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use serde_json::Value;
+use tokio::sync::watch;
+
+use crate::cluster::core::databases::DatabaseRelation;
+use crate::cluster::core::rights::weights_entity;
+use crate::cluster::core::rights::{Roster, ShareAssignment, StrictFacts};
+use crate::cluster::core::view::{Cluster, Member, MemberState, Reachability};
+use crate::cluster::driver::rights_handle::RightsHandle;
+use crate::counter::Counters;
+use crate::entity::catalog::draft::Draft;
+use crate::entity::declare::EntityLookup;
+use crate::entity::kinds::automatic_weights::AutomaticWeights;
+use crate::entity::{Doc, Kind};
+use crate::store::ledger::Ledger;
+
+/// Key under which a node publishes its `StrictFacts`, as JSON.
+pub(super) const FACTS: &str = "strict";
+/// Time in ms after the start in which a node finds its peers, so that the first weights list them.
+const DISCOVERY_MS: u64 = 2_000;
+
+/// The parts of the node that the tasks use.
+pub(super) struct StrictContext {
+    pub ledger: Arc<Ledger>,
+    pub counters: Arc<Counters>,
+    pub cluster: Arc<dyn Cluster>,
+    pub rights: RightsHandle,
+    pub has_mesh: bool,
+    pub has_seeds: bool,
+    /// Whether the configuration has strict limits or automatic weights. Notified after each change of either.
+    pub is_needed: watch::Sender<bool>,
+    /// Why the last write of automatic weights failed; `None` if it did not.
+    pub write_error: Mutex<Option<String>>,
+}
+
+/// The weights in a state of the configuration.
+pub(super) struct StoredWeights {
+    pub automatic: Option<AutomaticWeights>,
+    pub in_force: Option<ShareAssignment>,
+}
+
+impl StrictContext {
+    /// Returns the running peers with the facts that they have published.
+    pub fn peers(&self) -> Vec<(Member, Option<StrictFacts>)> {
+        let published = self.cluster.published(FACTS);
+        let alive = self.cluster.view().nodes.into_iter().skip(1).filter(|node| node.state == MemberState::Alive);
+        let with_facts = |node: Member| {
+            let facts = published.get(&node.node_id).and_then(|text| serde_json::from_str(text).ok());
+            (node, facts)
+        };
+        alive.map(with_facts).collect()
+    }
+
+    /// Returns what this node knows for a decision about the weights.
+    pub fn roster(&self) -> Roster {
+        let (mut roster, uptime_ms) = self.rights.read(|rights, now| (rights.roster(now), now.mono_ms));
+        let databases = self.cluster.database_relations();
+        for (peer, facts) in self.peers() {
+            let is_elsewhere = databases.get(&peer.node_id) == Some(&DatabaseRelation::Other);
+            match facts.and_then(|facts| facts.term).filter(|_| !is_elsewhere) {
+                Some(term) => roster.members.extend([(peer.node_id, term)]),
+                None => roster.has_strangers = true,
+            }
+        }
+        let is_alone = !self.has_mesh || !self.has_seeds && self.cluster.view().nodes.len() == 1;
+        let may_begin = is_alone || self.has_database() && uptime_ms >= DISCOVERY_MS;
+        Roster { removed: self.cluster.removed(), may_begin, ..roster }
+    }
+
+    pub fn has_database(&self) -> bool {
+        self.ledger.store().name() == "postgres"
+    }
+
+    pub fn stored_weights(&self) -> StoredWeights {
+        self.ledger.read(|catalog| self.weights_in(&Draft::new(catalog, 0)))
+    }
+
+    pub fn weights_in(&self, draft: &Draft<'_>) -> StoredWeights {
+        let is_writable = self.ledger.store().writable();
+        let assignment = |doc: Doc| {
+            // The entities of a declarative file have the time at which it was loaded.
+            let written_s = doc.get("updated_at").and_then(Value::as_u64).filter(|_| is_writable).unwrap_or(0);
+            Some(ShareAssignment::new(&serde_json::from_value(Value::Object(doc)).ok()?).written_at(written_s))
+        };
+        let written = draft.entities(Kind::STRICT_WEIGHTS.name).into_iter().filter_map(assignment);
+        let automatic = weights_entity::read(draft);
+        let in_force = ShareAssignment::in_force(written.max_by_key(ShareAssignment::version), automatic.as_ref());
+        StoredWeights { automatic, in_force }
+    }
+
+    /// Returns the peers from which this node can get rights, by node id.
+    pub fn donors(&self) -> BTreeMap<String, Option<StrictFacts>> {
+        let direct = self.peers().into_iter().filter(|(peer, _)| peer.reachable == Reachability::Direct);
+        direct.map(|(peer, facts)| (peer.node_id, facts)).collect()
+    }
+}
+
+impl StoredWeights {
+    /// Whether an operator's weights are in force, so that the automatic ones do not change.
+    pub fn is_manual(&self) -> bool {
+        self.in_force.as_ref().is_some_and(|assignment| !assignment.is_automatic())
+    }
+}

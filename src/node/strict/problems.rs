@@ -1,0 +1,94 @@
+//! Publishes this node's `StrictFacts`, and puts the problems of strict limits on the board.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tidegate_core::lock::Lock;
+use tokio::time::Instant;
+
+use crate::cluster::core::rights::{StrictFacts, Surroundings};
+use crate::node::strict::context::{FACTS, StrictContext};
+
+const INTERVAL: Duration = Duration::from_millis(500);
+/// Time for which a state has to last to be a problem. Shorter ones are part of every change of the weights.
+const PATIENCE: Duration = Duration::from_secs(3);
+/// Time for which a problem remains after the last refusal that showed it.
+const MEMORY: Duration = Duration::from_secs(60);
+
+const TABLE_FULL: &str = "strict limits refuse further consumers or addresses until their windows end, because the \
+                          table of counters or of transfers is full: increase limit_counters_max";
+const TIMED_OUT: &str = "strict limits refused requests within the last minute whose right did not arrive in time, and \
+                         do so until it does: check the connections between the nodes, or increase strict_wait_ms";
+
+/// A total of refusals, and the time at which it last grew.
+#[derive(Default)]
+struct Refusals(u64, Option<Instant>);
+
+/// Reports while the configuration has strict limits or automatic weights.
+pub(super) async fn report(context: &StrictContext) {
+    let mut is_needed = context.is_needed.subscribe();
+    let mut published = None;
+    let mut since: BTreeMap<&'static str, Instant> = BTreeMap::new();
+    let (mut full, mut timed_out) = (Refusals::default(), Refusals::default());
+    let board = context.ledger.problems();
+    loop {
+        let keeps_reporting = *is_needed.borrow_and_update() || full.is_recent() || timed_out.is_recent();
+        let (condition, without_account, now) =
+            context.rights.read(|rights, now| (rights.condition(now), rights.stats().accounts_refused, now));
+        let term = condition.facts.term.filter(|_| context.ledger.store().writable());
+        let facts = StrictFacts { term, ..condition.facts.clone() };
+        if published.as_ref() != Some(&facts) {
+            context.cluster.publish(FACTS, serde_json::to_string(&facts).unwrap_or_default());
+            published = Some(facts);
+        }
+        let (me, peers) = (context.cluster.view().me, context.donors());
+        let without_weights = why_no_weights(context);
+        let around = Surroundings { me: &me, peers: &peers, without_weights, now_s: now.cluster_ms / 1000 };
+        for (code, sentence) in condition.problems(&around) {
+            if sentence.is_none() {
+                since.remove(code);
+            }
+            board.update(
+                code,
+                sentence.filter(|_| since.entry(code).or_insert_with(Instant::now).elapsed() >= PATIENCE),
+            );
+        }
+        full.update(context.counters.strict().stats().table_full + without_account);
+        timed_out.update(context.counters.strict().timed_out());
+        board.update("strict_table_full", full.is_recent().then(|| TABLE_FULL.to_owned()));
+        board.update("strict_timed_out", timed_out.is_recent().then(|| TIMED_OUT.to_owned()));
+        let pause = if keeps_reporting || !since.is_empty() { INTERVAL } else { MEMORY };
+        let _ = tokio::time::timeout(pause, is_needed.changed()).await;
+    }
+}
+
+/// Returns what has to happen for the first weights, as the end of a sentence.
+fn why_no_weights(context: &StrictContext) -> &'static str {
+    let roster = context.roster();
+    if !context.ledger.store().writable() {
+        "the declarative configuration has strict_weights: add them"
+    } else if roster.has_strangers {
+        "all nodes run this version with the same database: upgrade them, or create strict_weights"
+    } else if context.write_error.locked().is_some() {
+        "the nodes can write their weights: check the database"
+    } else if roster.has_peer_promise || roster.promised.is_some() {
+        "the weights that other nodes follow are stored again: start all nodes that had a share, or create \
+         strict_weights"
+    } else if roster.may_begin {
+        "the nodes have written their weights"
+    } else {
+        "they have weights: send POST /cluster/strict to one node, once"
+    }
+}
+
+impl Refusals {
+    fn update(&mut self, total: u64) {
+        if total > self.0 {
+            *self = Refusals(total, Some(Instant::now()));
+        }
+    }
+
+    fn is_recent(&self) -> bool {
+        self.1.is_some_and(|at| at.elapsed() < MEMORY)
+    }
+}

@@ -1,0 +1,77 @@
+//! Writes the automatic weights that `Roster` decides.
+
+use std::time::Duration;
+
+use tidegate_core::clock::unix_s;
+use tidegate_core::lock::Lock;
+use tokio::time::Instant;
+
+use crate::cluster::core::rights::Roster;
+use crate::cluster::core::rights::weights_entity;
+use crate::entity::kinds::automatic_weights::AutomaticWeights;
+use crate::node::strict::context::{StoredWeights, StrictContext};
+use crate::store::ledger::WriteError;
+
+/// Interval at which the weights are compared with the members.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// Time for which a node leaves a change to each node with a lower id, for at most `TURNS_MAX` of them. So one node
+/// usually writes it.
+const TURN: Duration = Duration::from_millis(1_500);
+const TURNS_MAX: u32 = 4;
+/// Pause after a failed write.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// Keeps the automatic weights current while the configuration needs them.
+pub(super) async fn maintain(context: &StrictContext) {
+    let mut is_needed = context.is_needed.subscribe();
+    let mut due_since: Option<Instant> = None;
+    while context.ledger.store().writable() && is_needed.wait_for(|is_needed| *is_needed).await.is_ok() {
+        let (roster, stored) = (context.roster(), context.stored_weights());
+        let is_due = next_weights(context, &roster, &stored).is_some();
+        due_since = is_due.then(|| due_since.unwrap_or_else(Instant::now));
+        let is_asked = stored.automatic.is_some_and(|weights| weights.number == 0);
+        let before_me = roster.members.keys().take_while(|node| **node != roster.me && !is_asked).count();
+        let turns = u32::try_from(before_me).unwrap_or(u32::MAX).min(TURNS_MAX);
+        if due_since.is_some_and(|since| since.elapsed() >= TURN * turns) {
+            due_since = None;
+            if !write(context, |stored| next_weights(context, &roster, stored)).await {
+                tokio::time::sleep(RETRY_PAUSE).await;
+            }
+        }
+        let _ = tokio::time::timeout(CHECK_INTERVAL, is_needed.changed()).await;
+    }
+}
+
+/// Replaces the automatic weights with those that `decide` returns for the latest ones. Returns whether it has.
+pub(super) async fn write(
+    context: &StrictContext,
+    decide: impl Fn(&StoredWeights) -> Option<AutomaticWeights> + Send + Sync,
+) -> bool {
+    let now_s = unix_s();
+    let written = context.ledger.write_from_anywhere(now_s, |draft| {
+        let stored = context.weights_in(draft);
+        let Some(next) = decide(&stored).filter(|_| !stored.is_manual()) else { return Ok(None) };
+        weights_entity::write(draft, &next, now_s).map(|()| Some(next))
+    });
+    let (next, error) = match written.await {
+        Ok((next, _)) => (next, None),
+        Err(WriteError::Rejected(rejection)) => (None, Some(rejection.message())),
+        Err(WriteError::Store(error)) => (None, Some(error.to_string())),
+    };
+    if let Some(next) = &next {
+        let nodes: Vec<&String> = next.nodes.keys().collect();
+        tracing::info!(number = next.number, ?nodes, "wrote the weights of strict limits");
+    }
+    let before = std::mem::replace(&mut *context.write_error.locked(), error.clone());
+    if let (Some(error), None) = (error, before) {
+        tracing::warn!(error, "cannot write the weights of strict limits");
+    }
+    next.is_some()
+}
+
+fn next_weights(context: &StrictContext, roster: &Roster, stored: &StoredWeights) -> Option<AutomaticWeights> {
+    // A node without a mesh only records that limits were used, for later disks and later peers.
+    let is_first = stored.automatic.as_ref().is_none_or(|weights| weights.number == 0);
+    let may_write = !stored.is_manual() && (context.has_mesh || is_first);
+    may_write.then(|| roster.next_weights(stored.automatic.as_ref())).flatten()
+}
