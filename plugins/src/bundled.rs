@@ -16,8 +16,8 @@ use crate::serverless::{aws_lambda, azure_functions, post_function, pre_function
 #[cfg(any(test, feature = "testing"))]
 use crate::test_plugins;
 use crate::traffic::{
-    concurrency_limiting, proxy_cache, rate_limiting, redirect, request_size_limiting, request_termination,
-    response_ratelimiting,
+    concurrency_limiting, proxy_cache, rate_limiting, rate_limiting_advanced, redirect, request_size_limiting,
+    request_termination, response_ratelimiting,
 };
 use crate::transform::{correlation_id, grpc_gateway, grpc_web, request_transformer, response_transformer};
 
@@ -40,7 +40,9 @@ pub static PLUGINS: &[&PluginDefinition] = &[
     &ip_restriction::PLUGIN,
     &request_size_limiting::PLUGIN,
     &acl::PLUGIN,
+    &rate_limiting_advanced::PLUGIN,
     &rate_limiting::PLUGIN,
+    &rate_limiting_advanced::SERVICE_PROTECTION,
     &response_ratelimiting::PLUGIN,
     &concurrency_limiting::PLUGIN,
     &request_transformer::PLUGIN,

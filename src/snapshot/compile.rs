@@ -228,18 +228,21 @@ fn build(
     let resolved = secrets::resolved_config(entity, plugin, declaration, &tools.secrets).map_err(failed)?;
     let config = resolved.as_ref().unwrap_or(&plugin.config);
     let build = BuildContext { id: plugin.id, config, scope, tools, previous_state: previous };
-    let running = build_instance(build).map_err(|reason| match resolved {
+    let mut running = build_instance(build).map_err(|reason| match resolved {
         None => failed(reason),
         Some(_) => {
             failed("the plugin rejects its config. The reason is hidden, because it may contain a secret".into())
         }
     })?;
+    let consumer_group = plugin.consumer_group.map(|group| group.id);
+    if let Some(group) = consumer_group {
+        running.set_consumer_group(group);
+    }
     for notice in declaration.notices(&plugin.config) {
         tracing::warn!(plugin = %plugin.id, "{notice}");
     }
     let instance =
         Instance { id: plugin.id, name: declaration.name.into(), priority: declaration.priority, plugin: running };
-    let consumer_group = plugin.consumer_group.map(|group| group.id);
     Ok(CompiledPlugin::Running(RunningPlugin { scope, consumer_group, instance: Arc::new(instance) }))
 }
 

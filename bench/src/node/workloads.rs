@@ -3,9 +3,10 @@
 
 use tidegate_bench::workload::{PluginSetup, Workload, WorkloadKind};
 
-pub const WORKLOADS: [Workload; 21] = [
+pub const WORKLOADS: [Workload; 22] = [
     workload("plain", "plain route", WorkloadKind::Plain),
     workload("limited", "key-auth + rate-limiting", WorkloadKind::Limited),
+    workload("sliding", "key-auth + rate-limiting-advanced", WorkloadKind::Plugins(SLIDING)),
     workload("h2", "TLS + HTTP/2", WorkloadKind::Http2),
     workload("upload", "POST of 4 KiB", WorkloadKind::Upload(4096)),
     workload("chunked", "POST of 64 KiB in chunks of 16 KiB", WorkloadKind::ChunkedUpload(64 * 1024)),
@@ -58,6 +59,14 @@ pub const WORKLOADS: [Workload; 21] = [
         "Y: 1\r\n",
     ),
 ];
+
+/// As `limited`, with a sliding window.
+const SLIDING: PluginSetup = PluginSetup {
+    plugins: r#"[{"name": "key-auth"}, {"name": "rate-limiting-advanced", "config": {"limit": [1000000000],
+    "window_size": [60], "strategy": "cluster"}}]"#,
+    headers: "apikey: bench-key\r\n",
+    in_cluster: true,
+};
 
 /// A header with a JSON Web Token, signed by HS256 with the secret in the configuration.
 const TOKEN: &str = "Authorization: Bearer eyJhbGciOiJIUzI1NiIsInR5cCI6IkpXVCJ9.eyJpc3MiOiJiZW5jaCJ9.\

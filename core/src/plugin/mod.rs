@@ -59,6 +59,11 @@ pub trait Plugin: Send + Sync {
         Phases::default()
     }
 
+    /// Receives the consumer group that the instance is scoped to, if it has one, before any phase runs.
+    fn set_consumer_group(&mut self, id: Uuid) {
+        let _ = id;
+    }
+
     /// Runs before routing. Only instances that are not scoped to a route, service or consumer run.
     fn rewrite(&self, exchange: &mut Exchange<'_>) -> Step {
         let _ = exchange;
@@ -288,7 +293,7 @@ pub struct Exchange<'a> {
     pub service_id: Option<Uuid>,
     /// The client's address, after the settings `trusted_ips` and `real_ip_header` were applied.
     pub client_ip: IpAddr,
-    /// Current Unix time in seconds, read once per exchange.
+    /// Current Unix time in seconds, read at the start of the exchange, and in `access` again after a wait.
     pub now_s: u64,
     /// The same time in milliseconds.
     pub now_ms: u64,

@@ -1,5 +1,6 @@
 //! Declarations of config fields that several plugins have.
 
+pub(crate) mod enterprise_redis;
 pub mod redis;
 
 use serde_json::Value;

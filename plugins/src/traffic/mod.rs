@@ -3,6 +3,7 @@
 pub mod concurrency_limiting;
 pub mod proxy_cache;
 pub mod rate_limiting;
+pub mod rate_limiting_advanced;
 pub mod redirect;
 pub mod request_size_limiting;
 pub mod request_termination;

@@ -55,6 +55,14 @@ pub(crate) const LIMITS: ApiOperation<'static> = ApiOperation::own(
 )
 .query(&[optional("size", Integer, "Maximum number of counters, from 1 to 1000; 20 by default.")]);
 
+pub(crate) const SHADOW: PathOperations = &[ApiOperation::own(
+    "GET",
+    "list_shadow_refusals",
+    "Lists the clients that limits in shadow mode would have refused, summed over all nodes.",
+    &[json(200, "The clients, those with the most such requests first.", SHADOW_REPORT)],
+)
+.query(&[optional("plugin", Text, "The id of the only plugin to show."), SIZE])];
+
 pub(crate) const BEGIN_STRICT: PathOperations = &[ApiOperation::own(
     "POST",
     "begin_strict_limits",
@@ -234,7 +242,7 @@ const COUNTER: JsonShape = Named(
     "Counter",
     &Object(&[
         member("limit", Integer, "The number of requests that a window admits."),
-        member("period", Word(&["second", "minute", "hour", "day", "month", "year"]), "The length of a window."),
+        member("period", Text, "The length of a window, such as `minute`, `30s` or `30s sliding`."),
         member(
             "limit_by",
             Nullable(&Text),
@@ -252,6 +260,27 @@ const COUNTER: JsonShape = Named(
         member("remaining", Integer, "The requests that the window still admits; for a strict limit, on this node."),
         member("sources", Integer, "The number of processes that contribute to the counter."),
         member("strict", Boolean, "Whether the limit is strict."),
+    ]),
+);
+
+const SHADOW_REPORT: JsonShape = Named(
+    "ShadowReport",
+    &Object(&[
+        member("data", List(&SHADOW_REFUSALS), "One element for each plugin and client."),
+        member("missing", List(&Text), "The ids of the alive nodes that did not answer in time."),
+    ]),
+);
+
+const SHADOW_REFUSALS: JsonShape = Named(
+    "ShadowRefusals",
+    &Object(&[
+        member("plugin", REFERENCE, "The plugin that would have refused the requests."),
+        member("limit_by", Text, "What is counted, such as `consumer`."),
+        member("identifier", Text, "The consumer, address or header value that is counted."),
+        member("requests", Integer, "The number of requests that would have been refused."),
+        member("regions", Map(&Integer), "These requests by region."),
+        member("first_at", Integer, "The time of the first of them in Unix seconds."),
+        member("last_at", Integer, "The time of the last of them in Unix seconds."),
     ]),
 );
 

@@ -13,6 +13,7 @@ mod log_level;
 pub(super) mod metrics;
 pub(super) mod of_plugins;
 pub(super) mod schemas;
+pub(crate) mod shadow;
 pub(super) mod strict;
 pub(super) mod table;
 pub(super) mod tags;

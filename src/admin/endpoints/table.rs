@@ -17,8 +17,8 @@ use crate::admin::endpoints::config::{self, ConfigLoader};
 use crate::admin::endpoints::info::{self, NodeInfo};
 use crate::admin::endpoints::usage::{self, UsageAction};
 use crate::admin::endpoints::{
-    audit, batch, cluster, explain, kind_endpoints, limits, log_level, metrics, of_plugins, schemas, strict, tags,
-    tail, traffic,
+    audit, batch, cluster, explain, kind_endpoints, limits, log_level, metrics, of_plugins, schemas, shadow, strict,
+    tags, tail, traffic,
 };
 use crate::admin::entities::{AdminRequest, EntityApi};
 use crate::admin::handles::AdminHandles;
@@ -43,6 +43,9 @@ static TABLE: &[FixedEndpoint] = &[
         cluster::leave(call.handles, call.headers, &call.request.body.into_doc())
     }),
     direct("/cluster/limits", &[of_cluster::LIMITS], |call| limits::list(call.handles, &call.request.query, true)),
+    awaited("/cluster/limits/shadow", of_cluster::SHADOW, |call| {
+        async move { shadow::list(call.handles, &call.request.query).await }.boxed()
+    }),
     direct("/cluster/nodes/{node_id}", of_cluster::REMOVE, |call| cluster::remove(call.handles, call.key())),
     awaited("/cluster/strict", of_cluster::BEGIN_STRICT, |call| {
         strict::begin(call.handles, call.entities.now_s).boxed()

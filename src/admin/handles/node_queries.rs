@@ -23,6 +23,8 @@ pub(crate) enum Topic {
     Traffic,
     Requests,
     Audit,
+    /// Answered from the counters, by `endpoints::shadow`.
+    Shadow,
 }
 
 /// Arguments of `Topic::Traffic`.
@@ -48,6 +50,7 @@ impl Topic {
             Self::Traffic => "traffic",
             Self::Requests => "requests",
             Self::Audit => "audit",
+            Self::Shadow => "shadow",
         }
     }
 }
@@ -69,7 +72,7 @@ impl NodeQueries {
                 let parts: Vec<_> = entries.chunks(PART_LEN).map(|part| json!(part)).collect();
                 stream::iter(parts).boxed()
             }
-            None => stream::empty().boxed(),
+            Some(Topic::Shadow) | None => stream::empty().boxed(),
         }
     }
 

@@ -10,6 +10,8 @@ use futures_util::stream::{self, BoxStream};
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
+use crate::admin::endpoints::shadow;
+use crate::admin::handles::node_queries::Topic;
 use crate::cluster::core::view::{IN_PROGRESS_TOPIC, QueryResponder, USAGE_TOPIC};
 use crate::counter::Counters;
 use crate::node::limits::places::PlaceFeed;
@@ -42,6 +44,9 @@ impl QueryResponder for LimitQueries {
             USAGE_TOPIC => {
                 let usage = serde_json::from_slice(arguments).ok().map(|query| self.counters.node_usage(&query));
                 stream::iter(usage.map(|usage| json!(usage).to_string().into_bytes())).boxed()
+            }
+            _ if topic == Topic::Shadow.name() => {
+                stream::iter(shadow::answer(&self.counters)).map(|part| part.to_string().into_bytes()).boxed()
             }
             credits::TOPIC => credits::answer(&self.counters),
             _ => self.others.answer(topic, arguments),

@@ -136,9 +136,16 @@ impl PluginRun {
             self.state.borrow_mut().run = scope.chain.select_without_access();
             return Step::Continue;
         }
-        let step = phase(&mut self.state.borrow_mut(), &scope, request, |exchange, run| match resume {
-            None => scope.chain.access(exchange, run),
-            Some(resume) => scope.chain.resume(resume, exchange, run),
+        let step = phase(&mut self.state.borrow_mut(), &scope, request, |exchange, run| {
+            // Limits must not count in a window that ended while the exchange waited for a plugin or for its body.
+            if resume.is_some() || exchange.body.is_some() {
+                exchange.now_ms += request.facts.started.elapsed().as_millis() as u64;
+                exchange.now_s = exchange.now_ms / 1_000;
+            }
+            match resume {
+                None => scope.chain.access(exchange, run),
+                Some(resume) => scope.chain.resume(resume, exchange, run),
+            }
         });
         if self.snapshot.is_traced && !matches!(step, Step::Wait(_)) {
             self.state.borrow_mut().trace.stop_unless_kept();

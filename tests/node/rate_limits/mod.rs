@@ -1,5 +1,6 @@
 //! Rate limits on one node and in a cluster.
 
+mod advanced;
 mod in_progress;
 mod limits;
 pub mod limits_cluster;

@@ -59,7 +59,7 @@ static FIELDS: &[Field] = &[
     strict::WAIT_FIELD,
 ];
 
-static PATH: DescribedCheck = DescribedCheck {
+pub(crate) static PATH: DescribedCheck = DescribedCheck {
     members: &[
         ("starts_with", Literal::Str("/")),
         (
@@ -101,7 +101,7 @@ static RULES: &[DocumentRule] = &[
 
 /// Minimum limit per second for `guarantee: strict`. A strict limit is divided among the nodes before requests arrive.
 /// With a lower limit, too large a part would be at nodes that receive no requests.
-const STRICT_SECOND_MIN: f64 = 100.0;
+pub(crate) const STRICT_SECOND_MIN: f64 = 100.0;
 
 /// Declares the limit of one period.
 const fn limit(name: &'static str) -> Field {

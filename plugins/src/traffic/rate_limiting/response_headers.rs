@@ -7,10 +7,10 @@ use tidegate_core::counter::{Limit, Period, Verdict, Window};
 use tidegate_core::http1::header_name::{StaticHeaderName, header_name};
 use tidegate_core::plugin::values::short_value;
 
-static RATE_LIMIT_LIMIT: StaticHeaderName = header_name!("ratelimit-limit");
-static RATE_LIMIT_REMAINING: StaticHeaderName = header_name!("ratelimit-remaining");
-static RATE_LIMIT_RESET: StaticHeaderName = header_name!("ratelimit-reset");
-static RETRY_AFTER: StaticHeaderName = header_name!("retry-after");
+pub(crate) static RATE_LIMIT_LIMIT: StaticHeaderName = header_name!("ratelimit-limit");
+pub(crate) static RATE_LIMIT_REMAINING: StaticHeaderName = header_name!("ratelimit-remaining");
+pub(crate) static RATE_LIMIT_RESET: StaticHeaderName = header_name!("ratelimit-reset");
+pub(crate) static RETRY_AFTER: StaticHeaderName = header_name!("retry-after");
 
 /// The state of one period's limit, with the header values for the limit and the remaining requests.
 struct PeriodLimit {
@@ -72,7 +72,7 @@ pub(crate) fn number_header(number: f64) -> HeaderValue {
 }
 
 /// Returns the names of a period's headers, such as `X-RateLimit-Limit-Minute` and `X-RateLimit-Remaining-Minute`.
-fn names(period: Period) -> &'static [StaticHeaderName; 2] {
+pub(crate) fn names(period: Period) -> &'static [StaticHeaderName; 2] {
     macro_rules! pair {
         ($period:literal) => {{
             static PAIR: [StaticHeaderName; 2] = [

@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 /// The bytes that identify a subject. Up to 64 bytes are stored inline; a longer identifier, from a long header value,
 /// is allocated.
-type Identifier = SmallVec<[u8; 64]>;
+pub(crate) type Identifier = SmallVec<[u8; 64]>;
 
 /// Maximum number of characters of a subject's name.
 const NAME_LEN_MAX: usize = 128;
@@ -79,7 +79,7 @@ impl LimitBy {
 }
 
 /// Returns an identifier: the kind `tag`, then `bytes`.
-fn tagged(tag: u8, bytes: &[u8]) -> Identifier {
+pub(crate) fn tagged(tag: u8, bytes: &[u8]) -> Identifier {
     let mut identifier = Identifier::with_capacity(1 + bytes.len());
     identifier.push(tag);
     identifier.extend_from_slice(bytes);
@@ -97,7 +97,7 @@ fn masked_header_value(name: &HeaderName, value: &[u8]) -> String {
 }
 
 /// Returns at most `NAME_LEN_MAX` characters of the text, without control characters, which could corrupt a terminal.
-fn printable(text: &str) -> String {
+pub(crate) fn printable(text: &str) -> String {
     let mut characters = text.chars().filter(|c| !c.is_control());
     let mut printable: String = characters.by_ref().take(NAME_LEN_MAX).collect();
     if characters.next().is_some() {

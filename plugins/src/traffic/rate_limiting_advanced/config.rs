@@ -1,0 +1,109 @@
+//! The config of `rate-limiting-advanced` and `service-protection`, and the limits and subjects that follow from it.
+
+use aws_lc_rs::digest::{SHA256, digest};
+use serde::Deserialize;
+use smallvec::SmallVec;
+use tidegate_core::counter::{AnyLimit, AnyPeriod, Consistency, Limit};
+use uuid::Uuid;
+
+use crate::decode::header_config::header_name;
+use crate::traffic::rate_limiting::subject::LimitBy;
+use crate::traffic::rate_limiting_advanced::identifier::{Attribute, SubjectSelector};
+use crate::traffic::rate_limiting_advanced::throttling::ThrottlingConfig;
+
+/// Members that only `rate-limiting-advanced` has are `None` for `service-protection`.
+#[derive(Deserialize)]
+pub(crate) struct AdvancedConfig {
+    limit: Vec<f64>,
+    window_size: Vec<u64>,
+    window_type: Option<String>,
+    identifier: Option<String>,
+    compound_identifier: Option<Vec<String>>,
+    counter_key: Option<String>,
+    header_name: Option<String>,
+    path: Option<String>,
+    strategy: String,
+    sync_rate: Option<f64>,
+    namespace: Option<String>,
+    disable_penalty: Option<bool>,
+    guarantee: Option<String>,
+    pub retry_after_jitter_max: Option<f64>,
+    pub hide_client_headers: Option<bool>,
+    pub error_code: Option<u16>,
+    pub error_message: Option<String>,
+    pub throttling: Option<ThrottlingConfig>,
+    pub shadow: Option<bool>,
+    pub count_statuses: Option<Box<[u16]>>,
+    pub ietf_headers: Option<bool>,
+}
+
+impl AdvancedConfig {
+    /// Returns the limits, shortest window first, as whole numbers. Of several limits with one window, the lowest
+    /// applies.
+    pub(crate) fn limits(&self) -> Result<SmallVec<[AnyLimit; 2]>, String> {
+        if self.limit.is_empty() || self.limit.len() != self.window_size.len() {
+            return Err("limit and window_size must be lists of the same length".to_owned());
+        }
+        let period = if self.is_sliding() { AnyPeriod::sliding } else { AnyPeriod::fixed };
+        let mut limits = SmallVec::<[AnyLimit; 2]>::new();
+        for (limit, size) in self.limit.iter().zip(&self.window_size) {
+            let period = period(*size).ok_or_else(|| format!("{size} is not a valid window_size"))?;
+            limits.push(Limit { period, limit: limit.floor() });
+        }
+        limits.sort_by_key(|limit| (limit.period.length_s(), limit.max_requests()));
+        limits.dedup_by_key(|limit| limit.period);
+        Ok(limits)
+    }
+
+    pub(crate) fn consistency(&self) -> Consistency {
+        match (self.strategy.as_str(), self.guarantee.as_deref()) {
+            ("local", _) => Consistency::Local,
+            (_, Some("strict")) => Consistency::Strict,
+            _ if self.sync_rate == Some(-1.0) => Consistency::Local,
+            _ => Consistency::Cluster,
+        }
+    }
+
+    /// Whether refused requests count. Not with `count_statuses`, where only responses count.
+    pub(crate) fn has_penalty(&self) -> bool {
+        self.is_sliding() && self.disable_penalty != Some(true) && self.count_statuses.is_none()
+    }
+
+    /// Returns the identifier of the instance with the id `plugin`.
+    pub(crate) fn identifier(&self, plugin: Uuid) -> Result<SubjectSelector, String> {
+        let attributes = match (&self.compound_identifier, &self.identifier) {
+            (Some(names), _) if !names.is_empty() => {
+                names.iter().map(|name| self.attribute(name)).collect::<Result<_, _>>()?
+            }
+            (_, Some(name)) => vec![self.attribute(name)?],
+            (_, None) => vec![Attribute::ProtectedService],
+        };
+        Ok(SubjectSelector { namespace: self.namespace.as_deref().map_or(plugin, namespace_id), attributes })
+    }
+
+    fn is_sliding(&self) -> bool {
+        self.window_type.as_deref() != Some("fixed")
+    }
+
+    fn attribute(&self, name: &str) -> Result<Attribute, String> {
+        Ok(match (name, self.counter_key.as_deref(), &self.header_name, &self.path) {
+            ("consumer", Some("consumer.username"), ..) => Attribute::Username,
+            ("consumer", Some("consumer.custom_id"), ..) => Attribute::CustomId,
+            ("consumer", ..) => Attribute::Basic(LimitBy::Consumer),
+            ("consumer-group", ..) => Attribute::ConsumerGroup(None),
+            ("credential", ..) => Attribute::Basic(LimitBy::Credential),
+            ("header", _, Some(header), _) => Attribute::Basic(LimitBy::Header(header_name(header)?)),
+            ("ip", ..) => Attribute::Basic(LimitBy::Address),
+            ("path", .., Some(path)) => Attribute::Basic(LimitBy::Path(path.as_str().into())),
+            ("route", ..) => Attribute::Route,
+            ("service", ..) => Attribute::Basic(LimitBy::Service),
+            _ => return Err(format!("cannot limit by {name}")),
+        })
+    }
+}
+
+/// Returns the id that stands for a namespace in the subjects of its counters.
+fn namespace_id(name: &str) -> Uuid {
+    let hash = digest(&SHA256, name.as_bytes());
+    Uuid::from_bytes(hash.as_ref().first_chunk().copied().unwrap_or_default())
+}

@@ -1,0 +1,250 @@
+//! The declarations of `rate-limiting-advanced` and `service-protection`: their configs and the rules for them.
+//!
+//! Departures from Kong: `namespace` stays null unless it is set, so that a repeated write changes nothing; an instance
+//! without one counts by its own id. The strategy `cluster` is accepted with every database setting.
+
+use serde_json::Value;
+use tidegate_core::counter::AnyPeriod;
+use tidegate_core::entity::Doc;
+use tidegate_core::entity::declare::{
+    Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema, Violation, format,
+};
+use tidegate_core::entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
+
+use crate::fields::{TEXT, enterprise_redis, flag};
+use crate::traffic::rate_limiting::declaration::{PATH, STRICT_SECOND_MIN};
+
+pub(crate) static ADVANCED: PluginDeclaration = PluginDeclaration {
+    name: "rate-limiting-advanced",
+    priority: 910,
+    config: RecordSchema::of(&[
+        LIMIT,
+        WINDOW_SIZE,
+        WINDOW_TYPE,
+        Field::string("identifier").required().default(Literal::Str("consumer")).checks(IDENTIFIERS),
+        Field::array("compound_identifier", &Field::string("").checks(IDENTIFIERS)),
+        Field::string("counter_key").checks(&[Check::OneOf(&[
+            "consumer.id",
+            "consumer.username",
+            "consumer.custom_id",
+        ])]),
+        Field::string("header_name").checks(&[Check::Format(&format::HEADER_NAME)]),
+        Field::string("path").checks(&[Check::Described(&PATH)]),
+        STRATEGY,
+        SYNC_RATE,
+        NAMESPACE,
+        DISABLE_PENALTY,
+        JITTER,
+        HIDE_CLIENT_HEADERS,
+        ERROR_CODE,
+        ERROR_MESSAGE,
+        flag("enforce_consumer_groups", false),
+        Field::array("consumer_groups", &TEXT),
+        Field::record("throttling", &THROTTLING),
+        DICTIONARY_NAME,
+        LOCK_DICTIONARY_NAME,
+        REDIS,
+        GUARANTEE,
+        SHADOW,
+        COUNT_STATUSES,
+        IETF_HEADERS,
+    ]),
+    rules: &[
+        DocumentRule::when(
+            "config.enforce_consumer_groups",
+            FieldMatch::Bool(true),
+            "config.consumer_groups",
+            FieldMatch::Required,
+        ),
+        CONSISTENT,
+    ],
+    notices: &[
+        ConfigNotice {
+            field: "strategy",
+            when: FieldMatch::Eq("redis"),
+            text: "rate-limiting-advanced: redis is not contacted, the strategy redis works like cluster",
+        },
+        ConfigNotice {
+            field: "enforce_consumer_groups",
+            when: FieldMatch::Bool(true),
+            text: "rate-limiting-advanced: enforce_consumer_groups has no effect; add one instance for each consumer group",
+        },
+    ],
+    ..PluginDeclaration::EMPTY
+};
+
+pub(crate) static SERVICE_PROTECTION: PluginDeclaration = PluginDeclaration {
+    name: "service-protection",
+    priority: 901,
+    config: RecordSchema::of(&[
+        LIMIT,
+        WINDOW_SIZE,
+        WINDOW_TYPE,
+        STRATEGY,
+        SYNC_RATE,
+        NAMESPACE,
+        DISABLE_PENALTY,
+        JITTER,
+        HIDE_CLIENT_HEADERS,
+        ERROR_CODE,
+        ERROR_MESSAGE,
+        DICTIONARY_NAME,
+        LOCK_DICTIONARY_NAME,
+        REDIS,
+        GUARANTEE,
+        SHADOW,
+        COUNT_STATUSES,
+        IETF_HEADERS,
+    ]),
+    rules: &[CONSISTENT],
+    scopes: &["service"],
+    notices: &[ConfigNotice {
+        field: "strategy",
+        when: FieldMatch::Eq("redis"),
+        text: "service-protection: redis is not contacted, the strategy redis works like cluster",
+    }],
+    ..PluginDeclaration::EMPTY
+};
+
+/// Maximum number of windows of an instance; each costs every request a counter and two headers.
+const WINDOWS_MAX: usize = 16;
+/// Largest limit of a sliding window: a counter has 32 bits for the count of the previous window.
+const SLIDING_LIMIT_MAX: f64 = u32::MAX as f64;
+
+const IDENTIFIERS: &[Check] =
+    &[Check::OneOf(&["consumer", "consumer-group", "credential", "header", "ip", "path", "route", "service"])];
+const LIMIT: Field = Field::array("limit", &Field::number("").checks(&[Check::Custom(check_not_negative)])).required();
+const WINDOW_SIZE: Field =
+    Field::array("window_size", &Field::number("").checks(&[Check::Custom(check_size)])).required();
+const WINDOW_TYPE: Field =
+    Field::string("window_type").default(Literal::Str("sliding")).checks(&[Check::OneOf(&["fixed", "sliding"])]);
+const STRATEGY: Field = Field::string("strategy")
+    .required()
+    .default(Literal::Str("local"))
+    .checks(&[Check::OneOf(&["cluster", "local", "redis"])]);
+const SYNC_RATE: Field = Field::number("sync_rate").checks(&[Check::Custom(check_sync_rate)]);
+const NAMESPACE: Field = Field::string("namespace");
+const DISABLE_PENALTY: Field = flag("disable_penalty", false);
+const JITTER: Field =
+    Field::number("retry_after_jitter_max").default(Literal::Int(0)).checks(&[Check::Custom(check_not_negative)]);
+const HIDE_CLIENT_HEADERS: Field = flag("hide_client_headers", false);
+const ERROR_CODE: Field = Field::number("error_code")
+    .default(Literal::Int(429))
+    .checks(&[Check::GreaterThan(0), Check::Custom(check_status)]);
+const ERROR_MESSAGE: Field = Field::string("error_message").default(Literal::Str("API rate limit exceeded"));
+const DICTIONARY_NAME: Field =
+    Field::string("dictionary_name").required().default(Literal::Str("kong_rate_limiting_counters"));
+const LOCK_DICTIONARY_NAME: Field =
+    Field::string("lock_dictionary_name").required().default(Literal::Str("kong_locks"));
+const REDIS: Field = Field::record("redis", &enterprise_redis::RECORD).required();
+const GUARANTEE: Field = Field::string("guarantee").tidegate_only().checks(&[Check::OneOf(&["forecast", "strict"])]);
+const SHADOW: Field = Field::boolean("shadow").tidegate_only();
+const COUNT_STATUSES: Field = Field::set("count_statuses", &Field::integer("").checks(&[Check::Between(100, 599)]))
+    .tidegate_only()
+    .checks(&[Check::LenMin(1)]);
+const IETF_HEADERS: Field = Field::boolean("ietf_headers").tidegate_only();
+
+const UP_TO_A_MILLION: &[Check] = &[Check::Between(1, 1_000_000)];
+static THROTTLING: RecordSchema = RecordSchema::of(&[
+    flag("enabled", false),
+    Field::number("interval").default(Literal::Int(5)).checks(UP_TO_A_MILLION),
+    Field::number("queue_limit").default(Literal::Int(5)).checks(UP_TO_A_MILLION),
+    Field::number("retry_times").default(Literal::Int(3)).checks(UP_TO_A_MILLION),
+]);
+
+const CONSISTENT: DocumentRule = DocumentRule::Custom { name: "", fields: &["config"], check: inconsistencies };
+
+fn check_not_negative(number: &Value) -> Result<(), String> {
+    if number.as_f64() >= Some(0.0) { Ok(()) } else { Err(format!("value must be 0 or greater: it is {number}")) }
+}
+
+fn check_size(size: &Value) -> Result<(), String> {
+    size.as_u64().and_then(AnyPeriod::sliding).map(drop).ok_or_else(|| {
+        format!(
+            "a window has 1 to {} whole seconds, and whole minutes above {}: it is {size}",
+            AnyPeriod::LENGTH_MAX_S,
+            AnyPeriod::SECONDS_MAX
+        )
+    })
+}
+
+fn check_sync_rate(rate: &Value) -> Result<(), String> {
+    match rate.as_f64() {
+        Some(-1.0 | 0.0 | 0.02..) => Ok(()),
+        _ => Err(format!("value must be -1, 0, or at least 0.02: it is {rate}")),
+    }
+}
+
+fn check_status(code: &Value) -> Result<(), String> {
+    match code.as_u64() {
+        Some(200..=599) => Ok(()),
+        _ => Err(format!("value must be an HTTP status from 200 to 599: it is {code}")),
+    }
+}
+
+/// Returns the rules that several members of a plugin break together.
+fn inconsistencies(plugin: &Doc) -> Vec<Violation> {
+    let Some(config) = plugin.get("config") else { return Vec::new() };
+    let has_group = plugin.get("consumer_group").is_some_and(|group| !group.is_null());
+    let strict = invalid_strict_limit(config).map(|text| Violation::Field("config.guarantee", text));
+    [invalid_windows(config), invalid_identifier(config, has_group), strict].into_iter().flatten().collect()
+}
+
+fn numbers(list: &Value) -> impl Iterator<Item = f64> {
+    list.as_array().into_iter().flatten().filter_map(Value::as_f64)
+}
+
+fn invalid_windows(config: &Value) -> Option<Violation> {
+    let count = numbers(&config["window_size"]).count();
+    if count != numbers(&config["limit"]).count() {
+        return Some(Violation::Entity("You must provide the same number of windows and limits".to_owned()));
+    }
+    if !(1..=WINDOWS_MAX).contains(&count) {
+        return Some(Violation::Field("config.window_size", format!("list 1 to {WINDOWS_MAX} windows, not {count}")));
+    }
+    let limit =
+        numbers(&config["limit"]).find(|limit| *limit > SLIDING_LIMIT_MAX && config["window_type"] != "fixed")?;
+    let text =
+        format!("a sliding window admits at most {SLIDING_LIMIT_MAX} requests, not {limit}; use window_type fixed");
+    Some(Violation::Field("config.limit", text))
+}
+
+fn invalid_identifier(config: &Value, has_group: bool) -> Option<Violation> {
+    let (field, used) = match config["compound_identifier"].as_array().filter(|parts| !parts.is_empty()) {
+        Some(parts) => ("config.compound_identifier", &parts[..]),
+        None => ("config.identifier", std::slice::from_ref(&config["identifier"])),
+    };
+    let uses = |name: &str| used.iter().any(|identifier| identifier == name);
+    let (field, text) = if uses("header") && config["header_name"].is_null() {
+        ("config.header_name", "required for the identifier header")
+    } else if uses("path") && config["path"].is_null() {
+        ("config.path", "required for the identifier path")
+    } else if uses("consumer-group") && !has_group {
+        (field, "consumer-group needs a plugin that is scoped to a consumer_group")
+    } else if !uses("consumer") && !config["counter_key"].is_null() {
+        ("config.counter_key", "can only be set with the identifier consumer")
+    } else {
+        return None;
+    };
+    Some(Violation::Field(field, text.to_owned()))
+}
+
+/// Returns an error if the config has `guarantee: strict`, but its limits cannot be strict.
+fn invalid_strict_limit(config: &Value) -> Option<String> {
+    if config["guarantee"] != "strict" {
+        return None;
+    }
+    let conflicts = [
+        (config["strategy"] == "local", "needs the strategy cluster: with local each node counts for itself"),
+        (config["sync_rate"] == -1, "cannot have sync_rate -1, with which each node counts for itself"),
+        (config["window_type"] != "fixed", "needs window_type fixed"),
+        (config["shadow"] == true, "cannot be combined with shadow; try the limit with the guarantee forecast"),
+        (!config["count_statuses"].is_null(), "cannot be combined with count_statuses, which counts after admission"),
+    ];
+    if let Some((_, text)) = conflicts.into_iter().find(|(applies, _)| *applies) {
+        return Some(format!("strict {text}"));
+    }
+    let mut windows = numbers(&config["window_size"]).zip(numbers(&config["limit"]));
+    let (_, limit) = windows.find(|(size, limit)| *size == 1.0 && *limit < STRICT_SECOND_MIN)?;
+    Some(format!("strict needs a limit of at least {STRICT_SECOND_MIN} where the window is a second: it is {limit}"))
+}

@@ -1,0 +1,56 @@
+//! Throttling: a request above the limit waits in a queue and is decided again at intervals.
+
+use std::time::Duration;
+
+use serde::Deserialize;
+use tidegate_core::counter::in_progress::{Place, PlaceLimit, PlaceOutcome};
+use tidegate_core::plugin::Exchange;
+use uuid::Uuid;
+
+/// The record `throttling` of the config.
+#[derive(Deserialize)]
+pub(crate) struct ThrottlingConfig {
+    enabled: Option<bool>,
+    interval: Option<f64>,
+    queue_limit: Option<f64>,
+    retry_times: Option<f64>,
+}
+
+pub(crate) struct Throttling {
+    pub interval: Duration,
+    /// Maximum number of waiting requests of one subject.
+    queue: PlaceLimit,
+    retries: u32,
+}
+
+/// A request in the queue. Dropping it leaves the queue.
+pub(crate) struct Waiter {
+    _place: Place,
+    retries_left: u32,
+}
+
+impl ThrottlingConfig {
+    /// Returns `None` if throttling is off. With `is_shared`, the length of the queue applies to all nodes together.
+    pub(crate) fn enabled(&self, is_shared: bool) -> Option<Throttling> {
+        self.enabled.filter(|is_enabled| *is_enabled).map(|_| Throttling {
+            interval: Duration::from_millis((self.interval.unwrap_or(5.0) * 1000.0) as u64),
+            queue: PlaceLimit { places: self.queue_limit.unwrap_or(5.0) as u32, queue_len: 0, is_shared },
+            retries: self.retry_times.unwrap_or(3.0) as u32,
+        })
+    }
+}
+
+impl Throttling {
+    /// Returns the place in which a refused request waits for its next try; `waiter` is the one that it has. `None` if
+    /// the queue is full or that was the last try.
+    pub(crate) fn next_try(&self, exchange: &Exchange<'_>, subject: u64, waiter: Option<Waiter>) -> Option<Waiter> {
+        let waiter = waiter.or_else(|| {
+            let queue = exchange.counters.subject(Uuid::max(), Uuid::max(), &subject.to_le_bytes());
+            match exchange.counters.in_progress().take(queue, self.queue) {
+                PlaceOutcome::Taken(place, _) => Some(Waiter { _place: place, retries_left: self.retries }),
+                PlaceOutcome::Queued(_) | PlaceOutcome::Refused => None,
+            }
+        })?;
+        Some(Waiter { retries_left: waiter.retries_left.checked_sub(1)?, ..waiter })
+    }
+}
