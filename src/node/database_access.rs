@@ -119,7 +119,7 @@ impl DatabaseAccess {
 impl NearPeers for DatabaseAccess {
     fn best(&self) -> Option<NearPeer> {
         let own = self.own_distance();
-        let (me, keepers) = self.keepers(own.filter(|_| self.ledger.store().keeps_connections()));
+        let (me, keepers) = self.keepers(own);
         let peer = database_distance::route(&keepers, &me, own)?;
         Some(NearPeer { node_id: peer.node_id.clone(), round_trip: peer.from_here? })
     }
