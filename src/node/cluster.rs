@@ -5,7 +5,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -31,6 +31,7 @@ use crate::cluster::transport::Identity;
 use crate::cluster::transport::auth::secret::ClusterSecret;
 use crate::counter::{Counters, ScanCursor};
 use crate::listen::resolver;
+use crate::node::counts::{CountResponder, CountWait, LastingCounts};
 use crate::node::database_access::WriteResponder;
 use crate::node::join;
 use crate::node::limits::LimitQueries;
@@ -58,6 +59,8 @@ pub struct ClusterParts<'a> {
     pub ledger: &'a Arc<Ledger>,
     pub counters: &'a Arc<Counters>,
     pub strict: &'a StrictLimits,
+    /// Answers the queries of peers about counts, once it is set.
+    pub(super) counts: &'a Arc<OnceLock<LastingCounts>>,
     pub live: &'a Arc<LiveSnapshot>,
     pub probe_sharing: &'a Arc<ProbeSharing>,
     /// Answers the queries of peers.
@@ -75,7 +78,7 @@ pub async fn start(
     node_id: &str,
     parts: &ClusterParts<'_>,
 ) -> Result<Arc<dyn Cluster>, String> {
-    let ClusterParts { ledger, counters, strict, live, probe_sharing, queries, draining, stop } = *parts;
+    let ClusterParts { ledger, counters, strict, counts, live, probe_sharing, queries, draining, stop } = *parts;
     let prefix = &settings.node.prefix;
     let failed = |name| move |error| format!("cannot write the file '{name}' in {}: {error}", prefix.display());
     let incarnation = identity::incarnation(prefix, unix_ms()).map_err(failed("incarnation"))?;
@@ -109,7 +112,10 @@ pub async fn start(
         counters: counters.clone(),
         live: live.clone(),
         probe_sharing: probe_sharing.clone(),
-        queries: strict.responder(LimitQueries::start(node_id, counters, queries, stop)),
+        queries: Arc::new(CountResponder {
+            counts: counts.clone(),
+            others: strict.responder(LimitQueries::start(node_id, counters, queries, stop)),
+        }),
         limits: tally::TallyOptions {
             budget_per_s: COUNT_BYTES_PER_S,
             partition: tally::PartitionPolicy::Redistribute,
@@ -144,6 +150,12 @@ pub fn wait_for_configuration(
     })
 }
 
+/// Returns where the node looks for peers with counts, and for how long.
+pub(super) fn count_wait(settings: &ClusterSettings) -> CountWait {
+    let seeds = settings.listen.map(|listen| seeds(settings, listen.port())).unwrap_or_default();
+    CountWait { seeds, listen: settings.listen, timeout: settings.join_timeout }
+}
+
 /// Stores the id of the cluster whenever the node has adopted another one.
 async fn keep_cluster_id(cluster: Arc<dyn Cluster>, prefix: PathBuf, mut stored: String) {
     loop {
@@ -175,7 +187,8 @@ pub fn load_identity(settings: &ClusterSettings) -> Result<Option<Identity>, Str
     Ok(Some(Identity::Secret { secret: derive(secret)?, previous }))
 }
 
-/// Returns the key with which the subjects of rate-limit counters are hashed. All nodes of the cluster have the same.
+/// Returns the key with which the subjects of rate-limit counters are hashed, unless an older one is stored. Nodes of the
+/// release 0.1.0 always use this one.
 pub fn counter_key(identity: &Identity) -> Result<[u8; 16], String> {
     let key = transport::identity::counter_key(identity);
     key.map_err(|error| format!("cannot derive the key for counter names: {error}"))

@@ -1,6 +1,7 @@
 //! Assembles and runs a node: settings, telemetry, background tasks, and the commands of the program.
 
 mod cluster;
+mod counts;
 mod database_access;
 mod join;
 mod limits;

@@ -1,12 +1,15 @@
 //! Runs a node: assembles its parts, handles events until it has to stop, and drains.
 //!
 //! The configuration on the local disk is loaded first, and the database is contacted in the background. The proxy
-//! ports open once a configuration is live and close last. The Admin API listens from the beginning.
+//! ports open once a configuration is live and the counts of its limits have arrived, and close last.
+//! The Admin API listens from the beginning.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures_util::FutureExt;
+use futures_util::future::{Fuse, FusedFuture};
 use tidegate_core::version::split_build;
 use tidegate_proto::Revision;
 use tokio::sync::{oneshot, watch};
@@ -20,6 +23,7 @@ use crate::balancer::probe_sharing::ProbeSharing;
 use crate::cluster::core::view::Cluster;
 use crate::counter::{CounterOptions, Counters};
 use crate::listen::access_log::LogTarget;
+use crate::node::counts::{LastingCounts, LoadedCounts};
 use crate::node::database_access::DatabaseAccess;
 use crate::node::limits::credits::CreditKeeper;
 use crate::node::listener_resources::{ListenerResources, body_options};
@@ -98,6 +102,7 @@ struct Node {
     probe_sharing: Arc<ProbeSharing>,
     counters: Arc<Counters>,
     strict: StrictLimits,
+    counts: LastingCounts,
     traffic: Arc<Traffic>,
     admin: Admin,
     /// `None` until the first snapshot is published.
@@ -142,7 +147,8 @@ impl Node {
         if let Some(identity) = &identity {
             counting.key = cluster::counter_key(identity)?;
         }
-        let counters = Arc::new(Counters::new(counting));
+        let loaded = LoadedCounts::load(&settings.node.prefix, &node_id, counting);
+        let (counters, answering) = (loaded.counters.clone(), Arc::new(OnceLock::new()));
         let probe_sharing = Arc::<ProbeSharing>::default();
         let queries = Arc::new(NodeQueries {
             node_id: node_id.clone(),
@@ -156,6 +162,7 @@ impl Node {
             queries: &queries,
             ledger: &ledger,
             counters: &counters,
+            counts: &answering,
             live: &live,
             probe_sharing: &probe_sharing,
             draining: &draining,
@@ -163,6 +170,7 @@ impl Node {
         };
         let seed_watch = SeedWatch::new(&settings, identity.as_ref(), &ledger)?;
         let cluster = cluster::start(&settings, identity.clone(), &node_id, &parts).await?;
+        let counts = answering.get_or_init(|| LastingCounts::start(loaded, &ledger, &cluster, &stop)).clone();
         if let (Some(identity), Some(certificates)) = (identity, listener_resources.proxy_certificates()) {
             let share = session_tickets::share(certificates, identity, cluster.clone());
             tasks.spawn(stop.clone().run_until_cancelled_owned(share));
@@ -216,6 +224,7 @@ impl Node {
             probe_sharing,
             counters,
             strict,
+            counts,
             traffic,
             admin,
             proxy: None,
@@ -298,6 +307,7 @@ impl Node {
 
     /// Handles events until the node has to stop, or fails to start.
     async fn serve(&mut self, signals: &mut Signals, telemetry: &Telemetry) -> Result<(), String> {
+        let mut counts_arrived = Fuse::terminated();
         loop {
             tokio::select! {
                 answer = first_configuration_result(&mut self.first_configuration) => {
@@ -306,7 +316,10 @@ impl Node {
                     self.start_publisher();
                 }
                 _ = self.revisions.changed(), if self.publisher.is_some() && !self.is_joining => self.start_publisher(),
-                _ = self.published.changed(), if self.proxy.is_none() => self.open_proxy()?,
+                _ = self.published.changed(), if self.proxy.is_none() && counts_arrived.is_terminated() => {
+                    counts_arrived = self.counts.clone().wait(cluster::count_wait(&self.settings.cluster)).boxed().fuse();
+                }
+                () = &mut counts_arrived => self.open_proxy()?,
                 () = self.leave.cancelled() => return Ok(()),
                 asked = signals.next() => match asked {
                     SignalAction::Reload => self.reload(telemetry),
@@ -371,8 +384,9 @@ impl Node {
             () = wind_down => {}
             () = next_stop_signal(signals) => tracing::warn!("second stop signal: stopping without waiting for running requests"),
         }
-        self.strict.stop(self.leave.is_cancelled()).await;
+        tokio::join!(self.strict.stop(self.leave.is_cancelled()), self.counts.save_last());
         let _ = tokio::time::timeout(CLEANUP_TIMEOUT, self.cluster.leave()).await;
+        let _ = tokio::time::timeout(CLEANUP_TIMEOUT, self.counts.save_received()).await;
         self.stop.cancel();
         self.tasks.close();
         let _ = tokio::time::timeout(CLEANUP_TIMEOUT, self.tasks.wait()).await;

@@ -11,6 +11,7 @@
 //! `embedded`, each node has a store of its own and accepts writes; the nodes exchange their changes and resolve
 //! conflicts by timestamp (multi-leader replication).
 
+pub(crate) mod counts;
 pub mod declarative;
 pub mod embedded;
 pub mod ledger;
@@ -103,6 +104,11 @@ pub trait Store: Send + Sync + 'static {
         Box::pin(std::future::pending())
     }
 
+    /// Returns where the counts of rate limits are kept for all nodes; `None` if nodes do not share the store.
+    fn count_table(&self) -> Option<&dyn CountTable> {
+        None
+    }
+
     /// Returns the name of the store: `postgres`, `embedded` or `off`.
     fn name(&self) -> &'static str;
 
@@ -185,6 +191,21 @@ pub struct MergeCommit {
     /// The version vector after this commit.
     pub vector: VersionVector,
 }
+
+/// Encoded count books (`cluster::core::count_book`) in a store that nodes share.
+pub trait CountTable: Send + Sync {
+    /// Adds a book. Returns whether the books should be replaced with their merge.
+    fn append<'a>(&'a self, book: &'a [u8]) -> BoxFuture<'a, Result<bool, StoreError>>;
+
+    /// Returns all books, the oldest first.
+    fn load(&self) -> BoxFuture<'_, Result<Vec<StoredBook>, StoreError>>;
+
+    /// Atomically replaces the books `ids` with their merge.
+    fn replace<'a>(&'a self, ids: &'a [i64], book: &'a [u8]) -> BoxFuture<'a, Result<(), StoreError>>;
+}
+
+/// The id of a book in a `CountTable`, and its bytes.
+pub type StoredBook = (i64, Vec<u8>);
 
 /// What was committed after a given revision.
 #[derive(Debug)]

@@ -62,6 +62,11 @@ impl AnyPeriod {
         self.is_sliding
     }
 
+    /// Whether the counts of this period are stored, so that they outlast the process: an hour or longer.
+    pub fn is_lasting(self) -> bool {
+        self.length_s() >= Period::Hour.length_s()
+    }
+
     /// Returns the index in `Period::ALL` of a calendar period of similar length. The counts of one class are sent to
     /// peers in the same batches.
     pub fn class(self) -> usize {

@@ -37,6 +37,7 @@ mod sketch;
 mod sliding;
 mod state;
 mod stats;
+mod stored;
 pub mod strict;
 mod table;
 pub mod usage;
@@ -46,6 +47,7 @@ use std::hash::BuildHasher;
 use std::hash::Hasher;
 use std::hash::RandomState;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use smallvec::SmallVec;
 use uuid::Uuid;
@@ -64,6 +66,7 @@ pub use crate::counter::shadow::ShadowedSubject;
 pub use crate::counter::sliding::WindowCounts;
 pub use crate::counter::view::AdmissionMode;
 pub use crate::counter::view::AnyReading;
+pub use crate::counter::view::ChangeMarks;
 pub use crate::counter::view::CounterHandle;
 pub use crate::counter::view::CounterName;
 pub use crate::counter::view::CounterReading;
@@ -93,7 +96,8 @@ pub struct CounterOptions {
 
 /// All counters of a node, shared by its worker threads.
 pub struct Counters {
-    key: [u8; 16],
+    /// Key of the subject hash, the low half first.
+    key: [AtomicU64; 2],
     estimated: EstimatedCounters,
     strict: StrictCounters,
     shadow: ShadowRefusals,
@@ -103,8 +107,9 @@ pub struct Counters {
 
 impl Counters {
     pub fn new(options: CounterOptions) -> Self {
+        let key = u128::from_le_bytes(options.key);
         Counters {
-            key: options.key,
+            key: [key as u64, (key >> 64) as u64].map(AtomicU64::new),
             estimated: EstimatedCounters::new(options.capacity),
             strict: StrictCounters::new(options.capacity / 4),
             shadow: ShadowRefusals::default(),
@@ -117,7 +122,7 @@ impl Counters {
     /// identifier of the client. It is equal on all nodes of a cluster.
     #[inline]
     pub fn subject(&self, route: Uuid, service: Uuid, identifier: &[u8]) -> u64 {
-        siphash::hash(&self.key, route, service, identifier)
+        siphash::hash(&self.hash_key(), route, service, identifier)
     }
 
     /// Returns the key of the counter for a subject and period; it is the same on all nodes of a cluster.

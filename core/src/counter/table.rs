@@ -35,6 +35,7 @@ use crate::counter::index::CounterIndex;
 use crate::counter::index::ENTRIES_MAX;
 use crate::counter::names::CounterNames;
 use crate::counter::period::Consistency;
+use crate::counter::view::ChangeMarks;
 use crate::counter::view::CounterHandle;
 use crate::counter::view::ScanCursor;
 use crate::lock::Lock;
@@ -208,6 +209,27 @@ impl CounterTable {
             cursor.entry = Some(0);
         }
         found
+    }
+
+    /// Visits the counters with a lasting period whose own count differs from its mark, and updates the marks.
+    pub(crate) fn lasting_changes(&self, marks: &mut ChangeMarks, mut visit: impl FnMut(&Counter, AnyPeriod)) {
+        marks.0.resize_with(self.shards.len(), Vec::new);
+        for (shard, marks) in self.shards.iter().zip(&mut marks.0) {
+            let used = shard.lock().used;
+            for first in (0..used).step_by(CHUNK_LEN) {
+                let allocator = shard.lock();
+                for entry in first..used.min(first + CHUNK_LEN as u32) {
+                    let Some(counter) = shard.counter(entry).filter(|counter| counter.key() != 0) else { continue };
+                    let (at, mark) = (entry as usize, counter.key() ^ counter.own());
+                    let period = (marks.get(at) != Some(&mark)).then(|| allocator.period(entry, counter));
+                    if let Some(period) = period.filter(|period| period.is_lasting()) {
+                        marks.resize(marks.len().max(used as usize), 0);
+                        marks[at] = mark;
+                        visit(counter, period);
+                    }
+                }
+            }
+        }
     }
 
     /// Frees the expired counters among the next `entries_max` entries. Visits no shard twice in one call, except the

@@ -120,6 +120,10 @@ impl Default for ScanCursor {
     }
 }
 
+/// What `Counters::lasting_changes` has seen in each entry of the table, by shard.
+#[derive(Debug, Default)]
+pub struct ChangeMarks(pub(crate) Vec<Vec<u64>>);
+
 /// Statistics since the start of the process; `counters`, `capacity` and `names` are current values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CounterStats {

@@ -6,6 +6,7 @@
 
 pub mod clock_sync;
 pub mod cluster_id;
+pub mod count_book;
 pub(crate) mod database_distance;
 pub mod databases;
 pub mod hybrid_clock;

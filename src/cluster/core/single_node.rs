@@ -76,8 +76,18 @@ impl Cluster for SingleNodeCluster {
             }
             let readings = part.into_iter().filter_map(|handle| self.counters.read_any(handle, now_ms));
             let is_current = |window: AnyWindow| window == Window::at(window.period, now_ms / 1000);
-            let counted = readings.filter(|reading| reading.own > 0 && is_current(reading.window));
-            rows.extend(counted.map(|reading| CounterUsage::from_reading(&reading, None)));
+            let usages = readings.filter(|reading| is_current(reading.window)).map(|reading| {
+                let (usage, period) = (CounterUsage::from_reading(&reading, None), reading.window.period);
+                if !period.is_lasting() {
+                    return usage;
+                }
+                // What earlier processes admitted.
+                let subject = Counters::subject_of(reading.key, period);
+                let all = self.counters.window_counts(subject, reading.consistency, period, now_ms).current;
+                let remote = all.saturating_sub(reading.own);
+                CounterUsage { remote, remaining: usage.remaining.saturating_sub(remote), ..usage }
+            });
+            rows.extend(usages.filter(|usage| usage.own + usage.remote > 0));
             keep_most_used(&mut rows, max);
         }
         for row in &mut rows {

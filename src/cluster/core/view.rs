@@ -8,6 +8,7 @@ use tidegate_proto::{Revision, VersionVector};
 use uuid::Uuid;
 
 use crate::balancer::manual_health::ManualHealth;
+use crate::cluster::core::count_book::CountBook;
 use crate::cluster::core::databases::DatabaseRelation;
 use crate::cluster::core::refusal::HandshakeRefusal;
 use crate::counter::{self, AnyPeriod, Consistency, CounterName, CounterReading, Period};
@@ -358,6 +359,19 @@ pub trait Cluster: Send + Sync {
     fn published(&self, key: &str) -> BTreeMap<String, String> {
         let _ = key;
         BTreeMap::new()
+    }
+    /// Lets the counters that are shared with peers use the stored counts in `book`. `changed` has those of its totals
+    /// that come from elsewhere than the reports of peers.
+    fn use_count_book(&self, book: std::sync::Arc<CountBook>, changed: &CountBook) {
+        let _ = (book, changed);
+    }
+    /// Returns the counts of long windows that peers have reported since the last call.
+    fn take_received_counts(&self) -> CountBook {
+        CountBook::default()
+    }
+    /// Whether this process has received what its connected peers and their predecessors have counted.
+    fn has_peer_slots(&self) -> bool {
+        true
     }
     /// Announces to all peers that this node leaves the cluster, and closes the connections.
     fn leave(&self) -> futures_util::future::BoxFuture<'_, ()>;

@@ -17,6 +17,7 @@ use uuid::Uuid;
 
 use crate::balancer::manual_health::ManualHealth;
 use crate::cluster::core::clock_sync::ClockSync;
+use crate::cluster::core::count_book::CountBook;
 use crate::cluster::core::databases::{DatabaseComparison, DatabaseRelation};
 use crate::cluster::core::members::Members;
 use crate::cluster::core::problems::ProblemBoard;
@@ -279,6 +280,19 @@ impl Cluster for ClusterHandle {
 
     fn published(&self, key: &str) -> BTreeMap<String, String> {
         self.facts.of_peers(key)
+    }
+
+    fn use_count_book(&self, book: Arc<CountBook>, changed: &CountBook) {
+        self.limit_sync.with_tally(|tally| tally.use_book(book, changed, self.limit_sync.now_ms()));
+    }
+
+    fn take_received_counts(&self) -> CountBook {
+        let (processes, totals) = self.limit_sync.with_tally(|tally| tally.take_received());
+        CountBook::new(None, processes, totals)
+    }
+
+    fn has_peer_slots(&self) -> bool {
+        self.limit_sync.with_tally(|tally| tally.has_peer_slots(self.limit_sync.now_ms()))
     }
 
     fn leave(&self) -> BoxFuture<'_, ()> {

@@ -7,6 +7,7 @@
 //! while idle is replaced; an operation is not retried once a change was sent.
 
 mod connect;
+mod counts;
 mod error;
 mod fingerprints;
 mod kong;
@@ -42,7 +43,7 @@ use crate::store::postgres::error::PostgresError;
 use crate::store::postgres::notifications::RevisionNotifications;
 use crate::store::postgres::pool::{Pooling, SingleConnectionPool};
 use crate::store::postgres::write::{BeginOutcome, PostgresTransaction};
-use crate::store::{Store, StoreContents, StoreError, StoreUpdates, Transaction};
+use crate::store::{CountTable, Store, StoreContents, StoreError, StoreUpdates, Transaction};
 
 /// Stores entities in a PostgreSQL database.
 pub struct PostgresStore {
@@ -149,6 +150,10 @@ impl Store for PostgresStore {
 
     fn next_announcement(&self) -> BoxFuture<'_, Revision> {
         if self.keeps_connections() { Box::pin(self.notifications.next()) } else { Box::pin(std::future::pending()) }
+    }
+
+    fn count_table(&self) -> Option<&dyn CountTable> {
+        Some(&self.reader)
     }
 
     fn name(&self) -> &'static str {

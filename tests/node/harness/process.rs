@@ -45,6 +45,8 @@ pub struct Node {
     pub status: SocketAddr,
     /// A shell command such as `ulimit -n 256` that limits the process's resources.
     pub limits: Option<String>,
+    /// The program to run instead of the one under test.
+    pub program: Option<OsString>,
     /// The node's directory.
     prefix: TempDir,
     child: Option<Child>,
@@ -62,6 +64,7 @@ impl Node {
             proxytls: free_address(),
             status: free_address(),
             limits: None,
+            program: None,
             prefix,
             child: None,
         }
@@ -78,10 +81,15 @@ impl Node {
     /// Stops the node, changes a setting that `new` received, and starts the node again.
     pub fn restart_with(&mut self, name: &str, value: &str) {
         self.stop(START_LIMIT);
-        self.settings.retain(|(other, _)| other != name);
-        self.settings.push((name.to_owned(), value.to_owned()));
+        self.change_setting(name, value);
         self.start();
         self.wait_ready(START_LIMIT);
+    }
+
+    /// Changes a setting for the next start.
+    pub fn change_setting(&mut self, name: &str, value: &str) {
+        self.settings.retain(|(other, _)| other != name);
+        self.settings.push((name.to_owned(), value.to_owned()));
     }
 
     pub fn prefix(&self) -> &Path {
@@ -107,7 +115,7 @@ impl Node {
 
     /// Returns a command of the `tidegate` program with this node's settings.
     pub fn command(&self, words: &str) -> Command {
-        let program = program();
+        let program = self.program.clone().unwrap_or_else(program);
         let mut command = Command::new(if self.limits.is_some() { "sh".into() } else { program.clone() });
         if let Some(limits) = &self.limits {
             command.args(["-c", &format!("{limits}; exec \"$0\" \"$@\"")]).arg(program);

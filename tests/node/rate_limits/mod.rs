@@ -2,9 +2,11 @@
 
 mod advanced;
 mod in_progress;
+mod lasting;
 mod limits;
 pub mod limits_cluster;
 mod limits_policy;
+mod million;
 mod strict;
 mod strict_automatic;
 mod usage;

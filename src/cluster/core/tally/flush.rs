@@ -20,7 +20,7 @@ use tidegate_proto::frame::{Counts, Frame, Slot};
 use crate::cluster::core::tally::batch::{SlotGroups, batch_interval_ms};
 use crate::cluster::core::tally::peer_slot::PeerSlot;
 use crate::cluster::core::tally::shared_counter::SharedCounter;
-use crate::cluster::core::tally::sources::{CountSources, SourceIndex};
+use crate::cluster::core::tally::sources::{CountSources, FOLDED_NODE_ID, SourceIndex};
 use crate::cluster::core::tally::{SHARED_COUNTERS_MAX, Tally, TallyOutput, URGENT_INTERVAL_MS};
 use crate::counter::{Consistency, CounterHandle, Period, ScanCursor, Window};
 
@@ -279,7 +279,8 @@ impl Tally {
                         && (is_new(other) || receiver.relayed_window.is_none())
                 };
                 for other in counter.slots.iter().filter(lacks) {
-                    let Some(source) = self.sources.source(other.source) else { continue };
+                    let source = self.sources.source(other.source).filter(|source| source.node_id != FOLDED_NODE_ID);
+                    let Some(source) = source else { continue };
                     let slot = Slot {
                         key,
                         count: other.count,

@@ -34,6 +34,7 @@ mod report;
 mod resync;
 mod shared_counter;
 mod sources;
+mod stored;
 
 #[cfg(test)]
 mod tests;
@@ -46,6 +47,7 @@ use std::sync::Arc;
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
 
+use crate::cluster::core::count_book::{CountBook, ProcessTable, Total};
 use crate::cluster::core::tally::batch::{PendingKeys, batch_interval_ms};
 use crate::cluster::core::tally::budget::SendBudget;
 use crate::cluster::core::tally::conditions::Conditions;
@@ -150,6 +152,9 @@ pub struct Tally {
     /// Such requests received from peers.
     slot_replies: SlotReplies,
     forwarding: Forwarding,
+    /// The stored counts of long windows, and the slots that peers have sent for them since they were last taken.
+    book: Option<Arc<CountBook>>,
+    received: (ProcessTable, Vec<Total>),
     /// Whether this node is shutting down.
     is_draining: bool,
     /// Until this time, the process admits only a share of the limit in windows that began before its start.
@@ -190,6 +195,8 @@ impl Tally {
             slot_requests: SlotRequests::new(now_ms),
             slot_replies: SlotReplies::default(),
             forwarding: Forwarding::default(),
+            book: None,
+            received: Default::default(),
             is_draining: false,
             guard_until_ms: now_ms + GUARD_MS,
             started_ms: now_ms,
@@ -306,6 +313,7 @@ impl Tally {
                 counter.own.skip_refused(reading.refused);
             }
             self.shared.insert(key, counter);
+            self.restore_slots(key, now_ms);
         }
         self.shared.get_mut(&key)
     }

@@ -65,6 +65,9 @@ impl Tally {
                 index
             }
         };
+        if !self.collect_for_book(index, (window, limit), group, now_ms) {
+            return;
+        }
         for slot in &group.slots {
             self.stats.entries_received += 1;
             let report = SlotReport {

@@ -7,6 +7,8 @@ use std::collections::BTreeSet;
 pub const DONORS: usize = 2;
 /// Time in ms from the start to the first request, so that near peers can connect first.
 pub const FIRST_REQUEST_MS: u64 = 300;
+/// Time in ms that a peer needs to reply, in addition to the network delay.
+pub const REPLY_MARGIN_MS: u64 = 50;
 /// Time in ms after the start from which this process sends no more requests. By then, regular batches have delivered
 /// the counts that matter.
 const REQUESTS_END_MS: u64 = 10_000;
@@ -20,6 +22,8 @@ pub struct SlotRequests {
     pub end_ms: u64,
     /// Number of peers that received a request.
     pub sent: usize,
+    /// Time by which the replies to all requests have arrived.
+    pub replied_ms: u64,
     /// Whether a peer may be connected that has not received a request.
     pub has_candidates: bool,
 }
@@ -58,7 +62,13 @@ impl SlotReplies {
 
 impl SlotRequests {
     pub fn new(now_ms: u64) -> Self {
-        Self { due_ms: now_ms + FIRST_REQUEST_MS, end_ms: now_ms + REQUESTS_END_MS, sent: 0, has_candidates: false }
+        Self {
+            due_ms: now_ms + FIRST_REQUEST_MS,
+            end_ms: now_ms + REQUESTS_END_MS,
+            sent: 0,
+            replied_ms: 0,
+            has_candidates: false,
+        }
     }
 
     pub fn peer_connected(&mut self) {

@@ -9,8 +9,8 @@ use tidegate_proto::demand;
 use tidegate_proto::frame::{CountsPull, Frame, Slot};
 
 use crate::cluster::core::tally::batch::{ALL_PERIODS, SlotGroups};
-use crate::cluster::core::tally::recovery::{DONORS, FIRST_REQUEST_MS};
-use crate::cluster::core::tally::sources::CountSource;
+use crate::cluster::core::tally::recovery::{DONORS, FIRST_REQUEST_MS, REPLY_MARGIN_MS};
+use crate::cluster::core::tally::sources::{CountSource, FOLDED_NODE_ID};
 use crate::cluster::core::tally::{Tally, TallyOutput, URGENT_INTERVAL_MS};
 
 impl Tally {
@@ -26,13 +26,20 @@ impl Tally {
         }
         if self.slot_replies.is_due() {
             let peers = self.slot_replies.take_due();
-            let slots = self.slots_of(|source| !source.connected);
+            let slots = self.slots_of(|source| !source.connected && source.node_id != FOLDED_NODE_ID);
             if !slots.is_empty() {
                 self.send(peers, slots.into_counts(now_ms, 0), false, &mut outputs);
             }
         }
         self.request_slots(now_ms, &mut outputs);
         outputs
+    }
+
+    /// Whether a starting process has the slots of all connected peers, and those of stopped processes. A reply to the
+    /// request for these has no end mark, so it counts as complete after two round trips.
+    pub(crate) fn has_peer_slots(&self, now_ms: u64) -> bool {
+        let has_replies = self.slot_requests.sent > 0 && now_ms >= self.slot_requests.replied_ms;
+        has_replies && self.sources.connected_sources().all(|(_, peer)| peer.watermarks.iter().all(|at_ms| *at_ms > 0))
     }
 
     /// Whether counts of a peer wait to be forwarded.
@@ -46,7 +53,7 @@ impl Tally {
             outputs.push(TallyOutput::Send { peers: receivers, frame: Frame::Counts(counts), urgent: false });
         }
         if let Some((receiver, node)) = self.forwarding.take_incomplete(now_ms) {
-            let slots = self.slots_of(|source| source.node_id == node);
+            let slots = self.slots_of(|source| source.node_id == node && node != FOLDED_NODE_ID);
             if !slots.is_empty() {
                 self.send(vec![receiver], slots.into_counts(now_ms, 0), false, outputs);
             }
@@ -73,6 +80,7 @@ impl Tally {
         self.slot_requests.sent += donors.len();
         self.slot_requests.has_candidates = !donors.is_empty();
         if !donors.is_empty() {
+            self.slot_requests.replied_ms = now_ms + 4 * self.sources.one_way_max_ms() + REPLY_MARGIN_MS;
             let frame = Frame::CountsPull(CountsPull { extensions: Vec::new() });
             outputs.push(TallyOutput::Send { peers: donors, frame, urgent: false });
         }

@@ -14,6 +14,10 @@ const SOURCES_MAX: usize = 4_096;
 /// batches are further apart.
 const STALE_MS: u64 = 1_000;
 
+/// Node id of the source that has the folded totals of the count book. Its slots are never sent, because the receiver may
+/// have their parts.
+pub const FOLDED_NODE_ID: &str = "";
+
 /// Index of a process in `CountSources`.
 pub type SourceIndex = u16;
 

@@ -1,0 +1,130 @@
+//! The processes whose totals a count book has, and when their totals are folded into one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::Hasher;
+
+use siphasher::sip::SipHasher13;
+
+use crate::counter::AnyWindow;
+
+/// Hash of a node id and an incarnation, with the highest bit set.
+pub type ProcessId = u64;
+
+/// The actor of a counter that stands for all folded processes.
+pub const FOLDED: ProcessId = 0;
+/// Interval in ms at which a process records that it still runs.
+pub const SIGN_OF_LIFE_MS: u64 = 30 * 60_000;
+/// Time in ms from the end of a process until it is folded. Its last totals reach all books meanwhile; a fold cannot be
+/// completed by them afterwards.
+const ENDED_MS: u64 = 2 * SIGN_OF_LIFE_MS;
+/// Time in ms without a sign of life after which a process is folded although its end is not known. Long, because a
+/// process that was only cut off would then count twice.
+const SILENT_MS: u64 = 7 * 86_400_000;
+/// A sign of life up to this many ms after the end of a process is put down to clocks and delays.
+const LATE_SIGN_MS: u64 = 60_000;
+/// A process is folded at once when its node has had this many later ones, so that a crash loop cannot fill the book.
+const SUCCESSORS_MAX: usize = 3;
+/// Maximum number of folded processes that are remembered; beyond it, the oldest are removed.
+const FOLDED_MAX: usize = 65_536;
+
+/// One run of a node. Times are Unix ms, and merge by maximum.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CountingProcess {
+    pub node_id: String,
+    pub incarnation: u64,
+    /// The latest time at which the process was known to run.
+    pub seen_ms: u64,
+    /// A time at which it had ended; 0 if that is not known.
+    pub ended_ms: u64,
+    /// Its totals are folded in the windows that began before this time; 0 if in none.
+    pub folded_ms: u64,
+}
+
+/// Processes by id.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ProcessTable(BTreeMap<ProcessId, CountingProcess>);
+
+impl CountingProcess {
+    pub fn new(node_id: &str, incarnation: u64, seen_ms: u64) -> Self {
+        Self { node_id: node_id.to_owned(), incarnation, seen_ms, ended_ms: 0, folded_ms: 0 }
+    }
+
+    /// Returns the id of a process. It is the same on all nodes.
+    pub fn id_of(node_id: &str, incarnation: u64) -> ProcessId {
+        let mut hash = SipHasher13::new();
+        hash.write(&incarnation.to_le_bytes());
+        hash.write(node_id.as_bytes());
+        hash.finish() | 1 << 63
+    }
+
+    pub fn id(&self) -> ProcessId {
+        Self::id_of(&self.node_id, self.incarnation)
+    }
+
+    /// Whether the process has neither ended nor missed its signs of life.
+    pub fn may_run(&self, now_ms: u64) -> bool {
+        !self.has_ended() && now_ms.saturating_sub(self.seen_ms) < ENDED_MS
+    }
+
+    fn has_ended(&self) -> bool {
+        self.ended_ms > 0 && self.ended_ms.saturating_add(LATE_SIGN_MS) >= self.seen_ms
+    }
+}
+
+impl ProcessTable {
+    /// Adds a process, or merges it with what is known of it. Returns its id.
+    pub fn insert(&mut self, process: CountingProcess) -> ProcessId {
+        let (id, CountingProcess { seen_ms, ended_ms, folded_ms, .. }) = (process.id(), &process);
+        let times = (*seen_ms, *ended_ms, *folded_ms);
+        let known = self.0.entry(id).or_insert(process);
+        known.seen_ms = known.seen_ms.max(times.0);
+        known.ended_ms = known.ended_ms.max(times.1);
+        known.folded_ms = known.folded_ms.max(times.2);
+        id
+    }
+
+    pub fn find(&self, id: ProcessId) -> Option<&CountingProcess> {
+        self.0.get(&id)
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = (ProcessId, &CountingProcess)> {
+        self.0.iter().map(|(id, process)| (*id, process))
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Whether the total of a process in this window is part of the folded total.
+    pub fn is_folded(&self, id: ProcessId, window: AnyWindow) -> bool {
+        self.find(id).is_some_and(|process| process.folded_ms > 0 && window.start_s() < process.folded_ms / 1_000)
+    }
+
+    /// Records that processes with a successor have ended, and marks those that are due as folded. `is_informed`:
+    /// whether the book has had the time to receive the last totals of other nodes.
+    pub(super) fn mark_folded(&mut self, now_ms: u64, is_informed: bool) {
+        let mut all: Vec<&mut CountingProcess> = self.0.values_mut().collect();
+        all.sort_unstable_by(|a, b| (&a.node_id, b.incarnation).cmp(&(&b.node_id, a.incarnation)));
+        for of_node in all.chunk_by_mut(|a, b| a.node_id == b.node_id) {
+            // An incarnation is the time at which the process started.
+            let mut successor_ms = 0;
+            for (successors, process) in of_node.iter_mut().enumerate() {
+                process.ended_ms = process.ended_ms.max(std::mem::replace(&mut successor_ms, process.incarnation));
+                let (has_ended, silent_ms) = (process.has_ended(), now_ms.saturating_sub(process.seen_ms));
+                let is_old = is_informed && silent_ms >= if has_ended { ENDED_MS } else { SILENT_MS };
+                if (is_old || has_ended && successors >= SUCCESSORS_MAX) && process.folded_ms < process.seen_ms {
+                    process.folded_ms = now_ms;
+                }
+            }
+        }
+    }
+
+    /// Removes the processes that have no total: neither one of their own (`counting`), nor a part of a folded one.
+    /// `folded_from_s` is the start of the earliest window with a folded total.
+    pub(super) fn retain_needed(&mut self, counting: &BTreeSet<ProcessId>, folded_from_s: u64) {
+        let mut folded_ms: Vec<u64> = self.0.values().map(|process| process.folded_ms).collect();
+        folded_ms.sort_unstable_by(|a, b| b.cmp(a));
+        let after_ms = folded_ms.get(FOLDED_MAX).copied().unwrap_or(0).max(folded_from_s.saturating_mul(1_000));
+        self.0.retain(|id, process| counting.contains(id) || process.folded_ms > after_ms);
+    }
+}
