@@ -77,10 +77,10 @@ def private(address: str, port: int, method: str, path: str, headers: dict, body
 
 
 class Traffic:
-    """Sends public requests while its block runs, and fails if one of them does."""
+    """Sends public requests while its block runs, and fails if one of them gets another status than `status`."""
 
-    def __init__(self, path: str, headers: dict):
-        self.path, self.headers = path, headers
+    def __init__(self, path: str, headers: dict, status: int = 200):
+        self.path, self.headers, self.status = path, headers, status
         self.outcomes: list[str] = []
         self.failures: list[str] = []
         self.stopped = threading.Event()
@@ -92,11 +92,13 @@ class Traffic:
                 response = public(self.path, self.headers)
             except (OSError, http.client.HTTPException) as error:
                 response = Response(0, error)
-            if response.status == 200:
+            if response.status != self.status:
+                self.failures.append(f"{time.strftime('%X')} {response}")
+            elif response.status == 200:
                 # The last address is that of the proxy on the host of the Machine.
                 self.outcomes.append(response.body["x-forwarded-for"].split(", ")[-1])
             else:
-                self.failures.append(f"{time.strftime('%X')} {response}")
+                self.outcomes.append("not forwarded")
 
     def __enter__(self) -> Self:
         for thread in self.threads:
@@ -107,5 +109,7 @@ class Traffic:
         self.stopped.set()
         for thread in self.threads:
             thread.join()
-        print(f"   {len(self.failures)} requests failed; succeeded, by host: {dict(Counter(self.outcomes))}")
+        print(
+            f"   {self.path}: {len(self.failures)} requests failed; got {self.status}, by host: {dict(Counter(self.outcomes))}"
+        )
         assert error or not self.failures, "\n".join(self.failures[:20])

@@ -138,10 +138,23 @@ class Deployment:
         create(self.machines[0], "/services/admin-api/routes?wait=all", paths=["/admin-api"])
         expect([public("/admin-api/services", headers).status for headers in [{}, TOKEN]], [401, 200])
 
-    def a_rolling_deployment_loses_no_request(self) -> None:
-        with Traffic("/echo", KEY) as traffic:
+    def all_regions_share_a_limit(self) -> None:
+        fra, limit = self.machines[0], {"year": 5, "policy": "cluster"}
+        create(fra, "/services/echo/routes", name="limited", paths=["/limited"])
+        create(fra, "/routes/limited/plugins?wait=all", name="rate-limiting", config=limit)
+        wait_for("the limit is spent", lambda: private(fra.ipv6, 8000, "GET", "/limited", KEY).status == 429)
+        # Fewer tries than a node would need to spend a limit of its own.
+        for _ in range(4):
+            time.sleep(1)
+            if set(self.statuses("/limited", KEY)) == {429}:
+                break
+        self.expect_everywhere("/limited", KEY, 429)
+
+    def a_rolling_deployment_loses_no_request_and_no_count(self) -> None:
+        with Traffic("/echo", KEY) as traffic, Traffic("/limited", KEY, 429) as refused:
             self.app.deploy()
             self.wait_for_cluster()
+        assert refused.outcomes
         expect(len(set(traffic.outcomes)), len(self.machines))
 
     def a_move_to_a_restored_database_loses_no_request(self) -> None:
@@ -188,7 +201,8 @@ STEPS = [
     Deployment.changes_reach_all_nodes,
     Deployment.forged_headers_do_not_reach_the_service,
     Deployment.a_route_to_the_admin_api_needs_the_token,
-    Deployment.a_rolling_deployment_loses_no_request,
+    Deployment.all_regions_share_a_limit,
+    Deployment.a_rolling_deployment_loses_no_request_and_no_count,
     Deployment.a_move_to_a_restored_database_loses_no_request,
     Deployment.stopped_machines_leave_the_cluster,
     Deployment.the_documented_additions_to_fly_toml_work,
