@@ -1,5 +1,5 @@
-//! `tidegate demo`: runs a cluster of three regions on this machine, with an app in each region and a rate limit that
-//! applies to all regions together.
+//! `tidegate demo`: runs a cluster of three regions on this machine, with an app in each region and rate limits that
+//! apply to all regions together.
 //!
 //! Each region has two processes of this program: a gateway node and an app. Nodes in one process would share the
 //! clock, the memory allocator and the log. A process stops when its stdin is closed. So all regions stop when this
@@ -137,7 +137,9 @@ impl Demo {
             self.check_all_running()?;
             written?.json()?;
         }
-        print("  created a service, a route, the consumer Ann with her key, and a rate limit; active in all regions\n");
+        print(
+            "  created services, routes, the consumer Ann with her key, and three rate limits; active in all regions\n",
+        );
         Ok(())
     }
 

@@ -10,6 +10,13 @@ const UPSTREAM: &str = "name=hello&tags=locality:nearest\
     &healthchecks.active.healthy.interval=1&healthchecks.active.healthy.successes=1\
     &healthchecks.active.unhealthy.interval=1&healthchecks.active.unhealthy.tcp_failures=1";
 
+/// The limit of the route `search`: 6 requests of an address within any 10 s.
+const SLIDING_LIMIT: &str = "name=rate-limiting-advanced&config.limit[]=6&config.window_size[]=10\
+    &config.identifier=ip&config.strategy=cluster&config.sync_rate=0&config.disable_penalty=true";
+/// The limit of the route `login`: never more than 5 requests of an address in an hour.
+const STRICT_LIMIT: &str =
+    "name=rate-limiting&config.hour=5&config.limit_by=ip&config.policy=cluster&config.guarantee=strict";
+
 /// Returns the paths and forms of all POST requests, in order.
 pub fn entities(regions: &[DemoRegion]) -> Vec<(&'static str, String)> {
     let targets = regions.iter().map(|region| {
@@ -21,6 +28,12 @@ pub fn entities(regions: &[DemoRegion]) -> Vec<(&'static str, String)> {
         ("/services", "name=hello&url=http://hello"),
         ("/services/hello/routes", "name=hello&paths[]=/"),
         ("/services/hello/plugins", "name=key-auth&config.key_names[]=apikey"),
+        ("/services", "name=open&url=http://hello"),
+        ("/services/open/routes", "name=search&paths[]=/search"),
+        ("/routes/search/plugins", SLIDING_LIMIT),
+        ("/services/open/routes", "name=login&paths[]=/login"),
+        ("/routes/login/plugins", STRICT_LIMIT),
+        ("/cluster/strict", ""),
         ("/consumers", "username=ann"),
         ("/consumers/ann/key-auth", "key=key-of-ann"),
         (
@@ -66,25 +79,36 @@ Ann may send 10 requests per minute to all regions together. Run these commands 
     curl -i http://{far}/ {key}
     curl -i http://{proxy}/
 
-3. Show the counts that {last_name} uses: its own requests and those of the other regions.
+3. Show the counts that {last_name} uses: its own requests and those of the other regions. Then reset Ann's usage
+   in all regions.
 
-    {program} cluster limits --admin http://{far_admin}
+    {program} limits --admin http://{far_admin}
+    {program} limits reset --consumer ann --admin http://{far_admin}
 
 4. Change the limit to 100 requests per minute in {first_name}. The command returns when all regions use the new limit.
 
     curl -so /dev/null -w '%{{http_code}}\\n' -X PATCH 'http://{admin}/plugins/ann-limit?wait=all' -d config.minute=100
 
-5. Show the route, the plugins and the targets of a request, and the traffic of all regions. The key q ends `top`.
+5. /search has a sliding limit of 6 requests in 10 s. After the first six, the status is 429. When the next 10 s begin,
+   requests pass one by one as the earlier ones fade out, and not six at once.
+
+    for i in 1 2 3 4 5 6 7 8; do for at in {proxies}; do curl -so /dev/null -w '%{{http_code}} ' http://$at/search; sleep 0.5; done; done
+
+6. /login has a strict limit of 5 requests per hour. Send 30 requests to all regions at once: never more than 5 pass.
+
+    for at in {proxies}; do curl -sZ -o /dev/null -w '%{{http_code}}\\n' \"http://$at/login?[1-10]\" 2>/dev/null & done | sort | uniq -c
+
+7. Show the route, the plugins and the targets of a request, and the traffic of all regions. The key q ends `top`.
 
     {program} explain http://{proxy}/ --admin http://{admin}
     {program} top --window 300 --admin http://{admin}
 
-6. Each gateway forwards requests to the app in its region. Kill the app in {first_name}: the gateway in {first_name} now
+8. Each gateway forwards requests to the app in its region. Kill the app in {first_name}: the gateway in {first_name} now
    uses the app in another region, and no request fails.
 
     curl -s http://{proxy}/ {key}; kill -9 {first_app}; curl -s http://{proxy}/ {key}
 
-7. Kill the gateway in {lost}. The other regions continue to work and report that it is gone.
+9. Kill the gateway in {lost}. The other regions continue to work and report that it is gone.
 
     kill -9 {lost_pid}; sleep 10; {program} cluster status --admin http://{admin}
 
@@ -114,7 +138,11 @@ mod tests {
         let text = guide(&regions, Path::new("/t"));
         let lines: Vec<&str> = text.lines().filter_map(|line| line.strip_prefix("    ")).collect();
         let beginnings: Vec<&str> = lines.iter().filter_map(|line| line.split(' ').next()).collect();
-        assert_eq!(beginnings, ["for", "curl", "curl", "/t", "curl", "/t", "/t", "curl", "kill"], "{text}");
+        assert_eq!(
+            beginnings,
+            ["for", "curl", "curl", "/t", "/t", "curl", "for", "for", "/t", "/t", "curl", "kill"],
+            "{text}"
+        );
         assert_eq!(shell_word("/Ann's files/t"), r"'/Ann'\''s files/t'");
         assert!(regions.iter().all(|region| lines[0].contains(&region.ports.proxy.to_string())), "{text}");
     }

@@ -203,8 +203,20 @@ fn the_printed_commands_work() {
     let mut demo = Demo::start();
     demo.read_until(GUIDE_END);
     let shell_commands = demo.shell_commands();
-    let [load, limited_request, request_without_key, list_limits, change_limit, explain, top, lose_app, lose_region] =
-        &shell_commands[..]
+    let [
+        load,
+        limited_request,
+        request_without_key,
+        list_limits,
+        reset,
+        change_limit,
+        sliding,
+        strict,
+        explain,
+        top,
+        lose_app,
+        lose_region,
+    ] = &shell_commands[..]
     else {
         panic!("{shell_commands:?}")
     };
@@ -221,6 +233,21 @@ fn the_printed_commands_work() {
     assert_eq!((&row["limit"], &row["period"]), (&10.into(), &"minute".into()), "{listed}");
     assert_eq!(row["own"].as_u64().unwrap() + row["remote"].as_u64().unwrap(), 10, "{listed}");
     assert_eq!(row["identifier"], "ann", "{listed}");
+
+    let usage = json(&format!("{reset} --json"));
+    assert_eq!((&usage["data"][0]["used"], &usage["data"][0]["remaining"]), (&0.into(), &10.into()), "{usage}");
+
+    // Without its pauses, the command sends 24 requests within a few windows.
+    let statuses = run_shell(&sliding.replace("sleep 0.5", "true"));
+    assert!(statuses.starts_with("200 ") && statuses.contains("429"), "{statuses}");
+    let statuses = run_shell(strict);
+    let count = |status: &str| {
+        statuses.lines().find_map(|line| line.strip_suffix(status)?.trim().parse::<u32>().ok()).unwrap_or(0)
+    };
+    // The requests may fall into two windows.
+    let admitted_max =
+        if SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() % 3_600 < 60 { 10 } else { 5 };
+    assert!((1..=admitted_max).contains(&count("200")) && count("200") + count("429") == 30, "{statuses}");
 
     assert_eq!(run_shell(change_limit), "200\n");
     // The change applies at once on the node that received the write, and shortly afterwards on the other nodes.
