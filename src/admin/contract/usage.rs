@@ -86,7 +86,11 @@ const COUNTER: JsonShape = Named(
         member("limit", Integer, "The configured limit."),
         member("counted", Integer, "The requests or units that count for the limit, without corrections."),
         member("credit", Integer, "The amount that credits and resets have given back."),
-        member("used", Integer, "`counted` minus `credit`, but at least 0."),
+        member(
+            "used",
+            Integer,
+            "`counted` minus `credit`, but at least 0. For a strict limit, `limit` minus `remaining`.",
+        ),
         member("remaining", Integer, "The number of requests or units that are still allowed."),
         member("waiting", Nullable(&Integer), "The requests in the queues of `concurrency-limiting`."),
         member("nodes", Nullable(&Map(&Integer)), "`used` of each node, if the policy is `local`."),

@@ -114,6 +114,36 @@ fn a_lookup_shows_the_limits_that_apply_and_uses_none_of_them() {
     assert_eq!(usage(&node, of_bob, &["used"]), ["2"]);
 }
 
+#[test]
+fn sliding_shared_and_strict_limits_are_shown_and_only_those_of_the_client_are_reset() {
+    let (backend, mut node) = (Backend::responding_ok(), Node::started([("database", "off")]));
+    let advanced = |name: &str, service: &str, mut config: Value| {
+        (config["window_size"], config["disable_penalty"]) = (json!([864_000]), true.into());
+        json!({"name": name, "service": service, "config": config})
+    };
+    let strict = json!({"year": 5, "policy": "cluster", "guarantee": "strict"});
+    let plugins = json!([
+        advanced("rate-limiting-advanced", "a", json!({"limit": [3], "compound_identifier": ["consumer", "route"]})),
+        advanced("service-protection", "a", json!({"limit": [50]})),
+        {"name": "rate-limiting", "service": "b", "config": strict},
+    ]);
+    node.admin_ok("POST", "/config", &configuration(&backend, plugins));
+    let shown = ["limit_by", "policy", "period", "used", "remaining"];
+    node.wait_for("the strict limit has no rights", WAIT_MAX, |node| {
+        usage(node, "consumer=ann&service=b", &shown) == ["consumer strict year 0 5"]
+    });
+    assert_eq!((admitted(&node, "/a", "ann", 5), admitted(&node, "/b", "ann", 2)), (3, 2));
+    let of_ann = ["consumer strict year 2 3", "consumer+route local 864000s sliding 3 0"];
+    assert_eq!(usage(&node, "consumer=ann", &shown), of_ann);
+
+    let refused = node.admin("POST", "/consumers/ann/usage/reset", &json!({})).unwrap();
+    assert!(refused.status == 400 && refused.text().contains("is strict"), "{}", refused.text());
+    assert_eq!(usage(&node, "consumer=ann", &shown), of_ann);
+    node.admin_ok("POST", "/consumers/ann/usage/reset", &json!({"service": "a"}));
+    assert_eq!(admitted(&node, "/a", "ann", 5), 3);
+    assert_eq!(usage(&node, "service=a", &shown), ["service local 864000s sliding 6 44"]);
+}
+
 /// Uses up the limits of [`two_limits`], and corrects them while the second node runs and while it is away.
 fn corrections_reach_all_nodes_and_last(mut fleet: Fleet) {
     let until = |fleet: &Fleet, node: usize, expected: [&str; 2]| {

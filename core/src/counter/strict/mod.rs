@@ -310,6 +310,12 @@ impl StrictCounters {
         self.shard_by(key, window.period).rights(key, window.any()).map(|rights| rights.with_period(window.period))
     }
 
+    /// Like `rights`; for a window that is not open, returns the rights with which it would be opened.
+    pub(crate) fn available(&self, key: u64, window: Window<AnyPeriod>, limit: u64) -> WindowRights<AnyPeriod> {
+        let shard = self.shard_by(key, window.period);
+        shard.rights(key, window).unwrap_or_else(|| shard.initial_rights(window, limit.min(STRICT_LIMIT_MAX)))
+    }
+
     /// Opens a window with the limit `limit` unless it is open. Returns `false` if it may not be opened or the table is
     /// full.
     pub fn open<P: Copy + Into<AnyPeriod>>(&self, key: u64, window: Window<P>, limit: u64) -> bool {

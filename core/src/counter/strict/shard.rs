@@ -404,9 +404,14 @@ impl StrictShard {
         if window.start_s() >= self.schedule.until_s || window.period.length_s() > self.longest_s {
             return Err(OpenError::NotYet);
         }
+        self.insert(key, self.initial_rights(window, limit))
+    }
+
+    /// Returns the rights with which a window is opened.
+    pub(super) fn initial_rights(&self, window: AnyWindow, limit: u64) -> WindowRights<AnyPeriod> {
         let base = if self.lost.contains(window) { 0 } else { self.schedule.share(window.start_s()).rights(limit) };
         let received = inherited_rights(&self.inherited, window, limit);
-        self.insert(key, WindowRights { window, limit, base, received, given: 0, admitted: 0, refused: 0 })
+        WindowRights { window, limit, base, received, given: 0, admitted: 0, refused: 0 }
     }
 
     /// Adds a window that is not open, and its counter if necessary.

@@ -34,8 +34,8 @@ pub struct Meter {
 pub struct UsageQuery {
     /// Cluster time in Unix ms, so that all nodes read the same windows.
     at_ms: u64,
-    /// For each counter: the subject, `AnyPeriod::code`, and whether the limit is strict.
-    counters: Vec<(u64, Option<u32>, bool)>,
+    /// For each counter: the subject, `AnyPeriod::code`, and the limit if it is strict.
+    counters: Vec<(u64, Option<u32>, Option<u64>)>,
 }
 
 /// The counts of one node for one counter. The arrays have the current and the previous window.
@@ -47,6 +47,8 @@ pub struct NodeUsage {
     pub total: [u64; 2],
     /// The requests that wait for a place.
     pub waiting: u64,
+    /// The unspent rights of a strict limit.
+    pub spare: u64,
 }
 
 impl Meter {
@@ -68,7 +70,11 @@ impl UsageQuery {
     /// `at_ms` is cluster time.
     pub fn new<'a>(meters: impl Iterator<Item = &'a Meter>, at_ms: u64) -> Self {
         let counter = |meter: &Meter| {
-            (meter.subject, meter.period.map(AnyPeriod::code), meter.consistency == Consistency::Strict)
+            (
+                meter.subject,
+                meter.period.map(AnyPeriod::code),
+                (meter.consistency == Consistency::Strict).then_some(meter.limit),
+            )
         };
         Self { at_ms, counters: meters.map(counter).collect() }
     }
@@ -81,21 +87,21 @@ impl UsageQuery {
         in_progress: &InProgress,
     ) -> Vec<NodeUsage> {
         let unix_ms = estimated.parameters.unix_ms(self.at_ms);
-        let usage = |&(subject, code, is_strict): &(u64, Option<u32>, bool)| {
+        let usage = |&(subject, code, strict_limit): &(u64, Option<u32>, Option<u64>)| {
             let Some(code) = code else {
                 let (held, waiting) = in_progress.read(subject);
-                return Some(NodeUsage { own: [held, 0], total: [0; 2], waiting });
+                return Some(NodeUsage { own: [held, 0], waiting, ..NodeUsage::default() });
             };
             let period = AnyPeriod::from_code(code)?;
-            if is_strict {
-                let rights = strict.rights(key_of(subject, period), AnyWindow::at(period, self.at_ms / 1000))?;
-                return Some(NodeUsage { own: [rights.admitted, 0], ..NodeUsage::default() });
+            if let Some(limit) = strict_limit {
+                let rights = strict.available(key_of(subject, period), AnyWindow::at(period, self.at_ms / 1000), limit);
+                return Some(NodeUsage { own: [rights.admitted, 0], spare: rights.spare(), ..NodeUsage::default() });
             }
             let [own, total] = [Consistency::Local, Consistency::Cluster].map(|consistency| {
                 let counts = estimated.counts(subject, consistency, period, unix_ms);
                 [counts.current, counts.previous]
             });
-            Some(NodeUsage { own, total, waiting: 0 })
+            Some(NodeUsage { own, total, ..NodeUsage::default() })
         };
         self.counters.iter().map(|counter| usage(counter).unwrap_or_default()).collect()
     }

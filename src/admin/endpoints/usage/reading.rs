@@ -17,7 +17,7 @@ use crate::counter::{AnyWindow, Consistency, Counters, WindowCounts};
 /// Time limit for the answers of peers.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of counters in one query, which then fits the 4 KiB that nodes of all versions accept.
-const QUERY_LEN: usize = 90;
+const QUERY_LEN: usize = 80;
 
 /// The counts of all nodes for one counter.
 pub(super) struct UsageReading {
@@ -101,6 +101,13 @@ impl UsageReading {
             totals.iter().filter_map(|(node, counted, credit)| Some(((*node)?, counted.saturating_sub(*credit))));
         let most_used = totals.iter().max_by_key(|(_, counted, credit)| i128::from(*counted) - i128::from(*credit));
         let (_, counted, credit) = most_used.copied().unwrap_or_default();
+        // Only the unspent rights of a strict limit outlast the nodes that leave.
+        let (used, remaining) = if meter.consistency == Consistency::Strict {
+            let spare = self.sum(|usage| usage.spare).min(meter.limit.saturating_sub(counted));
+            ((meter.limit - spare).max(counted), spare)
+        } else {
+            (counted.saturating_sub(credit), meter.limit.saturating_add(credit).saturating_sub(counted))
+        };
         let policy = match meter.consistency {
             Consistency::Local => "local",
             Consistency::Cluster => "cluster",
@@ -120,8 +127,8 @@ impl UsageReading {
             "limit": meter.limit,
             "counted": counted,
             "credit": credit,
-            "used": counted.saturating_sub(credit),
-            "remaining": meter.limit.saturating_add(credit).saturating_sub(counted),
+            "used": used,
+            "remaining": remaining,
             "waiting": counter.is_none().then(|| self.sum(|usage| usage.waiting)),
             "nodes": (meter.consistency == Consistency::Local).then(|| BTreeMap::from_iter(by_node)),
         })
