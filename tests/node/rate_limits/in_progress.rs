@@ -170,7 +170,7 @@ async fn offer(proxy: SocketAddr, per_s: u32, offered: Arc<AtomicU64>) {
 #[test]
 #[ignore = "takes half a minute, and needs an idle machine"]
 fn five_nodes_with_ten_times_the_load_keep_100_requests_in_progress() {
-    const PHASE: Duration = Duration::from_secs(8);
+    const PHASE: Duration = Duration::from_secs(6);
     let running = Arc::new(AtomicU64::new(0));
     let counted = running.clone();
     let backend = Backend::with_handler(move |mut stream| {

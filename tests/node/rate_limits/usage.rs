@@ -35,6 +35,11 @@ fn two_limits(backend: &Backend) -> Value {
     configuration(backend, json!([limit("a", "cluster"), limit("b", "local")]))
 }
 
+fn without_store(configuration: &Value) -> Vec<(String, String)> {
+    let settings = [("database", "off".to_owned()), ("declarative_config_string", configuration.to_string())];
+    settings.map(|(name, value)| (name.to_owned(), value)).into()
+}
+
 /// Sends requests with a key, and returns how many were admitted.
 fn admitted(node: &Node, path: &str, key: &str, requests: usize) -> usize {
     let statuses = (0..requests).map(|_| node.get(node.proxy, &format!("{path}?apikey={key}")).unwrap().status);
@@ -56,7 +61,7 @@ fn usage(node: &Node, query: &str, members: &[&str]) -> Vec<String> {
 
 #[test]
 fn a_lookup_shows_the_limits_that_apply_and_uses_none_of_them() {
-    let (backend, node) = (Backend::responding_ok(), Node::started([("database", "off")]));
+    let backend = Backend::responding_ok();
     let limit = |mut plugin: Value, config: Value| {
         (plugin["name"], plugin["config"]) = ("rate-limiting".into(), config);
         plugin
@@ -69,7 +74,7 @@ fn a_lookup_shows_the_limits_that_apply_and_uses_none_of_them() {
         {"name": "response-ratelimiting", "route": "a", "config": videos},
         {"name": "concurrency-limiting", "config": {"limit": 20, "limit_by": "route"}},
     ]);
-    node.admin_ok("POST", "/config", &configuration(&backend, plugins));
+    let node = Node::started(without_store(&configuration(&backend, plugins)));
     for (path, key, requests) in [("/a", "ann", 3), ("/a", "bob", 2), ("/b", "bob", 1)] {
         assert_eq!(admitted(&node, path, key, requests), requests);
     }
@@ -116,7 +121,7 @@ fn a_lookup_shows_the_limits_that_apply_and_uses_none_of_them() {
 
 #[test]
 fn sliding_shared_and_strict_limits_are_shown_and_only_those_of_the_client_are_reset() {
-    let (backend, mut node) = (Backend::responding_ok(), Node::started([("database", "off")]));
+    let backend = Backend::responding_ok();
     let advanced = |name: &str, service: &str, mut config: Value| {
         (config["window_size"], config["disable_penalty"]) = (json!([864_000]), true.into());
         json!({"name": name, "service": service, "config": config})
@@ -127,7 +132,7 @@ fn sliding_shared_and_strict_limits_are_shown_and_only_those_of_the_client_are_r
         advanced("service-protection", "a", json!({"limit": [50]})),
         {"name": "rate-limiting", "service": "b", "config": strict},
     ]);
-    node.admin_ok("POST", "/config", &configuration(&backend, plugins));
+    let mut node = Node::started(without_store(&configuration(&backend, plugins)));
     let shown = ["limit_by", "policy", "period", "used", "remaining"];
     node.wait_for("the strict limit has no rights", WAIT_MAX, |node| {
         usage(node, "consumer=ann&service=b", &shown) == ["consumer strict year 0 5"]
@@ -199,7 +204,5 @@ fn corrections_are_stored_with_the_configuration() {
 #[test]
 fn corrections_need_no_store() {
     let backend = Backend::responding_ok();
-    let settings = [("database", "off".to_owned()), ("declarative_config_string", two_limits(&backend).to_string())];
-    let settings = settings.map(|(name, value)| (name.to_owned(), value));
-    corrections_reach_all_nodes_and_last(Fleet::start(2, |_| settings.to_vec()));
+    corrections_reach_all_nodes_and_last(Fleet::start(2, |_| without_store(&two_limits(&backend))));
 }
