@@ -28,6 +28,7 @@ const NOT_EXECUTED: &[(&str, &str)] = &[
     ("TOKEN=$(openssl ", "needs OpenSSL, which is not installed everywhere"),
     ("openssl ", "needs OpenSSL, which is not installed everywhere"),
     ("tidegate migrations import-kong", "needs the database of a Kong; `import_kong.rs` tests it"),
+    ("tidegate cluster remove ", "needs a dead node; `cluster_status.rs` tests it"),
     ("TIDEGATE_PROXY_LISTEN=", "starts a second node with fixed ports"),
 ];
 
@@ -141,7 +142,7 @@ fn pages() -> Vec<String> {
 }
 
 /// Returns all commands in the code blocks of a page. A configuration file (`ini`) becomes a command that checks it.
-/// Functions of plugins (`lua`) and parts of fly.toml (`toml`, which `tests/fly` deploys) are left out.
+/// Output (`text`), functions of plugins (`lua`) and parts of fly.toml (`toml`, which `tests/fly` deploys) are left out.
 fn commands(page: &str) -> Vec<String> {
     let text = read(page);
     let mut found = Vec::new();
@@ -151,7 +152,7 @@ fn commands(page: &str) -> Vec<String> {
             "sh" => found.extend(lines.join("\n").replace("\\\n", " ").lines().map(str::to_owned)),
             "console" => found.extend(lines.iter().filter_map(|line| line.strip_prefix("$ ")).map(str::to_owned)),
             "ini" => found.push(format!("tidegate check /dev/stdin <<'END'\n{}\nEND", lines.join("\n"))),
-            "lua" | "toml" => {}
+            "lua" | "toml" | "text" => {}
             other => panic!("{page}: code block with the language {other:?}, which this test does not support"),
         }
     }
