@@ -28,7 +28,7 @@ const NOT_EXECUTED: &[(&str, &str)] = &[
     ("TOKEN=$(openssl ", "needs OpenSSL, which is not installed everywhere"),
     ("openssl ", "needs OpenSSL, which is not installed everywhere"),
     ("tidegate migrations import-kong", "needs the database of a Kong; `import_kong.rs` tests it"),
-    ("tidegate cluster remove ", "needs a dead node; `cluster_status.rs` tests it"),
+    ("tidegate cluster remove ", "needs a dead node; `cluster_problems.rs` tests it"),
     ("TIDEGATE_PROXY_LISTEN=", "starts a second node with fixed ports"),
 ];
 
