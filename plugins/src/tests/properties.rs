@@ -139,7 +139,7 @@ fn generated_configs_run_for_most_plugins() {
         random >> 33
     };
     let runs = |name: &str, config: &RecordSchema, next: &mut dyn FnMut() -> usize| {
-        (0..300).any(|_| {
+        (0..3_000).any(|_| {
             let choices: Vec<_> = (0..60).map(|_| next()).collect();
             let config = Choices(choices.into_iter()).record(config, 5);
             run(name, config.into(), &mut ExchangeFixture::get("/"))

@@ -59,6 +59,7 @@ fn advanced_limits_work_in_a_cluster() {
     a_group_shares_its_tier_and_refusals_spare_the_limit_of_the_service(&fleet, &backend);
     shadow_mode_shows_the_refusals_of_all_nodes(&fleet, &backend);
     a_throttled_request_passes_in_a_later_window(&fleet, &backend);
+    a_strict_limit_of_any_length_takes_the_rights_of_a_peer(&fleet, &backend);
 }
 
 fn a_sliding_window_counts_the_requests_of_all_nodes(fleet: &Fleet, backend: &Backend) {
@@ -115,4 +116,17 @@ fn a_throttled_request_passes_in_a_later_window(fleet: &Fleet, backend: &Backend
     };
     assert_eq!([(); 3].map(|()| thread::spawn(send)).map(|client| client.join().unwrap()), [200; 3]);
     assert!(window() >= first + 2, "each window admits one request");
+}
+
+fn a_strict_limit_of_any_length_takes_the_rights_of_a_peer(fleet: &Fleet, backend: &Backend) {
+    let members = json!({"window_type": "fixed", "guarantee": "strict", "strict_wait_ms": 10_000});
+    add_service(fleet, backend, "exact", &[advanced(4, members)]);
+    fleet.until_within(WAIT_MAX, "strict limits do not begin", |fleet| {
+        fleet.admin(0, "POST", "/cluster/strict", Value::Null).status < 300
+    });
+    fleet.until_within(WAIT_MAX, "the weights do not settle", |fleet| {
+        (0..NODES).all(|node| fleet.metric(node, r#"tidegate_limits_strict_standing{standing="settled"}"#) == 1.0)
+    });
+    assert_eq!(statuses(fleet, "/exact", ["ann"; 5]), [200, 200, 200, 200, 429]);
+    assert_eq!(get(fleet, 1, "/exact", "ann").status, 429);
 }

@@ -27,6 +27,7 @@ pub(crate) struct AdvancedConfig {
     namespace: Option<String>,
     disable_penalty: Option<bool>,
     guarantee: Option<String>,
+    pub strict_wait_ms: Option<u64>,
     pub retry_after_jitter_max: Option<f64>,
     pub hide_client_headers: Option<bool>,
     pub error_code: Option<u16>,

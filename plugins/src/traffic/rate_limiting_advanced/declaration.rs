@@ -13,6 +13,7 @@ use tidegate_core::entity::kind::plugin_declaration::{ConfigNotice, PluginDeclar
 
 use crate::fields::{TEXT, enterprise_redis, flag};
 use crate::traffic::rate_limiting::declaration::{PATH, STRICT_SECOND_MIN};
+use crate::traffic::rate_limiting::strict::WAIT_FIELD;
 
 pub(crate) static ADVANCED: PluginDeclaration = PluginDeclaration {
     name: "rate-limiting-advanced",
@@ -45,6 +46,7 @@ pub(crate) static ADVANCED: PluginDeclaration = PluginDeclaration {
         LOCK_DICTIONARY_NAME,
         REDIS,
         GUARANTEE,
+        WAIT_FIELD,
         SHADOW,
         COUNT_STATUSES,
         IETF_HEADERS,
@@ -92,6 +94,7 @@ pub(crate) static SERVICE_PROTECTION: PluginDeclaration = PluginDeclaration {
         LOCK_DICTIONARY_NAME,
         REDIS,
         GUARANTEE,
+        WAIT_FIELD,
         SHADOW,
         COUNT_STATUSES,
         IETF_HEADERS,
@@ -161,7 +164,7 @@ fn check_not_negative(number: &Value) -> Result<(), String> {
 fn check_size(size: &Value) -> Result<(), String> {
     size.as_u64().and_then(AnyPeriod::sliding).map(drop).ok_or_else(|| {
         format!(
-            "a window has 1 to {} whole seconds, and whole minutes above {}: it is {size}",
+            "value must be a whole number of seconds from 1 to {}, and above {} a multiple of 60: it is {size}",
             AnyPeriod::LENGTH_MAX_S,
             AnyPeriod::SECONDS_MAX
         )

@@ -19,7 +19,7 @@ mod throttling;
 use std::borrow::Cow;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use http::{HeaderValue, StatusCode};
 use serde::Deserialize;
@@ -35,6 +35,7 @@ use tidegate_core::plugin::{
 use uuid::Uuid;
 
 use crate::traffic::rate_limiting::response_headers::RETRY_AFTER;
+use crate::traffic::rate_limiting::strict;
 use crate::traffic::rate_limiting_advanced::config::AdvancedConfig;
 use crate::traffic::rate_limiting_advanced::headers::{IETF_POLICY, IETF_STATE, WindowHeaders};
 use crate::traffic::rate_limiting_advanced::identifier::SubjectSelector;
@@ -71,6 +72,8 @@ struct LimitRules {
     headers: Box<[WindowHeaders]>,
     identifier: SubjectSelector,
     consistency: Consistency,
+    /// Longest wait for a right; `None` unless the limits are strict and requests may wait.
+    strict_wait: Option<Duration>,
     /// How a request counts when it is decided.
     charge: Charge,
     /// Whether a refused request counts. With throttling, `charge` has no penalty, because a request has several tries.
@@ -110,6 +113,8 @@ fn build(build: BuildContext<'_>, policy_prefix: &str) -> BuildResult {
         scope: build.scope,
         identifier: config.identifier(build.id)?,
         consistency: config.consistency(),
+        strict_wait: Some(strict::wait_of(config.strict_wait_ms))
+            .filter(|wait| config.consistency() == Consistency::Strict && !wait.is_zero()),
         charge: Charge { amount, has_penalty: has_penalty && throttling.is_none(), is_shadow },
         has_penalty,
         throttling,
@@ -172,8 +177,19 @@ impl Plugin for AdvancedLimit {
 impl LimitRules {
     /// Decides one try of a request. `waiter`: its place in the queue, after the first try.
     fn decide(self: &Arc<Self>, exchange: &mut Exchange<'_>, subject: u64, waiter: Option<Waiter>) -> Step {
-        let verdict =
-            exchange.counters.hit_any(subject, self.consistency, &self.limits[..], self.charge, exchange.now_ms);
+        let (counters, limits, now_ms) = (exchange.counters, &self.limits[..], exchange.now_ms);
+        let verdict = match self.strict_wait {
+            None => counters.hit_any(subject, self.consistency, limits, self.charge, now_ms),
+            Some(timeout) => match counters.strict().hit_or_wait(subject, limits, now_ms) {
+                Ok(verdict) => verdict,
+                Err(wait) => {
+                    let rules = Arc::clone(self);
+                    return strict::wait_for_right(Arc::clone(counters), wait, timeout, move |exchange, verdict| {
+                        rules.conclude(exchange, subject, waiter, verdict)
+                    });
+                }
+            },
+        };
         self.conclude(exchange, subject, waiter, &verdict)
     }
 

@@ -260,7 +260,7 @@ fn invalid_configs_are_rejected_with_the_reason() {
         (json!({"limit": [], "window_size": []}), "list 1 to 16 windows, not 0"),
         (json!({"limit": [-1]}), "0 or greater: it is -1"),
         (json!({"limit": [5e9]}), "use window_type fixed"),
-        (json!({"window_size": [0.5]}), "whole seconds"),
+        (json!({"window_size": [0.5]}), "a whole number of seconds"),
         (json!({"sync_rate": 0.01}), "-1, 0, or at least 0.02"),
         (json!({"error_code": 42}), "an HTTP status"),
         (json!({"compound_identifier": ["ip", "header"]}), "required for the identifier header"),
@@ -279,7 +279,7 @@ fn invalid_configs_are_rejected_with_the_reason() {
         let mut config = json!({"limit": [5], "window_size": [30]});
         config.as_object_mut().unwrap().extend(members.as_object().unwrap().clone());
         let plugin = json!({"name": "rate-limiting-advanced", "config": config}).as_object().unwrap().clone();
-        let checked = prepare_standalone(Kind::PLUGINS, plugin, Intent::Insert, &declarations(), 0);
+        let checked = prepare_standalone(Kind::PLUGINS, plugin, Intent::Insert, &declarations(), NOW_S as i64);
         let Err(Rejection::Schema(found)) = checked else { panic!("{members} was accepted") };
         assert!(format!("{found:?}").contains(expected), "{members}: {found:?}");
     }
@@ -290,7 +290,7 @@ fn old_names_in_the_record_redis_are_converted() {
     let redis = json!({"timeout": 50, "read_timeout": 70, "cluster_addresses": ["10.0.0.1:7000"]});
     let config = json!({"limit": [5], "window_size": [30], "strategy": "redis", "redis": redis});
     let plugin = json!({"name": "service-protection", "config": config}).as_object().unwrap().clone();
-    let checked = prepare_standalone(Kind::PLUGINS, plugin, Intent::Insert, &declarations(), 0).unwrap();
+    let checked = prepare_standalone(Kind::PLUGINS, plugin, Intent::Insert, &declarations(), NOW_S as i64).unwrap();
     let doc = checked.doc();
     let found = ["connect_timeout", "read_timeout", "cluster_nodes"].map(|name| doc["config"]["redis"][name].clone());
     assert_eq!(found, [json!(50), json!(70), json!([{"ip": "10.0.0.1", "port": 7000}])]);
