@@ -88,7 +88,13 @@ fn a_single_node_with_a_new_disk_does_not_admit_the_limits_of_its_database_again
     let (backend, database) = (Backend::responding_ok(), Server::shared().create_database());
     let mut first = Node::started(settings_of(&database));
     add_limit(&first, &backend, "year", 10);
-    assert_eq!(admitted(&first, "ann", 20), 10);
+    assert_eq!(admitted(&first, "ann", 4), 4);
+    let file = first.prefix().join("export.yml");
+    for words in ["config db_export", "config db_import"] {
+        assert!(first.command(words).arg(&file).output().unwrap().status.success(), "{words}");
+    }
+    assert!(!std::fs::read_to_string(&file).unwrap().contains("weights"));
+    assert_eq!(admitted(&first, "ann", 20), 6);
     first.kill();
     let second = Node::started(settings_of(&database));
     assert_eq!(admitted(&second, "ann", 3), 0);
@@ -174,7 +180,7 @@ fn the_embedded_store_needs_one_request_and_a_dead_node_one_removal() {
 
     fleet.nodes[2].kill();
     fleet.nodes[0].wait_for_log(&format!("until the node {} has returned", node_name(2)));
-    assert_eq!(admitted(&fleet.nodes[0], "cy", 40), 20);
+    assert_eq!(admitted(&fleet.nodes[0], "cy", 40), 21, "two of three shares");
     let path = format!("/cluster/nodes/{}", node_name(2));
     fleet.until("the node cannot be removed", |fleet| fleet.admin(1, "DELETE", &path, Value::Null).status == 204);
     fleet.until("the weights still name the node", |fleet| {

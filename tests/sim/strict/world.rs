@@ -80,6 +80,8 @@ pub struct Node {
     pub traffic_share: u64,
     /// Fraction of a request that is left over from earlier ticks.
     pending_requests: f64,
+    /// Number of requests so far. They go to the subjects in turn.
+    arrived: usize,
 }
 
 pub enum Event {
@@ -518,7 +520,8 @@ impl StrictWorld {
         node.pending_requests -= hits as f64;
         let woken = process.waiting.extract_if(.., |(_, until_ms, wait)| wait.has_changed() || *until_ms <= now_ms);
         let woken: Vec<(usize, u64)> = woken.map(|(subject, until_ms, _)| (subject, until_ms)).collect();
-        let first = (self.requests + now_ms / TICK_MS) as usize;
+        let first = node.arrived;
+        node.arrived += hits as usize;
         let new = (0..hits as usize).map(|hit| ((first + hit) % self.subjects, now_ms + WAIT_MS));
         for (subject, until_ms) in woken.into_iter().chain(new) {
             let (limits, hash) = (&node.limits[subject], 1 + subject as u64);
@@ -578,5 +581,6 @@ fn node(index: usize) -> Node {
         limits: (0..SUBJECTS).map(limits).collect(),
         traffic_share: 1,
         pending_requests: 0.0,
+        arrived: 0,
     }
 }

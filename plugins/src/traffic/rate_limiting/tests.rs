@@ -167,7 +167,8 @@ fn the_policy_selects_which_counts_apply() {
     check(json!({"policy": "redis"}), Consistency::Cluster, ["admitted 1", "admitted 0"]);
     check(json!({"policy": "cluster", "guarantee": "forecast"}), Consistency::Cluster, ["admitted 1", "admitted 0"]);
     // No part of the strict limit was assigned to this node.
-    check(json!({"policy": "cluster", "guarantee": "strict"}), Consistency::Strict, [REFUSED, REFUSED]);
+    check(json!({"policy": "cluster", "guarantee": "strict"}), Consistency::Strict, ["wait", "wait"]);
+    check(json!({"policy": "cluster", "guarantee": "strict", "strict_wait_ms": 0}), Consistency::Strict, [REFUSED; 2]);
 }
 
 #[test]

@@ -560,9 +560,9 @@ fn waiting_hits_get_the_last_rights_of_peers_and_then_are_refused_at_once() {
     assert!(wait.is_some_and(|wait| wait.has_changed()) && attempt(5).is_ok_and(|verdict| verdict.admitted));
 
     // Both nodes have spent their rights of another limit.
-    let limits = [Limit { period: Period::Day, limit: 4.0 }];
+    let limits = [Limit { period: Period::Month, limit: 4.0 }];
     let attempt = || counters.strict().hit_or_wait(5, &limits, BEGIN_MS + ms);
-    assert_eq!((a.admit_per(Period::Day, 4, ms, 2), b.admit_per(Period::Day, 4, ms, 2)), (2, 2));
+    assert_eq!((a.admit_per(Period::Month, 4, ms, 2), b.admit_per(Period::Month, 4, ms, 2)), (2, 2));
     let wait = attempt().err();
     exchange(&mut a, &mut b);
     assert!(wait.is_some_and(|wait| wait.has_changed()) && attempt().is_ok_and(|verdict| !verdict.admitted));
