@@ -168,7 +168,7 @@ async fn offer(proxy: SocketAddr, per_s: u32, offered: Arc<AtomicU64>) {
 }
 
 #[test]
-#[ignore = "takes half a minute, and needs an idle machine"]
+#[ignore = "takes half a minute, and needs a release build"]
 fn five_nodes_with_ten_times_the_load_keep_100_requests_in_progress() {
     const PHASE: Duration = Duration::from_secs(6);
     let running = Arc::new(AtomicU64::new(0));
@@ -204,7 +204,7 @@ fn five_nodes_with_ten_times_the_load_keep_100_requests_in_progress() {
     fleet.nodes[4].kill();
     let killed = Instant::now();
     measure(Duration::from_millis(1_500));
-    while measure(Duration::from_millis(250)).0 < 95.0 && killed.elapsed() < WAIT_MAX {}
+    while measure(Duration::from_millis(250)).0 < 95.0 && killed.elapsed().as_secs() <= 15 {}
     let (returned, (mean_after, _)) = (killed.elapsed(), measure(PHASE / 2));
     println!("a node is killed: its places are back after {returned:.1?}; then mean {mean_after:.1}");
     assert!([mean, mean_after].iter().all(|mean| (95.0..=105.0).contains(mean)));
