@@ -76,7 +76,7 @@ fn a_million_counters_cost_little_and_load_fast() {
     }
     let core_share = (background_cpu_s(&node) - cpu_before_s) / started.elapsed().as_secs_f64();
     let table_len: u64 = database.sql("SELECT pg_total_relation_size('counts')").trim().parse().unwrap();
-    let memory_mb = node.memory_mb("VmHWM");
+    let memory_mb = node.memory_mb("VmHWM:");
 
     let restart = |node: &mut Node, is_new: bool| {
         node.stop(START_LIMIT);
