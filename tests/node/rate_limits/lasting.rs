@@ -193,7 +193,7 @@ fn three_nodes_keep_a_quota_when_all_restart_and_when_new_nodes_get_a_new_secret
         assert!(used(node) > 200, "{number}: {}", node.log());
     }
     fleet.until("the nodes count differently", |fleet| fleet.nodes.iter().all(|node| listed(node) == 203));
-    // Running nodes reserve a part of the quota for the demand of the replaced ones, for up to two minutes.
+    // The forecast for peers with recent requests could hold back the end of a burst. A restart clears it.
     stop_all(&mut fleet.nodes);
     start_all(&mut fleet.nodes);
     assert_eq!(admitted(&fleet.nodes[..1], 120), 97);
