@@ -136,7 +136,7 @@ async fn export_from_node(node: SelectedNode) -> Result<(String, String), String
     let response = admin.get("/config", &[("export", "true")]).await?;
     if response.status == StatusCode::BAD_REQUEST {
         return Err(format!(
-            "the node at {} is older than 0.2.0: stop it, and export its store without --running",
+            "the node at {} is older than 0.2.0: export without --running; with the embedded store, stop it first",
             admin.url
         ));
     }

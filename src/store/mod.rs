@@ -109,6 +109,11 @@ pub trait Store: Send + Sync + 'static {
         None
     }
 
+    /// Returns host and port of a remote store, for messages.
+    fn server(&self) -> Option<String> {
+        None
+    }
+
     /// Returns the name of the store: `postgres`, `embedded` or `off`.
     fn name(&self) -> &'static str;
 

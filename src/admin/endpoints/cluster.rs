@@ -42,7 +42,7 @@ pub(crate) fn show(handles: &AdminHandles) -> Reply {
     }))
 }
 
-/// Returns the problems of this node as (code, sentence): dead members, and those on the board.
+/// Returns the problems of this node as (code, sentence): dead members, an outage of the store, and those on the board.
 pub(crate) fn problems(handles: &AdminHandles, view: &ClusterView) -> Vec<(&'static str, String)> {
     let dead = view.nodes.iter().filter(|member| member.state == MemberState::Dead);
     let dead: Vec<&str> = dead.map(|member| member.node_id.as_str()).collect();
@@ -58,7 +58,10 @@ pub(crate) fn problems(handles: &AdminHandles, view: &ClusterView) -> Vec<(&'sta
             dead.len()
         )),
     };
-    sentence.map(|sentence| ("nodes_dead", sentence)).into_iter().chain(handles.ledger.problems().list()).collect()
+    let outage = "the node cannot use its database, and serves the configuration that it has: its log names the cause";
+    let outage = (!handles.ledger.reachable()).then(|| ("database_unreachable", outage.to_owned()));
+    let dead = sentence.map(|sentence| ("nodes_dead", sentence));
+    dead.into_iter().chain(outage).chain(handles.ledger.problems().list()).collect()
 }
 
 /// `DELETE /cluster/nodes/{node_id}`: removes a node that has ended from the list of members, on all nodes. The id may

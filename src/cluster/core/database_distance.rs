@@ -9,15 +9,11 @@ use std::time::Duration;
 /// Number of nodes that keep connections and poll often. The others receive changes from these.
 const KEEPERS: usize = 3;
 
-/// Round trips of a write on an open connection, and on a new one.
+/// Round trips of a write on an open connection.
 const WRITE_ROUND_TRIPS: u32 = 3;
-const FIRST_WRITE_ROUND_TRIPS: u32 = 9;
 
 /// Differences below this are noise.
 const NOISE: Duration = Duration::from_millis(10);
-
-/// Time that is worth spending to spare the database a connection.
-const CONNECTION_COST: Duration = Duration::from_millis(100);
 
 /// A node that reaches the database.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,15 +40,14 @@ pub(crate) fn keepers(mut candidates: Vec<Candidate>) -> Vec<Candidate> {
 
 /// Returns the keeper through which the node `me` should write; `None` if it is faster by itself. `own`: its round trip
 /// to the database, `None` if it does not reach it.
+///
+/// A node that is no keeper always writes through one. It would need nine round trips for a new connection, and the
+/// keepers are nearer than it. Round trips to peers look longer on a busy machine, when connections are scarcest.
 pub(crate) fn route<'a>(keepers: &'a [Candidate], me: &str, own: Option<Duration>) -> Option<&'a Candidate> {
     let through = |peer: &'a Candidate| Some((peer.from_here? + peer.to_database * WRITE_ROUND_TRIPS, peer));
     let (time, peer) = keepers.iter().filter_map(through).min_by_key(|(time, _)| *time)?;
-    let direct = match own {
-        Some(own) if keepers.iter().any(|keeper| keeper.node_id == me) => own * WRITE_ROUND_TRIPS,
-        Some(own) => own * FIRST_WRITE_ROUND_TRIPS + CONNECTION_COST,
-        None => Duration::MAX,
-    };
-    (time + NOISE < direct).then_some(peer)
+    let direct = own.filter(|_| keepers.iter().any(|keeper| keeper.node_id == me));
+    direct.is_none_or(|own| time + NOISE < own * WRITE_ROUND_TRIPS).then_some(peer)
 }
 
 #[cfg(test)]
@@ -82,7 +77,7 @@ mod tests {
     #[test]
     fn a_write_takes_the_fastest_way() {
         let near = [("fra", 1, 280), ("ams", 8, 270), ("cdg", 9, 290)];
-        let beside = [("a", 0, 1), ("b", 0, 2), ("c", 0, 3)];
+        let beside = [("a", 0, 200), ("b", 0, 300), ("c", 0, 400)];
         for (nodes, own, expected) in [
             (&near[..], Some(280), Some("fra")),
             (&near[..], None, Some("fra")),

@@ -325,7 +325,10 @@ impl Ledger {
         step: impl Future<Output = Result<T, StoreError>>,
     ) -> Result<T, StoreError> {
         let done = timeout_at(deadline, step).await;
-        self.track_reachability(done.unwrap_or_else(|_| Err(unavailable("the database did not respond in time"))))
+        self.track_reachability(done.unwrap_or_else(|_| {
+            let at = self.store.server().map(|server| format!(" at {server}")).unwrap_or_default();
+            Err(unavailable(&format!("the database{at} did not respond in time")))
+        }))
     }
 
     /// Whether peers forwarded changes of the database that this node has not read from it yet.

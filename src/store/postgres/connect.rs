@@ -20,7 +20,7 @@ const CLOSE_LIMIT: Duration = Duration::from_secs(1);
 /// Opens connections.
 pub struct PostgresConnector {
     pub(super) options: PostgresOptions,
-    servers: PostgresServers,
+    pub(super) servers: PostgresServers,
     /// Whether the schema was checked and fits this program. It is then not checked again: during a deployment, newer
     /// migrations are applied before the last node of this version stops.
     verified: AtomicBool,

@@ -156,6 +156,10 @@ impl Store for PostgresStore {
         Some(&self.reader)
     }
 
+    fn server(&self) -> Option<String> {
+        Some(self.connector.servers.current())
+    }
+
     fn name(&self) -> &'static str {
         "postgres"
     }

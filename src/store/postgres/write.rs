@@ -156,8 +156,9 @@ impl Transaction for PostgresTransaction {
             let client = &leased.connection.client;
             let writing = try_join_all(statements.iter().map(|statement| statement.run(client)));
             let recording = outcome::record(client, &self.ids, number);
-            let (_, are_new, fingerprint) =
-                within(limit, try_join3(writing, recording, fingerprint(client, number))).await?;
+            let (_, are_new, fingerprint) = within(limit, try_join3(writing, recording, fingerprint(client, number)))
+                .await
+                .map_err(|error| leased.connector.with_server(error))?;
             if !are_new {
                 return Err(StoreError::Unavailable("a node has given up on a write of the same transaction".into()));
             }
@@ -204,7 +205,10 @@ async fn fingerprint(client: &Client, number: i64) -> Result<Option<Uuid>, tokio
 /// Commits the transaction. The error is `StoreError::Unknown` if the database did not confirm the outcome.
 async fn finish(leased: &LeasedConnection) -> Result<(), StoreError> {
     let unknown = |reason: String| {
-        StoreError::Unknown(format!("the database did not confirm whether the change was committed: {reason}"))
+        let server = leased.connector.servers.current();
+        StoreError::Unknown(format!(
+            "the database at {server} did not confirm whether the change was committed: {reason}"
+        ))
     };
     match tokio::time::timeout(leased.timeout(), leased.connection.client.batch_execute("COMMIT")).await {
         Ok(Ok(())) => Ok(()),

@@ -76,8 +76,10 @@ fn assert_reads_work_and_writes_fail(node: &Node) {
         assert_eq!(response.status, 503, "{}", response.text());
         assert!(took < Duration::from_secs(2), "the error response took {took:?}");
         let message = response.json().and_then(|body| body["message"].as_str().map(str::to_owned)).unwrap_or_default();
-        assert!(message.len() > 20, "the error message is too short: {message:?}");
+        assert!(message.contains("127.0.0.1:"), "the error does not name the server: {message:?}");
     }
+    let view = node.get(node.status, "/cluster").expect("a response").text();
+    assert!(view.contains("database_unreachable"), "{view}");
 }
 
 fn create_consumer(node: &Node, username: &str) -> Option<u16> {
