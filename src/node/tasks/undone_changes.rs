@@ -82,13 +82,15 @@ fn save_and_log(prefix: &Path, Replacement { before, after }: &Replacement) {
         tracing::warn!("undone change: {line}");
     }
     let (file, entities, before, revision) = (path.display(), lines.len(), before.revision, after.revision);
+    let has_reappeared = undone.iter().any(|(effect, _)| *effect == ReplacementEffect::Reappeared);
+    let next_step = if has_reappeared { "; then delete the entities that reappeared" } else { "" };
     match saved {
         Ok(()) => tracing::warn!(
             entities,
             %before,
             %revision,
             "the database lacks changes that were in effect: {file} lists them and has the previous configuration; \
-             `tidegate config db_import {file}` restores it"
+             `tidegate config db_import {file}` restores it{next_step}"
         ),
         Err(error) => tracing::error!(
             entities,

@@ -228,6 +228,7 @@ fn writes_that_a_promoted_standby_lacks_are_listed_and_can_be_imported() {
         for line in [&format!("reappeared keyauth_credentials {key}"), "reverted services ", "removed routes "] {
             assert!(log.contains(line) && saved.contains(&format!("\n# {line}")), "{line}\n{log}\n{saved}");
         }
+        assert!(log.contains("then delete the entities that reappeared"), "{log}");
         assert!(!log.contains("revoked-secret") && !log.contains(OTHER_DATABASE), "{log}");
     }
 

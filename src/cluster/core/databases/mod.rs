@@ -4,7 +4,8 @@
 //! the *instance* of their database: a number that no copy shares, but that also changes with each restart of the
 //! server, failover and restore in place.
 //!
-//! 1. Nodes with the same instance use the same database.
+//! 1. Nodes with the same instance use the same database. Until its first read has ended, a restarted node has the
+//!    instance of its local snapshot, and reports it only to the peers that have it, too.
 //! 2. A node that receives another instance *checks* it: it reads its own database again. After a restart or a failover,
 //!    both nodes then have the same instance. If both still have their own, they use different databases.
 //! 3. A node that cannot read its database *follows* a peer that has the same address, or that has found a new instance
@@ -376,7 +377,9 @@ impl LocalDatabase {
         let is_equal = self.instance().is_some() && self.instance() == peer.claim.instance();
         let both_are_cut_off = self.own.status == ReadStatus::Unreachable && peer.claim.is_unreachable;
         let may_share = is_silent || is_equal || both_are_cut_off && self.is_related_to(peer);
-        if !self.own.is_settled() {
+        if self.resumes_with(peer) && peer.trust == RevisionTrust::Trusted {
+            DatabaseRelation::Same
+        } else if !self.own.is_settled() {
             DatabaseRelation::Unknown
         } else if self.differs_from(peer) || is_silent && matches!(peer.trust, RevisionTrust::Ahead(_)) {
             DatabaseRelation::Other
@@ -392,12 +395,22 @@ impl LocalDatabase {
         if peer.address.is_none() {
             return DatabaseClaim::default();
         }
+        if self.resumes_with(peer) {
+            return DatabaseClaim { instances: Vec::from_iter(peer.claim.instance()), ..DatabaseClaim::default() };
+        }
         let is_equal = self.instance() == peer.claim.instance();
         DatabaseClaim {
             instances: self.instances.iter().copied().take(if is_equal { 1 } else { INSTANCES_MAX }).collect(),
             is_unreachable: self.own.status == ReadStatus::Unreachable,
             checked: peer.claim.instance().filter(|other| !is_equal && self.checked.contains(other)),
         }
+    }
+
+    /// Whether this node has not read its database yet, and the peer has the instance of the local snapshot. The peer's
+    /// changes then continue the configuration that this node serves anyway.
+    fn resumes_with(&self, peer: &PeerDatabase) -> bool {
+        let is_saved = |instance: u64| self.own.instances.first() == Some(&instance);
+        self.own.status == ReadStatus::Pending && peer.claim.instance().is_some_and(is_saved)
     }
 
     /// Whether both nodes have checked each other's instance, and still have their own.

@@ -167,16 +167,19 @@ fn a_new_instance_reaches_all_nodes_including_one_that_cannot_read_it() {
 }
 
 #[test]
-fn a_starting_node_waits_for_its_own_read_and_causes_no_read_of_its_peers() {
-    let mut starting = TestNode::starting(1, Some(NEW));
-    starting.own.instances = vec![OLD];
-    starting.comparison = DatabaseComparison::new(starting.own.clone());
-    let mut cluster = TestCluster::of(vec![TestNode::started(1, Some(OLD)), starting]);
-    assert_eq!((cluster.relations(0), cluster.relations(1)), (vec![Unknown], vec![Unknown]));
-    assert_eq!((cluster.nodes[0].reads, cluster.nodes[1].reads), (1, 0));
-    cluster.nodes[1].read();
-    assert!(!cluster.settle().contains(&Same));
-    assert_eq!(cluster.relations(0), [Other]);
+fn a_starting_node_shares_only_the_instance_of_its_snapshot_and_causes_no_read_of_its_peers() {
+    for (saved, relation) in [(None, Unknown), (Some(OLD - 1), Unknown), (Some(OLD), Same)] {
+        let mut starting = TestNode::starting(1, Some(NEW));
+        starting.own.instances.extend(saved);
+        starting.comparison = DatabaseComparison::new(starting.own.clone());
+        let mut cluster = TestCluster::of(vec![TestNode::started(1, Some(OLD)), starting]);
+        assert_eq!((cluster.relations(0), cluster.relations(1)), (vec![relation], vec![relation]));
+        assert_eq!((cluster.nodes[0].reads, cluster.nodes[1].reads), (1, 0));
+        cluster.nodes[1].read();
+        assert_eq!(cluster.relations(1), [Unknown]);
+        assert!(!cluster.settle().contains(&Same));
+        assert_eq!(cluster.relations(0), [Other]);
+    }
 }
 
 #[test]
