@@ -1,6 +1,6 @@
 //! `tidegate cluster`: shows the members and the rate limits of a cluster, and removes a node.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use http::StatusCode;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -18,6 +18,9 @@ const MEMBER_COLUMNS: [&str; 8] = ["NODE", "REGION", "STATE", "ADDRESS", "REVISI
 const LIMIT_COLUMNS: [&str; 7] = ["IDENTIFIER", "BY", "PERIOD", "LIMIT", "OWN", "REMOTE", "REMAINING"];
 /// Pause between two lists of `--watch`.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
+/// Time that `--check` gives a change to reach all nodes, and the pause between its requests meanwhile.
+const CONVERGENCE_WAIT: Duration = Duration::from_secs(5);
+const CONVERGENCE_PAUSE: Duration = Duration::from_millis(100);
 /// Moves the cursor to the first line and clears the screen.
 const CLEAR_SCREEN: &str = "\u{1b}[H\u{1b}[J";
 
@@ -42,9 +45,13 @@ pub(crate) fn run(global: &GlobalOptions, command: ClusterCommand, timeout_s: u6
 /// Prints the members once, or with `--watch` until the output is closed. Returns the last response of `GET /cluster`.
 async fn show_members(node: &SelectedNode, options: &MemberListOptions) -> Result<Value, String> {
     let clear = if options.watch && !options.json && is_terminal() { CLEAR_SCREEN } else { "" };
-    let mut has_responded = false;
+    let (start, mut has_responded) = (Instant::now(), false);
     loop {
         let (document, text) = match node.ask_any_listener("/cluster").await.and_then(|response| response.json()) {
+            Ok(document) if options.check && is_converging(&document) && start.elapsed() < CONVERGENCE_WAIT => {
+                tokio::time::sleep(CONVERGENCE_PAUSE).await;
+                continue;
+            }
             Ok(document) => {
                 let text = json_or(options.json, &document, format_members);
                 (document, text)
@@ -98,6 +105,11 @@ fn alive_and_expected(document: &Value) -> (usize, usize) {
     let nodes = elements(&document["nodes"]);
     let count = |state: &str| nodes.iter().filter(|node| node["state"] == state).count();
     (count("alive"), nodes.len() - count("left"))
+}
+
+/// Whether the nodes differ in their configuration without a known reason, as they do just after a write.
+fn is_converging(document: &Value) -> bool {
+    document["converged"] == false && elements(&document["problems"]).is_empty()
 }
 
 /// Whether all nodes that have not left are alive and have the same configuration, and there is no problem.
