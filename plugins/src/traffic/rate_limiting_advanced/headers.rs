@@ -41,7 +41,8 @@ impl WindowHeaders {
         }
     }
 
-    /// Adds the two headers of this window. With `reset_s`, also the three that describe the tightest window.
+    /// Adds the two headers of this window. With `reset_s`, also the three that describe the tightest window. Keeps
+    /// the headers of an earlier plugin that has fewer requests remaining, because those are the ones that bind a client.
     #[inline]
     pub(crate) fn add(
         &self,
@@ -49,8 +50,16 @@ impl WindowHeaders {
         reset_s: Option<u64>,
         headers: &mut Vec<(&'static StaticHeaderName, HeaderValue)>,
     ) {
+        let is_tightest = |name: &StaticHeaderName| {
+            let mut earlier = headers.iter().filter(|(other, _)| std::ptr::eq(*other, name));
+            !earlier.any(|(_, value)| {
+                value.to_str().ok().and_then(|text| text.parse::<u64>().ok()).is_some_and(|other| other < remaining)
+            })
+        };
+        let names = self.names.filter(|[_, name]| is_tightest(name));
+        let reset_s = reset_s.filter(|_| is_tightest(&RATE_LIMIT_REMAINING));
         let remaining = short_value::number(remaining);
-        if let Some([limit_name, remaining_name]) = self.names {
+        if let Some([limit_name, remaining_name]) = names {
             headers.push((limit_name, self.limit.clone()));
             headers.push((remaining_name, remaining.clone()));
         }

@@ -108,6 +108,17 @@ fn headers_name_each_window_and_the_tightest_one() {
 }
 
 #[test]
+fn the_limit_of_a_service_does_not_hide_a_tighter_one_of_the_client() {
+    let protection = build_validated("service-protection", json!({"limit": [500], "window_size": [30]})).unwrap();
+    let mut fixture = ExchangeFixture::get("/");
+    for plugin in [advanced(json!({"limit": [5], "window_size": [30]})), protection] {
+        assert_eq!(describe(&plugin.access(&mut fixture.exchange())), "continue");
+    }
+    let remaining = fixture.response_headers.iter().filter(|(name, _)| name.lower.contains("remaining"));
+    assert_eq!(remaining.map(|(_, value)| value.to_str().unwrap()).collect::<Vec<_>>(), ["4", "4"]);
+}
+
+#[test]
 fn window_type_and_penalty_decide_what_passes_after_the_edge() {
     for (window_type, disable_penalty, expected) in [("fixed", false, 10), ("sliding", true, 5), ("sliding", false, 2)]
     {
