@@ -103,9 +103,9 @@ pub(crate) enum ProgramCommand {
     #[command(after_help = examples!("tidegate limits", "tidegate limits --consumer ann", "tidegate limits --ip 192.0.2.7"))]
     Limits {
         #[command(subcommand)]
-        command: Option<LimitsCommand>,
+        command: Option<Box<LimitsCommand>>,
         #[command(flatten)]
-        options: UsageOptions,
+        options: Box<UsageOptions>,
     },
     /// Print the requests of all nodes as they end
     #[command(after_help = examples!("tidegate tail --route orders --status 5xx", "tidegate tail --sample 0.1 --json"))]

@@ -101,7 +101,9 @@ fn dispatch(command: ProgramCommand, global: &GlobalOptions) -> Result<(), Comma
         ProgramCommand::Migrations(options) => migrations::run(&options, &load(global)?)?,
         ProgramCommand::Cluster { command, timeout } => cluster::run(global, command, timeout)?,
         ProgramCommand::Explain(options) => block_on(explain::run(global, &options))?,
-        ProgramCommand::Limits { command, options } => block_on(limits::run(global, command, options))?,
+        ProgramCommand::Limits { command, options } => {
+            block_on(limits::run(global, command.map(|command| *command), *options))?
+        }
         ProgramCommand::Tail(options) => block_on(tail::run(global, &options))?,
         ProgramCommand::Top(options) => block_on(top::run(global, &options))?,
         ProgramCommand::Demo { app: Some(region_and_address), .. } => demo::app::run(&region_and_address)?,

@@ -56,7 +56,7 @@ pub(crate) async fn list(handles: &AdminHandles, query: &QueryArguments) -> Repl
     };
     let mut answers = node_answers::collect(handles, Topic::Shadow, &Value::Null).await;
     let view = handles.cluster.view();
-    let own = handles.cluster.counters().map(|counters| answer(&counters)).unwrap_or_default();
+    let own = handles.cluster.counters().map(|counters| answer(counters)).unwrap_or_default();
     answers.parts.extend(own.into_iter().map(|part| (view.me.clone(), part)));
     let mut sums = BTreeMap::<(Uuid, u64), ShadowSum>::new();
     for (node, part) in answers.parts {

@@ -23,7 +23,7 @@ pub static MIGRATIONS: &[Migration] = &[
         sql: include_str!("../../../migrations/0005_views_of_all_kinds.sql"),
     },
     Migration { number: 6, name: "writes", sql: include_str!("../../../migrations/0006_writes.sql") },
-    Migration { number: 8, name: "counts", sql: include_str!("../../../migrations/0008_counts.sql") },
+    Migration { number: 7, name: "counts", sql: include_str!("../../../migrations/0007_counts.sql") },
 ];
 
 /// Tables of applied migrations. A program refuses a database with a migration in `REQUIRED` that it does not know, and
