@@ -116,7 +116,7 @@ struct Account {
     spare: BTreeMap<String, u64>,
     /// Peers that did not answer, and the time until which they get no request.
     skipped: BTreeMap<String, u64>,
-    /// Peers that were asked for the sake of waiting hits, so that their spare rights include the last one.
+    /// Peers that were last asked for the sake of waiting hits, so that their spare rights include the last one.
     urged: BTreeSet<String>,
     /// Peers to which this node has reported that it has no rights to spare.
     denied: BTreeSet<String>,

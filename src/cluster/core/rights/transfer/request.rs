@@ -86,6 +86,8 @@ impl RightsTransfers {
             account.urged.insert(donor.clone());
             extensions.push((WAITING, Vec::new()));
             extensions.sort_unstable();
+        } else {
+            account.urged.remove(&donor);
         }
         let received = account.received.get(&(donor.clone(), donor_incarnation)).copied().unwrap_or(0);
         account.requests.push((donor.clone(), now.mono_ms));

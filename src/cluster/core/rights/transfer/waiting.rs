@@ -21,7 +21,8 @@ impl RightsTransfers {
         let has_account = !self.idle && self.account_mut(id).is_some();
         let account = self.accounts.get(&id).filter(|_| has_account);
         let donors = account.map(|account| self.donors_for(account, lacking, rights.limit, now)).unwrap_or_default();
-        if donors.is_empty() && account.is_none_or(|account| account.requests.is_empty()) {
+        if donors.is_empty() && account.is_none_or(|account| account.requests.is_empty() && account.skipped.is_empty())
+        {
             self.counters.strict().set_exhausted(key, window, true);
         }
         let more = lacking.max(rights.limit / REQUEST_MIN_DIVISOR);
