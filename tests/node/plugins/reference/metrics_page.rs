@@ -85,8 +85,11 @@ const MEANINGS: &[(&str, &str)] = &[
 const FIXED_LABELS: &[&str] = &["direction", "label", "limit", "of", "result", "standing", "state"];
 
 /// Metrics that have no samples in a healthy cluster, with their only label.
-const WITHOUT_SAMPLES: &[(&str, &str)] =
-    &[("tidegate_cluster_misbehaved_total", "reason"), ("tidegate_cluster_refused_handshakes_total", "reason")];
+const WITHOUT_SAMPLES: &[(&str, &str)] = &[
+    ("tidegate_cluster_misbehaved_total", "reason"),
+    ("tidegate_cluster_problem", "code"),
+    ("tidegate_cluster_refused_handshakes_total", "reason"),
+];
 
 /// The folders whose code names metrics.
 const SOURCES: &[&str] = &["src/admin/endpoints/metrics", "core/src/plugin/tools/exchange_metrics"];
