@@ -397,6 +397,9 @@ def check_others(api: Api) -> None:
     }
     for name, key in keys.items():
         api.call(name, key)
+    weights = {"name": "shares", "epoch": 1, "weights": {"retired": 1}}
+    api.session.post(f"http://{api.address}/strict_weights", json=weights, timeout=60).raise_for_status()
+    api.call("remove_node", "retired")
     api.call("get_status")
     for name in sorted(api.uncalled - {"leave_cluster"}):
         if "{" not in api.operations[name][1]:

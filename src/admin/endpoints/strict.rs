@@ -51,7 +51,10 @@ pub(crate) async fn begin(handles: &AdminHandles, now_s: i64) -> Reply {
         Ok(_) if wait_for_weights(handles).await => {
             reply::message(StatusCode::CREATED, "the nodes share strict limits equally, and keep the weights current")
         }
-        Ok(_) => reply::message(StatusCode::ACCEPTED, "the weights are written when all nodes run this version"),
+        Ok(_) => reply::message(
+            StatusCode::ACCEPTED,
+            "the weights are written when all nodes that share the limits run, with this version",
+        ),
     }
 }
 
