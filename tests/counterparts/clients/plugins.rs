@@ -27,8 +27,8 @@ const EXCEPTIONS: &[(&str, &str)] = &[
     ("acl", r#"{ "deny": null }"#),
     ("ip-restriction", r#"{ "allow": ["192.0.2.0/24"], "deny": ["2001:db8::1"] }"#),
     ("rate-limiting", r#"{ "path": "/path", "limit_by": "path" }"#),
-    // decK refuses this field, whatever the gateway is.
-    ("rate-limiting-advanced", r#"{ "consumer_groups": null }"#),
+    // decK refuses `consumer_groups`, whatever the gateway is.
+    ("rate-limiting-advanced", r#"{ "consumer_groups": null, "path": "/path" }"#),
     ("request-termination", r#"{ "message": null }"#),
 ];
 
