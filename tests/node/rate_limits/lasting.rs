@@ -184,15 +184,20 @@ fn three_nodes_keep_a_quota_when_all_restart_and_when_new_nodes_get_a_new_secret
     stop_all(&mut fleet.nodes);
     start_all(&mut fleet.nodes);
     assert_eq!(admitted(&fleet.nodes, 100), 100);
+    let mut total = 200;
     for (number, node) in fleet.nodes.iter_mut().enumerate() {
         node.stop(START_LIMIT);
         replace(node);
         node.change_setting("cluster_secret_previous", SECRET);
         node.change_setting("cluster_secret", OTHER_SECRET);
         start_all(std::slice::from_mut(node));
-        assert!(used(node) > 200, "{number}: {}", node.log());
+        let used = used(node);
+        println!("the first request on new node {number} finds {used} used");
+        assert!(used > 200, "{number}: {}", node.log());
+        // The forecast for the peers may refuse this request, which then does not count.
+        total += usize::from(used < QUOTA);
     }
-    fleet.until("the nodes count differently", |fleet| fleet.nodes.iter().all(|node| listed(node) == 203));
+    fleet.until("the nodes count differently", |fleet| fleet.nodes.iter().all(|node| listed(node) == total as u64));
     // The forecast for peers with recent requests could hold back the end of a burst. A restart clears it.
     stop_all(&mut fleet.nodes);
     start_all(&mut fleet.nodes);
