@@ -192,7 +192,6 @@ fn three_nodes_keep_a_quota_when_all_restart_and_when_new_nodes_get_a_new_secret
         node.change_setting("cluster_secret", OTHER_SECRET);
         start_all(std::slice::from_mut(node));
         let used = used(node);
-        println!("the first request on new node {number} finds {used} used");
         assert!(used > 200, "{number}: {}", node.log());
         // The forecast for the peers may refuse this request, which then does not count.
         total += usize::from(used < QUOTA);
@@ -201,7 +200,7 @@ fn three_nodes_keep_a_quota_when_all_restart_and_when_new_nodes_get_a_new_secret
     // The forecast for peers with recent requests could hold back the end of a burst. A restart clears it.
     stop_all(&mut fleet.nodes);
     start_all(&mut fleet.nodes);
-    assert_eq!(admitted(&fleet.nodes[..1], 120), 97);
+    assert_eq!(admitted(&fleet.nodes[..1], 120), QUOTA - total);
 }
 
 /// With four nodes, one keeps no connection to the database.
