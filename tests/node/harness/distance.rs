@@ -23,7 +23,7 @@ pub enum Break {
     CloseAfter,
 }
 
-type Trap = Arc<Mutex<Option<(&'static str, Break)>>>;
+type Trap = Arc<Mutex<Option<(&'static [&'static str], Break)>>>;
 
 impl Distance {
     pub fn to(port: u16, round_trip: Duration) -> Self {
@@ -42,9 +42,9 @@ impl Distance {
         distance
     }
 
-    /// Breaks the next connection on which the client sends `text`.
-    pub fn break_at(&self, text: &'static str, how: Break) {
-        *self.trap.lock().unwrap() = Some((text, how));
+    /// Breaks the next connection on which the client sends all `texts` in this order, at the last one.
+    pub fn break_at(&self, texts: &'static [&'static str], how: Break) {
+        *self.trap.lock().unwrap() = Some((texts, how));
     }
 
     /// Whether the break has happened.
@@ -59,11 +59,14 @@ fn carry(from: &TcpStream, to: &TcpStream, open_at: Instant, delay: Duration, tr
     to.set_nodelay(true).unwrap();
     let (sender, parts) = mpsc::channel::<(Instant, Vec<u8>)>();
     thread::spawn(move || {
-        let (mut buffer, mut is_silent) = (vec![0; 65_536], false);
+        let (mut buffer, mut seen, mut is_silent) = (vec![0; 65_536], 0, false);
         while let Ok(len @ 1..) = from.read(&mut buffer) {
             let part = &buffer[..len];
-            let sprung =
-                trap.lock().unwrap().take_if(|(text, _)| part.windows(text.len()).any(|at| at == text.as_bytes()));
+            let sprung = trap.lock().unwrap().take_if(|(texts, _)| {
+                let is_in_part = |text: &&str| part.windows(text.len()).any(|at| at == text.as_bytes());
+                seen += usize::from(texts.get(seen).is_some_and(is_in_part));
+                seen == texts.len()
+            });
             let how = sprung.map(|(_, how)| how);
             is_silent |= how == Some(Break::Silence);
             if matches!(how, Some(Break::CloseBefore | Break::CloseAfter)) {

@@ -200,7 +200,7 @@ fn the_answer_to_a_write_is_true_if_the_connection_breaks_at_the_commit() {
     for (how, host, status, count) in
         [(Break::CloseAfter, "a.test", 201, "1"), (Break::CloseBefore, "b.test", 503, "0")]
     {
-        distance.break_at("COMMIT\0", how);
+        distance.break_at(&["DELETE FROM entity_keys", "COMMIT\0"], how);
         let response = node.admin("POST", "/services", &json!({"host": host})).unwrap();
         assert!(distance.has_broken());
         assert_eq!((response.status, stored(&database, host).as_str()), (status, count), "{}", response.text());
@@ -214,7 +214,7 @@ fn a_node_that_is_cut_off_within_a_write_does_not_block_the_others() {
     let distance = Distance::to(database.port, Duration::ZERO);
     let (cut_off, other) =
         (Node::started(settings_through(&distance, &database)), Node::started(settings_of(&database)));
-    distance.break_at("DELETE FROM entity_keys", Break::Silence);
+    distance.break_at(&["DELETE FROM entity_keys"], Break::Silence);
     let start = Instant::now();
     assert_eq!(cut_off.admin("POST", "/services", &json!({"host": "a.test"})).unwrap().status, 503);
     assert!(distance.has_broken());
