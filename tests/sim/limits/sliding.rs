@@ -10,7 +10,8 @@ use tidegate::cluster::core::tally::{
     PartitionPolicy, SHARED_COUNTERS_MAX, Tally, TallyIdentity, TallyInput, TallyOptions, TallyOutput,
 };
 use tidegate::counter::{AnyPeriod, Charge, Consistency, CounterOptions, Counters, Limit, Period};
-use tidegate_proto::frame::VERSION;
+use tidegate_proto::frame::{Frame, VERSION};
+use tidegate_proto::kind::FrameKind;
 use uuid::Uuid;
 
 use crate::limits::central::CentralCounter;
@@ -158,7 +159,10 @@ fn flood(period: AnyPeriod, identifiers: u64, capacity: usize) -> u64 {
             counters.hit_any(subject, Consistency::Cluster, &limits, charge, now_ms);
         }
         for TallyOutput::Send { frame, .. } in tally.poll(now_ms) {
-            bytes += frame.encode(VERSION).unwrap().len() as u64;
+            let Frame::Counts(counts) = frame else { continue };
+            for part in counts.split(FrameKind::Counts.len_max()) {
+                bytes += Frame::Counts(part).encode(VERSION).unwrap().len() as u64;
+            }
         }
     }
     let stats = tally.stats();
