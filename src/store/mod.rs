@@ -209,7 +209,7 @@ pub trait CountTable: Send + Sync {
     fn replace<'a>(&'a self, ids: &'a [i64], book: &'a [u8]) -> BoxFuture<'a, Result<(), StoreError>>;
 }
 
-/// The id of a book in a `CountTable`, and its bytes.
+/// A row of a `CountTable`: its id, and an encoded set of rate-limit counts (`CountBook`).
 pub type StoredBook = (i64, Vec<u8>);
 
 /// What was committed after a given revision.

@@ -92,7 +92,8 @@ impl StrictContext {
         StoredWeights { automatic, in_force }
     }
 
-    /// Returns the peers from which this node can get rights, by node id.
+    /// Returns the directly connected peers by node id, each with what it has published about strict limits. Only these
+    /// can give rights to this node.
     pub fn donors(&self) -> BTreeMap<String, Option<StrictFacts>> {
         let direct = self.peers().into_iter().filter(|(peer, _)| peer.reachable == Reachability::Direct);
         direct.map(|(peer, facts)| (peer.node_id, facts)).collect()

@@ -176,8 +176,8 @@ impl LedgerState {
         moved
     }
 
-    /// Replaces the catalog by the contents of the store, although their revision may not be greater. Returns false if
-    /// the store has confirmed a later revision since they were read.
+    /// Replaces the catalog by the contents of the store, even if that lowers the revision. Returns false, and changes
+    /// nothing, if `stored` is outdated: this node has meanwhile read a later revision from the store.
     pub fn roll_back(&self, stored: CatalogState) -> bool {
         let previous = self.write(|state| {
             let is_current = state.confirmed() <= stored.catalog.revision();

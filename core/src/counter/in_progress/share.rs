@@ -17,7 +17,7 @@ pub struct PlaceReport {
     pub wanted: u32,
 }
 
-/// Orders the nodes for places that cannot be divided equally. All nodes compute the same order.
+/// Decides which nodes get the places that are left over when a limit is divided equally. All nodes get the same result.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Lottery {
     /// Hash of this node's id.

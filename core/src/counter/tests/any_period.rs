@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// A multiple of all lengths in these tests.
+/// A time at which the windows of all lengths in these tests begin.
 const START_MS: u64 = 1_795_500_000_000;
 const PENALTY: Charge = Charge { has_penalty: true, ..Charge::ONE };
 

@@ -14,8 +14,8 @@ pub type ProcessId = u64;
 pub const FOLDED: ProcessId = 0;
 /// Interval in ms at which a process records that it still runs.
 pub const SIGN_OF_LIFE_MS: u64 = 30 * 60_000;
-/// Time in ms from the end of a process until it is folded. Its last totals reach all books meanwhile; a fold cannot be
-/// completed by them afterwards.
+/// Time in ms from the end of a process until it is folded, which adds its totals to those of earlier processes. Its
+/// last totals must reach all nodes within this time, because they are ignored afterwards.
 const ENDED_MS: u64 = 2 * SIGN_OF_LIFE_MS;
 /// Time in ms without a sign of life after which a process is folded although its end is not known. Long, because a
 /// process that was only cut off would then count twice.

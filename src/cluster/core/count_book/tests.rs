@@ -175,7 +175,7 @@ proptest! {
 fn a_yearly_counter_does_not_grow_with_deployments() {
     let (mut book, start_ms) = (CountBook::default(), year().start_s() * 1_000);
     for deployment in 1..=300 {
-        // Three nodes with new ids each day.
+        // Each day, a deployment replaces the three nodes by ones with new ids.
         let now_ms = start_ms + deployment * 24 * HOUR_MS;
         let process = |node| {
             let process = CountingProcess::new(&format!("{deployment}-{node}"), now_ms - HOUR_MS, now_ms);

@@ -30,7 +30,7 @@ pub struct Removal {
 /// The removals that have not expired.
 #[derive(Debug, Default)]
 pub struct Removals {
-    /// (incarnation, time of expiry in ms) by node id.
+    /// For each node id: the greatest removed incarnation, and the time in ms at which the removal expires.
     by_node: BTreeMap<String, (u64, u64)>,
 }
 

@@ -11,7 +11,7 @@ use crate::cluster::driver::database_watch::{DatabaseEvent, DatabaseWatch};
 
 /// Time in ms after which a peer whose pull was refused may pull again. A comparison usually ends within this time.
 const PULL_RETRY_MS: u32 = 250;
-/// The same time for a peer that uses another database.
+/// Time in ms after which a peer that is known to use another database may pull again.
 const OTHER_PULL_RETRY_MS: u32 = 5_000;
 
 /// Code and sentence of the problem that alive peers use another database. The sentence names no nodes, so that a move
