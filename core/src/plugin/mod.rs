@@ -171,6 +171,12 @@ pub trait BodyFilter {
     /// A filter that buffers chunks has to limit its buffer itself.
     fn filter(&mut self, chunk: &[u8], is_last: bool, out: &mut Vec<u8>);
 
+    /// Receives the trailers before the final chunk; `None` if the response has none. Later filters and the client get
+    /// what the filter leaves in `trailers`.
+    fn trailers(&mut self, trailers: &mut Option<HeaderMap>) {
+        let _ = trailers;
+    }
+
     /// Whether the output is always as long as the input, so that the response keeps its `Content-Length`.
     fn keeps_length(&self) -> bool {
         false

@@ -32,6 +32,8 @@ pub struct ResponseBody {
     consumed: usize,
     /// Whether the filters have received the end of the body.
     is_flushed: bool,
+    /// The trailers that have passed the filters.
+    trailers: Option<Box<HeaderMap>>,
 }
 
 /// The source of a response body.
@@ -45,7 +47,16 @@ pub enum ResponseBodySource {
 impl ResponseBody {
     pub fn new(source: ResponseBodySource, filters: BodyFilters, compressor: Option<Box<Compressor>>) -> Self {
         let is_filtered = !filters.is_empty() || compressor.is_some();
-        Self { source, filters, compressor, is_filtered, filtered: Vec::new(), consumed: 0, is_flushed: !is_filtered }
+        Self {
+            source,
+            filters,
+            compressor,
+            is_filtered,
+            filtered: Vec::new(),
+            consumed: 0,
+            is_flushed: !is_filtered,
+            trailers: None,
+        }
     }
 
     pub fn empty() -> Self {
@@ -109,6 +120,9 @@ impl ResponseBody {
         drop(slices);
         self.source.consume(length);
         if self.source.is_ended() {
+            let mut trailers = self.take_trailers();
+            self.filters.iter_mut().for_each(|filter| filter.trailers(&mut trailers));
+            self.trailers = trailers.map(Box::new);
             run_filters(&mut self.filters, &[], true, &mut self.filtered)?;
             self.is_flushed = true;
         }
@@ -185,6 +199,7 @@ impl ResponseBody {
     /// Returns the trailers. Call it once, after the end of the body.
     pub fn take_trailers(&mut self) -> Option<HeaderMap> {
         match &mut self.source {
+            _ if self.trailers.is_some() => self.trailers.take().map(|trailers| *trailers),
             ResponseBodySource::Upstream(download) => download.take_trailers(),
             ResponseBodySource::Bytes(_) | ResponseBodySource::Stream(..) => None,
         }
