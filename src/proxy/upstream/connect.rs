@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use rustls::pki_types::ServerName;
+use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
@@ -23,15 +24,26 @@ pub(super) async fn connect(
     key: &ConnectionKey,
     timeout: Duration,
 ) -> Result<UpstreamStream, ConnectError> {
-    match tokio::time::timeout(timeout, open(tls, key)).await {
+    connect_with_preface(tls, key, timeout, &[]).await
+}
+
+/// As `connect`, and sends `preface` before the TLS handshake.
+pub(super) async fn connect_with_preface(
+    tls: &TlsClientConfigs,
+    key: &ConnectionKey,
+    timeout: Duration,
+    preface: &[u8],
+) -> Result<UpstreamStream, ConnectError> {
+    match tokio::time::timeout(timeout, open(tls, key, preface)).await {
         Ok(opened) => opened.map_err(|reason| ConnectError { reason, timeout: false }),
         Err(_) => Err(ConnectError { reason: "connect timeout".to_owned(), timeout: true }),
     }
 }
 
-async fn open(tls: &TlsClientConfigs, key: &ConnectionKey) -> Result<UpstreamStream, String> {
-    let stream = TcpStream::connect(key.address).await.map_err(|error| format!("cannot connect: {error}"))?;
+async fn open(tls: &TlsClientConfigs, key: &ConnectionKey, preface: &[u8]) -> Result<UpstreamStream, String> {
+    let mut stream = TcpStream::connect(key.address).await.map_err(|error| format!("cannot connect: {error}"))?;
     stream.set_nodelay(true).map_err(|error| error.to_string())?;
+    stream.write_all(preface).await.map_err(|error| format!("cannot send: {error}"))?;
     let Some(secured) = &key.tls else { return Ok(UpstreamStream::Plain(stream)) };
     let connector = TlsConnector::from(tls.config(&secured.settings)?);
     let stream = connector
