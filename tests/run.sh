@@ -2,9 +2,9 @@
 # Runs every check of the repository: format, lints, and all tests. From a fresh clone: ./tests/run.sh
 #
 # Needs a Rust toolchain with rustfmt and clippy. Debian packages that are missing are installed first, as root or with
-# sudo. The Python packages and, if necessary, a Go toolchain are installed into the folder "tmp" of the target folder,
-# and cargo-deny is installed with cargo. The tests start their own servers on free loopback ports and leave nothing
-# running.
+# sudo. The packages of Python and npm and, if necessary, a Go toolchain are installed into the folder "tmp" of the
+# target folder, and cargo-deny is installed with cargo. The tests start their own servers on free loopback ports and
+# leave nothing running.
 #
 # The run ends with a list of what was skipped. If the variable CI is set, a missing tool is a failure. With --long, the
 # ignored tests of the rings node and sim also run, in a release build, and the program is installed from its packages.
@@ -24,8 +24,9 @@ esac
 
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 logs=$target/rings
-# The tests find these three by the variable CARGO_TARGET_TMPDIR, which cargo sets.
+# The tests find these four by the variable CARGO_TARGET_TMPDIR, which cargo sets.
 venv=$target/tmp/python
+npm_packages=$target/tmp/npm
 go_programs=$target/tmp/go-programs
 skipped_tests=$target/tmp/skipped
 go_module=tests/counterparts/go
@@ -70,7 +71,7 @@ install_missing_packages() {
     local missing=() sudo=() program policy=/usr/sbin/policy-rc.d temporary=() status=0
     type -P cc >/dev/null || missing+=(gcc libc6-dev)
     # Programs whose packages have the same names. LuaJIT is built with make.
-    for program in make curl openssl chromium nginx pgbouncer prometheus slapd shellcheck; do
+    for program in make curl openssl chromium haproxy nginx npm pgbouncer prometheus redis-server slapd shellcheck; do
         PATH=$PATH:/usr/sbin type -P "$program" >/dev/null || missing+=("$program")
     done
     # The root certificates, which cargo needs for downloads.
@@ -79,11 +80,9 @@ install_missing_packages() {
     compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || missing+=(postgresql)
     python3 -c 'import ensurepip, venv' 2>/dev/null || missing+=(python3-venv)
     type -P go >/dev/null || missing+=(golang-go)
-    if [ -n "$long" ]; then
-        for program in dnsmasq:dnsmasq-base haproxy:haproxy ip:iproute2; do
-            PATH=$PATH:/usr/sbin type -P "${program%:*}" >/dev/null || missing+=("${program#*:}")
-        done
-    fi
+    for program in dig:bind9-dnsutils dnsmasq:dnsmasq-base ${long:+ip:iproute2}; do
+        PATH=$PATH:/usr/sbin type -P "${program%:*}" >/dev/null || missing+=("${program#*:}")
+    done
     if [ ${#missing[@]} = 0 ]; then
         step "packages: all are installed"
         return
@@ -101,7 +100,7 @@ install_missing_packages() {
     fi
     # The tests start servers of their own. A masked service is not enabled for the next boot, and the policy keeps it
     # from being started now, also without systemd.
-    for program in haproxy nginx pgbouncer prometheus slapd; do
+    for program in haproxy nginx pgbouncer prometheus redis-server slapd; do
         if [[ " ${missing[*]} " == *" $program "* ]]; then
             temporary+=("/etc/systemd/system/$program.service")
             "${sudo[@]}" mkdir -p /etc/systemd/system
@@ -132,6 +131,20 @@ install_python_packages() {
         cp "$requirements" "$venv/requirements.txt"
     else
         rm -rf "$venv"
+    fi
+}
+
+# Installs the npm packages. If that fails, their folder is removed, and the tests that need it report so.
+install_npm_packages() {
+    local manifest=tests/counterparts/package.json
+    ! cmp -s "$manifest" "$npm_packages/installed.json" || return 0
+    step "npm packages: installing them"
+    mkdir -p "$npm_packages"
+    cp "$manifest" "$npm_packages"
+    if npm install --prefix "$npm_packages" --ignore-scripts --no-audit --no-fund --no-package-lock --loglevel error; then
+        cp "$manifest" "$npm_packages/installed.json"
+    else
+        rm -rf "$npm_packages"
     fi
 }
 
@@ -194,6 +207,15 @@ lint_other_languages() {
         check "format of Python (ruff)" "$venv/bin/ruff" format --no-cache --check
     else
         without_tool "lints and format of Python" "the Python packages cannot be installed"
+    fi
+    if [ -d "$npm_packages" ]; then
+        check "lints of JavaScript (eslint)" \
+            env NODE_PATH="$npm_packages/node_modules" "$npm_packages/node_modules/.bin/eslint" --max-warnings 0
+        mapfile -t scripts < <(find src -name '*.js')
+        check "types of JavaScript (tsc)" "$npm_packages/node_modules/.bin/tsc" \
+            --noEmit --allowJs --checkJs --strict --target es2022 --moduleDetection force "${scripts[@]}"
+    else
+        without_tool "lints and types of JavaScript" "the npm packages cannot be installed"
     fi
     wait "$go_pid" || status=$?
     go_pid=
@@ -352,6 +374,7 @@ require_toolchain
 mkdir -p "$logs" "$target/tmp"
 rm -rf "$skipped_tests"
 install_python_packages
+install_npm_packages
 install_go_toolchain
 start_go_build
 
