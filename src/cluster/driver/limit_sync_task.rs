@@ -263,13 +263,15 @@ impl LimitSyncTask {
             return;
         }
         let view = self.handle.view();
-        let may_return = |peer: &String| {
-            let member = view.nodes.iter().find(|node| node.node_id == *peer);
-            member.is_some_and(|node| matches!(node.state, MemberState::Alive | MemberState::Suspect))
-        };
-        for peer in lost.into_iter().filter(|peer| !may_return(peer)) {
+        for peer in lost {
+            match view.nodes.iter().find(|node| node.node_id == peer).map(|node| node.state) {
+                Some(MemberState::Alive | MemberState::Suspect) => continue,
+                Some(MemberState::Left) => {
+                    self.limit_sync.with_tally(|tally| tally.on_left(&peer, self.limit_sync.now_ms()));
+                }
+                Some(MemberState::Dead) | None => self.step_tally(TallyInput::Departed { peer: peer.clone() }),
+            }
             self.peers.remove(&peer);
-            self.step_tally(TallyInput::Departed { peer });
         }
     }
 

@@ -635,7 +635,9 @@ impl LimitsWorld {
             }
             Frame::Leave(_) => {
                 self.close(to, from);
-                self.on_tally_input(to, TallyInput::Departed { peer: self.nodes[from].name.clone() });
+                let (peer, now_ms) = (self.nodes[from].name.clone(), self.nodes[to].cluster_ms(self.now_us));
+                self.nodes[to].process.as_mut().expect("the node is running").tally.on_left(&peer, now_ms);
+                self.schedule_poll(to);
             }
             other => panic!("unexpected frame {other:?}"),
         }

@@ -88,7 +88,8 @@ impl Quota {
         }
         *self = Self { round_ms: now_ms, admitted_max: own.admitted };
         let own_demand = own.rate.per_ms();
-        if left >= 1.0 && own_demand > 0.0 {
+        // The forecast of an idle peer never quite reaches 0, and must not hold back the last hit.
+        if left.round() >= 1.0 && own_demand > 0.0 {
             // Each node may round its part up, so all nodes together could admit more than is left. While there is time
             // for further rounds, each round therefore gives out only half.
             let portion = if conditions.rounds_left(window) >= ROUNDS_FOR_HALVES { 0.5 } else { 1.0 };

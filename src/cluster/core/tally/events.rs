@@ -12,7 +12,7 @@ pub enum TallyInput {
     Disconnected {
         peer: String,
     },
-    /// The peer is considered dead, or has left the cluster.
+    /// The peer is considered dead. It may be merely cut off.
     Departed {
         peer: String,
     },

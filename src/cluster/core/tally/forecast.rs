@@ -142,7 +142,7 @@ impl Forecast {
 /// Returns the hits per ms that a peer process is expected to receive now: the reported demand, less what later reports
 /// and disconnections suggest.
 fn expected_demand(slot: &PeerSlot, source: &CountSource, window: AnyWindow, conditions: &Conditions) -> f64 {
-    if source.replaced {
+    if source.has_ended {
         return 0.0;
     }
     let watermark_ms = source.watermarks[window.period.class()];

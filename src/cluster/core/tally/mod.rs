@@ -223,7 +223,7 @@ impl Tally {
                 self.forwarding.set_wanted(&peer, Vec::new());
                 self.sources.disconnect(&peer);
             }
-            TallyInput::Departed { peer } => self.sources.depart(&peer, now_ms),
+            TallyInput::Departed { peer } => self.sources.depart(&peer, false, now_ms),
             TallyInput::Rtt { peer, rtt_ms } => self.sources.set_one_way(&peer, rtt_ms.div_ceil(2)),
             TallyInput::Counts { peer, counts } => self.receive_counts(&peer, &counts, now_ms),
             TallyInput::CountsPull { peer } => self.slot_replies.request(peer),
@@ -234,6 +234,12 @@ impl Tally {
             TallyInput::Unheard { peer, nodes } => self.forwarding.set_wanted(&peer, nodes),
             TallyInput::Drain => self.drain(now_ms),
         }
+        self.update_parameters();
+    }
+
+    /// Like `TallyInput::Departed`, for a peer that has stopped regularly: no part of a limit stays reserved for it.
+    pub fn on_left(&mut self, peer: &str, now_ms: u64) {
+        self.sources.depart(peer, true, now_ms);
         self.update_parameters();
     }
 

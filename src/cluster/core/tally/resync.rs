@@ -95,7 +95,7 @@ impl Tally {
                 let Some(source) = self.sources.source(slot.source).filter(|source| is_selected(source)) else {
                     continue;
                 };
-                let demand = if source.replaced { 0 } else { demand::encode(slot.demand_per_ms * 1e3) };
+                let demand = if source.has_ended { 0 } else { demand::encode(slot.demand_per_ms * 1e3) };
                 let relayed = Slot { key: *key, count: slot.count, demand, stopped: slot.stopped };
                 let process = Some((source.node_id.clone(), source.incarnation));
                 all.add(process, window, counter.limit, relayed);

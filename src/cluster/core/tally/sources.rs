@@ -30,8 +30,8 @@ pub struct CountSource {
     /// Cluster time since which the process is known to be dead, to have left, or to be replaced; also set for a
     /// process that never connected. `None` for members of the cluster, connected or not.
     pub gone_ms: Option<u64>,
-    /// Whether a later process of the same node has connected, so that this one counts no further hits.
-    pub replaced: bool,
+    /// Whether the process counts no further hits: it has left, or a later process of its node has connected.
+    pub has_ended: bool,
     /// Network delay to the peer in ms: half of the round trip.
     pub one_way_ms: u64,
     /// Cluster time of the last frame with counts, or of the connection.
@@ -74,13 +74,13 @@ impl CountSources {
             && self.source(old).is_some_and(|old| old.incarnation != incarnation)
         {
             self.change(old, |old| {
-                (old.connected, old.replaced) = (false, true);
+                (old.connected, old.has_ended) = (false, true);
                 old.gone_ms = old.gone_ms.or(Some(now_ms));
             });
         }
         let index = self.find_or_insert(node_id, incarnation, now_ms)?;
         self.change(index, |source| {
-            (source.connected, source.gone_ms, source.replaced, source.last_frame_ms) = (true, None, false, now_ms);
+            (source.connected, source.gone_ms, source.has_ended, source.last_frame_ms) = (true, None, false, now_ms);
         });
         self.latest.insert(node_id.to_owned(), index);
         Some(index)
@@ -90,10 +90,11 @@ impl CountSources {
         self.change_latest(node_id, |source| source.connected = false);
     }
 
-    /// Records that a node died or left the cluster.
-    pub fn depart(&mut self, node_id: &str, now_ms: u64) {
+    /// Records that a node is no member any more. `has_ended`: whether it has left, and cannot be merely cut off.
+    pub fn depart(&mut self, node_id: &str, has_ended: bool, now_ms: u64) {
         self.change_latest(node_id, |source| {
             source.connected = false;
+            source.has_ended |= has_ended;
             source.gone_ms = source.gone_ms.or(Some(now_ms));
         });
     }
@@ -133,7 +134,7 @@ impl CountSources {
             incarnation,
             connected: false,
             gone_ms: Some(now_ms),
-            replaced: false,
+            has_ended: false,
             one_way_ms: 0,
             last_frame_ms: now_ms,
             watermarks: [0; 6],
@@ -273,7 +274,7 @@ mod tests {
         sources.disconnect("b");
         assert_eq!(totals(&sources), (2, 3, 1, 40));
         assert_eq!(sources.connected_ids()[..], ["a", "c"]);
-        sources.depart("b", 5);
+        sources.depart("b", false, 5);
         assert_eq!(totals(&sources), (2, 2, 0, 40));
         sources.set_one_way("c", 20);
         sources.connect("a", 2, 6);

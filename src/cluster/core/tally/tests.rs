@@ -92,6 +92,39 @@ fn two_busy_nodes_keep_a_common_limit_per_minute() {
     assert!((597..=603).contains(&admitted), "{admitted}");
 }
 
+/// Sends a hit every `pause_ms` to a node, `count` in all. Returns how many were admitted.
+fn admitted_of(pair: &mut Pair, at: usize, count: u64, pause_ms: u64) -> u64 {
+    let mut admitted = 0;
+    pair.run(count * pause_ms, |pair| {
+        admitted += u64::from(pair.now_ms % pause_ms == 0 && pair.hit(at, Period::Month, 100.0));
+    });
+    admitted
+}
+
+#[test]
+fn the_last_hit_of_a_quota_is_admitted_after_a_burst_at_a_peer() {
+    let mut pair = Pair::new();
+    pair.run(1_500, |_| {});
+    assert_eq!(admitted_of(&mut pair, 0, 60, 2), 60);
+    assert_eq!(admitted_of(&mut pair, 1, 60, 2) + admitted_of(&mut pair, 1, 400, 50), 40);
+}
+
+#[test]
+fn a_part_of_a_quota_stays_reserved_for_a_dead_peer_but_not_for_one_that_has_left() {
+    let admitted_after = |depart: fn(&mut Tally, u64)| {
+        let mut pair = Pair::new();
+        pair.run(1_500, |_| {});
+        assert_eq!(admitted_of(&mut pair, 0, 40, 2), 40);
+        pair.nodes[0].0.on(TallyInput::Drain, pair.now_ms);
+        pair.run(50, |_| {});
+        depart(&mut pair.nodes[1].0, pair.now_ms);
+        pair.run(1_000, |_| {});
+        admitted_of(&mut pair, 1, 100, 50)
+    };
+    assert_eq!(admitted_after(|tally, now_ms| tally.on_left("a", now_ms)), 60);
+    assert!(admitted_after(|tally, now_ms| tally.on(TallyInput::Departed { peer: "a".to_owned() }, now_ms)) < 30);
+}
+
 #[test]
 fn an_idle_node_has_nothing_to_poll_for() {
     let mut pair = Pair::new();
