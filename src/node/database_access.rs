@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream};
+use tidegate_core::clock::until_next;
 use tidegate_core::lock::Lock;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -82,7 +83,7 @@ impl DatabaseAccess {
             self.ledger.store().keep_connections(is_keeper && has_joined);
             let interval = if is_keeper || !has_joined || published.is_none() { configured } else { infrequent };
             poll_interval.send_if_modified(|current| std::mem::replace(current, interval) != interval);
-            tokio::time::sleep(if is_first { FIRST_CHECK_INTERVAL } else { CHECK_INTERVAL }).await;
+            tokio::time::sleep(if is_first { FIRST_CHECK_INTERVAL } else { until_next(CHECK_INTERVAL) }).await;
         }
     }
 

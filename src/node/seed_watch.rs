@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use tidegate_core::clock::until_next;
 use tidegate_core::lock::Lock;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -116,7 +117,7 @@ impl SeedWatch {
         loop {
             self.problems.update("refused", refusal_sentence(&cluster.refusals()));
             self.admit(&readiness, &admitted);
-            tokio::time::sleep(ADMITTED_INTERVAL).await;
+            tokio::time::sleep(until_next(ADMITTED_INTERVAL)).await;
         }
     }
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tidegate_core::clock::unix_ms;
+use tidegate_core::clock::{unix_ms, until_next};
 use tidegate_proto::frame::Frame;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
@@ -231,7 +231,7 @@ impl LimitSyncTask {
 
     /// Updates the clock correction, the round-trip times and the list of peers.
     fn measure(&mut self) {
-        self.next_measurement = Instant::now() + MEASURE_INTERVAL;
+        self.next_measurement = Instant::now() + until_next(MEASURE_INTERVAL);
         let (offset_ms, skewed) =
             self.handle.with_state(|state| (state.clock.offset_ms(unix_ms()), state.clock.is_skewed(self.skewed)));
         self.limit_sync.offset_ms.store(offset_ms, Ordering::Relaxed);

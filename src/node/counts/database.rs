@@ -41,7 +41,6 @@ const MERGE_PAUSE: Duration = Duration::from_secs(30);
 pub(super) async fn run(counts: Arc<SharedCounts>) {
     let Some(table) = counts.ledger.store().count_table() else { return };
     // The configuration is read over the same connection, and comes first.
-
     while counts.ledger.store().round_trip().is_none() {
         sleep(if counts.is_serving.load(SeqCst) { RETRY_PAUSE_MIN } else { CONTACT_CHECK_INTERVAL }).await;
     }

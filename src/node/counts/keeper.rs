@@ -133,9 +133,15 @@ impl CountKeeper {
         }
     }
 
+    /// Whether `inherit` and `save` have nothing to do, because the node has no counts.
+    pub(super) fn is_idle(&self) -> bool {
+        let has_counts = self.counters.stats().counters > 0 || !self.book.is_empty() || self.inheritance.is_some();
+        !has_counts && !self.is_sign_due() && self.file.is_open() && self.written == self.recent.len()
+    }
+
     /// Writes the changes since the last call to the disk, and queues them for the database.
     pub(super) fn save(&mut self) {
-        let is_sign_due = unix_ms().abs_diff(self.signed_ms) >= SIGN_OF_LIFE_MS;
+        let is_sign_due = self.is_sign_due();
         self.collect(is_sign_due);
         self.observe_peers(is_sign_due);
         // Rewriting with each sign of life removes expired windows.
@@ -239,6 +245,10 @@ impl CountKeeper {
     pub(super) fn rules(&self) -> MergeRules {
         let capacity = usize::try_from(self.counters.stats().capacity).unwrap_or(usize::MAX);
         MergeRules { now_ms: unix_ms(), capacity, is_informed: self.started.elapsed() >= INFORMED_AFTER }
+    }
+
+    fn is_sign_due(&self) -> bool {
+        unix_ms().abs_diff(self.signed_ms) >= SIGN_OF_LIFE_MS
     }
 
     fn queue(&mut self, book: CountBook) {

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use serde::{Deserialize, Serialize};
+use tidegate_core::clock::until_next;
 use tidegate_core::lock::Lock;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
@@ -71,7 +72,7 @@ pub(super) async fn run(counts: Arc<SharedCounts>) {
                 merge(&counts, answers, &mut peers).await;
             }
             () = counts.peers_changed.notified() => {}
-            () = sleep(CHECK_INTERVAL) => {}
+            () = sleep(until_next(CHECK_INTERVAL)) => {}
         }
     }
 }

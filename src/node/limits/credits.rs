@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
 use serde_json::json;
-use tidegate_core::clock::unix_ms;
+use tidegate_core::clock::{unix_ms, until_next};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -110,7 +110,7 @@ impl CreditKeeper {
                     fetched.insert(peer, digest);
                 }
             }
-            sleep(EXCHANGE_INTERVAL).await;
+            sleep(until_next(EXCHANGE_INTERVAL)).await;
         }
     }
 
