@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use http::request::Parts;
 use http::{Method, Request, StatusCode};
 use tidegate_core::clock::{unix_ms, unix_s};
 use tokio::sync::Semaphore;
@@ -85,8 +86,9 @@ impl AdminService for AdminApi {
         &self.header_options
     }
 
-    fn auth(&self) -> &TokenAuth {
-        &self.auth
+    fn rejection(&self, head: &Parts, is_loopback: bool) -> Option<Reply> {
+        let unauthorized = self.auth.rejection(&head.method, &head.headers);
+        unauthorized.or_else(|| self.header_options.sites.rejection(head, is_loopback))
     }
 
     async fn answer(&self, request: Request<Bytes>) -> Reply {

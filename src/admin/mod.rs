@@ -1,4 +1,4 @@
-//! The Admin API and the status listener.
+//! The Admin API, the console and the status listener.
 //!
 //! A request passes three layers: `server` accepts connections and reads requests, `service` checks tokens and adds the
 //! headers that all responses have, and `api` (Admin API) or `status` (status listener) computes the response. Only
@@ -6,6 +6,7 @@
 //! a small table of fixed paths.
 
 mod api;
+mod console;
 mod contract;
 pub(crate) mod endpoints;
 mod entities;
@@ -37,6 +38,8 @@ pub use crate::admin::handles::{AdminHandles, LogLevel};
 pub use crate::admin::server::cross_site::web_origin;
 
 use crate::admin::api::AdminApi;
+use crate::admin::console::listeners::{ApiListener, ConsoleListener};
+use crate::admin::console::service::Console;
 use crate::admin::endpoints::config::ConfigLoader;
 use crate::admin::endpoints::info::NodeInfo;
 use crate::admin::readiness::Readiness;
@@ -91,7 +94,14 @@ pub struct AdminOptions {
     pub warnings: Vec<String>,
 }
 
-/// The running listeners of the Admin API and of the status API.
+/// Configuration of the listeners that serve only the console.
+pub(crate) struct ConsoleOptions {
+    pub listen: Vec<ListenAddress>,
+    pub certificates: Option<Arc<Certificates>>,
+    pub access_log: AccessLog,
+}
+
+/// The running listeners of the Admin API, of the console and of the status API.
 pub struct Admin {
     /// Bound addresses of the Admin API.
     admin: Vec<SocketAddr>,
@@ -104,31 +114,26 @@ pub struct Admin {
 impl Admin {
     /// Binds the listeners and serves them on the current tokio runtime.
     pub fn start(options: AdminOptions, handles: AdminHandles) -> io::Result<Self> {
+        let access_log = options.admin_access_log.clone();
+        Self::start_with(options, ConsoleOptions { listen: Vec::new(), certificates: None, access_log }, handles)
+    }
+
+    /// As `start`, with listeners for the console.
+    pub(crate) fn start_with(options: AdminOptions, gui: ConsoleOptions, handles: AdminHandles) -> io::Result<Self> {
         let stop = ServerShutdown::default();
-        let node_info = Arc::new(node_info(&options));
-        let loader = Arc::new(ConfigLoader::default());
-        let admin_budget_bytes = options.max_body_size.saturating_mul(4).max(BUDGET_BYTES_MIN);
-        let admin = Arc::new(ServerContext {
-            service: api(&options, node_info.clone(), loader.clone(), handles.clone()),
-            access_log: options.admin_access_log.clone(),
-            max_body_size: options.max_body_size,
-            memory: MemoryBudget::new(admin_budget_bytes),
-            responses: UnsentResponses::new(admin_budget_bytes),
-            limits: ConnectionLimits::default(),
-        });
-        let status = Arc::new(ServerContext {
-            service: status(&options, node_info, loader, handles),
-            access_log: options.status_access_log.clone(),
-            max_body_size: STATUS_BODY_BYTES,
-            memory: MemoryBudget::new(BUDGET_BYTES_MIN),
-            responses: UnsentResponses::new(BUDGET_BYTES_MIN),
-            limits: ConnectionLimits::default(),
-        });
+        let (console, status) = services(&options, handles);
+        let is_api_guarded = options.admin_listen.is_empty() || options.admin_clients.is_some();
+        let admin = server(ApiListener(console.clone()), &options.admin_access_log, options.max_body_size);
+        let console = server(ConsoleListener { console, is_api_guarded }, &gui.access_log, options.max_body_size);
+        let status = server(status, &options.status_access_log, STATUS_BODY_BYTES);
         let on_admin = |address| {
             listen(address, options.admin_certificates.as_ref(), options.admin_clients.as_ref(), &admin, &stop)
         };
         let on_status = |address| listen(address, options.status_certificates.as_ref(), None, &status, &stop);
+        let on_console =
+            |address| listen(address, gui.certificates.as_ref(), options.admin_clients.as_ref(), &console, &stop);
         let bound = |addresses: io::Result<Vec<_>>| addresses.inspect_err(|_| stop.token.cancel());
+        bound(gui.listen.iter().map(on_console).collect())?;
         Ok(Self {
             admin: bound(options.admin_listen.iter().map(on_admin).collect())?,
             status: bound(options.status_listen.iter().map(on_status).collect())?,
@@ -175,30 +180,41 @@ fn node_info(options: &AdminOptions) -> NodeInfo {
     }
 }
 
-fn api(options: &AdminOptions, node_info: Arc<NodeInfo>, loader: Arc<ConfigLoader>, handles: AdminHandles) -> AdminApi {
-    let header_options = header_options(options, true);
-    AdminApi { node_info, handles, auth: auth(options), header_options, loader, large_bodies: Semaphore::new(1) }
-}
-
-fn status(
-    options: &AdminOptions,
-    node_info: Arc<NodeInfo>,
-    loader: Arc<ConfigLoader>,
-    handles: AdminHandles,
-) -> StatusApi {
-    let header_options = header_options(options, false);
-    let is_private = options.status_listen.iter().all(|address| address.socket.ip().to_canonical().is_loopback());
-    let admin_auth = auth(options);
-    StatusApi {
+/// Returns the console, which contains the Admin API, and the service of the status listener.
+fn services(options: &AdminOptions, handles: AdminHandles) -> (Arc<Console>, StatusApi) {
+    let (node_info, loader) = (Arc::new(node_info(options)), Arc::new(ConfigLoader::default()));
+    let api = AdminApi {
+        node_info: node_info.clone(),
+        handles: handles.clone(),
+        auth: auth(options),
+        header_options: header_options(options, true),
+        loader: loader.clone(),
+        large_bodies: Semaphore::new(1),
+    };
+    let console = Arc::new(Console::new(api, options.token.as_deref(), options.token_readonly.as_deref()));
+    let status = StatusApi {
         readiness: Arc::default(),
         node_info,
         handles,
         loader,
-        header_options,
-        auth: TokenAuth::default(),
-        admin_auth,
-        is_private,
-    }
+        header_options: header_options(options, false),
+        console: console.clone(),
+        admin_auth: auth(options),
+        is_private: options.status_listen.iter().all(|address| address.socket.ip().to_canonical().is_loopback()),
+    };
+    (console, status)
+}
+
+fn server<S>(service: S, access_log: &AccessLog, max_body_size: usize) -> Arc<ServerContext<S>> {
+    let budget_bytes = max_body_size.saturating_mul(4).max(BUDGET_BYTES_MIN);
+    Arc::new(ServerContext {
+        service,
+        access_log: access_log.clone(),
+        max_body_size,
+        memory: MemoryBudget::new(budget_bytes),
+        responses: UnsentResponses::new(budget_bytes),
+        limits: ConnectionLimits::default(),
+    })
 }
 
 fn auth(options: &AdminOptions) -> TokenAuth {

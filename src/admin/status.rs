@@ -12,9 +12,11 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use http::request::Parts;
 use http::{HeaderMap, Method, Request, StatusCode};
 use tidegate_core::lock::Lock;
 
+use crate::admin::console::service::Console;
 use crate::admin::contract;
 use crate::admin::contract::operation::{ApiOperation, allowed_methods};
 use crate::admin::endpoints::cluster;
@@ -71,8 +73,8 @@ pub(crate) struct StatusApi {
     pub readiness: Arc<Readiness>,
     pub loader: Arc<ConfigLoader>,
     pub header_options: AdminHeaderOptions,
-    /// Accepts every request, because health checks send no token.
-    pub auth: TokenAuth,
+    /// Shows `/cluster` to browsers.
+    pub console: Arc<Console>,
     /// The tokens of the Admin API. They authorize `POST /status/ready`, and reading identifiers.
     pub admin_auth: TokenAuth,
     /// Whether only this machine can connect, because all listeners have loopback addresses.
@@ -87,14 +89,18 @@ impl AdminService for StatusApi {
         &self.header_options
     }
 
-    fn auth(&self) -> &TokenAuth {
-        &self.auth
+    /// Asks for no token, because health checks send none.
+    fn rejection(&self, head: &Parts, is_loopback: bool) -> Option<Reply> {
+        self.header_options.sites.rejection(head, is_loopback)
     }
 
     async fn answer(&self, request: Request<Bytes>) -> Reply {
         let (head, body) = request.into_parts();
         let path = head.uri.path();
         let path = if path.len() > 1 { path.strip_suffix('/').unwrap_or(path) } else { path };
+        if let Some(page) = self.console.status_page(path, &head).await {
+            return page;
+        }
         let rows = || TABLE.iter().filter(|row| row.path == path);
         if rows().next().is_none() {
             return reply::not_found();

@@ -48,11 +48,12 @@ fn failure(problems: Vec<String>) -> CommandFailure {
 }
 
 /// Resolves the host names of all listeners, and loads the certificates of those with TLS.
-fn listeners(Settings { proxy, admin, .. }: &Settings) -> Vec<String> {
+fn listeners(Settings { proxy, admin, console, .. }: &Settings) -> Vec<String> {
     let mut problems = Vec::new();
     for (name, entries, sources, prefix) in [
         ("proxy_listen", &proxy.listen, &proxy.certificates, ""),
         ("admin_listen", &admin.listen, &admin.certificates, "admin_"),
+        ("admin_gui_listen", &console.listen, &console.certificates, "admin_gui_"),
         ("status_listen", &admin.status_listen, &admin.status_certificates, "status_"),
     ] {
         let unresolved =

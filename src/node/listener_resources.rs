@@ -23,6 +23,7 @@ use crate::settings::listen::ListenEntry;
 pub struct ListenerResources {
     proxy_certificates: Option<Arc<Certificates>>,
     admin_certificates: Option<Arc<Certificates>>,
+    console_certificates: Option<Arc<Certificates>>,
     status_certificates: Option<Arc<Certificates>>,
     /// The certificate that the proxy presents to upstreams.
     client_certificate: Option<Arc<CertifiedKey>>,
@@ -30,6 +31,7 @@ pub struct ListenerResources {
     admin_clients: Option<Arc<dyn ClientCertVerifier>>,
     proxy_log: AccessLog,
     admin_log: AccessLog,
+    console_log: AccessLog,
     status_log: AccessLog,
 }
 
@@ -37,7 +39,7 @@ impl ListenerResources {
     /// Loads the certificates of TLS listeners and opens the access logs.
     pub fn open(settings: &Settings) -> Result<Self, String> {
         let (logs, prefix) = (&settings.logs, settings.node.prefix.as_path());
-        let (proxy, admin) = (&settings.proxy, &settings.admin);
+        let (proxy, admin, console) = (&settings.proxy, &settings.admin, &settings.console);
         let log = |target: &LogTarget, format, lines_max| {
             AccessLog::open(target.clone(), format, lines_max).map_err(|error| error.to_string())
         };
@@ -48,11 +50,13 @@ impl ListenerResources {
         Ok(Self {
             proxy_certificates: certificates(&proxy.listen, &proxy.certificates, "proxy")?,
             admin_certificates: certificates(&admin.listen, &admin.certificates, "admin")?,
+            console_certificates: certificates(&console.listen, &console.certificates, "admin_gui")?,
             status_certificates: certificates(&admin.status_listen, &admin.status_certificates, "status")?,
             client_certificate: tls::load_first(&proxy.client_certificate, "client_")?,
             admin_clients: admin_clients(&admin.client_certificates)?,
             proxy_log: log(&logs.proxy_access, logs.proxy_format.clone(), PROXY_QUEUE_LINES)?,
             admin_log: log(&logs.admin_access, LogFormat::default(), ADMIN_QUEUE_LINES)?,
+            console_log: log(&console.access_log, LogFormat::default(), ADMIN_QUEUE_LINES)?,
             status_log: log(&logs.status_access, LogFormat::default(), ADMIN_QUEUE_LINES)?,
         })
     }
@@ -64,7 +68,9 @@ impl ListenerResources {
 
     /// Reloads the certificates and reopens the log files. If one cannot be opened, the previous one stays in use.
     pub fn reload(&self) {
-        for certificates in [&self.proxy_certificates, &self.admin_certificates, &self.status_certificates] {
+        for certificates in
+            [&self.proxy_certificates, &self.admin_certificates, &self.console_certificates, &self.status_certificates]
+        {
             if let Some(Err(error)) = certificates.as_ref().map(|certificates| certificates.reload()) {
                 tracing::error!("cannot reload certificates, keeping the previous ones: {error}");
             }
@@ -99,6 +105,15 @@ impl ListenerResources {
             node_id: node_id.to_owned(),
             hostname: identity::hostname(),
             warnings: settings.warnings(),
+        })
+    }
+
+    /// Returns the options of the console's own listeners. Resolves the host names in `admin_gui_listen`.
+    pub(crate) fn console_options(&self, settings: &Settings) -> Result<admin::ConsoleOptions, String> {
+        Ok(admin::ConsoleOptions {
+            listen: addresses("admin_gui_listen", &settings.console.listen)?,
+            certificates: self.console_certificates.clone(),
+            access_log: self.console_log.clone(),
         })
     }
 
@@ -142,8 +157,8 @@ impl ListenerResources {
         })
     }
 
-    fn logs(&self) -> [&AccessLog; 3] {
-        [&self.proxy_log, &self.admin_log, &self.status_log]
+    fn logs(&self) -> [&AccessLog; 4] {
+        [&self.proxy_log, &self.admin_log, &self.console_log, &self.status_log]
     }
 }
 
@@ -163,6 +178,7 @@ fn configuration(settings: &Settings, node_id: &str) -> serde_json::Value {
     document["proxy_listeners"] = listeners(&settings.proxy.listen);
     document["stream_listeners"] = listeners(&[]);
     document["admin_listeners"] = listeners(&settings.admin.listen);
+    document["admin_gui_listeners"] = listeners(&settings.console.listen);
     document["status_listeners"] = listeners(&settings.admin.status_listen);
     document["node_id"] = node_id.into();
     document["region"] = settings.node.region.as_str().into();

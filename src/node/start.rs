@@ -207,7 +207,8 @@ impl Node {
             draining: draining.clone(),
             log_level: Arc::new(telemetry.level.clone()),
         };
-        let admin = Admin::start(listener_resources.admin_options(&settings, &node_id)?, handles)
+        let console = listener_resources.console_options(&settings)?;
+        let admin = Admin::start_with(listener_resources.admin_options(&settings, &node_id)?, console, handles)
             .map_err(|error| error.to_string())?;
         let admitted = CancellationToken::new();
         if let Some(seed_watch) = seed_watch {
@@ -353,6 +354,7 @@ impl Node {
             build = split_build(build_id::version_with_build()).1,
             proxy = listeners(&self.settings.proxy.listen),
             admin = listeners(&self.settings.admin.listen),
+            console = listeners(&self.settings.console.listen),
             status = listeners(&self.settings.admin.status_listen),
             "tidegate {} serves",
             crate::VERSION

@@ -1,6 +1,7 @@
-//! Settings of the proxy, the Admin API and the status listener.
+//! Settings of the proxy, the Admin API, the console and the status listener.
 
 use std::net::IpAddr;
+use std::path::Path;
 use std::time::Duration;
 
 use http::HeaderName;
@@ -8,6 +9,7 @@ use ipnet::IpNet;
 
 use crate::admin;
 use crate::http1::HeadLimits;
+use crate::listen::access_log::LogTarget;
 use crate::listen::tls::CertificateSources;
 use crate::listen::tls::options::ServerTlsOptions;
 use crate::plugin::tools::BODY_BUFFER_BYTES;
@@ -18,7 +20,7 @@ use crate::settings::dns::dns_options;
 use crate::settings::gzip::gzip_options;
 use crate::settings::listen::ListenEntry;
 use crate::settings::reader::{SettingsReader, duration, size};
-use crate::settings::tls;
+use crate::settings::{log_target, tls};
 
 /// Settings of the proxy.
 #[derive(Clone, Debug)]
@@ -85,6 +87,14 @@ pub struct AdminSettings {
     pub gui_origins: Vec<String>,
     /// Further names that `Host` can have on loopback listeners.
     pub hosts: Vec<String>,
+}
+
+/// Settings of the listeners that serve only the console.
+#[derive(Clone, Debug)]
+pub(crate) struct ConsoleSettings {
+    pub listen: Vec<ListenEntry>,
+    pub certificates: CertificateSources,
+    pub access_log: LogTarget,
 }
 
 /// Which certificates clients of the Admin API need on its TLS listeners. The text is the source of the trusted
@@ -173,6 +183,16 @@ impl AdminSettings {
     /// Whether other machines can reach the Admin API without a token.
     pub fn is_open(&self) -> bool {
         self.token.is_none() && self.listen.iter().any(|entry| !entry.is_loopback())
+    }
+}
+
+impl ConsoleSettings {
+    pub(crate) fn read(reader: &mut SettingsReader, prefix: &Path) -> Self {
+        Self {
+            listen: reader.listeners("admin_gui_listen"),
+            certificates: certificates(reader, "admin_gui_ssl_cert", "admin_gui_ssl_cert_key"),
+            access_log: log_target::read(reader, "admin_gui_access_log", prefix).0,
+        }
     }
 }
 

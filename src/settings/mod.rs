@@ -44,6 +44,7 @@ pub struct Settings {
     pub logs: general::LogSettings,
     pub proxy: edge::ProxySettings,
     pub admin: edge::AdminSettings,
+    pub(crate) console: edge::ConsoleSettings,
     pub database: database::Database,
     /// The parameters of the connection to PostgreSQL that `database` cannot express.
     pub(crate) postgres_parameters: ConnectionParameters,
@@ -76,6 +77,7 @@ impl Settings {
             logs: general::LogSettings::read(&mut reader, &node.prefix),
             proxy: edge::ProxySettings::read(&mut reader),
             admin: edge::AdminSettings::read(&mut reader),
+            console: edge::ConsoleSettings::read(&mut reader, &node.prefix),
             database: database::Database::read(&mut reader),
             postgres_parameters,
             cluster: cluster::ClusterSettings::read(&mut reader, environment),

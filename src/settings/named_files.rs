@@ -15,6 +15,7 @@ impl Settings {
             ("proxy_error_log", &self.logs.error),
             ("proxy_access_log", &self.logs.proxy_access),
             ("admin_access_log", &self.logs.admin_access),
+            ("admin_gui_access_log", &self.console.access_log),
             ("status_access_log", &self.logs.status_access),
         ];
         let of_logs = logs.into_iter().filter_map(|(name, target)| {

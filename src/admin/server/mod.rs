@@ -330,7 +330,7 @@ async fn read<S: AdminService>(
     if head_bytes(&head) > HEAD_BYTES {
         return Err(reply::message(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, "the request's head is too large"));
     }
-    if let Some(refusal) = service::rejection(&context.service, &head, client.is_loopback) {
+    if let Some(refusal) = context.service.rejection(&head, client.is_loopback) {
         return Err(refusal);
     }
     let too_large = || reply::message(StatusCode::PAYLOAD_TOO_LARGE, "Request body is too large");

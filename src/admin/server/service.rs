@@ -18,7 +18,6 @@ use http::{Method, Request, StatusCode};
 use crate::admin::message::reply::{self, Reply};
 use crate::admin::message::reply_stream::ReplyStream;
 use crate::admin::server::cross_site::{PageOrigin, SitePolicy};
-use crate::admin::server::token::TokenAuth;
 
 /// Response header with the time in milliseconds that the request took, as in Kong.
 pub(crate) const ADMIN_LATENCY: HeaderName = HeaderName::from_static("x-kong-admin-latency");
@@ -38,18 +37,13 @@ pub(crate) struct AdminHeaderOptions {
 pub(crate) trait AdminService: Send + Sync + 'static {
     fn header_options(&self) -> &AdminHeaderOptions;
 
-    fn auth(&self) -> &TokenAuth;
+    /// Returns the response to a request that is unauthorized or comes from another site, or `None` if the request may
+    /// be executed. Needs only the request's head, so the body of a rejected request is never read. `is_loopback` is
+    /// whether the listener has a loopback address.
+    fn rejection(&self, head: &Parts, is_loopback: bool) -> Option<Reply>;
 
     /// Responds to an authorized request.
     fn answer(&self, request: Request<Bytes>) -> impl Future<Output = Reply> + Send;
-}
-
-/// Returns the response to a request that is unauthorized or comes from another site, or `None` if the request may be
-/// executed. Needs only the request's head, so the body of a rejected request is never read. `is_loopback` is whether
-/// the listener has a loopback address.
-pub(crate) fn rejection<S: AdminService>(service: &S, head: &Parts, is_loopback: bool) -> Option<Reply> {
-    let unauthorized = service.auth().rejection(&head.method, &head.headers);
-    unauthorized.or_else(|| service.header_options().sites.rejection(head, is_loopback))
 }
 
 /// Responds to an authorized request, and adds the headers that all responses have.
@@ -67,6 +61,11 @@ pub(crate) async fn answer<S: AdminService>(service: &S, request: Request<Bytes>
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ClientIp(pub IpAddr);
 
+/// Marks a response that gets no CORS headers, in its extensions. A page of `admin_gui_url` could otherwise read it with
+/// the visitor's cookie.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct OwnPagesOnly;
+
 /// Adds the headers that all responses have, and removes the body if the request was a HEAD.
 pub(crate) fn finish(
     header_options: &AdminHeaderOptions,
@@ -78,8 +77,11 @@ pub(crate) fn finish(
     let length = reply.body().len();
     let has_body = !matches!(reply.status(), StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED);
     let is_stream = reply.extensions().get::<ReplyStream>().is_some();
+    let is_shared = reply.extensions().get::<OwnPagesOnly>().is_none();
     let headers = reply.headers_mut();
-    add_cors_headers(header_options, headers, page);
+    if is_shared {
+        add_cors_headers(header_options, headers, page);
+    }
     if header_options.server_header {
         headers.insert(SERVER, HeaderValue::from_static(concat!("tidegate/", env!("CARGO_PKG_VERSION"))));
     }

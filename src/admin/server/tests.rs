@@ -33,8 +33,9 @@ impl AdminService for Echo {
         &self.header_options
     }
 
-    fn auth(&self) -> &TokenAuth {
-        &self.auth
+    fn rejection(&self, head: &Parts, is_loopback: bool) -> Option<Reply> {
+        let unauthorized = self.auth.rejection(&head.method, &head.headers);
+        unauthorized.or_else(|| self.header_options.sites.rejection(head, is_loopback))
     }
 
     async fn answer(&self, request: Request<Bytes>) -> Reply {

@@ -69,7 +69,7 @@ fn is_preflight(method: &Method, headers: &HeaderMap) -> bool {
 }
 
 /// Returns the token that a request sends, or `None` if it sends none.
-fn presented(headers: &HeaderMap) -> Option<&[u8]> {
+pub(crate) fn presented(headers: &HeaderMap) -> Option<&[u8]> {
     if let Some(token) = headers.get(TOKEN) {
         return Some(token.as_bytes());
     }

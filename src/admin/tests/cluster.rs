@@ -18,7 +18,6 @@ use crate::cluster::core::view::{
 use crate::counter::{CounterName, Period};
 use crate::entity::{Change, Entity, Kind, StampedChange};
 use crate::listen::bind::ListenAddress;
-use crate::store::ledger::Ledger;
 use crate::store::{ReplicatedContents, StoreContents};
 
 /// A cluster layer that returns the values set by the test.
@@ -421,9 +420,7 @@ async fn conflicting_writes_are_listed() {
         vector: VersionVector::default(),
         changes,
     });
-    let mut node = AdminTestNode::new();
-    let contents = StoreContents { replicated, ..StoreContents::default() };
-    node.api.handles.ledger = Arc::new(Ledger::new(node.store.clone(), contents));
+    let node = AdminTestNode::new().containing(StoreContents { replicated, ..StoreContents::default() });
     node.call("GET /cluster/conflicts", Value::Null).await.check(
         200,
         json!({

@@ -30,13 +30,12 @@ use tidegate_plugins::bundled;
 use tidegate_proto::Revision;
 use tokio_util::sync::CancellationToken;
 
-use crate::admin::api::AdminApi;
-use crate::admin::endpoints::config::ConfigLoader;
+use crate::admin::console::listeners::ApiListener;
 use crate::admin::handles::node_queries::NodeQueries;
 use crate::admin::server::service::{self, AdminService};
 use crate::admin::status::StatusApi;
 use crate::admin::tests::cluster::FakeCluster;
-use crate::admin::{AdminHandles, AdminOptions, LogLevel, api, node_info, status};
+use crate::admin::{AdminHandles, AdminOptions, LogLevel, services};
 use crate::entity::kind::plugin_declaration::Plugins;
 use crate::entity::{Change, Entity};
 use crate::listen::access_log::{AccessLog, LogFormat, LogTarget};
@@ -120,7 +119,7 @@ impl LogLevel for TestLogLevel {
 
 /// The Admin API and status API of one node.
 pub(super) struct AdminTestNode {
-    pub api: AdminApi,
+    pub api: ApiListener,
     pub status: StatusApi,
     pub store: Arc<MemoryStore>,
     pub handles: AdminHandles,
@@ -174,14 +173,15 @@ impl AdminTestNode {
         };
         let mut options = options();
         adjust(&mut options);
-        let (node_info, loader) = (Arc::new(node_info(&options)), Arc::new(ConfigLoader::default()));
-        Self {
-            api: api(&options, node_info.clone(), loader.clone(), handles.clone()),
-            status: status(&options, node_info, loader, handles.clone()),
-            store,
-            handles,
-            cluster,
-        }
+        let (console, status) = services(&options, handles.clone());
+        Self { api: ApiListener(console), status, store, handles, cluster }
+    }
+
+    /// Returns the node with other contents in its store.
+    pub(super) fn containing(self, contents: StoreContents) -> Self {
+        let handles = AdminHandles { ledger: Arc::new(Ledger::new(self.store.clone(), contents)), ..self.handles };
+        let (console, status) = services(&options(), handles.clone());
+        Self { api: ApiListener(console), status, handles, store: self.store, cluster: self.cluster }
     }
 
     /// Sends a request such as `GET /services`, with `body` as JSON unless it is null.
@@ -232,7 +232,7 @@ impl AdminTestNode {
 
 async fn send_to(service: &impl AdminService, request: Request<Bytes>) -> AdminTestResponse {
     let (head, body) = request.into_parts();
-    let reply: Response<Bytes> = match service::rejection(service, &head, true) {
+    let reply: Response<Bytes> = match service.rejection(&head, true) {
         Some(refusal) => refusal,
         None => service::answer(service, Request::from_parts(head, body)).await,
     };
