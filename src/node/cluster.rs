@@ -15,6 +15,7 @@ use tidegate_proto::{Revision, VersionVector};
 use tokio::sync::{broadcast, watch};
 use tokio_util::sync::CancellationToken;
 
+use crate::admin::endpoints::overview::OverviewQueries;
 use crate::admin::handles::node_queries::NodeQueries;
 use crate::balancer::probe_sharing::ProbeSharing;
 use crate::cluster::core::databases::OwnDatabase;
@@ -96,6 +97,7 @@ pub async fn start(
         Database::Postgres(_) => Arc::new(WriteResponder { ledger: ledger.clone(), others: queries.clone() }),
         Database::Embedded | Database::Off(_) => queries.clone(),
     };
+    let overview = Arc::new(OverviewQueries::new(parts.queries.traffic.clone(), live.clone(), queries));
     let options = driver::ClusterOptions {
         transport: transport::MeshOptions {
             listen,
@@ -114,7 +116,7 @@ pub async fn start(
         probe_sharing: probe_sharing.clone(),
         queries: Arc::new(CountResponder {
             counts: counts.clone(),
-            others: strict.responder(LimitQueries::start(node_id, counters, queries, stop)),
+            others: strict.responder(LimitQueries::start(node_id, counters, overview.clone(), stop)),
         }),
         limits: tally::TallyOptions {
             budget_per_s: COUNT_BYTES_PER_S,
@@ -125,6 +127,7 @@ pub async fn start(
     let started = driver::start_with_rights(options, storage, spans);
     let (cluster, rights) = started.map_err(|error| format!("cannot start the cluster on {listen}: {error}"))?;
     strict.start(cluster.clone(), rights, stop);
+    overview.use_cluster(cluster.clone());
     let keep_id = keep_cluster_id(cluster.clone(), prefix.clone(), cluster_id);
     tokio::spawn(stop.clone().run_until_cancelled_owned(keep_id));
     Ok(cluster)

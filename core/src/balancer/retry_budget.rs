@@ -1,5 +1,7 @@
 //! Limits retries to a part of the requests, so that a failing service does not get a multiple of its usual load.
 
+use serde::{Deserialize, Serialize};
+
 /// Number of seconds over which requests and retries are counted. Each second has its own counts.
 const SLICES: usize = 10;
 /// One retry is allowed for this number of requests.
@@ -11,6 +13,18 @@ const RETRIES_MIN: u32 = 10 * SLICES as u32;
 #[derive(Debug, Default)]
 pub struct RetryBudget {
     slices: [CountedSecond; SLICES],
+}
+
+/// The retries to one upstream on all workers, for operators.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RetryRecord {
+    /// Number of retries since the start.
+    pub retries: u64,
+    /// Number of retries that a budget has refused since the start.
+    pub refused: u64,
+    /// The used part of the budget that was asked last, and the Unix time of that in seconds.
+    last: (f64, u64),
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -28,12 +42,17 @@ impl RetryBudget {
 
     /// Returns whether a retry is allowed, and counts it if so.
     pub fn allow_retry(&mut self, now_s: u64) -> bool {
+        let is_allowed = self.used(now_s) < 1.0;
+        self.slice(now_s).retries += u32::from(is_allowed);
+        is_allowed
+    }
+
+    /// Returns the part of the allowed retries that has been made.
+    pub fn used(&self, now_s: u64) -> f64 {
         let recent = self.slices.iter().filter(|slice| slice.second + SLICES as u64 > now_s);
         let (requests, retries) =
             recent.fold((0, 0), |(requests, retries), slice| (requests + slice.requests, retries + slice.retries));
-        let is_allowed = retries < RETRIES_MIN + requests / REQUESTS_PER_RETRY;
-        self.slice(now_s).retries += u32::from(is_allowed);
-        is_allowed
+        f64::from(retries) / f64::from(RETRIES_MIN + requests / REQUESTS_PER_RETRY)
     }
 
     fn slice(&mut self, now_s: u64) -> &mut CountedSecond {
@@ -42,6 +61,20 @@ impl RetryBudget {
             *slice = CountedSecond { second: now_s, ..CountedSecond::default() };
         }
         slice
+    }
+}
+
+impl RetryRecord {
+    /// Records the decision of a budget, and the part of it that is used afterwards.
+    pub fn add(&mut self, is_allowed: bool, used: f64, unix_s: u64) {
+        *(if is_allowed { &mut self.retries } else { &mut self.refused }) += 1;
+        self.last = (used.min(1.0), unix_s);
+    }
+
+    /// Returns the used part of the budget, from 0 to 1.
+    pub fn used(&self, unix_s: u64) -> f64 {
+        let (used, at_s) = self.last;
+        if unix_s.saturating_sub(at_s) < SLICES as u64 { used } else { 0.0 }
     }
 }
 
@@ -57,6 +90,14 @@ mod tests {
             allowed += (0..tries).take_while(|_| budget.allow_retry(now_s)).count();
         }
         allowed
+    }
+
+    #[test]
+    fn record_shows_the_budget_until_its_retries_have_expired() {
+        let mut record = RetryRecord::default();
+        record.add(true, 0.5, 100);
+        record.add(false, 1.2, 101);
+        assert_eq!((record.retries, record.refused, record.used(110), record.used(111)), (1, 1, 1.0, 0.0));
     }
 
     #[test]

@@ -20,6 +20,7 @@ use crate::balancer::manual_health::ManualHealth;
 use crate::balancer::pool::{AddressPool, PoolAddress, PoolOptions, PoolTarget};
 use crate::balancer::region;
 use crate::balancer::resolved_hosts::{HostResult, PoolSources, SourceAddress};
+use crate::balancer::retry_budget::RetryRecord;
 use crate::lock::Lock;
 
 /// Time for which the health of an address is kept after the address has left the pool, as in Kong.
@@ -53,6 +54,8 @@ pub struct SharedPool {
     sources: Mutex<PoolSources>,
     /// Requests that wait because all addresses have reached `PoolOptions::max_connections`.
     pub queue: CapacityQueue,
+    /// The retries of requests to the upstream.
+    pub retries: Mutex<RetryRecord>,
     /// Number of workers that have started to use the pool. Each begins its rotation at another address.
     workers: AtomicUsize,
 }

@@ -36,6 +36,16 @@ impl Durations {
         }
     }
 
+    /// Returns the number of durations in each power of two from the shortest to the longest one, with the duration in
+    /// milliseconds that they stay below.
+    pub fn histogram(&self) -> Vec<(f64, u64)> {
+        let powers = || self.0.keys().map(|bucket| bucket / 4).filter(|power| usize::from(*power) < BUCKETS / 4);
+        let Some((first, last)) = powers().min().zip(powers().max()) else { return Vec::new() };
+        let count =
+            |power: u8| self.0.range(4 * power..4 * power + 4).map(|(_, count)| *count).fold(0, u64::saturating_add);
+        (first..=last).map(|power| (start(4 * power + 4) as f64 / 1e3, count(power))).collect()
+    }
+
     /// Returns the duration in milliseconds that this part of all durations does not exceed; `None` if there are none.
     pub fn percentile(&self, part: f64) -> Option<f64> {
         let total: u64 = self.0.values().sum();
@@ -66,6 +76,12 @@ mod tests {
             );
         }
         assert_eq!(bucket(u64::MAX), BUCKETS - 1);
+    }
+
+    #[test]
+    fn histogram_has_no_gaps() {
+        let durations = Durations([1_100, 2_000, 5_000].map(|microseconds| (bucket(microseconds) as u8, 2)).into());
+        assert_eq!(durations.histogram(), [(2.048, 4), (4.096, 0), (8.192, 2)]);
     }
 
     #[test]

@@ -1,17 +1,20 @@
-//! The traffic of the last 15 minutes by route: requests, errors and durations of each second.
+//! The traffic of the last 15 minutes by route: the statuses and durations of each second.
 //!
 //! Each worker thread records its exchanges in a memory of its own, behind a lock that only occasional readers contend
 //! for. A second is stored without empty buckets. Beyond `BYTES_MAX` the oldest seconds are dropped earlier.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::num::NonZeroU64;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use serde::{Deserialize, Serialize};
+use smallvec::SmallVec;
 use uuid::Uuid;
 
+use crate::clock::unix_s;
 use crate::lock::Lock;
 use crate::traffic::durations::{self, BUCKETS, Durations};
 
@@ -42,23 +45,43 @@ pub struct RouteTraffic {
     pub durations: Durations,
 }
 
+/// The course of the traffic in a period, of one route or of all.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Timeline {
+    /// Number of the last seconds of the period that are recorded completely. It is less than the period after a start,
+    /// and if the memory did not suffice.
+    pub recorded_s: u64,
+    /// Parts of equal length, the oldest first.
+    pub steps: Vec<TimelineStep>,
+    /// The number of responses by status.
+    pub statuses: BTreeMap<u16, u64>,
+    pub durations: Durations,
+}
+
+/// The numbers of all requests in a step, and of those with the statuses 4xx, 5xx and 429.
+pub type TimelineStep = [u64; 4];
+
 #[derive(Debug, Default)]
 struct WorkerHistory {
     /// Unix time in seconds of `current`.
     second: u64,
+    /// Unix time in seconds from which nothing is missing.
+    complete_from: u64,
     /// By route; the nil UUID stands for requests without one.
     current: HashMap<Uuid, CurrentCell, RandomState>,
-    /// The seconds before `second` that had traffic, oldest first.
-    past: VecDeque<PastSecond>,
+    /// The seconds before `second` that had traffic, oldest first. Readers add them up without holding the lock.
+    past: VecDeque<Arc<PastSecond>>,
     /// Memory of `past`.
     bytes: usize,
 }
 
+/// The statuses that occurred, with their counts. Most routes have one or two in a second.
+type StatusCounts = SmallVec<[(u16, u32); 2]>;
+
 #[derive(Debug)]
 struct CurrentCell {
-    requests: u32,
-    client_errors: u32,
-    server_errors: u32,
+    statuses: StatusCounts,
     durations: [u32; BUCKETS],
 }
 
@@ -72,9 +95,7 @@ struct PastSecond {
 #[derive(Debug)]
 struct PastCell {
     route: Uuid,
-    requests: u32,
-    client_errors: u32,
-    server_errors: u32,
+    statuses: StatusCounts,
     /// Buckets that are not empty, with their counts.
     durations: Box<[(u8, u32)]>,
 }
@@ -82,7 +103,8 @@ struct PastCell {
 impl TrafficHistory {
     /// Returns the recorder for a new worker thread.
     pub fn recorder(&self) -> HistoryRecorder {
-        let worker = Arc::default();
+        let complete_from = unix_s().unsigned_abs();
+        let worker = Arc::new(Mutex::new(WorkerHistory { complete_from, ..WorkerHistory::default() }));
         self.0.locked().push(Arc::clone(&worker));
         HistoryRecorder(worker)
     }
@@ -90,28 +112,87 @@ impl TrafficHistory {
     /// Returns the traffic of the last `window_s` complete seconds before `now_s`, by route in the order of their ids.
     /// `route`: only this one.
     pub fn routes(&self, now_s: u64, window_s: u64, route: Option<Uuid>) -> Vec<RouteTraffic> {
-        let seconds = now_s.saturating_sub(window_s.min(SECONDS_MAX))..now_s;
         let mut routes = BTreeMap::<Uuid, RouteTraffic>::new();
-        let workers = self.0.locked().clone();
-        for worker in workers {
-            let mut worker = worker.locked();
-            worker.begin_second(now_s);
-            for second in worker.past.iter().filter(|past| seconds.contains(&past.second)) {
-                for cell in second.cells.iter().filter(|cell| route.is_none_or(|wanted| wanted == cell.route)) {
-                    let id = Some(cell.route).filter(|id| !id.is_nil());
-                    let sum =
-                        routes.entry(cell.route).or_insert_with(|| RouteTraffic { route: id, ..Default::default() });
-                    sum.requests += u64::from(cell.requests);
-                    sum.client_errors += u64::from(cell.client_errors);
-                    sum.server_errors += u64::from(cell.server_errors);
-                    for (bucket, count) in &cell.durations {
-                        *sum.durations.0.entry(*bucket).or_default() += u64::from(*count);
-                    }
-                }
-            }
-        }
+        self.read(now_s, window_s, route, |_, cell| {
+            let id = Some(cell.route).filter(|id| !id.is_nil());
+            let sum = routes.entry(cell.route).or_insert_with(|| RouteTraffic { route: id, ..Default::default() });
+            let [requests, client_errors, server_errors, _] = cell.counts();
+            sum.requests += requests;
+            sum.client_errors += client_errors;
+            sum.server_errors += server_errors;
+            cell.add_durations(&mut sum.durations);
+        });
         routes.into_values().collect()
     }
+
+    /// Returns the course of the same traffic as `routes`, in steps of `step_s` seconds.
+    pub fn timeline(&self, now_s: u64, window_s: u64, step_s: NonZeroU64, route: Option<Uuid>) -> Timeline {
+        let window_s = window_s.min(SECONDS_MAX);
+        let steps = vec![TimelineStep::default(); window_s.div_ceil(step_s.get()) as usize];
+        let mut timeline = Timeline { steps, ..Timeline::default() };
+        let complete_from = self.read(now_s, window_s, route, |second, cell| {
+            if let Some(step) = timeline.steps.iter_mut().nth_back(((now_s - 1 - second) / step_s) as usize) {
+                add(step, cell.counts());
+            }
+            for (status, count) in &cell.statuses {
+                *timeline.statuses.entry(*status).or_default() += u64::from(*count);
+            }
+            cell.add_durations(&mut timeline.durations);
+        });
+        timeline.recorded_s = complete_from.map_or(0, |from| now_s.saturating_sub(from).min(window_s));
+        timeline
+    }
+
+    /// Calls `visit` with the second and the traffic of each cell in the window. Returns the time from which the records
+    /// of all workers are complete.
+    fn read(
+        &self,
+        now_s: u64,
+        window_s: u64,
+        route: Option<Uuid>,
+        mut visit: impl FnMut(u64, &PastCell),
+    ) -> Option<u64> {
+        let window = now_s.saturating_sub(window_s.min(SECONDS_MAX))..now_s;
+        let (workers, mut complete_from) = (self.0.locked().clone(), None);
+        for worker in workers {
+            let seconds: Vec<_> = {
+                let mut worker = worker.locked();
+                worker.begin_second(now_s);
+                complete_from = complete_from.max(Some(worker.complete_from));
+                worker.past.iter().filter(|past| window.contains(&past.second)).cloned().collect()
+            };
+            for past in seconds {
+                let cells = past.cells.iter().filter(|cell| route.is_none_or(|wanted| wanted == cell.route));
+                cells.for_each(|cell| visit(past.second, cell));
+            }
+        }
+        complete_from
+    }
+}
+
+impl Timeline {
+    /// Adds the timeline of the same period on another node.
+    pub fn merge(&mut self, other: &Self) {
+        self.recorded_s = self.recorded_s.max(other.recorded_s);
+        self.steps.resize(self.steps.len().max(other.steps.len()), TimelineStep::default());
+        self.steps.iter_mut().zip(&other.steps).for_each(|(step, other)| add(step, *other));
+        for (status, count) in &other.statuses {
+            let sum = self.statuses.entry(*status).or_default();
+            *sum = sum.saturating_add(*count);
+        }
+        self.durations.merge(&other.durations);
+    }
+
+    /// Returns the sum of all steps.
+    pub fn total(&self) -> TimelineStep {
+        let mut total = TimelineStep::default();
+        self.steps.iter().for_each(|step| add(&mut total, *step));
+        total
+    }
+}
+
+fn add(sums: &mut TimelineStep, counts: TimelineStep) {
+    sums.iter_mut().zip(counts).for_each(|(sum, count)| *sum = sum.saturating_add(count));
 }
 
 impl RouteTraffic {
@@ -131,15 +212,12 @@ impl HistoryRecorder {
         if worker.second != now_s {
             worker.begin_second(now_s);
         }
-        let cell = worker.current.entry(route.unwrap_or_default()).or_insert_with(|| CurrentCell {
-            requests: 0,
-            client_errors: 0,
-            server_errors: 0,
-            durations: [0; BUCKETS],
-        });
-        cell.requests += 1;
-        cell.client_errors += u32::from((400..500).contains(&status));
-        cell.server_errors += u32::from(status >= 500);
+        let cell = worker.current.entry(route.unwrap_or_default());
+        let cell = cell.or_insert_with(|| CurrentCell { statuses: StatusCounts::new(), durations: [0; BUCKETS] });
+        match cell.statuses.iter_mut().find(|(counted, _)| *counted == status) {
+            Some((_, count)) => *count += 1,
+            None => cell.statuses.push((status, 1)),
+        }
         cell.durations[durations::bucket(duration.as_micros() as u64)] += 1;
     }
 }
@@ -154,11 +232,12 @@ impl WorkerHistory {
         if !self.current.is_empty() {
             let past = PastSecond { second, cells: self.current.drain().map(PastCell::new).collect() };
             self.bytes += past.bytes();
-            self.past.push_back(past);
+            self.past.push_back(Arc::new(past));
         }
         let oldest = now_s.saturating_sub(SECONDS_MAX);
-        while self.past.front().is_some_and(|past| past.second < oldest || self.bytes > BYTES_MAX) {
-            self.bytes -= self.past.pop_front().map_or(0, |past| past.bytes());
+        while let Some(past) = self.past.pop_front_if(|past| past.second < oldest || self.bytes > BYTES_MAX) {
+            self.bytes -= past.bytes();
+            self.complete_from = past.second + 1;
         }
     }
 }
@@ -166,20 +245,30 @@ impl WorkerHistory {
 impl PastCell {
     fn new((route, cell): (Uuid, CurrentCell)) -> Self {
         let buckets = (0..).zip(cell.durations).filter(|(_, count)| *count > 0);
-        Self {
-            route,
-            requests: cell.requests,
-            client_errors: cell.client_errors,
-            server_errors: cell.server_errors,
-            durations: buckets.collect(),
+        Self { route, statuses: cell.statuses, durations: buckets.collect() }
+    }
+
+    fn counts(&self) -> TimelineStep {
+        let mut counts = TimelineStep::default();
+        for &(status, count) in &self.statuses {
+            let is_counted = [true, (400..500).contains(&status), status >= 500, status == 429];
+            add(&mut counts, is_counted.map(|is_counted| u64::from(is_counted) * u64::from(count)));
+        }
+        counts
+    }
+
+    fn add_durations(&self, sum: &mut Durations) {
+        for (bucket, count) in &self.durations {
+            *sum.0.entry(*bucket).or_default() += u64::from(*count);
         }
     }
 }
 
 impl PastSecond {
     fn bytes(&self) -> usize {
-        let buckets: usize = self.cells.iter().map(|cell| cell.durations.len()).sum();
-        size_of::<Self>() + self.cells.len() * size_of::<PastCell>() + buckets * size_of::<(u8, u32)>()
+        let spilled = |statuses: &StatusCounts| if statuses.spilled() { statuses.capacity() } else { 0 };
+        let counts: usize = self.cells.iter().map(|cell| cell.durations.len() + spilled(&cell.statuses)).sum();
+        size_of::<Self>() + self.cells.len() * size_of::<PastCell>() + counts * size_of::<(u16, u32)>()
     }
 }
 
@@ -209,6 +298,22 @@ mod tests {
     }
 
     #[test]
+    fn timeline_has_steps_that_end_now() {
+        let history = TrafficHistory::default();
+        let (recorder, route) = (history.recorder(), Some(Uuid::from_u128(7)));
+        recorder.0.locked().complete_from = 96;
+        for (second, status) in [(96, 200), (97, 429), (97, 429), (97, 404), (98, 503), (99, 200), (100, 200)] {
+            recorder.record(route.filter(|_| status != 404), status, MS, second);
+        }
+        let step_s = NonZeroU64::MIN.saturating_add(1);
+        let mut timeline = history.timeline(100, 5, step_s, None);
+        assert_eq!((timeline.recorded_s, &timeline.steps[..]), (4, &[[0; 4], [4, 3, 0, 2], [2, 0, 1, 0]][..]));
+        assert_eq!(timeline.statuses, [(200, 2), (404, 1), (429, 2), (503, 1)].into());
+        timeline.merge(&history.timeline(100, 5, step_s, route));
+        assert_eq!(timeline.total(), [11, 5, 2, 4]);
+    }
+
+    #[test]
     fn memory_and_age_are_bounded() {
         let history = TrafficHistory::default();
         let recorder = history.recorder();
@@ -219,6 +324,6 @@ mod tests {
         }
         let worker = recorder.0.locked();
         assert!(worker.bytes <= BYTES_MAX && worker.past.len() <= SECONDS_MAX as usize, "{}", worker.bytes);
-        assert_eq!(worker.bytes, worker.past.iter().map(PastSecond::bytes).sum::<usize>());
+        assert_eq!(worker.bytes, worker.past.iter().map(|past| past.bytes()).sum::<usize>());
     }
 }

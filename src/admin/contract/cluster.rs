@@ -102,10 +102,17 @@ pub(crate) const TRAFFIC: PathOperations = &[ApiOperation::own(
     &[json(200, "The routes, those with the most requests first.", TRAFFIC_REPORT)],
 )
 .query(&[
-    optional("window", Integer, "Length of the period in seconds, from 1 to 900; 60 by default."),
-    optional("route", Text, "The id or name of the only route to show."),
+    WINDOW,
+    ONLY_ROUTE,
+    ONLY_REGION,
+    optional("sort", Word(&["requests", "errors", "p50", "p99"]), "The figure by which routes are ranked."),
     SIZE,
 ])];
+
+pub(super) const WINDOW: JsonMember =
+    optional("window", Integer, "Length of the period in seconds, from 1 to 900; 60 by default.");
+pub(super) const ONLY_ROUTE: JsonMember = optional("route", Text, "The id or name of the only route to show.");
+pub(super) const ONLY_REGION: JsonMember = optional("region", Text, "The only region whose nodes are counted.");
 
 pub(crate) const DATA_PLANES: PathOperations = &[ApiOperation::kong(
     "GET",
@@ -335,6 +342,8 @@ const ROUTE_TRAFFIC: JsonShape = Named(
     &Object(&[
         member("route", Nullable(&ID_AND_NAME), "The route; null for requests that matched no route."),
         REQUESTS,
+        CLIENT_ERROR_COUNT,
+        SERVER_ERROR_COUNT,
         RATE,
         CLIENT_ERRORS,
         SERVER_ERRORS,
@@ -350,6 +359,8 @@ const REGION_TRAFFIC: JsonShape = Named(
     &Object(&[
         member("region", Text, "The region of the nodes."),
         REQUESTS,
+        CLIENT_ERROR_COUNT,
+        SERVER_ERROR_COUNT,
         RATE,
         CLIENT_ERRORS,
         SERVER_ERRORS,
@@ -359,13 +370,17 @@ const REGION_TRAFFIC: JsonShape = Named(
     ]),
 );
 
-const REQUESTS: JsonMember = member("requests", Integer, "The number of requests in the period.");
+pub(super) const CLIENT_ERROR_COUNT: JsonMember =
+    member("client_errors", Integer, "The number of responses with status 4xx.");
+pub(super) const SERVER_ERROR_COUNT: JsonMember =
+    member("server_errors", Integer, "The number of responses with status 5xx.");
+pub(super) const REQUESTS: JsonMember = member("requests", Integer, "The number of requests in the period.");
 const RATE: JsonMember = member("requests_per_s", Number, "The rate of requests.");
 const CLIENT_ERRORS: JsonMember = member("client_errors_per_s", Number, "The rate of responses with status 4xx.");
 const SERVER_ERRORS: JsonMember = member("server_errors_per_s", Number, "The rate of responses with status 5xx.");
-const P50: JsonMember = member("p50_ms", Nullable(&Number), "The median latency.");
+pub(super) const P50: JsonMember = member("p50_ms", Nullable(&Number), "The median latency.");
 const P95: JsonMember = member("p95_ms", Nullable(&Number), "The 95th percentile of the latency.");
-const P99: JsonMember = member("p99_ms", Nullable(&Number), "The 99th percentile of the latency.");
+pub(super) const P99: JsonMember = member("p99_ms", Nullable(&Number), "The 99th percentile of the latency.");
 
 const DATA_PLANE: JsonShape = Named(
     "DataPlane",

@@ -9,6 +9,7 @@ pub(crate) mod configuration;
 pub(crate) mod kinds;
 pub(crate) mod node;
 pub(crate) mod operation;
+pub(crate) mod overview;
 pub(crate) mod shape;
 pub(crate) mod shared;
 pub(crate) mod usage;

@@ -12,13 +12,13 @@ use serde_json::json;
 use tidegate_plugins::bundled;
 
 use crate::admin::contract::operation::{PathOperations, allowed_methods};
-use crate::admin::contract::{cluster as of_cluster, configuration, node, usage as of_usage};
+use crate::admin::contract::{cluster as of_cluster, configuration, node, overview as of_overview, usage as of_usage};
 use crate::admin::endpoints::config::{self, ConfigLoader};
 use crate::admin::endpoints::info::{self, NodeInfo};
 use crate::admin::endpoints::usage::{self, UsageAction};
 use crate::admin::endpoints::{
-    audit, batch, cluster, explain, kind_endpoints, limits, log_level, metrics, of_plugins, schemas, shadow, strict,
-    tags, tail, traffic,
+    audit, batch, cluster, explain, kind_endpoints, limits, log_level, metrics, of_plugins, overview, schemas, shadow,
+    strict, tags, tail, traffic,
 };
 use crate::admin::entities::{AdminRequest, EntityApi};
 use crate::admin::handles::AdminHandles;
@@ -43,6 +43,9 @@ static TABLE: &[FixedEndpoint] = &[
         cluster::leave(call.handles, call.headers, &call.request.body.into_doc())
     }),
     direct("/cluster/limits", &[of_cluster::LIMITS], |call| limits::list(call.handles, &call.request.query, true)),
+    awaited("/cluster/limits/fullest", of_overview::FULLEST, |call| {
+        async move { overview::counters::list(call.handles, &call.request.query).await }.boxed()
+    }),
     awaited("/cluster/limits/shadow", of_cluster::SHADOW, |call| {
         async move { shadow::list(call.handles, &call.request.query).await }.boxed()
     }),
@@ -53,6 +56,12 @@ static TABLE: &[FixedEndpoint] = &[
     direct("/cluster/tail", of_cluster::TAIL, |call| tail::follow(call.handles, &call.request.query)),
     awaited("/cluster/traffic", of_cluster::TRAFFIC, |call| {
         async move { traffic::show(call.handles, &call.request.query).await }.boxed()
+    }),
+    awaited("/cluster/traffic/timeline", of_overview::TIMELINE, |call| {
+        async move { overview::timeline::show(call.handles, &call.request.query).await }.boxed()
+    }),
+    awaited("/cluster/upstreams", of_overview::UPSTREAMS, |call| {
+        async move { overview::upstreams::list(call.handles, &call.request.query).await }.boxed()
     }),
     direct("/clustering/data-planes", of_cluster::DATA_PLANES, |call| {
         cluster::data_planes(call.handles, &call.request, call.entities.now_s)

@@ -1,5 +1,6 @@
 //! `GET /cluster/traffic`: requests, errors and durations by route and region, over all nodes.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
@@ -33,29 +34,38 @@ struct RouteSum {
     regions: BTreeMap<String, RouteTraffic>,
 }
 
+/// Returns the number by which a route is ranked, the greatest first.
+type Rank = fn(&RouteTraffic) -> f64;
+
+/// The values of the argument `sort`; the first is the default.
+const ORDERS: [(&str, Rank); 4] = [
+    ("requests", |traffic| traffic.requests as f64),
+    ("errors", |traffic| traffic.server_errors as f64),
+    ("p50", |traffic| traffic.durations.percentile(0.5).unwrap_or_default()),
+    ("p99", |traffic| traffic.durations.percentile(0.99).unwrap_or_default()),
+];
+
 /// Responds with the traffic of the last `window` seconds, at most 900. `route`: id or name of the only route to show;
-/// `size`: maximum number of routes. The routes with the most requests come first.
+/// `region`: the only region to count; `sort`: one of `ORDERS`; `size`: maximum number of routes.
 pub(crate) async fn show(handles: &AdminHandles, query: &QueryArguments) -> Reply {
-    let window_s = match query.first("window").map(str::parse::<u64>) {
-        None => WINDOW_S,
-        Some(Ok(window_s)) if (1..=SECONDS_MAX).contains(&window_s) => window_s,
-        Some(_) => return reply::bad_request(&format!("window must be a number of seconds from 1 to {SECONDS_MAX}")),
+    let selection = match selection(handles, query) {
+        Ok(selection) => selection,
+        Err(refusal) => return *refusal,
     };
     let size = match query.size() {
         Ok(size) => size,
         Err(rejection) => return reply::rejected(&rejection),
     };
-    let route = match query.first("route") {
-        None => None,
-        Some(key) => match route_id(handles, key) {
-            Some(id) => Some(id),
-            None => return reply::not_found(),
-        },
+    let Some((_, rank)) = ORDERS.iter().find(|(name, _)| query.first("sort").is_none_or(|sort| sort == *name)) else {
+        return reply::bad_request("sort must be requests, errors, p50 or p99");
     };
-    let answers = node_answers::collect(handles, Topic::Traffic, &json!(TrafficQuery { window_s, route })).await;
+    let (window_s, region) = (selection.window_s, query.first("region"));
+    let answers = node_answers::collect(handles, Topic::Traffic, &json!(selection)).await;
     let parts = answers.parts.into_iter().filter_map(|(_, part)| serde_json::from_value::<NodeTraffic>(part).ok());
+    let parts = parts.filter(|part| region.is_none_or(|region| region == part.region));
     let mut sums: Vec<_> = sums(parts).into_iter().collect();
-    sums.sort_by_key(|(route, sum)| (std::cmp::Reverse(sum.total.requests), *route));
+    // The bits of floats that are not negative have the same order as their values.
+    sums.sort_by_cached_key(|(route, sum)| (Reverse((rank(&sum.total).to_bits(), sum.total.requests)), *route));
     let rows = sums.into_iter().take(size).map(|(route, sum)| {
         let regions = sum.regions.iter().map(|(region, traffic)| with(figures(traffic, window_s), "region", region));
         let regions: Vec<Value> = regions.collect();
@@ -65,6 +75,16 @@ pub(crate) async fn show(handles: &AdminHandles, query: &QueryArguments) -> Repl
         row
     });
     reply::ok(&json!({ "window_s": window_s, "data": rows.collect::<Vec<_>>(), "missing": answers.missing }))
+}
+
+/// Reads the arguments `window` and `route`.
+pub(super) fn selection(handles: &AdminHandles, query: &QueryArguments) -> Result<TrafficQuery, Box<Reply>> {
+    let window_s = query.first("window").map_or(Some(WINDOW_S), |text| text.parse().ok());
+    let window_s = window_s.filter(|window_s| (1..=SECONDS_MAX).contains(window_s)).ok_or_else(|| {
+        Box::new(reply::bad_request(&format!("window must be a number of seconds from 1 to {SECONDS_MAX}")))
+    })?;
+    let route = query.first("route").map(|key| route_id(handles, key).ok_or_else(|| Box::new(reply::not_found())));
+    Ok(TrafficQuery { window_s, route: route.transpose()? })
 }
 
 fn sums(parts: impl Iterator<Item = NodeTraffic>) -> BTreeMap<Option<Uuid>, RouteSum> {
@@ -85,6 +105,8 @@ fn figures(traffic: &RouteTraffic, window_s: u64) -> Value {
     let percentile = |part| traffic.durations.percentile(part);
     json!({
         "requests": traffic.requests,
+        "client_errors": traffic.client_errors,
+        "server_errors": traffic.server_errors,
         "requests_per_s": rate(traffic.requests),
         "client_errors_per_s": rate(traffic.client_errors),
         "server_errors_per_s": rate(traffic.server_errors),

@@ -25,6 +25,10 @@ pub(crate) enum Topic {
     Audit,
     /// Answered from the counters, by `endpoints::shadow`.
     Shadow,
+    /// These three are answered by `endpoints::overview`.
+    Timeline,
+    Counters,
+    Upstreams,
 }
 
 /// Arguments of `Topic::Traffic`.
@@ -51,6 +55,9 @@ impl Topic {
             Self::Requests => "requests",
             Self::Audit => "audit",
             Self::Shadow => "shadow",
+            Self::Timeline => "timeline",
+            Self::Counters => "fullest_counters",
+            Self::Upstreams => "upstream_states",
         }
     }
 }
@@ -72,7 +79,9 @@ impl NodeQueries {
                 let parts: Vec<_> = entries.chunks(PART_LEN).map(|part| json!(part)).collect();
                 stream::iter(parts).boxed()
             }
-            Some(Topic::Shadow) | None => stream::empty().boxed(),
+            Some(Topic::Shadow | Topic::Timeline | Topic::Counters | Topic::Upstreams) | None => {
+                stream::empty().boxed()
+            }
         }
     }
 

@@ -159,7 +159,12 @@ impl Origin {
 
     /// Returns whether a request may be retried, and counts the retry.
     pub(super) fn allow_retry(&self, now: Instant) -> bool {
-        self.retry_budget.borrow_mut().allow_retry(self.age_s(now))
+        let (mut budget, age_s) = (self.retry_budget.borrow_mut(), self.age_s(now));
+        let is_allowed = budget.allow_retry(age_s);
+        if let Some(upstream) = &self.upstream {
+            upstream.targets.record_retry(is_allowed, budget.used(age_s));
+        }
+        is_allowed
     }
 
     /// Returns the time in seconds since the origin was created, which is the clock of the retry budget.

@@ -9,6 +9,8 @@ use std::time::{Duration, Instant};
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
+use tidegate_core::clock::unix_s;
+use tidegate_core::lock::Lock;
 
 use crate::balancer::health::HealthEvent;
 use crate::balancer::pool::{Algorithm, PoolTarget};
@@ -74,6 +76,11 @@ pub(super) enum SelectedPoolTarget {
 impl UpstreamTargets {
     pub fn new(group: &Arc<UpstreamGroup>, selectors: &WorkerSelectors) -> Self {
         Self { group: Arc::clone(group), selector: selectors.of(&group.pool) }
+    }
+
+    /// Records for operators whether a retry was allowed, and the used part of the retry budget.
+    pub fn record_retry(&self, is_allowed: bool, used: f64) {
+        self.group.pool.retries.locked().add(is_allowed, used, unix_s().unsigned_abs());
     }
 
     /// Selects the address of the next try. The address of the previous try counts as failed.
