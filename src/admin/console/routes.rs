@@ -1,13 +1,23 @@
 //! The paths of the console, and the handler of each.
 
 use crate::admin::console::page::{ApiAnswer, Outcome};
-use crate::admin::console::pages::cluster;
+use crate::admin::console::pages::{cluster, limits, traffic, upstreams};
 use crate::admin::console::visit::Visit;
 
 pub(super) async fn respond(visit: &Visit) -> Outcome {
     let segments: Vec<&str> = visit.segments.iter().map(String::as_str).collect();
     match (visit.is_post(), segments.as_slice()) {
         (false, []) => cluster::show(visit).await,
+        (true, ["nodes", node, "remove"]) => cluster::remove(visit, node).await,
+        (false, ["limits"]) => limits::show(visit).await,
+        (true, ["limits", action @ ("reset" | "credit")]) => limits::usage::correct(visit, action).await,
+        (false, ["traffic"]) => traffic::list(visit).await,
+        (false, ["traffic", route]) => traffic::show(visit, route).await,
+        (false, ["upstreams"]) => upstreams::list(visit).await,
+        (false, ["upstreams", upstream]) => upstreams::show(visit, upstream).await,
+        (true, ["upstreams", upstream, target, health @ ("healthy" | "unhealthy")]) => {
+            upstreams::set_health(visit, upstream, target, health).await
+        }
         _ => Err(ApiAnswer::not_found()),
     }
 }

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod cluster;
+mod console;
 mod cross_site;
 mod crud;
 mod declarative;
