@@ -1,7 +1,6 @@
 //! The process of the app in one demo region: the service to which the gateways forward requests. It responds with its
 //! region and a description of the request.
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,6 +20,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use crate::cli::demo::region_node::wait_until_stdin_closed;
+use crate::cli::demo::shop;
 
 /// Maximum number of open connections. Further ones wait in the kernel's accept queue.
 const CONNECTIONS_MAX: usize = 512;
@@ -53,14 +53,20 @@ async fn accept(listener: TcpListener, region: Arc<str>) {
         let region = region.clone();
         tokio::spawn(async move {
             let _place = place;
-            let service = service_fn(|request: Request<Incoming>| {
-                let description =
-                    describe_request(&region, request.method().as_str(), request.uri().path(), request.headers());
-                std::future::ready(Ok::<_, Infallible>(response(&description)))
-            });
+            let service = service_fn(|request| respond(&region, request));
             let _ = http1::Builder::new().serve_connection(TokioIo::new(stream), service).await;
         });
     }
+}
+
+async fn respond(region: &str, request: Request<Incoming>) -> Result<Response<Full<Bytes>>, &'static str> {
+    let path = request.uri().path();
+    let mut response = response(&describe_request(region, request.method().as_str(), path, request.headers()));
+    if let Some(outcome) = shop::outcome(region, path) {
+        sleep(outcome.delay).await;
+        *response.status_mut() = outcome.status.ok_or("the shop closes some connections on purpose")?;
+    }
+    Ok(response)
 }
 
 /// Returns the response body.

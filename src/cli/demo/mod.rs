@@ -10,6 +10,7 @@ pub mod region;
 pub mod region_node;
 
 mod ports;
+mod shop;
 mod text;
 
 use std::fs::DirBuilder;
@@ -23,6 +24,7 @@ use tokio::time::sleep;
 use uuid::Uuid;
 
 use crate::cli::client::{NodeClient, RESPONSE_BYTES_MAX};
+use crate::cli::demo::ports::RegionPorts;
 use crate::cli::demo::region::DemoRegion;
 use crate::cli::terminal::print;
 use crate::node::process::signals::Signals;
@@ -83,11 +85,17 @@ impl Demo {
     }
 
     async fn run(&mut self) -> Result<(), String> {
+        print(&format!("Console: {}\n\n", text::console_url(&self.regions[0].ports)));
         self.start_regions()?;
         self.wait_until_converged().await?;
         self.create_entities().await?;
+        let _clients = shop::start_clients(&self.ports());
         print(&text::guide(&self.regions, &std::env::current_exe().unwrap_or_else(|_| "tidegate".into())));
         self.report_exits().await
+    }
+
+    fn ports(&self) -> Vec<RegionPorts> {
+        self.regions.iter().map(|region| region.ports).collect()
     }
 
     fn start_regions(&mut self) -> Result<(), String> {
@@ -132,8 +140,9 @@ impl Demo {
     /// them.
     async fn create_entities(&mut self) -> Result<(), String> {
         let admin = self.regions[0].ports.admin;
-        for (path, form) in text::entities(&self.regions) {
-            let written = client(admin).post(path, "application/x-www-form-urlencoded", form).await;
+        let of_guide = text::entities(&self.regions).into_iter().map(|(path, form)| (path.to_owned(), form));
+        for (path, form) in shop::entities(&self.ports()).into_iter().chain(of_guide) {
+            let written = client(admin).post(&path, "application/x-www-form-urlencoded", form).await;
             self.check_all_running()?;
             written?.json()?;
         }

@@ -3,6 +3,7 @@
 use std::fmt::Write;
 use std::path::Path;
 
+use crate::cli::demo::ports::RegionPorts;
 use crate::cli::demo::region::DemoRegion;
 
 /// The upstream `hello`. Nodes prefer the target in their own region, and check all targets every second.
@@ -45,6 +46,11 @@ pub fn entities(regions: &[DemoRegion]) -> Vec<(&'static str, String)> {
     entities
 }
 
+/// Returns the address of the console in a region.
+pub fn console_url(region: &RegionPorts) -> String {
+    format!("http://localhost:{}/console", region.admin.port())
+}
+
 /// Returns the instructions for the user of `program`. Only shell commands are indented by four spaces.
 pub fn guide(regions: &[DemoRegion], program: &Path) -> String {
     let program = shell_word(&program.to_string_lossy());
@@ -67,6 +73,8 @@ pub fn guide(regions: &[DemoRegion], program: &Path) -> String {
     let _ = write!(
         text,
         "
+Open {console} to watch them. A shop with a few clients and faults keeps them busy.
+
 Ann may send 10 requests per minute to all regions together. Run these commands in another terminal:
 
 1. Send 15 requests as Ann, in turn to each region. The first ten get status 200, the others 429 in every region.
@@ -114,6 +122,7 @@ Ann may send 10 requests per minute to all regions together. Run these commands 
 
 Ctrl-C ends all of it and leaves nothing behind.
 ",
+        console = console_url(&first.ports),
         first_name = first.ports.name,
         last_name = last.ports.name,
     );

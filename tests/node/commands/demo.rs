@@ -21,7 +21,7 @@ const WAIT_MAX: Duration = Duration::from_secs(90);
 const GUIDE_END: &str = "Ctrl-C ends all of it";
 
 /// Held while a demo runs. Two demos that start at the same time may select the same ports.
-static RUNNING_DEMO: Mutex<()> = Mutex::new(());
+pub static RUNNING_DEMO: Mutex<()> = Mutex::new(());
 
 /// A demo that creates its files in a temporary folder of the test.
 pub struct Demo {
@@ -202,6 +202,7 @@ fn use_up_the_limit(load: &str) -> (usize, usize) {
 fn the_printed_commands_work() {
     let mut demo = Demo::start();
     demo.read_until(GUIDE_END);
+    assert_eq!(demo.output[0], format!("Console: http://localhost:{}/console\n", demo.ports()[1]));
     let shell_commands = demo.shell_commands();
     let [
         load,
