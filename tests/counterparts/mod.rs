@@ -5,6 +5,7 @@
 
 pub mod chromium;
 mod clients;
+mod console;
 mod ldap;
 mod openapi;
 mod otlp;

@@ -1,0 +1,49 @@
+"""Drives Chromium through the console: runs each function `check_*` of the modules below, and prints the results."""
+
+import argparse
+import sys
+import time
+import traceback
+from pathlib import Path
+
+import access
+import demo
+import failure
+import monitoring
+from harness import Console, chromium
+from playwright.sync_api import Error
+
+# `failure` kills a node, so it comes last.
+MODULES = [access, monitoring, failure]
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("program", help="path of tidegate")
+    parser.add_argument("axe", type=Path, help="path of axe.min.js")
+    parser.add_argument("--assets", type=Path, help="folder with a style sheet and a script to use instead")
+    parser.add_argument("filters", nargs="*", help="run only the checks whose names contain one of these")
+    options = parser.parse_intermixed_args()
+    checks = [(f"{module.__name__}.{name}", check) for module in MODULES for name, check in vars(module).items()]
+    checks = [(name, check) for name, check in checks if ".check_" in name]
+    failures = 0
+    with demo.running(options.program) as running, chromium() as browser:
+        print("the demo runs", flush=True)
+        console = Console(running, browser, options.axe, options.assets)
+        for name, check in checks:
+            if options.filters and not any(text in name for text in options.filters):
+                continue
+            start = time.monotonic()
+            try:
+                check(console)
+                assert not console.errors, console.errors
+                print(f"ok     {name} ({time.monotonic() - start:.1f} s)", flush=True)
+            except (AssertionError, Error):
+                failures += 1
+                print(f"FAILED {name}\n{traceback.format_exc()}", flush=True)
+            console.errors.clear()
+    return min(failures, 1)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
