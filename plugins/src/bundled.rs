@@ -1,5 +1,7 @@
 //! The plugins that are compiled into this program.
 
+use std::sync::Arc;
+
 use tidegate_core::entity::kind::plugin_declaration::Plugins;
 use tidegate_core::plugin::PluginDefinition;
 use tidegate_core::plugin::directory::tickets::TicketKind;
@@ -19,6 +21,7 @@ use crate::traffic::{
     concurrency_limiting, proxy_cache, rate_limiting, rate_limiting_advanced, redirect, request_size_limiting,
     request_termination, response_ratelimiting,
 };
+use crate::transform::transcoding::proto_file::ProtoReview;
 use crate::transform::{correlation_id, grpc_gateway, grpc_web, request_transformer, response_transformer};
 
 /// All plugins, in descending order of priority, then of name.
@@ -94,4 +97,5 @@ pub fn declarations() -> Plugins {
     let unsupported = PLUGINS.iter().filter(|definition| definition.build.is_none());
     Plugins::new(PLUGINS.iter().map(|definition| definition.declaration))
         .with_unsupported(unsupported.map(|definition| definition.declaration.name))
+        .with_review(Arc::new(ProtoReview))
 }

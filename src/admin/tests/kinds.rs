@@ -288,11 +288,13 @@ async fn validation_names_an_invalid_target_and_a_write_does_not() {
 
 #[tokio::test]
 async fn validation_has_the_refusals_and_warnings_of_a_write() {
-    let unsupported = json!({ "name": "grpc-web" });
+    let unsupported = json!({ "name": "acme", "config": { "account_email": "a@b.test" } });
+    let mut disabled = unsupported.clone();
+    disabled["enabled"] = false.into();
     for (policy, kind, entity, is_valid, has_warning) in [
         (UnsupportedPlugins::Refuse, "plugins", unsupported.clone(), false, false),
-        (UnsupportedPlugins::Refuse, "plugins", json!({ "name": "grpc-gateway" }), false, false),
-        (UnsupportedPlugins::Refuse, "plugins", json!({ "name": "grpc-web", "enabled": false }), true, false),
+        (UnsupportedPlugins::Refuse, "plugins", json!({ "name": "grpc-gateway" }), true, true),
+        (UnsupportedPlugins::Refuse, "plugins", disabled, true, false),
         (UnsupportedPlugins::Store, "plugins", unsupported, true, true),
         (UnsupportedPlugins::Refuse, "upstreams", json!({ "name": "u", "tags": ["slow-start:x"] }), true, true),
         (UnsupportedPlugins::Refuse, "routes", json!({ "headers": { "x-v": [] } }), false, false),

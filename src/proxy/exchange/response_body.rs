@@ -155,7 +155,7 @@ impl ResponseBody {
     /// Whether nothing follows the data that is ready: no data, and no trailers.
     pub fn is_last(&self) -> bool {
         match &self.source {
-            _ if self.is_filtered => self.is_flushed,
+            _ if self.is_filtered => self.is_flushed && self.trailers.is_none(),
             ResponseBodySource::Bytes(_) => true,
             ResponseBodySource::Upstream(download) => download.is_last(),
             ResponseBodySource::Stream(stream, _) => stream.is_none(),
@@ -171,7 +171,7 @@ impl ResponseBody {
     /// unknown.
     pub fn remaining(&self) -> Option<u64> {
         match &self.source {
-            _ if self.is_filtered => self.is_ended().then_some(0),
+            _ if self.is_filtered => (self.is_ended() && self.trailers.is_none()).then_some(0),
             ResponseBodySource::Bytes(bytes) => Some(bytes.len() as u64),
             ResponseBodySource::Upstream(download) => download.remaining(),
             ResponseBodySource::Stream(..) => None,

@@ -52,7 +52,7 @@ fn all_unsupported_plugins_of_a_file_are_listed() {
     let node = Node::new([("database", "off")]);
     let file = json!({"_format_version": "3.0", "plugins": [
         plugin(true),
-        {"name": "grpc-web"},
+        {"name": "ai-prompt-guard", "config": {"deny_patterns": ["a"]}},
         {"name": "acme", "enabled": false, "config": {"account_email": "a@b.test"}},
     ]});
     std::fs::write(node.prefix().join("kong.yml"), file.to_string()).unwrap();
@@ -63,7 +63,7 @@ fn all_unsupported_plugins_of_a_file_are_listed() {
     };
     let (status, errors) = parse("refuse");
     assert_eq!(status, Some(1));
-    for (name, listed) in [(UNSUPPORTED, true), ("grpc-web", true), ("acme", false)] {
+    for (name, listed) in [(UNSUPPORTED, true), ("ai-prompt-guard", true), ("acme", false)] {
         assert_eq!(errors.contains(&format!("cannot run the plugin '{name}'")), listed, "{errors}");
     }
     assert_eq!(parse("store").0, Some(0));

@@ -1,0 +1,262 @@
+//! Builds messages from JSON and from the parameters of a URL.
+//!
+//! Both dialects accept the names of the file and their lowerCamelCase form, numbers in strings, and enums by name or
+//! number. Both ignore unknown members.
+
+use std::fmt;
+
+use jiff::Timestamp;
+use jiff::civil::DateTime;
+use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, Value};
+use serde_json::Value as Json;
+
+use crate::decode::lenient_base64;
+use crate::transform::transcoding::json_dialect::JsonDialect;
+use crate::transform::transcoding::status::CallRefusal;
+
+/// Maximum number of values in a JSON document. Each takes over 100 bytes of memory during the conversion, however
+/// short its text is.
+const VALUES_MAX: usize = 250_000;
+/// Maximum number of names in a dotted path. A recursive message could otherwise be nested deeper than the stack allows.
+const PATH_DEPTH_MAX: usize = 32;
+
+/// A field of a message or of its nested messages, such as `book.author.name`.
+pub(super) struct FieldPath(Vec<FieldDescriptor>);
+
+/// A value that does not fit its field.
+struct Mismatch {
+    /// The names of the field and of its parents, innermost first.
+    names: Vec<String>,
+    expected: String,
+}
+
+/// Parses the JSON of a request.
+pub(crate) fn parse_json(text: &[u8]) -> Result<Json, CallRefusal> {
+    if count_values(text) > VALUES_MAX {
+        return Err(CallRefusal::too_large(format!("the JSON has more than {VALUES_MAX} values")));
+    }
+    let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
+    serde_json::from_slice(text).map_err(|error| CallRefusal::invalid(format!("decode json err: {error}")))
+}
+
+/// Converts a JSON document to a message.
+pub(crate) fn read_message(
+    descriptor: &MessageDescriptor,
+    json: &Json,
+    dialect: JsonDialect,
+) -> Result<DynamicMessage, CallRefusal> {
+    message(descriptor, json, dialect).map_err(|mismatch| match json {
+        Json::Object(_) => mismatch.into(),
+        _ => CallRefusal::invalid("body must be a table").with_detail(mismatch.to_string()),
+    })
+}
+
+impl FieldPath {
+    /// Resolves a dotted path. Returns `None` if a field is unknown or is a map, or if the path leads into a list.
+    pub(super) fn find(message: &MessageDescriptor, path: &str) -> Option<Self> {
+        let (mut fields, mut parent) = (Vec::new(), Some(message.clone()));
+        for name in path.split('.') {
+            let field = field_named(&parent?, name).filter(|field| !field.is_map() && fields.len() < PATH_DEPTH_MAX)?;
+            parent = field.kind().as_message().filter(|_| !field.is_list()).cloned();
+            fields.push(field);
+        }
+        Some(Self(fields))
+    }
+
+    /// Returns the names of the fields, outermost first.
+    pub(super) fn names(&self) -> impl DoubleEndedIterator<Item = &str> {
+        self.0.iter().map(FieldDescriptor::name)
+    }
+
+    pub(super) fn starts_with(&self, other: &Self) -> bool {
+        self.0.starts_with(&other.0)
+    }
+
+    /// Sets the field to the text of a parameter, or appends the text if the field is a list.
+    pub(super) fn set_text(
+        &self,
+        message: &mut DynamicMessage,
+        text: &str,
+        dialect: JsonDialect,
+    ) -> Result<(), CallRefusal> {
+        let Some((field, parents)) = self.0.split_last() else { return Ok(()) };
+        let kind = field.kind();
+        let is_bool = kind == Kind::Bool
+            || kind.as_message().is_some_and(|inner| inner.full_name() == "google.protobuf.BoolValue");
+        let json = if is_bool { Json::Bool(!matches!(text, "0" | "false")) } else { text.into() };
+        let value =
+            single(&kind, &json, dialect).map_err(|mismatch| self.names().rev().fold(mismatch, Mismatch::within))?;
+        let parent = parents.iter().try_fold(message, |outer, parent| outer.get_field_mut(parent).as_message_mut());
+        match parent.map(|parent| parent.get_field_mut(field)) {
+            Some(Value::List(values)) => values.push(value),
+            Some(current) => *current = value,
+            None => {}
+        }
+        Ok(())
+    }
+}
+
+/// Returns the number of values in the arrays and objects of a JSON text. An empty array or object counts as one.
+fn count_values(text: &[u8]) -> usize {
+    let (mut count, mut is_in_string, mut bytes) = (0, false, text.iter());
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'"' => is_in_string = !is_in_string,
+            b'\\' => _ = bytes.next(),
+            b',' | b'[' | b'{' if !is_in_string => count += 1,
+            _ => {}
+        }
+    }
+    count
+}
+
+fn field_named(message: &MessageDescriptor, name: &str) -> Option<FieldDescriptor> {
+    message.get_field_by_name(name).or_else(|| message.get_field_by_json_name(name))
+}
+
+/// A well-known type is read in its standard form. In Kong's dialect, it may be an ordinary message, too.
+fn message(descriptor: &MessageDescriptor, json: &Json, dialect: JsonDialect) -> Result<DynamicMessage, Mismatch> {
+    let is_field = |name: &String| {
+        descriptor.get_field_by_name(name).is_some() || descriptor.oneofs().any(|oneof| oneof.name() == name)
+    };
+    let is_ordinary =
+        || dialect == JsonDialect::Kong && json.as_object().is_some_and(|object| object.keys().all(is_field));
+    if descriptor.package_name() != "google.protobuf" || descriptor.name() == "Empty" {
+        return ordinary_message(descriptor, json, dialect);
+    }
+    let read = match (descriptor.name(), json) {
+        ("Timestamp", Json::String(text)) => timestamp(descriptor, text),
+        ("BytesValue", Json::String(_)) => {
+            ordinary_message(descriptor, &serde_json::json!({ "value": json }), dialect).ok()
+        }
+        _ => {
+            let ordinary = is_ordinary().then(|| ordinary_message(descriptor, json, dialect).ok()).flatten();
+            ordinary.or_else(|| DynamicMessage::deserialize(descriptor.clone(), json).ok())
+        }
+    };
+    read.ok_or_else(|| Mismatch::expected(descriptor.full_name()))
+}
+
+fn ordinary_message(
+    descriptor: &MessageDescriptor,
+    json: &Json,
+    dialect: JsonDialect,
+) -> Result<DynamicMessage, Mismatch> {
+    let mut message = DynamicMessage::new(descriptor.clone());
+    for (name, json) in json.as_object().ok_or_else(|| Mismatch::expected("an object"))? {
+        let Some(field) = field_named(descriptor, name) else { continue };
+        match field_value(&field, json, dialect) {
+            Ok(value) => message.set_field(&field, value),
+            Err(_) if json.is_null() && dialect == JsonDialect::Standard => {}
+            Err(mismatch) => return Err(mismatch.within(name)),
+        }
+    }
+    Ok(message)
+}
+
+/// Reads a time in ISO 8601. Without an offset it is in UTC, which is how Kong's dialect writes it.
+fn timestamp(descriptor: &MessageDescriptor, text: &str) -> Option<DynamicMessage> {
+    let read = |text: String| DynamicMessage::deserialize(descriptor.clone(), Json::String(text)).ok();
+    let has_offset = text.get("2000-01-01".len()..)?.contains(['+', '-']);
+    read(text.to_owned()).or_else(|| match has_offset {
+        true => read(text.parse::<Timestamp>().ok()?.to_string()),
+        false => read(format!("{}Z", text.trim_end_matches(['Z', 'z']).parse::<DateTime>().ok()?)),
+    })
+}
+
+fn field_value(field: &FieldDescriptor, json: &Json, dialect: JsonDialect) -> Result<Value, Mismatch> {
+    let kind = field.kind();
+    if let Some(entry) = kind.as_message().filter(|_| field.is_map()) {
+        let (key_kind, value_kind) = (entry.map_entry_key_field().kind(), entry.map_entry_value_field().kind());
+        let read = |(key, value): (&String, &Json)| {
+            let read_key = scalar(&key_kind, &key.as_str().into(), dialect).and_then(Value::into_map_key);
+            let read_key = read_key.ok_or_else(|| Mismatch::expected(format!("keys of the type {key_kind:?}")))?;
+            Ok((read_key, single(&value_kind, value, dialect)?))
+        };
+        return match json {
+            Json::Object(entries) => entries.iter().map(read).collect::<Result<_, Mismatch>>().map(Value::Map),
+            _ => Err(Mismatch::expected("an object")),
+        };
+    }
+    match json {
+        _ if !field.is_list() => single(&kind, json, dialect),
+        Json::Array(items) => {
+            items.iter().map(|item| single(&kind, item, dialect)).collect::<Result<_, _>>().map(Value::List)
+        }
+        // Lua has one type for both, so clients of Kong may send an empty object for an empty list.
+        Json::Object(members) if members.is_empty() => Ok(Value::List(Vec::new())),
+        _ => Err(Mismatch::expected("an array")),
+    }
+}
+
+/// Reads one value of a field, of a list or of a map.
+fn single(kind: &Kind, json: &Json, dialect: JsonDialect) -> Result<Value, Mismatch> {
+    match kind {
+        Kind::Message(descriptor) => message(descriptor, json, dialect).map(Value::Message),
+        _ => scalar(kind, json, dialect).ok_or_else(|| Mismatch::expected(format!("{kind:?}"))),
+    }
+}
+
+fn scalar(kind: &Kind, json: &Json, dialect: JsonDialect) -> Option<Value> {
+    let float = || json.as_f64().or_else(|| json.as_str()?.parse().ok());
+    Some(match kind {
+        Kind::Bool => Value::Bool(json.as_bool().or_else(|| json.as_str()?.parse().ok())?),
+        Kind::Int32 | Kind::Sint32 | Kind::Sfixed32 => Value::I32(integer(json)?),
+        Kind::Int64 | Kind::Sint64 | Kind::Sfixed64 => Value::I64(integer(json)?),
+        Kind::Uint32 | Kind::Fixed32 => Value::U32(integer(json)?),
+        Kind::Uint64 | Kind::Fixed64 => Value::U64(integer(json)?),
+        Kind::Float => Value::F32(float()? as f32),
+        Kind::Double => Value::F64(float()?),
+        Kind::String => Value::String(json.as_str()?.to_owned()),
+        Kind::Bytes => Value::Bytes(bytes(json.as_str()?.as_bytes(), dialect)?.into()),
+        Kind::Enum(values) => {
+            let named = json.as_str().and_then(|name| values.get_value_by_name(name));
+            Value::EnumNumber(named.map(|value| value.number()).or_else(|| integer(json))?)
+        }
+        Kind::Message(_) => return None,
+    })
+}
+
+fn integer<T: TryFrom<i128>>(json: &Json) -> Option<T> {
+    /// Larger floating-point numbers may have been rounded.
+    const EXACT_MAX: f64 = (1_u64 << 53) as f64;
+    let whole =
+        || json.as_f64().filter(|float| float.fract() == 0.0 && float.abs() <= EXACT_MAX).map(|float| float as i128);
+    match json {
+        Json::Number(number) => number.as_i128().or_else(whole)?.try_into().ok(),
+        _ => json.as_str()?.parse::<i128>().ok()?.try_into().ok(),
+    }
+}
+
+fn bytes(text: &[u8], dialect: JsonDialect) -> Option<Vec<u8>> {
+    let decode = |engine| lenient_base64::decode::<[u8; 0]>(engine, text).map(|bytes| bytes.into_vec());
+    match dialect {
+        JsonDialect::Kong => Some(text.to_vec()),
+        JsonDialect::Standard => decode(&lenient_base64::STANDARD).or_else(|| decode(&lenient_base64::URL_SAFE)),
+    }
+}
+
+impl Mismatch {
+    fn expected(expected: impl Into<String>) -> Self {
+        Self { names: Vec::new(), expected: expected.into() }
+    }
+
+    fn within(mut self, name: &str) -> Self {
+        self.names.push(name.to_owned());
+        self
+    }
+}
+
+impl fmt::Display for Mismatch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let names: Vec<&str> = self.names.iter().rev().map(String::as_str).collect();
+        let place = if names.is_empty() { "body".to_owned() } else { names.join(".") };
+        write!(f, "{place}: expected {}", self.expected)
+    }
+}
+
+impl From<Mismatch> for CallRefusal {
+    fn from(mismatch: Mismatch) -> Self {
+        Self::invalid("failed to encode payload").with_detail(mismatch.to_string())
+    }
+}
