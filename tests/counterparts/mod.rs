@@ -11,6 +11,7 @@ mod openapi;
 mod otlp;
 mod python;
 mod tokens;
+mod transcoding;
 mod uploads;
 mod webhooks;
 mod websocket;

@@ -1,0 +1,91 @@
+"""Calls the server through grpc-gateway with requests. Arguments: the URLs of the Admin API and of the proxy."""
+
+import json
+import sys
+
+import requests
+from google.protobuf import json_format
+from server import FOLDER, messages, same, serving, was_cancelled, write
+
+admin, proxy = sys.argv[1:]
+EMPTY_CALL = {"text": "", "count": 0, "code": 0}
+EMPTY_BOOK = {"name": "", "copies_sold": 0, "cover": "PAPER", "tags": [], "scan": ""}
+
+
+def send(line, **arguments):
+    method, path = line.split(" ")
+    return requests.request(method, proxy + path, timeout=60, **arguments)
+
+
+def path_query_and_body_make_the_message():
+    response = send("GET /v1/echo/%C3%A4%2Fb?count=2&book.tags=x&book.tags=y&book.cover=CLOTH&unknown=1")
+    same(response.headers["content-type"], "application/json")
+    book = {**EMPTY_BOOK, "cover": "CLOTH", "tags": ["x", "y"]}
+    same(response.json(), {**EMPTY_CALL, "text": "ä/b", "count": 2, "book": book})
+    response = send("PATCH /v1/shelves/1/books/2?mask=copiesSold", json={"name": "other", "copies_sold": 2**63 - 1})
+    book = {**EMPTY_BOOK, "name": "shelves/1/books/2", "copies_sold": 2**63 - 1}
+    same(response.json(), {**EMPTY_CALL, "book": book, "mask": {"paths": ["copies_sold"]}})
+    response = send("POST /v1/shelves/1/2:lend", json={"printed_at": "2023-01-01T01:00:00+01:00"})
+    same(response.json(), {**EMPTY_BOOK, "name": "shelves/1/2", "printed_at": "2023-01-01T00:00:00"})
+
+
+def the_standard_dialect_is_that_of_the_protobuf_library():
+    call = messages.Call(book={"copies_sold": 7, "scan": b"\xff\xfe", "isbn": {"value": ""}}, mask={"paths": ["a_b"]})
+    call.book.printed_at.FromNanoseconds(1_700_000_000_123_000_000)
+    call.book.loan.FromMilliseconds(-1_500)
+    call.book.extra.update({"a": [1.5, None, {"b": True}]})
+    headers = {"content-type": "application/protobuf+json"}
+    response = send("POST /v1/echo", data=json_format.MessageToJson(call), headers=headers)
+    same(response.json(), json_format.MessageToDict(call))
+
+
+def long_and_compressed_messages_pass():
+    for text in ["x" * 4_000_000, "gzip" * 100]:
+        response = send("POST /v1/echo", json={"text": text}, headers={"grpc-accept-encoding": "gzip"})
+        same(response.json()["text"], text)
+    same(response.headers["grpc-encoding"], "gzip")
+    same(send("POST /v1/echo", data=iter([b'{"te', b'xt":"a"}'])).json()["text"], "a")
+    same(send("POST /v1/echo", json={"text": "x" * (4 << 20)}).status_code, 413)
+
+
+def a_stream_is_not_buffered_and_can_be_cancelled():
+    chunks = send("GET /v1/repeat/2?text=wait", stream=True).iter_content(None)
+    same(json.loads(next(chunks))["count"], 0)
+    send("GET /v1/echo/go%20on")
+    same(json.loads(b"".join(chunks))["count"], 1)
+    with send("GET /v1/repeat/0?text=endless", stream=True) as response:
+        next(response.iter_content(None))
+    assert was_cancelled.wait(60)
+
+
+def errors_have_their_status_and_message():
+    for code, status in [(3, 400), (5, 404), (8, 429), (14, 503), (16, 401)]:
+        response = send(f"GET /v1/echo/a?code={code}")
+        same((response.status_code, response.headers["grpc-status"], response.text), (status, str(code), ""))
+        same(requests.utils.unquote(response.headers["grpc-message"]), "no bök: 100%")
+    same(send("DELETE /v1/missing").status_code, 500)
+    response = send("GET /v1/repeat/1?code=13", headers={"accept": "application/protobuf+json"})
+    same([json.loads(line) for line in response.iter_lines()], [{}, {"error": {"code": 13, "message": "no bök: 100%"}}])
+    response = send("POST /v1/echo", json={"book": {"cover": "STONE"}})
+    same((response.status_code, response.text), (400, "failed to encode payload"))
+    same(response.headers["grpc-message"], "book.cover: expected library.Book.Cover")
+
+
+def other_plugins_see_json_and_keep_their_responses():
+    write(admin, "/routes/grpc-gateway/plugins", {"name": "rate-limiting", "config": {"year": 1}})
+    hidden = {"remove": {"json": ["count", "code"]}}
+    write(admin, "/routes/grpc-gateway/plugins", {"name": "response-transformer", "config": hidden})
+    response = send("GET /v1/echo/a", headers={"x-note": "n"})
+    same((response.json(), response.headers["x-note"]), ({"text": "a"}, "n"))
+    response = send("GET /v1/echo/a")
+    same((response.status_code, response.json()["message"]), (429, "API rate limit exceeded"))
+
+
+with serving(admin, {"paths": ["/v1"]}, "grpc-gateway", {"proto": str(FOLDER / "library.proto")}):
+    path_query_and_body_make_the_message()
+    the_standard_dialect_is_that_of_the_protobuf_library()
+    long_and_compressed_messages_pass()
+    a_stream_is_not_buffered_and_can_be_cancelled()
+    errors_have_their_status_and_message()
+    other_plugins_see_json_and_keep_their_responses()
+print("true")
