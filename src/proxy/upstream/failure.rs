@@ -5,6 +5,7 @@ use std::fmt;
 use std::time::Instant;
 
 use crate::proxy::upstream::body_source::ClientFault;
+use crate::proxy::upstream::retry::TryProgress;
 
 /// Timing of the last try, and the number of tries.
 #[derive(Clone, Copy)]
@@ -60,6 +61,16 @@ impl fmt::Display for UpstreamFailure {
             Self::Client(fault) => write!(f, "request body: {fault:?}"),
         }
     }
+}
+
+/// Why an exchange over one connection got no response.
+#[derive(Debug)]
+pub(super) struct ExchangeError {
+    pub(super) reason: Cow<'static, str>,
+    pub(super) timeout: bool,
+    pub(super) progress: TryProgress,
+    /// Set if the client caused the failure; then no other try follows.
+    pub(super) client_fault: Option<ClientFault>,
 }
 
 /// Why a response body is incomplete.

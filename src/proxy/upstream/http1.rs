@@ -19,6 +19,7 @@ use crate::proxy::io::deadline::Deadline;
 use crate::proxy::upstream::body_source::{BodySource, ClientFault};
 use crate::proxy::upstream::connection_count::UpstreamPermit;
 use crate::proxy::upstream::connection_key::ConnectionKey;
+use crate::proxy::upstream::failure::ExchangeError;
 use crate::proxy::upstream::origin::IoTimeouts;
 use crate::proxy::upstream::retry::TryProgress;
 use crate::proxy::upstream::stream::UpstreamStream;
@@ -57,16 +58,6 @@ pub(super) struct TryLimits<'a> {
     pub(super) buffers: &'a BufferPool,
     /// Whether the request asks for a protocol switch, so that a 101 response is valid.
     pub(super) wants_upgrade: bool,
-}
-
-/// Why an exchange over one connection got no response.
-#[derive(Debug)]
-pub(super) struct ExchangeError {
-    pub(super) reason: Cow<'static, str>,
-    pub(super) timeout: bool,
-    pub(super) progress: TryProgress,
-    /// Set if the client caused the failure; then no other try follows.
-    pub(super) client_fault: Option<ClientFault>,
 }
 
 /// Why `poll_exchange` failed.

@@ -13,6 +13,7 @@ pub mod download;
 pub mod edited_destinations;
 pub mod failure;
 mod http1;
+mod http1_download;
 pub mod monitor;
 pub(crate) mod node_resolver;
 pub mod options;

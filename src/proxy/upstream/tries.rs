@@ -18,9 +18,10 @@ use crate::proxy::upstream::body_source::{BodySource, ClientFault};
 use crate::proxy::upstream::connect::connect;
 use crate::proxy::upstream::connection_key::ConnectionKey;
 use crate::proxy::upstream::connector::UpstreamConnector;
-use crate::proxy::upstream::download::Download;
-use crate::proxy::upstream::failure::{UpstreamFailure, UpstreamTiming};
-use crate::proxy::upstream::http1::{ExchangeError, Http1Connection, TryLimits};
+use crate::proxy::upstream::download::{Download, Transfer};
+use crate::proxy::upstream::failure::{ExchangeError, UpstreamFailure, UpstreamTiming};
+use crate::proxy::upstream::http1::{Http1Connection, TryLimits};
+use crate::proxy::upstream::http1_download::Http1Download;
 use crate::proxy::upstream::origin::{Origin, SelectedTarget, TargetSelection, TargetUse};
 use crate::proxy::upstream::retry::{FailedTry, RetryDecision, TryProgress, decide_retry};
 use crate::proxy::upstream::spooled_body::{SpoolReader, SpooledBody};
@@ -106,7 +107,7 @@ where
         }
         let mut attempt =
             Attempt { connector, origin, request, spooled, selected, head_buffer, deadline, connecting: None };
-        let outcome = attempt.run(source, target_chosen_at).await;
+        let outcome = attempt.run_http1(source, target_chosen_at).await;
         let (address, host) = (attempt.selected.address, &attempt.selected.target.configured_host);
         let mut record = |ended: Instant, status, failure| {
             if let Some((log, began)) = log.as_mut().zip(began) {
@@ -193,7 +194,7 @@ struct TryError {
 impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
     /// Sends the request over an idle connection, or over a new one if none is idle or the idle one was closed by the
     /// upstream.
-    async fn run<B: BodySource>(
+    async fn run_http1<B: BodySource>(
         &mut self,
         source: &mut B,
         now: Instant,
@@ -237,8 +238,8 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
             let error = match outcome {
                 Ok((head, responded_at)) => {
                     let (pool, buffers) = (connector.pool.clone(), connector.buffers.clone());
-                    let download = Download::new(connection, self.origin.timeouts, pool, buffers);
-                    return Ok((head, download, responded_at));
+                    let download = Http1Download::new(connection, self.origin.timeouts, pool, buffers);
+                    return Ok((head, Download(Transfer::Http1(download)), responded_at));
                 }
                 Err(error) => error,
             };
