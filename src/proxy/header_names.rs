@@ -39,4 +39,5 @@ names! {
     SERVICE_NAME = "kong-service-name";
     GRPC_STATUS = "grpc-status";
     GRPC_MESSAGE = "grpc-message";
+    GRPC_TIMEOUT = "grpc-timeout";
 }

@@ -11,6 +11,7 @@
 pub mod benchmark;
 mod client;
 mod exchange;
+mod grpc;
 pub(crate) mod gzip;
 mod header_names;
 mod io;

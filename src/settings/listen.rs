@@ -37,7 +37,7 @@ pub fn parse(name: &str, items: &[String]) -> Result<Vec<ListenEntry>, String> {
         )
     })?;
     // In Kong, `http2` on one entry enables it for the whole server. Here it applies to all TLS entries, where the
-    // client can negotiate the protocol.
+    // client can negotiate the protocol. The proxy applies it to the others while it has gRPC services.
     let http2 = entries.iter().any(|entry| entry.address.http2);
     entries.iter_mut().filter(|entry| entry.address.ssl).for_each(|entry| entry.address.http2 = http2);
     Ok(entries)

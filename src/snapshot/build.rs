@@ -77,6 +77,7 @@ pub struct SnapshotBuilder {
     /// The plugin chain for requests that match no route.
     unmatched: Arc<PluginChain>,
     plugins_without_effect: Arc<BTreeSet<&'static str>>,
+    has_grpc_services: bool,
     chains: Chains,
     /// The chains of the previous build, while routes are linked after a change of plugins. Empty otherwise.
     previous_chains: Chains,
@@ -138,6 +139,7 @@ impl SnapshotBuilder {
             instances: ScopedInstances::default(),
             unmatched: Arc::default(),
             plugins_without_effect: Arc::default(),
+            has_grpc_services: false,
             chains: Chains::default(),
             previous_chains: Chains::default(),
             router: Arc::default(),
@@ -205,6 +207,9 @@ impl SnapshotBuilder {
             self.certificates_by_name = Arc::new(names);
         }
         let destinations_changed = [self.link_backends(), self.link_upstream_settings()].contains(&true);
+        if self.services.changed() {
+            self.has_grpc_services = self.services.compiled().any(|service| service.destination.grpc);
+        }
         let services_changed = self.services.changed() || destinations_changed;
         if self.routes.changed() || services_changed || plugins_changed {
             self.link_routes(services_changed, plugins_changed);
@@ -218,6 +223,7 @@ impl SnapshotBuilder {
             is_traced: self.instances.is_traced,
             plugins_without_effect: Arc::clone(&self.plugins_without_effect),
             upstreams: Arc::clone(&self.target_groups),
+            has_grpc_services: self.has_grpc_services,
             router: Arc::clone(&self.router),
             plans: self.plans.clone(),
         };

@@ -31,6 +31,8 @@ pub struct Snapshot {
     /// Names of the plugins whose enabled entities have no effect, because this version cannot run them.
     pub plugins_without_effect: Arc<BTreeSet<&'static str>>,
     pub upstreams: Arc<TargetGroups>,
+    /// Whether a service has the protocol `grpc` or `grpcs`.
+    pub(crate) has_grpc_services: bool,
     pub(super) router: Arc<Router>,
     /// The plans of all routes. A plan has the same position as the rule of its route in `router`.
     pub(super) plans: ChunkedVec<Arc<RoutePlan>>,

@@ -6,6 +6,7 @@ use http::StatusCode;
 use uuid::Uuid;
 
 use crate::entity::Entity;
+use crate::entity::kinds::service_tags;
 use crate::plugin::chain::PluginChain;
 use crate::snapshot::upstream_group::UpstreamGroup;
 use crate::snapshot::upstream_tls::UpstreamTls;
@@ -33,6 +34,14 @@ pub struct RoutePlan {
     /// The reason why the route cannot be served; its requests then get 500, and the text is logged. Not set for a
     /// plugin instance that could not be built: its placeholder in the chain fails the requests for which it would run.
     pub build_error: Option<Box<str>>,
+}
+
+impl RoutePlan {
+    /// Whether the part of the path that the route matched is removed. The path of a gRPC call names its method, so as
+    /// in Kong it stays whole.
+    pub(crate) fn strips_path(&self) -> bool {
+        self.strip_path && self.service.as_ref().is_none_or(|service| !service.grpc)
+    }
 }
 
 /// The HTTP-based protocols of a route.
@@ -99,4 +108,11 @@ pub struct Destination {
     pub host_header: Option<Box<str>>,
     /// TLS settings, if `tls` is set; `None`: those of the node.
     pub tls_settings: Option<Arc<UpstreamTls>>,
+}
+
+impl Destination {
+    /// Whether requests are sent by HTTP/2. Reads the entity, so it is not for the request path.
+    pub(crate) fn uses_http2(&self) -> bool {
+        self.grpc || service_tags::selects_http2(&self.entity.indexed_members())
+    }
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use http::HeaderName;
 use uuid::Uuid;
 
-use crate::balancer::checks::{CheckRules, ProbeKind, ProbeOptions};
+use crate::balancer::checks::{CheckRules, GRPC_PROBE_HEADER, ProbeKind, ProbeOptions};
 use crate::balancer::health::HealthLimits;
 use crate::balancer::manual_health::ManualHealth;
 use crate::balancer::pool::{Algorithm, Locality, PoolOptions, PoolTarget};
@@ -208,10 +208,12 @@ fn probes(checks: &ActiveChecks) -> ProbeOptions {
     let headers = checks.headers.iter().flatten();
     let headers =
         headers.flat_map(|(name, values)| values.iter().map(|value| (name.as_str().into(), value.as_str().into())));
+    let protocol = checks.protocol.as_deref().unwrap_or_default();
+    let grpc = matches!(protocol, "grpc" | "grpcs").then(|| (GRPC_PROBE_HEADER.0.into(), GRPC_PROBE_HEADER.1.into()));
     ProbeOptions {
-        kind: match checks.protocol.as_deref().unwrap_or_default() {
-            "https" => ProbeKind::Https,
-            "tcp" | "grpc" | "grpcs" => ProbeKind::Disabled,
+        kind: match protocol {
+            "https" | "grpcs" => ProbeKind::Https,
+            "tcp" => ProbeKind::Disabled,
             _ => ProbeKind::Http,
         },
         timeout: duration(checks.timeout.or(Some(1.0))),
@@ -219,7 +221,7 @@ fn probes(checks: &ActiveChecks) -> ProbeOptions {
         path: checks.http_path.as_deref().unwrap_or("/").into(),
         sni: checks.https_sni.as_deref().map(Box::from),
         verify_certificate: checks.https_verify_certificate.unwrap_or(true),
-        headers: headers.collect(),
+        headers: headers.chain(grpc).collect(),
         healthy_interval: duration(checks.healthy.interval),
         unhealthy_interval: duration(checks.unhealthy.interval),
         measures_distance: false,

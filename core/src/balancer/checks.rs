@@ -48,14 +48,16 @@ impl CheckRules {
     }
 }
 
-/// Protocol of a probe.
+/// The header that makes a probe a call of the gRPC health service.
+pub const GRPC_PROBE_HEADER: (&str, &str) = ("content-type", "application/grpc");
+
+/// Protocol of a probe. gRPC probes are `Http` or `Https`; see `ProbeOptions::is_grpc`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ProbeKind {
     #[default]
     Http,
     Https,
-    /// No probes. In Kong, the type `tcp` concerns only streams (layer 4), and there are no probes of the types `grpc`
-    /// and `grpcs`.
+    /// No probes. In Kong, the type `tcp` concerns only streams (layer 4).
     Disabled,
 }
 
@@ -83,6 +85,11 @@ pub struct ProbeOptions {
 }
 
 impl ProbeOptions {
+    /// Whether a check calls the gRPC health service. `path` is then a slash and the name of the checked service.
+    pub fn is_grpc(&self) -> bool {
+        self.headers.iter().any(|(name, value)| (&**name, &**value) == GRPC_PROBE_HEADER)
+    }
+
     /// Returns the time between two checks of an address; `None` if it is not checked.
     pub fn check_interval(&self, is_available: bool) -> Option<Duration> {
         let interval = if is_available { self.healthy_interval } else { self.unhealthy_interval };

@@ -100,6 +100,11 @@ impl<'a> AddedHeaders<'a> {
         self.lines.iter().filter_map(|(name, value)| Some((*name, value.as_bytes()?)))
     }
 
+    /// Returns the headers to send, with values for a `HeaderMap`.
+    pub fn fields(&self) -> impl Iterator<Item = (&'static StaticHeaderName, HeaderValue)> {
+        self.lines.iter().filter_map(|(name, value)| Some((*name, value.clone().into_header()?)))
+    }
+
     /// Applies the headers to `headers` and clears `self`.
     pub fn drain_into(&mut self, headers: &mut HeaderMap) {
         self.bloom_filter = 0;

@@ -59,6 +59,12 @@ pub trait Plugin: Send + Sync {
         Phases::default()
     }
 
+    /// Whether the instance uses a request body only if it is a form or JSON. A gRPC call then does not wait for the end
+    /// of its body, which may come only after a response.
+    fn reads_only_body_fields(&self) -> bool {
+        false
+    }
+
     /// Receives the consumer group that the instance is scoped to, if it has one, before any phase runs.
     fn set_consumer_group(&mut self, id: Uuid) {
         let _ = id;

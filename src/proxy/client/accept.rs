@@ -84,7 +84,9 @@ async fn serve_plain(
     mut stream: TcpStream,
     (from, open): (ClientAddress, OpenConnection),
 ) {
-    let may_be_http2 = listener.http2;
+    // In Kong, the flag of any address applies to all, and gRPC clients rely on that. Other nodes save the detection.
+    let may_be_http2 =
+        listener.http2 || (worker.serves_grpc() && worker.options.listen.iter().any(|address| address.http2));
     let connection = ClientConnection::open(worker, listener, from, None, open);
     if !may_be_http2 {
         return http1::serve(connection, stream, Bytes::new(), None).await;

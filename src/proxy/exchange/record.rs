@@ -23,6 +23,7 @@ use crate::proxy::exchange::plugin_run::PluginRun;
 use crate::proxy::exchange::request::fly_proxy;
 use crate::proxy::exchange::request_view::RequestView;
 use crate::proxy::exchange::visible_fields::visible_fields;
+use crate::proxy::grpc::GrpcStatus;
 use crate::proxy::upstream::failure::UpstreamTiming;
 use crate::snapshot::affinity::AffinityRequest;
 use crate::snapshot::live::SnapshotHandle;
@@ -43,6 +44,8 @@ pub struct ExchangeRecord {
     pub path: Bytes,
     pub plugins: PluginRun,
     status: u16,
+    /// The status with which a gRPC server has ended the call.
+    pub grpc_status: Option<GrpcStatus>,
     response_body_bytes: u64,
     /// Whether the whole response was passed to the client's connection.
     pub(crate) is_complete: bool,
@@ -79,6 +82,7 @@ impl ExchangeRecord {
             path,
             plugins: PluginRun::new(snapshot, connection.worker.phase_states.take(PhaseStateCell::clear)),
             status: CLIENT_CLOSED_REQUEST,
+            grpc_status: None,
             response_body_bytes: 0,
             is_complete: false,
             timing: None,
@@ -148,6 +152,12 @@ impl ExchangeRecord {
         self.status
     }
 
+    /// Returns the status for statistics. A failed gRPC call has the HTTP status 200, and counts as the one that means
+    /// the same.
+    pub fn outcome(&self) -> u16 {
+        self.grpc_status.filter(|_| self.status == 200).map_or(self.status, GrpcStatus::http_status)
+    }
+
     pub fn response_body_bytes(&self) -> u64 {
         self.response_body_bytes
     }
@@ -176,6 +186,6 @@ impl ExchangeRecord {
             query: request_edits.query.as_deref().map(str::as_bytes).or(self.head.target.query()),
             is_query_replaced: request_edits.query.is_some(),
         };
-        UpstreamPath::new(destination.path.as_deref(), plan.strip_path, request_path)
+        UpstreamPath::new(destination.path.as_deref(), plan.strips_path(), request_path)
     }
 }

@@ -20,6 +20,7 @@ use crate::proxy::exchange::local_response::{LocalBody, LocalOrigin, LocalRespon
 use crate::proxy::exchange::record::ExchangeRecord;
 use crate::proxy::exchange::response_body::{ResponseBody, ResponseBodySource};
 use crate::proxy::exchange::response_headers::{self, BodyAction, ProxiedResponse};
+use crate::proxy::grpc;
 use crate::proxy::gzip::{self, GzipOptions};
 use crate::proxy::header_names::{REQUEST_ID, ROUTE_ID, ROUTE_NAME, SERVICE_ID, SERVICE_NAME};
 use crate::proxy::upstream::failure::UpstreamFailure;
@@ -68,6 +69,7 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
     let body_action = response_headers::remove_proxy_instructions(&mut head.headers, allow_fly_replay);
     let (plugins, request) = record.plugins_and_request();
     let mut filters = plugins.filter_head(request, ResponseSource::Service, &mut head, &mut added);
+    drop_filters_of_ended_call(&record.facts, &head, &mut filters);
     response_headers::add_charset(head.status, &mut head.headers);
     if let Some(cookie) = target.cookie {
         head.headers.append(SET_COOKIE, *cookie);
@@ -134,6 +136,7 @@ pub(super) fn start_local_response<C: ClientExchange>(
     let mut added = AddedHeaders::default();
     let (plugins, request) = record.plugins_and_request();
     let mut filters = plugins.filter_head(request, source, &mut head, &mut added);
+    drop_filters_of_ended_call(&record.facts, &head, &mut filters);
     response_headers::add_charset(head.status, &mut head.headers);
     record.set_status(head.status);
     record.timing = origin.timing();
@@ -182,6 +185,13 @@ pub(super) fn start_local_response<C: ClientExchange>(
     let params = ResponseParams { added: &mut added, framing, closes, is_local: true, is_uploading: false };
     client.send_head(record, &mut head, params);
     StartedResponse::Body(body)
+}
+
+/// Removes the body filters if the head has the status of a gRPC call. The head must then end the stream.
+fn drop_filters_of_ended_call(facts: &ExchangeFacts, head: &ResponseHead, filters: &mut BodyFilters) {
+    if facts.is_grpc && !filters.is_empty() && grpc::is_trailers_only(&head.headers) {
+        filters.clear();
+    }
 }
 
 /// Decides whether a response is compressed, and changes its head accordingly. `framing`: that of the body's source.

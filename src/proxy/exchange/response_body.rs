@@ -13,6 +13,7 @@ use crate::plugin::BodyFilter;
 use crate::plugin::ResponseStream;
 use crate::plugin::chain::BodyFilters;
 use crate::proxy::exchange::compressor::{Compressor, STEP_BYTES_MAX};
+use crate::proxy::grpc::GrpcStatus;
 use crate::proxy::io::deadline::Deadline;
 use crate::proxy::upstream::body_source::BodySource;
 use crate::proxy::upstream::download::Download;
@@ -91,6 +92,21 @@ impl ResponseBody {
                 }
                 (Poll::Ready(()), None) => self.filter(usize::MAX)?,
             }
+        }
+    }
+
+    /// Does the work that must not wait for a slow client. Call it whenever the transfer of the body is pending.
+    pub fn keep_moving<B: BodySource>(&mut self, cx: &mut Context<'_>, client: &mut B) {
+        if let ResponseBodySource::Upstream(download) = &mut self.source {
+            download.keep_moving(cx, client);
+        }
+    }
+
+    /// Returns the status with which a gRPC call has ended.
+    pub fn grpc_status(&self) -> Option<GrpcStatus> {
+        match &self.source {
+            ResponseBodySource::Upstream(download) => download.grpc_status(),
+            ResponseBodySource::Bytes(_) | ResponseBodySource::Stream(..) => None,
         }
     }
 

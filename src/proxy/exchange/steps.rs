@@ -23,8 +23,10 @@ use crate::proxy::exchange::record::ExchangeRecord;
 use crate::proxy::exchange::request::admission::{RequestHost, admit};
 use crate::proxy::exchange::request::forwarded::{self, ForwardedFacts, add_forwarded};
 use crate::proxy::exchange::spooling::spool_body;
+use crate::proxy::grpc;
 use crate::proxy::io::scratch::Scratch;
 use crate::proxy::upstream::failure::UpstreamFailure;
+use crate::proxy::upstream::http2::request::{GrpcCall, Http2Head, Http2Request};
 use crate::proxy::upstream::tries::{self, RequestBody, UpstreamRequest, UpstreamResponse};
 use crate::router::{RequestOrigin, RouteQuery};
 use crate::snapshot::affinity::{TargetKey, sticky_cookie, target_key};
@@ -162,8 +164,12 @@ async fn rewrite<C: ClientExchange>(client: &mut C, record: &mut ExchangeRecord)
 
 /// Reads the request's body for the plugins that need it, unless the body is longer than they accept.
 async fn read_body_for_plugins<C: ClientExchange>(client: &mut C, record: &mut ExchangeRecord) -> Result<(), EarlyEnd> {
-    let bytes_max = plan(record)?.chain.phases().request_body_max;
-    if bytes_max > 0 && client.read_ahead(bytes_max).await? {
+    let chain = &plan(record)?.chain;
+    let bytes_max = chain.phases().request_body_max;
+    if bytes_max > 0
+        && (!grpc::is_native(&record.head.headers) || chain.reads_raw_body())
+        && client.read_ahead(bytes_max).await?
+    {
         let mut slices = Slices::new();
         client.slices(&mut slices);
         record.plugins.set_body(Bytes::from(slices.concat()));
@@ -221,12 +227,14 @@ async fn buffer_body<C: ClientExchange>(
     if client.framing() == Framing::None {
         return Ok(Some(BufferedBody::Empty));
     }
-    let bytes_max = if plan(record)?.request_buffering { BUFFERED_BODY_BYTES_MAX } else { 0 };
+    let (plan, facts) = (plan(record)?, &record.facts);
+    // A gRPC client may wait for a part of the response before it ends its request.
+    let is_call = facts.is_grpc || plan.service.as_ref().is_some_and(|service| service.grpc);
+    let bytes_max = if plan.request_buffering && !is_call { BUFFERED_BODY_BYTES_MAX } else { 0 };
     if client.read_ahead(bytes_max).await? {
         return Ok(Some(client.take_body()));
     }
-    let facts = &record.facts;
-    if bytes_max == 0 || client.framing() != Framing::Chunked || facts.is_grpc || facts.fields.upgrades_to_websocket {
+    if bytes_max == 0 || client.framing() != Framing::Chunked || facts.fields.upgrades_to_websocket {
         return Ok(None);
     }
     // Boxed, because this future is rarely needed and would enlarge that of every exchange.
@@ -245,10 +253,6 @@ async fn forward<C: ClientExchange>(
     let (plan, facts, head) = (plan(record)?, &record.facts, &record.head);
     let no_service = || LocalResponse::error(StatusCode::SERVICE_UNAVAILABLE, "no Service found with those values");
     let destination = plan.service.as_ref().ok_or_else(no_service)?;
-    if destination.grpc {
-        // gRPC requires HTTP/2, and upstream connections use HTTP/1.1.
-        return Err(LocalResponse::error(StatusCode::NOT_IMPLEMENTED, "gRPC services are not supported yet").into());
-    }
     let request_edits = record.plugins.request_edits();
     let edited = request_edits.destination.as_ref().map(|edits| {
         facts.connection.worker.edited_destinations.edited(destination, edits, &record.plugins.snapshot().upstreams)
@@ -275,7 +279,7 @@ async fn forward<C: ClientExchange>(
             port: &connection.listener.port_value,
             host: host.value(),
             path: head.target.path(),
-            prefix: upstream_path::stripped_prefix(plan.strip_path, &record.path, record.plugins.matched_len()),
+            prefix: upstream_path::stripped_prefix(plan.strips_path(), &record.path, record.plugins.matched_len()),
             via: worker.identity_headers.via(facts.version),
             request_id: worker.options.request_id_upstream.then_some(&facts.id),
             fields: facts.fields,
@@ -306,14 +310,14 @@ async fn forward<C: ClientExchange>(
         }
         None => (None, None),
     };
+    let headers = OutgoingRequestHeaders {
+        map: &head.headers,
+        spelling: &head.spelling,
+        hop_by_hop: &hop_by_hop,
+        edits: &request_edits.headers,
+        added: &added,
+    };
     let write_head = |out: &mut Vec<u8>, host: &HeaderValue| {
-        let headers = OutgoingRequestHeaders {
-            map: &head.headers,
-            spelling: &head.spelling,
-            hop_by_hop: &hop_by_hop,
-            edits: &request_edits.headers,
-            added: &added,
-        };
         write_request(out, method, |out| path.write(out), host, headers);
         match (length, body) {
             (Some(length), _) => write_content_length(out, length),
@@ -346,12 +350,28 @@ async fn forward<C: ClientExchange>(
         EarlyEnd::Respond(failure.into())
     };
     let origin = worker.origins.origin_of(destination).map_err(into_early_end)?;
+    // HTTP/2 has no protocol upgrade.
+    let http2 = (origin.uses_http2 && (destination.grpc || !request.wants_upgrade)).then(|| {
+        let call = (destination.grpc || facts.is_grpc).then(|| GrpcCall::new(headers, facts.started));
+        let head = Http2Head { method, is_tls: destination.tls, path: &path, headers, length, call };
+        // Logs state the size of a head in the format of HTTP/1.1.
+        let measure = sent_request.map(|_| &request.write_head);
+        Http2Request::new(head, move |host| measure.into_iter().for_each(|write| write(&mut Vec::new(), host)))
+    });
     let mut scratch = client.lend_scratch();
     let Scratch { output, deadline } = &mut scratch;
-    let outcome =
-        tries::send_from(&worker.connector, &origin, &request, (client, spooled), (output, deadline), try_log).await;
+    let outcome = tries::send_from(
+        &worker.connector,
+        &origin,
+        (&request, http2.as_deref()),
+        (client, spooled),
+        (output, deadline),
+        try_log,
+    )
+    .await;
     scratch.output.clear();
     client.return_scratch(scratch);
+    drop(http2);
     drop(slices);
     if let Some(body) = buffered_body {
         client.recycle_body(body);

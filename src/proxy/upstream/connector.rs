@@ -5,7 +5,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use crate::proxy::io::buffer::BufferPool;
+use crate::proxy::io::receive_window::WindowBudget;
 use crate::proxy::upstream::connection_count::{UpstreamConnectionCount, UpstreamPermit};
+use crate::proxy::upstream::http2::pool::Http2Pool;
 use crate::proxy::upstream::options::UpstreamOptions;
 use crate::proxy::upstream::pool::ConnectionPool;
 use crate::proxy::upstream::resolve::{NameResolver, SharedNameCache};
@@ -21,12 +23,15 @@ pub struct UpstreamConnector {
     /// Resolves host names.
     pub(super) names: Rc<NameResolver>,
     pub(super) pool: Rc<ConnectionPool>,
+    pub(super) http2_pool: Rc<Http2Pool>,
+    /// Limits the widened flow-control windows of the HTTP/2 connections.
+    pub(super) window_budget: Arc<WindowBudget>,
     connection_count: Rc<UpstreamConnectionCount>,
     /// Closes client connections that occupy many connections to upstreams; see `when_full`.
     make_room: Box<dyn Fn() -> bool>,
     /// Counts the retries.
     pub(super) traffic: Arc<Traffic>,
-    pub(super) tls: TlsClientConfigs,
+    pub(super) tls: Rc<TlsClientConfigs>,
     pub(super) buffers: Rc<BufferPool>,
     /// Maximum size in bytes of a response head.
     pub(super) head_bytes: usize,
@@ -36,13 +41,16 @@ impl UpstreamConnector {
     /// Creates the connector. Reads the trusted CA certificates and the resolver's configuration. Must be called on the
     /// worker's runtime. `names` is the name cache that the workers of a node share.
     pub fn new(options: &UpstreamOptions, names: SharedNameCache, buffers: Rc<BufferPool>) -> io::Result<Self> {
+        let tls = Rc::new(TlsClientConfigs::new(&options.trusted_certificates, &options.tls)?);
         Ok(Self {
             names: NameResolver::new(&options.dns, names),
             pool: ConnectionPool::new(options),
+            http2_pool: Http2Pool::new(options, Rc::clone(&tls)),
+            window_budget: Arc::default(),
             connection_count: UpstreamConnectionCount::new(options.connections_max),
             make_room: Box::new(|| false),
             traffic: Arc::default(),
-            tls: TlsClientConfigs::new(&options.trusted_certificates, &options.tls)?,
+            tls,
             buffers,
             head_bytes: options.head_bytes,
         })
@@ -59,6 +67,11 @@ impl UpstreamConnector {
         Self { traffic, ..self }
     }
 
+    /// Sets the budget from which HTTP/2 connections widen their windows.
+    pub(crate) fn widening_from(self, window_budget: Arc<WindowBudget>) -> Self {
+        Self { window_budget, ..self }
+    }
+
     /// Returns a permit to open a connection. At the maximum number of connections, closes an idle one first. If
     /// none is idle, uses the function that `when_full` has set. Returns `None` if no connection can be closed.
     pub(crate) async fn permit(&self) -> Option<UpstreamPermit> {
@@ -67,7 +80,7 @@ impl UpstreamConnector {
                 self.pool.close_longest_idle();
                 self.connection_count.permit()
             });
-            if permit.is_some() || !(self.make_room)() {
+            if permit.is_some() || !(self.http2_pool.close_idle() || (self.make_room)()) {
                 return permit;
             }
             tokio::task::yield_now().await;

@@ -8,12 +8,14 @@ use http::HeaderMap;
 use crate::http1::body::Slices;
 use crate::http1::framing::Framing;
 use crate::http1::response::ResponseHead;
+use crate::proxy::grpc::GrpcStatus;
 use crate::proxy::io::buffer::Buffer;
 use crate::proxy::io::deadline::Deadline;
 use crate::proxy::upstream::body_source::BodySource;
 use crate::proxy::upstream::connection_count::UpstreamPermit;
 use crate::proxy::upstream::failure::ResponseFault;
 use crate::proxy::upstream::http1_download::Http1Download;
+use crate::proxy::upstream::http2::download::Http2Download;
 use crate::proxy::upstream::stream::UpstreamStream;
 
 /// The body of a response that is being received. Dropping the value before the end cancels the request.
@@ -22,6 +24,7 @@ pub struct Download(pub(super) Transfer);
 /// The implementations. Not a trait object, which would cost each response an allocation and indirect calls.
 pub(super) enum Transfer {
     Http1(Http1Download),
+    Http2(Box<Http2Download>),
 }
 
 /// Evaluates an expression with the implementation for the protocol.
@@ -29,6 +32,7 @@ macro_rules! dispatch {
     ($transfer:expr, $download:ident => $call:expr) => {
         match $transfer {
             Transfer::Http1($download) => $call,
+            Transfer::Http2($download) => $call,
         }
     };
 }
@@ -39,6 +43,7 @@ impl Download {
     pub fn begin(&mut self, framing: Framing, read_bytes: (usize, usize)) {
         match &mut self.0 {
             Transfer::Http1(download) => download.begin(framing, read_bytes),
+            Transfer::Http2(download) => download.begin(framing),
         }
     }
 
@@ -50,6 +55,23 @@ impl Download {
         deadline: &mut Deadline,
     ) -> Poll<Result<(), ResponseFault>> {
         dispatch!(&mut self.0, download => download.poll_data(cx, source, deadline))
+    }
+
+    /// Does the work that must not wait for a slow client: HTTP/2 goes on sending the request body, and takes what
+    /// arrives off the shared connection. Call it whenever the transfer of the response is pending.
+    pub(crate) fn keep_moving<B: BodySource>(&mut self, cx: &mut Context<'_>, source: &mut B) {
+        match &mut self.0 {
+            Transfer::Http1(_) => {}
+            Transfer::Http2(download) => download.keep_moving(cx, source),
+        }
+    }
+
+    /// Returns the status with which a gRPC call has ended.
+    pub(crate) fn grpc_status(&self) -> Option<GrpcStatus> {
+        match &self.0 {
+            Transfer::Http1(_) => None,
+            Transfer::Http2(download) => download.grpc_status(),
+        }
     }
 
     /// Returns the number of bytes of decoded data.
@@ -102,6 +124,7 @@ impl Download {
     pub fn recycle(&mut self, head: Box<ResponseHead>) {
         match &mut self.0 {
             Transfer::Http1(download) => download.recycle(head),
+            Transfer::Http2(_) => {}
         }
     }
 
@@ -110,6 +133,7 @@ impl Download {
     pub fn into_tunnel(self) -> Option<(UpstreamStream, Buffer, UpstreamPermit)> {
         match self.0 {
             Transfer::Http1(download) => download.into_tunnel(),
+            Transfer::Http2(_) => None,
         }
     }
 

@@ -14,6 +14,7 @@ pub mod edited_destinations;
 pub mod failure;
 mod http1;
 mod http1_download;
+pub(crate) mod http2;
 pub mod monitor;
 pub(crate) mod node_resolver;
 pub mod options;

@@ -38,6 +38,8 @@ pub struct Origin {
     targets: Box<[OriginTarget]>,
     /// `None` if the destination is a single host.
     upstream: Option<OriginUpstream>,
+    /// Whether the targets speak HTTP/2.
+    pub(crate) uses_http2: bool,
     pub(super) connect_timeout: Duration,
     pub(super) timeouts: IoTimeouts,
     /// Maximum number of retries, that is, of tries after the first.
@@ -141,6 +143,7 @@ impl Origin {
         Ok(Self {
             targets,
             upstream,
+            uses_http2: destination.uses_http2(),
             connect_timeout: Duration::from_millis(destination.connect_timeout_ms),
             timeouts: IoTimeouts {
                 write: Duration::from_millis(destination.write_timeout_ms),
@@ -245,6 +248,11 @@ impl<'a> SelectedTarget<'a> {
             false => TargetRef::AdHoc(Box::new(target.with_port(address.port()))),
         };
         Self { target, address }
+    }
+
+    /// Returns the `Host` of the try. `replaced`: the one that the request brings along.
+    pub(super) fn host<'h>(&'h self, replaced: Option<&'h HeaderValue>) -> &'h HeaderValue {
+        replaced.unwrap_or(&self.target.host_header)
     }
 }
 

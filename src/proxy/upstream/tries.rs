@@ -1,13 +1,18 @@
 //! Sends one request to an upstream, with retries.
 //!
-//! Each try goes to the next target and address, over an idle or a new connection. After the first response, there are
+//! Each try goes to the next target and address, over an existing or a new connection, by HTTP/1.1 or HTTP/2. After the first response, there are
 //! no more tries.
 
+use std::borrow::Cow;
+use std::future::poll_fn;
+use std::pin::pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::task::Poll;
 
 use http::{HeaderValue, Method};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use crate::http1::response::ResponseHead;
 use crate::plugin::entry::TryFailureKind;
@@ -15,18 +20,26 @@ use crate::plugin::trace::report::TryRecord;
 use crate::proxy::io::deadline::Deadline;
 use crate::proxy::io::write_buffer::WriteBuffer;
 use crate::proxy::upstream::body_source::{BodySource, ClientFault};
-use crate::proxy::upstream::connect::connect;
+use crate::proxy::upstream::connect::{ConnectError, connect};
+use crate::proxy::upstream::connection_count::UpstreamPermit;
 use crate::proxy::upstream::connection_key::ConnectionKey;
 use crate::proxy::upstream::connector::UpstreamConnector;
 use crate::proxy::upstream::download::{Download, Transfer};
 use crate::proxy::upstream::failure::{ExchangeError, UpstreamFailure, UpstreamTiming};
 use crate::proxy::upstream::http1::{Http1Connection, TryLimits};
 use crate::proxy::upstream::http1_download::Http1Download;
+use crate::proxy::upstream::http2::connection::StreamLease;
+use crate::proxy::upstream::http2::request::Http2Request;
+use crate::proxy::upstream::http2::stream::{self, StreamError};
+use crate::proxy::upstream::http2::upload::OutgoingBody;
 use crate::proxy::upstream::origin::{Origin, SelectedTarget, TargetSelection, TargetUse};
 use crate::proxy::upstream::retry::{FailedTry, RetryDecision, TryProgress, decide_retry};
 use crate::proxy::upstream::spooled_body::{SpoolReader, SpooledBody};
 use crate::proxy::upstream::upload::{Upload, UploadBody};
 use crate::snapshot::affinity::TargetKey;
+
+/// Maximum number of HTTP/2 connections that one try uses, if each ends before it has processed the request.
+const HTTP2_CONNECTIONS_MAX: u32 = 3;
 
 /// A request to an upstream. `Host` is chosen per try, because it depends on the target.
 pub struct UpstreamRequest<'a, W> {
@@ -62,7 +75,7 @@ pub struct UpstreamResponse {
     pub target: TargetUse,
 }
 
-/// Sends a request and returns the response's head. Retries according to `decide_retry`.
+/// Sends a request by HTTP/1.1 and returns the response's head. Retries according to `decide_retry`.
 ///
 /// Must run in a `LocalSet`, because it starts tasks that resolve names and close idle connections. Dropping the future
 /// closes the connection. `head_buffer` is reusable memory for the request head. `log` gets a record of each try, if a
@@ -79,14 +92,14 @@ where
     W: Fn(&mut Vec<u8>, &HeaderValue),
     B: BodySource,
 {
-    send_from(connector, origin, request, (source, None), scratch, log).await
+    send_from(connector, origin, (request, None), (source, None), scratch, log).await
 }
 
-/// As `send`. If `spooled` is set, a `RequestBody::Length` is read from that file instead of the client.
+/// As `send`, but by HTTP/2 if `http2` is set. If `spooled` is set, a `RequestBody::Length` is read from that file instead of the client.
 pub(crate) async fn send_from<W, B>(
     connector: &UpstreamConnector,
     origin: &Origin,
-    request: &UpstreamRequest<'_, W>,
+    (request, http2): (&UpstreamRequest<'_, W>, Option<&Http2Request<'_>>),
     (source, spooled): (&mut B, Option<&Rc<SpooledBody>>),
     (head_buffer, deadline): (&mut WriteBuffer, &mut Deadline),
     mut log: Option<&mut Vec<TryRecord>>,
@@ -107,7 +120,11 @@ where
         }
         let mut attempt =
             Attempt { connector, origin, request, spooled, selected, head_buffer, deadline, connecting: None };
-        let outcome = attempt.run_http1(source, target_chosen_at).await;
+        let outcome = match http2 {
+            None => attempt.run_http1(source, target_chosen_at).await,
+            // Boxed, because this future would enlarge that of every exchange.
+            Some(http2) => Box::pin(attempt.run_http2(http2, source)).await,
+        };
         let (address, host) = (attempt.selected.address, &attempt.selected.target.configured_host);
         let mut record = |ended: Instant, status, failure| {
             if let Some((log, began)) = log.as_mut().zip(began) {
@@ -146,11 +163,20 @@ where
         if let Some(fault) = try_error.client_fault {
             return Err(UpstreamFailure::Client(fault));
         }
+        // The client chooses the deadline of a call, so its expiry is no failure of the target.
+        if http2.and_then(Http2Request::deadline).is_some_and(|deadline| ended >= deadline) {
+            record(ended, 504, Some(TryFailureKind::Connection));
+            return Err(UpstreamFailure::Timeout { timing });
+        }
         record(ended, if try_error.failed_try.timeout { 504 } else { 502 }, Some(TryFailureKind::Connection));
         tracing::warn!(host = &**host, %address, tries, reason = &*try_error.reason, "request to upstream failed");
         let retries_left = origin.retries.saturating_sub(tries - 1);
         let decision = decide_retry(request.method, try_error.resendable, try_error.failed_try, retries_left);
-        let is_over_budget = decision == RetryDecision::NextAddress && !origin.allow_retry(timing.responded_at);
+        // When an HTTP/2 target stops, all requests move to the others. None is processed twice, so none needs the budget.
+        let FailedTry { progress, timeout, .. } = try_error.failed_try;
+        let is_moved = http2.is_some() && progress == TryProgress::NothingSent && !timeout;
+        let is_over_budget =
+            decision == RetryDecision::NextAddress && !is_moved && !origin.allow_retry(timing.responded_at);
         let traffic = &connector.traffic;
         let count = if is_over_budget { &traffic.refused_retries } else { &traffic.retries };
         count.fetch_add(u64::from(decision == RetryDecision::NextAddress), Relaxed);
@@ -186,7 +212,7 @@ struct TryError {
     failed_try: FailedTry,
     /// Whether the request can be sent again: no part of a streamed body was consumed.
     resendable: bool,
-    reason: std::borrow::Cow<'static, str>,
+    reason: Cow<'static, str>,
     /// Set if the client caused the failure; then no other try follows.
     client_fault: Option<ClientFault>,
 }
@@ -199,11 +225,7 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
         source: &mut B,
         now: Instant,
     ) -> Result<(Box<ResponseHead>, Download, Instant), TryError> {
-        let connector = self.connector;
-        let key = ConnectionKey {
-            address: self.selected.address,
-            tls: self.selected.target.tls_parameters(self.request.host),
-        };
+        let (connector, key) = (self.connector, self.key());
         let limits = TryLimits {
             timeouts: self.origin.timeouts,
             head_bytes: connector.head_bytes,
@@ -244,10 +266,7 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
                 Err(error) => error,
             };
             let try_error = try_error(error, reused, connection.upload.is_resendable());
-            if try_error.client_fault.is_some()
-                || decide_retry(self.request.method, try_error.resendable, try_error.failed_try, 0)
-                    != RetryDecision::Reconnect
-            {
+            if !self.reconnects_after(&try_error) {
                 return Err(try_error);
             }
             // If nothing was sent, further idle connections are tried. Otherwise the next attempt uses a new
@@ -261,8 +280,7 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
     fn begin(&mut self, upload: &mut Upload) {
         let mut output = std::mem::take(self.head_buffer);
         output.clear();
-        let host = self.request.host.unwrap_or(&self.selected.target.host_header);
-        (self.request.write_head)(&mut output.bytes, host);
+        (self.request.write_head)(&mut output.bytes, self.selected.host(self.request.host));
         let body = match self.request.body {
             RequestBody::Buffered(buffered_body) => {
                 UploadBody::Buffered(buffered_body.iter().map(|piece| piece.len()).sum())
@@ -281,29 +299,118 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
         key: &ConnectionKey,
         source: &mut B,
     ) -> Result<Box<Http1Connection>, TryError> {
-        let error = |reason, timeout, client_fault| TryError {
-            failed_try: FailedTry { progress: TryProgress::NothingSent, timeout, reused: false },
-            resendable: true,
-            reason,
-            client_fault,
-        };
-        let Some(permit) = self.connector.permit().await else {
-            let reason = "too many upstream connections: raise the limit of open files (ulimit -n)";
-            return Err(error(reason.to_owned().into(), false, None));
-        };
-        let mut connecting = std::pin::pin!(connect(&self.connector.tls, key, self.origin.connect_timeout));
-        let is_buffered = self.spooled.is_some() || matches!(self.request.body, RequestBody::Buffered(_));
-        let connected = std::future::poll_fn(|cx| {
-            if is_buffered && source.poll_disconnect(cx).is_ready() {
-                return std::task::Poll::Ready(None);
+        let permit = self.permit().await?;
+        let connecting = connect(&self.connector.tls, key, self.origin.connect_timeout);
+        let stream = self.unless_disconnected(source, connecting).await??;
+        Ok(Box::new(Http1Connection::new(key.clone(), stream, permit)))
+    }
+
+    /// Sends the request over a stream of a shared connection, and again if that ends before it has processed it.
+    async fn run_http2<B: BodySource>(
+        &mut self,
+        http2: &Http2Request<'_>,
+        source: &mut B,
+    ) -> Result<(Box<ResponseHead>, Download, Instant), TryError> {
+        let (key, mut connections) = (self.key(), 0);
+        loop {
+            connections += 1;
+            let (lease, reused) = match self.connector.http2_pool.lease(&key) {
+                Some(lease) if !lease.is_opening() => (lease, true),
+                opening => {
+                    let began = Instant::now();
+                    let lease = Box::pin(self.wait_for_stream(&key, opening, http2.deadline(), source)).await;
+                    self.connecting = Some((began.into_std(), Instant::now().into_std()));
+                    (lease?, false)
+                }
+            };
+            let (body, is_streamed) = match (self.spooled, self.request.body) {
+                (Some(spooled), _) => (OutgoingBody::from_file(SpoolReader::new(Rc::clone(spooled))), false),
+                (None, RequestBody::Buffered(slices)) => (OutgoingBody::whole(slices), false),
+                (None, RequestBody::Length | RequestBody::Chunked) => (http2.streamed.take().unwrap_or_default(), true),
+            };
+            let request = (http2, self.selected.host(self.request.host), body);
+            let StreamError { error, is_connection_gone, body } =
+                match stream::exchange(lease, request, source, self.origin.timeouts, self.deadline).await {
+                    Ok((head, download)) => return Ok((head, Download(Transfer::Http2(download)), Instant::now())),
+                    Err(error) => error,
+                };
+            let may_reconnect = reused && is_connection_gone && connections < HTTP2_CONNECTIONS_MAX;
+            let try_error = try_error(error, may_reconnect, !is_streamed || body.is_some());
+            http2.streamed.set(body);
+            if !self.reconnects_after(&try_error) {
+                return Err(try_error);
             }
-            std::future::Future::poll(connecting.as_mut(), cx).map(Some)
-        });
-        match connected.await {
-            None => Err(error("the client disconnected".into(), false, Some(ClientFault::Disconnected))),
-            Some(Ok(stream)) => Ok(Box::new(Http1Connection::new(key.clone(), stream, permit))),
-            Some(Err(connect_error)) => Err(error(connect_error.reason.into(), connect_error.timeout, None)),
         }
+    }
+
+    /// Waits for a place on an HTTP/2 connection that is being opened, and starts to open one if all are full.
+    async fn wait_for_stream<B: BodySource>(
+        &self,
+        key: &ConnectionKey,
+        mut lease: Option<StreamLease>,
+        call_deadline: Option<Instant>,
+        source: &mut B,
+    ) -> Result<StreamLease, TryError> {
+        let (pool, timeout) = (&self.connector.http2_pool, self.origin.connect_timeout);
+        let until = call_deadline.into_iter().fold(Instant::now() + timeout, Instant::min);
+        loop {
+            let waiting = match lease {
+                Some(lease) => lease,
+                None => pool.open(key, timeout, self.permit().await?, Arc::clone(&self.connector.window_budget)),
+            };
+            let opened = self.unless_disconnected(source, timeout_at(until, waiting.opened())).await?;
+            match opened.map_err(|_| ConnectError::timed_out())?? {
+                Some(lease) => return Ok(lease),
+                None => lease = pool.lease(key),
+            }
+        }
+    }
+
+    fn key(&self) -> ConnectionKey {
+        ConnectionKey { address: self.selected.address, tls: self.selected.target.tls_parameters(self.request.host) }
+    }
+
+    /// Whether the request is sent to the same address again, over another connection.
+    fn reconnects_after(&self, error: &TryError) -> bool {
+        error.client_fault.is_none()
+            && decide_retry(self.request.method, error.resendable, error.failed_try, 0) == RetryDecision::Reconnect
+    }
+
+    async fn permit(&self) -> Result<UpstreamPermit, TryError> {
+        let reason = "too many upstream connections: raise the limit of open files (ulimit -n)";
+        self.connector.permit().await.ok_or_else(|| TryError::unconnected(reason.into(), false, None))
+    }
+
+    /// Waits for a connection, or until a client that has sent its whole request disconnects.
+    async fn unless_disconnected<B: BodySource, T>(
+        &self,
+        source: &mut B,
+        connecting: impl Future<Output = T>,
+    ) -> Result<T, TryError> {
+        let mut connecting = pin!(connecting);
+        let is_buffered = self.spooled.is_some() || matches!(self.request.body, RequestBody::Buffered(_));
+        let connected = poll_fn(|cx| {
+            if is_buffered && source.poll_disconnect(cx).is_ready() {
+                let fault = Some(ClientFault::Disconnected);
+                return Poll::Ready(Err(TryError::unconnected("the client disconnected".into(), false, fault)));
+            }
+            connecting.as_mut().poll(cx).map(Ok)
+        });
+        connected.await
+    }
+}
+
+impl TryError {
+    /// Returns the error of a try that got no connection.
+    fn unconnected(reason: Cow<'static, str>, timeout: bool, client_fault: Option<ClientFault>) -> Self {
+        let failed_try = FailedTry { progress: TryProgress::NothingSent, timeout, reused: false };
+        Self { failed_try, resendable: true, reason, client_fault }
+    }
+}
+
+impl From<ConnectError> for TryError {
+    fn from(error: ConnectError) -> Self {
+        Self::unconnected(error.reason.into(), error.timeout, None)
     }
 }
 

@@ -84,7 +84,7 @@ fn errors_in_a_declarative_file_name_the_entity_and_the_line() {
 fn what_is_accepted_without_effect_is_named() {
     let text = "_format_version: '3.0'
 services:
-- {name: calls, url: 'grpc://127.0.0.1:1', routes: [{name: sockets, protocols: [tcp], destinations: [{port: 1}]}]}
+- {name: calls, url: 'grpc://127.0.0.1:1', tags: ['http-version:3'], routes: [{name: sockets, protocols: [tcp], destinations: [{port: 1}]}]}
 - {url: 'http://127.0.0.1:1', routes: [{name: rpc, protocols: [grpc], paths: [/]}]}
 upstreams:
 - {name: pool, tags: ['slowstart:30s', 'probes:own'], healthchecks: {active: {type: tcp, healthy: {interval: 1}}}}
@@ -97,7 +97,7 @@ consumers:
 - {username: ann, keyauth_credentials: [{key: $ANON_KEY}], jwt_secrets: [{algorithm: ES256, rsa_public_key: none}]}
 ";
     let expected = [
-        "services 'calls': this version cannot call grpc",
+        "services 'calls': the tag http-version must have",
         "routes 'sockets': this version does not proxy streams",
         "upstreams 'pool': the tag 'slowstart:30s' has no effect",
         "upstreams 'pool': the tag probes must have",
@@ -124,11 +124,11 @@ consumers:
     node.wait_for_log("unknown plugin in the setting plugins: mine");
     let refused = node.admin("POST", "/plugins", &json!({"name": "mine"})).unwrap();
     assert!(refused.status == 400 && refused.text().contains("does not load custom plugins"), "{}", refused.text());
-    let service = json!({"url": "grpc://127.0.0.1:1"});
+    let service = json!({"url": "https://127.0.0.1:1", "tags": ["http-version:3"]});
     let batch = json!([{"method": "POST", "path": "/services", "body": service}]);
     for (path, body) in [("/services", &service), ("/schemas/services/validate", &service), ("/batch", &batch)] {
         let response = node.admin("POST", path, body).unwrap();
-        assert!(response.header("warning").unwrap_or_default().contains("cannot call grpc"), "{path}");
+        assert!(response.header("warning").unwrap_or_default().contains("tag http-version"), "{path}");
     }
 }
 
@@ -161,6 +161,7 @@ fn writes_warn_of_hashed_placeholders_and_of_routes_that_do_not_fit_their_servic
         warning("POST", "/services/s/routes", json!({"protocols": ["grpcs"], "paths": ["/"]})).contains("grpc route")
     );
     assert!(warning("PATCH", "/services/s", json!({"protocol": "https"})).contains("grpc route"));
+    assert_eq!(warning("PATCH", "/services/s", json!({"tags": ["http-version:2"]})), "");
     let traces = json!({"name": "opentelemetry", "config": {"traces_endpoint": "http://127.0.0.1:1"}});
     assert_eq!(warning("POST", "/schemas/plugins/validate", traces), "");
 }

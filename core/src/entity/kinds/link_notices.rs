@@ -2,6 +2,7 @@
 
 use crate::entity::declare::rules::value_at;
 use crate::entity::doc::Doc;
+use crate::entity::kinds::service_tags;
 
 /// A warning about a child and the parent that its foreign key refers to.
 pub(in crate::entity) struct LinkNotice {
@@ -26,6 +27,7 @@ pub(in crate::entity) static LINK_NOTICES: [LinkNotice; 1] = [LinkNotice {
     applies: |route, service| {
         matches!(value_at(route, "protocols")[0].as_str(), Some("grpc" | "grpcs"))
             && matches!(value_at(service, "protocol").as_str(), Some("http" | "https"))
+            && !service_tags::selects_http2(service)
     },
-    text: "a grpc route with an http or https service forwards calls by HTTP/1.1, which gRPC servers refuse",
+    text: "a grpc route with an http or https service forwards calls by HTTP/1.1, which gRPC servers refuse: give the service the protocol grpc or grpcs",
 }];

@@ -17,6 +17,7 @@ pub(super) mod link_notices;
 pub mod plugin;
 pub mod route;
 pub mod service;
+pub mod service_tags;
 pub mod sni;
 pub mod strict_weights;
 pub mod target;

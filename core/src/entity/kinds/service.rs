@@ -13,6 +13,7 @@ use crate::entity::declare::{
     Replacement, Shorthand,
 };
 use crate::entity::doc::{Doc, Reference};
+use crate::entity::kinds::{service_tags, upstream_tags};
 use crate::entity::syntax::url::UrlParts;
 
 pub static DECLARATION: Declaration = Declaration {
@@ -62,6 +63,7 @@ pub static DECLARATION: Declaration = Declaration {
     ],
     on_key_conflict: OnKeyConflict::ClearKey,
     notices: Some(notices),
+    tag_warnings: Some(|doc| upstream_tags::misspelt(doc, service_tags::OF_SERVICES)),
     ..Declaration::EMPTY
 };
 
@@ -80,11 +82,10 @@ const fn only_with_tls(field: &'static str) -> DocumentRule {
 
 fn notices(service: &Doc) -> Vec<&'static str> {
     match service.get("protocol").and_then(Value::as_str) {
-        Some("grpc" | "grpcs") => vec!["this version cannot call grpc and grpcs services: requests get status 501"],
         Some("tcp" | "tls" | "tls_passthrough" | "udp") => {
             vec!["this version does not proxy streams: tcp, tls and udp services are stored without effect"]
         }
-        _ => Vec::new(),
+        _ => service_tags::warning(service).into_iter().collect(),
     }
 }
 

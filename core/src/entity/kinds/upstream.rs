@@ -262,8 +262,8 @@ fn notices(doc: &Doc) -> Vec<&'static str> {
     let mut notices = UpstreamTags::parse(tags.iter().filter_map(Value::as_str)).warnings;
     let interval = |state: &str| value_at(doc, &format!("healthchecks.active.{state}.interval")).as_f64();
     let is_enabled = ["healthy", "unhealthy"].into_iter().filter_map(interval).any(|seconds| seconds > 0.0);
-    if is_enabled && matches!(value_at(doc, "healthchecks.active.type").as_str(), Some("tcp" | "grpc" | "grpcs")) {
-        notices.push("active health checks have no effect unless their type is http or https");
+    if is_enabled && matches!(value_at(doc, "healthchecks.active.type").as_str(), Some("tcp")) {
+        notices.push("active health checks have no effect unless their type is http, https, grpc or grpcs");
     }
     notices
 }

@@ -107,6 +107,12 @@ impl PluginChain {
         self.plugins.is_empty()
     }
 
+    /// Whether an instance reads request bodies of any content type.
+    pub fn reads_raw_body(&self) -> bool {
+        let mut plugins = self.plugins.iter().flat_map(Candidates::instances).map(|instance| &instance.plugin);
+        plugins.any(|plugin| plugin.phases().request_body_max > 0 && !plugin.reads_only_body_fields())
+    }
+
     /// Returns the union of the phases of all instances in the chain.
     pub fn phases(&self) -> Phases {
         self.phases

@@ -145,6 +145,10 @@ impl Plugin for KeyAuth {
     fn phases(&self) -> Phases {
         Phases { request_body_max: if self.in_body { BODY_MAX } else { 0 }, ..Phases::default() }
     }
+
+    fn reads_only_body_fields(&self) -> bool {
+        true
+    }
 }
 
 impl KeyAuth {

@@ -255,6 +255,10 @@ impl Plugin for Session {
         Phases { header_filter: true, request_body_max, ..Phases::default() }
     }
 
+    fn reads_only_body_fields(&self) -> bool {
+        true
+    }
+
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
         // Also without a session, the upstream must not get these headers from the client.
         remove_forged_headers(exchange);

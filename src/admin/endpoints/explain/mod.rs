@@ -154,7 +154,7 @@ fn upstream(
         is_query_replaced: false,
     };
     let mut uri = Vec::new();
-    if let Some(path) = UpstreamPath::new(service.path.as_deref(), found.plan.strip_path, path) {
+    if let Some(path) = UpstreamPath::new(service.path.as_deref(), found.plan.strips_path(), path) {
         path.write(&mut uri);
     }
     let uri = String::from_utf8_lossy(&uri).into_owned();

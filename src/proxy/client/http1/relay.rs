@@ -54,7 +54,7 @@ where
     let mut transfer =
         BodyTransfer { body, record, deadline, is_first_write: true, has_last_chunk: false, state: State::Running };
     let sent = poll_fn(|cx| transfer.poll(cx, client)).await;
-    client.deadline = transfer.deadline;
+    (client.deadline, transfer.record.grpc_status) = (transfer.deadline, transfer.body.grpc_status());
     if sent.is_err() || transfer.state == State::Failed {
         client.after_response = AfterResponse::Abort;
     } else {
@@ -86,6 +86,7 @@ impl BodyTransfer<'_> {
                         if self.body.is_upload_finished() && client.poll_disconnect(cx).is_ready() {
                             return Poll::Ready(Err(ClientGone));
                         }
+                        self.body.keep_moving(cx, client);
                         client.report_memory(self.body.buffer_bytes());
                         return Poll::Pending;
                     }
@@ -105,6 +106,7 @@ impl BodyTransfer<'_> {
             let written = client.output.poll_write(cx, Pin::new(&mut client.stream), &slices);
             drop(slices);
             if written.is_pending() {
+                self.body.keep_moving(cx, client);
                 if self.body.is_upload_finished() {
                     client.discard_refused_body(cx);
                 }

@@ -10,12 +10,19 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
 use bytes::{Buf, Bytes};
-use h2::{FlowControl, RecvStream, StreamId};
+use h2::RecvStream;
 use http::HeaderMap;
 
 use crate::http1::head_memory::header_list_bytes;
 use crate::proxy::exchange::connection::ClientConnection;
+use crate::proxy::io::inbox::Inbox;
+use crate::proxy::io::receive_window::ReceiveWindow;
 
+/// Number of streams for which the connection's limit applies; the default of nginx for a whole connection. The limit
+/// applies again for each further such number, as it would if the client had opened another connection.
+pub(super) const STREAMS_PER_LIMIT: u32 = 128;
+/// Initial flow-control window in bytes for the request body of one stream.
+pub(super) const STREAM_WINDOW_BYTES: u32 = 64 * 1024;
 /// Maximum number of response bytes that h2 holds for all streams of a connection. Further data is read from the
 /// upstreams once the client has received a part.
 const UNSENT_BYTES_MAX: usize = 512 * 1024;
@@ -23,6 +30,9 @@ const UNSENT_BYTES_MAX: usize = 512 * 1024;
 /// Memory of all streams of one connection.
 pub(super) struct ConnectionMemory {
     connection: Rc<ClientConnection>,
+    pub(super) window: Rc<ReceiveWindow>,
+    /// Number of streams.
+    streams: Cell<u32>,
     /// Total memory in bytes of all streams.
     held_bytes: Cell<usize>,
     /// The part of `held_bytes` that is response data in h2's buffers.
@@ -30,7 +40,7 @@ pub(super) struct ConnectionMemory {
     /// The part of `held_bytes` that is received body data in h2's buffers.
     unread_bytes: Cell<usize>,
     /// The request bodies that are still being received.
-    bodies: RefCell<Vec<(StreamId, FlowControl)>>,
+    bodies: RefCell<Vec<Rc<RefCell<Inbox>>>>,
     /// Streams that wait until `unsent_bytes` is below its maximum. Each stream has at most one entry.
     waiting: RefCell<Vec<Waker>>,
 }
@@ -52,6 +62,8 @@ impl ConnectionMemory {
     pub(super) fn new(connection: Rc<ClientConnection>) -> Rc<Self> {
         Rc::new(Self {
             connection,
+            window: ReceiveWindow::new(STREAM_WINDOW_BYTES),
+            streams: Cell::new(0),
             held_bytes: Cell::new(0),
             unsent_bytes: Cell::new(0),
             unread_bytes: Cell::new(0),
@@ -66,9 +78,12 @@ impl ConnectionMemory {
         self.connection.open.change_held(before, now);
     }
 
-    /// Whether the streams may hold `more_bytes` in addition.
+    /// Whether the streams may hold `more_bytes` in addition. What a widened window adds has a budget of its own.
     pub(super) fn has_room_for(&self, more_bytes: usize) -> bool {
-        self.held_bytes.get() + more_bytes <= self.connection.worker.options.client_limits.connection_memory_bytes
+        let limit = self.connection.worker.options.client_limits.connection_memory_bytes;
+        let limits = 1 + self.streams.get() / (STREAMS_PER_LIMIT + 1);
+        let widened = self.window.stream_bytes() - STREAM_WINDOW_BYTES as usize;
+        (self.held_bytes.get() + more_bytes).saturating_sub(widened) <= limit.saturating_mul(limits as usize)
     }
 
     /// Counts the memory of a new stream with this header list. Returns `None` if the connection has no room for it.
@@ -76,25 +91,40 @@ impl ConnectionMemory {
         let bytes = header_list_bytes(headers);
         self.has_room_for(bytes).then(|| {
             self.change(0, bytes);
+            self.streams.set(self.streams.get() + 1);
             StreamMemory { connection: Rc::clone(self), bytes }
         })
     }
 
     /// Counts the unread data of a request's body until `remove_body` is called.
-    pub(super) fn add_body(&self, body: &mut RecvStream) {
-        self.bodies.borrow_mut().push((body.stream_id(), body.flow_control().clone()));
+    pub(super) fn add_body(&self, body: RecvStream) -> Rc<RefCell<Inbox>> {
+        let inbox = Rc::new(RefCell::new(Inbox::new(body, Rc::clone(&self.window))));
+        self.bodies.borrow_mut().push(Rc::clone(&inbox));
+        inbox
     }
 
-    pub(super) fn remove_body(&self, stream: StreamId) {
-        self.bodies.borrow_mut().retain(|(other, _)| *other != stream);
+    pub(super) fn remove_body(&self, body: &Rc<RefCell<Inbox>>) {
+        self.bodies.borrow_mut().retain(|other| !Rc::ptr_eq(other, body));
         self.count_unread();
+    }
+
+    /// Takes the frames that streams have left in h2 out of it. Call it before more are received.
+    ///
+    /// A stream that has such frames does not wait for them, or was woken by them. So it loses no wake-up.
+    pub(super) fn gather_unread(&self) {
+        for body in self.bodies.borrow().iter().filter(|_| self.unread_bytes.get() > 0) {
+            let mut body = body.borrow_mut();
+            if body.unread_bytes() > body.backlog_bytes() {
+                body.gather(&mut Context::from_waker(Waker::noop()));
+            }
+        }
     }
 
     /// Determines how much body data h2 holds. Call it when data may have been received.
     pub(super) fn count_unread(&self) {
         let bodies = self.bodies.borrow();
         if !bodies.is_empty() || self.unread_bytes.get() > 0 {
-            let bytes = bodies.iter().map(|(_, body)| body.used_capacity()).sum();
+            let bytes = bodies.iter().map(|body| body.borrow_mut().unread_bytes()).sum();
             self.change(self.unread_bytes.replace(bytes), bytes);
         }
     }
@@ -140,6 +170,7 @@ impl StreamMemory {
 impl Drop for StreamMemory {
     fn drop(&mut self) {
         self.connection.change(self.bytes, 0);
+        self.connection.streams.set(self.connection.streams.get() - 1);
     }
 }
 

@@ -11,6 +11,7 @@ mod trailer_watch;
 
 use std::pin::pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -22,22 +23,24 @@ use http::Request;
 use crate::proxy::client::client_stream::{ClientStream, Transport};
 use crate::proxy::client::http2::activity::{CHECK_INTERVAL_MAX, ConnectionActivity};
 use crate::proxy::client::http2::connection::Http2Connection;
-use crate::proxy::client::http2::memory::{ConnectionMemory, UnsentData};
+use crate::proxy::client::http2::memory::{ConnectionMemory, STREAM_WINDOW_BYTES, STREAMS_PER_LIMIT, UnsentData};
 use crate::proxy::client::http2::stream::serve_stream;
 use crate::proxy::client::http2::trailer_watch::{TrailerCounts, TrailerWatch};
 use crate::proxy::exchange::connection::ClientConnection;
+use crate::proxy::io::receive_window::WindowTuner;
 
-/// Maximum number of concurrent streams per connection; the default of nginx.
-const STREAMS_MAX: u32 = 128;
+/// Factor for the limits on streams while the node has gRPC services. gRPC clients open no second connection when one
+/// is full, so long calls would block all others.
+const GRPC_STREAMS_FACTOR: u32 = 8;
 /// Maximum number of pending streams that the client reset before they were accepted. If there are more, the connection
 /// is closed, as protection against rapid-reset attacks.
-const PENDING_RESETS_MAX: usize = 20;
+const PENDING_RESETS_MAX: u32 = 20;
 /// Maximum number of streams that the gateway reset because of protocol errors by the client. If there are more, the
 /// connection is closed.
 const ERROR_RESETS_MAX: usize = 128;
-/// Flow-control window in bytes for the request body of one stream.
-const STREAM_WINDOW_BYTES: u32 = 64 * 1024;
-/// Flow-control window in bytes for all request bodies of one connection.
+/// h2's limit for small DATA frames that were not taken; each counts up to 256. It allows for the frames of one poll.
+const SMALL_FRAMES_BUDGET: usize = 4_096 * 256;
+/// Initial flow-control window in bytes for all request bodies of one connection.
 const CONNECTION_WINDOW_BYTES: u32 = 1024 * 1024;
 /// Maximum number of response bytes that h2 buffers per stream.
 const SEND_BUFFER_BYTES: usize = 64 * 1024;
@@ -57,7 +60,8 @@ where
     let trailer_counts = Rc::<TrailerCounts>::default();
     let stream = ClientStream::new(stream, prefix, timeouts.send);
     let stream = TrailerWatch::new(stream, Rc::clone(&trailer_counts), Rc::clone(&worker));
-    let handshake = builder(worker.options.head.head_bytes).handshake::<_, UnsentData>(stream);
+    let factor = if worker.serves_grpc() { GRPC_STREAMS_FACTOR } else { 1 };
+    let handshake = builder(worker.options.head.head_bytes, factor).handshake::<_, UnsentData>(stream);
     let mut protocol = tokio::select! {
         biased;
         opened = tokio::time::timeout(timeouts.head, handshake) => match opened {
@@ -69,17 +73,18 @@ where
     };
     let activity = Rc::<ConnectionActivity>::default();
     let memory = ConnectionMemory::new(Rc::clone(&connection));
+    let mut tuner = WindowTuner::new(Rc::clone(&memory.window), Arc::clone(&worker.window_budget));
     let served = Rc::new(Http2Connection { connection, activity, memory, trailer_counts });
     let mut ended = tokio::select! {
         biased;
-        ended = accept_streams(&mut protocol, &served) => Some(ended),
+        ended = accept_streams(&mut protocol, &served, &mut tuner) => Some(ended),
         () = shutdown_required(&served.connection, &served.activity) => None,
     };
     if ended.is_none() {
         protocol.graceful_shutdown();
         ended = tokio::select! {
             biased;
-            ended = accept_streams(&mut protocol, &served) => Some(ended),
+            ended = accept_streams(&mut protocol, &served, &mut tuner) => Some(ended),
             () = served.activity.idle_for(SHUTDOWN_IDLE_MAX.min(timeouts.head)) => None,
         };
     }
@@ -88,15 +93,17 @@ where
     }
 }
 
-fn builder(head_bytes: usize) -> Builder {
+/// `factor`: multiplies the limits on streams.
+fn builder(head_bytes: usize, factor: u32) -> Builder {
     let mut builder = Builder::new();
     builder
-        .max_concurrent_streams(STREAMS_MAX)
+        .max_concurrent_streams(STREAMS_PER_LIMIT * factor)
         .max_header_list_size(u32::try_from(head_bytes).unwrap_or(u32::MAX))
-        .max_pending_accept_reset_streams(PENDING_RESETS_MAX)
+        .max_pending_accept_reset_streams((PENDING_RESETS_MAX * factor) as usize)
         .max_local_error_reset_streams(Some(ERROR_RESETS_MAX))
         .initial_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .data_frame_budget(SMALL_FRAMES_BUDGET)
         .max_send_buffer_size(SEND_BUFFER_BYTES);
     builder
 }
@@ -105,9 +112,17 @@ fn builder(head_bytes: usize) -> Builder {
 async fn accept_streams<S: Transport>(
     protocol: &mut Connection<TrailerWatch<S>, UnsentData>,
     served: &Rc<Http2Connection>,
+    tuner: &mut WindowTuner,
 ) -> Result<(), h2::Error> {
     let mut refused = 0;
     let accept = std::future::poll_fn(|cx| {
+        // The window of the connection limits all streams together, so they count as one.
+        if let Poll::Ready(bytes) = tuner.poll(cx, 1, || protocol.ping_pong()) {
+            protocol.set_target_window_size(CONNECTION_WINDOW_BYTES + bytes);
+            // Fails only while earlier settings are not acknowledged, and an answered PING followed those.
+            let _ = protocol.set_initial_window_size(bytes);
+        }
+        served.memory.gather_unread();
         loop {
             let accepted = pin!(protocol.accept()).poll(cx);
             match accepted {

@@ -1,7 +1,8 @@
 //! Receives the body of an HTTP/2 request from h2.
 
+use std::cell::RefCell;
 use std::collections::VecDeque;
-use std::pin::pin;
+use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -18,6 +19,7 @@ use crate::proxy::exchange::buffered_body::BufferedBody;
 use crate::proxy::exchange::request::admission::has_outer_blanks;
 use crate::proxy::exchange::request::body_allowance::BodyAllowance;
 use crate::proxy::io::deadline::{Deadline, IdleTime};
+use crate::proxy::io::inbox::Inbox;
 use crate::proxy::upstream::body_source::{BodySource, ClientFault};
 
 /// Maximum time for which the rest of a body is discarded after the response. It is shorter than for HTTP/1, because the
@@ -28,7 +30,8 @@ const DISCARD_BYTES_MAX: usize = 4 << 20;
 
 /// The body of one request.
 pub(super) struct Http2RequestBody {
-    stream: RecvStream,
+    /// `None` once the body was received to its end, including trailers.
+    inbox: Option<Rc<RefCell<Inbox>>>,
     id: StreamId,
     connection: Rc<Http2Connection>,
     /// Memory of the stream, including `frames`.
@@ -39,31 +42,29 @@ pub(super) struct Http2RequestBody {
     ready: usize,
     /// Whether all data was received. Trailers may still follow.
     has_data_ended: bool,
-    /// Whether the body was received to its end, including trailers.
-    ended: bool,
     trailers: Option<HeaderMap>,
     allowance: BodyAllowance,
     idle_time: IdleTime,
+    /// Memory in bytes of the upstream's buffers for this stream. It counts towards the node's limit only: a slow
+    /// download must not make the connection refuse streams.
+    upstream_bytes: usize,
 }
 
 impl Http2RequestBody {
-    pub(super) fn new(mut stream: RecvStream, connection: Rc<Http2Connection>, memory: StreamMemory) -> Self {
-        let ended = stream.is_end_stream();
-        if !ended {
-            connection.memory.add_body(&mut stream);
-        }
+    pub(super) fn new(stream: RecvStream, connection: Rc<Http2Connection>, memory: StreamMemory) -> Self {
+        let (id, ended) = (stream.stream_id(), stream.is_end_stream());
         Self {
-            id: stream.stream_id(),
-            stream,
+            id,
+            inbox: (!ended).then(|| connection.memory.add_body(stream)),
             allowance: BodyAllowance::new(connection.connection.body_bytes_max()),
             connection,
             memory,
             frames: VecDeque::new(),
             ready: 0,
             has_data_ended: ended,
-            ended,
             trailers: None,
             idle_time: IdleTime::default(),
+            upstream_bytes: 0,
         }
     }
 
@@ -79,37 +80,40 @@ impl Http2RequestBody {
 
     /// Receives the next frame, or notes the end of the body.
     fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), ClientFault>> {
-        if self.has_data_ended {
+        let Some(inbox) = self.inbox.as_ref().filter(|_| !self.has_data_ended) else { return self.poll_trailers(cx) };
+        let data = ready!(inbox.borrow_mut().poll_data(cx)).map_err(|error| ClientFault::Broken(error.to_string()))?;
+        let Some(data) = data else {
+            self.has_data_ended = true;
             return self.poll_trailers(cx);
-        }
-        let data = match ready!(self.stream.poll_data(cx)) {
-            Some(Ok(data)) => data,
-            Some(Err(error)) => return Poll::Ready(Err(ClientFault::Broken(error.to_string()))),
-            None => {
-                self.has_data_ended = true;
-                return self.poll_trailers(cx);
-            }
         };
+        if inbox.borrow().is_ended() {
+            self.end();
+        }
         self.idle_time.reset();
         self.allowance.count(data.len() as u64)?;
-        // Fails only if more is released than was received.
-        let _ = self.stream.flow_control().release_capacity(data.len());
         if !data.is_empty() {
             self.memory.change(0, data.len());
             self.ready += data.len();
             self.frames.push_back(data);
         }
-        self.ended = self.stream.is_end_stream();
         Poll::Ready(Ok(()))
     }
 
+    fn is_ended(&self) -> bool {
+        self.inbox.is_none()
+    }
+
+    fn end(&mut self) {
+        if let Some(inbox) = self.inbox.take() {
+            self.connection.memory.remove_body(&inbox);
+        }
+    }
+
     fn poll_trailers(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), ClientFault>> {
-        let trailers = ready!(pin!(self.stream.trailers()).poll(cx));
-        self.ended = true;
-        self.trailers = match trailers {
-            Ok(trailers) => trailers,
-            Err(error) => return Poll::Ready(Err(ClientFault::Broken(error.to_string()))),
-        };
+        let Some(inbox) = &self.inbox else { return Poll::Ready(Ok(())) };
+        let trailers = ready!(inbox.borrow_mut().poll_trailers(cx));
+        self.end();
+        self.trailers = trailers.map_err(|error| ClientFault::Broken(error.to_string()))?;
         let Some(trailers) = &self.trailers else { return Poll::Ready(Ok(())) };
         // h2 drops pseudo-header fields, which are invalid in trailers. If it has, fewer fields are left than the
         // client sent.
@@ -125,8 +129,8 @@ impl Http2RequestBody {
     /// upstream, and if the connection has reached its memory limit.
     pub(super) async fn read_ahead(&mut self, at_most: usize) -> Result<bool, ClientFault> {
         let mut deadline = Deadline::default();
-        while !self.ended && self.ready <= at_most && at_most > 0 && self.connection.memory.has_room_for(0) {
-            let more = std::future::poll_fn(|cx| match self.poll_frame(cx) {
+        while !self.is_ended() && self.ready <= at_most && at_most > 0 && self.connection.memory.has_room_for(0) {
+            let more = poll_fn(|cx| match self.poll_frame(cx) {
                 Poll::Ready(outcome) => Poll::Ready(outcome),
                 Poll::Pending => {
                     deadline.set(self.fails_at());
@@ -135,7 +139,7 @@ impl Http2RequestBody {
             });
             more.await?;
         }
-        Ok(self.ended && self.ready <= at_most && self.trailers.is_none())
+        Ok(self.is_ended() && self.ready <= at_most && self.trailers.is_none())
     }
 
     /// Takes a body that was received whole. A body of one frame is not copied. Its memory stays counted until the end
@@ -159,17 +163,15 @@ impl Http2RequestBody {
     /// read the response first and stop sending.
     pub(super) async fn discard_rest(mut self) {
         self.consume(self.ready);
-        if self.stream.is_end_stream() {
-            return;
-        }
+        self.report_upstream_buffer(0);
+        let Some(inbox) = self.inbox.as_ref().filter(|inbox| !inbox.borrow().is_ended()) else { return };
         let discard = async {
             let mut discarded = 0;
-            while let Some(Ok(data)) = self.stream.data().await {
+            while let Ok(Some(data)) = poll_fn(|cx| inbox.borrow_mut().poll_data(cx)).await {
                 discarded += data.len();
                 if discarded > DISCARD_BYTES_MAX {
                     return;
                 }
-                let _ = self.stream.flow_control().release_capacity(data.len());
             }
         };
         let _ = tokio::time::timeout(DISCARD_TIME_MAX, discard).await;
@@ -178,13 +180,14 @@ impl Http2RequestBody {
 
 impl Drop for Http2RequestBody {
     fn drop(&mut self) {
-        self.connection.memory.remove_body(self.id);
+        self.end();
+        self.report_upstream_buffer(0);
     }
 }
 
 impl BodySource for Http2RequestBody {
     fn poll_data(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), ClientFault>> {
-        while self.ready == 0 && !self.ended {
+        while self.ready == 0 && !self.is_ended() {
             ready!(self.poll_frame(cx))?;
         }
         Poll::Ready(Ok(()))
@@ -199,7 +202,7 @@ impl BodySource for Http2RequestBody {
     }
 
     fn is_last(&self) -> bool {
-        self.ended && self.trailers.is_none() && self.frames.len() <= SEGMENTS_MAX
+        self.is_ended() && self.trailers.is_none() && self.frames.len() <= SEGMENTS_MAX
     }
 
     fn consume(&mut self, length: usize) {
@@ -218,6 +221,10 @@ impl BodySource for Http2RequestBody {
 
     fn take_trailers(&mut self) -> Option<HeaderMap> {
         self.trailers.take()
+    }
+
+    fn report_upstream_buffer(&mut self, bytes: usize) {
+        self.connection.connection.open.change_held(std::mem::replace(&mut self.upstream_bytes, bytes), bytes);
     }
 
     fn fails_at(&mut self) -> Instant {

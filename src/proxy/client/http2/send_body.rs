@@ -65,6 +65,7 @@ impl ResponseTransfer {
     pub(super) async fn run(mut self, mut stream: SendStream<UnsentData>) -> Option<Http2RequestBody> {
         let end = if self.is_empty() { TransferEnd::Complete } else { poll_fn(|cx| self.poll(cx, &mut stream)).await };
         self.record.is_complete = matches!(end, TransferEnd::Complete);
+        self.record.grpc_status = self.body.grpc_status();
         match end {
             TransferEnd::Complete => return Some(self.source),
             TransferEnd::ClientGone => {}
@@ -79,10 +80,11 @@ impl ResponseTransfer {
 
     fn poll(&mut self, cx: &mut Context<'_>, stream: &mut SendStream<UnsentData>) -> Poll<TransferEnd> {
         let polled = self.poll_transfer(cx, stream);
-        if polled.is_pending() && stream.poll_reset(cx).is_ready() {
-            return Poll::Ready(TransferEnd::ClientGone);
+        if polled.is_ready() {
+            return polled;
         }
-        polled
+        self.body.keep_moving(cx, &mut self.source);
+        stream.poll_reset(cx).map(|_| TransferEnd::ClientGone)
     }
 
     fn poll_transfer(&mut self, cx: &mut Context<'_>, stream: &mut SendStream<UnsentData>) -> Poll<TransferEnd> {
@@ -146,7 +148,8 @@ impl ResponseTransfer {
 
     /// Ends the stream with the trailers, or with an empty frame.
     fn send_end(&mut self, stream: &mut SendStream<UnsentData>) -> TransferEnd {
-        let trailers = self.body.take_trailers().filter(|_| self.record.facts.fields.accepts_trailers);
+        let facts = &self.record.facts;
+        let trailers = self.body.take_trailers().filter(|_| facts.fields.accepts_trailers || facts.is_grpc);
         let sent = match trailers {
             Some(trailers) => stream.send_trailers(trailers),
             None => stream.send_data(self.connection.memory.unsent(Bytes::new()), true),

@@ -11,6 +11,7 @@ use http::header::{CONNECTION, COOKIE, DATE, HeaderMap, HeaderName, HeaderValue,
 use http::{Request, Response, Version};
 use tokio::time::Instant;
 
+use crate::http1::HeadLimits;
 use crate::http1::body::Slices;
 use crate::http1::fields::RequestFields;
 use crate::http1::framing::Framing;
@@ -29,6 +30,7 @@ use crate::proxy::exchange::record::ExchangeRecord;
 use crate::proxy::exchange::request::admission::{InvalidRequest, check_head_size};
 use crate::proxy::exchange::response_body::ResponseBody;
 use crate::proxy::exchange::{self, ReceivedRequest};
+use crate::proxy::grpc;
 use crate::proxy::io::scratch::Scratch;
 use crate::proxy::upstream::body_source::{BodySource, ClientFault};
 
@@ -93,7 +95,14 @@ async fn run_exchange(
     let head = Rc::make_mut(&mut shared_head);
     (head.target, head.version) = (RequestTarget::from_uri(&parts.uri), Version::HTTP_2);
     (head.method, head.headers) = (parts.method, parts.headers);
-    let checked = check_head_size(head.target.path_and_query().len(), &head.headers, &options.head);
+    let check = |limits| check_head_size(head.target.path_and_query().len(), &head.headers, &limits);
+    let checked = match check(options.head) {
+        // The limit of a line is one of HTTP/1. gRPC limits only the whole metadata.
+        Err(InvalidRequest::HeadTooLarge) if grpc::is_native(&head.headers) => {
+            check(HeadLimits { line_bytes: options.head.head_bytes, ..options.head })
+        }
+        checked => checked,
+    };
     let fields = checked.and_then(|()| RequestFields::read(&head.headers, head.version).map_err(InvalidRequest::from));
     join_cookies(head);
     let framing = match (body.is_end_stream(), fields.as_ref().ok().and_then(|fields| fields.content_length)) {
@@ -161,6 +170,12 @@ impl BodySource for Http2Client<'_> {
 
     fn take_trailers(&mut self) -> Option<HeaderMap> {
         self.source.as_mut()?.take_trailers()
+    }
+
+    fn report_upstream_buffer(&mut self, bytes: usize) {
+        if let Some(source) = &mut self.source {
+            source.report_upstream_buffer(bytes);
+        }
     }
 
     fn fails_at(&mut self) -> Instant {

@@ -37,6 +37,8 @@ pub(super) struct FieldCounter {
     has_fields: bool,
     /// Number of bytes of header fields received since the last call of `reset_field_bytes`.
     field_bytes: usize,
+    /// Number of DATA frames since the last call of `take_data_frames`.
+    data_frames: usize,
     /// Whether the fields of requests are counted, and not only those of trailers.
     counts_requests: bool,
     /// The section that is being received, if its fields are counted.
@@ -77,6 +79,7 @@ impl FieldCounter {
             has_data: false,
             has_fields: false,
             field_bytes: 0,
+            data_frames: 0,
             counts_requests: false,
             section: None,
             section_bytes_max,
@@ -95,6 +98,11 @@ impl FieldCounter {
 
     pub(super) fn reset_field_bytes(&mut self) {
         self.field_bytes = 0;
+    }
+
+    /// Returns whether at least `frames` DATA frames were received, and restarts their count if so.
+    pub(super) fn take_data_frames(&mut self, frames: usize) -> bool {
+        self.data_frames >= frames && std::mem::take(&mut self.data_frames) > 0
     }
 
     /// Sets whether the fields of requests are counted from the next frame on. Those of trailers always are.
@@ -138,6 +146,7 @@ impl FieldCounter {
         self.payload_left = u32::from_be_bytes([0, high, middle, low]) as usize;
         let stream = u32::from_be_bytes(stream) & (u32::MAX >> 1);
         (self.has_data, self.has_fields) = (kind == DATA, matches!(kind, HEADERS | CONTINUATION));
+        self.data_frames += usize::from(self.has_data);
         match (kind, &mut self.section) {
             (HEADERS, _) => {
                 let is_trailers = stream <= self.last_stream;

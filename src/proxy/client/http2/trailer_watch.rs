@@ -29,6 +29,10 @@ const CROWDED_BYTES_PER_TURN: usize = 256;
 /// Maximum number of fields of a request while many connections wait. Usual requests have fewer than 40.
 const CROWDED_FIELDS_MAX: usize = 100;
 
+/// Number of DATA frames after which reading pauses, so that the streams can take them. h2 closes a connection that
+/// holds some thousand small frames.
+const DATA_FRAMES_PER_POLL: usize = 512;
+
 /// For each received trailer section, the stream identifier and the number of fields. `take` removes the entry.
 #[derive(Default)]
 pub(super) struct TrailerCounts(RefCell<Vec<(u32, usize)>>);
@@ -71,6 +75,10 @@ impl<S> TrailerWatch<S> {
 impl<S: AsyncRead + Unpin> AsyncRead for TrailerWatch<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let Self { stream, counter, trailers, worker, turn, has_begun } = &mut *self;
+        if counter.take_data_frames(DATA_FRAMES_PER_POLL) {
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
+        }
         let is_crowded = worker.slow_lane.is_crowded();
         let bytes_max = if is_crowded { CROWDED_BYTES_PER_TURN } else { BYTES_PER_TURN };
         if counter.field_bytes() >= bytes_max || !*has_begun {

@@ -1,9 +1,11 @@
 //! The memory limit for the client connections of all workers.
 
+use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::listen::log_interval::LogInterval;
+use crate::proxy::io::receive_window::WindowBudget;
 
 /// The node's memory limit for client connections, of which each worker claims a part.
 #[derive(Debug)]
@@ -12,6 +14,10 @@ pub struct ClientMemory {
     workers: usize,
     /// Sum of all workers' claims in bytes.
     claimed_bytes: AtomicUsize,
+    /// The part of the limit that widened HTTP/2 windows for request bodies may take.
+    pub request_windows: Arc<WindowBudget>,
+    /// The same for the responses of upstreams.
+    pub response_windows: Arc<WindowBudget>,
     /// Limits the log lines about connections that are closed because of this limit.
     pub report_memory: LogInterval,
     /// Limits the log lines about connections that are closed because too many are open.
@@ -28,6 +34,8 @@ impl ClientMemory {
             limit_bytes,
             workers: workers.max(1),
             claimed_bytes: AtomicUsize::new(0),
+            request_windows: WindowBudget::new(limit_bytes / 4),
+            response_windows: WindowBudget::new(limit_bytes / 4),
             report_memory: LogInterval::default(),
             report_full: LogInterval::default(),
             report_upstreams: LogInterval::default(),

@@ -25,6 +25,7 @@ use crate::proxy::exchange::request::identity_headers::IdentityHeaders;
 use crate::proxy::exchange::request::request_id::RequestIdGenerator;
 use crate::proxy::gzip::GzipOptions;
 use crate::proxy::io::buffer::BufferPool;
+use crate::proxy::io::receive_window::WindowBudget;
 use crate::proxy::io::scratch::ScratchPool;
 use crate::proxy::io::slow_lane::SlowLane;
 use crate::proxy::io::spool::Spool;
@@ -59,6 +60,8 @@ pub struct WorkerContext {
     pub request_ids: RequestIdGenerator,
     pub identity_headers: IdentityHeaders,
     pub open_connections: Rc<OpenConnections>,
+    /// Limits the widened flow-control windows of HTTP/2 clients.
+    pub window_budget: Arc<WindowBudget>,
     /// The tasks of all client connections.
     pub tasks: TaskTracker,
     pub shutdown: WorkerShutdown,
@@ -135,9 +138,10 @@ impl WorkerContext {
         let SharedResources { client_memory, spool, gzip } = shared;
         let connections_max = (options.client_limits.connections_max / options.workers.max(1)).min(CONNECTIONS_MAX);
         let buffers = Rc::new(BufferPool::default());
-        let open_connections = OpenConnections::new(connections_max, client_memory, Arc::clone(&traffic));
+        let open_connections = OpenConnections::new(connections_max, Arc::clone(&client_memory), Arc::clone(&traffic));
         let clients = Rc::clone(&open_connections);
-        let connector = UpstreamConnector::new(&options.upstream, names, buffers.clone())?;
+        let connector = UpstreamConnector::new(&options.upstream, names, buffers.clone())?
+            .widening_from(Arc::clone(&client_memory.response_windows));
         Ok(Self {
             real_ip: RealIp {
                 trusted: options.trusted_ips.clone(),
@@ -149,6 +153,7 @@ impl WorkerContext {
             connector: connector.when_full(move || clients.close_for_upstreams()).counted_in(traffic.clone()),
             buffers,
             open_connections,
+            window_budget: Arc::clone(&client_memory.request_windows),
             options,
             counters,
             history: traffic.history.recorder(),
@@ -172,6 +177,11 @@ impl WorkerContext {
     /// Returns the current configuration snapshot, or `None` before the first one is published.
     pub fn snapshot(&self) -> Option<SnapshotHandle> {
         self.reader.borrow_mut().load()
+    }
+
+    /// Whether the configuration has a gRPC service.
+    pub fn serves_grpc(&self) -> bool {
+        self.snapshot().is_some_and(|snapshot| snapshot.has_grpc_services)
     }
 }
 

@@ -60,7 +60,7 @@ fn record_traffic(record: &ExchangeRecord, ended_at: Instant) {
     let (facts, worker, plan) = (&record.facts, &record.facts.connection.worker, record.plugins.plan());
     let duration = ended_at.saturating_duration_since(facts.started);
     let now_s = (facts.now_ms + milliseconds(duration)) / 1_000;
-    worker.history.record(plan.map(|plan| plan.route_id), record.status(), duration, now_s);
+    worker.history.record(plan.map(|plan| plan.route_id), record.outcome(), duration, now_s);
     if worker.traffic.feed.is_watched() {
         show_request(record, ended_at);
     }
@@ -74,7 +74,7 @@ fn show_request(record: &ExchangeRecord, ended_at: Instant) {
         method: record.head.method.as_str(),
         host: &host_name(&record.head),
         target: record.head.target.path_and_query(),
-        status: record.status(),
+        status: record.outcome(),
         duration: ended_at.saturating_duration_since(facts.started),
         client_ip: facts.client_ip,
         route: plan.map(|plan| NamedId { id: plan.route_id, name: plan.route_name.as_deref() }),

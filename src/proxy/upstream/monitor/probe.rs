@@ -1,8 +1,10 @@
-//! Sends one probe to an address: an HTTP/1.0 request. As in Kong, only the status line of the response is read.
+//! Sends one probe to an address: a gRPC call or an HTTP/1.0 request. As in Kong, only the status line of the
+//! latter's response is read.
 
 use std::borrow::Cow;
+use std::error::Error;
 use std::fmt::Write;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
@@ -12,8 +14,9 @@ use tokio::time::timeout;
 
 use crate::balancer::address_health::AddressHealth;
 use crate::balancer::health::HealthEvent;
-use crate::proxy::upstream::connect::connect;
+use crate::proxy::upstream::connect::{connect, open_for_http2, within};
 use crate::proxy::upstream::connection_key::{ConnectionKey, TlsParameters};
+use crate::proxy::upstream::monitor::grpc_probe;
 use crate::proxy::upstream::stream::UpstreamStream;
 use crate::proxy::upstream::tls::TlsClientConfigs;
 use crate::snapshot::upstream_group::UpstreamGroup;
@@ -49,7 +52,11 @@ impl ProbeTarget {
     pub async fn probe(&self, tls: &TlsClientConfigs) -> ProbeResult {
         let options = &self.group.settings.probes;
         let (is_check, start) = (options.check_interval(self.health.state().is_available()).is_some(), Instant::now());
-        let stream = match connect(tls, &self.key(), options.timeout).await {
+        let connected = match options.is_grpc() {
+            true => within(options.timeout, open_for_http2(tls, &self.key())).await,
+            false => connect(tls, &self.key(), options.timeout).await,
+        };
+        let stream = match connected {
             Ok(stream) => stream,
             Err(_) if !is_check => return ProbeResult { event: None, reason: "no check".into() },
             Err(error) if error.timeout => return failure(HealthEvent::Timeout, "probe: connect timeout"),
@@ -59,7 +66,7 @@ impl ProbeTarget {
         if !is_check {
             return ProbeResult { event: None, reason: "no check".into() };
         }
-        match timeout(options.timeout, status(stream, &self.request())).await {
+        match timeout(options.timeout, self.check(stream)).await {
             Err(_) => failure(HealthEvent::Timeout, "probe: no response in time"),
             Ok(Err(error)) => failure(HealthEvent::TcpFailure, format!("probe: {error}")),
             Ok(Ok(None)) => failure(HealthEvent::HttpFailure, "probe: invalid status line"),
@@ -83,9 +90,16 @@ impl ProbeTarget {
         ConnectionKey { address: self.socket, tls: self.group.probe_tls.as_ref().map(parameters) }
     }
 
-    fn request(&self) -> String {
-        let options = &self.group.settings.probes;
-        request(&options.path, &options.headers, self.named_host())
+    /// Sends the request and returns the status of the response; `None` if the status line is invalid.
+    async fn check(&self, stream: UpstreamStream) -> Result<Option<u16>, Box<dyn Error>> {
+        let (options, host) = (&self.group.settings.probes, self.named_host());
+        if options.is_grpc() {
+            let host = if host.parse::<Ipv6Addr>().is_ok() { &format!("[{host}]") } else { host };
+            return grpc_probe::status(stream, host, options.path.trim_start_matches('/'), &options.headers)
+                .await
+                .map(Some);
+        }
+        Ok(status(stream, &request(&options.path, &options.headers, host)).await?)
     }
 }
 
@@ -104,7 +118,7 @@ fn request(path: &str, headers: &[(Box<str>, Box<str>)], default_host: &str) -> 
     request
 }
 
-/// Sends the request and returns the status of the response; `None` if the status line is invalid.
+/// Sends an HTTP/1.0 request, and reads the status line.
 async fn status(mut stream: UpstreamStream, request: &str) -> std::io::Result<Option<u16>> {
     stream.write_all(request.as_bytes()).await?;
     stream.flush().await?;

@@ -49,7 +49,7 @@ fn settings_without_effect_are_announced() {
     assert_eq!(notices_of(json!({"tags": ["slow-start:30s"]})), [""; 0]);
     assert_eq!(notices_of(json!({"tags": ["slow-start:30"]})), ["the tag slow-start must have a value such as 30s"]);
     let active = |kind: &str, interval: u32| json!({"active": {"type": kind, "healthy": {"interval": interval}}});
-    for (kind, interval, count) in [("http", 5, 0), ("https", 5, 0), ("tcp", 0, 0), ("tcp", 5, 1), ("grpc", 5, 1)] {
+    for (kind, interval, count) in [("http", 5, 0), ("https", 5, 0), ("tcp", 0, 0), ("tcp", 5, 1), ("grpc", 5, 0)] {
         assert_eq!(notices_of(json!({"healthchecks": active(kind, interval)})).len(), count, "{kind} {interval}");
     }
 }
