@@ -23,7 +23,7 @@ use tidegate_core::plugin::{
 use crate::delivery::queue::driver::{DeliveryQueue, Sink};
 use crate::delivery::queue::options::QueueOptions;
 
-pub static PLUGINS: &[&PluginDefinition] = &[&WAITS, &REWRITES, &SHOUTS, &WRAPS, &COUNTS, &STREAMS, &LOGS];
+pub static PLUGINS: &[&PluginDefinition] = &[&WAITS, &REWRITES, &SHOUTS, &WRAPS, &COUNTS, &STREAMS, &LOGS, &PANICS];
 
 /// Defines a plugin without config fields.
 macro_rules! probe {
@@ -54,6 +54,7 @@ probe!(WRAPS, "probe-wraps", 60, |_| Ok(Box::new(Wraps)));
 probe!(COUNTS, "probe-counts", 50, |build| Ok(Box::new(Counts(build.previous_state().unwrap_or_default()))));
 probe!(STREAMS, "probe-streams", 40, |_| Ok(Box::new(Streams)));
 probe!(LOGS, "probe-logs", 30, |build| Ok(Box::new(Logs::build(&build))));
+probe!(PANICS, "probe-panics", 20, |_| Ok(Box::new(Panics)));
 
 fn header(name: &'static str) -> HeaderName {
     HeaderName::from_static(name)
@@ -205,6 +206,28 @@ impl Plugin for Streams {
             headers: Vec::new(),
             body: Box::pin(body),
         })
+    }
+}
+
+/// Panics in the phase that the query names.
+struct Panics;
+
+impl Plugin for Panics {
+    fn phases(&self) -> Phases {
+        Phases { header_filter: true, log: true, ..Phases::default() }
+    }
+
+    fn access(&self, exchange: &mut Exchange<'_>) -> Step {
+        assert_ne!(exchange.query(), b"access");
+        Step::Continue
+    }
+
+    fn header_filter(&self, exchange: &mut Exchange<'_>, _: &mut ResponseHead) {
+        assert_ne!(exchange.query(), b"header_filter");
+    }
+
+    fn log(&self, exchange: &mut Exchange<'_>, _: &mut Arc<LogEntry>) {
+        assert_ne!(exchange.query(), b"log");
     }
 }
 

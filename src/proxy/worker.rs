@@ -20,6 +20,8 @@ const ACCEPT_BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// Maximum number of connections accepted per round of the event loop. A thousand connections accepted at once would
 /// delay all exchanges.
 const ACCEPTS_PER_ROUND: u32 = 16;
+/// Time after the limit of the shutdown in which the requests that still wait for a plugin get their refusal.
+const REFUSAL_TIME: Duration = Duration::from_millis(100);
 
 /// Accepts client connections and runs a task for each.
 pub struct Worker {
@@ -47,6 +49,8 @@ impl Worker {
         self.context.tasks.close();
         if tokio::time::timeout(limit, self.context.tasks.wait()).await.is_err() {
             tracing::warn!(tasks = self.context.tasks.len(), "shutdown time limit reached: aborting open connections");
+            self.context.drain_end.cancel();
+            let _ = tokio::time::timeout(REFUSAL_TIME, self.context.tasks.wait()).await;
         }
     }
 

@@ -156,7 +156,7 @@ async fn rewrite<C: ClientExchange>(client: &mut C, record: &mut ExchangeRecord)
     loop {
         let (plugins, request) = record.plugins_and_request();
         match plugins.rewrite(request, &mut next, resume) {
-            Step::Wait(wait) => resume = Some(wait_for_plugin(client, wait).await?),
+            Step::Wait(wait) => resume = Some(wait_for_plugin(client, record, wait).await?),
             step => return phase_result(step),
         }
     }
@@ -182,22 +182,28 @@ async fn access<C: ClientExchange>(client: &mut C, record: &mut ExchangeRecord) 
     loop {
         let (plugins, request) = record.plugins_and_request();
         match plugins.access(request, resume) {
-            Step::Wait(wait) => resume = Some(wait_for_plugin(client, wait).await?),
+            Step::Wait(wait) => resume = Some(wait_for_plugin(client, record, wait).await?),
             step => return phase_result(step),
         }
     }
 }
 
-/// Waits for the future of a plugin that returned `Step::Wait`, or until the client closes the connection.
+/// Waits for the future of a plugin that returned `Step::Wait`, until the client closes the connection, or until the
+/// time for a shutdown is over.
 async fn wait_for_plugin<C: ClientExchange>(
     client: &mut C,
-    mut wait: LocalBoxFuture<'static, Resume>,
+    record: &ExchangeRecord,
+    wait: LocalBoxFuture<'static, Resume>,
 ) -> Result<Resume, EarlyEnd> {
-    let waited = std::future::poll_fn(|cx| match wait.as_mut().poll(cx) {
-        std::task::Poll::Ready(resume) => std::task::Poll::Ready(Ok(resume)),
-        std::task::Poll::Pending => client.poll_disconnect(cx).map(|()| Err(EarlyEnd::ClientGone)),
-    });
-    waited.await
+    tokio::select! {
+        biased;
+        () = record.facts.connection.worker.drain_end.cancelled() => {
+            let refusal = LocalResponse::error(StatusCode::SERVICE_UNAVAILABLE, "The gateway is shutting down");
+            Err(refusal.with(http::header::RETRY_AFTER, HeaderValue::from_static("1")).into())
+        }
+        resume = wait => Ok(resume),
+        () = std::future::poll_fn(|cx| client.poll_disconnect(cx)) => Err(EarlyEnd::ClientGone),
+    }
 }
 
 /// Returns an error if the result of a plugin phase ends the exchange.

@@ -33,6 +33,7 @@ pub struct Gateway {
     live: Arc<LiveSnapshot>,
     builder: SnapshotBuilder,
     pub traffic: Arc<Traffic>,
+    pub counters: Arc<Counters>,
     pub log: tempfile::TempDir,
     access_log: AccessLog,
     /// Number of connections that the test opened.
@@ -90,18 +91,28 @@ impl Gateway {
         let (live, mut builder) =
             (Arc::new(LiveSnapshot::default()), SnapshotBuilder::new(tools, UnsupportedPlugins::default()));
         publish(&live, &mut builder, entities);
-        let traffic = Arc::new(Traffic::default());
+        let (traffic, counters) = (Arc::new(Traffic::default()), Arc::<Counters>::default());
         let proxy = Proxy::start_with(
             options,
             bodies,
             live.clone(),
-            Arc::<Counters>::default(),
+            Arc::clone(&counters),
             Arc::clone(&traffic),
             Arc::default(),
         )
         .unwrap();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        Self { runtime, proxy: Some(proxy), live, builder, traffic, log, access_log, opened_connections: Cell::new(0) }
+        Self {
+            runtime,
+            proxy: Some(proxy),
+            live,
+            builder,
+            traffic,
+            counters,
+            log,
+            access_log,
+            opened_connections: Cell::new(0),
+        }
     }
 
     /// Replaces the configuration.

@@ -10,10 +10,11 @@ use tidegate_plugins::testing::sink::{LogServer, TcpOnly};
 use tidegate_plugins::testing::tools::{FakeTools, ToolScript};
 use uuid::Uuid;
 
+use crate::counter::in_progress::PlaceStats;
 use crate::entity::{Entity, Kind};
 use crate::plugin::tools::Tools;
 use crate::proxy::tests::backend::TestBackend;
-use crate::proxy::tests::gateway::{Gateway, entity, plain_route, plain_service};
+use crate::proxy::tests::gateway::{Gateway, entity, plain_route, plain_service, until};
 use crate::proxy::tests::http2;
 
 const HELLO: &str = "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello";
@@ -340,4 +341,74 @@ fn each_try_is_logged() {
             ("/tries/3", Value::Null),
         ],
     );
+}
+
+/// Starts a proxy with `concurrency-limiting`, a queue of two, and the plugin `next`.
+fn with_places(backend: &TestBackend, limit: u32, next: (&str, Value)) -> Gateway {
+    let config = json!({
+        "limit": limit, "limit_by": "route", "policy": "local", "queue_size": 2, "queue_timeout": 600_000,
+        "hide_client_headers": false, "error_code": 429, "error_message": "full"
+    });
+    Gateway::with_entities(entities(backend, &[("concurrency-limiting", config), next]), |_| {})
+}
+
+fn has_places(gateway: &Gateway, held: u64, waiting: u64) -> bool {
+    until(|| gateway.counters.in_progress().stats() == PlaceStats { held, waiting, refused: 0 })
+}
+
+#[test]
+fn a_panic_in_any_phase_frees_the_place_of_its_exchange_and_no_other() {
+    let backend = TestBackend::responding(HELLO);
+    let gateway = with_places(&backend, 2, ("probe-panics", json!({})));
+    let mut uploading = gateway.connect();
+    uploading.send(b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\n\r\n");
+    assert!(has_places(&gateway, 1, 0));
+    for phase in ["access", "header_filter", "log"] {
+        let mut client = gateway.connect();
+        client.send(format!("GET /?{phase} HTTP/1.1\r\nHost: a\r\n\r\n").as_bytes());
+        client.read_to_end();
+        assert!(has_places(&gateway, 1, 0), "{phase}");
+    }
+    uploading.send(b"x");
+    assert_eq!(uploading.read_response("POST").status, 200);
+    assert!(has_places(&gateway, 0, 0));
+}
+
+#[test]
+fn a_queued_upload_leaves_with_its_client_or_is_forwarded_whole() {
+    let backend = TestBackend::responding(HELLO);
+    let gateway = with_places(&backend, 1, ("probe-counts", json!({})));
+    for length in [10_000, 300_000] {
+        let body = "x".repeat(length);
+        let plain = format!("Content-Length: {length}\r\n\r\n{body}");
+        let chunks = "a\r\nxxxxxxxxxx\r\n".repeat(length / 10);
+        for rest in [plain, format!("Transfer-Encoding: chunked\r\n\r\n{chunks}0\r\n\r\n")] {
+            let [mut holder, mut impatient, mut patient] = [(); 3].map(|()| gateway.connect());
+            holder.send(b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\n\r\n");
+            assert!(has_places(&gateway, 1, 0));
+            for client in [&mut impatient, &mut patient] {
+                client.send(format!("POST / HTTP/1.1\r\nHost: a\r\n{rest}").as_bytes());
+            }
+            assert!(has_places(&gateway, 1, 2));
+            drop(impatient);
+            assert!(has_places(&gateway, 1, 1), "{length}");
+            drop(holder);
+            assert_eq!(patient.read_response("POST").status, 200);
+            assert!(backend.last_request().body == body.as_bytes() && has_places(&gateway, 0, 0));
+        }
+    }
+}
+
+#[test]
+fn requests_that_still_wait_at_the_end_of_a_shutdown_are_refused() {
+    let backend = TestBackend::responding(HELLO);
+    let mut gateway = with_places(&backend, 1, ("probe-waits", json!({"ms": 600_000})));
+    let mut clients = [(); 3].map(|()| gateway.connect());
+    clients.iter_mut().for_each(|client| client.send(b"GET / HTTP/1.1\r\nHost: a\r\n\r\n"));
+    assert!(has_places(&gateway, 1, 2));
+    gateway.drain(Duration::from_millis(10));
+    for response in clients.map(|mut client| client.read_response("GET")) {
+        let headers = ["retry-after", "connection"].map(|name| response.header(name));
+        assert_eq!((response.status, headers), (503, [Some("1"), Some("close")]));
+    }
 }

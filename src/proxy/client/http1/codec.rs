@@ -36,6 +36,8 @@ const TASK_BYTES: usize = 12 * 1024;
 const USUAL_FIELDS_MAX: usize = 32;
 /// Maximum number of bytes of pipelined requests that are buffered while an exchange is in progress.
 const READ_AHEAD_BYTES_MAX: usize = 8 * 1024;
+/// Maximum number of bytes of a body that are buffered while its exchange waits for a plugin.
+const WAITING_BODY_BYTES_MAX: usize = 1024 * 1024;
 /// Initial size in bytes of one read of a long body. The size doubles while the client fills the buffer, so a slow
 /// client occupies little memory.
 const BODY_READ_BYTES: usize = 64 * 1024;
@@ -465,14 +467,21 @@ impl<S: Transport> BodySource for Http1Client<S> {
         self.body_idle_time.fails_at(self.connection.worker.options.client_timeouts.body)
     }
 
-    /// Detects a closed connection by reading ahead. Pipelined requests stay in `input`; once they exceed
-    /// `READ_AHEAD_BYTES_MAX`, a closed connection is no longer detected.
+    /// Detects a closed connection by reading ahead. The rest of the body and pipelined requests stay in `input`; once
+    /// they exceed their maximum, a closed connection is no longer detected.
     fn poll_disconnect(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         while self.input.len() < READ_AHEAD_BYTES_MAX {
             let size = if self.input.len() < READ_BYTES_MIN { READ_BYTES_MIN } else { READ_AHEAD_BYTES_MAX };
             match ready!(self.poll_read(cx, size)) {
                 Ok(1..) => {}
                 Ok(0) | Err(_) => return Poll::Ready(()),
+            }
+        }
+        while !self.decoder.is_decoded() && self.input.len() < WAITING_BODY_BYTES_MAX {
+            let read = self.poll_read(cx, (self.input.len() + 1).next_power_of_two());
+            self.report_memory(0);
+            if !matches!(ready!(read), Ok(1..)) {
+                return Poll::Ready(());
             }
         }
         Poll::Pending

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use http::HeaderValue;
 use tokio::sync::Notify;
 use tokio_rustls::TlsAcceptor;
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::counter::Counters;
@@ -65,6 +66,8 @@ pub struct WorkerContext {
     /// The tasks of all client connections.
     pub tasks: TaskTracker,
     pub shutdown: WorkerShutdown,
+    /// Cancelled when the time for the shutdown is over. Exchanges that wait for a plugin are refused then.
+    pub drain_end: CancellationToken,
     pub request_heads: ObjectPool<RequestHead>,
     pub phase_states: ObjectPool<PhaseStateCell>,
     pub scratch_pool: ScratchPool,
@@ -164,6 +167,7 @@ impl WorkerContext {
             identity_headers: IdentityHeaders::new(),
             tasks: TaskTracker::new(),
             shutdown: WorkerShutdown::default(),
+            drain_end: CancellationToken::new(),
             request_heads: ObjectPool::default(),
             phase_states: ObjectPool::default(),
             scratch_pool: ScratchPool::default(),
