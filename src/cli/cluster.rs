@@ -11,7 +11,9 @@ use crate::cli::database::block_on;
 use crate::cli::failure::CommandFailure;
 use crate::cli::running::await_end;
 use crate::cli::selected_node::SelectedNode;
-use crate::cli::terminal::{elements, is_terminal, json_or, print, printable, table, try_print, without_controls};
+use crate::cli::terminal::{
+    cell, elements, is_terminal, json_or, print, printable, table, try_print, without_controls,
+};
 use crate::node::process::pid_file;
 
 const MEMBER_COLUMNS: [&str; 8] = ["NODE", "REGION", "STATE", "ADDRESS", "REVISION", "RTT", "HEARD", "VERSION"];
@@ -163,16 +165,16 @@ fn member_row(node: &Value, is_own: bool) -> [String; 8] {
 }
 
 /// Formats the response of `GET /cluster/limits` as a table.
-pub(crate) fn format_limits(document: &Value) -> String {
+fn format_limits(document: &Value) -> String {
     let rows = elements(&document["data"]).iter().map(|counter| {
         let members = ["identifier", "limit_by", "period", "limit", "own", "remote", "remaining"];
-        members.map(|name| counter[name].as_number().map_or_else(|| printable(&counter[name]), ToString::to_string))
+        members.map(|name| cell(&counter[name]))
     });
     table(LIMIT_COLUMNS, 3, rows) + degraded(&document["summary"]).as_str()
 }
 
 /// Returns a line with the reason why the counts of some node are missing for rate limits; empty if none are missing.
-fn degraded(limits: &Value) -> String {
+pub(crate) fn degraded(limits: &Value) -> String {
     let reason = &limits["reason"];
     if reason.is_string() { format!("limits are degraded: {}\n", printable(reason)) } else { String::new() }
 }

@@ -56,6 +56,11 @@ pub(crate) fn printable(value: &Value) -> String {
     without_controls(value.as_str().filter(|text| !text.is_empty()).unwrap_or("-"))
 }
 
+/// Returns a number, or a text as [`printable`] does.
+pub(crate) fn cell(value: &Value) -> String {
+    value.as_number().map_or_else(|| printable(value), ToString::to_string)
+}
+
 /// Removes control characters, which could manipulate the terminal.
 pub(crate) fn without_controls(text: &str) -> String {
     text.chars().filter(|character| !character.is_control()).collect()

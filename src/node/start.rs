@@ -331,6 +331,8 @@ impl Node {
     }
 
     fn open_proxy(&mut self) -> Result<(), String> {
+        let resets = limits::credits::take_over_resets(self.ledger.clone(), &self.counters, &self.cluster.view());
+        self.tasks.spawn(self.stop.clone().run_until_cancelled_owned(resets));
         let options = self.listener_resources.proxy_options(&self.settings)?;
         let (live, counters, traffic) = (self.live.clone(), self.counters.clone(), self.traffic.clone());
         self.proxy = Some(

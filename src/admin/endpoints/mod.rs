@@ -21,5 +21,5 @@ pub(super) mod tags;
 pub(super) mod tail;
 pub(super) mod traffic;
 pub(super) mod upstream_health;
-mod usage;
+pub(crate) mod usage;
 pub(super) mod wait_for_all;

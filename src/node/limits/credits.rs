@@ -11,11 +11,12 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
 use serde_json::json;
-use tidegate_core::clock::{unix_ms, until_next};
+use tidegate_core::clock::{unix_ms, unix_s, until_next};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::core::view::Cluster;
+use crate::admin::endpoints::usage;
+use crate::cluster::core::view::{Cluster, ClusterView, MemberState};
 use crate::counter::Counters;
 use crate::counter::usage::credits::{CREDITS_MAX, Credit};
 use crate::entity::Kind;
@@ -145,6 +146,32 @@ impl CreditKeeper {
 
     fn digest(&self) -> u128 {
         self.counters.credits().with_all(|all| all.keys().fold(0, |digest, id| digest ^ id.as_u128()))
+    }
+}
+
+/// Gives a node that has continued the local counts of another one the resets of these counts. To be called when the
+/// node has its counts, before it admits a request. The returned future stores the new resets.
+pub(crate) fn take_over_resets(
+    ledger: Arc<Ledger>,
+    counters: &Counters,
+    view: &ClusterView,
+) -> impl Future<Output = ()> + use<> {
+    let (credits, now_ms) = (counters.credits(), unix_ms());
+    let entities = ledger.read(|catalog| Vec::from_iter(catalog.all(Kind::LIMIT_CREDITS).cloned()));
+    credits.merge(entities.iter().filter_map(|entity| entity.read().ok()), &view.me, now_ms / 1000);
+    let runs =
+        |node_id: &str| view.nodes.iter().any(|node| node.node_id == node_id && node.state == MemberState::Alive);
+    let own_count = |key: u64, start_s: u64| {
+        let reading = counters.read_any(counters.find(key)?, now_ms)?;
+        let mut counts = reading.previous.into_iter().chain([(reading.window, reading.own)]);
+        counts.find(|(window, _)| window.start_s() == start_s).map(|(_, count)| count)
+    };
+    let resets = credits.resets_to_take_over(&view.me, runs, own_count);
+    credits.merge(resets.clone(), &view.me, now_ms / 1000);
+    async move {
+        if usage::store(&ledger, &resets, unix_s()).await.is_err() {
+            tracing::warn!("cannot store the resets of the replaced node: they apply, but /usage does not show them");
+        }
     }
 }
 

@@ -6,7 +6,8 @@ use serde_json::{Value, json};
 
 use crate::harness::backend::Backend;
 use crate::harness::fleet::Fleet;
-use crate::harness::process::Node;
+use crate::harness::postgres::Server;
+use crate::harness::process::{Node, settings_of};
 
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
@@ -93,6 +94,7 @@ fn a_lookup_shows_the_limits_that_apply_and_uses_none_of_them() {
     for (request, body, status, message) in [
         ("GET /usage", Value::Null, 400, "name at least one of"),
         ("GET /usage?ip=x", Value::Null, 400, "ip: 'x' is not an IP address"),
+        ("GET /usage?ip=::1&period=week", Value::Null, 400, "period: 'week' is not one of second, minute,"),
         ("GET /consumers/eve/usage", Value::Null, 404, "consumer: none has the id or name 'eve'"),
         ("POST /consumers/ann/usage/reset", json!({"periods": "year"}), 400, "unknown argument 'periods'"),
         ("POST /consumers/ann/usage/reset", json!({"consumer": "bob"}), 400, "consumer: give it only once"),
@@ -115,7 +117,9 @@ fn a_lookup_shows_the_limits_that_apply_and_uses_none_of_them() {
     assert_eq!(run("limits reset --consumer ann").lines().count(), 5);
     let table = run("limits --consumer ann --period year --plugin rate-limiting");
     assert!(table.ends_with(" 100       3     0        100\n"), "{table}");
-    assert!(run("limits").starts_with("IDENTIFIER "));
+    assert!(table.contains("\nrate-limiting  a        -      ann "), "{table}");
+    let most_used = run("limits");
+    assert!(most_used.starts_with("IDENTIFIER ") && most_used.contains(" b        -      year "), "{most_used}");
     assert_eq!(usage(&node, of_bob, &["used"]), ["2"]);
 }
 
@@ -205,4 +209,36 @@ fn corrections_are_stored_with_the_configuration() {
 fn corrections_need_no_store() {
     let backend = Backend::responding_ok();
     corrections_reach_all_nodes_and_last(Fleet::start(2, |_| without_store(&two_limits(&backend))));
+}
+
+#[test]
+fn a_reset_stays_with_a_local_count_that_new_nodes_continue() {
+    let (backend, database) = (Backend::responding_ok(), Server::shared().create_database());
+    let mut node = Node::started(settings_of(&database));
+    let limit = json!({"name": "rate-limiting", "config": {"year": 4, "limit_by": "ip"}});
+    node.admin_ok("POST", "/services", &json!({"name": "s", "url": backend.url()}));
+    node.admin_ok("POST", "/services/s/routes", &json!({"paths": ["/"]}));
+    node.admin_ok("POST", "/plugins", &limit);
+    assert_eq!(admitted(&node, "/", "", 5), 4);
+    node.admin_ok("POST", "/usage/reset", &json!({"ip": "127.0.0.1"}));
+    node.admin_ok("POST", "/usage/credit", &json!({"ip": "127.0.0.1", "amount": 1}));
+    for (remaining, requests) in [(5, 2), (3, 9)] {
+        assert_eq!(node.stop(WAIT_MAX), Some(0));
+        node = Node::started(settings_of(&database));
+        assert_eq!(usage(&node, "ip=127.0.0.1", &["remaining"]), [remaining.to_string()]);
+        assert_eq!(admitted(&node, "/", "", requests), requests.min(remaining));
+    }
+
+    // The counter of a consumer group is reset only on request.
+    let config = json!({"limit": [3], "window_size": [3_600], "identifier": "consumer-group"});
+    node.admin_ok("POST", "/consumers", &json!({"username": "ann"}));
+    node.admin_ok("POST", "/consumer_groups", &json!({"name": "gold"}));
+    node.admin_ok("POST", "/consumer_groups/gold/consumers", &json!({"consumer": "ann"}));
+    node.admin_ok(
+        "POST",
+        "/consumer_groups/gold/plugins",
+        &json!({"name": "rate-limiting-advanced", "config": config}),
+    );
+    let refused = node.admin("POST", "/consumers/ann/usage/reset", &json!({})).unwrap();
+    assert!(refused.status == 404 && refused.text().contains("--plugin"), "{}", refused.text());
 }

@@ -130,6 +130,27 @@ impl Credits {
         self.exist.store(!by_id.is_empty(), Ordering::Release);
     }
 
+    /// Returns the resets for a node that may have continued the counts of others. Where it has no reset of its own, it
+    /// gets the greatest one of the nodes that do not run, up to its count. `count` returns that, for the key of a
+    /// counter and the start of a window.
+    pub fn resets_to_take_over(
+        &self,
+        node_id: &str,
+        runs: impl Fn(&str) -> bool,
+        count: impl Fn(u64, u64) -> Option<u64>,
+    ) -> Vec<Credit> {
+        let (by_id, totals, mut resets) = (self.by_id.locked(), self.totals.load(), BTreeMap::<_, Credit>::new());
+        for reset in by_id.values().filter(|credit| credit.node.as_deref().is_some_and(|node| !runs(node))) {
+            let window = (reset.key().unwrap_or(0), reset.window_start);
+            if totals.get(&window).is_some_and(|total| !total.node_resets.contains_key(node_id)) {
+                let own = || Credit { id: Uuid::new_v4(), amount: 0, node: Some(node_id.to_owned()), ..reset.clone() };
+                let own = resets.entry(window).or_insert_with(own);
+                own.amount = own.amount.max(reset.amount.min(count(window.0, window.1).unwrap_or(0)));
+            }
+        }
+        resets.into_values().collect()
+    }
+
     /// Calls `read` with all credits by id.
     pub fn with_all<T>(&self, read: impl FnOnce(&BTreeMap<Uuid, Credit>) -> T) -> T {
         read(&self.by_id.locked())

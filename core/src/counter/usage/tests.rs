@@ -66,3 +66,22 @@ fn plugins_see_the_usage_without_the_credit_and_the_admin_api_the_whole_count() 
     let meters = Meter::new(SUBJECT, ("ip", String::new()), local, 0).for_limits(&limits);
     assert_eq!(counters.node_usage(&UsageQuery::new(meters.iter(), START_MS))[0].own, [13, 0]);
 }
+
+#[test]
+fn a_node_takes_over_the_resets_of_nodes_that_do_not_run_once_and_up_to_its_count() {
+    let check = |resets: &[(&str, u64)], count: u64, expected: &[u64]| {
+        let counters = counters();
+        let reset = |(node, amount): &(&str, u64)| Credit {
+            is_reset: true,
+            node: Some((*node).to_owned()),
+            ..credit(Period::Day.into(), *amount)
+        };
+        counters.credits().merge(resets.iter().map(reset), "new", START_MS / 1000);
+        let taken = counters.credits().resets_to_take_over("new", |node| node == "peer", |_, _| Some(count));
+        assert_eq!(Vec::from_iter(taken.iter().map(|reset| reset.amount)), expected, "{resets:?}");
+    };
+    check(&[("old", 7), ("older", 3), ("peer", 9)], 10, &[7]);
+    check(&[("old", 7)], 2, &[2]);
+    check(&[("old", 7), ("new", 0)], 10, &[]);
+    check(&[("peer", 9)], 10, &[]);
+}

@@ -64,7 +64,7 @@ impl MeterSearch {
                         finished.remove(&instance.id);
                     }
                     if self.selection.owns(&meter.limit_by)
-                        && (period.is_none() || *period == meter.period.map(|period| period.to_string()))
+                        && (period.is_none() || *period == meter.period)
                         && (unit.is_none() || *unit == meter.unit)
                         && seen.insert((instance.id, meter.subject, meter.period))
                     {

@@ -70,17 +70,19 @@ impl UsageReading {
         Some((Counters::key(subject, period), AnyWindow::at(period, self.at_ms / 1000)))
     }
 
-    /// Returns the resets after which nothing is used.
+    /// Returns the resets after which nothing is used. If nodes count alone, one that has nothing to reset gets a reset
+    /// too, so that it does not take over that of another node when it starts again.
     pub(super) fn resets(&self, credits: &Credits) -> Vec<Credit> {
-        let Some((key, window)) = self.counter() else { return Vec::new() };
-        let mut resets = Vec::new();
-        for (node, counts) in self.counts() {
-            for (window, count) in windows(window).zip(counts) {
-                let given = credits.in_window(key, window);
-                if count > given.on_node(node) {
-                    let reset = Credit::new(key, window, count - given.granted);
-                    resets.push(Credit { is_reset: true, node: node.map(str::to_owned), ..reset });
-                }
+        let Some((key, current)) = self.counter() else { return Vec::new() };
+        let (by_node, mut resets) = (self.counts(), Vec::new());
+        for (at, window) in windows(current).enumerate() {
+            let given = credits.in_window(key, window);
+            if by_node.iter().any(|(node, counts)| counts[at] > given.on_node(*node)) {
+                resets.extend(by_node.iter().map(|(node, counts)| Credit {
+                    is_reset: true,
+                    node: node.map(str::to_owned),
+                    ..Credit::new(key, window, counts[at].saturating_sub(given.granted))
+                }));
             }
         }
         resets

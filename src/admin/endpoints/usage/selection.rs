@@ -9,6 +9,7 @@ use uuid::Uuid;
 
 use crate::admin::entities::AdminRequest;
 use crate::admin::entities::address::EntityAddress;
+use crate::counter::{AnyPeriod, Period};
 use crate::entity::Kind;
 use crate::entity::catalog::draft::Draft;
 use crate::entity::syntax::path;
@@ -43,7 +44,7 @@ pub(super) struct UsageSelection {
     pub route: Option<Uuid>,
     /// The id of a plugin entity, or the name of a plugin.
     pub plugin: Option<String>,
-    pub period: Option<String>,
+    pub period: Option<AnyPeriod>,
     pub unit: Option<String>,
 }
 
@@ -107,7 +108,7 @@ impl UsageArguments {
             service: entity(Kind::SERVICES, "service")?,
             route: entity(Kind::ROUTES, "route")?,
             plugin,
-            period: self.first("period").map(str::to_owned),
+            period: self.first("period").map(period).transpose()?,
             unit: self.first("unit").map(str::to_owned),
         })
     }
@@ -153,6 +154,20 @@ impl UsageSelection {
         }
         !IDENTIFIERS.into_iter().filter(is_of_client).any(has) && limit_by.iter().copied().any(has)
     }
+}
+
+/// Parses a period in the form in which responses show it.
+fn period(text: &str) -> Result<AnyPeriod, UsageError> {
+    let of_length =
+        |suffix: &str, period: fn(u64) -> Option<AnyPeriod>| period(text.strip_suffix(suffix)?.parse().ok()?);
+    let calendar = Period::ALL.into_iter().find(|period| period.name() == text).map(AnyPeriod::from);
+    let period = calendar.or(of_length("s", AnyPeriod::fixed)).or(of_length("s sliding", AnyPeriod::sliding));
+    period.ok_or_else(|| {
+        let names = Period::ALL.map(Period::name).join(", ");
+        UsageError::Invalid(format!(
+            "period: '{text}' is not one of {names}, or a length such as '30s' or '30s sliding'"
+        ))
+    })
 }
 
 /// Parses `NAME:VALUE`. The error does not repeat the value, which may be a key.
