@@ -20,9 +20,9 @@ const WINDOWS: [(&str, &str); 3] = [("60", "1 min"), ("300", "5 min"), ("900", "
 const ORDERS: [(&str, &str); 4] = [("requests", "Rate"), ("errors", "Errors"), ("p50", "p50"), ("p99", "p99")];
 
 const LAYERS: [ChartLayer; 3] = [
-    ChartLayer { name: "Served", class: "accent", count: served },
-    ChartLayer { name: "Status 4xx", class: "warn", count: |step| number(&step["client_errors"]) },
-    ChartLayer { name: "Status 5xx", class: "bad", count: |step| number(&step["server_errors"]) },
+    ChartLayer { name: "served", class: "accent", count: served },
+    ChartLayer { name: "with status 4xx", class: "warn", count: |step| number(&step["client_errors"]) },
+    ChartLayer { name: "with status 5xx", class: "bad", count: |step| number(&step["server_errors"]) },
 ];
 
 /// The arguments of both pages.
@@ -40,7 +40,6 @@ pub(crate) async fn list(visit: &Visit) -> Outcome {
     let (routes, timeline) = try_join(visit.shared(&routes), visit.shared(&timeline)).await?;
     let orders = ORDERS.map(|(sort, name)| (name, Selection { sort, ..selection }.link(PATH), sort == selection.sort));
     let content = html! {
-        (region_form(visit, selection))
         div #traffic .stack data-live {
             (overview(&timeline))
             section #routes .card {
@@ -49,7 +48,8 @@ pub(crate) async fn list(visit: &Visit) -> Outcome {
             }
         }
     };
-    Ok(Page::new(Section::Traffic, "Traffic", content).actions(selection.window_tabs(PATH)).live())
+    let actions = html! { (region_form(visit, selection)) (selection.window_tabs(PATH)) };
+    Ok(Page::new(Section::Traffic, "Traffic", content).actions(actions).live())
 }
 
 pub(crate) async fn show(visit: &Visit, key: &str) -> Outcome {
@@ -61,7 +61,6 @@ pub(crate) async fn show(visit: &Visit, key: &str) -> Outcome {
     // The traffic of a deleted route is still shown.
     let entity = if traffic.is_null() { Some(entity?) } else { entity.ok() };
     let content = html! {
-        (region_form(visit, selection))
         div #traffic .stack data-live {
             (overview(&timeline))
             @if !traffic.is_null() {
@@ -73,15 +72,19 @@ pub(crate) async fn show(visit: &Visit, key: &str) -> Outcome {
             }
         }
     };
-    let actions = html! {
-        (selection.window_tabs(&format!("{PATH}/{}", segment(key))))
+    let actions =
+        html! { (region_form(visit, selection)) (selection.window_tabs(&format!("{PATH}/{}", segment(key)))) };
+    let links = html! {
         @if let Some(id) = entity.as_ref().map(|route| string(&route["id"])) {
-            a.button.small href={ "/console/requests?route=" (id) } { "Live requests" }
-            a.button.small href={ "/console/config/routes/" (id) } { "Configuration" }
+            "See its " a href={ "/console/requests?route=" (id) } { "live requests" } " or its "
+            a href={ "/console/config/routes/" (id) } { "configuration" } "."
+        } @else {
+            "This route was deleted."
         }
     };
     let name = entity.as_ref().and_then(|route| route["name"].as_str()).unwrap_or(key);
-    Ok(Page::new(Section::Traffic, name, content).parent("Traffic", &selection.link(PATH)).actions(actions).live())
+    let page = Page::new(Section::Traffic, name, content).parent("Traffic", &selection.link(PATH));
+    Ok(page.lead(links).actions(actions).live())
 }
 
 impl<'a> Selection<'a> {
@@ -112,8 +115,7 @@ fn region_form(visit: &Visit, selection: Selection<'_>) -> Markup {
             form.row data-autosubmit {
                 input type="hidden" name="window" value=(selection.window);
                 input type="hidden" name="sort" value=(selection.sort);
-                label for="region" { "Region" }
-                select #region .small name="region" {
+                select.small name="region" aria-label="Region" {
                     option value="" { "All regions" }
                     @for region in regions {
                         option value=(region) selected[selection.region == Some(region)] { (parts::visible(region)) }
@@ -225,8 +227,14 @@ fn by_requests(route: &Value) -> Vec<&Value> {
 }
 
 fn latencies(timeline: &Value) -> Markup {
-    let bucket =
-        |bucket: &Value| (format!("< {}", latency(&bucket["below_ms"])), number(&bucket["requests"]), "accent");
+    let bucket = |bucket: &Value| {
+        let below_ms = bucket["below_ms"].as_f64().unwrap_or_default();
+        (
+            format!("{} – {}", units::millis(below_ms / 2.0), units::millis(below_ms)),
+            number(&bucket["requests"]),
+            "accent",
+        )
+    };
     distribution("Latency", &items(&timeline["latencies"]).iter().map(bucket).collect::<Vec<_>>())
 }
 

@@ -13,6 +13,7 @@ const PERIOD_MIN_S: u64 = 60;
 
 /// One of the stacked parts of a column.
 pub(crate) struct ChartLayer {
+    /// The words after a number of requests, such as `served`.
     pub name: &'static str,
     /// The class that gives it a colour.
     pub class: &'static str,
@@ -42,7 +43,7 @@ pub(crate) fn timeline(label: &str, timeline: &Value, layers: &[ChartLayer]) -> 
             div.times { @for time_s in times { (parts::time(time_s * 1000)) } }
             figcaption.legend {
                 @for layer in layers {
-                    span.(layer.class) { (layer.name) " " strong { (units::count((layer.count)(&timeline["total"]))) } }
+                    span.(layer.class) { strong { (units::count((layer.count)(&timeline["total"]))) } " " (layer.name) }
                 }
             }
         }
@@ -72,7 +73,7 @@ fn column(at: usize, rates: &[f64], layers: &[ChartLayer], top: f64) -> Markup {
         *y -= height;
         Some((*y, height, layer.class))
     });
-    let title: Vec<_> = present().map(|(rate, layer)| format!("{}: {}", layer.name, units::rate(*rate))).collect();
+    let title: Vec<_> = present().map(|(rate, layer)| format!("{} {}", units::rate(*rate), layer.name)).collect();
     html! {
         @if !title.is_empty() {
             g {
@@ -88,7 +89,7 @@ fn column(at: usize, rates: &[f64], layers: &[ChartLayer], top: f64) -> Markup {
 /// Returns the next number whose half is round, too, and at least 1.
 fn round_up(number: f64) -> f64 {
     let power = 10_f64.powf(number.max(1.0).log10().floor());
-    let candidates = [1.0, 2.0, 3.0, 4.0, 6.0, 8.0].map(|digit| digit * power);
+    let candidates = [10.0, 12.0, 16.0, 20.0, 30.0, 40.0, 60.0, 80.0].map(|tenths| tenths * power / 10.0);
     candidates.into_iter().find(|round| *round >= number).unwrap_or(10.0 * power)
 }
 
@@ -98,7 +99,7 @@ mod tests {
 
     #[test]
     fn scale_ends_at_a_round_number() {
-        assert_eq!([0.0, 0.3, 1.0, 4.2, 8.5, 10.0, 1_250.0].map(round_up), [1.0, 1.0, 1.0, 6.0, 10.0, 10.0, 2_000.0]);
+        assert_eq!([0.0, 0.3, 1.0, 4.2, 8.5, 10.0, 1_250.0].map(round_up), [1.0, 1.0, 1.0, 6.0, 10.0, 10.0, 1_600.0]);
     }
 
     #[test]

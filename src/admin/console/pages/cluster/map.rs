@@ -56,7 +56,7 @@ pub(super) fn render(regions: &[RegionSummary<'_>]) -> Markup {
         format!("Map of {}. The table of nodes has the same figures.", units::counted(placed.len() as u64, "region"));
     html! {
         figure.map.crowded[!is_detailed].blank[marks.is_empty()] {
-            svg viewBox={ "0 0 " (WIDTH) " " (HEIGHT) } preserveAspectRatio="xMidYMid slice" role="img" aria-label=(description) {
+            svg viewBox={ "0 0 " (WIDTH) " " (HEIGHT) } role="img" aria-label=(description) {
                 image href=(WORLD.href) x=(short(left)) y=(short(top)) width=(short(scale)) height=(short(scale * WORLD_HEIGHT)) {}
                 @if let Some(own) = own {
                     @for mark in marks.iter().filter(|mark| !mark.region.is_own) { (line(own, mark)) }
@@ -115,7 +115,7 @@ fn marks<'a>(
     [left, top, scale]: [f64; 3],
     is_detailed: bool,
 ) -> Vec<Mark<'a>> {
-    let (least, most) = if is_detailed { (5.0, 18.0) } else { (3.5, 10.0) };
+    let (least, most) = if is_detailed { (7.0, 20.0) } else { (3.5, 10.0) };
     let busiest = placed.iter().filter_map(|(region, _)| region.rate).fold(f64::MIN_POSITIVE, f64::max);
     let mark = |&(region, RegionPlace { city, x, y }): &(&'a RegionSummary<'a>, RegionPlace)| {
         let radius = least + (most - least) * (region.rate.unwrap_or_default() / busiest).sqrt();

@@ -55,13 +55,13 @@ pub(super) fn usage(row: &Value, is_strict: bool) -> Markup {
                 @if is_strict { ", strict" }
             }
         }
-        td.num {
+        td.minor.num {
             @match part(used, limit) {
                 _ if used >= limit => { (parts::badge(Tone::Bad, "Full")) }
                 share @ NEARLY_FULL.. => { (parts::badge(Tone::Warn, &units::percent(share))) }
                 share => { (units::percent(share)) }
             }
         }
-        td.muted { @if let Some(end_s) = row["window_end"].as_u64() { (parts::time(end_s * 1000)) } }
+        td.minor.muted { @if let Some(end_s) = row["window_end"].as_u64() { (parts::time(end_s * 1000)) } }
     }
 }

@@ -50,7 +50,7 @@ pub(super) async fn card(visit: &Visit, client: Client<'_>) -> Markup {
         ),
         Err(answer) => parts::notice(Tone::Warn, parts::text(answer.message())),
     };
-    html! { section #usage .card { h2 { "Usage of " (parts::name(client.1)) } (content) } }
+    html! { section #usage .card.counters { h2 { "Usage of " (parts::name(client.1)) } (content) } }
 }
 
 /// Executes a `reset` or a `credit`, and leads back to the client's usage.
@@ -91,7 +91,7 @@ fn table(visit: &Visit, client: Client<'_>, counters: &[Value]) -> Markup {
                     }
                 }
                 (cells::usage(row, is_strict))
-                @if visit.may_write() { td { @if !is_strict && row["period"].is_string() { (corrections(visit, client, row)) } } }
+                @if visit.may_write() { td.controls { @if !is_strict && row["period"].is_string() { (corrections(visit, client, row)) } } }
             }
         }
     };
