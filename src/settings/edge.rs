@@ -187,9 +187,14 @@ impl AdminSettings {
 }
 
 impl ConsoleSettings {
+    /// Without a listener, the other settings are not read: what is left over from Kong Manager must not stop the start.
     pub(crate) fn read(reader: &mut SettingsReader, prefix: &Path) -> Self {
+        let listen = reader.listeners("admin_gui_listen");
+        if listen.is_empty() {
+            return Self { listen, certificates: CertificateSources::default(), access_log: LogTarget::Off };
+        }
         Self {
-            listen: reader.listeners("admin_gui_listen"),
+            listen,
             certificates: certificates(reader, "admin_gui_ssl_cert", "admin_gui_ssl_cert_key"),
             access_log: log_target::read(reader, "admin_gui_access_log", prefix).0,
         }

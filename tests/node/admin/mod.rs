@@ -1,6 +1,7 @@
 //! The Admin API.
 
 mod browser;
+mod console;
 mod explain;
 mod memory;
 mod observe;
