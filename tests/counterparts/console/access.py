@@ -44,13 +44,14 @@ def check_a_form_of_another_origin_changes_nothing(console: Console) -> None:
         with page.expect_response("**/credit") as answer:
             page.get_by_role("button").click()
         assert answer.value.status == 403
+        expect(page.get_by_text("cross-site request rejected")).to_be_visible()
     assert console.admin("GET", "/usage?consumer=ann&plugin=ann-limit")["data"][0]["credit"] == 0
 
 
 def check_the_status_listener_shows_the_cluster_without_addresses_or_buttons(console: Console) -> None:
-    with console.visitor() as page:
-        page.goto(f"{console.status_url}/cluster")
-        expect(page.locator("#connection")).to_have_text("Live")
-        expect(page.locator("#nodes tbody tr")).to_have_count(4)
-        assert page.locator("a, button, form").count() == 0 and "127.0.0.1" not in page.content()
-        console.inspect(page)
+    page = console.page
+    console.open(f"{console.status_url}/cluster")
+    expect(page.locator("#connection")).to_have_text("Live")
+    expect(page.locator("#nodes tbody tr")).to_have_count(4)
+    assert page.locator("a, button, form").count() == 0 and "127.0.0.1" not in page.content()
+    console.inspect()

@@ -24,7 +24,7 @@ def check_a_killed_node_is_seen_and_can_be_removed(console: Console) -> None:
     assert seen_s <= SEEN_S * max(1, os.getloadavg()[0] / len(os.sched_getaffinity(0))), seen_s
     expect(page.locator(".map .mark.bad")).to_have_count(1)
     console.inspect()
-    expect(page.locator(".notice.bad")).to_contain_text("The node iad is dead")
+    expect(page.locator(".notice.bad", has_text="The node iad is dead")).to_be_visible()
     page.once("dialog", lambda dialog: dialog.accept())
     row.get_by_role("button", name="Remove").click()
     expect(page.locator(".notice.good")).to_contain_text("was removed")

@@ -15,6 +15,7 @@ from playwright.sync_api import Browser, BrowserContext, ConsoleMessage, Page, e
 
 TOKEN, READ_ONLY_TOKEN = "7c1e5a90d3b84f26a0c9e4b7f1d8a352", "e02b6f4c9a1d47d38b5c0f7e2a6d9c14"
 HOSTILE_NAMES = ["<script>alert(1)</script>", "\u202egpj.exe\u200f\u05e9\u05dc\u05d5\u05dd", "x" * 1000]
+ZONE = "Asia/Kathmandu"
 WIDE, NARROW = (1280, 900), (390, 844)
 
 # Chromium logs violations of the policy, too, but not all kinds.
@@ -57,7 +58,7 @@ class Console:
         self.errors: list[str] = []
         self.expected_statuses: list[int] = []
         expect.set_options(timeout=WAIT_S * 1000)
-        self.page = self.new_page()
+        self.page = self.new_page(timezone_id=ZONE)
         self.sign_in(self.page, TOKEN)
 
     def new_page(self, **options: Any) -> Page:

@@ -41,6 +41,8 @@ def main() -> int:
             except (AssertionError, Error):
                 failures += 1
                 print(f"FAILED {name}\n{traceback.format_exc()}", flush=True)
+            # A live page would take CPU time from the next check.
+            console.page.goto("about:blank")
             console.errors.clear()
     return min(failures, 1)
 

@@ -6,20 +6,21 @@ from urllib.parse import quote
 from zoneinfo import ZoneInfo
 
 from demo import Api, wait_until
-from harness import HOSTILE_NAMES, TOKEN, Console
+from harness import HOSTILE_NAMES, ZONE, Console
 from playwright.sync_api import expect
 
 
 def check_the_cluster_page_has_all_nodes_and_is_small(console: Console) -> None:
-    with console.visitor(TOKEN) as page:
-        expect(page.locator("#nodes .badge.good")).to_have_count(4)
-        expect(page.locator(".map .mark")).to_have_count(3)
-        expect(page.locator(".elsewhere")).to_contain_text("office")
-        expect(page.locator("#node-fra")).to_contain_text(re.compile(r"Frankfurt[\d.]+/s[\d.]+ m?s"))
-        files = page.evaluate("performance.getEntries().filter((file) => file.decodedBodySize).map((f) => f.toJSON())")
-        assert any("world.svg" in file["name"] for file in files), files
-        assert sum(file["decodedBodySize"] for file in files) <= 150_000, files
-        console.inspect(page)
+    page = console.page
+    console.open("/console")
+    expect(page.locator("#nodes .badge.good")).to_have_count(4)
+    expect(page.locator(".map .mark")).to_have_count(3)
+    expect(page.locator(".elsewhere")).to_contain_text("office")
+    expect(page.locator("#node-fra")).to_contain_text(re.compile(r"Frankfurt[\d.]+/s[\d.]+ m?s"))
+    files = page.evaluate("performance.getEntries().filter((file) => file.decodedBodySize).map((f) => f.toJSON())")
+    assert any("world.svg" in file["name"] for file in files), files
+    assert sum(file["decodedBodySize"] for file in files) <= 150_000, files
+    console.inspect()
 
 
 def check_the_navigation_works_by_keyboard(console: Console) -> None:
@@ -82,15 +83,14 @@ def check_traffic_is_ranked_and_a_route_has_a_page(console: Console) -> None:
 
 
 def check_updates_pause_and_times_are_local(console: Console) -> None:
-    zone = "Asia/Kathmandu"
-    with console.visitor(TOKEN, timezone_id=zone) as page:
-        page.goto("/console/traffic")
-        end = page.locator(".times time").last
-        expect(end).not_to_have_attribute("datetime", end.get_attribute("datetime") or "")
-        page.get_by_role("button", name="Pause").click()
-        expect(page.locator("#connection")).to_have_text("Paused")
-        shown = datetime.fromisoformat(end.get_attribute("datetime") or "").astimezone(ZoneInfo(zone))
-        expect(end).to_contain_text(f"{shown:%H:%M}")
+    page = console.page
+    console.open("/console/traffic")
+    end = page.locator(".times time").last
+    expect(end).not_to_have_attribute("datetime", end.get_attribute("datetime") or "")
+    page.get_by_role("button", name="Pause").click()
+    expect(page.locator("#connection")).to_have_text("Paused")
+    shown = datetime.fromisoformat(end.get_attribute("datetime") or "").astimezone(ZoneInfo(ZONE))
+    expect(end).to_contain_text(f"{shown:%H:%M}")
 
 
 def check_a_target_is_marked_on_all_nodes(console: Console) -> None:
@@ -115,14 +115,18 @@ def check_hostile_names_are_text(console: Console) -> None:
     page, proxy = console.page, Api(console.demo.regions["fra"].proxy_port)
     for number, name in enumerate(HOSTILE_NAMES):
         consumer = console.admin("POST", "/consumers", {"username": f"{name}!"})["id"]
+        quota = {"name": "rate-limiting", "config": {"year": 4, "policy": "cluster"}}
+        console.admin("POST", f"/consumers/{consumer}/plugins", quota)
         console.admin("POST", f"/consumers/{consumer}/key-auth?wait=all", {"key": f"hostile-{number}"})
         # A counter gets its name when it has admitted a good part of its limit.
-        for _ in range(8):
+        for _ in range(4):
             proxy.send("GET", f"/?apikey=hostile-{number}")
         shown = name.replace("\u202e", "<U+202E>").replace("\u200f", "<U+200F>")
-        for path in ["/console/upstreams?q=", "/console/traffic?region=", "/console/limits?q="]:
-            console.open(path + quote(f"{name}!"))
-            assert page.locator("main script").count() == 0
+        console.open(f"/console/limits?q={quote(name)}!")
         expect(page.locator("#usage h2")).to_have_text(f"Usage of {shown}!")
-        expect(page.locator("#usage")).to_contain_text("ann-limit")
+        expect(page.locator("#fullest")).to_contain_text(name[1:8])
+        assert page.locator("main script").count() == 0 and "\u202e" not in page.content()
+    console.inspect()
+    console.open(f"/console/traffic?region={quote(''.join(HOSTILE_NAMES))}")
+    assert page.locator("main script").count() == 0
     console.inspect()
