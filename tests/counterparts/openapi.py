@@ -38,6 +38,7 @@ CONFIGS = {
     "ai-response-transformer": {"prompt": "a", "llm": LLM},
     "azure-functions": {"appname": "a", "functionname": "b"},
     "concurrency-limiting": {"limit": 1},
+    "connection-limiting": {"open": 1},
     "file-log": {"path": "/dev/null"},
     "http-log": {"http_endpoint": "http://127.0.0.1:9/"},
     "ip-restriction": {"allow": ["127.0.0.1"]},

@@ -57,7 +57,7 @@ pub enum ProbeKind {
     #[default]
     Http,
     Https,
-    /// No probes. In Kong, the type `tcp` concerns only streams (layer 4).
+    /// No probes. In Kong, the type `tcp` concerns only streams; see `ProbeOptions::for_streams`.
     Disabled,
 }
 
@@ -85,6 +85,20 @@ pub struct ProbeOptions {
 }
 
 impl ProbeOptions {
+    /// Returns the options for an upstream that streams use: checks of the type `tcp` then open a connection. They are
+    /// `ProbeKind::Http` without a path.
+    pub fn for_streams(&self) -> Self {
+        match self.kind {
+            ProbeKind::Disabled => Self { kind: ProbeKind::Http, path: "".into(), headers: [].into(), ..self.clone() },
+            ProbeKind::Http | ProbeKind::Https => self.clone(),
+        }
+    }
+
+    /// Whether a check succeeds when its connection is open.
+    pub fn only_connects(&self) -> bool {
+        self.path.is_empty()
+    }
+
     /// Whether a check calls the gRPC health service. `path` is then a slash and the name of the checked service.
     pub fn is_grpc(&self) -> bool {
         self.headers.iter().any(|(name, value)| (&**name, &**value) == GRPC_PROBE_HEADER)

@@ -10,8 +10,8 @@ use crate::counter::period::Period;
 /// Display name of a counter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CounterName {
-    /// Kind of the subject: `consumer`, `credential`, `service`, `header`, `path` or `ip`. It is `ip` if the request
-    /// lacks what the plugin's option `limit_by` names.
+    /// Kind of the subject: `consumer`, `credential`, `route`, `service`, `header`, `path` or `ip`. It is `ip` if the
+    /// request lacks what the plugin's option `limit_by` names.
     pub limit_by: &'static str,
     /// Name of the subject, for example a username, an IP address or the first characters of a header value.
     pub identifier: String,

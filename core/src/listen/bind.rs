@@ -8,7 +8,7 @@
 //! call for each.
 
 use std::io;
-use std::net::{SocketAddr, TcpListener};
+use std::net::{SocketAddr, TcpListener, UdpSocket};
 
 use socket2::{Domain, Protocol, Socket, Type};
 
@@ -50,6 +50,24 @@ impl ListenAddress {
 /// For port 0 the system chooses a port, the same for all sockets.
 pub fn bind(address: &ListenAddress, copies: usize) -> io::Result<Vec<TcpListener>> {
     bind_all(address, copies).map_err(|error| bind_error(address.socket, &error))
+}
+
+/// Opens `copies` non-blocking UDP sockets for `address`. They are always separate: the kernel then passes all datagrams
+/// of a client to the same one.
+pub fn bind_udp(address: &ListenAddress, copies: usize) -> io::Result<Vec<UdpSocket>> {
+    let open = |at: SocketAddr, reuseport: bool| {
+        let socket = Socket::new(Domain::for_address(at), Type::DGRAM, Some(Protocol::UDP))?;
+        if at.is_ipv6() {
+            socket.set_only_v6(address.ipv6only)?;
+        }
+        socket.set_reuse_port(reuseport)?;
+        socket.set_nonblocking(true)?;
+        socket.bind(&at.into())?;
+        io::Result::Ok(UdpSocket::from(socket))
+    };
+    let free = open(address.socket, false).and_then(|probe| probe.local_addr());
+    free.and_then(|at| (0..copies).map(|_| open(at, true)).collect())
+        .map_err(|error| bind_error(address.socket, &error))
 }
 
 fn bind_all(address: &ListenAddress, copies: usize) -> io::Result<Vec<TcpListener>> {
@@ -127,6 +145,14 @@ mod tests {
             assert_eq!(error.to_string(), format!("cannot listen on {socket}: address already in use"));
             assert_eq!(error.kind(), io::ErrorKind::AddrInUse);
         }
+    }
+
+    #[test]
+    fn udp_sockets_share_their_port_only_with_each_other() {
+        let held = bind_udp(&loopback(false), 2).unwrap();
+        let socket = held[0].local_addr().unwrap();
+        assert_eq!(held[1].local_addr().unwrap(), socket);
+        assert_eq!(bind_udp(&ListenAddress::plain(socket), 1).unwrap_err().kind(), io::ErrorKind::AddrInUse);
     }
 
     #[test]

@@ -5,6 +5,10 @@
 //! looked up in the in-memory `Directory`, and `Counters` decides rate limits in memory. A plugin that has to wait for
 //! I/O returns `Step::Wait` with a future. The modules `scoped_instances` and `chain` determine which plugin instances
 //! run for an exchange, and in which order.
+//!
+//! A TCP, TLS or UDP stream is an exchange with an empty request and without a response. Instances whose `protocols`
+//! include one of streams run `rewrite` and `access` before it is forwarded, and `measure_session` and `log` at its end.
+//! A plugin that responds closes the stream.
 
 pub mod chain;
 pub mod directory;
@@ -105,13 +109,19 @@ pub trait Plugin: Send + Sync {
         let _ = summary;
     }
 
+    /// Runs instead of `measure` when a stream has ended. The request of `summary` stands for the bytes from the
+    /// client, and its response for those to the client.
+    fn measure_session(&self, summary: &ExchangeSummary<'_>) {
+        let _ = summary;
+    }
+
     /// Runs after the last byte of the response was sent. Must not block. `entry` is built once per exchange and shared
     /// by its log plugins. A plugin that replaces it changes what the following plugins receive.
     fn log(&self, exchange: &mut Exchange<'_>, entry: &mut Arc<LogEntry>) {
         let _ = (exchange, entry);
     }
 
-    /// Reserved for proxied TCP and TLS connections. Nothing runs this phase.
+    /// A released name. Nothing runs this phase: streams run `access`.
     #[doc(hidden)]
     fn preread(&self, session: &mut StreamSession<'_>) -> Step {
         let _ = session;
@@ -368,7 +378,7 @@ impl Exchange<'_> {
     }
 }
 
-/// A proxied TCP or TLS connection, as plugins see it.
+/// The argument of `Plugin::preread`.
 #[doc(hidden)]
 pub struct StreamSession<'a> {
     pub client_ip: IpAddr,

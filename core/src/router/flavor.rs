@@ -6,6 +6,7 @@ use crate::entity::declare::rules::value_at;
 use crate::entity::declare::{Declaration, DocumentRule, Violation};
 use crate::entity::doc::Doc;
 use crate::entity::kinds::route;
+use crate::entity::kinds::streams::has_stream_protocol;
 use crate::router::expression;
 
 /// Kong's `router_flavor`.
@@ -50,7 +51,7 @@ fn check_expression(route: &Doc) -> Vec<Violation> {
         Some(_) if is_set("regex_priority") => {
             Err("cannot set 'regex_priority' with 'expression' simultaneously".to_owned())
         }
-        Some(text) => expression::validate(text, is_stream(route)),
+        Some(text) => expression::validate(text, has_stream_protocol(route)),
         None if has_ordinary_fields && is_set("priority") => {
             Err(format!("cannot set 'priority' with {fields} simultaneously"))
         }
@@ -58,10 +59,4 @@ fn check_expression(route: &Doc) -> Vec<Violation> {
     };
     let error = result.err().map(|reason| Violation::Entity(format!("Router Expression failed validation: {reason}")));
     error.into_iter().collect()
-}
-
-fn is_stream(route: &Doc) -> bool {
-    let protocols = value_at(route, "protocols").as_array();
-    let mut names = protocols.into_iter().flatten().filter_map(|name| name.as_str());
-    names.any(|name| matches!(name, "tcp" | "tls" | "udp" | "tls_passthrough"))
 }

@@ -37,6 +37,7 @@ mod priority;
 #[allow(clippy::unwrap_used)]
 mod reference;
 mod rule;
+pub mod stream;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests;

@@ -44,6 +44,10 @@ pub struct RouteQuery<'a> {
 pub trait RequestOrigin {
     /// Whether the client uses HTTPS.
     fn is_https(&self) -> bool;
+    /// Returns the value of `net.protocol`.
+    fn protocol(&self) -> &'static str {
+        if self.is_https() { "https" } else { "http" }
+    }
     /// Returns the address of the client. For a request through trusted proxies this is not the proxy's address.
     fn source_address(&self) -> IpAddr;
     fn source_port(&self) -> u16;

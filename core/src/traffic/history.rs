@@ -17,6 +17,7 @@ use uuid::Uuid;
 use crate::clock::unix_s;
 use crate::lock::Lock;
 use crate::traffic::durations::{self, BUCKETS, Durations};
+use crate::traffic::streams::StreamTraffic;
 
 /// Number of seconds that are kept.
 pub const SECONDS_MAX: u64 = 900;
@@ -25,7 +26,10 @@ const BYTES_MAX: usize = 8 << 20;
 
 /// The recent traffic of all worker threads.
 #[derive(Debug, Default)]
-pub struct TrafficHistory(Mutex<Vec<Arc<Mutex<WorkerHistory>>>>);
+pub struct TrafficHistory {
+    workers: Mutex<Vec<Arc<Mutex<WorkerHistory>>>>,
+    pub(super) streams: StreamTraffic,
+}
 
 /// Records the exchanges of one worker thread.
 #[derive(Clone, Debug)]
@@ -105,7 +109,7 @@ impl TrafficHistory {
     pub fn recorder(&self) -> HistoryRecorder {
         let complete_from = unix_s().unsigned_abs();
         let worker = Arc::new(Mutex::new(WorkerHistory { complete_from, ..WorkerHistory::default() }));
-        self.0.locked().push(Arc::clone(&worker));
+        self.workers.locked().push(Arc::clone(&worker));
         HistoryRecorder(worker)
     }
 
@@ -153,7 +157,7 @@ impl TrafficHistory {
         mut visit: impl FnMut(u64, &PastCell),
     ) -> Option<u64> {
         let window = now_s.saturating_sub(window_s.min(SECONDS_MAX))..now_s;
-        let (workers, mut complete_from) = (self.0.locked().clone(), None);
+        let (workers, mut complete_from) = (self.workers.locked().clone(), None);
         for worker in workers {
             let seconds: Vec<_> = {
                 let mut worker = worker.locked();

@@ -1,6 +1,6 @@
 //! The plugin `prometheus`: counts exchanges for `GET /metrics` of the Admin API.
 //!
-//! Departure from Kong: there are no metrics of AI plugins and of the stream proxy.
+//! Departures from Kong: there are no metrics of AI plugins, and the bytes of streams count in `kong_bandwidth_bytes`.
 
 use std::sync::Arc;
 
@@ -72,5 +72,9 @@ impl Plugin for Prometheus {
 
     fn measure(&self, summary: &ExchangeSummary<'_>) {
         self.metrics.count(summary, self.selection);
+    }
+
+    fn measure_session(&self, summary: &ExchangeSummary<'_>) {
+        self.metrics.count_session(summary, self.selection);
     }
 }

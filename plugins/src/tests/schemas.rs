@@ -3,6 +3,7 @@
 use serde_json::Value;
 use tidegate_core::entity::declare::fields::PROTOCOLS;
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_core::entity::kinds::streams::STREAM_PROTOCOLS;
 use tidegate_core::entity::{Doc, Kind, schema};
 
 use crate::bundled::declarations;
@@ -42,7 +43,9 @@ fn describe(plugin: &PluginDeclaration) -> String {
         names.sort_unstable();
         out += &format!(" null={}", serde_json::to_string(&names).unwrap());
     }
-    if protocols["elements"]["one_of"] != Value::from(PluginDeclaration::HTTP) {
+    if protocols["elements"]["one_of"] == Value::from(STREAM_PROTOCOLS) {
+        out += " protocols=streams";
+    } else if protocols["elements"]["one_of"] != Value::from(PluginDeclaration::HTTP) {
         assert_eq!(protocols["elements"]["one_of"], Value::from(PROTOCOLS));
         out += " protocols=all";
     }

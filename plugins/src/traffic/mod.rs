@@ -1,6 +1,7 @@
 //! Plugins that limit requests, or answer them in place of the service.
 
 pub mod concurrency_limiting;
+pub mod connection_limiting;
 pub mod proxy_cache;
 pub mod rate_limiting;
 pub mod rate_limiting_advanced;

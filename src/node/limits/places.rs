@@ -12,7 +12,7 @@ use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream, FuturesUnordered};
 use serde_json::json;
 use tidegate_core::clock::unix_ms;
-use tidegate_plugins::traffic::{concurrency_limiting, rate_limiting_advanced};
+use tidegate_plugins::traffic::{concurrency_limiting, connection_limiting, rate_limiting_advanced};
 use tokio::sync::broadcast;
 use tokio::time::{sleep, timeout};
 
@@ -133,7 +133,9 @@ impl Need {
         });
         if let Some(plugins) = changed {
             self.exists = plugins.iter().any(|plugin| {
-                concurrency_limiting::is_shared(plugin) || rate_limiting_advanced::has_shared_queue(plugin)
+                concurrency_limiting::is_shared(plugin)
+                    || connection_limiting::is_shared(plugin)
+                    || rate_limiting_advanced::has_shared_queue(plugin)
             });
         }
         self.exists

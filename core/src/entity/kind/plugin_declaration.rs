@@ -95,7 +95,12 @@ pub struct Plugins {
     /// Names in the setting `plugins` that are not plugins of this program.
     absent: Vec<String>,
     config_reviews: Vec<Arc<dyn ConfigReview>>,
+    /// Warnings about entities that the settings of the node keep from working.
+    entity_notices: Vec<(Kind, EntityNotice)>,
 }
+
+/// Returns the warning about a valid entity, if it applies.
+pub type EntityNotice = fn(&Doc) -> Option<&'static str>;
 
 /// Finds the parts of valid plugin configs that the settings of the node keep from working.
 pub trait ConfigReview: fmt::Debug + Send + Sync + std::panic::RefUnwindSafe {
@@ -144,6 +149,17 @@ impl Plugins {
     pub fn with_review(mut self, review: Arc<dyn ConfigReview>) -> Self {
         self.config_reviews.push(review);
         self
+    }
+
+    /// Adds a warning about entities of a kind that has `notices`.
+    pub fn with_notice(mut self, kind: Kind, notice: EntityNotice) -> Self {
+        self.entity_notices.push((kind, notice));
+        self
+    }
+
+    /// Returns the warnings of `with_notice` that apply to an entity.
+    pub(crate) fn entity_notices(&self, kind: Kind, doc: &Doc) -> impl Iterator<Item = &'static str> {
+        self.entity_notices.iter().filter(move |(other, _)| *other == kind).filter_map(move |(_, notice)| notice(doc))
     }
 
     /// Returns the error text for a plugin that the setting `plugins` lists although this program does not have it.

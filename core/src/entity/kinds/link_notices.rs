@@ -3,6 +3,7 @@
 use crate::entity::declare::rules::value_at;
 use crate::entity::doc::Doc;
 use crate::entity::kinds::service_tags;
+use crate::entity::kinds::streams::{STREAM_MARKERS, STREAM_PROTOCOLS, has_stream_protocol};
 
 /// A warning about a child and the parent that its foreign key refers to.
 pub(in crate::entity) struct LinkNotice {
@@ -12,22 +13,54 @@ pub(in crate::entity) struct LinkNotice {
     pub field: &'static str,
     /// Name of the parent's kind.
     pub parent: &'static str,
-    /// Text that the JSON of each affected child contains. Other children need not be unpacked.
-    pub marker: &'static str,
+    /// Texts of which the JSON of each affected child contains one. Other children need not be unpacked.
+    pub markers: &'static [&'static str],
     /// Whether the warning applies to a child and its parent.
     pub applies: fn(&Doc, &Doc) -> bool,
     pub text: &'static str,
 }
 
-pub(in crate::entity) static LINK_NOTICES: [LinkNotice; 1] = [LinkNotice {
+pub(in crate::entity) static LINK_NOTICES: [LinkNotice; 4] = [
+    GRPC_BY_HTTP1,
+    LinkNotice {
+        child: "routes",
+        field: "service",
+        parent: "services",
+        markers: STREAM_MARKERS,
+        applies: |route, service| has_stream_protocol(route) && !is_for_streams(service),
+        text: "the streams of this route are closed, because its service does not have the protocol tcp, tls or udp",
+    },
+    LinkNotice {
+        child: "plugins",
+        field: "route",
+        parent: "routes",
+        markers: &[""],
+        applies: |plugin, route| has_stream_protocol(route) && !has_stream_protocol(plugin),
+        text: "the plugin does not run for this route, because its protocols include none of tcp, tls and udp",
+    },
+    LinkNotice {
+        child: "plugins",
+        field: "service",
+        parent: "services",
+        markers: &[""],
+        applies: |plugin, service| is_for_streams(service) && !has_stream_protocol(plugin),
+        text: "the plugin does not run for streams, because its protocols include none of tcp, tls and udp",
+    },
+];
+
+const GRPC_BY_HTTP1: LinkNotice = LinkNotice {
     child: "routes",
     field: "service",
     parent: "services",
-    marker: "\"grpc",
+    markers: &["\"grpc"],
     applies: |route, service| {
         matches!(value_at(route, "protocols")[0].as_str(), Some("grpc" | "grpcs"))
             && matches!(value_at(service, "protocol").as_str(), Some("http" | "https"))
             && !service_tags::selects_http2(service)
     },
     text: "a grpc route with an http or https service forwards calls by HTTP/1.1, which gRPC servers refuse: give the service the protocol grpc or grpcs",
-}];
+};
+
+fn is_for_streams(service: &Doc) -> bool {
+    value_at(service, "protocol").as_str().is_some_and(|protocol| STREAM_PROTOCOLS.contains(&protocol))
+}

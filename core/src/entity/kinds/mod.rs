@@ -19,6 +19,7 @@ pub mod route;
 pub mod service;
 pub mod service_tags;
 pub mod sni;
+pub mod streams;
 pub mod strict_weights;
 pub mod target;
 pub mod upstream;

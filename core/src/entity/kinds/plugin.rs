@@ -1,8 +1,6 @@
 //! The kind `plugins`: each entity is one configured instance of a plugin. The plugin's own declaration
 //! (`PluginDeclaration`) describes the fields of `config`.
 
-use serde_json::Value;
-
 use crate::entity::declare::fields::{CREATED_AT, ID, PROTOCOL, TAGS, UPDATED_AT};
 use crate::entity::declare::format;
 use crate::entity::declare::violations::Violations;
@@ -11,6 +9,7 @@ use crate::entity::declare::{
     RecordSchema, Variants,
 };
 use crate::entity::doc::{Doc, Reference};
+use crate::entity::kinds::streams::{STREAM_PROTOCOLS, has_stream_protocol, runs_for_streams, strings};
 
 pub static DECLARATION: Declaration = Declaration {
     name: "plugins",
@@ -62,13 +61,13 @@ pub static DECLARATION: Declaration = Declaration {
 /// Whether all protocols of a plugin are those of streams, so that it runs for no HTTP request. A plugin without any
 /// protocol runs, because it may restrict access.
 pub fn is_for_streams_only(plugin: &Doc) -> bool {
-    let is_stream = |protocol: &str| matches!(protocol, "tcp" | "tls" | "tls_passthrough" | "udp");
+    let is_stream = |protocol: &str| STREAM_PROTOCOLS.contains(&protocol);
     strings(plugin, "protocols").next().is_some() && strings(plugin, "protocols").all(is_stream)
 }
 
 fn notices(plugin: &Doc) -> Vec<&'static str> {
-    let notice = "this version does not proxy streams: a plugin with only tcp, tls and udp protocols never runs";
-    Vec::from_iter(is_for_streams_only(plugin).then_some(notice))
+    let notice = "this plugin has no effect on tcp, tls and udp streams";
+    Vec::from_iter((has_stream_protocol(plugin) && !runs_for_streams(plugin)).then_some(notice))
 }
 
 /// Checks that a plugin has a protocol in common with its route, or with at least one route of its service.
@@ -105,11 +104,6 @@ fn check_protocols(written: &ProposedWrite<'_>, entities: &dyn EntityLookup) -> 
 fn reference(doc: &Doc, field: &str) -> Option<Reference> {
     let id = doc.get(field)?.get("id")?.as_str()?.parse().ok()?;
     Some(Reference { id })
-}
-
-/// Returns the elements of a set of strings.
-fn strings<'a>(doc: &'a Doc, field: &str) -> impl Iterator<Item = &'a str> {
-    doc.get(field).and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str)
 }
 
 /// The fields of a plugin entity that the data plane uses.

@@ -74,12 +74,8 @@ const ORDINARY: Declaration = Declaration {
 };
 
 fn notices(route: &Doc) -> Vec<&'static str> {
-    let protocol = rules::value_at(route, "protocols")[0].as_str();
-    let stream = protocol.is_some_and(|protocol| STREAM.names.contains(&protocol)).then_some(
-        "this version does not proxy streams: tcp, tls, tls_passthrough and udp routes are stored without effect",
-    );
     let is_v1 = *rules::value_at(route, "path_handling") == "v1";
-    stream.into_iter().chain(is_v1.then_some("path_handling v1 has no effect: paths are joined as with v0")).collect()
+    Vec::from_iter(is_v1.then_some("path_handling v1 has no effect: paths are joined as with v0"))
 }
 
 /// Rule that routes without TLS have no server names.

@@ -13,7 +13,7 @@ use crate::entity::declare::{
     Replacement, Shorthand,
 };
 use crate::entity::doc::{Doc, Reference};
-use crate::entity::kinds::{service_tags, upstream_tags};
+use crate::entity::kinds::{service_tags, streams, upstream_tags};
 use crate::entity::syntax::url::UrlParts;
 
 pub static DECLARATION: Declaration = Declaration {
@@ -81,12 +81,7 @@ const fn only_with_tls(field: &'static str) -> DocumentRule {
 }
 
 fn notices(service: &Doc) -> Vec<&'static str> {
-    match service.get("protocol").and_then(Value::as_str) {
-        Some("tcp" | "tls" | "tls_passthrough" | "udp") => {
-            vec!["this version does not proxy streams: tcp, tls and udp services are stored without effect"]
-        }
-        _ => service_tags::warning(service).into_iter().collect(),
-    }
+    service_tags::warning(service).into_iter().chain(streams::service_notice(service)).collect()
 }
 
 /// Replaces `url` by `protocol`, `host`, `port` and `path`.

@@ -5,7 +5,7 @@ use serde_json::Value;
 use crate::entity::doc::Doc;
 
 /// Names of the tags of services that are settings.
-pub(in crate::entity) const OF_SERVICES: &[&str] = &["http-version"];
+pub(in crate::entity) const OF_SERVICES: &[&str] = &["http-version", "proxy-protocol"];
 
 /// Whether a service has the tag `http-version:2`.
 pub fn selects_http2(service: &Doc) -> bool {

@@ -259,13 +259,16 @@ fn align_algorithm(sent: &mut Doc, _: Option<&Doc>) -> Result<(), Violations> {
 /// the type `http` or `https`; Kong ignores the others silently.
 fn notices(doc: &Doc) -> Vec<&'static str> {
     let tags = value_at(doc, "tags").as_array().map(Vec::as_slice).unwrap_or_default();
-    let mut notices = UpstreamTags::parse(tags.iter().filter_map(Value::as_str)).warnings;
+    UpstreamTags::parse(tags.iter().filter_map(Value::as_str)).warnings
+}
+
+/// Returns the warning about an upstream with active checks of the type `tcp`, for a node without listeners for streams.
+pub fn tcp_checks_notice(doc: &Doc) -> Option<&'static str> {
     let interval = |state: &str| value_at(doc, &format!("healthchecks.active.{state}.interval")).as_f64();
     let is_enabled = ["healthy", "unhealthy"].into_iter().filter_map(interval).any(|seconds| seconds > 0.0);
-    if is_enabled && matches!(value_at(doc, "healthchecks.active.type").as_str(), Some("tcp")) {
-        notices.push("active health checks have no effect unless their type is http, https, grpc or grpcs");
-    }
-    notices
+    (is_enabled && *value_at(doc, "healthchecks.active.type") == "tcp").then_some(
+        "active health checks have no effect with the type tcp, unless a service for streams uses the upstream",
+    )
 }
 
 /// The fields of an upstream that the data plane uses.

@@ -146,11 +146,14 @@ pub fn link_warning(entity: &Entity, draft: &Draft<'_>) -> Option<String> {
 
 /// Returns a warning if an entity cannot work with its parent. `find` returns the entity with a kind and an id.
 pub(super) fn parent_warning(child: &Entity, find: impl Fn(Kind, Uuid) -> Option<Arc<Entity>>) -> Option<String> {
-    LINK_NOTICES.iter().filter(|link| link.child == child.kind().name && child.contains(link.marker)).find_map(|link| {
-        let doc = child.doc();
-        let parent = find(Kind::named(link.parent)?, check::uuid(doc.get(link.field)?.get("id")?)?)?;
-        (link.applies)(&doc, &parent.doc()).then(|| link.text.to_owned())
-    })
+    LINK_NOTICES
+        .iter()
+        .filter(|link| link.child == child.kind().name && link.markers.iter().any(|text| child.contains(text)))
+        .find_map(|link| {
+            let doc = child.doc();
+            let parent = find(Kind::named(link.parent)?, check::uuid(doc.get(link.field)?.get("id")?)?)?;
+            (link.applies)(&doc, &parent.doc()).then(|| link.text.to_owned())
+        })
 }
 
 /// Whether `warnings` can return any for this kind. If not, the document need not be unpacked.
@@ -161,6 +164,7 @@ pub fn may_have_warnings(kind: Kind) -> bool {
 /// Returns the warnings with a fixed text about a valid entity.
 pub fn notices(kind: Kind, doc: &Doc, plugins: &Plugins) -> Vec<&'static str> {
     let mut notices = kind.notices.map(|notices| notices(doc)).unwrap_or_default();
+    notices.extend(plugins.entity_notices(kind, doc));
     let Some(fields) = kind.plugin_fields() else { return notices };
     notices.extend(enabled_plugin(fields, doc).and_then(|name| plugins.without_effect(name)));
     let config = doc.get(fields.config).and_then(Value::as_object);

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use http::HeaderName;
 
+use crate::listen::access_log::stream_format;
 use crate::listen::access_log::values::{ExchangeValue, ValueNeeds};
 use crate::listen::directive;
 use crate::version::VERSION;
@@ -170,9 +171,29 @@ impl LogFormat {
         }
     }
 
+    /// Parses a format of the access log of streams: `basic`, `json`, or text with variables.
+    pub fn parse_for_streams(text: &str) -> Result<Self, String> {
+        let text = match text {
+            "basic" => stream_format::BASIC,
+            "json" => stream_format::JSON,
+            text => text,
+        };
+        let escaping = if text.starts_with('{') { Escaping::Json } else { Escaping::Default };
+        Self::parse_texts(ParsedParts::for_streams(), [text], escaping)
+    }
+
     /// Parses the arguments of nginx's directive `log_format` and returns the name and the format. They are a name,
     /// optionally `escape=default`, `escape=json` or `escape=none`, and one or more texts.
     pub fn parse_directive(arguments: &str) -> Result<(String, Self), String> {
+        Self::parse_arguments(ParsedParts::default(), arguments)
+    }
+
+    /// As `parse_directive`, with the variables of streams.
+    pub fn parse_directive_for_streams(arguments: &str) -> Result<(String, Self), String> {
+        Self::parse_arguments(ParsedParts::for_streams(), arguments)
+    }
+
+    fn parse_arguments(parsed: ParsedParts, arguments: &str) -> Result<(String, Self), String> {
         let words = directive::arguments(arguments)?;
         let (name, rest) = words.split_first().ok_or("it has no text")?;
         let (escaping, texts) = match rest.first().and_then(|first| first.strip_prefix("escape=")) {
@@ -186,20 +207,23 @@ impl LogFormat {
             return Err("it has no text".to_owned());
         }
         // The end of a text also ends the name of a variable.
-        Ok((name.clone(), Self::parse_texts(texts.iter().map(String::as_str), escaping)?))
+        Ok((name.clone(), Self::parse_texts(parsed, texts.iter().map(String::as_str), escaping)?))
     }
 
     fn parse_text(text: &str, escaping: Escaping) -> Result<Self, String> {
-        Self::parse_texts([text], escaping)
+        Self::parse_texts(ParsedParts::default(), [text], escaping)
     }
 
-    fn parse_texts<'a>(texts: impl IntoIterator<Item = &'a str>, escaping: Escaping) -> Result<Self, String> {
-        let mut parsed = ParsedParts::default();
+    fn parse_texts<'a>(
+        mut parsed: ParsedParts,
+        texts: impl IntoIterator<Item = &'a str>,
+        escaping: Escaping,
+    ) -> Result<Self, String> {
         texts.into_iter().try_for_each(|text| parsed.add_text(text))?;
         Ok(Self::of_parts(parsed, escaping))
     }
 
-    fn of_parts(ParsedParts { parts, headers, values }: ParsedParts, escaping: Escaping) -> Self {
+    fn of_parts(ParsedParts { parts, headers, values, .. }: ParsedParts, escaping: Escaping) -> Self {
         let variables = || {
             parts.iter().filter_map(|part| match part {
                 Part::Variable(variable) => Some(*variable),
@@ -224,9 +248,15 @@ struct ParsedParts {
     parts: Vec<Part>,
     headers: Vec<HeaderName>,
     values: Vec<ExchangeValue>,
+    /// Whether the format has the variables of streams.
+    is_for_streams: bool,
 }
 
 impl ParsedParts {
+    fn for_streams() -> Self {
+        Self { is_for_streams: true, ..Self::default() }
+    }
+
     fn add_text(&mut self, text: &str) -> Result<(), String> {
         let mut pieces = text.split('$');
         self.parts.extend(pieces.next().filter(|first| !first.is_empty()).map(|first| Part::Text(first.into())));
@@ -238,7 +268,9 @@ impl ParsedParts {
                     piece.split_at(piece.find(|c| !is_name(c)).unwrap_or(piece.len()))
                 }
             };
-            let part = self.variable(&name.to_ascii_lowercase()).ok_or_else(|| unknown_variable(name))?;
+            let lower = name.to_ascii_lowercase();
+            let variable = if self.is_for_streams { stream_format::request_variable(&lower)? } else { lower.as_str() };
+            let part = self.variable(variable).ok_or_else(|| unknown_variable(name))?;
             self.parts.push(part);
             if !rest.is_empty() {
                 self.parts.push(Part::Text(rest.into()));

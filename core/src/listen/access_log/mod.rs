@@ -7,6 +7,7 @@
 mod format;
 mod formatter;
 mod line;
+mod stream_format;
 pub mod values;
 
 use std::fs::{self, File, OpenOptions};

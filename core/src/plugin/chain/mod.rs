@@ -222,6 +222,11 @@ impl PluginChain {
         self.selected_instances(run).for_each(|instance| instance.plugin.measure(summary));
     }
 
+    /// Runs `measure_session` of the selected instances.
+    pub fn measure_session(&self, run: &ChainRun, summary: &ExchangeSummary<'_>) {
+        self.selected_instances(run).for_each(|instance| instance.plugin.measure_session(summary));
+    }
+
     /// Runs `log` of the selected instances that implement it.
     pub fn log(&self, run: &ChainRun, exchange: &mut Exchange<'_>, entry: &mut Arc<LogEntry>) {
         let instances = self.selected_instances(run).filter(|instance| instance.plugin.phases().log);

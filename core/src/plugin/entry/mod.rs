@@ -27,7 +27,8 @@ use crate::plugin::values::header_lines::HeaderLines;
 /// with each new database; here it is constant, so that all nodes agree.
 pub const WORKSPACE: Uuid = Uuid::from_u128(0x7469_6465_6761_4465_8061_756c_7400_0001);
 
-/// The log data of one exchange or stream session. A stream session is a proxied TCP or TLS connection.
+/// The log data of one exchange or stream session. A stream session is a TCP or TLS connection, or the datagrams of one
+/// UDP client.
 #[derive(Clone, Debug)]
 pub struct LogEntry {
     /// Time at which the first byte of the request arrived, in Unix milliseconds.
@@ -54,7 +55,6 @@ pub struct LogEntry {
 #[derive(Clone, Debug)]
 pub enum LoggedTraffic {
     Http(Box<LoggedHttp>),
-    /// The proxy does not produce this, because it has no TCP and TLS streams.
     Stream(LoggedSession),
 }
 

@@ -8,7 +8,7 @@ use crate::router::compiled::PathCaptures;
 
 /// Computes each property when a plugin calls its method, so that other exchanges do not pay for it.
 pub trait ExchangeDetails {
-    /// Returns `https` if the client's connection is encrypted, otherwise `http`.
+    /// Returns `https` if the client's connection is encrypted, otherwise `http`. For a stream: `tcp`, `tls` or `udp`.
     fn scheme(&self) -> &'static str;
 
     /// Returns the address of the client's connection, which may be that of a proxy.

@@ -18,6 +18,7 @@ use crate::router::condition::field::RequestField;
 use crate::router::expression::check;
 use crate::router::expression::index_keys;
 use crate::router::host::HostPattern;
+use crate::router::host::NamePattern;
 use crate::router::priority::Priority;
 use crate::router::rule::RouteRuleError;
 
@@ -57,6 +58,14 @@ pub fn compile(rule: &ExpressionRule) -> Result<CompiledRule, RouteRuleError> {
     })
 }
 
+/// Compiles an expression for streams. Also returns the server names of which a matching stream has one, if the
+/// expression requires certain names.
+pub(crate) fn compile_for_streams(expression: &str) -> Result<(Condition, Vec<NamePattern>), String> {
+    let condition = check::check(expression, true)?.condition;
+    let names = index_keys::server_names(&condition);
+    Ok((condition, names))
+}
+
 /// Adds the conditions of the flavor `expressions` to a rule with ordinary match fields: the route's protocols and
 /// addresses.
 pub fn restrict(
@@ -65,16 +74,19 @@ pub fn restrict(
     sources: &[RouteAddress],
     destinations: &[RouteAddress],
 ) {
+    rule.condition = all([protocol(protocols), address_conditions(sources, destinations)]).map(Box::new);
+}
+
+/// Returns the condition that one of the sources and one of the destinations match. `None`: both lists are empty.
+pub(crate) fn address_conditions(sources: &[RouteAddress], destinations: &[RouteAddress]) -> Option<Condition> {
     let of = |addresses: &[RouteAddress], ip: RequestField, port: RequestField| {
         let each = addresses.iter().map(|address| address_condition(address, &ip, &port));
         (!addresses.is_empty()).then(|| Condition::Any(each.collect()))
     };
-    let condition = all([
-        protocol(protocols),
+    all([
         of(sources, RequestField::SourceAddress, RequestField::SourcePort),
         of(destinations, RequestField::DestinationAddress, RequestField::DestinationPort),
-    ]);
-    rule.condition = condition.map(Box::new);
+    ])
 }
 
 /// Returns the condition that the request uses one of the route's protocols. As in Kong, an https-only route also

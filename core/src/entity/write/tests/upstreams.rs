@@ -50,7 +50,9 @@ fn settings_without_effect_are_announced() {
     assert_eq!(notices_of(json!({"tags": ["slow-start:30"]})), ["the tag slow-start must have a value such as 30s"]);
     let active = |kind: &str, interval: u32| json!({"active": {"type": kind, "healthy": {"interval": interval}}});
     for (kind, interval, count) in [("http", 5, 0), ("https", 5, 0), ("tcp", 0, 0), ("tcp", 5, 1), ("grpc", 5, 0)] {
-        assert_eq!(notices_of(json!({"healthchecks": active(kind, interval)})).len(), count, "{kind} {interval}");
+        let doc = insert(Kind::UPSTREAMS, upstream(json!({"healthchecks": active(kind, interval)}))).unwrap();
+        let without_streams = plugins().with_notice(Kind::UPSTREAMS, crate::entity::kinds::upstream::tcp_checks_notice);
+        assert_eq!(notices(Kind::UPSTREAMS, &doc, &without_streams).len(), count, "{kind} {interval}");
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::plugin::tools::exchange_metrics::histogram::{Exemplar, Histogram};
 use crate::plugin::tools::exchange_metrics::labels::{LabelId, Labels};
 use crate::plugin::tools::exchange_metrics::shard::{
-    KONG_BUCKETS, RouteLatencies, StatusCount, TOTAL_BUCKETS, Totals, TrafficCounts,
+    Counted, KONG_BUCKETS, RouteLatencies, StatusCount, TOTAL_BUCKETS, Totals, TrafficCounts,
 };
 
 /// A metric with its samples, in the order in which `GET /metrics` shows them.
@@ -48,12 +48,21 @@ pub(super) fn families(totals: Totals, labels: &Labels) -> Vec<MetricFamily> {
     let latencies = latencies.into_iter().map(|(route, latencies)| (labels.routes.text(route).clone(), latencies));
     let (traffic, latencies): (Arc<[LabelledTraffic]>, Arc<[LabelledLatencies]>) = (traffic, latencies.collect());
     let mut families = Vec::new();
-    if traffic.iter().any(|(.., counts)| !counts.statuses.is_empty()) {
+    let has = |counted| traffic.iter().flat_map(|(.., counts)| &counts.statuses).any(|it| it.counted == counted);
+    if has(Counted::Request) {
         families.push(MetricFamily {
             name: "kong_http_requests_total",
             metric_type: "counter",
             help: "HTTP status codes per consumer/service/route in Kong",
-            samples: samples(traffic.clone(), request_samples),
+            samples: samples(traffic.clone(), |traffic| status_samples(Counted::Request, traffic)),
+        });
+    }
+    if has(Counted::Session) {
+        families.push(MetricFamily {
+            name: "kong_stream_sessions_total",
+            metric_type: "counter",
+            help: "TCP, TLS and UDP streams that have ended, by service, route and status",
+            samples: samples(traffic.clone(), |traffic| status_samples(Counted::Session, traffic)),
         });
     }
     if traffic.iter().any(|(.., counts)| counts.ingress + counts.egress > 0) {
@@ -76,6 +85,8 @@ pub(super) fn families(totals: Totals, labels: &Labels) -> Vec<MetricFamily> {
             "Latency added by Kong and enabled plugins for each service/route in Kong",
             |(route, latencies)| histogram_samples(&KONG_BUCKETS, route, &latencies.kong),
         ));
+    }
+    if latencies.iter().any(|(_, latencies)| latencies.request.count() > 0) {
         families.push(histogram(
             "kong_request_latency_ms",
             "Total latency incurred during requests for each service/route in Kong",
@@ -89,6 +100,15 @@ pub(super) fn families(totals: Totals, labels: &Labels) -> Vec<MetricFamily> {
             |(route, latencies)| histogram_samples(&TOTAL_BUCKETS, route, &latencies.upstream),
         ));
     }
+    if latencies.iter().any(|(_, latencies)| latencies.session.is_some()) {
+        families.push(histogram(
+            "kong_session_duration_ms",
+            "Duration of TCP, TLS and UDP streams, by service and route",
+            |(route, latencies)| {
+                latencies.session.iter().flat_map(|it| histogram_samples(&TOTAL_BUCKETS, route, it)).collect()
+            },
+        ));
+    }
     families
 }
 
@@ -100,13 +120,16 @@ fn samples<T: Send + Sync + 'static>(
     Box::new((0..counts.len()).flat_map(move |position| samples_of(&counts[position])))
 }
 
-fn request_samples((route, consumer, counts): &LabelledTraffic) -> Vec<MetricSample> {
-    let mut statuses = counts.statuses.clone();
+fn status_samples(counted: Counted, (route, consumer, counts): &LabelledTraffic) -> Vec<MetricSample> {
+    let mut statuses = Vec::from_iter(counts.statuses.iter().copied().filter(|status| status.counted == counted));
     statuses.sort_unstable_by_key(|status| (status.status, status.is_proxied));
     let sample = |status: &StatusCount| {
         let (code, source) = (status.status, if status.is_proxied { "service" } else { "kong" });
-        let labels =
-            format!("{route},code=\"{code}\",source=\"{source}\",workspace=\"default\",consumer=\"{consumer}\"");
+        let labels = format!("{route},code=\"{code}\",source=\"{source}\",workspace=\"default\"");
+        let labels = match counted {
+            Counted::Request => format!("{labels},consumer=\"{consumer}\""),
+            Counted::Session => labels,
+        };
         MetricSample { suffix: "", labels, value: status.count, exemplar: None }
     };
     statuses.iter().map(sample).collect()

@@ -20,7 +20,7 @@ use crate::plugin::exchange::summary::ExchangeSummary;
 use crate::plugin::tools::exchange_metrics::families::{MetricFamily, families};
 use crate::plugin::tools::exchange_metrics::labels::Labels;
 use crate::plugin::tools::exchange_metrics::selection::MetricSelection;
-use crate::plugin::tools::exchange_metrics::shard::{Shard, Totals};
+use crate::plugin::tools::exchange_metrics::shard::{Counted, Shard, Totals};
 
 /// Number of shards. If there are more threads, some share a shard.
 const SHARDS: usize = 64;
@@ -75,8 +75,17 @@ impl ExchangeMetrics {
     /// Counts an exchange in the metrics that `selection` enables. As in Kong, exchanges without a route are not
     /// counted.
     pub fn count(&self, exchange: &ExchangeSummary<'_>, selection: MetricSelection) {
+        self.count_as(Counted::Request, exchange, selection);
+    }
+
+    /// As `count`, for a stream.
+    pub fn count_session(&self, session: &ExchangeSummary<'_>, selection: MetricSelection) {
+        self.count_as(Counted::Session, session, MetricSelection { per_consumer: false, ..selection });
+    }
+
+    fn count_as(&self, counted: Counted, exchange: &ExchangeSummary<'_>, selection: MetricSelection) {
         if let Some(route) = exchange.route {
-            self.shards[shard_of_thread()].locked().count(route, exchange, selection, &self.labels);
+            self.shards[shard_of_thread()].locked().count(counted, route, exchange, selection, &self.labels);
         }
     }
 

@@ -76,9 +76,18 @@ pub(super) struct TrafficCounts {
     pub statuses: Vec<StatusCount>,
 }
 
-/// Number of responses with the same status and origin.
+/// What an `ExchangeSummary` describes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Counted {
+    Request,
+    /// A stream.
+    Session,
+}
+
+/// Number of requests or streams with the same status and origin.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct StatusCount {
+    pub counted: Counted,
     pub status: u16,
     /// Whether the response came from an upstream.
     pub is_proxied: bool,
@@ -94,6 +103,8 @@ pub(super) struct RouteLatencies {
     pub upstream: Histogram<{ TOTAL_BUCKETS.len() }>,
     /// Duration of the whole exchange.
     pub request: Histogram<{ TOTAL_BUCKETS.len() }>,
+    /// Duration of streams; `None` until one has ended.
+    pub session: Option<Box<Histogram<{ TOTAL_BUCKETS.len() }>>>,
 }
 
 /// The sums of all shards.
@@ -108,6 +119,7 @@ pub(super) struct Totals {
 impl Shard {
     pub(super) fn count(
         &mut self,
+        counted: Counted,
         route: &Arc<Entity>,
         exchange: &ExchangeSummary<'_>,
         selection: MetricSelection,
@@ -117,7 +129,7 @@ impl Shard {
         let consumer = exchange.consumer.filter(|_| selection.per_consumer);
         let consumer = consumer.and_then(|consumer| self.consumer_label(consumer, labels));
         if selection.latencies {
-            self.routes[position].latencies.record(exchange);
+            self.routes[position].latencies.record(counted, exchange);
         }
         let has_room = self.statuses + self.consumers.len() < SERIES_MAX;
         let traffic = match consumer {
@@ -134,13 +146,14 @@ impl Shard {
         }
         if selection.status_codes {
             let (status, is_proxied) = (exchange.status, exchange.source == LogSource::Upstream);
-            match traffic.status(status, is_proxied) {
+            let one = StatusCount { counted, status, is_proxied, count: 1 };
+            match traffic.status(one) {
                 Some(known) => known.count += 1,
                 None if has_room => {
-                    traffic.statuses.push(StatusCount { status, is_proxied, count: 1 });
+                    traffic.statuses.push(one);
                     self.statuses += 1;
                 }
-                None => self.consumers.entry(OVERFLOW).or_default().add_status(status, is_proxied, 1),
+                None => self.consumers.entry(OVERFLOW).or_default().add_status(one),
             }
         }
     }
@@ -191,28 +204,34 @@ impl Shard {
 const OVERFLOW: (LabelId, LabelId) = (LabelId::OVERFLOW, LabelId::OVERFLOW);
 
 impl TrafficCounts {
-    fn status(&mut self, status: u16, is_proxied: bool) -> Option<&mut StatusCount> {
-        self.statuses.iter_mut().find(|known| known.status == status && known.is_proxied == is_proxied)
+    /// Returns the count of the same series as `like`.
+    fn status(&mut self, like: StatusCount) -> Option<&mut StatusCount> {
+        let series = |count: &StatusCount| (count.status, count.is_proxied, count.counted);
+        self.statuses.iter_mut().find(|known| series(known) == series(&like))
     }
 
-    fn add_status(&mut self, status: u16, is_proxied: bool, count: u64) {
-        match self.status(status, is_proxied) {
-            Some(known) => known.count += count,
-            None => self.statuses.push(StatusCount { status, is_proxied, count }),
+    fn add_status(&mut self, more: StatusCount) {
+        match self.status(more) {
+            Some(known) => known.count += more.count,
+            None => self.statuses.push(more),
         }
     }
 
     fn add(&mut self, other: &Self) {
         self.ingress += other.ingress;
         self.egress += other.egress;
-        other.statuses.iter().for_each(|other| self.add_status(other.status, other.is_proxied, other.count));
+        other.statuses.iter().for_each(|other| self.add_status(*other));
     }
 }
 
 impl RouteLatencies {
-    fn record(&mut self, exchange: &ExchangeSummary<'_>) {
+    fn record(&mut self, counted: Counted, exchange: &ExchangeSummary<'_>) {
         let HttpLatencies { kong_ms, proxy_ms, request_ms, .. } = exchange.latencies;
         self.kong.record(&KONG_BUCKETS, kong_ms);
+        if counted == Counted::Session {
+            self.session.get_or_insert_default().record(&TOTAL_BUCKETS, request_ms);
+            return;
+        }
         let bucket = self.request.record(&TOTAL_BUCKETS, request_ms);
         if let Some(trace_id) = exchange.trace_id {
             let ended_at_ms = exchange.started_at_ms + request_ms;
@@ -227,13 +246,16 @@ impl RouteLatencies {
         self.kong.add(&other.kong);
         self.upstream.add(&other.upstream);
         self.request.add(&other.request);
+        if let Some(session) = &other.session {
+            self.session.get_or_insert_default().add(session);
+        }
     }
 }
 
 impl Totals {
     pub(super) fn add(&mut self, shard: &Shard) {
         for route in &shard.routes {
-            if route.latencies.request.count() > 0 {
+            if route.latencies.kong.count() > 0 {
                 self.latencies.entry(route.label).or_default().add(&route.latencies);
             }
             self.traffic.entry((route.label, None)).or_default().add(&route.traffic);

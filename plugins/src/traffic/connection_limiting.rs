@@ -1,0 +1,211 @@
+//! The plugin `connection-limiting`: limits the new and the open streams of a client, a route or a service. Kong has no
+//! such plugin, and its `rate-limiting` accepts no protocols of streams.
+//!
+//! New streams are counted as `rate-limiting` counts requests. An open stream holds a place, as a request does in
+//! `concurrency-limiting`.
+
+use std::net::IpAddr;
+
+use http::StatusCode;
+use serde::Deserialize;
+use tidegate_core::counter::in_progress::{PlaceLimit, PlaceOutcome};
+use tidegate_core::counter::usage::Meter;
+use tidegate_core::counter::{Consistency, CounterName, Limit, Period};
+use tidegate_core::entity::Entity;
+use tidegate_core::entity::declare::{Check, DocumentRule, Field, Literal, RecordSchema};
+use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_core::entity::kinds::streams::STREAM_PROTOCOLS;
+use tidegate_core::plugin::{
+    BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginResponse, Scope, Step,
+};
+use uuid::Uuid;
+
+/// The definition of `connection-limiting`.
+pub static PLUGIN: PluginDefinition =
+    PluginDefinition { declaration: &DECLARATION, credentials: None, build: Some(build) };
+
+static DECLARATION: PluginDeclaration = PluginDeclaration {
+    name: "connection-limiting",
+    // After `ip-restriction`, so that denied clients use up no limit.
+    priority: 889,
+    config: RecordSchema::of(&[
+        Field::integer("open").checks(&[Check::Between(1, 1_000_000)]),
+        new_streams("second"),
+        new_streams("minute"),
+        new_streams("hour"),
+        new_streams("day"),
+        Field::string("limit_by")
+            .required()
+            .default(Literal::Str("ip"))
+            .checks(&[Check::OneOf(&["ip", "route", "service"])]),
+        Field::string("policy")
+            .required()
+            .default(Literal::Str("cluster"))
+            .checks(&[Check::OneOf(&["local", "cluster"])]),
+    ]),
+    rules: &[DocumentRule::AtLeastOneOf(&[
+        "config.open",
+        "config.second",
+        "config.minute",
+        "config.hour",
+        "config.day",
+    ])],
+    scopes: PluginDeclaration::NO_CONSUMER,
+    protocols: STREAM_PROTOCOLS,
+    default_protocols: STREAM_PROTOCOLS,
+    ..PluginDeclaration::EMPTY
+};
+
+const fn new_streams(period: &'static str) -> Field {
+    Field::integer(period).checks(&[Check::Between(1, 1_000_000_000)])
+}
+
+/// Whether a plugin entity limits the open streams of the whole cluster, even if the instance is disabled.
+pub fn is_shared(plugin: &Entity) -> bool {
+    plugin.contains(DECLARATION.name) && {
+        let doc = plugin.doc();
+        doc.get("name").is_some_and(|name| name == DECLARATION.name)
+            && doc.get("config").is_some_and(|config| config["policy"] == "cluster" && config["open"].is_number())
+    }
+}
+
+#[derive(Deserialize)]
+struct Config {
+    open: Option<u32>,
+    second: Option<f64>,
+    minute: Option<f64>,
+    hour: Option<f64>,
+    day: Option<f64>,
+    limit_by: CountedBy,
+    policy: String,
+}
+
+/// What streams must have in common to count together.
+#[derive(Clone, Copy, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum CountedBy {
+    Ip,
+    Route,
+    Service,
+}
+
+/// An instance of the plugin.
+struct ConnectionLimiting {
+    /// Id of the plugin entity. Each entity has counters of its own.
+    id: Uuid,
+    scope: Scope,
+    open: Option<PlaceLimit>,
+    /// The limits of new streams, shortest period first.
+    rates: Vec<Limit>,
+    counted_by: CountedBy,
+    consistency: Consistency,
+}
+
+fn build(build: BuildContext<'_>) -> BuildResult {
+    let config = Config::deserialize(build.config).map_err(|error| error.to_string())?;
+    let is_shared = config.policy == "cluster";
+    let rates = Period::ALL.into_iter().zip([config.second, config.minute, config.hour, config.day]);
+    Ok(Box::new(ConnectionLimiting {
+        id: build.id,
+        scope: build.scope,
+        open: config.open.map(|places| PlaceLimit { places, queue_len: 0, is_shared }),
+        rates: rates.filter_map(|(period, limit)| Some(Limit { period, limit: limit? })).collect(),
+        counted_by: config.limit_by,
+        consistency: if is_shared { Consistency::Cluster } else { Consistency::Local },
+    }))
+}
+
+impl Plugin for ConnectionLimiting {
+    fn meters(&self, exchange: &Exchange<'_>) -> Vec<Meter> {
+        let places = self.open.map(|open| open.places.into());
+        let open = Meter::new(self.subject(exchange), self.name(exchange), self.consistency, places.unwrap_or(0));
+        let mut meters = open.for_limits(&self.rates);
+        meters.extend(places.map(|_| open));
+        meters
+    }
+
+    fn access(&self, exchange: &mut Exchange<'_>) -> Step {
+        let (counters, subject) = (exchange.counters, self.subject(exchange));
+        // The place is taken first, because it can be returned and a count cannot.
+        let place = match self.open.map(|open| counters.in_progress().take(subject, open)) {
+            None => None,
+            Some(PlaceOutcome::Taken(place, _)) => Some(place),
+            Some(PlaceOutcome::Refused | PlaceOutcome::Queued(_)) => return refusal("too many open connections"),
+        };
+        if !self.rates.is_empty() {
+            let verdict = counters.hit(subject, self.consistency, &self.rates, exchange.now_ms);
+            if verdict.needs_name {
+                counters.set_name(subject, &self.rates, || {
+                    let (limit_by, identifier) = self.name(exchange);
+                    CounterName { limit_by, identifier, route: self.scope.route, service: self.scope.service }
+                });
+            }
+            if !verdict.admitted {
+                return refusal("too many new connections");
+            }
+        }
+        if let Some(place) = place {
+            exchange.extensions.insert(place);
+        }
+        Step::Continue
+    }
+}
+
+impl ConnectionLimiting {
+    fn subject(&self, exchange: &Exchange<'_>) -> u64 {
+        let subject = |entity: Option<Uuid>, address: &[u8]| {
+            exchange.counters.subject(self.id, entity.unwrap_or_default(), address)
+        };
+        match (self.counted_by, exchange.client_ip.to_canonical()) {
+            (CountedBy::Ip, IpAddr::V4(address)) => subject(None, &address.octets()),
+            (CountedBy::Ip, IpAddr::V6(address)) => subject(None, &address.octets()),
+            (CountedBy::Route, _) => subject(exchange.route_id, &[]),
+            (CountedBy::Service, _) => subject(exchange.service_id, &[]),
+        }
+    }
+
+    /// Returns the kind and the name of the subject, for the Admin API.
+    fn name(&self, exchange: &Exchange<'_>) -> (&'static str, String) {
+        match self.counted_by {
+            CountedBy::Ip => ("ip", exchange.client_ip.to_canonical().to_string()),
+            CountedBy::Route => ("route", exchange.route_id.unwrap_or_default().to_string()),
+            CountedBy::Service => ("service", exchange.service_id.unwrap_or_default().to_string()),
+        }
+    }
+}
+
+fn refusal(message: &'static str) -> Step {
+    let status = StatusCode::TOO_MANY_REQUESTS;
+    Step::Respond(PluginResponse::Error { status, message: message.into(), headers: Vec::new() })
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use std::sync::Arc;
+
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{ExchangeFixture, build_validated, describe};
+
+    #[test]
+    fn each_address_has_its_own_open_and_new_connections() {
+        let plugin = build_validated("connection-limiting", json!({"open": 1, "day": 2})).unwrap();
+        let counters = ExchangeFixture::get("/").counters;
+        let connect = |last_octet: u8, expected: &str| {
+            let mut fixture = ExchangeFixture::get("/");
+            fixture.counters = Arc::clone(&counters);
+            let mut exchange = Exchange { client_ip: [10, 0, 0, last_octet].into(), ..fixture.exchange() };
+            assert_eq!(describe(&plugin.access(&mut exchange)), expected);
+            fixture
+        };
+        let first = connect(1, "continue");
+        connect(1, "429 too many open connections");
+        connect(2, "continue");
+        drop(first);
+        connect(1, "continue");
+        let _refused = connect(1, "429 too many new connections");
+        assert_eq!(counters.in_progress().stats().held, 0);
+    }
+}
