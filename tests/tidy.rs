@@ -431,7 +431,7 @@ fn generic_code_names_no_entity_kind() {
 
 #[test]
 fn only_the_exchange_runs_plugin_chains() {
-    let allowed = ["core/src/plugin/", "src/snapshot/", "src/proxy/exchange/"];
+    let allowed = ["core/src/plugin/", "src/snapshot/", "src/proxy/exchange/", "src/proxy/stream/phases.rs"];
     let mut violations = Vec::new();
     for source in rust_files() {
         if source.module().is_none() || allowed.iter().any(|folder| source.path.starts_with(folder)) {
@@ -440,7 +440,7 @@ fn only_the_exchange_runs_plugin_chains() {
         let named = source.code().filter(|(_, line)| line.contains("PluginChain") || line.contains("ChainRun"));
         violations.extend(named.map(|(number, line)| format!("{}:{number}: {}", source.path, line.trim())));
     }
-    assert_none("plugin chains are used outside of proxy/exchange", &violations);
+    assert_none("plugin chains are used outside of the exchanges of requests and streams", &violations);
 }
 
 #[test]

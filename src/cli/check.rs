@@ -48,10 +48,12 @@ fn failure(problems: Vec<String>) -> CommandFailure {
 }
 
 /// Resolves the host names of all listeners, and loads the certificates of those with TLS.
-fn listeners(Settings { proxy, admin, console, .. }: &Settings) -> Vec<String> {
+fn listeners(Settings { proxy, streams, admin, console, .. }: &Settings) -> Vec<String> {
     let mut problems = Vec::new();
+    let stream_listen = Vec::from_iter(streams.iter().flat_map(|it| &it.listen).map(|stream| stream.entry.clone()));
     for (name, entries, sources, prefix) in [
         ("proxy_listen", &proxy.listen, &proxy.certificates, ""),
+        ("stream_listen", &stream_listen, &proxy.certificates, ""),
         ("admin_listen", &admin.listen, &admin.certificates, "admin_"),
         ("admin_gui_listen", &console.listen, &console.certificates, "admin_gui_"),
         ("status_listen", &admin.status_listen, &admin.status_certificates, "status_"),
@@ -63,14 +65,20 @@ fn listeners(Settings { proxy, admin, console, .. }: &Settings) -> Vec<String> {
             problems.extend(tls::problems(sources, prefix));
         }
     }
+    // Requests and streams use the same certificates.
+    let mut seen = std::collections::HashSet::new();
+    problems.retain(|problem| seen.insert(problem.clone()));
     problems
 }
 
 /// Loads the certificates and keys that are not those of listeners.
-fn certificates(Settings { proxy, admin, cluster, .. }: &Settings) -> Vec<String> {
+fn certificates(Settings { proxy, streams, admin, cluster, .. }: &Settings) -> Vec<String> {
     let mut problems = tls::problems(&proxy.client_certificate, "client_");
     let trusted = read_bundles(&proxy.upstream.trusted_certificates);
     problems.extend(trusted.err().map(|why| format!("lua_ssl_trusted_certificate: {why}")));
+    let of_streams = streams.iter().flat_map(|it| &it.trusted_certificates);
+    let own = Vec::from_iter(of_streams.filter(|path| !proxy.upstream.trusted_certificates.contains(path)).cloned());
+    problems.extend(read_bundles(&own).err().map(|why| format!("nginx_sproxy_proxy_ssl_trusted_certificate: {why}")));
     if let ClientCertificates::Optional(source) | ClientCertificates::Required(source) = &admin.client_certificates {
         let verifier = tls::client_verifier(source, true);
         problems.extend(verifier.err().map(|why| format!("nginx_admin_ssl_client_certificate: {why}")));

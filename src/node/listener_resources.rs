@@ -14,10 +14,12 @@ use crate::listen::tls::{self, Certificates, client_verifier};
 use crate::node::process::identity;
 use crate::node::process::process_limits::{self, ConnectionShares};
 use crate::proxy::options::{BodyOptions, ClientLimits, ProxyOptions};
+use crate::proxy::stream::options::StreamOptions;
 use crate::proxy::upstream::options::{UpstreamOptions, UpstreamTlsDefaults};
 use crate::settings::Settings;
 use crate::settings::edge::ClientCertificates;
 use crate::settings::listen::ListenEntry;
+use crate::settings::streams::StreamEntry;
 
 /// Certificates and access logs of all listeners.
 pub struct ListenerResources {
@@ -30,6 +32,7 @@ pub struct ListenerResources {
     /// Verifies the certificates of clients of the Admin API. `None`: clients need no certificate.
     admin_clients: Option<Arc<dyn ClientCertVerifier>>,
     proxy_log: AccessLog,
+    stream_log: AccessLog,
     admin_log: AccessLog,
     console_log: AccessLog,
     status_log: AccessLog,
@@ -47,14 +50,21 @@ impl ListenerResources {
             let load = || Certificates::load(sources, prefix, name, &proxy.tls);
             listen.iter().any(ListenEntry::ssl).then(load).transpose()
         };
+        let streams = settings.streams.as_ref();
+        let of_streams = streams.iter().flat_map(|streams| &streams.listen).map(|stream| &stream.entry);
+        let proxy_listen = Vec::from_iter(proxy.listen.iter().chain(of_streams).cloned());
         Ok(Self {
-            proxy_certificates: certificates(&proxy.listen, &proxy.certificates, "proxy")?,
+            proxy_certificates: certificates(&proxy_listen, &proxy.certificates, "proxy")?,
             admin_certificates: certificates(&admin.listen, &admin.certificates, "admin")?,
             console_certificates: certificates(&console.listen, &console.certificates, "admin_gui")?,
             status_certificates: certificates(&admin.status_listen, &admin.status_certificates, "status")?,
             client_certificate: tls::load_first(&proxy.client_certificate, "client_")?,
             admin_clients: admin_clients(&admin.client_certificates)?,
             proxy_log: log(&logs.proxy_access, logs.proxy_format.clone(), PROXY_QUEUE_LINES)?,
+            stream_log: match streams {
+                Some(streams) => log(&streams.access_log, streams.log_format.clone(), PROXY_QUEUE_LINES)?,
+                None => log(&LogTarget::Off, LogFormat::default(), 0)?,
+            },
             admin_log: log(&logs.admin_access, LogFormat::default(), ADMIN_QUEUE_LINES)?,
             console_log: log(&console.access_log, LogFormat::default(), ADMIN_QUEUE_LINES)?,
             status_log: log(&logs.status_access, LogFormat::default(), ADMIN_QUEUE_LINES)?,
@@ -157,8 +167,29 @@ impl ListenerResources {
         })
     }
 
-    fn logs(&self) -> [&AccessLog; 4] {
-        [&self.proxy_log, &self.admin_log, &self.console_log, &self.status_log]
+    /// Returns the options of the listeners for streams, if there are any. Resolves the host names in `stream_listen`.
+    pub(crate) fn stream_options(&self, settings: &Settings) -> Result<Option<StreamOptions>, String> {
+        let Some(streams) = &settings.streams else { return Ok(None) };
+        let mut listen = Vec::new();
+        for entry in &streams.listen {
+            listen.extend(
+                entry.addresses().map_err(|error| format!("stream_listen: cannot resolve '{entry}': {error}"))?,
+            );
+        }
+        Ok(Some(StreamOptions {
+            listen,
+            proxy_protocol: streams.proxy_protocol,
+            trusted_certificates: streams.trusted_certificates.clone(),
+            upstream_tls: UpstreamTlsDefaults {
+                client_certificate: self.client_certificate.clone(),
+                ..streams.upstream_tls.clone()
+            },
+            access_log: self.stream_log.clone(),
+        }))
+    }
+
+    fn logs(&self) -> [&AccessLog; 5] {
+        [&self.proxy_log, &self.stream_log, &self.admin_log, &self.console_log, &self.status_log]
     }
 }
 
@@ -176,7 +207,8 @@ pub(crate) fn body_options(settings: &Settings) -> BodyOptions {
 fn configuration(settings: &Settings, node_id: &str) -> serde_json::Value {
     let mut document = settings.document.clone();
     document["proxy_listeners"] = listeners(&settings.proxy.listen);
-    document["stream_listeners"] = listeners(&[]);
+    document["stream_listeners"] =
+        settings.streams.iter().flat_map(|it| &it.listen).map(StreamEntry::document).collect();
     document["admin_listeners"] = listeners(&settings.admin.listen);
     document["admin_gui_listeners"] = listeners(&settings.console.listen);
     document["status_listeners"] = listeners(&settings.admin.status_listen);

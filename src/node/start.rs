@@ -339,6 +339,7 @@ impl Node {
             Proxy::start_with(
                 options,
                 body_options(&self.settings),
+                self.listener_resources.stream_options(&self.settings)?,
                 live,
                 counters,
                 traffic,
@@ -355,6 +356,7 @@ impl Node {
             %revision,
             build = split_build(build_id::version_with_build()).1,
             proxy = listeners(&self.settings.proxy.listen),
+            stream = self.settings.streams.as_ref().map(|streams| listeners(&streams.listen)),
             admin = listeners(&self.settings.admin.listen),
             console = listeners(&self.settings.console.listen),
             status = listeners(&self.settings.admin.status_listen),
@@ -419,7 +421,7 @@ fn node_id(settings: &Settings) -> Result<String, String> {
     node_id.map_err(|error| format!("cannot write the file 'node_id' in {}: {error}", prefix.display()))
 }
 
-fn listeners(entries: &[crate::settings::listen::ListenEntry]) -> String {
+fn listeners(entries: &[impl ToString]) -> String {
     let texts: Vec<_> = entries.iter().map(ToString::to_string).collect();
     if texts.is_empty() { "off".to_owned() } else { texts.join(", ") }
 }

@@ -5,7 +5,8 @@
 //! queue. This module does not depend on `store`; it serves the snapshot that is currently published.
 //!
 //! `exchange` runs the steps of one request in order. `client` implements the protocols of client connections,
-//! `upstream` the connections to upstreams; both use the HTTP/1 codec in `crate::http1`.
+//! `upstream` the connections to upstreams; both use the HTTP/1 codec in `crate::http1`. `stream` proxies TCP,
+//! TLS and UDP.
 
 #[doc(hidden)]
 pub mod benchmark;
@@ -16,14 +17,11 @@ pub(crate) mod gzip;
 mod header_names;
 mod io;
 pub mod options;
+pub mod stream;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests;
 pub mod upstream;
-
-/// A released path, without contents.
-#[doc(hidden)]
-pub mod stream {}
 mod worker;
 
 use std::io::{Error, Result};
@@ -47,6 +45,8 @@ use crate::proxy::exchange::connection::client_memory::ClientMemory;
 use crate::proxy::exchange::connection::context::{Listener, SharedResources, WorkerContext};
 use crate::proxy::io::spool::Spool;
 use crate::proxy::options::{BodyOptions, ProxyOptions};
+use crate::proxy::stream::listener::{StreamListener, StreamSocket};
+use crate::proxy::stream::options::StreamOptions;
 use crate::proxy::upstream::{SharedNameCache, monitor};
 use crate::proxy::worker::Worker;
 use crate::snapshot::live::LiveSnapshot;
@@ -69,7 +69,11 @@ struct WorkerThread {
 }
 
 /// The listening sockets of one worker.
-type WorkerSockets = Vec<(TcpListener, ListenerConfig)>;
+#[derive(Default)]
+struct WorkerSockets {
+    http: Vec<(TcpListener, ListenerConfig)>,
+    streams: Vec<(StreamSocket, StreamListener)>,
+}
 
 /// Properties of one listening address; each worker has a socket bound to the address.
 #[derive(Clone)]
@@ -85,6 +89,7 @@ struct ListenerConfig {
 #[derive(Clone)]
 struct WorkerArguments {
     options: Arc<ProxyOptions>,
+    streams: Option<Arc<StreamOptions>>,
     names: SharedNameCache,
     live: Arc<LiveSnapshot>,
     counters: Arc<Counters>,
@@ -103,19 +108,20 @@ impl Proxy {
         traffic: Arc<Traffic>,
         probe_sharing: Arc<ProbeSharing>,
     ) -> Result<Self> {
-        Self::start_with(options, BodyOptions::default(), live, counters, traffic, probe_sharing)
+        Self::start_with(options, BodyOptions::default(), None, live, counters, traffic, probe_sharing)
     }
 
-    /// As `start`, with options for bodies.
+    /// As `start`, with options for bodies and streams.
     pub(crate) fn start_with(
         options: ProxyOptions,
         bodies: BodyOptions,
+        streams: Option<StreamOptions>,
         live: Arc<LiveSnapshot>,
         counters: Arc<Counters>,
         traffic: Arc<Traffic>,
         probe_sharing: Arc<ProbeSharing>,
     ) -> Result<Self> {
-        let (sockets, addresses) = bind_all(&options, &live)?;
+        let (sockets, addresses) = bind_all(&options, streams.as_ref(), &live)?;
         let (shutdown, shutdown_receiver) = watch::channel(None);
         let shared = SharedResources {
             client_memory: Arc::new(ClientMemory::new(options.client_limits.memory_bytes, options.workers)),
@@ -124,6 +130,7 @@ impl Proxy {
         };
         let arguments = WorkerArguments {
             options: Arc::new(options),
+            streams: streams.map(Arc::new),
             names: SharedNameCache::default(),
             live,
             counters,
@@ -165,17 +172,28 @@ impl Proxy {
     }
 }
 
-/// Returns the listening sockets of each worker, and the addresses they are bound to.
-fn bind_all(options: &ProxyOptions, live: &Arc<LiveSnapshot>) -> Result<(Vec<WorkerSockets>, Vec<SocketAddr>)> {
+/// Returns the listening sockets of each worker, and the addresses that those for HTTP are bound to.
+fn bind_all(
+    options: &ProxyOptions,
+    streams: Option<&StreamOptions>,
+    live: &Arc<LiveSnapshot>,
+) -> Result<(Vec<WorkerSockets>, Vec<SocketAddr>)> {
     let workers = options.workers.max(1);
-    let mut by_worker: Vec<WorkerSockets> = (0..workers).map(|_| Vec::new()).collect();
+    let mut by_worker: Vec<WorkerSockets> = (0..workers).map(|_| WorkerSockets::default()).collect();
     let mut addresses = Vec::new();
     for address in &options.listen {
         let sockets = bind::bind(address, workers)?;
         let bound = sockets.first().map_or(Ok(address.socket), TcpListener::local_addr)?;
         let config = listener_config(options, live, address, bound.port())?;
-        by_worker.iter_mut().zip(sockets).for_each(|(worker, socket)| worker.push((socket, config.clone())));
+        by_worker.iter_mut().zip(sockets).for_each(|(worker, socket)| worker.http.push((socket, config.clone())));
         addresses.push(bound);
+    }
+    for stream in streams.iter().flat_map(|streams| &streams.listen) {
+        let sockets = StreamSocket::open(stream, workers)?;
+        let bound = sockets.first().map_or(Ok(stream.address.socket), StreamSocket::local_addr)?;
+        let config = listener_config(options, live, &stream.address, bound.port())?;
+        let listener = StreamListener::new(config.port, config.tls, config.proxy_protocol);
+        by_worker.iter_mut().zip(sockets).for_each(|(worker, socket)| worker.streams.push((socket, listener.clone())));
     }
     Ok((by_worker, addresses))
 }
@@ -231,17 +249,21 @@ async fn run_worker(
     arguments: WorkerArguments,
     start_sender: std::sync::mpsc::SyncSender<Result<()>>,
 ) {
-    let WorkerArguments { options, names, live, counters, traffic, shared, mut shutdown } = arguments;
-    let context = WorkerContext::new(options, names, &live, counters, traffic, shared);
-    let start_result = context.as_ref().map(|_| ()).map_err(|error| Error::new(error.kind(), error.to_string()));
-    let (Ok(context), Ok(())) = (context, start_sender.send(start_result)) else { return };
+    let WorkerArguments { options, streams, names, live, counters, traffic, shared, mut shutdown } = arguments;
+    let worker = WorkerContext::new(options, names, &live, counters, traffic, shared).and_then(|context| {
+        let worker = Rc::new(Worker::new(context));
+        streams.map_or(Ok(()), |streams| worker.serve_streams(streams, sockets.streams))?;
+        Ok(worker)
+    });
+    let start_result = worker.as_ref().map(|_| ()).map_err(|error| Error::new(error.kind(), error.to_string()));
+    let (Ok(worker), Ok(())) = (worker, start_sender.send(start_result)) else { return };
     // If the `Proxy` was dropped, the channel has no sender, and the time limit is 0.
     let drain_limit =
         async move { shutdown.wait_for(Option::is_some).await.ok().and_then(|limit| *limit).unwrap_or_default() };
-    Rc::new(Worker::new(context)).run(listeners(sockets), drain_limit).await;
+    worker.run(listeners(sockets.http), drain_limit).await;
 }
 
-fn listeners(sockets: WorkerSockets) -> Vec<(TcpListener, Rc<Listener>)> {
+fn listeners(sockets: Vec<(TcpListener, ListenerConfig)>) -> Vec<(TcpListener, Rc<Listener>)> {
     let make = |(socket, config): (TcpListener, ListenerConfig)| {
         let listener = Listener {
             port: config.port,

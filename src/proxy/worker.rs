@@ -5,6 +5,7 @@ use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::pin::pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
@@ -12,6 +13,11 @@ use tokio::net::TcpStream;
 
 use crate::proxy::client::accept::{self, HandshakePermits};
 use crate::proxy::exchange::connection::context::{Listener, WorkerContext};
+use crate::proxy::stream::context::StreamContext;
+use crate::proxy::stream::listener::{StreamListener, StreamSocket};
+use crate::proxy::stream::options::StreamOptions;
+use crate::proxy::stream::tcp;
+use crate::proxy::stream::udp::UdpListener;
 
 /// First pause after a failed accept, for example when no file descriptor is free. The pause doubles with each failure.
 const ACCEPT_BACKOFF_MIN: Duration = Duration::from_millis(10);
@@ -22,6 +28,12 @@ const ACCEPT_BACKOFF_MAX: Duration = Duration::from_secs(1);
 const ACCEPTS_PER_ROUND: u32 = 16;
 /// Time after the limit of the shutdown in which the requests that still wait for a plugin get their refusal.
 const REFUSAL_TIME: Duration = Duration::from_millis(100);
+
+/// What the connections of a listening socket carry.
+enum Carried {
+    Requests(Rc<Listener>),
+    Streams(Rc<StreamContext>, StreamListener),
+}
 
 /// Accepts client connections and runs a task for each.
 pub struct Worker {
@@ -34,6 +46,27 @@ impl Worker {
         Self { context: Rc::new(context), handshakes: HandshakePermits::default() }
     }
 
+    /// Starts to serve the sockets of `stream_listen`, until `run` ends. Must be called on the worker's runtime.
+    pub(super) fn serve_streams(
+        self: &Rc<Self>,
+        options: Arc<StreamOptions>,
+        sockets: Vec<(StreamSocket, StreamListener)>,
+    ) -> io::Result<()> {
+        let streams = Rc::new(StreamContext::new(Rc::clone(&self.context), options, self.handshakes.clone())?);
+        for (socket, listener) in sockets {
+            let (streams, tasks) = (Rc::clone(&streams), &self.context.tasks);
+            match socket {
+                StreamSocket::Tcp(socket) => {
+                    tasks.spawn_local(Rc::clone(self).listen(socket, Carried::Streams(streams, listener)))
+                }
+                StreamSocket::Udp(socket) => {
+                    tasks.spawn_local(Rc::new(UdpListener::new(streams, &listener, socket)?).serve())
+                }
+            };
+        }
+        Ok(())
+    }
+
     /// Accepts connections until `drain_limit` resolves. Then waits until all connections are closed, at most for the
     /// duration to which it resolved.
     pub async fn run(
@@ -42,7 +75,7 @@ impl Worker {
         drain_limit: impl Future<Output = Duration>,
     ) {
         for (socket, listener) in sockets {
-            self.context.tasks.spawn_local(Rc::clone(&self).listen(socket, listener));
+            self.context.tasks.spawn_local(Rc::clone(&self).listen(socket, Carried::Requests(listener)));
         }
         let limit = drain_limit.await;
         self.context.shutdown.request();
@@ -55,7 +88,7 @@ impl Worker {
     }
 
     /// Accepts the connections of one listening socket until the worker shuts down.
-    async fn listen(self: Rc<Self>, socket: TcpListener, listener: Rc<Listener>) {
+    async fn listen(self: Rc<Self>, socket: TcpListener, listener: Carried) {
         let socket = match tokio::net::TcpListener::from_std(socket) {
             Ok(socket) => socket,
             Err(error) => return tracing::error!(%error, "cannot use listening socket"),
@@ -101,7 +134,7 @@ impl Worker {
     }
 
     /// Accepts the connections that are already in the kernel's accept queue; closing the socket would reset them.
-    async fn accept_queued(self: &Rc<Self>, socket: &tokio::net::TcpListener, listener: &Rc<Listener>) {
+    async fn accept_queued(self: &Rc<Self>, socket: &tokio::net::TcpListener, listener: &Carried) {
         let mut accepting = pin!(async {
             while let Ok((stream, peer)) = socket.accept().await {
                 self.spawn_connection(stream, peer, listener);
@@ -114,16 +147,29 @@ impl Worker {
         .await;
     }
 
-    fn spawn_connection(self: &Rc<Self>, stream: TcpStream, peer: SocketAddr, listener: &Rc<Listener>) {
+    fn spawn_connection(self: &Rc<Self>, stream: TcpStream, peer: SocketAddr, listener: &Carried) {
         self.context.traffic.accepted.fetch_add(1, Relaxed);
         self.context.traffic.handled.fetch_add(1, Relaxed);
-        let (context, listener) = (Rc::clone(&self.context), Rc::clone(listener));
-        let (handshakes, connections) = (self.handshakes.clone(), &self.context.open_connections);
+        let (connections, tasks) = (&self.context.open_connections, &self.context.tasks);
         let open = connections.open();
         let slot = open.slot();
         // Boxed because the runtime moves a spawned future several times.
-        let serving = Box::pin(accept::serve(context, listener, handshakes, stream, (peer, open)));
-        connections.set_task(slot, self.context.tasks.spawn_local(serving).abort_handle());
+        let task = match listener {
+            Carried::Requests(listener) => {
+                let (context, handshakes) = (Rc::clone(&self.context), self.handshakes.clone());
+                tasks.spawn_local(Box::pin(accept::serve(
+                    context,
+                    Rc::clone(listener),
+                    handshakes,
+                    stream,
+                    (peer, open),
+                )))
+            }
+            Carried::Streams(context, listener) => {
+                tasks.spawn_local(Box::pin(tcp::serve(Rc::clone(context), listener.clone(), stream, (peer, open))))
+            }
+        };
+        connections.set_task(slot, task.abort_handle());
     }
 }
 

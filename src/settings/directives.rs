@@ -7,8 +7,10 @@ use std::collections::BTreeMap;
 
 /// Contexts whose directives apply to the proxy, from the outermost to the innermost.
 const PROXY_CONTEXTS: [&str; 3] = ["http", "proxy", "location"];
-/// Contexts of the listeners that tidegate has. Streams are not served, so their directives protect nothing.
+/// Contexts of the listeners for HTTP.
 const SERVED_CONTEXTS: [&str; 5] = ["http", "proxy", "location", "admin", "status"];
+/// Contexts of the listeners for streams. Their directives protect nothing if the node has none.
+const STREAM_CONTEXTS: [&str; 2] = ["stream", "sproxy"];
 
 /// Directives of the proxy whose setting has the same name, with the prefix `nginx_http_` or `nginx_proxy_` or none.
 const PREFIXES: [&str; 3] = ["", "nginx_http_", "nginx_proxy_"];
@@ -47,10 +49,19 @@ const RESTRICTIONS: [(&[&str], &str); 4] = [
          tidegate",
     ),
     (
-        &["auth_*", "access_by_lua*", "secure_link*", "limit_except", "valid_referers", "return", "internal"],
+        &[
+            "auth_*",
+            "access_by_lua*",
+            "preread_by_lua*",
+            "secure_link*",
+            "limit_except",
+            "valid_referers",
+            "return",
+            "internal",
+        ],
         "use a plugin for the proxy, and admin_token for the Admin API",
     ),
-    (&["limit_req", "limit_conn"], "use the plugin rate-limiting"),
+    (&["limit_req", "limit_conn"], "use the plugin rate-limiting, or connection-limiting for streams"),
 ];
 
 /// A directive that stands for a setting.
@@ -70,6 +81,9 @@ fn split(name: &str) -> Option<(&str, &str)> {
 pub(super) fn setting(name: &str, supported: impl Fn(&str) -> Option<&'static str>) -> Option<DirectiveSetting> {
     if let Some((_, setting)) = OF_OTHER_CONTEXTS.iter().find(|(other, _)| *other == name) {
         return Some(DirectiveSetting { setting, overrides: true });
+    }
+    if let Some(directive) = name.strip_prefix("nginx_stream_") {
+        return Some(DirectiveSetting { setting: supported(&format!("nginx_sproxy_{directive}"))?, overrides: false });
     }
     let (context, directive) = split(name).filter(|(context, _)| PROXY_CONTEXTS.contains(context))?;
     let renamed = RENAMED.iter().find(|(other, _)| *other == directive).map(|(_, setting)| *setting);
@@ -96,7 +110,8 @@ pub(super) fn expand(name: &str, value: &str) -> Vec<(String, String)> {
 
 /// Returns the error for a directive that restricts access. `read_file` reads the file of an `include`.
 pub(super) fn refusal(name: &str, value: &str, read_file: impl Fn(&str) -> Option<String>) -> Option<String> {
-    let (context, directive) = split(name).filter(|(context, _)| SERVED_CONTEXTS.contains(context))?;
+    let is_served = |context: &&str| SERVED_CONTEXTS.contains(context) || STREAM_CONTEXTS.contains(context);
+    let (context, directive) = split(name).filter(|(context, _)| is_served(context))?;
     let (place, advice) = match directive {
         "include" => {
             let Some(text) = read_file(value) else {
@@ -115,9 +130,9 @@ pub(super) fn refusal(name: &str, value: &str, read_file: impl Fn(&str) -> Optio
     Some(format!("{place} restricts access, but tidegate cannot obey it: {advice}; then remove it"))
 }
 
-/// Whether a directive belongs to the proxy of streams, whose context differs from that of HTTP by one letter.
+/// Whether a directive belongs to the proxy of streams. The context `sproxy` differs from that of HTTP by one letter.
 pub(super) fn is_of_streams(name: &str) -> bool {
-    name.starts_with("nginx_sproxy_")
+    split(name).is_some_and(|(context, _)| STREAM_CONTEXTS.contains(&context))
 }
 
 /// Whether a setting is a directive that restricts access with some values.
@@ -146,9 +161,9 @@ struct Statement {
 }
 
 impl Statement {
-    /// Whether the directive can affect a listener. Blocks in the context `http` are other servers and tables.
+    /// Whether the directive can affect a listener. Blocks in `http` and `stream` are other servers and tables.
     fn applies_to(&self, context: &str) -> bool {
-        self.depth == 0 || context != "http"
+        self.depth == 0 || !["http", "stream"].contains(&context)
     }
 }
 

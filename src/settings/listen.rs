@@ -25,7 +25,7 @@ pub enum IpOrName {
 /// Parses the comma-separated entries of the listener setting `name`. The error has Kong's wording, followed by the
 /// value.
 pub fn parse(name: &str, items: &[String]) -> Result<Vec<ListenEntry>, String> {
-    if items.first().is_none_or(|first| first == "off") {
+    if !is_on(items) {
         return Ok(Vec::new());
     }
     let entries: Option<Vec<_>> = items.iter().map(|item| entry(item)).collect();
@@ -43,6 +43,11 @@ pub fn parse(name: &str, items: &[String]) -> Result<Vec<ListenEntry>, String> {
     Ok(entries)
 }
 
+/// Whether the items of a listener setting name a listener.
+pub(super) fn is_on(items: &[String]) -> bool {
+    items.first().is_some_and(|first| first != "off")
+}
+
 impl ListenEntry {
     /// Whether only this machine can connect to the listener.
     pub fn is_loopback(&self) -> bool {
@@ -54,6 +59,10 @@ impl ListenEntry {
 
     pub fn ssl(&self) -> bool {
         self.address.ssl
+    }
+
+    pub(super) fn proxy_protocol(&self) -> bool {
+        self.address.proxy_protocol
     }
 
     pub fn port(&self) -> u16 {
@@ -109,7 +118,7 @@ impl std::fmt::Display for ListenEntry {
 }
 
 /// Parses one entry, such as `0.0.0.0:8443 ssl http2`.
-fn entry(text: &str) -> Option<ListenEntry> {
+pub(super) fn entry(text: &str) -> Option<ListenEntry> {
     let mut words = text.split_whitespace();
     let (host, port) = host_and_port(words.next()?)?;
     let ip = match &host {

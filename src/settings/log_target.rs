@@ -15,18 +15,18 @@ pub(super) fn read(reader: &mut SettingsReader, name: &str, prefix: &Path) -> (L
         reader.add_problem(format!("{name} has an invalid value: '{text}' ({why})"));
         (LogTarget::Off, Vec::new())
     });
-    let mut format = None;
+    let (mut format, has_format) = (None, ["proxy_access_log", "proxy_stream_access_log"].contains(&name));
     for (at, word) in words.into_iter().enumerate().skip(1) {
         let instead = match word.split_once('=').map_or(word.as_str(), |(option, _)| option) {
             // Lines are always written in batches.
             "buffer" | "flush" => continue,
             "if" => "all requests are logged",
             "gzip" => "the log is not compressed",
-            _ if at == 1 && name == "proxy_access_log" && !word.contains('=') => {
+            _ if at == 1 && has_format && !word.contains('=') => {
                 format = Some(word);
                 continue;
             }
-            _ if at == 1 && name != "proxy_access_log" => "only proxy_access_log can name a format",
+            _ if at == 1 && !has_format => "only proxy_access_log and proxy_stream_access_log can name a format",
             _ => "put a path with blanks in quotes, and the name of a format directly after the path",
         };
         reader.warnings.push(format!("{name}: '{word}' has no effect: {instead}"));

@@ -14,6 +14,7 @@ pub mod listen;
 mod property;
 pub mod raw;
 pub mod reader;
+pub(crate) mod streams;
 pub mod table;
 pub mod tls;
 mod tracing;
@@ -43,6 +44,8 @@ pub struct Settings {
     pub node: general::NodeSettings,
     pub logs: general::LogSettings,
     pub proxy: edge::ProxySettings,
+    /// `None`: the node has no listeners for streams.
+    pub(crate) streams: Option<streams::StreamSettings>,
     pub admin: edge::AdminSettings,
     pub(crate) console: edge::ConsoleSettings,
     pub database: database::Database,
@@ -76,6 +79,7 @@ impl Settings {
         let mut settings = Self {
             logs: general::LogSettings::read(&mut reader, &node.prefix),
             proxy: edge::ProxySettings::read(&mut reader),
+            streams: streams::StreamSettings::read(&mut reader, &node.prefix),
             admin: edge::AdminSettings::read(&mut reader),
             console: edge::ConsoleSettings::read(&mut reader, &node.prefix),
             database: database::Database::read(&mut reader),

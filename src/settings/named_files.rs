@@ -18,7 +18,8 @@ impl Settings {
             ("admin_gui_access_log", &self.console.access_log),
             ("status_access_log", &self.logs.status_access),
         ];
-        let of_logs = logs.into_iter().filter_map(|(name, target)| {
+        let of_streams = self.streams.as_ref().map(|streams| ("proxy_stream_access_log", &streams.access_log));
+        let of_logs = logs.into_iter().chain(of_streams).filter_map(|(name, target)| {
             let LogTarget::File(path) = target else { return None };
             Some(format!("{name}: cannot open the log file {}: {}", path.display(), try_log(path).err()?))
         });

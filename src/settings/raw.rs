@@ -13,7 +13,7 @@ use crate::settings::conf_file::{self, ConfPair};
 use crate::settings::property::{Effect, Property};
 use crate::settings::table::{self, PROPERTIES};
 use crate::settings::unknown_names::{self, NameVerdict};
-use crate::settings::{directives, stray_characters};
+use crate::settings::{directives, listen, stray_characters, value};
 
 /// Configuration files that are tried in this order if none is given on the command line.
 pub const DEFAULT_FILES: [&str; 3] = ["/etc/tidegate/tidegate.conf", "/etc/kong/kong.conf", "/etc/kong.conf"];
@@ -218,6 +218,7 @@ impl RawSettings {
         let supported =
             |name: &str| table::property(name).filter(|it| it.effect == Effect::Supported).map(|it| it.name);
         let read_file = |path: &str| decode(&(sources.read_file)(Path::new(path)).ok()?).ok();
+        let serves_streams = self.text("stream_listen").is_some_and(|text| listen::is_on(&value::items(text)));
         for (name, text) in directives::in_order(std::mem::take(&mut self.directive_texts)) {
             let text = stray_characters::unquoted(&text).unwrap_or(&text);
             let Some(directives::DirectiveSetting { setting, overrides }) = directives::setting(&name, supported)
@@ -230,7 +231,9 @@ impl RawSettings {
                     }
                     _ => None,
                 };
-                self.problems.extend(directives::refusal(&name, text, read_file).or_else(typo));
+                if serves_streams || !directives::is_of_streams(&name) {
+                    self.problems.extend(directives::refusal(&name, text, read_file).or_else(typo));
+                }
                 self.directives.push(name);
                 continue;
             };

@@ -128,6 +128,14 @@ pub static PROPERTIES: &[Property] = &[
     supported("resolver_stale_ttl", ValueType::Number, ""),
     supported("resolver_error_ttl", ValueType::Number, ""),
     supported("resolver_hosts_file", ValueType::Text, ""),
+    // TCP, TLS and UDP streams.
+    supported("stream_listen", ValueType::List, "off"),
+    supported("proxy_stream_access_log", ValueType::Text, "/dev/stdout"),
+    supported("nginx_stream_log_format", ValueType::Text, ""),
+    supported("nginx_sproxy_proxy_protocol", ValueType::Flag, "off"),
+    supported("nginx_sproxy_proxy_ssl_verify", ValueType::Flag, "off"),
+    supported("nginx_sproxy_proxy_ssl_verify_depth", ValueType::Number, "1"),
+    supported("nginx_sproxy_proxy_ssl_trusted_certificate", ValueType::Text, ""),
     // Traces.
     supported("tracing_instrumentations", ValueType::List, "off"),
     supported("tracing_sampling_rate", ValueType::Number, ""),
@@ -179,8 +187,6 @@ pub static PROPERTIES: &[Property] = &[
     ignored("nginx_user", ValueType::Text, ""),
     ignored("anonymous_reports", ValueType::Flag, "off"),
     ignored("vaults", ValueType::List, "bundled"),
-    ignored("stream_listen", ValueType::List, "off"),
-    ignored("proxy_stream_access_log", ValueType::Text, ""),
     ignored("proxy_stream_error_log", ValueType::Text, ""),
     ignored("admin_error_log", ValueType::Text, "/dev/stderr"),
     ignored("status_error_log", ValueType::Text, "/dev/stderr"),

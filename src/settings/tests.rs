@@ -300,6 +300,9 @@ fn directives_that_restrict_access_prevent_the_start() {
     let open = "nginx_proxy_ssl_verify_client = off\nnginx_proxy_allow = all\nnginx_sproxy_deny = all\n\
                 nginx_proxy_proxy_ssl_name = a\nnginx_proxy_ssl_verify_depth = 2";
     assert_eq!(load(open).without_effect.len(), 5);
+    assert!(problems("stream_listen = 127.0.0.1:1\nnginx_sproxy_deny = all", &[]).contains("nginx_sproxy_deny"));
+    let verifying = load("stream_listen = 127.0.0.1:1\nnginx_stream_proxy_ssl_verify = on");
+    assert!(verifying.streams.unwrap().upstream_tls.verify);
 }
 
 #[test]

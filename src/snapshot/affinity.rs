@@ -72,6 +72,16 @@ pub fn target_key(request: &AffinityRequest<'_>, group: &UpstreamGroup) -> (Targ
     }
 }
 
+/// Returns the key that determines the target of a stream. Its client's address is the only value that a stream has for
+/// `hash_on`. As in Kong, it has a new random value for a cookie.
+pub(crate) fn stream_key(client_ip: IpAddr, group: &UpstreamGroup) -> TargetKey {
+    let hash = match &group.settings.hash_on {
+        HashInput::Cookie { .. } => xxhash32(Uuid::new_v4().as_bytes()),
+        _ => xxhash32(client_ip.to_string().as_bytes()),
+    };
+    TargetKey { hash, token: None }
+}
+
 /// Returns the cookie of `sticky-sessions` that names the target with this token.
 pub fn sticky_cookie(group: &UpstreamGroup, token: u64) -> Option<Box<HeaderValue>> {
     let (name, path) = group.settings.sticky_cookie.as_ref()?;

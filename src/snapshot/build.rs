@@ -36,16 +36,18 @@ use crate::router::compiled::CompiledRule;
 use crate::router::flavor::RouterFlavor;
 use crate::snapshot::certificates::{self, CompiledSni};
 use crate::snapshot::compile::{
-    self, CompiledCredential, CompiledPlugin, CompiledRoute, CompiledService, RunningPlugin,
+    self, CompiledCredential, CompiledPlugin, CompiledRoute, CompiledService, RouteConditions, RunningPlugin,
 };
-use crate::snapshot::compile_cache::{CompileCache, compile_output};
+use crate::snapshot::compile_cache::compile_output;
 use crate::snapshot::compiled::{BuildError, EntityList, Snapshot};
 use crate::snapshot::compiled_kind::{AnyCompiledKind, CompiledKind, UpdatesByKind};
 use crate::snapshot::consumer_groups::GroupLinks;
 use crate::snapshot::directory_links::{self, ByConsumer};
 use crate::snapshot::group_scopes;
-use crate::snapshot::plan::{Destination, RoutePlan, ServiceBackend};
+use crate::snapshot::plan::{RoutePlan, ServiceBackend};
+use crate::snapshot::route_links::{destination, update_plan};
 use crate::snapshot::secrets;
+use crate::snapshot::stream_routes::{StreamRoutes, stream_hosts};
 use crate::snapshot::target_groups::{self, CompiledTarget, CompiledUpstream, TargetGroups};
 use crate::snapshot::upstream_tls::UpstreamTlsLinks;
 
@@ -72,8 +74,13 @@ pub struct SnapshotBuilder {
     certificates_by_name: Arc<CertificatesByName>,
     tickets: Vec<CompiledKind<TicketData>>,
     directory: Arc<Directory>,
-    /// The plugin instances by scope.
+    /// The plugin instances for requests by scope.
     instances: ScopedInstances,
+    /// The same for streams.
+    stream_instances: ScopedInstances,
+    streams: Arc<StreamRoutes>,
+    /// The hosts of the services for streams.
+    stream_hosts: BTreeSet<Box<str>>,
     /// The plugin chain for requests that match no route.
     unmatched: Arc<PluginChain>,
     plugins_without_effect: Arc<BTreeSet<&'static str>>,
@@ -137,6 +144,9 @@ impl SnapshotBuilder {
             tickets: tickets.collect(),
             directory: Arc::default(),
             instances: ScopedInstances::default(),
+            stream_instances: ScopedInstances::default(),
+            streams: Arc::default(),
+            stream_hosts: BTreeSet::new(),
             unmatched: Arc::default(),
             plugins_without_effect: Arc::default(),
             has_grpc_services: false,
@@ -212,6 +222,8 @@ impl SnapshotBuilder {
         }
         let services_changed = self.services.changed() || destinations_changed;
         if self.routes.changed() || services_changed || plugins_changed {
+            let (routes, services) = (self.routes.compiled_mut(), self.services.cache());
+            self.streams = Arc::new(StreamRoutes::link(routes, services, &self.stream_instances));
             self.link_routes(services_changed, plugins_changed);
         }
         self.kinds().for_each(AnyCompiledKind::finish);
@@ -226,6 +238,7 @@ impl SnapshotBuilder {
             has_grpc_services: self.has_grpc_services,
             router: Arc::clone(&self.router),
             plans: self.plans.clone(),
+            streams: Arc::clone(&self.streams),
         };
         (snapshot, self.errors())
     }
@@ -263,10 +276,20 @@ impl SnapshotBuilder {
     /// Links each service whose host is the name of an upstream to the upstream's targets. Returns whether a service
     /// has another backend than in the previous build.
     fn link_backends(&mut self) -> bool {
-        let groups_changed = self.upstreams.changed() || self.targets.changed() || self.certificates.changed();
+        let mut groups_changed = self.upstreams.changed() || self.targets.changed() || self.certificates.changed();
+        if self.services.changed() {
+            let hosts = stream_hosts(self.services.compiled());
+            groups_changed |= std::mem::replace(&mut self.stream_hosts, hosts) != self.stream_hosts;
+        }
         if groups_changed {
             let (upstreams, targets) = (self.upstreams.compiled(), self.targets.compiled());
-            let groups = TargetGroups::new(&self.target_groups, upstreams, targets, self.certificates.cache());
+            let groups = TargetGroups::new(
+                &self.target_groups,
+                upstreams,
+                targets,
+                self.certificates.cache(),
+                &self.stream_hosts,
+            );
             self.target_groups = Arc::new(groups);
         }
         if !groups_changed && (self.target_groups.is_empty() || !self.services.changed()) {
@@ -325,7 +348,11 @@ impl SnapshotBuilder {
 
     /// Rebuilds the index of plugin instances and the chain for unmatched requests.
     fn update_instances(&mut self) {
-        let plugins: Vec<&RunningPlugin> = self.plugins.compiled().filter_map(CompiledPlugin::running).collect();
+        let running = || self.plugins.compiled().filter_map(CompiledPlugin::running);
+        // A stream has no consumer, so instances for consumer groups never apply to it.
+        let of_streams = running().filter(|plugin| plugin.runs_for.streams && plugin.consumer_group.is_none());
+        self.stream_instances = ScopedInstances::new(of_streams.map(|it| (it.scope, Arc::clone(&it.instance))));
+        let plugins: Vec<&RunningPlugin> = running().filter(|plugin| plugin.runs_for.requests).collect();
         let routes = &self.routes;
         self.instances = ScopedInstances::new(group_scopes::instances(
             &plugins,
@@ -356,8 +383,8 @@ impl SnapshotBuilder {
         }
     }
 
-    /// Links each route to its service and plugin chain, and updates the router and the plans. Routes that did not
-    /// change are skipped unless services or plugins changed.
+    /// Links each HTTP route to its service and plugin chain, and updates the router and the plans. Routes that did
+    /// not change are skipped unless services or plugins changed.
     fn link_routes(&mut self, services_changed: bool, plugins_changed: bool) {
         let mut in_use = vec![false; self.slot_count];
         let mut new_routes = Vec::new();
@@ -370,6 +397,7 @@ impl SnapshotBuilder {
                 in_use[slot] = true;
                 continue;
             }
+            let RouteConditions::Http(rule) = &compiled.rule else { continue };
             let Some((service, error)) = destination(compiled.service, self.services.cache()) else {
                 compiled.slot = None;
                 continue;
@@ -389,7 +417,7 @@ impl SnapshotBuilder {
                         self.plans.set(slot, Some(Arc::clone(&compiled.plan)));
                     }
                 }
-                None => new_routes.push(compiled),
+                None => new_routes.push((Arc::clone(rule), compiled)),
             }
         }
         self.previous_chains = Chains::default();
@@ -399,12 +427,12 @@ impl SnapshotBuilder {
             changes.insert(slot, None);
             self.free_slots.push(slot);
         }
-        for compiled in new_routes {
+        for (rule, compiled) in new_routes {
             pace::yield_point();
             let slot = self.free_slots.pop().unwrap_or(self.slot_count);
             self.slot_count = self.slot_count.max(slot + 1);
             compiled.slot = Some(slot);
-            changes.insert(slot, Some((Arc::clone(&compiled.rule), Arc::clone(&compiled.plan))));
+            changes.insert(slot, Some((rule, Arc::clone(&compiled.plan))));
         }
         self.apply_changes(changes);
         self.route_errors = route_errors(&self.routes);
@@ -441,39 +469,4 @@ fn route_errors(routes: &CompiledKind<CompiledRoute>) -> Vec<BuildError> {
         Some(BuildError { kind: routes.kind(), id: plan.route_id, reason: plan.build_error.as_ref()?.to_string() })
     };
     plans.filter_map(error).collect()
-}
-
-/// Returns the destination of a route, or the reason why the route cannot be served. `None`: the service is disabled,
-/// so the route is not routed.
-fn destination(
-    id: Option<uuid::Uuid>,
-    services: &CompileCache<CompiledService>,
-) -> Option<(Option<&Arc<Destination>>, Option<&'static str>)> {
-    let Some(id) = id else { return Some((None, None)) };
-    match services.get(id).map(|item| &item.compiled) {
-        Some(Some(service)) if !service.enabled => None,
-        Some(Some(service)) => Some((Some(&service.destination), None)),
-        Some(None) => Some((None, Some("its service cannot be used"))),
-        None => Some((None, Some("its service does not exist"))),
-    }
-}
-
-/// Updates the links of a plan. If nothing changed, the plan stays the same `Arc`.
-fn update_plan(
-    plan: &mut Arc<RoutePlan>,
-    service: Option<&Arc<Destination>>,
-    chain: &Arc<PluginChain>,
-    error: Option<&str>,
-) {
-    let same_service = match (&plan.service, service) {
-        (Some(mine), Some(other)) => Arc::ptr_eq(mine, other),
-        (mine, other) => mine.is_none() && other.is_none(),
-    };
-    if same_service && Arc::ptr_eq(&plan.chain, chain) && plan.build_error.as_deref() == error {
-        return;
-    }
-    let plan = Arc::make_mut(plan);
-    plan.service = service.cloned();
-    plan.chain = Arc::clone(chain);
-    plan.build_error = error.map(Box::from);
 }

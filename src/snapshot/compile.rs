@@ -14,6 +14,7 @@ use crate::entity::kinds::consumer::Consumer;
 use crate::entity::kinds::plugin::{PluginInstance, is_for_streams_only};
 use crate::entity::kinds::route::Route;
 use crate::entity::kinds::service::Service;
+use crate::entity::kinds::streams::{ProxyProtocol, STREAM_MARKERS, STREAM_PROTOCOLS, runs_for_streams};
 use crate::entity::{Doc, Entity};
 use crate::plugin::chain::{Instance, PluginChain};
 use crate::plugin::directory::{CredentialData, Principal};
@@ -22,22 +23,32 @@ use crate::plugin::{BuildContext, Scope};
 use crate::router::compiled::{CompiledRule, compile};
 use crate::router::expression::compile::ExpressionRule;
 use crate::router::flavor::RouterFlavor;
+use crate::router::stream::StreamRule;
 use crate::router::{RouteRule, expression};
 use crate::snapshot::compile_cache::CompileOutput;
 use crate::snapshot::plan::{Destination, Protocols, RoutePlan, ServiceBackend};
 use crate::snapshot::upstream_tls::ServiceTls;
 use crate::snapshot::{notices, secrets};
 
-/// The compiled form of an HTTP route.
+/// The compiled form of a route.
 pub(crate) struct CompiledRoute {
-    /// The conditions that requests have to match.
-    pub(crate) rule: Arc<CompiledRule>,
+    pub(crate) rule: RouteConditions,
     /// Id of the route's service.
     pub(crate) service: Option<Uuid>,
     /// What happens with matching requests. The service and the plugin chain are set when the route is linked.
     pub(crate) plan: Arc<RoutePlan>,
     /// Position of `rule` and `plan` in the snapshot; `None` if they are not in it.
     pub(crate) slot: Option<usize>,
+}
+
+/// The conditions that requests or streams have to match.
+pub(crate) enum RouteConditions {
+    Http(Arc<CompiledRule>),
+    Stream {
+        rule: Arc<StreamRule>,
+        /// Whether the protocol is `tls_passthrough`.
+        is_passthrough: bool,
+    },
 }
 
 /// The compiled form of a service.
@@ -48,6 +59,15 @@ pub(crate) struct CompiledService {
     /// `None`: requests are sent without TLS.
     pub(crate) tls: Option<Box<ServiceTls>>,
     pub(crate) destination: Arc<Destination>,
+    /// `None`: the service is one for requests.
+    pub(crate) stream: Option<StreamService>,
+}
+
+/// The properties that only services for streams have.
+#[derive(Clone, Copy)]
+pub(crate) struct StreamService {
+    /// From the tag `proxy-protocol`; `None`: the setting of the node applies.
+    pub(crate) proxy_protocol: Option<ProxyProtocol>,
 }
 
 /// The compiled form of an enabled plugin entity.
@@ -62,7 +82,23 @@ pub(crate) struct RunningPlugin {
     pub(crate) scope: Scope,
     /// The consumer group whose members the instance runs for; `None`: for all consumers that `scope` allows.
     pub(crate) consumer_group: Option<Uuid>,
+    pub(crate) runs_for: PluginTraffic,
     pub(crate) instance: Arc<Instance>,
+}
+
+/// The traffic that a plugin instance runs for, by its `protocols`.
+#[derive(Clone, Copy)]
+pub(crate) struct PluginTraffic {
+    pub(crate) requests: bool,
+    pub(crate) streams: bool,
+}
+
+impl PluginTraffic {
+    fn of(plugin: &Entity) -> Self {
+        // The search spares most plugins the second parsing.
+        let doc = if STREAM_MARKERS.iter().any(|text| plugin.contains(text)) { plugin.doc() } else { Doc::new() };
+        Self { requests: !is_for_streams_only(&doc), streams: runs_for_streams(&doc) }
+    }
 }
 
 impl CompiledPlugin {
@@ -80,32 +116,33 @@ pub(crate) struct CompiledCredential {
     pub(crate) data: CredentialData,
 }
 
-/// Compiles a route. A route without HTTP protocols is skipped with a warning.
+/// Compiles a route.
 pub(crate) fn route(entity: &Arc<Entity>, flavor: RouterFlavor) -> CompileOutput<CompiledRoute> {
     let route: Route = match entity.read() {
         Ok(route) => route,
         Err(reason) => return (None, Some(reason)),
     };
     let protocols = Protocols::from_names(&route.protocols);
-    if protocols.is_empty() {
-        notices::log(entity);
-        return (None, None);
-    }
     let service = route.service.map(|service| service.id);
     let plan = plan(entity, &route, protocols);
-    match compile_rule(route, flavor) {
-        Ok(rule) => (Some(CompiledRoute { rule: Arc::new(rule), service, plan: Arc::new(plan), slot: None }), None),
+    let rule = if route.expression.is_some() && flavor != RouterFlavor::Expressions {
+        Err("it has an expression: set router_flavor = expressions, or use other match fields".to_owned())
+    } else if protocols.is_empty() {
+        let is_passthrough = route.protocols.iter().any(|protocol| protocol == "tls_passthrough");
+        StreamRule::compile(&route).map(|rule| RouteConditions::Stream { rule: Arc::new(rule), is_passthrough })
+    } else {
+        compile_rule(route, flavor).map(|rule| RouteConditions::Http(Arc::new(rule)))
+    };
+    match rule {
+        Ok(rule) => (Some(CompiledRoute { rule, service, plan: Arc::new(plan), slot: None }), None),
         Err(reason) => (None, Some(reason.into())),
     }
 }
 
-/// Compiles the conditions of a route.
+/// Compiles the conditions of an HTTP route.
 fn compile_rule(mut route: Route, flavor: RouterFlavor) -> Result<CompiledRule, String> {
     let with_expressions = flavor == RouterFlavor::Expressions;
     if let Some(expression) = route.expression.take() {
-        if !with_expressions {
-            return Err("it has an expression: set router_flavor = expressions, or use other match fields".to_owned());
-        }
         let rule = ExpressionRule { id: route.id, expression, priority: route.priority, protocols: route.protocols };
         return expression::compile::compile(&rule).map_err(|error| error.reason);
     }
@@ -128,6 +165,8 @@ pub(crate) fn service(entity: &Arc<Entity>, _: Option<&CompiledService>, _: &Too
     if !service.protocol.starts_with("http") {
         notices::log(entity);
     }
+    let is_for_streams = STREAM_PROTOCOLS.contains(&service.protocol.as_str());
+    let stream = is_for_streams.then(|| StreamService { proxy_protocol: ProxyProtocol::of_service(&entity.doc()) });
     let uses_tls = matches!(service.protocol.as_str(), "https" | "grpcs" | "tls");
     let tls = uses_tls.then(|| Box::new(ServiceTls::of(&mut service)));
     let own_backend = ServiceBackend::Host { host: service.host.into_boxed_str(), port: service.port };
@@ -146,7 +185,16 @@ pub(crate) fn service(entity: &Arc<Entity>, _: Option<&CompiledService>, _: &Too
         host_header: None,
         tls_settings: None,
     };
-    (Some(CompiledService { enabled: service.enabled, own_backend, tls, destination: Arc::new(destination) }), None)
+    (
+        Some(CompiledService {
+            enabled: service.enabled,
+            own_backend,
+            tls,
+            destination: Arc::new(destination),
+            stream,
+        }),
+        None,
+    )
 }
 
 /// Compiles a consumer.
@@ -168,8 +216,8 @@ pub(crate) fn credential(
     }
 }
 
-/// Compiles a plugin entity. A disabled one is skipped, and so is one for streams only. For one that cannot be built,
-/// returns the error together with a placeholder that fails the requests for which the plugin would run.
+/// Compiles a plugin entity. A disabled one is skipped. For one that cannot be built, returns the error together with a
+/// placeholder that fails the requests and streams for which the plugin would run.
 pub(crate) fn plugin(
     entity: &Arc<Entity>,
     previous: Option<&CompiledPlugin>,
@@ -178,14 +226,6 @@ pub(crate) fn plugin(
 ) -> CompileOutput<CompiledPlugin> {
     let (consumer_group, built) = match entity.read::<PluginInstance>() {
         Ok(plugin) if !plugin.enabled => return (None, None),
-        // The search spares most plugins the second parsing.
-        Ok(_)
-            if ["\"tcp", "\"tls", "\"udp"].iter().any(|it| entity.contains(it))
-                && is_for_streams_only(&entity.doc()) =>
-        {
-            notices::log(entity);
-            return (None, None);
-        }
         Ok(plugin) => {
             (plugin.consumer_group.map(|group| group.id), build(entity, &plugin, previous, tools, unsupported))
         }
@@ -195,7 +235,8 @@ pub(crate) fn plugin(
         Ok(compiled) => (Some(compiled), None),
         Err(((scope, name), reason)) => {
             let instance = Arc::new(broken::instance(entity.id(), &name, &reason));
-            (Some(CompiledPlugin::Running(RunningPlugin { scope, consumer_group, instance })), Some(reason))
+            let running = RunningPlugin { scope, consumer_group, runs_for: PluginTraffic::of(entity), instance };
+            (Some(CompiledPlugin::Running(running)), Some(reason))
         }
     }
 }
@@ -243,7 +284,8 @@ fn build(
     }
     let instance =
         Instance { id: plugin.id, name: declaration.name.into(), priority: declaration.priority, plugin: running };
-    Ok(CompiledPlugin::Running(RunningPlugin { scope, consumer_group, instance: Arc::new(instance) }))
+    let runs_for = PluginTraffic::of(entity);
+    Ok(CompiledPlugin::Running(RunningPlugin { scope, consumer_group, runs_for, instance: Arc::new(instance) }))
 }
 
 /// Returns the scope and the plugin name of a plugin document that cannot be deserialized. An unreadable part of the

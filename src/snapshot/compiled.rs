@@ -14,6 +14,7 @@ use crate::router::chunked_vec::ChunkedVec;
 use crate::router::compiled::PathCaptures;
 use crate::router::{RouteMatch, RouteQuery, Router};
 use crate::snapshot::plan::RoutePlan;
+use crate::snapshot::stream_routes::StreamRoutes;
 use crate::snapshot::target_groups::TargetGroups;
 
 /// A compiled configuration. Each request uses one snapshot from start to end.
@@ -34,8 +35,9 @@ pub struct Snapshot {
     /// Whether a service has the protocol `grpc` or `grpcs`.
     pub(crate) has_grpc_services: bool,
     pub(super) router: Arc<Router>,
-    /// The plans of all routes. A plan has the same position as the rule of its route in `router`.
+    /// The plans of all HTTP routes. A plan has the same position as the rule of its route in `router`.
     pub(super) plans: ChunkedVec<Arc<RoutePlan>>,
+    pub(crate) streams: Arc<StreamRoutes>,
 }
 
 /// The route that a request matched.
@@ -71,9 +73,9 @@ impl Snapshot {
         explained.filter_map(|route| Some((&**self.plans.get(route.rule)?, route.mismatches))).collect()
     }
 
-    /// Returns the plans of all routes.
+    /// Returns the plans of all routes, also those of streams.
     pub(crate) fn plans(&self) -> impl Iterator<Item = &RoutePlan> {
-        self.plans.iter().map(|(_, plan)| &**plan)
+        self.plans.iter().map(|(_, plan)| &**plan).chain(self.streams.plans())
     }
 
     /// Returns the plan of the route that `find` found in this snapshot.

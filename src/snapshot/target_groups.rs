@@ -1,5 +1,6 @@
 //! The upstreams of a snapshot, as backends of the services whose host is the name of an upstream.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -32,6 +33,7 @@ pub(crate) struct CompiledTarget {
 }
 
 /// The compiled form of an upstream without its targets.
+#[derive(Clone)]
 pub(crate) struct CompiledUpstream {
     id: Uuid,
     pub name: Box<str>,
@@ -48,14 +50,23 @@ pub struct TargetGroups {
     backends: HashMap<Box<str>, ServiceBackend, RandomState>,
 }
 
+impl CompiledUpstream {
+    fn for_streams(&self) -> Self {
+        let mut upstream = self.clone();
+        upstream.settings.probes = self.settings.probes.for_streams();
+        upstream
+    }
+}
+
 impl TargetGroups {
     /// Returns the upstreams after a change. Unchanged ones are shared with `previous`, and all keep the health of
-    /// their addresses.
+    /// their addresses. `stream_hosts`: the hosts of the services for streams.
     pub(crate) fn new<'a>(
         previous: &Self,
         upstreams: impl Iterator<Item = &'a CompiledUpstream>,
         targets: impl Iterator<Item = &'a CompiledTarget>,
         certificates: &CompileCache<Arc<StoredCertificate>>,
+        stream_hosts: &BTreeSet<Box<str>>,
     ) -> Self {
         let mut by_upstream: HashMap<Uuid, Vec<&CompiledTarget>, RandomState> = HashMap::default();
         targets.for_each(|target| by_upstream.entry(target.upstream).or_default().push(target));
@@ -66,6 +77,8 @@ impl TargetGroups {
                 one.created_at.total_cmp(&other.created_at).then(one.target.id.cmp(&other.target.id))
             });
             let targets: Arc<[PoolTarget]> = targets.into_iter().map(|target| target.target.clone()).collect();
+            let for_streams = stream_hosts.contains(&upstream.name).then(|| upstream.for_streams());
+            let upstream = for_streams.as_ref().unwrap_or(upstream);
             group(previous.get(upstream.id), upstream, targets, probe_tls(upstream, certificates), now)
         };
         let groups: Vec<Arc<UpstreamGroup>> = upstreams.map(group).collect();
@@ -125,7 +138,12 @@ fn group(
     if !has_same_pool {
         pool.configure(upstream.settings.pool.clone(), Arc::clone(&targets), now);
     }
-    if previous.is_some_and(|group| group.settings.is_checked) && !upstream.settings.is_checked {
+    // Without its checks, an unhealthy address would never recover.
+    let ends_checks = |before: &UpstreamSettings| {
+        (before.is_checked && !upstream.settings.is_checked)
+            || (before.probes.only_connects() && upstream.settings.probes.kind == ProbeKind::Disabled)
+    };
+    if previous.is_some_and(|group| ends_checks(&group.settings)) {
         pool.reset_health();
     }
     let (name, settings) = (upstream.name.clone(), upstream.settings.clone());

@@ -273,13 +273,17 @@ fn changed_entities_take_effect_in_the_next_build() {
 }
 
 #[test]
-fn stream_routes_and_routes_of_disabled_services_are_not_routed() {
+fn requests_match_no_stream_routes_and_nothing_matches_routes_of_disabled_services() {
     let mut builder = SnapshotBuilder::default();
-    let entities = with(configuration(), route(20, "/tcp", Some(SERVICE), &["tcp", "tls"]));
+    let mut stream_route = route(20, "/tcp", Some(SERVICE), &["tcp", "tls"]).doc();
+    stream_route.insert("destinations".to_owned(), json!([{"port": 1}]));
+    let entities = with(configuration(), entity(Kind::ROUTES, 20, stream_route.into()));
     let (snapshot, errors) = build(&mut builder, entities.clone());
     assert!(find(&snapshot, "/tcp").is_none() && errors.is_empty());
+    assert_eq!(snapshot.streams.plans().count(), 1);
     let (snapshot, errors) = build(&mut builder, with(entities.clone(), service(SERVICE, "origin.test", false)));
     assert!(find(&snapshot, "/a").is_none() && errors.is_empty());
+    assert_eq!(snapshot.streams.plans().count(), 0);
     let (snapshot, _) = build(&mut builder, entities);
     assert!(find(&snapshot, "/a").is_some());
 }

@@ -98,10 +98,11 @@ fn play_file(
     let topic = document["topic"].as_str().unwrap_or_default().to_owned();
     // Plugins that cannot run yet are stored, so that the scenarios test their schemas.
     let store_plugins = ("unsupported_plugins".to_owned(), "store".to_owned());
-    let [http1, tls, http2] = std::array::from_fn(|_| free_address());
+    let [http1, tls, http2, stream, stream_tls] = std::array::from_fn(|_| free_address());
     let listeners = ("proxy_listen".to_owned(), format!("{http1}, {tls} ssl http2, {http2} http2"));
+    let streams = ("stream_listen".to_owned(), format!("{stream}, {stream_tls} ssl"));
     let traces = ("tracing_instrumentations".to_owned(), "all".to_owned());
-    let mut node = Node::new(settings().into_iter().chain([store_plugins.clone(), listeners, traces]));
+    let mut node = Node::new(settings().into_iter().chain([store_plugins.clone(), listeners, streams, traces]));
     (node.proxy, node.proxytls) = (http1, tls);
     node.start();
     node.wait_ready(START_LIMIT);
@@ -114,6 +115,8 @@ fn play_file(
         ("proxy", proxy),
         ("proxytls", Client::new(node.proxytls, true)),
         ("status", Client::new(node.status, false)),
+        ("stream", Client::new(stream, false)),
+        ("streamtls", Client::new(stream_tls, true)),
     ]);
     write_until_stored(clients.get_mut("admin").expect("a client of the Admin API"));
     let scenarios = document["scenarios"].as_array().expect("a list of scenarios");

@@ -235,7 +235,17 @@ const NODE_STATUS: JsonShape = Named(
                 member("connections_waiting", Integer, "The idle connections."),
                 member("total_requests", Integer, "The requests since the start."),
             ]),
-            "The connections of clients.",
+            "The connections of clients. An open stream counts as active and writing.",
+        ),
+        member(
+            "streams",
+            Map(&Object(&[
+                member("open", Integer, "The open streams."),
+                member("total", Integer, "The streams since the start."),
+                member("received_bytes", Integer, "The bytes forwarded from clients."),
+                member("sent_bytes", Integer, "The bytes forwarded to clients."),
+            ])),
+            "The streams of `stream_listen`, in the members `tcp`, which includes TLS, and `udp`.",
         ),
         optional(
             "database",

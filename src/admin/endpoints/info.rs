@@ -152,6 +152,14 @@ pub(crate) fn status(handles: &AdminHandles, loader: &ConfigLoader, query: &Quer
     } else {
         status["configuration_hash"] = loader.hash(&handles.ledger).into();
     }
+    for (protocol, sessions) in traffic.streams().by_protocol() {
+        status["streams"][protocol] = json!({
+            "open": count(&sessions.open),
+            "total": count(&sessions.total),
+            "received_bytes": count(&sessions.received_bytes),
+            "sent_bytes": count(&sessions.sent_bytes),
+        });
+    }
     status["limits"] = limits::current_mode(handles).to_json();
     reply::ok(&status)
 }

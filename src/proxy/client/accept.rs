@@ -16,8 +16,8 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
-use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
+use tokio_rustls::{Accept, TlsAcceptor};
 
 use crate::proxy::client::proxy_header;
 use crate::proxy::client::tls_socket::{TLS_STATE_BYTES, TlsSocket};
@@ -67,7 +67,7 @@ pub async fn serve(
     if listener.proxy_protocol {
         let _count = SetupCount::new(&worker.traffic);
         match timeout(worker.options.client_timeouts.handshake, proxy_header::read(&mut stream)).await {
-            Ok(Ok(proxied_ip)) => from.proxied_ip = proxied_ip,
+            Ok(Ok(proxied)) => from.proxied_ip = proxied.map(|proxied| proxied.source.ip()),
             Ok(Err(error)) => return tracing::info!(%error, %peer, "cannot read PROXY protocol header"),
             Err(_) => return tracing::info!(%peer, "timeout reading PROXY protocol header"),
         }
@@ -185,8 +185,17 @@ async fn accept_tls(
     if first[0] != TLS_HANDSHAKE && first[0].is_ascii_alphabetic() {
         return Ok(TlsPortStream::PlainHttp(stream));
     }
-    let _permit = handshakes.0.acquire_owned().await.map_err(io::Error::other)?;
-    let (mut handshake, mut held_bytes) = (acceptor.accept(TlsSocket::new(stream)), 0);
+    complete_handshake(|| acceptor.accept(TlsSocket::new(stream)), &handshakes, open).await.map(TlsPortStream::Tls)
+}
+
+/// Waits for a permit, and runs the handshake that `begin` starts. Its memory counts for `open`.
+pub async fn complete_handshake(
+    begin: impl FnOnce() -> Accept<TlsSocket>,
+    handshakes: &HandshakePermits,
+    open: &OpenConnection,
+) -> io::Result<Box<TlsStream<TlsSocket>>> {
+    let _permit = handshakes.0.acquire().await.map_err(io::Error::other)?;
+    let (mut handshake, mut held_bytes) = (begin(), 0);
     let accepted = poll_fn(|cx| {
         let polled = Pin::new(&mut handshake).poll(cx);
         // rustls keeps the messages of an unfinished handshake, in a buffer that doubles when it is full.
@@ -195,7 +204,7 @@ async fn accept_tls(
         open.change_held(std::mem::replace(&mut held_bytes, bytes), bytes);
         polled
     });
-    accepted.await.map(Box::new).map(TlsPortStream::Tls)
+    accepted.await.map(Box::new)
 }
 
 /// Reads until the bytes are either the HTTP/2 preface or cannot become it, and returns them.

@@ -6,6 +6,6 @@ mod client_stream;
 mod date;
 mod http1;
 mod http2;
-mod proxy_header;
-mod tls_socket;
+pub mod proxy_header;
+pub mod tls_socket;
 mod tunnel;

@@ -1,13 +1,14 @@
-//! Reads the PROXY protocol header, version 1 or 2, with which a load balancer states the client's address.
+//! Reads and writes the PROXY protocol header, version 1 or 2, with which a proxy states the client's address.
 //!
 //! Exactly the header is read, so the next byte in the stream is the first one of TLS or HTTP. A connection without a
 //! valid header must be closed: on a listener with `proxy_protocol`, only load balancers are expected to connect.
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, SocketAddr};
 
 use tokio::io::{AsyncRead, AsyncReadExt};
 
+use crate::entity::kinds::streams::ProxyProtocol;
 use crate::proxy::exchange::request::client_address::canonical;
 
 /// First bytes of a version 2 header.
@@ -17,15 +18,61 @@ const LINE_BYTES_MAX: usize = 107;
 /// Maximum length in bytes of the addresses and extensions in a version 2 header. Extensions are ignored.
 const BLOCK_BYTES_MAX: usize = 2048;
 
-/// Reads the header and returns the client's address, or `None` if the header states none.
-pub async fn read<S: AsyncRead + Unpin>(stream: &mut S) -> io::Result<Option<IpAddr>> {
+/// The two ends of the client's connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ProxiedAddresses {
+    pub source: SocketAddr,
+    pub destination: SocketAddr,
+}
+
+impl ProxiedAddresses {
+    /// Returns the header that states these addresses; nothing for `ProxyProtocol::Off`.
+    pub fn header(self, version: ProxyProtocol) -> Vec<u8> {
+        let (source_port, destination_port) = (self.source.port(), self.destination.port());
+        // Both addresses must be of one family.
+        let as_v6 = |ip| match ip {
+            IpAddr::V4(ip) => IpAddr::V6(ip.to_ipv6_mapped()),
+            IpAddr::V6(_) => ip,
+        };
+        let ips = [self.source.ip(), self.destination.ip()];
+        let is_v4 = ips.iter().all(IpAddr::is_ipv4);
+        let [source, destination] = if is_v4 { ips } else { ips.map(as_v6) };
+        match version {
+            ProxyProtocol::Off => Vec::new(),
+            ProxyProtocol::V1 => {
+                let family = if is_v4 { "TCP4" } else { "TCP6" };
+                format!("PROXY {family} {source} {destination} {source_port} {destination_port}\r\n").into_bytes()
+            }
+            ProxyProtocol::V2 => {
+                let (family, length) = if is_v4 { (0x11, 12) } else { (0x21, 36) };
+                let mut header = [&SIGNATURE[..], &[0x21, family, 0, length]].concat();
+                for ip in [source, destination] {
+                    match ip {
+                        IpAddr::V4(ip) => header.extend(ip.octets()),
+                        IpAddr::V6(ip) => header.extend(ip.octets()),
+                    }
+                }
+                header.extend([source_port, destination_port].map(u16::to_be_bytes).as_flattened());
+                header
+            }
+        }
+    }
+
+    fn new(ips: [IpAddr; 2], ports: [u16; 2]) -> Self {
+        let [source, destination] = [0, 1].map(|at| SocketAddr::new(canonical(ips[at]), ports[at]));
+        Self { source, destination }
+    }
+}
+
+/// Reads the header and returns its addresses, or `None` if it states none.
+pub async fn read<S: AsyncRead + Unpin>(stream: &mut S) -> io::Result<Option<ProxiedAddresses>> {
     let mut start = [0; SIGNATURE.len()];
     stream.read_exact(&mut start).await?;
     if start == SIGNATURE { read_block(stream).await } else { read_line(stream, &start).await }
 }
 
 /// Reads the rest of a version 1 header, which is a line of text.
-async fn read_line<S: AsyncRead + Unpin>(stream: &mut S, start: &[u8]) -> io::Result<Option<IpAddr>> {
+async fn read_line<S: AsyncRead + Unpin>(stream: &mut S, start: &[u8]) -> io::Result<Option<ProxiedAddresses>> {
     let mut line = start.to_vec();
     if !line.starts_with(b"PROXY ") {
         return Err(invalid_header());
@@ -37,20 +84,21 @@ async fn read_line<S: AsyncRead + Unpin>(stream: &mut S, start: &[u8]) -> io::Re
         line.push(stream.read_u8().await?);
     }
     let text = str::from_utf8(&line).map_err(|_| invalid_header())?;
-    let mut words = text.trim_end().split(' ').skip(1);
-    match (words.next(), words.next()) {
-        (Some("UNKNOWN"), _) => Ok(None),
-        (Some("TCP4"), Some(source)) => Ok(Some(source.parse::<Ipv4Addr>().map_err(|_| invalid_header())?.into())),
-        (Some("TCP6"), Some(source)) => {
-            let address = source.parse::<Ipv6Addr>().map_err(|_| invalid_header())?;
-            Ok(Some(canonical(address.into())))
+    match text.trim_end().split(' ').collect::<Vec<_>>()[1..] {
+        ["UNKNOWN", ..] => Ok(None),
+        [family @ ("TCP4" | "TCP6"), source, destination, source_port, destination_port] => {
+            let ip = |text: &str| text.parse().ok().filter(|ip: &IpAddr| ip.is_ipv4() == (family == "TCP4"));
+            let ips = ip(source).zip(ip(destination));
+            let ports = source_port.parse::<u16>().ok().zip(destination_port.parse::<u16>().ok());
+            let (ips, ports) = ips.zip(ports).ok_or_else(invalid_header)?;
+            Ok(Some(ProxiedAddresses::new(ips.into(), ports.into())))
         }
         _ => Err(invalid_header()),
     }
 }
 
 /// Reads the rest of a version 2 header, which is binary.
-async fn read_block<S: AsyncRead + Unpin>(stream: &mut S) -> io::Result<Option<IpAddr>> {
+async fn read_block<S: AsyncRead + Unpin>(stream: &mut S) -> io::Result<Option<ProxiedAddresses>> {
     let (command, family) = (stream.read_u8().await?, stream.read_u8().await?);
     let length = usize::from(stream.read_u16().await?);
     if length > BLOCK_BYTES_MAX {
@@ -61,11 +109,22 @@ async fn read_block<S: AsyncRead + Unpin>(stream: &mut S) -> io::Result<Option<I
     match (command, family >> 4) {
         // Command LOCAL: a connection of the load balancer itself, such as a health check.
         (0x20, _) => Ok(None),
-        (0x21, 1) => Ok(Some(IpAddr::from(*block.first_chunk::<4>().ok_or_else(invalid_header)?))),
-        (0x21, 2) => Ok(Some(canonical(IpAddr::from(*block.first_chunk::<16>().ok_or_else(invalid_header)?)))),
+        (0x21, 1) => addresses_in::<4>(&block).map(Some),
+        (0x21, 2) => addresses_in::<16>(&block).map(Some),
         (0x21, _) => Ok(None),
         _ => Err(invalid_header()),
     }
+}
+
+/// Returns the addresses at the start of a version 2 block: two IP addresses of `N` bytes, and two ports.
+fn addresses_in<const N: usize>(block: &[u8]) -> io::Result<ProxiedAddresses>
+where
+    IpAddr: From<[u8; N]>,
+{
+    let (source, rest) = block.split_first_chunk::<N>().ok_or_else(invalid_header)?;
+    let (destination, rest) = rest.split_first_chunk::<N>().ok_or_else(invalid_header)?;
+    let [a, b, c, d] = *rest.first_chunk::<4>().ok_or_else(invalid_header)?;
+    Ok(ProxiedAddresses::new([*source, *destination].map(IpAddr::from), [[a, b], [c, d]].map(u16::from_be_bytes)))
 }
 
 fn invalid_header() -> io::Error {
@@ -81,7 +140,7 @@ mod tests {
         let mut stream = header.to_vec();
         stream.extend_from_slice(b"GET ");
         let mut left = &stream[..];
-        let read = read(&mut left).await.ok();
+        let read = read(&mut left).await.ok().map(|read| read.map(|addresses| addresses.source.ip()));
         assert_eq!(read, expected.map(|address| address.map(|ip| ip.parse().unwrap())), "{header:?}");
         if read.is_some() {
             assert_eq!(left, b"GET ", "{header:?}");
@@ -112,6 +171,17 @@ mod tests {
         check(&block(0x21, 0x21, &[&v6[..], &[1, 2, 0, 80]].concat()), Some(Some("2001:db8::1"))).await;
         check(&block(0x20, 0, &[]), Some(None)).await;
         check(&block(0x21, 0x31, &[0; 216]), Some(None)).await;
+    }
+
+    #[tokio::test]
+    async fn written_headers_are_read_back() {
+        let ends = ["192.0.2.1:5678", "10.0.0.1:80", "[2001:db8::1]:443"].map(|end| end.parse().unwrap());
+        for (source, destination) in [(ends[0], ends[1]), (ends[2], ends[2]), (ends[0], ends[2])] {
+            let addresses = ProxiedAddresses { source, destination };
+            for version in [ProxyProtocol::V1, ProxyProtocol::V2] {
+                assert_eq!(read(&mut &addresses.header(version)[..]).await.unwrap(), Some(addresses), "{version:?}");
+            }
+        }
     }
 
     #[tokio::test]

@@ -34,6 +34,13 @@ impl TlsSocket {
         Self { stream, received_bytes: 0, position: RecordPosition::default() }
     }
 
+    /// As `new`, for a connection from which `received` was already read.
+    pub fn after(received: &[u8], stream: TcpStream) -> Self {
+        let mut position = RecordPosition::default();
+        position.advance(received);
+        Self { stream, received_bytes: received.len(), position }
+    }
+
     /// Returns the number of bytes that were read.
     pub fn received_bytes(&self) -> usize {
         self.received_bytes

@@ -2,7 +2,7 @@
 //!
 //! `steps` runs the steps up to the upstream's response, in Kong's order. A step can end the exchange early with a
 //! response of the gateway. `respond` then passes the response, from either source, through the response phases of the
-//! plugins and sends it to the client. This module is the only one that runs plugin chains.
+//! plugins and sends it to the client. No other module runs plugin chains for requests.
 
 pub mod buffered_body;
 pub mod client;
@@ -11,7 +11,7 @@ pub mod connection;
 mod early_end;
 mod error_body;
 pub mod facts;
-mod finish;
+pub mod finish;
 mod held_memory;
 mod local_response;
 pub mod log_capture;

@@ -95,6 +95,7 @@ impl Gateway {
         let proxy = Proxy::start_with(
             options,
             bodies,
+            None,
             live.clone(),
             Arc::clone(&counters),
             Arc::clone(&traffic),

@@ -8,6 +8,7 @@ mod connect;
 pub mod connection_count;
 mod connection_key;
 pub mod connector;
+pub(crate) mod dial;
 pub mod dns_options;
 pub mod download;
 pub mod edited_destinations;

@@ -90,7 +90,7 @@ upstreams:
 - {name: pool, tags: ['slowstart:30s', 'probes:own'], healthchecks: {active: {type: tcp, healthy: {interval: 1}}}}
 plugins:
 - {name: pre-function, config: {access: [\"require 'cjson'\"]}}
-- {name: ip-restriction, protocols: [tcp], config: {deny: [127.0.0.1]}}
+- {name: statsd, protocols: [tcp]}
 - {name: opentelemetry, config: {traces_endpoint: 'http://127.0.0.1:1'}}
 consumers:
 - {username: \u{a0}bob}
@@ -98,13 +98,13 @@ consumers:
 ";
     let expected = [
         "services 'calls': the tag http-version must have",
-        "routes 'sockets': this version does not proxy streams",
+        "routes 'sockets': this node has no listener for tcp, tls and udp routes",
         "upstreams 'pool': the tag 'slowstart:30s' has no effect",
         "upstreams 'pool': the tag probes must have",
         "upstreams 'pool': active health checks have no effect",
         "plugins 'pre-function': require 'cjson' fails",
         "routes 'rpc': a grpc route with an http or https service",
-        "plugins 'ip-restriction': this version does not proxy streams",
+        "plugins 'statsd': this plugin has no effect on tcp, tls and udp streams",
         "plugins 'opentelemetry': no traces are sent",
         "has the no-break space U+00A0",
         "key looks like a variable that was not replaced",
@@ -176,7 +176,6 @@ fn a_plugin_for_streams_does_not_run_for_http() {
         node.admin_ok("PUT", "/plugins/deny", &plugin);
         assert_eq!(node.get(node.proxy, "/").unwrap().status, status, "{protocols}");
     }
-    node.wait_for_log("a plugin with only tcp, tls and udp protocols never runs");
 }
 
 #[test]

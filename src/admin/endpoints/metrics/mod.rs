@@ -9,6 +9,7 @@ mod limits;
 mod mesh;
 mod page;
 mod process;
+mod streams;
 mod targets;
 mod upstreams;
 
@@ -79,6 +80,7 @@ fn node_metrics(page: &mut MetricsPage, node_info: &NodeInfo, handles: &AdminHan
     let labels = format!("node_id=\"{uuid}\",subsystem=\"http\"");
     page.sample("kong_nginx_requests_total", &labels, traffic.requests.load(Ordering::Relaxed));
     edge::render(page, traffic);
+    streams::render(page, traffic.streams());
     process::render(page, uuid);
     if let Some(snapshot) = handles.live.load().filter(|_| handles.exchange_metrics.shows_upstream_health()) {
         targets::render(page, &snapshot.upstreams);

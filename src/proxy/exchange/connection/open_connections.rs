@@ -103,6 +103,11 @@ impl OpenConnections {
         })
     }
 
+    /// Returns the maximum number of open connections.
+    pub fn capacity(&self) -> usize {
+        self.connections_max
+    }
+
     pub fn is_full(&self) -> bool {
         self.open.get() >= self.connections_max
     }

@@ -78,7 +78,7 @@ pub fn upstream_uri(record: &ExchangeRecord) -> Option<Vec<u8>> {
     Some(uri)
 }
 
-fn logged_try(record: &TryRecord, clock: ExchangeClock) -> LoggedTry {
+pub fn logged_try(record: &TryRecord, clock: ExchangeClock) -> LoggedTry {
     LoggedTry {
         ip: record.address.ip(),
         port: record.address.port(),

@@ -4,7 +4,7 @@
 
 pub(super) mod access_line;
 mod access_values;
-pub(super) mod log_entry;
+pub mod log_entry;
 
 use std::sync::Arc;
 use std::time::Instant;

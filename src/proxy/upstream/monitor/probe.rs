@@ -66,6 +66,9 @@ impl ProbeTarget {
         if !is_check {
             return ProbeResult { event: None, reason: "no check".into() };
         }
+        if options.only_connects() {
+            return ProbeResult { event: Some(HealthEvent::Success), reason: "probe: connected".into() };
+        }
         match timeout(options.timeout, self.check(stream)).await {
             Err(_) => failure(HealthEvent::Timeout, "probe: no response in time"),
             Ok(Err(error)) => failure(HealthEvent::TcpFailure, format!("probe: {error}")),
