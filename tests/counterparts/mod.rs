@@ -10,6 +10,7 @@ mod ldap;
 mod openapi;
 mod otlp;
 mod python;
+mod streams;
 mod tokens;
 mod transcoding;
 mod uploads;

@@ -11,4 +11,5 @@ pub mod process;
 pub mod relay;
 pub mod signal;
 pub mod skip;
+pub mod streams;
 pub mod time_limits;

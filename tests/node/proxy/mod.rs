@@ -7,5 +7,6 @@ mod expressions;
 mod hostile_clients;
 mod names;
 mod regions;
+mod streams;
 mod tls;
 mod upstreams;
