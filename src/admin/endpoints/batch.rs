@@ -69,7 +69,7 @@ fn execute_all(
             draft.reset();
             return failed(index, &name, status, &body);
         }
-        notices.extend(reply::notices(&reply).map(|notice| format!("operation {index}: {notice}")));
+        notices.extend(reply::notices(reply.headers()).map(|notice| format!("operation {index}: {notice}")));
         results.push(json!({ "status": status.as_u16(), "body": body }));
     }
     reply::with_notices(reply::ok(&results), &notices)

@@ -105,7 +105,12 @@ impl QueryArguments {
     /// Returns the decoded argument `offset`: the position that `encode_offset` encoded for the requested page. `None`
     /// for the first page.
     pub(crate) fn offset<T: DeserializeOwned>(&self) -> Result<Option<T>, Rejection> {
-        let Some(text) = self.first("offset") else { return Ok(None) };
+        self.decoded("offset")
+    }
+
+    /// Returns the value that `encode_offset` encoded for an argument. `None` if the argument is missing.
+    pub(crate) fn decoded<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, Rejection> {
+        let Some(text) = self.first(name) else { return Ok(None) };
         let refuse = |why: &str| Rejection::InvalidOffset { offset: text.to_owned(), why: why.to_owned() };
         let bytes = OFFSETS.decode(text).map_err(|_| refuse("bad base64 encoding"))?;
         serde_json::from_slice(&bytes).map(Some).map_err(|_| refuse("bad json encoding"))

@@ -4,7 +4,7 @@
 //! failures to status codes; the layers below do not know HTTP.
 
 use bytes::Bytes;
-use http::header::{CONTENT_TYPE, HeaderName, HeaderValue, WARNING};
+use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, WARNING};
 use http::{Response, StatusCode};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -139,9 +139,9 @@ pub(crate) fn with_notices(mut reply: Reply, notices: &[impl AsRef<str>]) -> Rep
     reply
 }
 
-/// Returns the notices that `with_notices` has added to a response.
-pub(crate) fn notices(reply: &Reply) -> impl Iterator<Item = &str> {
-    let line = reply.headers().get(WARNING).and_then(|value| value.to_str().ok()).unwrap_or_default();
+/// Returns the notices that `with_notices` has added to the headers of a response.
+pub(crate) fn notices(headers: &HeaderMap) -> impl Iterator<Item = &str> {
+    let line = headers.get(WARNING).and_then(|value| value.to_str().ok()).unwrap_or_default();
     line.split("299 tidegate \"").skip(1).map(|member| member.trim_end_matches([',', ' ', '"']))
 }
 

@@ -7,14 +7,17 @@ import traceback
 from pathlib import Path
 
 import access
+import configuration
 import demo
 import failure
+import inspection
 import monitoring
+import round_trip
 from harness import Console, chromium
 from playwright.sync_api import Error
 
 # `failure` kills a node, so it comes last.
-MODULES = [access, monitoring, failure]
+MODULES = [access, monitoring, inspection, configuration, round_trip, failure]
 
 
 def main() -> int:
