@@ -8,7 +8,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
-use h2::{RecvStream, StreamId};
+use h2::{Reason, RecvStream, StreamId};
 use http::HeaderMap;
 use tokio::time::Instant;
 
@@ -81,7 +81,7 @@ impl Http2RequestBody {
     /// Receives the next frame, or notes the end of the body.
     fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), ClientFault>> {
         let Some(inbox) = self.inbox.as_ref().filter(|_| !self.has_data_ended) else { return self.poll_trailers(cx) };
-        let data = ready!(inbox.borrow_mut().poll_data(cx)).map_err(|error| ClientFault::Broken(error.to_string()))?;
+        let data = ready!(inbox.borrow_mut().poll_data(cx)).map_err(fault_of)?;
         let Some(data) = data else {
             self.has_data_ended = true;
             return self.poll_trailers(cx);
@@ -113,7 +113,7 @@ impl Http2RequestBody {
         let Some(inbox) = &self.inbox else { return Poll::Ready(Ok(())) };
         let trailers = ready!(inbox.borrow_mut().poll_trailers(cx));
         self.end();
-        self.trailers = trailers.map_err(|error| ClientFault::Broken(error.to_string()))?;
+        self.trailers = trailers.map_err(fault_of)?;
         let Some(trailers) = &self.trailers else { return Poll::Ready(Ok(())) };
         // h2 drops pseudo-header fields, which are invalid in trailers. If it has, fewer fields are left than the
         // client sent.
@@ -175,6 +175,14 @@ impl Http2RequestBody {
             }
         };
         let _ = tokio::time::timeout(DISCARD_TIME_MAX, discard).await;
+    }
+}
+
+/// A client that cancels its request has left; it has not sent an invalid one.
+fn fault_of(error: h2::Error) -> ClientFault {
+    match error.reason() {
+        Some(Reason::CANCEL) if error.is_remote() => ClientFault::Disconnected,
+        _ => ClientFault::Broken(error.to_string()),
     }
 }
 

@@ -95,7 +95,7 @@ mod tests {
     /// at which requests begin that get no response.
     fn run(request_s: &[u64], answers_pings: bool) -> (Vec<u64>, Option<(LivenessAction, u64)>) {
         let start = Instant::now();
-        let (mut liveness, mut pings) = (Liveness::new(Duration::from_secs(60), start), Vec::new());
+        let (mut liveness, mut pings) = (Liveness::new(Duration::from_secs(60), start), Vec::<u64>::new());
         for second in 0..1_000 {
             let events = ConnectionEvents {
                 has_read: answers_pings && pings.last().is_some_and(|ping| ping + 1 == second),
