@@ -6,6 +6,7 @@
 pub mod chromium;
 mod clients;
 mod console;
+mod grpc;
 mod ldap;
 mod openapi;
 mod otlp;

@@ -4,7 +4,7 @@
 
 mod cases;
 mod plugins;
-mod program;
+pub mod program;
 mod suite;
 
 use std::thread;

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # build.sh FOLDER: builds decK's engine and the tests of go-kong into FOLDER, an absolute path.
+# build.sh FOLDER grpc: builds the interoperability cases of grpc-go instead.
 # Exit status 3: Go or the modules are not available.
 set -euo pipefail
 folder=$1
@@ -14,6 +15,9 @@ exec 9>"$folder/lock"
 flock 9
 
 go mod download || exit 3
+if [ "${2:-}" = grpc ]; then
+    exec go build -buildvcs=false -o "$folder/grpc" ./grpc
+fi
 go build -buildvcs=false -o "$folder/deck" .
 go test -c -o "$folder/go-kong" "$suite"
 go list -f '{{.Dir}}' "$suite" >"$folder/go-kong.source"

@@ -5,6 +5,7 @@ mod bad_input;
 mod compression;
 mod expressions;
 mod hostile_clients;
+mod http2_upstreams;
 mod names;
 mod regions;
 mod streams;

@@ -1,0 +1,258 @@
+//! HTTP/2 to upstreams that follow a script of frames: the pool, retries, and upstreams that stall, reset or flood.
+
+use std::io::{self, Read, Write};
+use std::net::TcpStream;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::{Arc, Barrier};
+use std::thread;
+use std::time::Duration;
+
+use serde_json::json;
+
+use crate::harness::backend::Backend;
+use crate::harness::http2_frames::{
+    DATA, END_HEADERS, END_STREAM, FrameClient, GOAWAY, HEADERS, INITIAL_WINDOW_SIZE, RST_STREAM, SETTINGS, field,
+    frame, request,
+};
+use crate::harness::process::Node;
+
+const WAIT_MAX: Duration = Duration::from_secs(120);
+const PING: u8 = 6;
+const CONTINUATION: u8 = 9;
+const MAX_CONCURRENT_STREAMS: u8 = 3;
+// Error codes.
+const INTERNAL_ERROR: u32 = 2;
+const REFUSED_STREAM: u32 = 7;
+const CANCEL: u32 = 8;
+/// The window that the gateway gives each stream at first.
+const WINDOW_BYTES: usize = 256 * 1024;
+
+/// The upstream's end of a connection.
+struct Peer {
+    frames: FrameClient,
+    /// Number of earlier connections to the same upstream.
+    number: usize,
+}
+
+impl Peer {
+    fn send(&mut self, frames: &[Vec<u8>]) -> io::Result<()> {
+        self.frames.send(&frames.concat())
+    }
+
+    /// Reads up to the next frame of a kind, and returns its stream and payload.
+    fn next(&mut self, kind: u8) -> io::Result<(u32, Vec<u8>)> {
+        loop {
+            let received = self.frames.read()?;
+            if received.kind == kind {
+                return Ok((received.stream, received.payload));
+            }
+        }
+    }
+
+    fn respond(&mut self, stream: u32, body: &[u8]) -> io::Result<()> {
+        self.send(&[head(stream), frame(DATA, END_STREAM, stream, body)])
+    }
+
+    /// Sends the same frames until the gateway closes the connection.
+    fn flood(&mut self, frames: Vec<u8>) -> io::Result<()> {
+        let frames = frames.repeat(64 * 1024 / frames.len());
+        loop {
+            self.frames.send(&frames)?;
+        }
+    }
+}
+
+fn head(stream: u32) -> Vec<u8> {
+    frame(HEADERS, END_HEADERS, stream, &[field(":status", "200"), field("content-type", "application/grpc")].concat())
+}
+
+fn reset(stream: u32, code: u32) -> Vec<u8> {
+    frame(RST_STREAM, 0, stream, &code.to_be_bytes())
+}
+
+/// Adds the route `/NAME` to an upstream that allows `streams` streams, and runs `script` for each connection. Returns
+/// the count of connections.
+fn add_upstream(
+    node: &Node,
+    (name, protocol, timeout_ms): (&str, &str, u64),
+    streams: u8,
+    script: impl Fn(&mut Peer) -> io::Result<()> + Send + Sync + 'static,
+) -> Arc<AtomicUsize> {
+    let connections = Arc::new(AtomicUsize::new(0));
+    let counted = Arc::clone(&connections);
+    let backend = Backend::with_handler(move |stream| {
+        let mut peer = Peer { frames: FrameClient { stream }, number: counted.fetch_add(1, SeqCst) };
+        let settings =
+            [frame(SETTINGS, 0, 0, &[0, MAX_CONCURRENT_STREAMS, 0, 0, 0, streams]), frame(SETTINGS, 1, 0, &[])];
+        let greeted = peer.frames.stream.read_exact(&mut [0; 24]).and_then(|()| peer.send(&settings));
+        if greeted.and_then(|()| script(&mut peer)).is_ok() {
+            let _ = io::copy(&mut peer.frames.stream, &mut io::sink());
+        }
+    });
+    let url = format!("{protocol}://{}", backend.address);
+    let service =
+        json!({"url": url, "tags": ["http-version:2"], "read_timeout": timeout_ms, "write_timeout": timeout_ms});
+    node.admin_ok("PUT", &format!("/services/{name}"), &service);
+    node.admin_ok("POST", &format!("/services/{name}/routes"), &json!({"paths": [format!("/{name}")]}));
+    connections
+}
+
+fn one_worker() -> Node {
+    Node::started([("database", "embedded"), ("nginx_worker_processes", "1")])
+}
+
+/// Sends a POST request by HTTP/1.1, without reading the response.
+fn begin(node: &Node, name: &str, body: &[u8]) -> TcpStream {
+    let mut client = TcpStream::connect(node.proxy).unwrap();
+    client.set_read_timeout(Some(WAIT_MAX)).unwrap();
+    let length = body.len();
+    let head = format!(
+        "POST /{name} HTTP/1.1\r\nHost: a\r\nConnection: close, TE\r\nTE: trailers\r\nContent-Length: {length}\r\n\r\n"
+    );
+    client.write_all(&[head.as_bytes(), body].concat()).unwrap();
+    client
+}
+
+/// Returns the response as far as it arrives.
+fn finish(mut client: TcpStream) -> String {
+    let mut response = Vec::new();
+    let _ = client.read_to_end(&mut response);
+    String::from_utf8_lossy(&response).into_owned()
+}
+
+#[track_caller]
+fn check(node: &Node, name: &str, expected: &str) {
+    let response = finish(begin(node, name, b"hello"));
+    assert!(response.contains(expected), "{name}: {response}\n{}", node.log());
+}
+
+#[test]
+fn connections_are_shared_up_to_the_limit_of_the_upstream() {
+    let node = one_worker();
+    let all_arrived = Barrier::new(3);
+    let connections = add_upstream(&node, ("pairs", "http", 60_000), 2, move |peer| {
+        loop {
+            let streams = [peer.next(HEADERS)?.0, peer.next(HEADERS)?.0];
+            all_arrived.wait();
+            streams.into_iter().try_for_each(|stream| peer.respond(stream, b"paired"))?;
+        }
+    });
+    for _ in 0..2 {
+        let clients = [(); 6].map(|()| begin(&node, "pairs", b""));
+        assert!(
+            clients.map(finish).iter().all(|response| response.contains("paired") && response.contains("2 tidegate"))
+        );
+    }
+    assert_eq!(connections.load(SeqCst), 3);
+
+    // A client that accepts no data leaves the connection to others.
+    let connections = add_upstream(&node, ("slow", "http", 60_000), 2, |peer| {
+        let (slow, _) = peer.next(HEADERS)?;
+        peer.send(&[head(slow), frame(DATA, 0, slow, &[0; 4]).repeat(WINDOW_BYTES / 4)])?;
+        let (other, _) = peer.next(HEADERS)?;
+        peer.respond(other, b"other")
+    });
+    let mut slow = FrameClient::connect(node.proxy, &[(INITIAL_WINDOW_SIZE, 0)]).unwrap();
+    slow.send(&frame(HEADERS, END_HEADERS | END_STREAM, 1, &request("GET", "/slow"))).unwrap();
+    assert_eq!(slow.read_status(1), Some(200));
+    check(&node, "slow", "other");
+    assert_eq!(connections.load(SeqCst), 1);
+}
+
+#[test]
+fn only_requests_that_were_not_processed_are_repeated() {
+    let node = one_worker();
+    let echo = |peer: &mut Peer| peer.next(DATA).and_then(|(stream, body)| peer.respond(stream, &body));
+    // The bodies of gRPC calls are streamed, those of other requests buffered.
+    for protocol in ["grpc", "http"] {
+        let name = format!("refused-{protocol}");
+        add_upstream(&node, (&name, protocol, 60_000), 9, move |peer| {
+            let (stream, _) = peer.next(DATA)?;
+            peer.send(&[reset(stream, REFUSED_STREAM)])?;
+            echo(peer)
+        });
+        check(&node, &name, "hello");
+
+        let name = format!("leaving-{protocol}");
+        let connections = add_upstream(&node, (&name, protocol, 60_000), 9, move |peer| {
+            echo(peer)?;
+            peer.next(DATA)?;
+            peer.send(&[frame(GOAWAY, 0, 0, &[0, 0, 0, 1, 0, 0, 0, 0])])
+        });
+        (0..3).for_each(|_| check(&node, &name, "hello"));
+        assert_eq!(connections.load(SeqCst), 3);
+
+        let name = format!("failing-{protocol}");
+        add_upstream(&node, (&name, protocol, 60_000), 9, move |peer| {
+            let (stream, _) = peer.next(DATA)?;
+            peer.send(&[reset(stream, INTERNAL_ERROR)])?;
+            echo(peer)
+        });
+        check(&node, &name, "HTTP/1.1 502");
+        check(&node, &name, "hello");
+    }
+}
+
+#[test]
+fn a_call_that_breaks_off_ends_with_a_status() {
+    let node = one_worker();
+    add_upstream(&node, ("broken", "grpc", 60_000), 9, |peer| {
+        let (stream, _) = peer.next(DATA)?;
+        peer.send(&[reset(stream, CANCEL)])?;
+        let (stream, _) = peer.next(DATA)?;
+        peer.send(&[head(stream), frame(DATA, 0, stream, b"first"), reset(stream, INTERNAL_ERROR)])?;
+        let (stream, _) = peer.next(DATA)?;
+        peer.send(&[head(stream), frame(DATA, 0, stream, b"first")])?;
+        peer.frames.stream.shutdown(std::net::Shutdown::Write)
+    });
+    check(&node, "broken", "Grpc-Status: 1\r\n");
+    check(&node, "broken", "first\r\n0\r\ngrpc-status: 13\r\n");
+    check(&node, "broken", "first\r\n0\r\ngrpc-status: 14\r\n");
+}
+
+#[test]
+fn upstreams_that_stall_reset_or_flood_cost_bounded_memory() {
+    const CLIENTS: usize = 20;
+    const TIMEOUT_MS: u64 = 500;
+    type Script = fn(&mut Peer, u32) -> io::Result<()>;
+    let scripts: [(&str, Script); 9] = [
+        ("stalls", |_, _| {
+            thread::sleep(WAIT_MAX);
+            Ok(())
+        }),
+        ("resets", |peer, stream| peer.flood(reset(stream, INTERNAL_ERROR))),
+        ("pings", |peer, _| peer.flood(frame(PING, 0, 0, &[0; 8]))),
+        ("settings", |peer, _| peer.flood(frame(SETTINGS, 0, 0, &[]))),
+        ("interim", |peer, stream| peer.flood(frame(HEADERS, END_HEADERS, stream, &field(":status", "103")))),
+        ("fields", |peer, stream| {
+            peer.send(&[frame(HEADERS, 0, stream, &field(":status", "200"))])?;
+            peer.flood(frame(CONTINUATION, 0, stream, &field("a", "b")))
+        }),
+        ("empty", |peer, stream| peer.send(&[head(stream)]).and_then(|()| peer.flood(frame(DATA, 0, stream, &[])))),
+        ("crumbs", |peer, stream| peer.send(&[head(stream), frame(DATA, 0, stream, &[0]).repeat(WINDOW_BYTES)])),
+        ("overflows", |peer, stream| {
+            peer.send(&[head(stream)]).and_then(|()| peer.flood(frame(DATA, 0, stream, &[0; 16_000])))
+        }),
+    ];
+    let (node, honest) = (one_worker(), Backend::responding_ok());
+    node.admin_ok("PUT", "/services/honest", &json!({"url": honest.url()}));
+    node.admin_ok("POST", "/services/honest/routes", &json!({"paths": ["/honest"]}));
+    let before_mb = node.memory_mb("VmRSS:");
+    for (name, script) in scripts {
+        add_upstream(&node, (name, "http", TIMEOUT_MS), 100, move |peer| {
+            let (stream, _) = peer.next(HEADERS)?;
+            if peer.number == 0 { script(peer, stream) } else { Ok(()) }
+        });
+        let clients = [(); CLIENTS].map(|()| begin(&node, name, &[0; 30_000]));
+        assert_eq!(node.get(node.proxy, "/honest").unwrap().status, 200, "{name}");
+        for response in clients.map(finish) {
+            let is_refused = response.starts_with("HTTP/1.1 502") || response.starts_with("HTTP/1.1 504");
+            assert!(is_refused || !response.ends_with("0\r\n\r\n"), "{name}: {response}");
+        }
+        assert_eq!(node.get(node.proxy, "/honest").unwrap().status, 200, "{name}");
+    }
+    let grown_mb = node.memory_mb("VmHWM:") - before_mb;
+    println!("the node grew by {grown_mb:.1} MB at most");
+    assert!(grown_mb < 48.0, "the node grew by {grown_mb:.1} MB");
+}
