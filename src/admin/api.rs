@@ -148,7 +148,7 @@ impl AdminService for AdminApi {
             Err(error) => return error.reply(),
         };
         let fields = if is_audited { request.body.field_names() } else { Vec::new() };
-        let may_be_strict = is_audited && strict::is_mentioned(&body);
+        let strict_write_s = (is_audited && strict::is_mentioned(&body)).then(tidegate_core::clock::unix_s);
         let reply = match &target {
             Target::Fixed(endpoint, keys) => {
                 let Self { node_info, handles, loader, .. } = self;
@@ -170,7 +170,10 @@ impl AdminService for AdminApi {
                 queries.audit.add(entry);
             }
         }
-        let reply = if may_be_strict { strict::after_write(&self.handles, reply).await } else { reply };
+        let reply = match strict_write_s {
+            Some(began_s) => strict::after_write(&self.handles, reply, began_s).await,
+            None => reply,
+        };
         match wait {
             Some(wait) => wait.hold(reply, &self.handles).await,
             None => reply,

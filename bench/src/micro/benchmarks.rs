@@ -1,24 +1,23 @@
 //! The benchmarks: each prepares its data once, and then runs rounds of operations.
 
 use std::hint::black_box;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use http::header::HeaderMap;
 use tidegate::counter::strict::ShareSchedule;
 use tidegate::counter::strict::share::Share;
 use tidegate::counter::{Consistency, CounterName, CounterOptions, Counters, Limit, Period};
-use tidegate::entity::{Doc, Entity};
+use tidegate::entity::Doc;
 use tidegate::http1::request::{HeadScan, RequestHead};
 use tidegate::http1::{HeadLimits, ParsedHead};
 use tidegate::plugin::chain::ChainRun;
-use tidegate::plugin::exchange::details::{ExchangeDetails, ResponseSource};
+use tidegate::plugin::exchange::details::WithoutConnection;
 use tidegate::plugin::exchange::extensions::Extensions;
 use tidegate::plugin::exchange::request_edits::RequestEdits;
 use tidegate::plugin::trace::recorder::TraceRecorder;
 use tidegate::plugin::{Exchange, Step};
 use tidegate::proxy::benchmark::HeadRewriter;
-use tidegate::router::compiled::PathCaptures;
 use tidegate::router::{RouteQuery, Router};
 use tidegate::snapshot::build::SnapshotBuilder;
 use tidegate::snapshot::compiled::EntityList;
@@ -132,71 +131,6 @@ fn prepare_route_match(router: Router, routes: usize) -> RoundFunction {
     })
 }
 
-/// The details of an exchange without a connection.
-struct NoDetails;
-
-impl ExchangeDetails for NoDetails {
-    fn scheme(&self) -> &'static str {
-        "http"
-    }
-
-    fn request_id(&self) -> &str {
-        ""
-    }
-
-    fn peer_ip(&self) -> IpAddr {
-        Ipv4Addr::LOCALHOST.into()
-    }
-
-    fn peer_port(&self) -> u16 {
-        40_000
-    }
-
-    fn is_peer_trusted(&self) -> bool {
-        false
-    }
-
-    fn host(&self) -> String {
-        String::new()
-    }
-
-    fn external_port(&self) -> u16 {
-        80
-    }
-
-    fn local_ip(&self) -> Option<IpAddr> {
-        None
-    }
-
-    fn connection_and_request_numbers(&self) -> (u64, u32) {
-        (1, 1)
-    }
-
-    fn route(&self) -> Option<&Arc<Entity>> {
-        None
-    }
-
-    fn service(&self) -> Option<&Arc<Entity>> {
-        None
-    }
-
-    fn upstream_path(&self) -> Option<Vec<u8>> {
-        None
-    }
-
-    fn has_upstream(&self, _: &str) -> bool {
-        false
-    }
-
-    fn response_source(&self) -> Option<ResponseSource> {
-        None
-    }
-
-    fn captures(&self) -> Option<PathCaptures<'_>> {
-        None
-    }
-}
-
 /// Prepares the phase `access` of a pre-function that copies a request header.
 pub fn prepare_lua() -> BenchResult<RoundFunction> {
     prepare_plugins(configuration::with_lua()?, 0)
@@ -247,7 +181,7 @@ fn prepare_plugins(entities: EntityList, response_headers_len: usize) -> BenchRe
                 is_logged: false,
                 directory: &snapshot.directory,
                 counters: &counters,
-                details: &NoDetails,
+                details: &WithoutConnection,
             };
             let step = plan.chain.access(&mut exchange, &mut ChainRun::default());
             assert!(matches!(step, Step::Continue) && exchange.response_headers.len() == response_headers_len);

@@ -42,6 +42,33 @@ pub struct Verdict {
     pub needs_name: bool,
 }
 
+/// Limits that are raised or lowered for one subject, each by an amount.
+pub(crate) struct AdjustedLimits {
+    pub limits: SmallVec<[AnyLimit; 2]>,
+    amounts: SmallVec<[i64; 6]>,
+}
+
+impl AdjustedLimits {
+    /// `amount` returns the amount for a period. `None` if all are 0.
+    pub(crate) fn new<P: Copy + Into<AnyPeriod>>(
+        limits: &[Limit<P>],
+        amount: impl Fn(AnyPeriod) -> i64,
+    ) -> Option<Self> {
+        let amounts: SmallVec<[i64; 6]> = limits.iter().map(|limit| amount(limit.period.into())).collect();
+        if amounts.iter().all(|amount| *amount == 0) {
+            return None;
+        }
+        let adjusted =
+            |(limit, amount): (&Limit<P>, &i64)| Limit { limit: limit.limit + *amount as f64, ..limit.any() };
+        Some(Self { limits: limits.iter().zip(&amounts).map(adjusted).collect(), amounts })
+    }
+
+    /// Turns the usage of these limits into that of the configured ones.
+    pub(crate) fn restore(&self, usage: &mut [u64]) {
+        usage.iter_mut().zip(&self.amounts).for_each(|(usage, amount)| *usage = usage.saturating_add_signed(-amount));
+    }
+}
+
 impl Charge {
     /// One request, counted if it is admitted.
     pub const ONE: Charge = Charge { amount: 1, has_penalty: false, is_shadow: false };

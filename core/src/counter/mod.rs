@@ -78,11 +78,11 @@ pub use crate::counter::view::ScanCursor;
 use crate::counter::atomic::Counter;
 use crate::counter::estimated::EstimatedCounters;
 use crate::counter::in_progress::InProgress;
-use crate::counter::strict::StrictCounters;
+use crate::counter::limit::AdjustedLimits;
+use crate::counter::strict::{CounterFamily, StrictCounters, StrictSubject};
 use crate::counter::usage::NodeUsage;
 use crate::counter::usage::UsageQuery;
 use crate::counter::usage::credits::Credits;
-use crate::counter::usage::credits::RaisedLimits;
 
 #[derive(Clone, Copy, Debug)]
 pub struct CounterOptions {
@@ -98,7 +98,7 @@ pub struct CounterOptions {
 pub struct Counters {
     /// Key of the subject hash, the low half first.
     key: [AtomicU64; 2],
-    estimated: EstimatedCounters,
+    estimated: Arc<EstimatedCounters>,
     strict: StrictCounters,
     shadow: ShadowRefusals,
     in_progress: Arc<InProgress>,
@@ -108,10 +108,11 @@ pub struct Counters {
 impl Counters {
     pub fn new(options: CounterOptions) -> Self {
         let key = u128::from_le_bytes(options.key);
+        let estimated = Arc::new(EstimatedCounters::new(options.capacity));
         Counters {
             key: [key as u64, (key >> 64) as u64].map(AtomicU64::new),
-            estimated: EstimatedCounters::new(options.capacity),
-            strict: StrictCounters::new(options.capacity / 4),
+            strict: StrictCounters::beside(estimated.clone(), options.capacity / 4),
+            estimated,
             shadow: ShadowRefusals::default(),
             in_progress: Arc::default(),
             credits: Credits::default(),
@@ -157,40 +158,50 @@ impl Counters {
         unix_ms: u64,
     ) -> Verdict {
         match consistency {
-            Consistency::Strict => self.strict.hit(subject, limits, unix_ms),
-            Consistency::Local | Consistency::Cluster => match self.raise(subject, limits, unix_ms) {
+            Consistency::Strict => {
+                self.strict.hit(StrictSubject { hash: subject, family: CounterFamily::UNKNOWN }, limits, unix_ms)
+            }
+            Consistency::Local | Consistency::Cluster => match self.adjust(subject, consistency, limits, unix_ms) {
                 None => self.estimated.hit(subject, consistency, limits, charge, unix_ms),
-                Some(raised) => {
-                    let mut verdict = self.estimated.hit(subject, consistency, &raised.limits, charge, unix_ms);
-                    raised.deduct(&mut verdict.usage);
+                Some(adjusted) => {
+                    let mut verdict = self.estimated.hit(subject, consistency, &adjusted.limits, charge, unix_ms);
+                    adjusted.restore(&mut verdict.usage);
                     verdict
                 }
             },
         }
     }
 
-    /// Returns the limits with the credits of a subject; `None` if it has none.
+    /// Returns the limits, raised by the credits of a subject and lowered by the requests that were admitted while they
+    /// were strict; `None` if that changes nothing.
     #[inline]
-    fn raise<P: Copy + Into<AnyPeriod>>(
+    fn adjust<P: Copy + Into<AnyPeriod>>(
         &self,
         subject: u64,
+        consistency: Consistency,
         limits: &[Limit<P>],
         unix_ms: u64,
-    ) -> Option<RaisedLimits> {
-        if !self.credits.exist() {
+    ) -> Option<AdjustedLimits> {
+        if !self.credits.exist() && !self.strict.carryover.is_on() {
             return None;
         }
-        self.credits.raise(subject, limits.iter().map(Limit::any), self.cluster_ms(unix_ms))
+        let at_ms = self.cluster_ms(unix_ms);
+        AdjustedLimits::new(limits, |period| {
+            let credits =
+                self.credits.exist().then(|| self.credits.here(subject, Window::at(period, at_ms / 1000), at_ms));
+            let spent = self.strict.carryover.strict_count(subject, consistency, period, unix_ms);
+            i64::try_from(credits.map_or(0, |credits| credits.usage())).unwrap_or(i64::MAX) - spent.cast_signed()
+        })
     }
 
     /// Returns the usage of each limit in its current window without counting anything, in the order of the limits.
     /// Not for limits with `Consistency::Strict`.
     pub fn usage(&self, subject: u64, consistency: Consistency, limits: &[Limit], unix_ms: u64) -> SmallVec<[u64; 6]> {
-        let Some(raised) = self.raise(subject, limits, unix_ms) else {
+        let Some(adjusted) = self.adjust(subject, consistency, limits, unix_ms) else {
             return self.estimated.usage(subject, consistency, limits, unix_ms);
         };
-        let mut usage = self.estimated.usage(subject, consistency, &raised.limits, unix_ms);
-        raised.deduct(&mut usage);
+        let mut usage = self.estimated.usage(subject, consistency, &adjusted.limits, unix_ms);
+        adjusted.restore(&mut usage);
         usage
     }
 
@@ -198,9 +209,9 @@ impl Counters {
     /// with `Consistency::Strict`. Returns whether the caller should provide a display name through `set_name`.
     pub fn add(&self, subject: u64, consistency: Consistency, limits: &[Limit], amount: u64, unix_ms: u64) -> bool {
         let charge = Charge { amount, ..Charge::ONE };
-        match self.raise(subject, limits, unix_ms) {
+        match self.adjust(subject, consistency, limits, unix_ms) {
             None => self.estimated.add(subject, consistency, limits, charge, unix_ms),
-            Some(raised) => self.estimated.add(subject, consistency, &raised.limits, charge, unix_ms),
+            Some(adjusted) => self.estimated.add(subject, consistency, &adjusted.limits, charge, unix_ms),
         }
     }
 
@@ -213,8 +224,8 @@ impl Counters {
         amount: u64,
         unix_ms: u64,
     ) -> bool {
-        let raised = self.raise(subject, limits, unix_ms);
-        let limits = raised.as_ref().map_or(limits, |raised| &raised.limits);
+        let adjusted = self.adjust(subject, consistency, limits, unix_ms);
+        let limits = adjusted.as_ref().map_or(limits, |adjusted| &adjusted.limits);
         self.estimated.add(subject, consistency, limits, Charge { amount, has_penalty: true, ..Charge::ONE }, unix_ms)
     }
 

@@ -1,15 +1,17 @@
 //! The first weights of strict limits: the request for them that the embedded store needs, and what the response to a
-//! write of a strict limit says while there are none.
+//! write of a strict limit says while there are none, or while the node has lost its rights.
 
 use std::time::Duration;
 
 use http::StatusCode;
-use tidegate_plugins::traffic::rate_limiting::strict_periods;
+use serde_json::Value;
+use tidegate_plugins::traffic::rate_limiting::strict_limits;
 
 use crate::admin::handles::AdminHandles;
 use crate::admin::message::reply::{self, Reply};
 use crate::cluster::core::rights::weights_entity;
 use crate::cluster::core::view::MemberState;
+use crate::counter::Window;
 use crate::entity::Kind;
 use crate::entity::catalog::Catalog;
 use crate::entity::catalog::draft::Draft;
@@ -63,15 +65,30 @@ pub(crate) fn is_mentioned(body: &[u8]) -> bool {
     body.windows(6).any(|part| part == b"strict")
 }
 
-/// Returns the response to a write once strict limits have weights, or with a warning if they do not get any.
-pub(crate) async fn after_write(handles: &AdminHandles, reply: Reply) -> Reply {
-    let ledger = &handles.ledger;
-    if !reply.status().is_success() || ledger.read(has_weights) {
+/// Returns the response to a write once strict limits have weights, or with a warning if they do not get any or have
+/// lost rights. `began_s` is the Unix time at which the write began.
+pub(crate) async fn after_write(handles: &AdminHandles, reply: Reply, began_s: i64) -> Reply {
+    let (ledger, view) = (&handles.ledger, handles.cluster.view());
+    let mut plugins: Vec<_> = ledger.read(|catalog| catalog.all(Kind::PLUGINS).cloned().collect());
+    plugins.retain(|plugin| !strict_limits(plugin).is_empty());
+    if !reply.status().is_success() || plugins.is_empty() {
         return reply;
     }
-    let plugins: Vec<_> = ledger.read(|catalog| catalog.all(Kind::PLUGINS).cloned().collect());
-    let view = handles.cluster.view();
-    if !plugins.iter().any(|plugin| !strict_periods(plugin).is_empty()) {
+    let written =
+        plugins.iter().filter(|plugin| plugin.doc().get("updated_at").and_then(Value::as_i64) >= Some(began_s));
+    let is_lost = |family, window| handles.cluster.counters().is_some_and(|it| it.strict().is_lost(family, window));
+    let windows = written
+        .flat_map(|plugin| strict_limits(plugin))
+        .map(|it| (it.family, Window::at(it.period, began_s.unsigned_abs())));
+    let lost = windows.filter(|(family, window)| is_lost(*family, *window)).map(|(_, window)| window.period);
+    if let Some(period) = lost.max_by_key(|period| period.length_s()) {
+        let text = format!(
+            "this node has no rights of the strict limit per {period} until the window ends, because an earlier process \
+             may have spent them: see 'tidegate cluster status'"
+        );
+        return reply::with_notices(reply, &[text]);
+    }
+    if ledger.read(has_weights) {
         return reply;
     }
     let warning = match ledger.store().name() {

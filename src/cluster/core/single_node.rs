@@ -92,6 +92,10 @@ impl Cluster for SingleNodeCluster {
         }
         for row in &mut rows {
             row.name = self.counters.name_of(row.key);
+            if let Some(strict) = self.counters.strict().counted_by(row.key, row.period) {
+                row.remaining = strict.windows.first().map_or(0, |rights| rights.spare());
+                (row.key, row.name, row.strict) = (strict.key, strict.name, true);
+            }
             if row.period.is_sliding() {
                 let subject = Counters::subject_of(row.key, row.period);
                 let counts = self.counters.window_counts(subject, Consistency::Cluster, row.period, now_ms);

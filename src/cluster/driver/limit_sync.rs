@@ -56,6 +56,7 @@ impl LimitSync {
     /// Returns the `max` counters that have used the greatest part of their limits.
     pub fn most_used(&self, max: usize) -> Vec<CounterUsage<AnyPeriod>> {
         let mut rows = self.with_tally(|tally| tally.most_used_any(max, self.now_ms()));
+        rows.retain(|row| self.counters.strict().counted_by(row.key, row.period).is_none());
         rows.extend(self.with_rights(|rights| rights.most_used_any(max, self.now())));
         keep_most_used(&mut rows, max);
         rows

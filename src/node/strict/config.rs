@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use tidegate_plugins::traffic::rate_limiting::strict_periods;
+use tidegate_plugins::traffic::rate_limiting::strict_limits;
 use tokio::sync::watch;
 
 use crate::cluster::core::rights::RightsInput;
 use crate::cluster::driver::strict::StrictConfig;
-use crate::counter::AnyPeriod;
+use crate::counter::strict::ConfiguredLimit;
 use crate::entity::Kind;
 use crate::node::strict::context::StrictContext;
 use crate::snapshot::compile_cache::CompileCache;
@@ -23,9 +23,8 @@ pub(super) async fn follow(context: &StrictContext, sender: watch::Sender<Strict
 
 async fn follow_changes(context: &StrictContext, sender: watch::Sender<StrictConfig>) {
     let mut revisions = context.ledger.revisions();
-    // For each plugin entity, the periods of its strict limits. Only changed entities are evaluated again, without
-    // holding the lock.
-    let mut plugins = CompileCache::<Vec<AnyPeriod>>::default();
+    // For each plugin entity, its strict limits. Only changed entities are evaluated again, without holding the lock.
+    let mut plugins = CompileCache::<Vec<ConfiguredLimit>>::default();
     let mut applied_digests = None;
     loop {
         let changed = context.ledger.read(|catalog| {
@@ -34,11 +33,11 @@ async fn follow_changes(context: &StrictContext, sender: watch::Sender<StrictCon
             (applied_digests.replace(digests) != Some(digests)).then(|| catalog.all(Kind::PLUGINS).cloned().collect())
         });
         if let Some(entities) = changed {
-            plugins.refresh_all(entities, |plugin, _| (Some(strict_periods(plugin)), None));
-            let periods: BTreeSet<AnyPeriod> = plugins.compiled().flatten().copied().collect();
-            let (in_use, weights) = (!periods.is_empty(), context.stored_weights());
-            // Before `sender`, because strict limits of unknown periods may have any.
-            context.rights.change(|rights, _| rights.set_periods(periods.into_iter().collect()));
+            plugins.refresh_all(entities, |plugin, _| (Some(strict_limits(plugin)), None));
+            let limits: BTreeSet<ConfiguredLimit> = plugins.compiled().flatten().copied().collect();
+            let (in_use, weights) = (!limits.is_empty(), context.stored_weights());
+            // Before `sender`, because unknown strict limits may have any family and period.
+            context.rights.change(|rights, now| rights.set_limits(limits, now));
             sender.send_replace(Some((weights.in_force, in_use)));
             context.is_needed.send_replace(in_use || weights.automatic.is_some());
         }

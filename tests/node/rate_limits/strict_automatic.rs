@@ -23,7 +23,7 @@ fn add_limit(node: &Node, backend: &Backend, period: &str, limit: u64) -> Option
     node.admin_ok("POST", "/services/s/routes", &json!({ "paths": ["/"] }));
     let mut config = limit_by_header(period, limit);
     (config["guarantee"], config["strict_wait_ms"]) = ("strict".into(), RIGHT_WAIT_MS.into());
-    let plugin = json!({ "name": "rate-limiting", "config": config });
+    let plugin = json!({ "name": "rate-limiting", "instance_name": "quota", "config": config });
     let response = node.admin("POST", "/services/s/plugins?wait=all&timeout_ms=20000", &plugin).unwrap();
     assert_eq!(response.status, 201, "{}", response.text());
     response.header("warning").map(|warning| warning.to_string())
@@ -81,6 +81,58 @@ fn a_single_node_admits_at_once_and_keeps_its_windows_over_a_regular_restart() {
     assert_eq!(admitted(&node, "bob", 20), 0, "the killed process may have spent the rest");
     node.wait_for_log("strict limits per year admit only 0 % of their requests until 20");
     assert!(problem(&node, "strict_rights_missing").unwrap().contains("-01-01 00:00:00 UTC"));
+
+    // A limit that shares no counter with an earlier one is whole. A write to the earlier one gets a warning.
+    let raised = node.admin("PATCH", "/plugins/quota", &json!({ "config": { "year": 20, "guarantee": "strict" } }));
+    assert!(raised.unwrap().header("warning").unwrap().contains("no rights of the strict limit per year"));
+    node.admin_ok("DELETE", "/plugins/quota", &Value::Null);
+    let config = json!({ "year": 7, "policy": "cluster", "guarantee": "strict", "strict_wait_ms": RIGHT_WAIT_MS });
+    let added = node.admin("POST", "/plugins", &json!({ "name": "rate-limiting", "config": config })).unwrap();
+    assert_eq!((added.status, added.header("warning"), admitted(&node, "bob", 20)), (201, None, 7));
+}
+
+#[test]
+fn a_quota_follows_changes_of_its_limit_and_of_its_guarantee() {
+    let (backend, database) = (Backend::responding_ok(), Server::shared().create_database());
+    let fleet = Fleet::start(3, |_| settings_of(&database));
+    fleet.relay.set_all(Link::delayed(20));
+    add_limit(&fleet.nodes[0], &backend, "year", 60);
+    until_settled(&fleet, &[0, 1, 2]);
+    let change = |config: Value| {
+        fleet.nodes[0].admin_ok("PATCH", "/plugins/quota?wait=all&timeout_ms=20000", &json!({ "config": config }))
+    };
+    let usage = |node: usize| {
+        let usage = fleet.nodes[node].admin_ok("GET", "/usage?header=X-Who:ann", &Value::Null);
+        ["used", "remaining"].map(|member| usage["data"][0][member].as_u64().unwrap())
+    };
+    let rush = |nodes: &[Node]| -> u64 {
+        thread::scope(|scope| {
+            let clients: Vec<_> = nodes.iter().map(|node| scope.spawn(move || admitted(node, "ann", 30))).collect();
+            clients.into_iter().map(|client| client.join().unwrap()).sum()
+        })
+    };
+    // Waits until a node has the count of the others, which it shows for a limit without a request of its own.
+    let until_reported = |node: usize, count: u64| {
+        fleet.until("the counts do not arrive", |fleet| {
+            let counters = fleet.nodes[node].admin_ok("GET", "/cluster/limits", &Value::Null);
+            counters["data"].as_array().unwrap().iter().any(|row| row["remote"] == count && row["own"] == 0)
+        })
+    };
+    assert_eq!(admitted(&fleet.nodes[0], "ann", 20), 20);
+    change(json!({ "year": 30 }));
+    assert_eq!(usage(1), [20, 10]);
+    let at_once = rush(&fleet.nodes[1..]);
+    assert_eq!((at_once + admitted(&fleet.nodes[1], "ann", 30), usage(2)), (10, [30, 0]));
+    change(json!({ "year": 45 }));
+    assert_eq!((admitted(&fleet.nodes[2], "ann", 30), usage(0)), (15, [45, 0]));
+
+    assert_eq!(admitted(&fleet.nodes[0], "bob", 4), 4);
+    until_reported(1, 4);
+    change(json!({ "guarantee": "forecast" }));
+    assert_eq!((usage(0), admitted(&fleet.nodes[1], "bob", 9)), ([45, 0], 9));
+    until_reported(2, 9);
+    change(json!({ "guarantee": "strict" }));
+    assert_eq!(admitted(&fleet.nodes[2], "bob", 40), 32);
 }
 
 #[test]

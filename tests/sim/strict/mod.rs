@@ -17,7 +17,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
 use tidegate::counter::{Limit, Period};
 
-use crate::random::seeds;
+use crate::random::{Random, seeds};
 use crate::regions::rtt_us;
 use crate::strict::automatic::Writer;
 use crate::strict::faults::{Fault, NODES, plan};
@@ -205,6 +205,54 @@ fn a_quota_is_whole_after_restarts_and_departures() {
         world.run_until(70_000);
         assert_eq!((admitted(&world, 0), admitted(&world, 1)), (900, 200), "{writer:?}");
     }
+}
+
+/// Raises and lowers a limit under load, while frames are lost and overtake each other. No request may pass beyond the
+/// greatest limit that a node has at that moment, and in the end the latest limit is used up.
+fn check_changes(seed: u64) {
+    let mut random = Random(seed);
+    let (mut limit, loss) = ([16.0, 48.0, 640.0][random.below(3)], [0.0, 0.1][random.below(2)]);
+    let month = Limit { period: Period::Month, limit };
+    let mut world = StrictWorld::quiet(Writer::Database, month, region_delays_ms(NODES), &[0; NODES], limit / 20_000.0);
+    world.run_until(3_000);
+    (world.holds_latest_limit, world.delays_ms) = (true, None);
+    world.apply_fault(&Fault::Network { loss, duplication: 0.0, delay_ms: random.between(1, 150) });
+    for factor in [1.0, 0.5, 2.0, 0.75, 2.0, 0.5, 1.5] {
+        let mut shares = std::array::from_fn(|_| random.between(0, 2).pow(3));
+        shares[random.below(NODES)] += 1;
+        world.apply_fault(&Fault::Traffic { shares });
+        world.apply_fault(&Fault::Limit { subject: 0, factor });
+        limit *= factor;
+        world.run_until(world.now_ms + random.between(3_500, 6_000));
+    }
+    let before = admitted(&world, 0);
+    world.run_until(world.now_ms + 40_000);
+    let (sum, expected) = (admitted(&world, 0), before.max(limit.ceil() as u64));
+    assert!(sum == expected || loss > 0.0 && sum < expected, "seed {seed}: {sum} admitted, not {expected}");
+}
+
+#[test]
+fn a_changed_limit_holds_once_all_nodes_have_it_and_can_be_used_up() {
+    seeds(12, check_changes);
+}
+
+#[test]
+#[ignore = "in release: cargo test --release --test sim -- --ignored --nocapture strict::"]
+fn a_changed_limit_holds_in_2000_runs() {
+    (1_000..3_000).for_each(check_changes);
+}
+
+#[test]
+fn a_limit_that_is_added_after_a_crash_is_whole() {
+    let month = Limit { period: Period::Month, limit: 90.0 };
+    let mut world = StrictWorld::quiet(Writer::Database, month, region_delays_ms(3), &[1, 0, 0], 0.02);
+    world.run_until(2_000);
+    world.apply_fault(&Fault::Crash { node: 2, pause_ms: 500, new_disk: false });
+    world.run_until(6_000);
+    world.add_limit(month);
+    world.run_until(25_000);
+    assert!(admitted(&world, 0) < 90);
+    assert_eq!(admitted(&world, 1), 90);
 }
 
 #[test]

@@ -9,10 +9,11 @@ use std::sync::Arc;
 use tidegate::cluster::core::rights::{
     Now, PersistedShares, Promise, Rights, RightsIdentity, RightsInput, RightsOutput, StrictStatus,
 };
-use tidegate::counter::strict::RightWait;
-use tidegate::counter::{Consistency, CounterOptions, Counters, Limit, Period, Window};
+use tidegate::counter::strict::{ConfiguredLimit, CounterFamily, RightWait, StrictSubject};
+use tidegate::counter::{CounterOptions, Counters, Limit, Period, Window};
 use tidegate::entity::kinds::strict_weights::StrictWeights;
 use tidegate_proto::frame::Frame;
+use uuid::Uuid;
 
 use crate::random::Random;
 use crate::strict::automatic::{Stopping, Writer, Written};
@@ -122,6 +123,8 @@ pub struct StrictWorld {
     subjects: usize,
     /// For each window: number of admitted requests, and the greatest limit that any node had for it.
     pub windows: HashMap<CounterWindow, (u64, u64)>,
+    /// Whether a request is compared with the greatest limit that a node has at that moment instead.
+    pub holds_latest_limit: bool,
     pub requests: u64,
     pub admitted: u64,
     pub frames: u64,
@@ -151,6 +154,7 @@ impl StrictWorld {
             hits_per_ms,
             subjects: SUBJECTS,
             windows: HashMap::new(),
+            holds_latest_limit: false,
             requests: 0,
             admitted: 0,
             frames: 0,
@@ -201,7 +205,10 @@ impl StrictWorld {
 
     /// Gives all nodes a further limit, for a subject that had none.
     pub fn add_limit(&mut self, limit: Limit) {
-        self.nodes.iter_mut().for_each(|node| node.limits.push(vec![limit]));
+        for node in 0..self.nodes.len() {
+            self.nodes[node].limits.push(vec![limit]);
+            self.set_limits(node);
+        }
         self.subjects += 1;
     }
 
@@ -358,7 +365,10 @@ impl StrictWorld {
                 self.nodes[node].automatic = self.database.clone();
                 self.configure(node);
             }
-            Event::Limits { node, subject, limits } => self.nodes[node].limits[subject] = limits,
+            Event::Limits { node, subject, limits } => {
+                self.nodes[node].limits[subject] = limits;
+                self.set_limits(node);
+            }
         }
     }
 
@@ -389,7 +399,25 @@ impl StrictWorld {
             stopping: None,
             status: None,
         });
+        self.set_limits(index);
         self.configure(index);
+    }
+
+    /// Passes the limits of a node to its process.
+    fn set_limits(&mut self, node: usize) {
+        let (now, node) = (self.nodes[node].now(self.now_ms), &mut self.nodes[node]);
+        let limits = node.limits.iter().enumerate().flat_map(|(subject, limits)| {
+            let (plugin, family) = (Uuid::from_u128(subject as u128), strict_subject(subject).family);
+            limits.iter().map(move |it| ConfiguredLimit {
+                plugin,
+                family,
+                period: it.period.into(),
+                limit: it.max_requests(),
+            })
+        });
+        if let Some(process) = &mut node.process {
+            process.rights.set_limits(limits.collect(), now);
+        }
     }
 
     pub fn process(&mut self, node: usize) -> Option<&mut Process> {
@@ -511,6 +539,8 @@ impl StrictWorld {
     fn traffic(&mut self, index: usize) {
         let shares: u64 = self.nodes.iter().map(|node| node.traffic_share).sum();
         let now_ms = self.now_ms;
+        let latest =
+            self.nodes.iter().filter(|_| self.holds_latest_limit).map(|node| node.limits[0][0].max_requests()).max();
         let node = &mut self.nodes[index];
         let unix_ms = node.now(now_ms).cluster_ms;
         node.latest_ms = node.latest_ms.max(unix_ms);
@@ -524,10 +554,10 @@ impl StrictWorld {
         node.arrived += hits as usize;
         let new = (0..hits as usize).map(|hit| ((first + hit) % self.subjects, now_ms + WAIT_MS));
         for (subject, until_ms) in woken.into_iter().chain(new) {
-            let (limits, hash) = (&node.limits[subject], 1 + subject as u64);
+            let (limits, strict) = (&node.limits[subject], process.counters.strict());
             let verdict = match limits[0].limit <= SMALL_LIMIT && now_ms < until_ms {
-                true => process.counters.strict().hit_or_wait(hash, limits, unix_ms),
-                false => Ok(process.counters.hit(hash, Consistency::Strict, limits, unix_ms)),
+                true => strict.hit_or_wait(strict_subject(subject), limits, unix_ms),
+                false => Ok(strict.hit(strict_subject(subject), limits, unix_ms)),
             };
             let admitted = match verdict {
                 Ok(verdict) => verdict.admitted,
@@ -543,6 +573,7 @@ impl StrictWorld {
                 let (sum, greatest) = self.windows.entry((subject, window)).or_default();
                 (*sum, *greatest) = (*sum + u64::from(admitted), (*greatest).max(limit.max_requests()));
                 assert!(*sum <= *greatest, "{sum} admitted in {window:?} of subject {subject}, limit {greatest}");
+                assert!(!admitted || latest.is_none_or(|latest| *sum <= latest), "{sum} admitted, limit {latest:?}");
             }
         }
     }
@@ -565,6 +596,11 @@ impl Node {
     pub fn now(&self, now_ms: u64) -> Now {
         Now { mono_ms: now_ms, cluster_ms: (BEGIN_MS + now_ms).saturating_add_signed(self.skew_ms) }
     }
+}
+
+/// Each subject has a family of its own.
+fn strict_subject(subject: usize) -> StrictSubject {
+    StrictSubject { hash: 1 + subject as u64, family: CounterFamily(1 + subject as u64) }
 }
 
 fn node(index: usize) -> Node {

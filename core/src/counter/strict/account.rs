@@ -23,7 +23,7 @@ pub struct ShareSchedule {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WindowRights<P = Period> {
     pub window: Window<P>,
-    /// The limit, rounded up, when the window was opened.
+    /// The latest limit, rounded up, less the requests that were admitted while it was not strict.
     pub limit: u64,
     /// Rights from this node's share of the limit.
     pub base: u64,
@@ -85,6 +85,18 @@ impl<P> WindowRights<P> {
     /// Returns the rights that are neither spent nor given away.
     pub fn spare(&self) -> u64 {
         (self.base + self.received).saturating_sub(self.admitted + self.given)
+    }
+
+    /// Returns how many rights this node has spent or given beyond those that it has, because the limit was lowered.
+    pub fn debt(&self) -> u64 {
+        (self.admitted + self.given).saturating_sub(self.base + self.received)
+    }
+
+    /// Returns these rights with `more` received ones. Of a negative number, what was not received counts as given.
+    pub(super) fn plus(self, more: i64) -> Self {
+        let received = self.received.cast_signed().saturating_add(more);
+        let given = self.given + received.min(0).unsigned_abs();
+        Self { received: received.max(0).unsigned_abs().min(STRICT_LIMIT_MAX), given, ..self }
     }
 }
 

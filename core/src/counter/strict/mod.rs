@@ -2,12 +2,12 @@
 //!
 //! Each node may admit as many requests as it has rights. In each window of a counter it begins with its share of the
 //! limit, and it can give rights to peers and receive some. `cluster::core::rights` moves the rights between nodes; its
-//! module page describes the model and proves the bound. The proof relies on four properties of this module:
+//! module page describes the model and proves the bound. The proof relies on five properties of this module:
 //!
-//! - A process assigns itself each base right of a window once. A window that was dropped, or that is older than the
-//!   two windows a counter keeps, is never opened again.
+//! - A window that was dropped, or that is older than the two windows a counter keeps, is never opened again.
 //! - A window that starts at or after `ShareSchedule::until_s`, or is longer than `set_longest` permits, is not opened.
-//! - A window keeps the limit with which it was opened.
+//! - A window has the base rights of its latest limit. What was spent or given stays so when the limit changes.
+//! - No right is spent or given unless `set_families` has recorded the family of its counter.
 //! - After `close`, no right is spent or given.
 //!
 //! All numbers of a counter, and the schedule, are changed under one lock per shard, so no right can be spent twice.
@@ -19,6 +19,11 @@
 pub mod share;
 
 mod account;
+mod carry;
+mod decision;
+mod family;
+mod lowering;
+mod requests;
 mod saved;
 mod shard;
 mod succession;
@@ -32,10 +37,8 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::AtomicI64;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use smallvec::SmallVec;
-use tokio::time::Instant;
 
 pub use crate::counter::strict::account::Donation;
 pub use crate::counter::strict::account::RightProspect;
@@ -44,6 +47,9 @@ pub use crate::counter::strict::account::ShareSchedule;
 pub use crate::counter::strict::account::StrictReading;
 pub use crate::counter::strict::account::StrictStats;
 pub use crate::counter::strict::account::WindowRights;
+pub use crate::counter::strict::carry::is_long;
+pub use crate::counter::strict::family::{CounterFamily, RecordedFamilies, StrictSubject};
+pub use crate::counter::strict::lowering::{ConfiguredLimit, Lowering, Lowerings};
 pub use crate::counter::strict::saved::InheritedShare;
 pub use crate::counter::strict::saved::LostWindows;
 pub use crate::counter::strict::saved::SavedRights;
@@ -52,11 +58,11 @@ pub use crate::counter::strict::wait::RightWait;
 
 use crate::counter::any_period::AnyPeriod;
 use crate::counter::calendar::Window;
+use crate::counter::estimated::EstimatedCounters;
 use crate::counter::keys;
 use crate::counter::limit::Limit;
-use crate::counter::limit::Verdict;
 use crate::counter::period::Period;
-use crate::counter::strict::shard::StrictHitOutcome;
+use crate::counter::strict::carry::{Carryover, TWIN_MASK};
 use crate::counter::strict::shard::StrictShard;
 use crate::counter::strict::share::Share;
 use crate::counter::strict::succession::ShardWindows;
@@ -84,6 +90,7 @@ pub struct StrictCounters {
     /// Cluster time minus this node's Unix time.
     offset_ms: AtomicI64,
     wakeup: OnceLock<Arc<dyn Fn() + Send + Sync>>,
+    pub(super) carryover: Carryover,
 }
 
 impl StrictCounters {
@@ -98,58 +105,13 @@ impl StrictCounters {
             names: AtomicU64::new(0),
             offset_ms: AtomicI64::new(0),
             wakeup: OnceLock::new(),
+            carryover: Carryover::default(),
         }
     }
 
-    /// Decides a request and spends its rights if it is admitted; see [`crate::counter::Counters::hit`].
-    pub(crate) fn hit<P: Copy + Into<AnyPeriod>>(&self, subject: u64, limits: &[Limit<P>], unix_ms: u64) -> Verdict {
-        let now_ms = unix_ms.saturating_add_signed(self.offset_ms.load(Ordering::Relaxed));
-        let (verdict, outcome) = self.shard_of(subject).hit(subject, limits, now_ms);
-        self.report(outcome);
-        verdict
-    }
-
-    /// Decides a request like [`crate::counter::Counters::hit`], unless it lacks a right that it may get soon.
-    pub fn hit_or_wait<P: Copy + Into<AnyPeriod>>(
-        &self,
-        subject: u64,
-        limits: &[Limit<P>],
-        unix_ms: u64,
-    ) -> Result<Verdict, Box<RightWait>> {
-        let now_ms = unix_ms.saturating_add_signed(self.offset_ms.load(Ordering::Relaxed));
-        let (mut shard, mut outcome) = (self.shard_of(subject), StrictHitOutcome::default());
-        let changes = shard.changes_to_await(subject, limits, now_ms, &mut outcome);
-        let result = if changes.is_empty() {
-            let (verdict, of_hit) = shard.hit(subject, limits, now_ms);
-            outcome.newly_changed |= of_hit.newly_changed;
-            outcome.early_length_s = of_hit.early_length_s;
-            Ok(verdict)
-        } else {
-            Err(Box::new(RightWait { subject, limits: limits.iter().map(Limit::any).collect(), unix_ms, changes }))
-        };
-        drop(shard);
-        self.report(outcome);
-        result
-    }
-
-    /// Decides a waiting request as soon as it has its rights or cannot get them, and after `timeout` at the latest.
-    pub async fn wait(&self, mut wait: Box<RightWait>, timeout: Duration) -> Verdict {
-        let (began, arrival_ms) = (Instant::now(), wait.unix_ms);
-        loop {
-            let _ = tokio::time::timeout_at(began + timeout, wait.changed()).await;
-            wait.changes.clear();
-            let waited = began.elapsed();
-            let unix_ms = arrival_ms.saturating_add(u64::try_from(waited.as_millis()).unwrap_or(u64::MAX));
-            if waited >= timeout {
-                let verdict = self.hit(wait.subject, &wait.limits, unix_ms);
-                self.timed_out.fetch_add(u64::from(!verdict.admitted), Ordering::Relaxed);
-                return verdict;
-            }
-            match self.hit_or_wait(wait.subject, &wait.limits, unix_ms) {
-                Ok(verdict) => return verdict,
-                Err(next) => wait = next,
-            }
-        }
+    /// Returns strict counters whose counts can carry over to these estimated ones and back.
+    pub(super) fn beside(estimated: Arc<EstimatedCounters>, capacity: usize) -> StrictCounters {
+        StrictCounters { carryover: Carryover::new(estimated), ..StrictCounters::new(capacity) }
     }
 
     /// Returns the number of requests that `wait` has refused because their time was over.
@@ -174,7 +136,76 @@ impl StrictCounters {
         }
     }
 
-    /// Returns the windows in which the schedule gives no rights to some or all counters.
+    /// Sets the families whose rights may be spent and given. Waiting requests notice it at the next `set_schedule`.
+    pub fn set_families(&self, families: &RecordedFamilies) {
+        let families = Arc::new(families.clone());
+        self.shards.iter().for_each(|shard| shard.locked().families = families.clone());
+    }
+
+    /// Sets the limits under which a counter admits nothing until `settle` is called for it.
+    pub fn set_lowerings(&self, lowerings: &Lowerings) {
+        let lowerings = Arc::new(lowerings.clone());
+        self.shards.iter().for_each(|shard| shard.locked().lowerings = lowerings.clone());
+    }
+
+    /// Returns the lowering for which the requests in a window wait, and the limit that they give to the window.
+    pub fn unsettled(&self, key: u64, window: Window<AnyPeriod>) -> Option<(Lowering, u64)> {
+        let shard = self.shard_by(key, window.period);
+        let settlement =
+            shard.counters.get(&key)?.settlement_in(window).filter(|settlement| !settlement.is_complete)?;
+        let is_current = |it: &Lowering| shard.lowerings.get(&(it.to.family, it.to.period, it.to.limit)) == Some(it);
+        Some((settlement.lowering.filter(is_current)?, settlement.limit))
+    }
+
+    /// Records that no peer has a debt in a window after this lowering.
+    pub fn settle(&self, key: u64, window: Window<AnyPeriod>, lowering: Lowering) {
+        if let Some((counter, _)) = self.shard_by(key, window.period).window_mut(key, window) {
+            let settlement = counter.settlement(window);
+            settlement.is_complete |= settlement.lowering == Some(lowering);
+            counter.exhausted_in = None;
+            counter.wake();
+        }
+    }
+
+    /// Sets the highest limit that an open window may get from now on.
+    pub fn set_ceiling(&self, key: u64, window: Window<AnyPeriod>, ceiling: Option<u64>) {
+        if let Some((counter, _)) = self.shard_by(key, window.period).window_mut(key, window) {
+            counter.settlement(window).ceiling = ceiling;
+        }
+    }
+
+    /// Opens a window unless it is open, and gives it this limit. Returns its rights; `None` if it may not be opened or
+    /// the table is full.
+    pub fn set_limit(
+        &self,
+        key: u64,
+        window: Window<AnyPeriod>,
+        family: CounterFamily,
+        limit: u64,
+    ) -> Option<WindowRights<AnyPeriod>> {
+        self.shard_by(key, window.period).set_limit(key, window, family, limit).ok()
+    }
+
+    pub fn family(&self, key: u64, period: AnyPeriod) -> CounterFamily {
+        self.shard_by(key, period).counters.get(&key).map_or(CounterFamily::UNKNOWN, |counter| counter.family)
+    }
+
+    /// Whether this node has lost its share in a window of a family.
+    pub fn is_lost(&self, family: CounterFamily, window: Window<AnyPeriod>) -> bool {
+        self.shards.iter().any(|shard| shard.locked().own_share(family, window).is_none())
+    }
+
+    /// Makes the counts of strict limits and of others carry over to each other.
+    pub fn carry_counts_over(&self) {
+        self.carryover.turn_on();
+    }
+
+    /// Returns the strict counter whose admitted requests the estimated counter with this key counts, if there is one.
+    pub fn counted_by(&self, key: u64, period: AnyPeriod) -> Option<StrictReading<AnyPeriod>> {
+        self.read(key ^ TWIN_MASK, period)
+    }
+
+    /// Returns the windows in which the schedule gives no rights to some or all counters, whatever their family is.
     pub fn lost(&self) -> LostWindows {
         self.shards.iter().fold(LostWindows::default(), |lost, shard| lost.union(shard.locked().lost))
     }
@@ -310,12 +341,6 @@ impl StrictCounters {
         self.shard_by(key, window.period).rights(key, window.any()).map(|rights| rights.with_period(window.period))
     }
 
-    /// Like `rights`; for a window that is not open, returns the rights with which it would be opened.
-    pub(crate) fn available(&self, key: u64, window: Window<AnyPeriod>, limit: u64) -> WindowRights<AnyPeriod> {
-        let shard = self.shard_by(key, window.period);
-        shard.rights(key, window).unwrap_or_else(|| shard.initial_rights(window, limit.min(STRICT_LIMIT_MAX)))
-    }
-
     /// Opens a window with the limit `limit` unless it is open. Returns `false` if it may not be opened or the table is
     /// full.
     pub fn open<P: Copy + Into<AnyPeriod>>(&self, key: u64, window: Window<P>, limit: u64) -> bool {
@@ -435,17 +460,6 @@ impl StrictCounters {
 
     fn shard_of(&self, subject: u64) -> MutexGuard<'_, StrictShard> {
         self.shards[shard_index(subject)].locked()
-    }
-
-    /// Reports the effects of a request to the task that exchanges rights with peers.
-    fn report(&self, outcome: StrictHitOutcome) {
-        if outcome.early_length_s > 0 {
-            self.early_length_s.fetch_max(outcome.early_length_s, Ordering::AcqRel);
-        }
-        if outcome.newly_changed || outcome.early_length_s > 0 {
-            self.has_changes.store(true, Ordering::Release);
-            self.wake();
-        }
     }
 
     fn shard_by(&self, key: u64, period: impl Into<AnyPeriod>) -> MutexGuard<'_, StrictShard> {

@@ -1,6 +1,7 @@
 //! One shard of the strict counters: everything that is protected by one lock.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use foldhash::fast::FixedState;
 use smallvec::SmallVec;
@@ -8,9 +9,6 @@ use tokio::sync::watch;
 
 use crate::counter::any_period::AnyPeriod;
 use crate::counter::calendar::AnyWindow;
-use crate::counter::keys;
-use crate::counter::limit::Limit;
-use crate::counter::limit::Verdict;
 use crate::counter::strict::account::Donation;
 use crate::counter::strict::account::RightProspect;
 use crate::counter::strict::account::STRICT_LIMIT_MAX;
@@ -18,8 +16,13 @@ use crate::counter::strict::account::ShareSchedule;
 use crate::counter::strict::account::StrictReading;
 use crate::counter::strict::account::StrictStats;
 use crate::counter::strict::account::WindowRights;
+use crate::counter::strict::family::CounterFamily;
+use crate::counter::strict::family::RecordedFamilies;
+use crate::counter::strict::lowering::Lowerings;
+use crate::counter::strict::lowering::Settlement;
 use crate::counter::strict::saved::InheritedShare;
 use crate::counter::strict::saved::LostWindows;
+use crate::counter::strict::share::Share;
 use crate::counter::view::CounterName;
 
 /// Time in seconds for which a counter is kept after its last window ended, for late requests and late rights from
@@ -27,12 +30,6 @@ use crate::counter::view::CounterName;
 const GRACE_S: u64 = 10;
 /// Number of windows that a counter keeps.
 const WINDOWS_MAX: usize = 2;
-/// Number of admitted requests at which a counter without a display name requests one. It also requests one at each
-/// request from a tenth of its limit on.
-const NAMING_THRESHOLD: u64 = 8;
-/// Maximum number of requests that wait for the rights of one counter, and of those that wait in one shard for their
-/// windows to open. Further requests are refused at once.
-const WAITING_MAX: usize = 1_024;
 
 pub(crate) struct StrictShard {
     /// The schedule of this node's shares; every shard has a copy.
@@ -42,9 +39,11 @@ pub(crate) struct StrictShard {
     /// Windows in which the schedule gives no rights.
     pub lost: LostWindows,
     pub inherited: Vec<InheritedShare>,
+    pub families: Arc<RecordedFamilies>,
+    pub lowerings: Arc<Lowerings>,
     /// Whether the rights were taken out, because the process stops.
     pub is_closed: bool,
-    prospect: RightProspect,
+    pub prospect: RightProspect,
     /// Whether all requests are refused, even if there are rights.
     pub suspended: bool,
     pub stats: StrictStats,
@@ -52,23 +51,14 @@ pub(crate) struct StrictShard {
     /// safe.
     pub(super) counters: HashMap<u64, StrictCounter, FixedState>,
     /// Counters that changed since they were last drained.
-    changed: Vec<(u64, AnyPeriod)>,
+    pub changed: Vec<(u64, AnyPeriod)>,
     /// For each class of periods, the end in Unix seconds of the newest window whose counter was freed. Windows that
     /// end no later are not opened again.
     pub(super) dropped_until_s: [u64; 6],
     /// Wakes the requests that wait for their windows to open.
-    opening: watch::Sender<()>,
+    pub opening: watch::Sender<()>,
     /// Maximum number of counters.
     capacity: usize,
-}
-
-/// Effects of a request that have to be reported to the task which exchanges rights with peers.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct StrictHitOutcome {
-    /// Whether a counter was added to `StrictShard::changed`.
-    pub newly_changed: bool,
-    /// Length in seconds of the longest window of the request that may not be opened yet; 0 if there is none.
-    pub early_length_s: u64,
 }
 
 #[derive(Default)]
@@ -76,22 +66,27 @@ pub(super) struct StrictCounter {
     /// Newest first, at most two: clocks of nodes differ slightly, so a window may begin before the previous one has
     /// ended.
     pub windows: SmallVec<[WindowRights<AnyPeriod>; WINDOWS_MAX]>,
+    /// Unknown until `StrictShard::set_limit` has found it recorded.
+    pub family: CounterFamily,
     /// Number of the newest window that was removed from `windows`.
     newest_dropped: Option<u32>,
     /// Whether the counter is in `StrictShard::changed`.
-    is_listed: bool,
+    pub is_listed: bool,
     /// Number of the latest window in which a request was refused.
-    refused_in: Option<u32>,
+    pub refused_in: Option<u32>,
     /// Number of the window in which no peer has a right to give.
-    exhausted_in: Option<u32>,
+    pub exhausted_in: Option<u32>,
     /// Wakes the requests that wait for a right; each of them has a receiver.
-    waiting: Option<watch::Sender<()>>,
-    name: Option<Box<CounterName>>,
+    pub waiting: Option<watch::Sender<()>>,
+    pub name: Option<Box<CounterName>>,
+    settlement: Option<Box<Settlement>>,
 }
 
 /// Why a window cannot be opened.
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum OpenError {
-    /// The window starts at or after `ShareSchedule::until_s`, or is longer than `StrictShard::longest_s`.
+    /// The window starts at or after `ShareSchedule::until_s`, is longer than `StrictShard::longest_s`, or its family
+    /// is not recorded.
     NotYet,
     /// The window is older than those that the counter keeps, or it was dropped before, or the shard is closed.
     Past,
@@ -108,6 +103,8 @@ impl StrictShard {
             longest_s: u64::MAX,
             lost: LostWindows::default(),
             inherited: Vec::new(),
+            families: Arc::new(RecordedFamilies::all()),
+            lowerings: Arc::default(),
             is_closed: false,
             prospect: RightProspect::None,
             suspended: false,
@@ -128,149 +125,6 @@ impl StrictShard {
         self.counters.contains_key(&key)
     }
 
-    /// Admits a request if there is an unspent right for every limit, and then spends one of each.
-    pub fn hit<P: Copy + Into<AnyPeriod>>(
-        &mut self,
-        subject: u64,
-        limits: &[Limit<P>],
-        now_ms: u64,
-    ) -> (Verdict, StrictHitOutcome) {
-        let mut verdict = Verdict { admitted: true, at_ms: now_ms, ..Verdict::default() };
-        let mut outcome = StrictHitOutcome::default();
-        for limit in limits {
-            let window = AnyWindow::at(limit.period.into(), now_ms / 1000);
-            let limit = limit.max_requests().min(STRICT_LIMIT_MAX);
-            let admits = self.check(subject, window, limit, &mut verdict, &mut outcome);
-            verdict.admitted &= admits;
-        }
-        for limit in limits {
-            let window = AnyWindow::at(limit.period.into(), now_ms / 1000);
-            self.record(keys::key_of(subject, limit.period), window, &mut verdict, &mut outcome);
-        }
-        self.stats.admitted += u64::from(verdict.admitted);
-        self.stats.refused += u64::from(!verdict.admitted);
-        (verdict, outcome)
-    }
-
-    /// Returns a channel for each limit that has no right now but may get one soon. Empty if the request can be decided:
-    /// it has all rights, or one limit refuses it in any case.
-    pub fn changes_to_await<P: Copy + Into<AnyPeriod>>(
-        &mut self,
-        subject: u64,
-        limits: &[Limit<P>],
-        now_ms: u64,
-        outcome: &mut StrictHitOutcome,
-    ) -> SmallVec<[watch::Receiver<()>; 2]> {
-        let (mut changes, prospect) = (SmallVec::new(), self.prospect);
-        for limit in limits {
-            let window = AnyWindow::at(limit.period.into(), now_ms / 1000);
-            let (key, limit) = (keys::key_of(subject, window.period), limit.max_requests().min(STRICT_LIMIT_MAX));
-            match self.open_for(subject, window, limit) {
-                Ok(()) => {}
-                Err(OpenError::NotYet) if self.opening.receiver_count() < WAITING_MAX => {
-                    outcome.early_length_s = outcome.early_length_s.max(window.period.length_s());
-                    changes.push(self.opening.subscribe());
-                    continue;
-                }
-                Err(_) => return SmallVec::new(),
-            }
-            let Some((counter, at)) = self.window_mut(key, window) else { return SmallVec::new() };
-            let rights = counter.windows[at];
-            if rights.spare() > 0 && rights.admitted < limit {
-                continue;
-            }
-            let may_come = match prospect {
-                RightProspect::None => false,
-                RightProspect::FromPeers => counter.exhausted_in != Some(window.number),
-                RightProspect::FromShare => true,
-            };
-            // More requests than the limit has left cannot all get a right.
-            let room = limit.saturating_sub(rights.admitted).min(WAITING_MAX as u64);
-            if !may_come || counter.waiting_count() >= room {
-                return SmallVec::new();
-            }
-            changes.push(counter.waiting.get_or_insert_with(|| watch::Sender::new(())).subscribe());
-            if !std::mem::replace(&mut counter.is_listed, true) {
-                self.changed.push((key, window.period));
-                outcome.newly_changed = true;
-            }
-        }
-        changes
-    }
-
-    /// Opens the window of a request unless it is open.
-    fn open_for(&mut self, subject: u64, window: AnyWindow, limit: u64) -> Result<(), OpenError> {
-        let key = keys::key_of(subject, window.period);
-        if self.suspended || limit == 0 {
-            Err(OpenError::Suspended)
-        } else if keys::subject_of(key, window.period) == subject {
-            self.open(key, window, limit)
-        } else {
-            // Two of the 2^64 subjects have the same key. Operations by key look only in the shard of one of them, so
-            // the requests of the other one are refused.
-            Err(OpenError::Full)
-        }
-    }
-
-    /// Returns whether there is an unspent right for one limit, opening the window if necessary. Adds the usage to the
-    /// verdict.
-    fn check(
-        &mut self,
-        subject: u64,
-        window: AnyWindow,
-        limit: u64,
-        verdict: &mut Verdict,
-        outcome: &mut StrictHitOutcome,
-    ) -> bool {
-        let key = keys::key_of(subject, window.period);
-        if limit == 0 {
-            verdict.usage.push(0);
-            return false;
-        }
-        match self.open_for(subject, window, limit) {
-            Ok(()) => {}
-            Err(error) => {
-                if matches!(error, OpenError::NotYet) {
-                    outcome.early_length_s = outcome.early_length_s.max(window.period.length_s());
-                }
-                match error {
-                    OpenError::NotYet | OpenError::Past | OpenError::Suspended => self.stats.closed += 1,
-                    OpenError::Full => self.stats.table_full += 1,
-                }
-                verdict.usage.push(limit);
-                return false;
-            }
-        }
-        let Some((counter, at)) = self.window_mut(key, window) else { return false };
-        let rights = &counter.windows[at];
-        let admits = rights.spare() > 0 && rights.admitted < limit;
-        let used = rights.admitted + rights.given;
-        if !admits {
-            counter.refused_in = counter.refused_in.max(Some(window.number));
-        }
-        let reported = if counter.refused_in == Some(window.number) { used.max(limit) } else { used };
-        verdict.usage.push(reported);
-        admits
-    }
-
-    /// Counts the request as admitted or refused, as the verdict says.
-    fn record(&mut self, key: u64, window: AnyWindow, verdict: &mut Verdict, outcome: &mut StrictHitOutcome) {
-        let Some((counter, at)) = self.window_mut(key, window) else { return };
-        let rights = &mut counter.windows[at];
-        if verdict.admitted {
-            rights.admitted += 1;
-            let counted = rights.admitted;
-            verdict.needs_name |=
-                counter.name.is_none() && (counted == NAMING_THRESHOLD || counted * 10 >= rights.limit);
-        } else {
-            rights.refused += 1;
-        }
-        if !std::mem::replace(&mut counter.is_listed, true) {
-            self.changed.push((key, window.period));
-            outcome.newly_changed = true;
-        }
-    }
-
     /// Replaces the schedule. Where the share of an open window has grown, the window gets the additional base rights.
     pub fn set_schedule(&mut self, schedule: &ShareSchedule) {
         let has_other_shares = self.schedule.shares != schedule.shares;
@@ -280,7 +134,9 @@ impl StrictShard {
             return;
         }
         for counter in self.counters.values_mut() {
-            for rights in counter.windows.iter_mut().filter(|rights| !self.lost.contains(rights.window)) {
+            let family = counter.family;
+            let is_lost = |window| self.lost.contains(window) || self.families.is_lost(family, window);
+            for rights in counter.windows.iter_mut().filter(|rights| !is_lost(rights.window)) {
                 rights.base = rights.base.max(schedule.share(rights.window.start_s()).rights(rights.limit));
             }
             counter.wake();
@@ -343,10 +199,14 @@ impl StrictShard {
     }
 
     /// Removes up to `wish` unspent rights, to be given to a peer. At least `need` of them remain, or half if that is
-    /// less. `None` if the window cannot be opened.
+    /// less. `None` if the window cannot be opened, or its family may not be recorded.
     pub fn give(&mut self, key: u64, window: AnyWindow, limit: u64, wish: u64, need: u64) -> Option<Donation> {
         self.open(key, window, limit.min(STRICT_LIMIT_MAX)).ok()?;
+        let is_any_recorded = self.families.contains(CounterFamily::UNKNOWN, window.period);
         let (counter, at) = self.window_mut(key, window)?;
+        if counter.family == CounterFamily::UNKNOWN && !is_any_recorded {
+            return None;
+        }
         let rights = &mut counter.windows[at];
         let spare = rights.spare();
         let given = wish.min(spare - need.min(spare.div_ceil(2)));
@@ -380,15 +240,46 @@ impl StrictShard {
     }
 
     /// Returns a counter and the position of one of its windows.
-    fn window_mut(&mut self, key: u64, window: AnyWindow) -> Option<(&mut StrictCounter, usize)> {
+    pub(super) fn window_mut(&mut self, key: u64, window: AnyWindow) -> Option<(&mut StrictCounter, usize)> {
         let counter = self.counters.get_mut(&key)?;
         let at = counter.windows.iter().position(|rights| rights.window == window)?;
         Some((counter, at))
     }
 
-    /// Opens a window unless it is open. Only this and `set_schedule` assign base rights.
+    /// Opens a window unless it is open, and gives it this limit, or its ceiling if that is lower. Returns its rights.
+    pub fn set_limit(
+        &mut self,
+        key: u64,
+        window: AnyWindow,
+        family: CounterFamily,
+        limit: u64,
+    ) -> Result<WindowRights<AnyPeriod>, OpenError> {
+        let counter = self.counters.get(&key);
+        let known = counter.map(|counter| counter.family).filter(|known| *known != CounterFamily::UNKNOWN);
+        if known.is_none() && !self.families.contains(family, window.period) {
+            return Err(OpenError::NotYet);
+        }
+        let ceiling = counter.and_then(|counter| counter.settlement_in(window)?.ceiling);
+        let (family, limit) = (known.unwrap_or(family), limit.min(ceiling.unwrap_or(STRICT_LIMIT_MAX)));
+        let unchanged = |rights: &&WindowRights<AnyPeriod>| (rights.window, rights.limit) == (window, limit);
+        if let Some(rights) = counter.filter(|it| it.family == family).and_then(|it| it.windows.iter().find(unchanged))
+        {
+            return Ok(*rights);
+        }
+        self.open(key, window, limit)?;
+        let rights = self.rights_with(key, window, family, limit);
+        let (counter, at) = self.window_mut(key, window).ok_or(OpenError::Past)?;
+        if limit > counter.windows[at].limit {
+            (counter.refused_in, counter.exhausted_in) = (None, None);
+        }
+        (counter.family, counter.windows[at]) = (family, rights);
+        Ok(rights)
+    }
+
+    /// Opens a window unless it is open.
     pub fn open(&mut self, key: u64, window: AnyWindow, limit: u64) -> Result<(), OpenError> {
         let counter = self.counters.get(&key);
+        let family = counter.map_or(CounterFamily::UNKNOWN, |counter| counter.family);
         let (windows, newest_dropped) =
             counter.map_or((&[][..], None), |counter| (&counter.windows[..], counter.newest_dropped));
         if windows.iter().any(|rights| rights.window == window) {
@@ -404,14 +295,28 @@ impl StrictShard {
         if window.start_s() >= self.schedule.until_s || window.period.length_s() > self.longest_s {
             return Err(OpenError::NotYet);
         }
-        self.insert(key, self.initial_rights(window, limit))
+        self.insert(key, self.rights_with(key, window, family, limit))
     }
 
-    /// Returns the rights with which a window is opened.
-    pub(super) fn initial_rights(&self, window: AnyWindow, limit: u64) -> WindowRights<AnyPeriod> {
-        let base = if self.lost.contains(window) { 0 } else { self.schedule.share(window.start_s()).rights(limit) };
-        let received = inherited_rights(&self.inherited, window, limit);
-        WindowRights { window, limit, base, received, given: 0, admitted: 0, refused: 0 }
+    /// Returns the rights that a window has under this limit, whether it is open or not.
+    pub(super) fn rights_with(
+        &self,
+        key: u64,
+        window: AnyWindow,
+        family: CounterFamily,
+        limit: u64,
+    ) -> WindowRights<AnyPeriod> {
+        let none = WindowRights { window, limit: 0, base: 0, received: 0, given: 0, admitted: 0, refused: 0 };
+        let before = self.rights(key, window).unwrap_or(none);
+        let base = self.own_share(family, window).map_or(before.base, |share| share.rights(limit));
+        let inherited = |limit| inherited_rights(&self.inherited, window, limit);
+        WindowRights { limit, base, ..before }.plus(inherited(limit) - inherited(before.limit))
+    }
+
+    /// Returns this node's share in a window; `None` if it is lost.
+    pub(super) fn own_share(&self, family: CounterFamily, window: AnyWindow) -> Option<Share> {
+        let is_lost = self.lost.contains(window) || self.families.is_lost(family, window);
+        (!is_lost).then(|| self.schedule.share(window.start_s()))
     }
 
     /// Adds a window that is not open, and its counter if necessary.
@@ -425,8 +330,8 @@ impl StrictShard {
 }
 
 /// Returns the rights that inherited shares give in a window.
-pub(super) fn inherited_rights(shares: &[InheritedShare], window: AnyWindow, limit: u64) -> u64 {
-    shares.iter().map(|share| share.in_window(window).rights(limit)).sum::<u64>().min(limit)
+pub(super) fn inherited_rights(shares: &[InheritedShare], window: AnyWindow, limit: u64) -> i64 {
+    shares.iter().map(|share| share.in_window(window).rights(limit)).sum::<u64>().min(limit).cast_signed()
 }
 
 impl StrictCounter {
@@ -437,7 +342,18 @@ impl StrictCounter {
         }
     }
 
-    fn waiting_count(&self) -> u64 {
+    /// Returns the settlement of a window, in place of that of another one.
+    pub fn settlement(&mut self, window: AnyWindow) -> &mut Settlement {
+        self.settlement.take_if(|settlement| settlement.window_number != window.number);
+        let new = || Box::new(Settlement { window_number: window.number, ..Settlement::default() });
+        self.settlement.get_or_insert_with(new)
+    }
+
+    pub fn settlement_in(&self, window: AnyWindow) -> Option<&Settlement> {
+        self.settlement.as_deref().filter(|settlement| settlement.window_number == window.number)
+    }
+
+    pub fn waiting_count(&self) -> u64 {
         self.waiting.as_ref().map_or(0, |waiting| waiting.receiver_count() as u64)
     }
 

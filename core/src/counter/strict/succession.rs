@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use crate::counter::any_period::AnyPeriod;
-use crate::counter::strict::account::{STRICT_LIMIT_MAX, WindowRights};
+use crate::counter::strict::account::WindowRights;
 use crate::counter::strict::saved::{InheritedShare, LostWindows, SavedRights, SavedWindow};
 use crate::counter::strict::shard::{OpenError, StrictShard, inherited_rights};
 
@@ -35,20 +35,19 @@ impl StrictShard {
         }
     }
 
-    /// Adds the rights of a peer: the unspent ones of its `windows`, and those of its `shares` in all other windows.
+    /// Adds the rights of a peer: the unspent ones or the debt in its `windows`, and its `shares` in all other windows.
     pub(super) fn inherit(&mut self, windows: ShardWindows, shares: &[InheritedShare]) {
         let opened: HashSet<_> = windows.iter().map(|(key, rights)| (*key, rights.window)).collect();
         for (key, counter) in &mut self.counters {
             for rights in counter.windows.iter_mut().filter(|rights| !opened.contains(&(*key, rights.window))) {
-                let more = inherited_rights(shares, rights.window, rights.limit);
-                rights.received = rights.received.saturating_add(more).min(STRICT_LIMIT_MAX);
+                *rights = rights.plus(inherited_rights(shares, rights.window, rights.limit));
             }
             counter.wake();
         }
         let mut has_all = true;
         for (key, rights) in windows {
             match self.open(key, rights.window, rights.limit) {
-                Ok(()) => has_all &= self.receive(key, rights.window, rights.spare()),
+                Ok(()) => self.take_over(key, &rights, shares),
                 Err(OpenError::Past) => {}
                 Err(OpenError::NotYet | OpenError::Full | OpenError::Suspended) => has_all = false,
             }
@@ -57,6 +56,14 @@ impl StrictShard {
         if has_all {
             self.inherited.extend_from_slice(shares);
         }
+    }
+
+    /// Adds the rights that a peer's window would have under the limit of this node's window.
+    fn take_over(&mut self, key: u64, of_peer: &WindowRights<AnyPeriod>, shares: &[InheritedShare]) {
+        let Some((counter, at)) = self.window_mut(key, of_peer.window) else { return };
+        let of_shares = |limit| inherited_rights(shares, of_peer.window, limit);
+        let (own, balance) = (counter.windows[at], of_peer.spare().cast_signed() - of_peer.debt().cast_signed());
+        counter.windows[at] = own.plus(balance + of_shares(own.limit) - of_shares(of_peer.limit));
     }
 
     /// Gives up all shares in the windows that start before `until_s` and are not open.

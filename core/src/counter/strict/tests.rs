@@ -1,7 +1,12 @@
+use std::time::Duration;
+
+use tokio::time::Instant;
+
 use super::*;
 use crate::counter::Consistency;
 use crate::counter::CounterOptions;
 use crate::counter::Counters;
+use crate::counter::Verdict;
 
 const NOW_S: u64 = 1_795_519_380;
 const MINUTE: Period = Period::Minute;
@@ -53,13 +58,41 @@ fn a_node_spends_its_base_and_received_rights_but_not_given_ones() {
 }
 
 #[test]
-fn a_window_keeps_its_limit_but_a_lower_one_applies_at_once() {
-    let counters = counters(&[(0, Share::WHOLE)], u64::MAX);
-    assert_eq!(hits(&counters, 10, NOW_S, 4), 4);
-    assert_eq!(hits(&counters, 1_000, NOW_S, 100), 6);
-    assert_eq!(hits(&counters, 100, NOW_S + 60, 20), 20);
-    assert_eq!(hits(&counters, 30, NOW_S + 60, 100), 10);
-    assert_eq!(counters.strict().give(key(), window(NOW_S + 60), 5, 1_000, 0), Some(Donation { given: 70, spare: 0 }));
+fn a_window_has_the_rights_of_its_latest_limit_less_those_that_are_spent() {
+    let counters = counters(&[(0, half())], u64::MAX);
+    let debt = || counters.strict().rights(key(), window(NOW_S)).unwrap().debt();
+    assert_eq!((hits(&counters, 20, NOW_S, 99), hits(&counters, 100, NOW_S, 30)), (10, 30));
+    assert_eq!((hits(&counters, 60, NOW_S, 99), debt()), (0, 10));
+    counters.strict().receive(key(), window(NOW_S), 12);
+    assert_eq!((hits(&counters, 60, NOW_S, 99), hits(&counters, 100, NOW_S, 99)), (2, 20));
+    counters.strict().set_ceiling(key(), window(NOW_S).any(), Some(120));
+    assert_eq!(hits(&counters, 1_000, NOW_S, 999), 10);
+}
+
+#[test]
+fn an_heir_applies_its_own_limit_to_the_rights_of_the_peer() {
+    for (peer_limit, heir_limit) in [(100, 200), (200, 100), (100, 40)] {
+        let other_half = Share::new(share::SHARE_PLACES / 2, share::SHARE_PLACES);
+        let (peer, heir) = (counters(&[(0, other_half)], u64::MAX), counters(&[(0, half())], u64::MAX));
+        assert_eq!((hits(&peer, peer_limit, NOW_S, 30), hits(&heir, heir_limit, NOW_S, 1)), (30, 1));
+        let (bounds, lost) = (other_half.bounds(), LostWindows::default());
+        let inherited = vec![InheritedShare { from_s: 0, until_s: u64::MAX, bounds, lost, ended_s: 0 }];
+        assert!(heir.strict().inherit(&SavedRights { inherited, ..peer.strict().close() }));
+        assert_eq!(31 + hits(&heir, heir_limit, NOW_S, 999) as u64, heir_limit);
+        assert_eq!(hits(&heir, 300, NOW_S, 999) as u64, 300 - heir_limit);
+    }
+}
+
+#[test]
+fn the_count_carries_over_whenever_the_guarantee_changes() {
+    let (counters, limits) = (counters(&[(0, Share::WHOLE)], u64::MAX), [Limit { period: MINUTE, limit: 7.0 }]);
+    counters.strict().carry_counts_over();
+    let guarantees = [Consistency::Cluster, Consistency::Strict].into_iter().flat_map(|it| [it; 2]).cycle();
+    for (used, consistency) in (0..12).zip(guarantees) {
+        let verdict = counters.hit(5, consistency, &limits, NOW_S * 1000);
+        assert_eq!((verdict.admitted, verdict.usage[0]), (used < 7, used.min(7)), "{consistency:?}");
+    }
+    assert_eq!(hits(&counters, 7, NOW_S + 60, 99), 7);
 }
 
 #[test]
@@ -193,7 +226,8 @@ fn rights_that_do_not_fit_into_the_next_table_are_lost() {
 async fn a_request_waits_until_it_has_a_right_or_cannot_get_one() {
     let counters = counters(&[], u64::MAX);
     let (strict, limits) = (counters.strict(), [Limit { period: MINUTE, limit: 2.0 }]);
-    let attempt = || strict.hit_or_wait(5, &limits, NOW_S * 1000);
+    let attempt =
+        || strict.hit_or_wait(StrictSubject { hash: 5, family: CounterFamily::UNKNOWN }, &limits, NOW_S * 1000);
     let waited = async |meanwhile: &dyn Fn()| {
         let (began, Err(wait)) = (Instant::now(), attempt()) else { return None };
         meanwhile();

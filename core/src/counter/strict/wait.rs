@@ -4,12 +4,13 @@ use smallvec::SmallVec;
 use tokio::sync::watch;
 
 use crate::counter::limit::AnyLimit;
+use crate::counter::strict::family::StrictSubject;
 
 /// A request that has no right yet, and was not counted. While this value exists, the node requests a right for it.
 /// `StrictCounters::wait` decides it.
 #[derive(Debug)]
 pub struct RightWait {
-    pub(super) subject: u64,
+    pub(super) subject: StrictSubject,
     pub(super) limits: SmallVec<[AnyLimit; 2]>,
     /// Time of the attempt.
     pub(super) unix_ms: u64,

@@ -11,12 +11,10 @@ use std::sync::{Arc, Mutex};
 use arc_swap::ArcSwap;
 use foldhash::fast::FixedState;
 use serde::{Deserialize, Serialize};
-use smallvec::SmallVec;
 use uuid::Uuid;
 
 use crate::counter::calendar::AnyWindow;
 use crate::counter::keys::key_of;
-use crate::counter::limit::AnyLimit;
 use crate::counter::sliding::WindowCounts;
 use crate::lock::Lock;
 
@@ -59,12 +57,6 @@ pub struct Credits {
     /// By key of the counter and start of the window. Requests read this copy without a lock.
     totals: ArcSwap<HashMap<(u64, u64), WindowCredit, FixedState>>,
     exist: AtomicBool,
-}
-
-/// The limits of a subject, each raised by its credit.
-pub(crate) struct RaisedLimits {
-    pub limits: SmallVec<[AnyLimit; 2]>,
-    credits: SmallVec<[u64; 2]>,
 }
 
 impl Credit {
@@ -173,28 +165,5 @@ impl Credits {
         let total = |window: AnyWindow| totals.get(&(key, window.start_s())).map_or(0, |total| total.here);
         let previous = if window.period.is_sliding() { total(window.previous()) } else { 0 };
         WindowCounts { window, current: total(window), previous, at_ms }
-    }
-
-    /// Returns the limits of a subject on this node; `None` if it has no credit. `at_ms` is cluster time.
-    pub(crate) fn raise(
-        &self,
-        subject: u64,
-        limits: impl Iterator<Item = AnyLimit> + Clone,
-        at_ms: u64,
-    ) -> Option<RaisedLimits> {
-        let credit = |limit: AnyLimit| self.here(subject, AnyWindow::at(limit.period, at_ms / 1000), at_ms).usage();
-        let credits: SmallVec<[u64; 2]> = limits.clone().map(credit).collect();
-        if credits.iter().all(|credit| *credit == 0) {
-            return None;
-        }
-        let raised = |(limit, credit): (AnyLimit, &u64)| AnyLimit { limit: limit.limit + *credit as f64, ..limit };
-        Some(RaisedLimits { limits: limits.zip(&credits).map(raised).collect(), credits })
-    }
-}
-
-impl RaisedLimits {
-    /// Turns the usage of the raised limits into that of the configured ones.
-    pub(crate) fn deduct(&self, usage: &mut [u64]) {
-        usage.iter_mut().zip(&self.credits).for_each(|(usage, credit)| *usage = usage.saturating_sub(*credit));
     }
 }

@@ -5,13 +5,11 @@ pub mod credits;
 use serde::{Deserialize, Serialize};
 
 use crate::counter::any_period::AnyPeriod;
-use crate::counter::calendar::AnyWindow;
 use crate::counter::estimated::EstimatedCounters;
 use crate::counter::in_progress::InProgress;
-use crate::counter::keys::key_of;
 use crate::counter::limit::Limit;
 use crate::counter::period::Consistency;
-use crate::counter::strict::StrictCounters;
+use crate::counter::strict::{CounterFamily, StrictCounters, StrictSubject};
 
 /// One counter in which a plugin counts the requests of a client, with its limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,6 +21,8 @@ pub struct Meter {
     /// What is counted, if not requests.
     pub unit: Option<String>,
     pub subject: u64,
+    /// Known for strict limits.
+    pub family: CounterFamily,
     pub consistency: Consistency,
     /// `None`: requests in progress.
     pub period: Option<AnyPeriod>,
@@ -34,9 +34,11 @@ pub struct Meter {
 pub struct UsageQuery {
     /// Cluster time in Unix ms, so that all nodes read the same windows.
     at_ms: u64,
-    /// For each counter: the subject, `AnyPeriod::code`, and the limit if it is strict.
-    counters: Vec<(u64, Option<u32>, Option<u64>)>,
+    counters: Vec<QueriedCounter>,
 }
+
+/// The subject, `AnyPeriod::code`, and for a strict limit its number and its family.
+type QueriedCounter = (u64, Option<u32>, Option<(u64, CounterFamily)>);
 
 /// The counts of one node for one counter. The arrays have the current and the previous window.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,7 +57,17 @@ impl Meter {
     /// Returns the meter of a subject's requests in progress, from which `for_limits` derives those of windows. `name`:
     /// the attribute that identifies the subject, and its value.
     pub fn new(subject: u64, name: (&'static str, String), consistency: Consistency, limit: u64) -> Self {
-        Self { limit_by: vec![name.0], identifier: name.1, unit: None, subject, consistency, period: None, limit }
+        let family = CounterFamily::UNKNOWN;
+        Self {
+            limit_by: vec![name.0],
+            identifier: name.1,
+            unit: None,
+            subject,
+            family,
+            consistency,
+            period: None,
+            limit,
+        }
     }
 
     /// Returns one meter of the same subject for each limit.
@@ -73,7 +85,7 @@ impl UsageQuery {
             (
                 meter.subject,
                 meter.period.map(AnyPeriod::code),
-                (meter.consistency == Consistency::Strict).then_some(meter.limit),
+                (meter.consistency == Consistency::Strict).then_some((meter.limit, meter.family)),
             )
         };
         Self { at_ms, counters: meters.map(counter).collect() }
@@ -87,21 +99,21 @@ impl UsageQuery {
         in_progress: &InProgress,
     ) -> Vec<NodeUsage> {
         let unix_ms = estimated.parameters.unix_ms(self.at_ms);
-        let usage = |&(subject, code, strict_limit): &(u64, Option<u32>, Option<u64>)| {
+        let usage = |&(subject, code, strict_limit): &QueriedCounter| {
             let Some(code) = code else {
                 let (held, waiting) = in_progress.read(subject);
                 return Some(NodeUsage { own: [held, 0], waiting, ..NodeUsage::default() });
             };
             let period = AnyPeriod::from_code(code)?;
-            if let Some(limit) = strict_limit {
-                let rights = strict.available(key_of(subject, period), AnyWindow::at(period, self.at_ms / 1000), limit);
-                return Some(NodeUsage { own: [rights.admitted, 0], spare: rights.spare(), ..NodeUsage::default() });
-            }
+            let available =
+                |(limit, family)| strict.available(StrictSubject { hash: subject, family }, period, limit, unix_ms);
+            let (admitted, spare) = strict_limit.map(available).map_or((0, 0), |it| (it.admitted, it.spare()));
             let [own, total] = [Consistency::Local, Consistency::Cluster].map(|consistency| {
                 let counts = estimated.counts(subject, consistency, period, unix_ms);
-                [counts.current, counts.previous]
+                let strict_count = strict.carryover.strict_count(subject, consistency, period, unix_ms);
+                [counts.current + strict_count.max(admitted), counts.previous]
             });
-            Some(NodeUsage { own, total, ..NodeUsage::default() })
+            Some(NodeUsage { own, total, waiting: 0, spare })
         };
         self.counters.iter().map(|counter| usage(counter).unwrap_or_default()).collect()
     }

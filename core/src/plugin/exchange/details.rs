@@ -1,6 +1,6 @@
 //! Properties of an exchange that few plugins read, computed on demand.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use crate::entity::Entity;
@@ -54,6 +54,71 @@ pub trait ExchangeDetails {
     /// Returns the capture groups of the matched route's regex; `None` if the route's path is not a regex or has no
     /// groups.
     fn captures(&self) -> Option<PathCaptures<'_>>;
+}
+
+/// The details of an exchange that no client has sent.
+pub struct WithoutConnection;
+
+impl ExchangeDetails for WithoutConnection {
+    fn scheme(&self) -> &'static str {
+        "http"
+    }
+
+    fn peer_ip(&self) -> IpAddr {
+        Ipv4Addr::UNSPECIFIED.into()
+    }
+
+    fn peer_port(&self) -> u16 {
+        0
+    }
+
+    fn is_peer_trusted(&self) -> bool {
+        false
+    }
+
+    fn host(&self) -> String {
+        String::new()
+    }
+
+    fn external_port(&self) -> u16 {
+        0
+    }
+
+    fn local_ip(&self) -> Option<IpAddr> {
+        None
+    }
+
+    fn connection_and_request_numbers(&self) -> (u64, u32) {
+        (0, 0)
+    }
+
+    fn request_id(&self) -> &str {
+        ""
+    }
+
+    fn upstream_path(&self) -> Option<Vec<u8>> {
+        None
+    }
+
+    fn route(&self) -> Option<&Arc<Entity>> {
+        None
+    }
+
+    fn service(&self) -> Option<&Arc<Entity>> {
+        None
+    }
+
+    fn has_upstream(&self, _: &str) -> bool {
+        false
+    }
+
+    fn response_source(&self) -> Option<ResponseSource> {
+        None
+    }
+
+    fn captures(&self) -> Option<PathCaptures<'_>> {
+        None
+    }
 }
 
 /// The origin of a response, as Kong distinguishes it.

@@ -23,8 +23,9 @@ use std::time::Duration;
 use http::{HeaderValue, StatusCode};
 use serde::Deserialize;
 use smallvec::SmallVec;
+use tidegate_core::counter::strict::{ConfiguredLimit, CounterFamily, StrictSubject};
 use tidegate_core::counter::usage::Meter;
-use tidegate_core::counter::{AnyPeriod, Consistency, CounterName, Limit, Period, Verdict};
+use tidegate_core::counter::{Consistency, CounterName, Limit, Period, Verdict};
 use tidegate_core::entity::Entity;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginResponse, Step};
 use uuid::Uuid;
@@ -41,9 +42,9 @@ pub fn is_strict(plugin: &Entity) -> bool {
     plugin.doc().get("config").is_some_and(|config| config["guarantee"] == "strict")
 }
 
-/// Returns the periods of the strict limits of a plugin entity, even if the instance is disabled.
-pub fn strict_periods(plugin: &Entity) -> Vec<AnyPeriod> {
-    strict::periods(plugin)
+/// Returns the strict limits of an entity of any plugin, even if the instance is disabled.
+pub fn strict_limits(plugin: &Entity) -> Vec<ConfiguredLimit> {
+    strict::limits(plugin)
 }
 
 #[derive(Deserialize)]
@@ -84,14 +85,20 @@ struct RateLimiting {
     error_message: Cow<'static, str>,
 }
 
-/// An instance with strict limits whose requests may wait for a right, at most for the given time.
-struct WaitingLimit(Arc<RateLimiting>, Duration);
+/// An instance with strict limits.
+struct StrictLimiting {
+    /// Shared with the requests that wait for a right.
+    instance: Arc<RateLimiting>,
+    family: CounterFamily,
+    /// Longest wait for a right.
+    timeout: Duration,
+}
 
 fn build(build: BuildContext<'_>) -> BuildResult {
     let scope = build.scope;
     let config = Config::deserialize(build.config).map_err(|error| error.to_string())?;
     let limits = config.limits();
-    let wait = strict::wait_of(config.strict_wait_ms);
+    let timeout = strict::wait_of(config.strict_wait_ms);
     let instance = RateLimiting {
         limit_headers: response_headers::limit_headers(&limits),
         limits,
@@ -103,8 +110,9 @@ fn build(build: BuildContext<'_>) -> BuildResult {
         error_code: config.error_code(),
         error_message: config.error_message.map_or(Cow::Borrowed("API rate limit exceeded"), Cow::Owned),
     };
-    if instance.consistency == Consistency::Strict && !wait.is_zero() {
-        return Ok(Box::new(WaitingLimit(Arc::new(instance), wait)));
+    if instance.consistency == Consistency::Strict {
+        let family = CounterFamily::of(instance.route, instance.service);
+        return Ok(Box::new(StrictLimiting { instance: Arc::new(instance), family, timeout }));
     }
     Ok(Box::new(instance))
 }
@@ -122,16 +130,16 @@ impl Plugin for RateLimiting {
     }
 }
 
-impl Plugin for WaitingLimit {
+impl Plugin for StrictLimiting {
     fn meters(&self, exchange: &Exchange<'_>) -> Vec<Meter> {
-        self.0.meters(exchange)
+        self.instance.meters(exchange).into_iter().map(|meter| Meter { family: self.family, ..meter }).collect()
     }
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
-        let WaitingLimit(instance, timeout) = self;
+        let StrictLimiting { instance, family, timeout } = self;
         let counters = exchange.counters;
         let subject = counters.subject(instance.route, instance.service, &instance.limit_by.identifier(exchange));
-        match counters.strict().hit_or_wait(subject, &instance.limits, exchange.now_ms) {
+        match strict::decide(exchange, StrictSubject { hash: subject, family: *family }, &instance.limits, *timeout) {
             Ok(verdict) => instance.apply(exchange, subject, &verdict),
             Err(wait) => {
                 let instance = instance.clone();

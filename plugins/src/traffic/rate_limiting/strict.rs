@@ -1,14 +1,17 @@
-//! What plugins with `guarantee: strict` share: the wait for a right, and the periods of their limits.
+//! What plugins with `guarantee: strict` share: the wait for a right, and the limits in their entities.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use serde_json::Value;
-use tidegate_core::counter::strict::RightWait;
-use tidegate_core::counter::{AnyPeriod, Counters, Period, Verdict};
+use tidegate_core::counter::strict::{ConfiguredLimit, CounterFamily, RightWait, StrictSubject};
+use tidegate_core::counter::{AnyPeriod, Counters, Limit, Period, Verdict};
 use tidegate_core::entity::Entity;
 use tidegate_core::entity::declare::{Check, Field};
+use tidegate_core::entity::validate::foreign_id;
 use tidegate_core::plugin::{Exchange, Resume, Step};
+use uuid::Uuid;
 
 /// The field of the config with the longest wait for a right.
 pub(crate) const WAIT_FIELD: Field =
@@ -20,6 +23,21 @@ const WAIT_DEFAULT: Duration = Duration::from_secs(1);
 /// Returns the longest wait for the value of `WAIT_FIELD`.
 pub(crate) fn wait_of(wait_ms: Option<u64>) -> Duration {
     wait_ms.map_or(WAIT_DEFAULT, Duration::from_millis)
+}
+
+/// Decides a request, unless it may wait and lacks a right that it may get soon.
+pub(crate) fn decide<P: Copy + Into<AnyPeriod>>(
+    exchange: &Exchange<'_>,
+    subject: StrictSubject,
+    limits: &[Limit<P>],
+    timeout: Duration,
+) -> Result<Verdict, Box<RightWait>> {
+    let (strict, now_ms) = (exchange.counters.strict(), exchange.now_ms);
+    if timeout.is_zero() {
+        Ok(strict.hit(subject, limits, now_ms))
+    } else {
+        strict.hit_or_wait(subject, limits, now_ms)
+    }
 }
 
 /// Returns a step that waits for the verdict, at most for `timeout`, and continues with `then`.
@@ -36,11 +54,32 @@ pub(crate) fn wait_for_right(
     }))
 }
 
-/// Returns the periods of the strict limits of a plugin entity, even if the instance is disabled.
-pub(crate) fn periods(plugin: &Entity) -> Vec<AnyPeriod> {
+/// Returns the strict limits of a plugin entity, even if the instance is disabled.
+pub(crate) fn limits(plugin: &Entity) -> Vec<ConfiguredLimit> {
     let doc = Some(plugin).filter(|plugin| plugin.contains("strict")).map(Entity::doc).unwrap_or_default();
     let Some(config) = doc.get("config").filter(|config| config["guarantee"] == "strict") else { return Vec::new() };
-    let calendar = Period::ALL.into_iter().filter(|period| config[period.name()].is_number()).map(AnyPeriod::from);
-    let sizes = config["window_size"].as_array().into_iter().flatten().filter_map(Value::as_f64);
-    calendar.chain(sizes.filter_map(|size_s| AnyPeriod::fixed(size_s as u64))).collect()
+    let (family, limits): (_, Vec<_>) = if let Some(sizes) = config["window_size"].as_array() {
+        let window =
+            |(size, limit): (&Value, &Value)| Some((AnyPeriod::fixed(size.as_f64()? as u64)?, limit.as_f64()?));
+        let windows = sizes.iter().zip(config["limit"].as_array().into_iter().flatten()).filter_map(window);
+        (CounterFamily::of(namespace_id(config["namespace"].as_str(), plugin.id()), Uuid::nil()), windows.collect())
+    } else {
+        let id = |member: &str| doc.get(member).and_then(foreign_id).unwrap_or_default();
+        let window = |period: Period| Some((period.into(), config[period.name()].as_f64()?));
+        (CounterFamily::of(id("route"), id("service")), Period::ALL.into_iter().filter_map(window).collect())
+    };
+    let configured = |(period, limit): (AnyPeriod, f64)| ConfiguredLimit {
+        plugin: plugin.id(),
+        family,
+        period,
+        limit: limit as u64,
+    };
+    limits.into_iter().map(configured).collect()
+}
+
+/// Returns the id that stands for a namespace in the subjects of its counters. Without a name, that is the id of the
+/// plugin entity.
+pub(crate) fn namespace_id(name: Option<&str>, plugin: Uuid) -> Uuid {
+    let hash = name.map(|name| digest(&SHA256, name.as_bytes()));
+    hash.and_then(|hash| hash.as_ref().first_chunk().copied()).map_or(plugin, Uuid::from_bytes)
 }

@@ -1,12 +1,12 @@
 //! The config of `rate-limiting-advanced` and `service-protection`, and the limits and subjects that follow from it.
 
-use aws_lc_rs::digest::{SHA256, digest};
 use serde::Deserialize;
 use smallvec::SmallVec;
 use tidegate_core::counter::{AnyLimit, AnyPeriod, Consistency, Limit};
 use uuid::Uuid;
 
 use crate::decode::header_config::header_name;
+use crate::traffic::rate_limiting::strict::namespace_id;
 use crate::traffic::rate_limiting::subject::LimitBy;
 use crate::traffic::rate_limiting_advanced::identifier::{Attribute, SubjectSelector};
 use crate::traffic::rate_limiting_advanced::throttling::ThrottlingConfig;
@@ -79,7 +79,7 @@ impl AdvancedConfig {
             (_, Some(name)) => vec![self.attribute(name)?],
             (_, None) => vec![Attribute::ProtectedService],
         };
-        Ok(SubjectSelector { namespace: self.namespace.as_deref().map_or(plugin, namespace_id), attributes })
+        Ok(SubjectSelector { namespace: namespace_id(self.namespace.as_deref(), plugin), attributes })
     }
 
     fn is_sliding(&self) -> bool {
@@ -101,10 +101,4 @@ impl AdvancedConfig {
             _ => return Err(format!("cannot limit by {name}")),
         })
     }
-}
-
-/// Returns the id that stands for a namespace in the subjects of its counters.
-fn namespace_id(name: &str) -> Uuid {
-    let hash = digest(&SHA256, name.as_bytes());
-    Uuid::from_bytes(hash.as_ref().first_chunk().copied().unwrap_or_default())
 }

@@ -24,6 +24,7 @@ use std::time::{Duration, Instant};
 use http::{HeaderValue, StatusCode};
 use serde::Deserialize;
 use smallvec::SmallVec;
+use tidegate_core::counter::strict::{CounterFamily, StrictSubject};
 use tidegate_core::counter::usage::Meter;
 use tidegate_core::counter::{AnyLimit, Charge, Consistency, CounterName, Verdict, Window};
 use tidegate_core::entity::Entity;
@@ -72,7 +73,8 @@ struct LimitRules {
     headers: Box<[WindowHeaders]>,
     identifier: SubjectSelector,
     consistency: Consistency,
-    /// Longest wait for a right; `None` unless the limits are strict and requests may wait.
+    family: CounterFamily,
+    /// Longest wait for a right; `None` unless the limits are strict.
     strict_wait: Option<Duration>,
     /// How a request counts when it is decided.
     charge: Charge,
@@ -108,13 +110,14 @@ fn build(build: BuildContext<'_>, policy_prefix: &str) -> BuildResult {
     let is_shared = config.consistency() != Consistency::Local;
     let throttling = config.throttling.as_ref().filter(|_| !is_shadow).and_then(|config| config.enabled(is_shared));
     let amount = u64::from(config.count_statuses.is_none());
+    let identifier = config.identifier(build.id)?;
     Ok(Box::new(AdvancedLimit(Arc::new(LimitRules {
         id: build.id,
         scope: build.scope,
-        identifier: config.identifier(build.id)?,
+        family: CounterFamily::of(identifier.namespace, Uuid::nil()),
+        identifier,
         consistency: config.consistency(),
-        strict_wait: Some(strict::wait_of(config.strict_wait_ms))
-            .filter(|wait| config.consistency() == Consistency::Strict && !wait.is_zero()),
+        strict_wait: (config.consistency() == Consistency::Strict).then(|| strict::wait_of(config.strict_wait_ms)),
         charge: Charge { amount, has_penalty: has_penalty && throttling.is_none(), is_shadow },
         has_penalty,
         throttling,
@@ -144,7 +147,7 @@ impl Plugin for AdvancedLimit {
     fn meters(&self, exchange: &Exchange<'_>) -> Vec<Meter> {
         let LimitRules { identifier, consistency, limits, .. } = &*self.0;
         let meter = Meter::new(identifier.subject(exchange), identifier.display_name(exchange), *consistency, 0);
-        Meter { limit_by: identifier.kinds(exchange), ..meter }.for_limits(&limits[..])
+        Meter { limit_by: identifier.kinds(exchange), family: self.0.family, ..meter }.for_limits(&limits[..])
     }
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
@@ -180,15 +183,20 @@ impl LimitRules {
         let (counters, limits, now_ms) = (exchange.counters, &self.limits[..], exchange.now_ms);
         let verdict = match self.strict_wait {
             None => counters.hit_any(subject, self.consistency, limits, self.charge, now_ms),
-            Some(timeout) => match counters.strict().hit_or_wait(subject, limits, now_ms) {
-                Ok(verdict) => verdict,
-                Err(wait) => {
-                    let rules = Arc::clone(self);
-                    return strict::wait_for_right(Arc::clone(counters), wait, timeout, move |exchange, verdict| {
-                        rules.conclude(exchange, subject, waiter, verdict)
-                    });
+            Some(timeout) => {
+                match strict::decide(exchange, StrictSubject { hash: subject, family: self.family }, limits, timeout) {
+                    Ok(verdict) => verdict,
+                    Err(wait) => {
+                        let rules = Arc::clone(self);
+                        return strict::wait_for_right(
+                            Arc::clone(counters),
+                            wait,
+                            timeout,
+                            move |exchange, verdict| rules.conclude(exchange, subject, waiter, verdict),
+                        );
+                    }
                 }
-            },
+            }
         };
         self.conclude(exchange, subject, waiter, &verdict)
     }

@@ -4,7 +4,7 @@
 //! groups and identifiers have the same effect as for a real request.
 
 use std::collections::HashSet;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use uuid::Uuid;
@@ -12,13 +12,11 @@ use uuid::Uuid;
 use crate::admin::endpoints::usage::selection::{UsageError, UsageSelection};
 use crate::counter::Counters;
 use crate::counter::usage::Meter;
-use crate::entity::Entity;
 use crate::http1::request::RequestHead;
 use crate::plugin::Exchange;
 use crate::plugin::chain::Instance;
 use crate::plugin::directory::CredentialRef;
-use crate::plugin::exchange::details::{ExchangeDetails, ResponseSource};
-use crate::router::compiled::PathCaptures;
+use crate::plugin::exchange::details::WithoutConnection;
 use crate::snapshot::compiled::Snapshot;
 use crate::snapshot::plan::RoutePlan;
 
@@ -108,76 +106,11 @@ impl MeterSearch {
             is_logged: false,
             directory,
             counters: &self.counters,
-            details: &WithoutConnection(plan),
+            details: &WithoutConnection,
         })
     }
 }
 
 fn service_of(plan: &RoutePlan) -> Option<Uuid> {
     plan.service.as_ref().map(|service| service.id)
-}
-
-/// The details of a request that has a route, but came over no connection.
-struct WithoutConnection<'a>(&'a RoutePlan);
-
-impl ExchangeDetails for WithoutConnection<'_> {
-    fn scheme(&self) -> &'static str {
-        "http"
-    }
-
-    fn peer_ip(&self) -> IpAddr {
-        Ipv4Addr::UNSPECIFIED.into()
-    }
-
-    fn peer_port(&self) -> u16 {
-        0
-    }
-
-    fn is_peer_trusted(&self) -> bool {
-        false
-    }
-
-    fn host(&self) -> String {
-        String::new()
-    }
-
-    fn external_port(&self) -> u16 {
-        0
-    }
-
-    fn local_ip(&self) -> Option<IpAddr> {
-        None
-    }
-
-    fn connection_and_request_numbers(&self) -> (u64, u32) {
-        (0, 0)
-    }
-
-    fn request_id(&self) -> &str {
-        ""
-    }
-
-    fn upstream_path(&self) -> Option<Vec<u8>> {
-        None
-    }
-
-    fn route(&self) -> Option<&Arc<Entity>> {
-        Some(&self.0.entity)
-    }
-
-    fn service(&self) -> Option<&Arc<Entity>> {
-        self.0.service.as_ref().map(|service| &service.entity)
-    }
-
-    fn has_upstream(&self, _: &str) -> bool {
-        false
-    }
-
-    fn response_source(&self) -> Option<ResponseSource> {
-        None
-    }
-
-    fn captures(&self) -> Option<PathCaptures<'_>> {
-        None
-    }
 }

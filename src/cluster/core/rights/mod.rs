@@ -14,6 +14,9 @@
 //! - Automatic weights list a node with its *term*. A node takes a greater term when it gets a new disk, and after it
 //!   has left or was removed.
 //!
+//! - A window follows the latest limit. When that is lowered, a process that has spent or given more than it now has, has
+//!   a *debt*. Rights that it receives pay the debt first.
+//!
 //! `counter::strict` spends rights, `transfer` moves them, `share_protocol` changes shares, `automatic` decides the
 //! automatic weights, and `stop` passes the rights of a process on.
 //!
@@ -31,11 +34,20 @@
 //! 4. The weights change to 0.5, 0 and 0.5. B promises to use its new, empty share in all minutes that it has not
 //!    opened yet. C keeps 2 base rights per minute until A, B and C have promised the new assignment. Only then does it
 //!    get 4.
+//! 5. In another minute with the first weights, A has admitted 4 when the limit is lowered to 4. The base rights are now
+//!    2, 1 and 1, so A has a debt of 2. B asks its peers about debts before it spends its right. A then requests the
+//!    rights of B and C, and nothing more is admitted.
 //!
-//! # Invariant
+//! # Invariants
 //!
 //! For every counter and window, the cluster admits at most L requests, where L is the greatest value that the limit
 //! had while the window could be opened.
+//!
+//! Once a lowering to l has reached all nodes, a window of a minute or more admits a request only if it has admitted
+//! fewer than l. This second invariant has [further assumptions](#assumptions).
+//!
+//! A limit that was not strict before counts less the requests that it had admitted, as far as they were reported to
+//! the node (`counter::strict`).
 //!
 //! # Proof
 //!
@@ -47,15 +59,18 @@
 //!
 //! **2. Each base right of a node is created at most once.** A process opens a window once, and only if the window
 //! starts before `until_s` and is at most `longest_s` long; both are on the disk. If its share grows, an open window
-//! gets only the difference. What the next process has in such windows depends on how this one ended:
+//! gets only the difference. If its limit changes, it gets or loses the difference between the base rights under both
+//! limits, so it never has more than under the greatest one. It spends and gives only rights of the families of counters
+//! that are on the disk. What the next process has in such windows depends on how this one ended:
 //!
 //! - *Regular stop.* The process closes its counters, then writes them to the disk. The next one removes them from the
 //!   disk, then continues with them as if it were the same process.
 //! - *Regular stop with an heir.* The process closes its counters, and writes that it has lost its shares in all windows
 //!   before `until_s`. Then it sends these shares and the counters to one peer, once. The peer takes the unspent rights
-//!   of these counters, and the base rights of all others.
-//! - *Crash.* The disk has no counters, and the next process has no base rights in these windows. The same applies if
-//!   subjects get other hashes, and so other counters. Nodes with different hashes transfer no rights.
+//!   or the debts of these counters, and the base rights of all others.
+//! - *Crash.* The disk has no counters, and the next process has no base rights in these windows of the families on the
+//!   disk. It has none in any family if subjects get other hashes, and so other counters. Nodes with different hashes
+//!   transfer no rights.
 //! - *Loss of the disk.* The node has base rights only in windows that start later than any that the old disk
 //!   permitted; this case relies on its clock. The exception is the first weights of a cluster, if they list the new
 //!   term: no disk has had a share before them.
@@ -86,7 +101,15 @@
 //! share or as gone. So they need no z, and all nodes can be replaced.
 //!
 //! **4. Disjoint shares of different limits add up to at most the greatest one** (`counter::strict::share`). While
-//! nodes have different values of a limit configured, the greatest one therefore bounds the sum. ∎
+//! nodes have different values of a limit configured, the greatest one therefore bounds the sum. This
+//! proves the first invariant.
+//!
+//! **5. After a lowering to l, a right is spent only while no node has a debt.** Let the balance of a node be its base
+//! rights under l, plus what it has received, less what it has given and spent. The balances and the rights under way
+//! add up to at most l less the admitted requests. A node spends under l only with a positive balance, and only after
+//! each peer has answered that it has l in its configuration and no debt (`transfer::settlement`). From its answer on, a
+//! peer spends and gives only under l: it applies l to late requests of clients, and ignores late requests of peers. So
+//! no balance is negative, their sum is positive, and fewer than l requests were admitted. ∎
 //!
 //! # Assumptions
 //!
@@ -104,6 +127,14 @@
 //!   are older than its disk, because it may have promised later ones before.
 //! - No disk is copied or set back, and no node without peers serves the same limits as other nodes.
 //!
+//! Step 5 assumes the following. Otherwise the first invariant remains, and a node also refuses requests once the counts
+//! that it has received reach l.
+//!
+//! - The nodes are connected, have run since the higher limit was configured, and are not of the release 0.1.0. A node
+//!   does not wait for one that it cannot reach, because a dead node would close the counter for the rest of the window.
+//! - The lowering reaches all nodes within 5 s, and no request that began before it is under way for more than 10 s or
+//!   until the next change of a strict limit.
+//!
 //! # Why there is no consensus
 //!
 //! With consensus or leases per window, one side of a partition would refuse requests that it could admit, or clocks
@@ -112,9 +143,11 @@
 
 mod assignment;
 mod automatic;
+mod configured;
 mod events;
 mod persisted;
 mod problems;
+mod report;
 mod share_protocol;
 mod stop;
 mod transfer;
@@ -123,23 +156,25 @@ pub(crate) mod weights_entity;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
+
+use tidegate_proto::frame::RightsRequest;
 
 pub use crate::cluster::core::rights::assignment::{AssignmentVersion, Promise, ShareAssignment};
 pub use crate::cluster::core::rights::automatic::{LEAD_S, Roster};
 pub use crate::cluster::core::rights::events::{Now, RightsIdentity, RightsInput, RightsOutput};
 pub use crate::cluster::core::rights::persisted::{Estate, PersistedShares};
 pub use crate::cluster::core::rights::problems::StrictFacts;
-pub(crate) use crate::cluster::core::rights::problems::{StrictCondition, Surroundings};
+pub(crate) use crate::cluster::core::rights::problems::Surroundings;
 pub use crate::cluster::core::rights::share_protocol::StrictStatus;
 pub use crate::cluster::core::rights::transfer::TransferStats;
 
 use crate::cluster::core::rights::share_protocol::ShareProtocol;
-use crate::cluster::core::rights::transfer::{RightsTransfers, key_id};
-use crate::cluster::core::view::{CounterUsage, keep_most_used, of_calendar};
-use crate::counter::strict::share::{SHARE_PLACES, Share};
-use crate::counter::strict::{LostWindows, RightProspect, ShareSchedule, WindowRights};
-use crate::counter::{AnyPeriod, Counters, Window};
+use crate::cluster::core::rights::transfer::{RightsTransfers, family_field, key_id};
+use crate::counter::strict::share::Share;
+use crate::counter::strict::{ConfiguredLimit, CounterFamily, LostWindows, RightProspect, ShareSchedule};
+use crate::counter::{Counters, Period};
 
 /// Extension number in `Heartbeat::extensions` of the sender's promise, 24 bytes (`Promise::to_bytes`).
 pub const PROMISE: u16 = 2;
@@ -151,6 +186,8 @@ const RETRY_MS: u64 = 1_000;
 const SETTLING_MS: u64 = 5_000;
 /// Time in ms for which requests still wait after this node has its share, because those of its peers grow later.
 const PEERS_SETTLING_MS: u64 = 700;
+/// Maximum number of requests of peers that wait for a write to the disk. Further ones may get no answer.
+const DEFERRED_MAX: usize = 1_024;
 
 /// Strict limits of this process: its shares, and the transfers of rights.
 pub struct Rights {
@@ -164,8 +201,8 @@ pub struct Rights {
     promise: Option<Promise>,
     /// Whether the configuration contains strict limits.
     in_use: bool,
-    /// The periods of these limits; `None` if they may have any.
-    periods: Option<Vec<AnyPeriod>>,
+    /// Requests of peers, with their senders, whose families are not on the disk yet.
+    deferred: Vec<(String, RightsRequest)>,
     /// Length of the longest window that a hit needed before it could be opened. Strict limits are then in use as well.
     early_length_s: u64,
     /// Earliest time of the next write to the disk.
@@ -208,7 +245,7 @@ impl Rights {
             status: None,
             promise: None,
             in_use: false,
-            periods: None,
+            deferred: Vec::new(),
             early_length_s: 0,
             retry_ms: 0,
             has_disk_failed: false,
@@ -229,14 +266,13 @@ impl Rights {
             RightsInput::Connected { peer, incarnation } => self.transfers.connected(&peer, incarnation),
             RightsInput::Disconnected { peer } => self.transfers.disconnected(&peer),
             RightsInput::Rtt { peer, rtt_ms } => self.transfers.set_rtt(&peer, rtt_ms),
-            RightsInput::RightsRequest { peer, request } => {
-                return self.transfers.receive_request(&peer, &request, now);
-            }
+            RightsInput::RightsRequest { peer, request } => return self.receive_request(peer, request, now),
             RightsInput::RightsGrant { peer, grant } => return self.transfers.receive_grant(&peer, &grant, now),
             RightsInput::Promise { peer, promise } => self.shares.receive_promise(&peer, promise),
             RightsInput::Assignment(assignment) => {
                 if assignment.is_some() && self.shares.assignment().is_none() {
                     self.expect_share(now);
+                    self.counters.strict().carry_counts_over();
                 }
                 self.shares.set_assignment(assignment, now.cluster_ms / 1000);
             }
@@ -252,7 +288,7 @@ impl Rights {
                 self.counters.strict().suspend(skewed);
             }
             RightsInput::Leaving => return self.transfers.leave(now),
-            RightsInput::Persisted => self.write_finished(),
+            RightsInput::Persisted => self.write_finished(now),
             RightsInput::PersistFailed => {
                 self.shares.write_failed();
                 (self.retry_ms, self.has_disk_failed) = (now.mono_ms + RETRY_MS, true);
@@ -267,8 +303,12 @@ impl Rights {
         let mut outputs = std::mem::take(&mut self.unsent);
         outputs.extend(self.transfers.poll(now));
         self.early_length_s = self.early_length_s.max(self.counters.strict().take_early_length_s());
-        let longest = |periods: &Vec<AnyPeriod>| periods.iter().map(|period| period.length_s()).max().unwrap_or(0);
-        let configured_s = if self.in_use { self.periods.as_ref().map_or(u64::MAX, longest) } else { 0 };
+        let history = &self.transfers.history;
+        let mut configured_s = history.families.keys().map(|period| period.length_s()).max().unwrap_or(0);
+        if history.limits.is_none() && (self.in_use || self.early_length_s > 0) {
+            configured_s = if self.in_use { u64::MAX } else { 0 };
+            self.shares.record_family(CounterFamily::UNKNOWN, Period::Second.into());
+        }
         self.shares.set_longest(configured_s.max(self.early_length_s));
         if now.mono_ms >= self.retry_ms
             && let Some(content) = self.shares.poll(now.cluster_ms / 1000)
@@ -296,9 +336,13 @@ impl Rights {
         self.transfers.wake_ms().min(renewal_ms.max(self.retry_ms)).min(settled_ms)
     }
 
-    /// Sets the periods of the configured strict limits. A crash then closes no longer windows.
-    pub fn set_periods(&mut self, periods: Vec<AnyPeriod>) {
-        self.periods = Some(periods);
+    /// Sets the configured strict limits. A crash then closes no windows of other families and periods, and lowered
+    /// limits are settled.
+    pub fn set_limits(&mut self, limits: BTreeSet<ConfiguredLimit>, now: Now) {
+        for limit in &limits {
+            self.shares.record_family(limit.family, limit.period);
+        }
+        self.transfers.set_limits(limits, now);
     }
 
     /// Records that the last `RightsInput::Assignment` was read from the database after the start of the process.
@@ -332,38 +376,6 @@ impl Rights {
         }
     }
 
-    /// Returns what peers need to know about this node.
-    pub fn facts(&self, now: Now) -> StrictFacts {
-        let (lost, inherited) = (self.counters.strict().lost(), self.counters.strict().inherited());
-        let held = |period: &AnyPeriod| {
-            let window = Window::at(*period, now.cluster_ms / 1000);
-            let own = Some(self.shares.share(window.start_s())).filter(|_| !lost.contains(window));
-            let shares = inherited.iter().map(|share| share.in_window(window)).chain(own);
-            (period.code(), shares.map(|share| share.bounds().1 - share.bounds().0).fold(0, u32::saturating_add))
-        };
-        let term = Some(self.shares.persisted().history.term);
-        StrictFacts { term, held: self.periods.iter().flatten().map(held).collect() }
-    }
-
-    /// Returns the state from which the problems follow.
-    pub(crate) fn condition(&self, now: Now) -> StrictCondition {
-        let (assignment, persisted) = (self.shares.assignment(), self.shares.persisted());
-        let assigned = |assignment: &ShareAssignment| match assignment.is_automatic() {
-            true => SHARE_PLACES,
-            false => assignment.places(),
-        };
-        StrictCondition {
-            status: self.shares.status(),
-            is_automatic: assignment.is_none_or(ShareAssignment::is_automatic),
-            facts: self.facts(now),
-            periods: self.periods.clone().unwrap_or_default(),
-            assigned: if persisted.standalone { SHARE_PLACES } else { assignment.map_or(0, assigned) },
-            listed: assignment.into_iter().flat_map(ShareAssignment::nodes).cloned().collect(),
-            is_unconfirmed: self.needs_confirmation(),
-            has_disk_failed: self.has_disk_failed,
-        }
-    }
-
     pub fn status(&self) -> StrictStatus {
         self.shares.status()
     }
@@ -377,29 +389,26 @@ impl Rights {
         self.transfers.stats
     }
 
-    /// Returns those of `most_used_any` whose period is one of the calendar.
-    pub fn most_used(&self, max: usize, now: Now) -> Vec<CounterUsage> {
-        of_calendar(self.most_used_any(max, now))
-    }
-
-    /// Returns the strict counters that have used the largest part of their limit, at most `max`.
-    pub(crate) fn most_used_any(&self, max: usize, now: Now) -> Vec<CounterUsage<AnyPeriod>> {
-        let mut rows = strict_usage(&self.counters, max, now.cluster_ms);
-        for row in &mut rows {
-            let window = Window::at(row.period, row.window_start_s);
-            row.sources = u32::try_from(self.transfers.partners(row.key, window)).unwrap_or(u32::MAX);
-        }
-        rows
-    }
-
     /// For tests: returns this node's share in windows that start at `start_s`.
     #[doc(hidden)]
     pub fn share_at(&self, start_s: u64) -> Share {
         self.shares.share(start_s)
     }
 
+    /// Answers the request of a peer, or defers it until the family of its counter is on the disk.
+    fn receive_request(&mut self, peer: String, request: RightsRequest, now: Now) -> Vec<RightsOutput> {
+        if self.deferred.len() >= DEFERRED_MAX
+            || family_field::with_period(&request)
+                .is_none_or(|(family, period)| self.shares.record_family(family, period))
+        {
+            return self.transfers.receive_request(&peer, &request, now);
+        }
+        self.deferred.push((peer, request));
+        Vec::new()
+    }
+
     /// Puts the content that was written into effect.
-    fn write_finished(&mut self) {
+    fn write_finished(&mut self, now: Now) {
         let (had_old_rights, shares) = (self.shares.has_old_rights(), self.shares.persisted().shares.clone());
         self.shares.write_finished();
         self.has_disk_failed = false;
@@ -415,6 +424,10 @@ impl Rights {
         if shares != self.shares.persisted().shares {
             self.transfers.rights_changed();
         }
+        for (peer, request) in std::mem::take(&mut self.deferred) {
+            let outputs = self.receive_request(peer, request, now);
+            self.unsent.extend(outputs);
+        }
     }
 
     /// Lets the counters open the windows that the file permits.
@@ -422,6 +435,10 @@ impl Rights {
         let (strict, persisted) = (self.counters.strict(), self.shares.persisted());
         let until_s = if self.shares.has_old_rights() { 0 } else { persisted.until_s };
         strict.set_longest(persisted.history.longest_s, persisted.history.lost);
+        strict.set_families(&persisted.history.families);
+        if persisted.history.longest_s > 0 {
+            strict.carry_counts_over();
+        }
         strict.set_schedule(&ShareSchedule { until_s, ..persisted.schedule() });
     }
 
@@ -453,37 +470,4 @@ impl Rights {
             self.counters.strict().set_prospect(prospect);
         }
     }
-}
-
-/// Returns the usage of strict counters in current windows: those that have used the largest part of their limit, at
-/// most `max`. `own` is the number of requests admitted here, `remote` the rights given to peers, and `remaining` the
-/// unspent rights of this node.
-fn strict_usage(counters: &Counters, max: usize, now_ms: u64) -> Vec<CounterUsage<AnyPeriod>> {
-    let mut rows = Vec::new();
-    counters.strict().for_each_any(|reading| {
-        let is_current =
-            |rights: &&WindowRights<AnyPeriod>| rights.window == Window::at(rights.window.period, now_ms / 1000);
-        if let Some(rights) = reading.windows.iter().find(is_current) {
-            rows.push(CounterUsage {
-                key: reading.key,
-                period: rights.window.period,
-                window_start_s: rights.window.start_s(),
-                limit: rights.limit,
-                own: rights.admitted,
-                remote: rights.given,
-                forecast: 0.0,
-                remaining: rights.spare(),
-                sources: 1,
-                strict: true,
-                name: reading.name.clone(),
-            });
-        }
-        // Bounds the memory, however many counters there are.
-        if rows.len() >= max.saturating_mul(2).max(1_024) {
-            keep_most_used(&mut rows, max);
-        }
-        true
-    });
-    keep_most_used(&mut rows, max);
-    rows
 }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::core::rights::assignment::Promise;
 use crate::counter::strict::share::Share;
-use crate::counter::strict::{InheritedShare, LostWindows, SavedRights, ShareSchedule};
+use crate::counter::strict::{InheritedShare, LostWindows, RecordedFamilies, SavedRights, ShareSchedule};
 use crate::counter::{Period, Window};
 
 /// Each write to the disk permits a process to open windows that start within this many seconds. After a crash, the next
@@ -67,7 +67,10 @@ pub(super) struct DiskHistory {
     pub initial_epoch: Option<u64>,
     /// Windows that are longer than this many seconds have not been opened.
     pub longest_s: u64,
+    /// The windows that are lost in all families of counters.
     pub lost: LostWindows,
+    #[serde(skip_serializing_if = "RecordedFamilies::is_empty")]
+    pub families: RecordedFamilies,
 }
 
 /// All rights of a process that has stopped.
@@ -118,8 +121,9 @@ impl PersistedShares {
         }
         let had_share = state.spans().any(|(from_s, ..)| from_s < until_s);
         let history = &mut state.history;
-        if state.saved.is_none() && had_share {
-            history.lost = history.lost.union(LostWindows { length_s: history.longest_s, until_s });
+        let open = LostWindows { length_s: history.longest_s, until_s };
+        if state.saved.is_none() && had_share && !history.families.lose(open) {
+            history.lost = history.lost.union(open);
         }
         if history.departure_s.take().is_some() || history.term == 0 {
             history.term = incarnation.max(history.term + 1);

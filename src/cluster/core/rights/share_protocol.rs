@@ -4,13 +4,14 @@
 //! the requests that this part permits in it. The module page of `rights` has the rules and the proof. Each decision is
 //! written to the disk before it takes effect.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cluster::core::rights::assignment::{AssignmentVersion, Promise, ShareAssignment};
 use crate::cluster::core::rights::automatic::LEAD_S;
 use crate::cluster::core::rights::persisted::{AHEAD_S, Estate, PersistedShares};
-use crate::counter::strict::LostWindows;
+use crate::counter::AnyPeriod;
 use crate::counter::strict::share::Share;
+use crate::counter::strict::{CounterFamily, LostWindows};
 
 /// The file is written again when less than this many seconds of the permitted time remain: every 10 s while strict
 /// limits are in use.
@@ -83,6 +84,8 @@ pub struct ShareProtocol {
     promises: BTreeMap<String, Promise>,
     /// Length in seconds of the longest window of a strict limit; 0 if there is none.
     longest_s: u64,
+    /// The families that the next write has to record.
+    unrecorded: BTreeSet<(CounterFamily, AnyPeriod)>,
     skewed: bool,
     /// Whether it is known that no operator removed this node before the process started.
     is_confirmed: bool,
@@ -112,6 +115,7 @@ impl ShareProtocol {
             assignment: None,
             promises: BTreeMap::new(),
             longest_s: 0,
+            unrecorded: BTreeSet::new(),
             skewed: false,
             is_first_disk: false,
             departure: None,
@@ -148,6 +152,15 @@ impl ShareProtocol {
     /// Sets the length of the longest window of a strict limit. While it is 0, `until_s` is not renewed.
     pub fn set_longest(&mut self, longest_s: u64) {
         self.longest_s = longest_s;
+    }
+
+    /// Has a family written to the disk. Returns whether it is there already.
+    pub fn record_family(&mut self, family: CounterFamily, period: AnyPeriod) -> bool {
+        let is_recorded = self.persisted.history.families.contains(family, period);
+        if !is_recorded {
+            self.unrecorded.insert((family, period));
+        }
+        is_recorded
     }
 
     /// Sets whether this node's clock differs too much from those of its peers. While it does, `until_s` does not
@@ -240,6 +253,8 @@ impl ShareProtocol {
             next.until_s = next.until_s.max(now_s + AHEAD_S);
         }
         next.history.longest_s = next.history.longest_s.max(self.longest_s);
+        self.unrecorded.retain(|(family, period)| !self.persisted.history.families.contains(*family, *period));
+        self.unrecorded.iter().for_each(|(family, period)| next.history.families.insert(*family, *period));
         if self.has_file || next != self.persisted {
             next.history.initial_epoch = self.initial_epoch.filter(|_| next.history.new_since_s.is_some());
         }

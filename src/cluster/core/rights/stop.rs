@@ -23,7 +23,8 @@ impl Rights {
     pub fn depart(&mut self, has_heir: bool) -> bool {
         let has_departed = !self.is_closed && self.shares.depart(has_heir);
         if has_departed && has_heir {
-            self.lost_at_close = Some(self.counters.strict().lost());
+            let of_families = self.shares.persisted().history.families.lost();
+            self.lost_at_close = Some(self.counters.strict().lost().union(of_families));
             self.close();
         }
         has_departed
@@ -68,7 +69,7 @@ impl Rights {
     /// Gives the unspent rights of open counters to peers, except to those that are `stopping`.
     pub fn hand_over(&mut self, stopping: &[String], now: Now) {
         stopping.iter().for_each(|peer| self.transfers.set_stopping(peer));
-        self.unsent = self.transfers.leave(now);
+        self.unsent.extend(self.transfers.leave(now));
     }
 
     /// Closes the counters and has their rights written to the disk.

@@ -49,3 +49,9 @@ impl Demand {
         if self.per_ms < 1.0 / 60_000.0 { 0.0 } else { self.per_ms }
     }
 }
+
+/// Returns how many of `spare` unspent rights this node would give to a peer if it needs `need` itself: the rest, or
+/// half if that is more. `StrictCounters::give` does the same.
+pub fn available(spare: u64, need: u64) -> u64 {
+    spare - need.min(spare.div_ceil(2))
+}

@@ -8,16 +8,22 @@
 //!    offers them. So a used-up limit costs one request per pair of nodes and window, and rights do not stay with a
 //!    node that has no traffic.
 //! 4. For hits that wait, several peers are asked at once (`waiting`).
+//! 5. A request contains the limit, which the peer applies to its window. So a raised limit also adds rights on nodes
+//!    without traffic. `settlement` handles lowered limits.
 //!
 //! `RightsRequest::wanted_total` and `RightsGrant::total` are totals between two processes in one window. A repeated
 //! request therefore gets the same rights again, and a repeated grant adds nothing.
 
 mod demand;
+pub(super) mod family_field;
 mod handover;
+mod inquiry;
 mod limit_field;
 mod period_field;
 mod request;
+mod settlement;
 mod waiting;
+mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,9 +31,12 @@ use std::sync::Arc;
 use tidegate_proto::frame::{Extensions, Frame, RightsGrant, RightsRequest, extension};
 use uuid::Uuid;
 
+use crate::cluster::core::rights::configured::LimitHistory;
 use crate::cluster::core::rights::events::{Now, RightsOutput};
-use crate::cluster::core::rights::transfer::demand::Demand;
-use crate::counter::strict::STRICT_LIMIT_MAX;
+use crate::cluster::core::rights::transfer::demand::{Demand, available};
+use crate::cluster::core::rights::transfer::family_field::family_in;
+use crate::cluster::core::rights::transfer::inquiry::{Inquiries, answer_in, inquiry_in};
+use crate::counter::strict::{ConfiguredLimit, STRICT_LIMIT_MAX};
 use crate::counter::{AnyWindow, Counters, Window};
 
 /// Maximum number of accounts. An account contains the transfers of one counter in one window. Without one, the counter
@@ -50,12 +59,12 @@ const OFFER_MS: u64 = 200;
 const RTT_MS: f64 = 50.0;
 /// Time in seconds for which an account is kept after the end of its window. Later grants are ignored.
 const GRACE_S: u64 = 10;
-/// Number of times that spare rights are offered to a peer that does not request them.
-const OFFERS_MAX: u8 = 5;
 /// Extension number in `RightsRequest::extensions`, without bytes: hits wait for the answer.
 const WAITING: u16 = 2;
 /// Extension number in both frames of the sender's `key_id`, 8 bytes little-endian.
 const KEY_ID: u16 = 3;
+/// Extension number in `RightsRequest::extensions`, without bytes: the rights are for a debt.
+const DEBT: u16 = 5;
 
 /// Key of a counter, and one of its windows.
 type AccountId = (u64, AnyWindow);
@@ -66,6 +75,7 @@ pub struct RightsTransfers {
     me: String,
     incarnation: u64,
     counters: Arc<Counters>,
+    pub(super) history: LimitHistory,
     peers: BTreeMap<String, Peer>,
     accounts: BTreeMap<AccountId, Account>,
     /// By class of periods: end in Unix seconds of the latest window whose accounts were removed.
@@ -124,9 +134,26 @@ struct Account {
     offer_after_ms: u64,
     /// Number of offers since the last denial.
     offers: u8,
+    /// The limit of the window when it was last looked at.
+    limit: u64,
+    inquiries: Inquiries,
+    /// The highest limit that the window may get, and the time until which that holds.
+    ceiling: Option<(u64, u64)>,
+}
+
+impl Peer {
+    /// Returns the time in ms after which a request without an answer has failed.
+    fn timeout_ms(&self) -> u64 {
+        (self.rtt_ms * 2.0) as u64 + REQUEST_TIMEOUT_MS
+    }
 }
 
 impl Account {
+    /// Whether a request is unanswered, or will be repeated.
+    fn expects_answers(&self) -> bool {
+        !self.requests.is_empty() || !self.skipped.is_empty()
+    }
+
     /// Whether a peer has no unanswered request, and has not missed one recently.
     fn may_ask(&self, peer: &str, now: Now) -> bool {
         !self.requests.iter().any(|(other, _)| other == peer)
@@ -140,6 +167,7 @@ impl RightsTransfers {
             me: me.to_owned(),
             incarnation,
             counters,
+            history: LimitHistory::default(),
             peers: BTreeMap::new(),
             accounts: BTreeMap::new(),
             expired_until_s: [0; 6],
@@ -185,6 +213,14 @@ impl RightsTransfers {
         }
     }
 
+    /// Replaces the configured limits.
+    pub fn set_limits(&mut self, limits: BTreeSet<ConfiguredLimit>, now: Now) {
+        if self.history.replace(limits, now.cluster_ms) {
+            self.counters.strict().set_lowerings(&self.history.lowerings);
+            self.lift_ceilings(u64::MAX);
+        }
+    }
+
     pub fn set_rtt(&mut self, peer: &str, rtt_ms: f64) {
         if let Some(peer) = self.peers.get_mut(peer).filter(|_| rtt_ms.is_finite() && rtt_ms >= 0.0) {
             peer.rtt_ms = rtt_ms;
@@ -205,12 +241,24 @@ impl RightsTransfers {
             return Vec::new();
         }
         let id = (request.key, window);
+        if let Some(lowering) = inquiry_in(request, window.period) {
+            return self.answer_inquiry(id, (peer, request), lowering, now);
+        }
+        // Without an answer, the peer repeats the request later.
+        let is_too_high =
+            self.accounts.get(&id).and_then(|account| account.ceiling).is_some_and(|it| request.limit > it.0);
+        if is_too_high || self.counters.strict().set_limit(id.0, window, family_in(request), request.limit).is_none() {
+            return Vec::new();
+        }
+        self.notice_raise(id);
         // A hit that waits at the peer goes before one that is only expected here.
         let is_urgent = extension(&request.extensions, WAITING).is_some();
         let has_last = self.counters.strict().rights(id.0, window).is_none_or(|rights| rights.spare() <= 1);
         let need = self.own_need(id, now);
         let need =
             if is_urgent && has_last { 0 } else { need }.max(self.counters.strict().waiting(id.0, window.period));
+        // No hit here gets a right before all debts are paid.
+        let need = if extension(&request.extensions, DEBT).is_some() { 0 } else { need };
         let Some(account) = self.account_mut(id) else { return Vec::new() };
         let process = (peer.to_owned(), request.incarnation);
         if account.given.len() >= PARTNERS_MAX && !account.given.contains_key(&process) {
@@ -246,6 +294,10 @@ impl RightsTransfers {
         let id = (grant.key, window);
         if !self.has_my_key(&grant.extensions) {
             return Vec::new();
+        }
+        self.receive_answer(id, peer, grant, now);
+        if answer_in(grant).is_some() {
+            return self.requests(id, now);
         }
         self.open_for_grant(peer, grant, id);
         let Some(account) = self.accounts.get_mut(&id).filter(|_| grant.incarnation == self.incarnation) else {
@@ -324,54 +376,6 @@ impl RightsTransfers {
         })
     }
 
-    /// Handles requests that have timed out, and offers spare rights to peers that lack some.
-    fn check_watched(&mut self, id: AccountId, now: Now, outputs: &mut Vec<RightsOutput>) {
-        let need = self.own_need(id, now);
-        let rights = self.counters.strict().rights(id.0, id.1);
-        let (Some(account), Some(rights)) = (self.accounts.get_mut(&id), rights) else {
-            self.watched.remove(&id);
-            return;
-        };
-        let peers = &self.peers;
-        let timeout_ms = |peer: &str| peers.get(peer).map_or(0, |peer| (peer.rtt_ms * 2.0) as u64 + REQUEST_TIMEOUT_MS);
-        let (pending, failed): (Vec<_>, Vec<_>) = std::mem::take(&mut account.requests)
-            .into_iter()
-            .partition(|(peer, sent_ms)| sent_ms + timeout_ms(peer) > now.mono_ms);
-        account.requests = pending;
-        if account.skipped.values().any(|until_ms| *until_ms <= now.mono_ms) {
-            account.skipped.retain(|_, until_ms| *until_ms > now.mono_ms);
-            self.counters.strict().set_exhausted(id.0, id.1, false);
-        }
-        for (peer, _) in failed {
-            account.urged.remove(&peer);
-            account.skipped.insert(peer, now.mono_ms + SKIP_MS);
-        }
-        let spare = available(rights.spare(), need);
-        let mut receivers = Vec::new();
-        if spare > 0 && !account.denied.is_empty() && now.mono_ms >= account.offer_after_ms + OFFER_MS {
-            // An offer may be lost, so it is repeated every second.
-            account.offer_after_ms = now.mono_ms + OFFER_MS * 4;
-            receivers = account.denied.iter().filter(|peer| peers.contains_key(*peer)).cloned().collect();
-            account.offers += 1;
-            if account.offers >= OFFERS_MAX {
-                account.denied.clear();
-            }
-        }
-        let may_offer = !account.denied.is_empty() && rights.spare() > 0;
-        if account.requests.is_empty() && account.skipped.is_empty() && !may_offer {
-            self.watched.remove(&id);
-        }
-        for peer in receivers {
-            let Some(incarnation) = self.peers.get(&peer).map(|peer| peer.incarnation) else { continue };
-            let given = self.accounts.get(&id).and_then(|account| account.given.get(&(peer.clone(), incarnation)));
-            let total = given.copied().unwrap_or(0);
-            outputs.push(self.grant(id, &peer, incarnation, total, spare, None));
-            self.stats.offers_sent += 1;
-        }
-        // After a failed request, another peer may be asked.
-        outputs.extend(self.requests(id, now));
-    }
-
     /// Returns the number of rights that this node will use itself until the window ends; 0 if it admits no hits.
     fn own_need(&mut self, id: AccountId, now: Now) -> u64 {
         let Some(rights) = self.counters.strict().rights(id.0, id.1).filter(|_| !self.idle) else { return 0 };
@@ -384,24 +388,30 @@ impl RightsTransfers {
     /// Returns a grant frame. `limit` is included if the receiver may not have the counter yet.
     fn grant(
         &self,
-        (key, window): AccountId,
+        id: AccountId,
         peer: &str,
         incarnation: u64,
         total: u64,
         spare: u64,
         limit: Option<u64>,
     ) -> RightsOutput {
-        let grant = RightsGrant {
+        let mut grant = RightsGrant { total, spare, ..self.empty_grant(id, incarnation) };
+        grant.extensions.splice(..0, limit.map(limit_field::to_extension));
+        RightsOutput::Send { peer: peer.to_owned(), frame: Frame::RightsGrant(grant) }
+    }
+
+    /// Returns a grant of no rights to the process with this incarnation.
+    fn empty_grant(&self, (key, window): AccountId, incarnation: u64) -> RightsGrant {
+        RightsGrant {
             key,
             period: period_field::number(window.period),
             window: window.number,
-            total,
+            total: 0,
             incarnation,
             donor_incarnation: self.incarnation,
-            spare,
-            extensions: limit.map(limit_field::to_extension).into_iter().chain(self.extensions(window)).collect(),
-        };
-        RightsOutput::Send { peer: peer.to_owned(), frame: Frame::RightsGrant(grant) }
+            spare: 0,
+            extensions: self.extensions(window),
+        }
     }
 
     /// Returns the extensions of every frame about a window.
@@ -430,7 +440,8 @@ impl RightsTransfers {
             }
             let previous = self.accounts.get(&(key, window.previous()));
             let per_ms = previous.map_or(0.0, |account| account.demand.per_ms());
-            let account = Account { demand: Demand::starting_at(per_ms), ..Account::default() };
+            let limit = self.counters.strict().rights(key, window).map_or(0, |rights| rights.limit);
+            let account = Account { demand: Demand::starting_at(per_ms), limit, ..Account::default() };
             self.accounts.insert(id, account);
         }
         self.accounts.get_mut(&id)
@@ -440,6 +451,7 @@ impl RightsTransfers {
     /// account, and with it the received total, is gone.
     fn expire(&mut self, now: Now) {
         self.counters.strict().expire(now.cluster_ms);
+        self.lift_ceilings(now.mono_ms);
         let expired_until_s = &mut self.expired_until_s;
         self.accounts.retain(|(_, window), _| {
             let is_expired = window.end_s().saturating_add(GRACE_S) <= now.cluster_ms / 1000;
@@ -463,6 +475,7 @@ impl RightsTransfers {
             account.spare.remove(peer);
             account.skipped.remove(peer);
             account.denied.remove(peer);
+            account.inquiries.due_ms.remove(peer);
         }
     }
 }
@@ -470,10 +483,4 @@ impl RightsTransfers {
 /// Returns a fingerprint of the key with which the subjects of counters are hashed.
 pub fn key_id(counters: &Counters) -> u64 {
     counters.subject(Uuid::max(), Uuid::max(), b"")
-}
-
-/// Returns how many of `spare` unspent rights this node would give to a peer if it needs `need` itself: the rest, or
-/// half if that is more. `StrictCounters::give` does the same.
-fn available(spare: u64, need: u64) -> u64 {
-    spare - need.min(spare.div_ceil(2))
 }

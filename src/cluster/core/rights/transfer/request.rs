@@ -4,7 +4,7 @@ use tidegate_proto::frame::{Frame, RightsRequest};
 
 use crate::cluster::core::rights::events::{Now, RightsOutput};
 use crate::cluster::core::rights::transfer::{
-    Account, AccountId, REQUEST_MIN_DIVISOR, RightsTransfers, WAITING, period_field,
+    Account, AccountId, DEBT, REQUEST_MIN_DIVISOR, RightsTransfers, WAITING, family_field, period_field,
 };
 use crate::counter::AnyPeriod;
 use crate::counter::strict::STRICT_LIMIT_MAX;
@@ -24,7 +24,8 @@ impl RightsTransfers {
             let id = (key, rights.window);
             let is_low = rights.refused > 0 || rights.spare() * 2 < rights.base + rights.received;
             let needs_account = || is_low && self.open_window(Some(rights.window), now).is_some();
-            if self.accounts.contains_key(&id) || needs_account() {
+            let is_unsettled = || self.counters.strict().unsettled(key, rights.window).is_some();
+            if self.accounts.contains_key(&id) || needs_account() || is_unsettled() {
                 outputs.extend(self.requests(id, now));
             } else {
                 outputs.extend(self.request_for_waiting(id, now));
@@ -32,8 +33,15 @@ impl RightsTransfers {
         }
     }
 
-    /// Returns the requests for hits that wait, and for those that are expected.
+    /// Returns the inquiries after a lowering, and the requests for a debt, for hits that wait, and for expected ones.
     pub(super) fn requests(&mut self, id: AccountId, now: Now) -> Vec<RightsOutput> {
+        self.notice_raise(id);
+        if let Some(mut inquiries) = self.inquire(id, now) {
+            if self.has_debt(id) {
+                inquiries.extend(self.request_for_waiting(id, now));
+            }
+            return inquiries;
+        }
         let mut outputs = self.request_for_waiting(id, now);
         outputs.extend(self.request_if_low(id, now));
         outputs
@@ -41,7 +49,7 @@ impl RightsTransfers {
 
     /// Returns a request for rights if the unspent ones will soon be used up.
     fn request_if_low(&mut self, id: AccountId, now: Now) -> Option<RightsOutput> {
-        if self.idle || self.peers.is_empty() {
+        if self.idle || self.peers.is_empty() || self.has_debt(id) {
             return None;
         }
         let (key, window) = id;
@@ -78,14 +86,14 @@ impl RightsTransfers {
         is_urgent: bool,
         now: Now,
     ) -> Option<RightsOutput> {
-        let (key, window) = id;
-        let mut extensions = self.extensions(window);
         let donor_incarnation = self.peers.get(&donor)?.incarnation;
+        let mut request = self.empty_request(id, limit, donor_incarnation);
+        request.extensions.extend(self.has_debt(id).then(|| (DEBT, Vec::new())));
         let account = self.accounts.get_mut(&id)?;
         if is_urgent {
             account.urged.insert(donor.clone());
-            extensions.push((WAITING, Vec::new()));
-            extensions.sort_unstable();
+            request.extensions.push((WAITING, Vec::new()));
+            request.extensions.sort_unstable();
         } else {
             account.urged.remove(&donor);
         }
@@ -93,17 +101,28 @@ impl RightsTransfers {
         account.requests.push((donor.clone(), now.mono_ms));
         self.watched.insert(id);
         self.stats.requests_sent += 1;
-        let request = RightsRequest {
+        request.wanted_total = (received + more).min(STRICT_LIMIT_MAX);
+        Some(RightsOutput::Send { peer: donor, frame: Frame::RightsRequest(request) })
+    }
+
+    /// Returns a request for no rights to the process with this incarnation.
+    pub(super) fn empty_request(&self, (key, window): AccountId, limit: u64, donor_incarnation: u64) -> RightsRequest {
+        let mut extensions = self.extensions(window);
+        extensions.push(family_field::to_extension(self.counters.strict().family(key, window.period)));
+        RightsRequest {
             key,
             period: period_field::number(window.period),
             window: window.number,
             limit,
-            wanted_total: (received + more).min(STRICT_LIMIT_MAX),
+            wanted_total: 0,
             incarnation: self.incarnation,
             donor_incarnation,
             extensions,
-        };
-        Some(RightsOutput::Send { peer: donor, frame: Frame::RightsRequest(request) })
+        }
+    }
+
+    fn has_debt(&self, id: AccountId) -> bool {
+        self.counters.strict().rights(id.0, id.1).is_some_and(|rights| rights.debt() > 0)
     }
 
     /// Returns the peer that reported most spare rights, else the nearest one that has not reported any number.

@@ -1,4 +1,4 @@
-//! Requests rights for the hits that wait for one, from several peers at once.
+//! Requests rights for the hits that wait for one, and for a debt, from several peers at once.
 //!
 //! The first round goes to as many of the nearest peers as are expected to have two base rights. If that was not
 //! enough, the second round goes to all others. When every peer has answered that it has none, hits are refused without
@@ -10,19 +10,18 @@ use crate::cluster::core::rights::events::{Now, RightsOutput};
 use crate::cluster::core::rights::transfer::{Account, AccountId, REQUEST_MIN_DIVISOR, RightsTransfers};
 
 impl RightsTransfers {
-    /// Returns the requests for the hits that wait in an account.
+    /// Returns the requests for the hits that wait in an account, and for its debt.
     pub(super) fn request_for_waiting(&mut self, id: AccountId, now: Now) -> Vec<RightsOutput> {
         let (key, window) = id;
         let Some(rights) = self.counters.strict().rights(key, window) else { return Vec::new() };
-        let lacking = self.counters.strict().waiting(key, window.period).saturating_sub(rights.spare());
+        let lacking = self.counters.strict().waiting(key, window.period).saturating_sub(rights.spare()) + rights.debt();
         if lacking == 0 || window.end_s() * 1000 <= now.cluster_ms {
             return Vec::new();
         }
-        let has_account = !self.idle && self.account_mut(id).is_some();
+        let has_account = (!self.idle || rights.debt() > 0) && self.account_mut(id).is_some();
         let account = self.accounts.get(&id).filter(|_| has_account);
         let donors = account.map(|account| self.donors_for(account, lacking, rights.limit, now)).unwrap_or_default();
-        if donors.is_empty() && account.is_none_or(|account| account.requests.is_empty() && account.skipped.is_empty())
-        {
+        if donors.is_empty() && !account.is_some_and(Account::expects_answers) {
             self.counters.strict().set_exhausted(key, window, true);
         }
         let more = lacking.max(rights.limit / REQUEST_MIN_DIVISOR);

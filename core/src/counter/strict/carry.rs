@@ -1,0 +1,71 @@
+//! Carries the count of a window over when a limit becomes strict, or ceases to be.
+//!
+//! Each request that a strict limit admits is also counted in an estimated counter of its own, the *twin*, which nodes
+//! exchange and store like any other. A limit that is not strict is lowered by the count of the twin, and a strict limit
+//! by the count of the ordinary counter. So no request counts twice, however often the guarantee changes.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use smallvec::SmallVec;
+
+use crate::counter::any_period::AnyPeriod;
+use crate::counter::estimated::EstimatedCounters;
+use crate::counter::limit::{Charge, Limit};
+use crate::counter::period::{Consistency, Period};
+
+/// Exclusive or of a subject and that of its twin, and so also of their keys. It is part of stored counts.
+pub(super) const TWIN_MASK: u64 = 0x5851_f42d_4c95_7f2d;
+
+/// The estimated counters, as strict limits use them.
+#[derive(Default)]
+pub(crate) struct Carryover {
+    /// `None`: nothing is carried over.
+    estimated: Option<Arc<EstimatedCounters>>,
+    /// Whether the cluster has or had strict limits. Until then, other limits do not look for twins.
+    is_on: AtomicBool,
+}
+
+/// Whether a window of this period is long enough for changes within it to matter: a minute or more. Shorter ones have
+/// no twins, and their debts are not settled.
+pub fn is_long(period: AnyPeriod) -> bool {
+    period.length_s() >= Period::Minute.length_s() && !period.is_sliding()
+}
+
+impl Carryover {
+    pub(super) fn new(estimated: Arc<EstimatedCounters>) -> Self {
+        Self { estimated: Some(estimated), is_on: AtomicBool::new(false) }
+    }
+
+    pub(super) fn turn_on(&self) {
+        self.is_on.store(true, Ordering::Relaxed);
+    }
+
+    #[inline]
+    pub(crate) fn is_on(&self) -> bool {
+        self.is_on.load(Ordering::Relaxed)
+    }
+
+    /// Returns the number of requests in the current window that limits have admitted which are not strict.
+    pub(super) fn ordinary_count(&self, subject: u64, period: AnyPeriod, unix_ms: u64) -> u64 {
+        self.count(subject, Consistency::Cluster, period, unix_ms)
+    }
+
+    /// Returns the number of requests in the current window that strict limits have admitted.
+    pub(crate) fn strict_count(&self, subject: u64, consistency: Consistency, period: AnyPeriod, unix_ms: u64) -> u64 {
+        self.count(subject ^ TWIN_MASK, consistency, period, unix_ms)
+    }
+
+    /// Counts a request that strict limits have admitted.
+    pub(super) fn add<P: Copy + Into<AnyPeriod>>(&self, subject: u64, limits: &[Limit<P>], unix_ms: u64) {
+        let Some(estimated) = self.estimated.as_ref().filter(|_| self.is_on()) else { return };
+        let long: SmallVec<[_; 6]> = limits.iter().map(Limit::any).filter(|limit| is_long(limit.period)).collect();
+        let charge = Charge { has_penalty: true, ..Charge::ONE };
+        estimated.add(subject ^ TWIN_MASK, Consistency::Cluster, &long[..], charge, unix_ms);
+    }
+
+    fn count(&self, subject: u64, consistency: Consistency, period: AnyPeriod, unix_ms: u64) -> u64 {
+        let estimated = self.estimated.as_ref().filter(|_| self.is_on() && is_long(period));
+        estimated.map_or(0, |estimated| estimated.counts(subject, consistency, period, unix_ms).current)
+    }
+}

@@ -1,0 +1,216 @@
+//! Decides a request in the shard of its subject, or finds what it has to wait for.
+
+use smallvec::SmallVec;
+use tokio::sync::watch;
+
+use crate::counter::any_period::AnyPeriod;
+use crate::counter::calendar::AnyWindow;
+use crate::counter::keys;
+use crate::counter::limit::Verdict;
+use crate::counter::strict::account::RightProspect;
+use crate::counter::strict::family::StrictSubject;
+use crate::counter::strict::shard::{OpenError, StrictShard};
+
+/// Number of admitted requests at which a counter without a display name requests one. It also requests one at each
+/// request from a tenth of its limit on.
+const NAMING_THRESHOLD: u64 = 8;
+/// Maximum number of requests that wait for the rights of one counter, and of those that wait in one shard for their
+/// windows to open. Further requests are refused at once.
+const WAITING_MAX: usize = 1_024;
+
+/// One limit of a request, in its current window.
+#[derive(Clone, Copy)]
+pub(super) struct WindowLimit {
+    pub subject: StrictSubject,
+    pub window: AnyWindow,
+    /// The limit in the configuration.
+    pub configured: u64,
+    /// Number of requests that were admitted while the limit was not strict.
+    pub carried: u64,
+    /// Number of requests that strict limits have admitted on all nodes, as far as it was reported.
+    pub counted: u64,
+}
+
+/// Effects of a request that have to be reported to the task which exchanges rights with peers.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct StrictHitOutcome {
+    /// Whether a counter was added to `StrictShard::changed`.
+    pub newly_changed: bool,
+    /// Length in seconds of the longest window of the request that may not be opened yet; 0 if there is none.
+    pub early_length_s: u64,
+}
+
+/// Whether one limit admits a request.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Room {
+    Right,
+    NoRight,
+    /// The limit was lowered, and peers may have debts.
+    Unsettled,
+    /// The counts have reached the limit, so no right would help.
+    UsedUp,
+}
+
+impl WindowLimit {
+    pub fn key(&self) -> u64 {
+        keys::key_of(self.subject.hash, self.window.period)
+    }
+
+    /// Returns the number of rights in the window, on all nodes.
+    pub fn rights(&self) -> u64 {
+        self.configured.saturating_sub(self.carried)
+    }
+}
+
+impl StrictHitOutcome {
+    fn came_early(&mut self, period: AnyPeriod) {
+        self.early_length_s = self.early_length_s.max(period.length_s());
+    }
+}
+
+impl StrictShard {
+    /// Admits a request if there is an unspent right for every limit, and then spends one of each.
+    pub(super) fn hit(&mut self, limits: &[WindowLimit], now_ms: u64, outcome: &mut StrictHitOutcome) -> Verdict {
+        let mut verdict = Verdict { admitted: true, at_ms: now_ms, ..Verdict::default() };
+        for limit in limits {
+            let room = self.room(limit);
+            match room {
+                Ok(_) => {}
+                Err(OpenError::Full) => self.stats.table_full += 1,
+                Err(OpenError::NotYet | OpenError::Past | OpenError::Suspended) => self.stats.closed += 1,
+            }
+            if room == Err(OpenError::NotYet) {
+                outcome.came_early(limit.window.period);
+            }
+            verdict.admitted &= room == Ok(Room::Right);
+            verdict.usage.push(room.map_or(limit.configured, |room| self.usage(limit, room)));
+        }
+        for limit in limits {
+            self.record(limit, &mut verdict, outcome);
+        }
+        self.stats.admitted += u64::from(verdict.admitted);
+        self.stats.refused += u64::from(!verdict.admitted);
+        verdict
+    }
+
+    /// Returns a channel for each limit that has no right now but may get one soon. Empty if the request can be decided:
+    /// it has all rights, or one limit refuses it in any case.
+    pub(super) fn changes_to_await(
+        &mut self,
+        limits: &[WindowLimit],
+        outcome: &mut StrictHitOutcome,
+    ) -> SmallVec<[watch::Receiver<()>; 2]> {
+        let mut changes = SmallVec::new();
+        for limit in limits {
+            let change = match self.room(limit) {
+                Ok(Room::Right) => continue,
+                Ok(Room::NoRight | Room::Unsettled) => self.await_right(limit, outcome),
+                Err(OpenError::NotYet) if self.opening.receiver_count() < WAITING_MAX => {
+                    outcome.came_early(limit.window.period);
+                    Some(self.opening.subscribe())
+                }
+                Ok(Room::UsedUp) | Err(_) => None,
+            };
+            let Some(change) = change else { return SmallVec::new() };
+            changes.push(change);
+        }
+        changes
+    }
+
+    /// Gives the window of a request its limit, and returns whether that admits the request.
+    fn room(&mut self, limit: &WindowLimit) -> Result<Room, OpenError> {
+        let (WindowLimit { subject, window, .. }, key) = (*limit, limit.key());
+        if limit.rights() == 0 {
+            return Ok(Room::UsedUp);
+        }
+        if self.suspended {
+            return Err(OpenError::Suspended);
+        }
+        // Two of the 2^64 subjects have the same key. Operations by key look only in the shard of one of them, so the
+        // requests of the other one are refused.
+        if keys::subject_of(key, window.period) != subject.hash {
+            return Err(OpenError::Full);
+        }
+        let rights = self.set_limit(key, window, subject.family, limit.rights())?;
+        Ok(if rights.admitted.max(limit.counted) >= rights.limit {
+            Room::UsedUp
+        } else if self.is_unsettled(limit) {
+            Room::Unsettled
+        } else if rights.spare() > 0 {
+            Room::Right
+        } else {
+            Room::NoRight
+        })
+    }
+
+    /// Whether the limit was lowered in this window, and the connected peers have not confirmed that they have no debts.
+    /// The counter then has them asked.
+    fn is_unsettled(&mut self, limit: &WindowLimit) -> bool {
+        let lowering = self.lowerings.get(&(limit.subject.family, limit.window.period, limit.configured)).copied();
+        let lowering = lowering.filter(|it| it.applies_to(limit.window) && self.prospect != RightProspect::None);
+        let Some(lowering) = lowering else { return false };
+        let Some(counter) = self.counters.get_mut(&limit.key()) else { return false };
+        let settlement = counter.settlement(limit.window);
+        settlement.limit = limit.rights();
+        if settlement.lowering.replace(lowering) == Some(lowering) {
+            return !settlement.is_complete;
+        }
+        settlement.is_complete = false;
+        counter.exhausted_in = None;
+        true
+    }
+
+    /// Returns the usage to report. It does not decrease while the limit stays the same.
+    fn usage(&mut self, limit: &WindowLimit, room: Room) -> u64 {
+        let Some((counter, at)) = self.window_mut(limit.key(), limit.window) else {
+            return limit.carried + limit.counted;
+        };
+        if matches!(room, Room::NoRight | Room::UsedUp) {
+            counter.refused_in = counter.refused_in.max(Some(limit.window.number));
+        }
+        let rights = &counter.windows[at];
+        let used = limit.carried + limit.counted.max(rights.admitted + rights.given);
+        let is_closed = room != Room::Right || counter.refused_in == Some(limit.window.number);
+        if is_closed { used.max(limit.configured) } else { used }
+    }
+
+    /// Returns the channel on which a request waits for a right; `None` if it cannot get one.
+    fn await_right(&mut self, limit: &WindowLimit, outcome: &mut StrictHitOutcome) -> Option<watch::Receiver<()>> {
+        let prospect = self.prospect;
+        let (counter, at) = self.window_mut(limit.key(), limit.window)?;
+        let may_come = match prospect {
+            RightProspect::None => false,
+            RightProspect::FromPeers => counter.exhausted_in != Some(limit.window.number),
+            RightProspect::FromShare => true,
+        };
+        // More requests than the limit has left cannot all get a right.
+        let left = limit.rights().saturating_sub(counter.windows[at].admitted).min(WAITING_MAX as u64);
+        if !may_come || counter.waiting_count() >= left {
+            return None;
+        }
+        let change = counter.waiting.get_or_insert_with(|| watch::Sender::new(())).subscribe();
+        if !std::mem::replace(&mut counter.is_listed, true) {
+            self.changed.push((limit.key(), limit.window.period));
+            outcome.newly_changed = true;
+        }
+        Some(change)
+    }
+
+    /// Counts the request as admitted or refused, as the verdict says.
+    fn record(&mut self, limit: &WindowLimit, verdict: &mut Verdict, outcome: &mut StrictHitOutcome) {
+        let Some((counter, at)) = self.window_mut(limit.key(), limit.window) else { return };
+        let rights = &mut counter.windows[at];
+        if verdict.admitted {
+            rights.admitted += 1;
+            let counted = rights.admitted;
+            verdict.needs_name |=
+                counter.name.is_none() && (counted == NAMING_THRESHOLD || counted * 10 >= rights.limit);
+        } else {
+            rights.refused += 1;
+        }
+        if !std::mem::replace(&mut counter.is_listed, true) {
+            self.changed.push((limit.key(), limit.window.period));
+            outcome.newly_changed = true;
+        }
+    }
+}

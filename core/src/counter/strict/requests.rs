@@ -1,0 +1,116 @@
+//! What requests call: finds their limits and counts, has their shard decide, and lets them wait.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use smallvec::SmallVec;
+use tokio::time::Instant;
+
+use crate::counter::any_period::AnyPeriod;
+use crate::counter::calendar::Window;
+use crate::counter::limit::{Limit, Verdict};
+use crate::counter::period::Consistency;
+use crate::counter::strict::StrictCounters;
+use crate::counter::strict::account::{STRICT_LIMIT_MAX, WindowRights};
+use crate::counter::strict::decision::{StrictHitOutcome, WindowLimit};
+use crate::counter::strict::family::StrictSubject;
+use crate::counter::strict::wait::RightWait;
+
+impl StrictCounters {
+    /// Decides a request and spends its rights if it is admitted; see [`crate::counter::Counters::hit`].
+    pub fn hit<P: Copy + Into<AnyPeriod>>(&self, subject: StrictSubject, limits: &[Limit<P>], unix_ms: u64) -> Verdict {
+        let (windows, mut outcome) = (self.window_limits(subject, limits, unix_ms), StrictHitOutcome::default());
+        let verdict = self.shard_of(subject.hash).hit(&windows, self.cluster_ms(unix_ms), &mut outcome);
+        if verdict.admitted {
+            self.carryover.add(subject.hash, limits, unix_ms);
+        }
+        self.report(outcome);
+        verdict
+    }
+
+    /// Decides a request like `hit`, unless it lacks a right that it may get soon.
+    pub fn hit_or_wait<P: Copy + Into<AnyPeriod>>(
+        &self,
+        subject: StrictSubject,
+        limits: &[Limit<P>],
+        unix_ms: u64,
+    ) -> Result<Verdict, Box<RightWait>> {
+        let (windows, mut outcome) = (self.window_limits(subject, limits, unix_ms), StrictHitOutcome::default());
+        let mut shard = self.shard_of(subject.hash);
+        let changes = shard.changes_to_await(&windows, &mut outcome);
+        let verdict = changes.is_empty().then(|| shard.hit(&windows, self.cluster_ms(unix_ms), &mut outcome));
+        drop(shard);
+        if verdict.as_ref().is_some_and(|verdict| verdict.admitted) {
+            self.carryover.add(subject.hash, limits, unix_ms);
+        }
+        self.report(outcome);
+        let limits = limits.iter().map(Limit::any);
+        verdict.ok_or_else(|| Box::new(RightWait { subject, limits: limits.collect(), unix_ms, changes }))
+    }
+
+    /// Decides a waiting request as soon as it has its rights or cannot get them, and after `timeout` at the latest.
+    pub async fn wait(&self, mut wait: Box<RightWait>, timeout: Duration) -> Verdict {
+        let (began, arrival_ms) = (Instant::now(), wait.unix_ms);
+        loop {
+            let _ = tokio::time::timeout_at(began + timeout, wait.changed()).await;
+            wait.changes.clear();
+            let waited = began.elapsed();
+            let unix_ms = arrival_ms.saturating_add(u64::try_from(waited.as_millis()).unwrap_or(u64::MAX));
+            if waited >= timeout {
+                let verdict = self.hit(wait.subject, &wait.limits, unix_ms);
+                self.timed_out.fetch_add(u64::from(!verdict.admitted), Ordering::Relaxed);
+                return verdict;
+            }
+            match self.hit_or_wait(wait.subject, &wait.limits, unix_ms) {
+                Ok(verdict) => return verdict,
+                Err(next) => wait = next,
+            }
+        }
+    }
+
+    /// Returns the rights that a request under this limit would find, and changes nothing.
+    pub(crate) fn available(
+        &self,
+        subject: StrictSubject,
+        period: AnyPeriod,
+        limit: u64,
+        unix_ms: u64,
+    ) -> WindowRights<AnyPeriod> {
+        let limit = self.window_limit(subject, period, limit, unix_ms);
+        self.shard_of(subject.hash).rights_with(limit.key(), limit.window, subject.family, limit.rights())
+    }
+
+    fn cluster_ms(&self, unix_ms: u64) -> u64 {
+        unix_ms.saturating_add_signed(self.offset_ms.load(Ordering::Relaxed))
+    }
+
+    fn window_limit(&self, subject: StrictSubject, period: AnyPeriod, limit: u64, unix_ms: u64) -> WindowLimit {
+        WindowLimit {
+            subject,
+            window: Window::at(period, self.cluster_ms(unix_ms) / 1000),
+            configured: limit.min(STRICT_LIMIT_MAX),
+            carried: self.carryover.ordinary_count(subject.hash, period, unix_ms),
+            counted: self.carryover.strict_count(subject.hash, Consistency::Cluster, period, unix_ms),
+        }
+    }
+
+    fn window_limits<P: Copy + Into<AnyPeriod>>(
+        &self,
+        subject: StrictSubject,
+        limits: &[Limit<P>],
+        unix_ms: u64,
+    ) -> SmallVec<[WindowLimit; 6]> {
+        limits.iter().map(|it| self.window_limit(subject, it.period.into(), it.max_requests(), unix_ms)).collect()
+    }
+
+    /// Reports the effects of a request to the task that exchanges rights with peers.
+    fn report(&self, outcome: StrictHitOutcome) {
+        if outcome.early_length_s > 0 {
+            self.early_length_s.fetch_max(outcome.early_length_s, Ordering::AcqRel);
+        }
+        if outcome.newly_changed || outcome.early_length_s > 0 {
+            self.has_changes.store(true, Ordering::Release);
+            self.wake();
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! The strict limits in the configuration, and those of them that were lowered in the current windows.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::counter::strict::{ConfiguredLimit, CounterFamily, Lowering, Lowerings, is_long};
+use crate::counter::{AnyPeriod, AnyWindow, Window};
+
+/// Maximum number of families and windows whose greatest limit is remembered.
+const GREATEST_MAX: usize = 65_536;
+
+#[derive(Default)]
+pub(super) struct LimitHistory {
+    /// `None`: the limits are unknown, and may have any family and period.
+    pub limits: Option<BTreeSet<ConfiguredLimit>>,
+    /// The families of `limits` by period.
+    pub families: BTreeMap<AnyPeriod, BTreeSet<CounterFamily>>,
+    /// The greatest limit of each family in earlier configurations, by current window.
+    greatest: BTreeMap<(CounterFamily, AnyWindow), u64>,
+    pub lowerings: Lowerings,
+}
+
+impl LimitHistory {
+    /// Replaces the limits. Returns whether they have changed. A new or changed limit counts as lowered if its family
+    /// has had a higher one in the current window, because it may apply to the same counters.
+    pub fn replace(&mut self, limits: BTreeSet<ConfiguredLimit>, now_ms: u64) -> bool {
+        if self.limits.as_ref() == Some(&limits) {
+            return false;
+        }
+        let previous = self.limits.take().unwrap_or_default();
+        let current = |period: AnyPeriod| Window::at(period, now_ms / 1000);
+        self.greatest.retain(|(_, window), _| *window == current(window.period));
+        for earlier in previous.iter().filter(|earlier| is_long(earlier.period)) {
+            if self.greatest.len() < GREATEST_MAX {
+                let greatest = self.greatest.entry((earlier.family, current(earlier.period))).or_default();
+                *greatest = earlier.limit.max(*greatest);
+            }
+        }
+        self.lowerings.retain(|_, old| limits.contains(&old.to) && old.applies_to(current(old.to.period)));
+        for to in limits.difference(&previous).copied() {
+            if self.greatest.get(&(to.family, current(to.period))) > Some(&to.limit) {
+                self.lowerings.insert((to.family, to.period, to.limit), Lowering { to, at_ms: now_ms });
+            }
+        }
+        self.families.clear();
+        for limit in &limits {
+            self.families.entry(limit.period).or_default().insert(limit.family);
+        }
+        self.limits = Some(limits);
+        true
+    }
+}

@@ -1,0 +1,117 @@
+//! Limits that are added, raised and lowered.
+
+use tidegate_proto::frame::Extensions;
+
+use super::*;
+use crate::counter::strict::share::SHARE_PLACES;
+
+/// Returns a limit per day of the family with this number.
+fn daily(family: u64, limit: u64) -> ConfiguredLimit {
+    ConfiguredLimit { plugin: uuid::Uuid::nil(), family: CounterFamily(family), period: Period::Day.into(), limit }
+}
+
+/// Starts a process that has these limits from its start.
+fn configured(name: &str, disk: Option<&str>, limits: &[ConfiguredLimit], standalone: bool) -> Node {
+    let counters = Arc::new(Counters::new(CounterOptions { capacity: 4_096, key: [7; 16] }));
+    let me = RightsIdentity { node_id: name.to_owned(), incarnation: 1, standalone };
+    let rights = Rights::new(me, counters.clone(), disk.and_then(PersistedShares::from_text), at(0));
+    let mut node = Node { rights, disk: None, counters, promise: None };
+    node.rights.confirm_first_disk();
+    node.configure(limits, 0);
+    node
+}
+
+impl Node {
+    fn configure(&mut self, limits: &[ConfiguredLimit], ms: u64) {
+        self.rights.set_limits(limits.iter().copied().collect(), at(ms));
+        self.rights.on(RightsInput::InUse(true), at(ms));
+        self.poll(ms);
+    }
+
+    /// Returns how many of `hits` the node admits for the only subject of a limit.
+    fn spend(&self, ConfiguredLimit { family, period, limit, .. }: ConfiguredLimit, ms: u64, hits: usize) -> usize {
+        let (subject, limits) =
+            (StrictSubject { hash: family.0 << 8, family }, [Limit { period, limit: limit as f64 }]);
+        (0..hits).filter(|_| self.counters.strict().hit(subject, &limits, BEGIN_MS + ms).admitted).count()
+    }
+}
+
+/// Returns the connected nodes "a" and "b", each with half of a limit of 100, of which "a" has spent 50.
+fn half_spent() -> (Node, Node) {
+    let [mut a, mut b] = ["a", "b"].map(|name| configured(name, None, &[daily(1, 100)], false));
+    let weights = roster(&[&a, &b], 0).next_weights(None).unwrap_or_default();
+    agree(&mut [&mut a, &mut b], &weights, 0);
+    a.connect("b", 0);
+    b.connect("a", 0);
+    assert_eq!(a.spend(daily(1, 100), 0, 50), 50);
+    a.counters.strict().drain_changed_any(&mut Vec::new(), 9);
+    (a, b)
+}
+
+/// Sends 20 requests to "b" every 100 ms for 3 s, and returns how many were admitted. Frames pass `edit`.
+fn admitted_by_b(a: &mut Node, b: &mut Node, limit: u64, from_ms: u64, edit: fn(&mut Extensions)) -> usize {
+    let mut admitted = 0;
+    for ms in (from_ms..from_ms + 3_000).step_by(100) {
+        admitted += b.spend(daily(1, limit), ms, 20);
+        let mut frames = [b.poll(ms), a.poll(ms)].concat();
+        while !frames.is_empty() {
+            let (to, mut frame) = frames.remove(0);
+            let (node, from) = if to == "a" { (&mut *a, "b") } else { (&mut *b, "a") };
+            let outputs = match &mut frame {
+                Frame::RightsRequest(request) => {
+                    edit(&mut request.extensions);
+                    node.receive_request(from, request.clone(), ms)
+                }
+                Frame::RightsGrant(grant) => {
+                    edit(&mut grant.extensions);
+                    node.receive_grant(from, grant.clone(), ms)
+                }
+                _ => Vec::new(),
+            };
+            frames.extend(outputs.into_iter().filter_map(|output| match output {
+                RightsOutput::Send { peer, frame } => Some((peer, frame)),
+                _ => None,
+            }));
+        }
+    }
+    admitted
+}
+
+#[test]
+fn a_changed_limit_counts_what_a_peer_without_further_requests_has_spent() {
+    for (limit, expected) in [(20, 0), (50, 0), (70, 20), (160, 110)] {
+        let (mut a, mut b) = half_spent();
+        [&mut a, &mut b].into_iter().for_each(|node| node.configure(&[daily(1, limit)], 1_000));
+        assert_eq!(admitted_by_b(&mut a, &mut b, limit, 1_000, |_| ()), expected, "{limit}");
+        [&mut a, &mut b].into_iter().for_each(|node| node.configure(&[daily(1, 200)], 4_000));
+        assert_eq!(admitted_by_b(&mut a, &mut b, 200, 4_000, |_| ()), 150 - expected, "after {limit}");
+    }
+}
+
+#[test]
+fn a_lowered_limit_waits_for_a_peer_that_lacks_it_but_not_for_ever() {
+    let (mut a, mut b) = half_spent();
+    b.configure(&[daily(1, 70)], 1_000);
+    assert_eq!(admitted_by_b(&mut a, &mut b, 70, 1_000, |_| ()), 0);
+    assert!(admitted_by_b(&mut a, &mut b, 70, 6_000, |_| ()) >= 20);
+}
+
+#[test]
+fn a_lowered_limit_does_not_wait_for_a_peer_that_ignores_all_extensions() {
+    let (mut a, mut b) = half_spent();
+    [&mut a, &mut b].into_iter().for_each(|node| node.configure(&[daily(1, 70)], 1_000));
+    assert!((20..=35).contains(&admitted_by_b(&mut a, &mut b, 70, 1_000, Vec::clear)));
+}
+
+#[test]
+fn a_crash_closes_only_the_families_and_periods_that_the_disk_has_had() {
+    let yearly = ConfiguredLimit { period: Period::Year.into(), ..daily(1, 9) };
+    let first = configured("a", None, &[daily(1, 9)], true);
+    assert_eq!([daily(1, 9), daily(2, 9), yearly].map(|limit| first.spend(limit, 0, 1)), [1, 0, 0]);
+    let mut second = configured("a", first.disk.as_deref(), &[daily(2, 9), yearly], true);
+    assert!(second.rights.facts(at(0)).held.values().all(|places| *places == SHARE_PLACES));
+    second.configure(&[daily(1, 20), daily(2, 9), yearly], 0);
+    assert_eq!([daily(1, 20), daily(2, 9), yearly].map(|limit| second.spend(limit, 0, 5)), [0, 5, 5]);
+    let third = configured("a", second.disk.as_deref(), &[daily(2, 9), daily(3, 9)], true);
+    assert_eq!([daily(2, 9), daily(3, 9)].map(|limit| third.spend(limit, 0, 20)), [0, 9]);
+}
