@@ -55,7 +55,7 @@ static FIELDS: &[Field] = &[
     Field::number("error_code").default(Literal::Int(429)).checks(&[Check::GreaterThan(0)]),
     Field::string("error_message").default(Literal::Str("API rate limit exceeded")),
     Field::number("sync_rate").required().default(Literal::Int(-1)),
-    Field::string("guarantee").tidegate_only().checks(&[Check::OneOf(&["forecast", "strict"])]),
+    strict::GUARANTEE_FIELD,
     strict::WAIT_FIELD,
 ];
 

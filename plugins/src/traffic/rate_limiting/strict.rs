@@ -13,6 +13,9 @@ use tidegate_core::entity::validate::foreign_id;
 use tidegate_core::plugin::{Exchange, Resume, Step};
 use uuid::Uuid;
 
+pub(crate) const GUARANTEE_FIELD: Field =
+    Field::string("guarantee").tidegate_only().checks(&[Check::OneOf(&["forecast", "strict"])]);
+
 /// The field of the config with the longest wait for a right.
 pub(crate) const WAIT_FIELD: Field =
     Field::integer("strict_wait_ms").tidegate_only().checks(&[Check::Between(0, 10_000)]);

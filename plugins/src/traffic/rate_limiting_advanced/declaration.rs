@@ -13,44 +13,69 @@ use tidegate_core::entity::kind::plugin_declaration::{ConfigNotice, PluginDeclar
 
 use crate::fields::{TEXT, enterprise_redis, flag};
 use crate::traffic::rate_limiting::declaration::{PATH, STRICT_SECOND_MIN};
-use crate::traffic::rate_limiting::strict::WAIT_FIELD;
+use crate::traffic::rate_limiting::strict::{GUARANTEE_FIELD, WAIT_FIELD};
+
+/// Declares the config of both plugins, with two lists of further fields at their places in Kong's order.
+macro_rules! config {
+    ([$($identifier:expr),* $(,)?], [$($other:expr),* $(,)?]) => {
+        RecordSchema::of(&[
+            Field::array("limit", &Field::number("").checks(&[Check::Custom(check_not_negative)])).required(),
+            Field::array("window_size", &Field::number("").checks(&[Check::Custom(check_size)])).required(),
+            Field::string("window_type")
+                .default(Literal::Str("sliding"))
+                .checks(&[Check::OneOf(&["fixed", "sliding"])]),
+            $($identifier,)*
+            Field::string("strategy")
+                .required()
+                .default(Literal::Str("local"))
+                .checks(&[Check::OneOf(&["cluster", "local", "redis"])]),
+            Field::number("sync_rate").checks(&[Check::Custom(check_sync_rate)]),
+            Field::string("namespace"),
+            flag("disable_penalty", false),
+            Field::number("retry_after_jitter_max")
+                .default(Literal::Int(0))
+                .checks(&[Check::Custom(check_not_negative)]),
+            flag("hide_client_headers", false),
+            Field::number("error_code")
+                .default(Literal::Int(429))
+                .checks(&[Check::GreaterThan(0), Check::Custom(check_status)]),
+            Field::string("error_message").default(Literal::Str("API rate limit exceeded")),
+            $($other,)*
+            Field::string("dictionary_name").required().default(Literal::Str("kong_rate_limiting_counters")),
+            Field::string("lock_dictionary_name").required().default(Literal::Str("kong_locks")),
+            Field::record("redis", &enterprise_redis::RECORD).required(),
+            GUARANTEE_FIELD,
+            WAIT_FIELD,
+            Field::boolean("shadow").tidegate_only(),
+            Field::set("count_statuses", &Field::integer("").checks(&[Check::Between(100, 599)]))
+                .tidegate_only()
+                .checks(&[Check::LenMin(1)]),
+            Field::boolean("ietf_headers").tidegate_only(),
+        ])
+    };
+}
 
 pub(crate) static ADVANCED: PluginDeclaration = PluginDeclaration {
     name: "rate-limiting-advanced",
     priority: 910,
-    config: RecordSchema::of(&[
-        LIMIT,
-        WINDOW_SIZE,
-        WINDOW_TYPE,
-        Field::string("identifier").required().default(Literal::Str("consumer")).checks(IDENTIFIERS),
-        Field::array("compound_identifier", &Field::string("").checks(IDENTIFIERS)),
-        Field::string("counter_key").checks(&[Check::OneOf(&[
-            "consumer.id",
-            "consumer.username",
-            "consumer.custom_id",
-        ])]),
-        Field::string("header_name").checks(&[Check::Format(&format::HEADER_NAME)]),
-        Field::string("path").checks(&[Check::Described(&PATH)]),
-        STRATEGY,
-        SYNC_RATE,
-        NAMESPACE,
-        DISABLE_PENALTY,
-        JITTER,
-        HIDE_CLIENT_HEADERS,
-        ERROR_CODE,
-        ERROR_MESSAGE,
-        flag("enforce_consumer_groups", false),
-        Field::array("consumer_groups", &TEXT),
-        Field::record("throttling", &THROTTLING),
-        DICTIONARY_NAME,
-        LOCK_DICTIONARY_NAME,
-        REDIS,
-        GUARANTEE,
-        WAIT_FIELD,
-        SHADOW,
-        COUNT_STATUSES,
-        IETF_HEADERS,
-    ]),
+    config: config!(
+        [
+            Field::string("identifier").required().default(Literal::Str("consumer")).checks(IDENTIFIERS),
+            Field::array("compound_identifier", &Field::string("").checks(IDENTIFIERS)),
+            Field::string("counter_key").checks(&[Check::OneOf(&[
+                "consumer.id",
+                "consumer.username",
+                "consumer.custom_id",
+            ])]),
+            Field::string("header_name").checks(&[Check::Format(&format::HEADER_NAME)]),
+            Field::string("path").checks(&[Check::Described(&PATH)]),
+        ],
+        [
+            flag("enforce_consumer_groups", false),
+            Field::array("consumer_groups", &TEXT),
+            Field::record("throttling", &THROTTLING),
+        ]
+    ),
     rules: &[
         DocumentRule::when(
             "config.enforce_consumer_groups",
@@ -78,27 +103,7 @@ pub(crate) static ADVANCED: PluginDeclaration = PluginDeclaration {
 pub(crate) static SERVICE_PROTECTION: PluginDeclaration = PluginDeclaration {
     name: "service-protection",
     priority: 901,
-    config: RecordSchema::of(&[
-        LIMIT,
-        WINDOW_SIZE,
-        WINDOW_TYPE,
-        STRATEGY,
-        SYNC_RATE,
-        NAMESPACE,
-        DISABLE_PENALTY,
-        JITTER,
-        HIDE_CLIENT_HEADERS,
-        ERROR_CODE,
-        ERROR_MESSAGE,
-        DICTIONARY_NAME,
-        LOCK_DICTIONARY_NAME,
-        REDIS,
-        GUARANTEE,
-        WAIT_FIELD,
-        SHADOW,
-        COUNT_STATUSES,
-        IETF_HEADERS,
-    ]),
+    config: config!([], []),
     rules: &[CONSISTENT],
     scopes: &["service"],
     notices: &[ConfigNotice {
@@ -116,36 +121,6 @@ const SLIDING_LIMIT_MAX: f64 = u32::MAX as f64;
 
 const IDENTIFIERS: &[Check] =
     &[Check::OneOf(&["consumer", "consumer-group", "credential", "header", "ip", "path", "route", "service"])];
-const LIMIT: Field = Field::array("limit", &Field::number("").checks(&[Check::Custom(check_not_negative)])).required();
-const WINDOW_SIZE: Field =
-    Field::array("window_size", &Field::number("").checks(&[Check::Custom(check_size)])).required();
-const WINDOW_TYPE: Field =
-    Field::string("window_type").default(Literal::Str("sliding")).checks(&[Check::OneOf(&["fixed", "sliding"])]);
-const STRATEGY: Field = Field::string("strategy")
-    .required()
-    .default(Literal::Str("local"))
-    .checks(&[Check::OneOf(&["cluster", "local", "redis"])]);
-const SYNC_RATE: Field = Field::number("sync_rate").checks(&[Check::Custom(check_sync_rate)]);
-const NAMESPACE: Field = Field::string("namespace");
-const DISABLE_PENALTY: Field = flag("disable_penalty", false);
-const JITTER: Field =
-    Field::number("retry_after_jitter_max").default(Literal::Int(0)).checks(&[Check::Custom(check_not_negative)]);
-const HIDE_CLIENT_HEADERS: Field = flag("hide_client_headers", false);
-const ERROR_CODE: Field = Field::number("error_code")
-    .default(Literal::Int(429))
-    .checks(&[Check::GreaterThan(0), Check::Custom(check_status)]);
-const ERROR_MESSAGE: Field = Field::string("error_message").default(Literal::Str("API rate limit exceeded"));
-const DICTIONARY_NAME: Field =
-    Field::string("dictionary_name").required().default(Literal::Str("kong_rate_limiting_counters"));
-const LOCK_DICTIONARY_NAME: Field =
-    Field::string("lock_dictionary_name").required().default(Literal::Str("kong_locks"));
-const REDIS: Field = Field::record("redis", &enterprise_redis::RECORD).required();
-const GUARANTEE: Field = Field::string("guarantee").tidegate_only().checks(&[Check::OneOf(&["forecast", "strict"])]);
-const SHADOW: Field = Field::boolean("shadow").tidegate_only();
-const COUNT_STATUSES: Field = Field::set("count_statuses", &Field::integer("").checks(&[Check::Between(100, 599)]))
-    .tidegate_only()
-    .checks(&[Check::LenMin(1)]);
-const IETF_HEADERS: Field = Field::boolean("ietf_headers").tidegate_only();
 
 const UP_TO_A_MILLION: &[Check] = &[Check::Between(1, 1_000_000)];
 static THROTTLING: RecordSchema = RecordSchema::of(&[
