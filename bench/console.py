@@ -63,7 +63,7 @@ def start_node(program: str, folder: Path, number: int, first_port: int, secret:
     return subprocess.Popen([program, "start"], env=environment, stderr=subprocess.DEVNULL)
 
 
-def get(connection: http.client.HTTPConnection, path: str, **headers: str) -> http.client.HTTPResponse:
+def get(connection: http.client.HTTPConnection, path: str, /, **headers: str) -> http.client.HTTPResponse:
     connection.request("GET", path, headers={name.replace("_", "-"): value for name, value in headers.items()})
     response = connection.getresponse()
     if response.status != 200:
