@@ -21,12 +21,17 @@ use crate::pace::thread_cpu_time;
 const REUSE_MIN: Duration = Duration::from_millis(1_800);
 /// Maximum time for which an answer is reused, or shown while the next one is on its way.
 const REUSE_MAX: Duration = Duration::from_secs(60);
-/// An answer is reused for this multiple of its CPU time, so each path takes at most 0.25 % of a core.
-const REUSE_PER_CPU_TIME: u32 = 400;
+/// An answer is reused for this multiple of its CPU time, so each path takes at most 0.17 % of a core.
+const REUSE_PER_CPU_TIME: u32 = 600;
+/// Estimate of the CPU time that the question to one node takes on the thread of the connections, where it is not measured.
+const CPU_TIME_PER_NODE: Duration = Duration::from_micros(200);
 /// Maximum number of kept answers. A further one drops all others.
 const PATHS_MAX: usize = 64;
 
 pub(super) type SharedAnswer = Result<Arc<Value>, ApiAnswer>;
+
+/// An answer, and the number of nodes that were asked for it.
+type Fetched = (Result<Value, ApiAnswer>, usize);
 
 /// The latest answers by path and query.
 #[derive(Default)]
@@ -43,7 +48,7 @@ pub(super) struct SharedRead {
 
 impl SharedReads {
     /// Returns the answers for a path. Runs `fetch` as a task unless an answer can be reused or is on its way.
-    pub(super) fn read(&self, path: &str, fetch: BoxFuture<'static, Result<Value, ApiAnswer>>) -> SharedRead {
+    pub(super) fn read(&self, path: &str, fetch: BoxFuture<'static, Fetched>) -> SharedRead {
         let (mut reads, now) = (self.0.locked(), Instant::now());
         reads.retain(|_, read| now < read.started + REUSE_MAX);
         let previous = match reads.get(path).map(|read| (read, read.current.peek())) {
@@ -77,15 +82,16 @@ impl SharedRead {
     }
 }
 
-async fn measured(fetch: impl Future<Output = Result<Value, ApiAnswer>>) -> (SharedAnswer, Instant) {
+async fn measured(fetch: impl Future<Output = Fetched>) -> (SharedAnswer, Instant) {
     let (mut fetch, mut cpu_time) = (pin!(fetch), Duration::ZERO);
-    let answer = std::future::poll_fn(|context| {
+    let (answer, nodes) = std::future::poll_fn(|context| {
         let before = thread_cpu_time();
         let polled = fetch.as_mut().poll(context);
         cpu_time += thread_cpu_time().saturating_sub(before);
         polled
     })
     .await;
+    cpu_time += CPU_TIME_PER_NODE * nodes as u32;
     (answer.map(Arc::new), Instant::now() + (cpu_time * REUSE_PER_CPU_TIME).max(REUSE_MIN))
 }
 
@@ -98,7 +104,7 @@ mod tests {
     async fn answer_is_reused_and_shown_until_the_next_one_arrives() {
         let reads = SharedReads::default();
         let read = |number: u64| {
-            let fetch = tokio::time::sleep(Duration::from_secs(1)).map(move |()| Ok(number.into()));
+            let fetch = tokio::time::sleep(Duration::from_secs(1)).map(move |()| (Ok(Value::from(number)), 1));
             reads.read("/cluster", fetch.boxed())
         };
         assert_eq!(read(1).within(Duration::ZERO).await, None);

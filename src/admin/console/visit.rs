@@ -125,7 +125,11 @@ impl Visit {
 
     fn shared_read(&self, target: &str) -> SharedRead {
         let (visit, owned) = (self.clone(), target.to_owned());
-        self.reads.read(target, async move { visit.get(&owned).await }.boxed())
+        let fetch = async move {
+            let answer = visit.get(&owned).await;
+            (answer, visit.handles().cluster.view().nodes.len())
+        };
+        self.reads.read(target, fetch.boxed())
     }
 
     async fn send(&self, method: Method, target: &str, mut headers: HeaderMap, body: Option<&Value>) -> Reply {

@@ -84,7 +84,7 @@ def check_traffic_is_ranked_and_a_route_has_a_page(console: Console) -> None:
 
 def check_updates_pause_and_times_are_local(console: Console) -> None:
     page = console.page
-    console.open("/console/traffic")
+    console.open("/console/traffic?window=60")
     end = page.locator(".times time").last
     expect(end).not_to_have_attribute("datetime", end.get_attribute("datetime") or "")
     page.get_by_role("button", name="Pause").click()

@@ -66,7 +66,7 @@ pub(super) fn render(regions: &[RegionSummary<'_>]) -> Markup {
             }
             @if !unknown.is_empty() { (elsewhere(&unknown, marks.is_empty())) }
             figcaption {
-                span { @if marks.len() > 1 { "Marks grow with the traffic. Times are round trips from this node." } }
+                span { @if marks.len() > 1 { "Marks grow with the traffic. Lines are round trips from this node." } }
                 span { "Outlines: Natural Earth" }
             }
         }
