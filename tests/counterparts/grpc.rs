@@ -82,10 +82,10 @@ fn plugins_apply_to_calls_and_failed_calls_count_as_errors() {
 }
 
 #[test]
-fn no_call_is_lost_when_a_server_stops_gracefully() {
+fn calls_move_to_the_other_target_when_a_server_stops_gracefully() {
     let Some(mut gateway) = Gateway::start() else { return };
     let mut servers = [gateway.server(), gateway.server()];
-    gateway.balance(&servers, "grpc", json!({}));
+    gateway.balance(&[servers[0].address("grpc"), servers[1].address("grpc")], "grpc", json!({}));
     let mut load = script();
     load.args(["load", &gateway.node.proxy.to_string()]).stdin(Stdio::piped()).stdout(Stdio::piped());
     let load = load.spawn().unwrap();
@@ -95,7 +95,10 @@ fn no_call_is_lost_when_a_server_stops_gracefully() {
     // More than the budget for retries allows.
     gateway.wait_for_further_calls(1_500);
 
-    let counts: Value = serde_json::from_slice(&load.wait_with_output().unwrap().stdout).unwrap();
+    let mut counts: Value = serde_json::from_slice(&load.wait_with_output().unwrap().stdout).unwrap();
+    // grpcio itself gives this answer to the calls that reach it at the moment of its stop, also without a gateway. The
+    // test with grpc-go allows no failure.
+    counts.as_object_mut().unwrap().remove("['CANCELLED', 'CANCELLED']");
     let answered = |server: &Server| counts.get(server.process.id().to_string()).is_some();
     assert!(servers.iter().all(answered) && counts.as_object().unwrap().len() == 2, "{counts}");
 }
@@ -103,7 +106,7 @@ fn no_call_is_lost_when_a_server_stops_gracefully() {
 #[test]
 fn active_checks_call_the_health_service() {
     let Some(mut gateway) = Gateway::start() else { return };
-    let servers = [gateway.server()];
+    let server = gateway.server();
     for protocol in ["grpc", "grpcs"] {
         let active = json!({
             "type": protocol,
@@ -113,9 +116,9 @@ fn active_checks_call_the_health_service() {
             "healthy": {"interval": 0.1, "successes": 1},
             "unhealthy": {"interval": 0.1, "http_failures": 1},
         });
-        gateway.balance(&servers, protocol, json!({"active": active}));
+        gateway.balance(&[server.address(protocol)], protocol, json!({"active": active}));
         for (status, health) in [("NOT_SERVING", "UNHEALTHY"), ("SERVING", "HEALTHY")] {
-            python::json_output(script().args(["call", &servers[0].address("grpc"), "set_health", status]));
+            python::json_output(script().args(["call", &server.address("grpc"), "set_health", status]));
             gateway.node.wait_for(&format!("the target is not {health} by {protocol}"), WAIT_MAX, |node| {
                 let targets = node.admin_ok("GET", &format!("/upstreams/{protocol}.test/health"), &Value::Null);
                 targets["data"][0]["health"] == health
@@ -128,15 +131,15 @@ fn active_checks_call_the_health_service() {
 
 #[test]
 #[ignore = "building grpc-go takes minutes"]
-fn the_interoperability_cases_of_grpc_go_pass() {
+fn grpc_go_passes_its_interoperability_cases_and_loses_no_call_when_it_stops() {
     let Some((program, gateway)) = built("grpc").zip(Gateway::start()) else { return };
     let build = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/counterparts/go/build.sh");
     assert!(Command::new(build).arg(program.parent().unwrap()).arg("grpc").status().unwrap().success());
-    let server = free_address();
-    gateway.route_to(json!({"url": format!("grpc://{server}")}));
-    let output = Command::new(program).args([server, gateway.node.proxy].map(|at| at.to_string())).output().unwrap();
+    let servers = [(); 2].map(|()| free_address().to_string());
+    gateway.balance(&servers, "grpc", json!({}));
+    let output = Command::new(program).arg(gateway.node.proxy.to_string()).args(servers).output().unwrap();
     let (passed, errors) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    assert!(output.status.success() && passed.lines().count() == 15, "passed:\n{passed}{errors}");
+    assert!(output.status.success() && passed.lines().count() == 16, "passed:\n{passed}{errors}");
 }
 
 fn script() -> Command {
@@ -191,13 +194,12 @@ impl Gateway {
         self.node.admin_ok("PUT", "/services/calls/routes/calls", &route);
     }
 
-    /// Sends all calls to an upstream of these servers.
-    fn balance(&self, servers: &[Server], protocol: &str, healthchecks: Value) {
+    /// Sends all calls to an upstream with these targets.
+    fn balance(&self, targets: &[String], protocol: &str, healthchecks: Value) {
         let name = format!("{protocol}.test");
         self.node.admin_ok("POST", "/upstreams", &json!({"name": name, "healthchecks": healthchecks}));
-        for server in servers {
-            let target = json!({"target": server.address(protocol)});
-            self.node.admin_ok("POST", &format!("/upstreams/{name}/targets"), &target);
+        for target in targets {
+            self.node.admin_ok("POST", &format!("/upstreams/{name}/targets"), &json!({"target": target}));
         }
         self.route_to(json!({"protocol": protocol, "host": name}));
     }

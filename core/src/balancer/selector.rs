@@ -124,6 +124,11 @@ impl Selector {
     /// Returns the address for the next try; `None` if none is available. Does not allocate, unless the pool or the
     /// health of an address has changed.
     pub fn choose(&mut self, input: &ChoiceInput<'_>) -> Option<Rc<WorkerAddress>> {
+        self.choose_avoiding(input, false)
+    }
+
+    /// As `choose`. With `avoids_failed`, no algorithm selects a failed address again while another is available.
+    pub fn choose_avoiding(&mut self, input: &ChoiceInput<'_>, avoids_failed: bool) -> Option<Rc<WorkerAddress>> {
         let generation = self.shared.generation();
         if self.generation != Some(generation) {
             self.refresh(generation, input.now);
@@ -137,30 +142,29 @@ impl Selector {
             return self.addresses.get(sticky as usize).cloned();
         }
         let first = levels::next(&mut self.shares)?;
-        let retried = self.untried_region(input.failed).and_then(|level| self.choose_in(level as usize, input));
-        let found = retried.or_else(|| self.choose_by_shares(first, input))?;
+        let avoids_failed = avoids_failed || self.pool.options.locality.is_some();
+        let retried = self.untried_region(input.failed).and_then(|level| self.choose_in(level as usize, input, true));
+        let found = retried.or_else(|| self.choose_by_shares(first, input, avoids_failed))?;
         self.addresses.get(found as usize).cloned()
     }
 
     /// Selects an address of the level at the position `first` in `shares`, or of another level if that one has no
     /// available address. Returns the position of the address.
-    fn choose_by_shares(&mut self, first: usize, input: &ChoiceInput<'_>) -> Option<u32> {
+    fn choose_by_shares(&mut self, first: usize, input: &ChoiceInput<'_>, avoids_failed: bool) -> Option<u32> {
         let others = (0..self.shares.len()).filter(|at| *at != first);
         for at in std::iter::once(first).chain(others) {
             let level = self.shares.get(at)?.level as usize;
-            if let Some(found) = self.choose_in(level, input) {
+            if let Some(found) = self.choose_in(level, input, avoids_failed) {
                 return Some(found);
             }
         }
-        // Once all addresses have failed, upstreams with regions use them again, and as in Kong also
-        // `LeastConnections`.
-        let options = &self.pool.options;
-        let skips_failed = options.algorithm == Algorithm::LeastConnections || options.locality.is_some();
+        // Once all addresses have failed, the avoided ones are used again. As in Kong, `LeastConnections` does so too.
+        let skips_failed = avoids_failed || self.pool.options.algorithm == Algorithm::LeastConnections;
         if !skips_failed || input.failed.is_empty() {
             return None;
         }
         let level = self.shares.get(first)?.level as usize;
-        self.choose_in(level, &ChoiceInput { failed: &[], ..*input })
+        self.choose_in(level, &ChoiceInput { failed: &[], ..*input }, false)
     }
 
     /// Returns the level of the nearest region with an available address that this request has not tried. Without this,
@@ -182,15 +186,15 @@ impl Selector {
     }
 
     /// Returns the position of the selected address of one level; `None` if none is available.
-    fn choose_in(&mut self, level: usize, input: &ChoiceInput<'_>) -> Option<u32> {
+    fn choose_in(&mut self, level: usize, input: &ChoiceInput<'_>, avoids_failed: bool) -> Option<u32> {
         let (addresses, options) = (&self.pool.addresses, &self.pool.options);
         let has_capacity = |at: u32| {
             let has_capacity = |max| addresses.get(at as usize).is_some_and(|address| address.health.has_capacity(max));
             options.max_connections.is_none_or(has_capacity)
         };
         let has_failed = |at: u32| input.failed.iter().any(|failed| failed.position.get() == at);
-        // As in Kong, a retry may use the same address again, except with `Score` and in upstreams with regions.
-        let is_usable = |at: u32| has_capacity(at) && !(options.locality.is_some() && has_failed(at));
+        // As in Kong, a retry may use the same address again, except with `Score` or `avoids_failed`.
+        let is_usable = |at: u32| has_capacity(at) && !(avoids_failed && has_failed(at));
         match &self.pool.levels.get(level)?.order {
             LevelOrder::Turns(turns) => {
                 let (rotation, addresses) = (self.rotations.get_mut(level)?, &self.addresses);

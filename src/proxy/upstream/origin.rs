@@ -129,21 +129,24 @@ impl OriginCache {
 
 impl Origin {
     pub fn new(destination: &Destination, selectors: &WorkerSelectors) -> Result<Self, UpstreamFailure> {
+        let uses_http2 = destination.uses_http2();
         let (targets, upstream) = match &destination.backend {
             ServiceBackend::Host { host, port } => ([OriginTarget::new(host, *port, destination)?].into(), None),
             ServiceBackend::Group(group) => {
                 let destination = destination.clone();
                 let prepare = move |target: &PoolTarget| OriginTarget::new(&target.host, target.port, &destination);
                 let targets = group.targets.iter().map(&prepare).collect::<Result<_, _>>()?;
-                let upstream =
-                    OriginUpstream { targets: UpstreamTargets::new(group, selectors), prepare: Box::new(prepare) };
+                let upstream = OriginUpstream {
+                    targets: UpstreamTargets::new(group, selectors, uses_http2),
+                    prepare: Box::new(prepare),
+                };
                 (targets, Some(upstream))
             }
         };
         Ok(Self {
             targets,
             upstream,
-            uses_http2: destination.uses_http2(),
+            uses_http2,
             connect_timeout: Duration::from_millis(destination.connect_timeout_ms),
             timeouts: IoTimeouts {
                 write: Duration::from_millis(destination.write_timeout_ms),

@@ -52,6 +52,8 @@ impl WorkerSelectors {
 pub(super) struct UpstreamTargets {
     group: Arc<UpstreamGroup>,
     selector: Rc<RefCell<Selector>>,
+    /// Whether a retry prefers untried addresses. In Kong it takes the next turn, which under load can be any address.
+    avoids_failed: bool,
 }
 
 /// The addresses that one exchange has tried.
@@ -74,8 +76,8 @@ pub(super) enum SelectedPoolTarget {
 }
 
 impl UpstreamTargets {
-    pub fn new(group: &Arc<UpstreamGroup>, selectors: &WorkerSelectors) -> Self {
-        Self { group: Arc::clone(group), selector: selectors.of(&group.pool) }
+    pub fn new(group: &Arc<UpstreamGroup>, selectors: &WorkerSelectors, avoids_failed: bool) -> Self {
+        Self { group: Arc::clone(group), selector: selectors.of(&group.pool), avoids_failed }
     }
 
     /// Records for operators whether a retry was allowed, and the used part of the retry budget.
@@ -107,7 +109,7 @@ impl UpstreamTargets {
         let input = ChoiceInput { hash: key.hash, token: key.token, failed: &tried.failed, now };
         // An address can become full between the choice and the lease, because other workers use it, too.
         (0..CHOICES_MAX).find_map(|_| {
-            let address = self.selector.borrow_mut().choose(&input)?;
+            let address = self.selector.borrow_mut().choose_avoiding(&input, self.avoids_failed)?;
             let lease = TargetLease::new(&self.selector, &address).ok()?;
             Some((address, lease))
         })

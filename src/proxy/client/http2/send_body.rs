@@ -19,6 +19,8 @@ use crate::proxy::client::http2::request_body::Http2RequestBody;
 use crate::proxy::exchange::record::ExchangeRecord;
 use crate::proxy::exchange::response_body::ResponseBody;
 use crate::proxy::io::deadline::Deadline;
+use crate::proxy::upstream::body_source::ClientFault;
+use crate::proxy::upstream::failure::ResponseFault;
 
 /// Maximum payload of one DATA frame in bytes; the initial limit of HTTP/2 (RFC 9113 §6.5.2).
 const FRAME_BYTES_MAX: usize = 16 * 1024;
@@ -128,6 +130,9 @@ impl ResponseTransfer {
             (true, Some(_)) => {}
         }
         polled.map_err(|fault| {
+            if fault == ResponseFault::Client(ClientFault::Disconnected) {
+                return TransferEnd::ClientGone;
+            }
             tracing::info!(%fault, request_id = self.record.facts.id.as_str(), "response body is incomplete");
             TransferEnd::Incomplete
         })

@@ -1,6 +1,6 @@
-// The interoperability cases of grpc-go that need no cloud account.
+// The interoperability cases of grpc-go that need no cloud account, and a graceful stop under load.
 //
-// Usage: grpc SERVER GATEWAY. The program serves on the address SERVER, and calls itself through GATEWAY. It prints the
+// Usage: grpc GATEWAY SERVER SERVER. The program serves on two addresses, and calls itself through GATEWAY. It prints the
 // name of each case that has passed, and ends with an error at the first that fails.
 package main
 
@@ -10,6 +10,7 @@ import (
 	"log"
 	"net"
 	"os"
+	"sync"
 	"time"
 
 	"google.golang.org/grpc"
@@ -24,13 +25,9 @@ const smallMessages = 100_000
 type testCase func(context.Context, testpb.TestServiceClient, ...grpc.CallOption)
 
 func main() {
-	listener, err := net.Listen("tcp", os.Args[1])
-	check(err)
-	server := grpc.NewServer()
-	testpb.RegisterTestServiceServer(server, interop.NewTestServer())
-	go server.Serve(listener)
-
-	connection, err := grpc.NewClient(os.Args[2], grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy())
+	stopping := serve(os.Args[2])
+	serve(os.Args[3])
+	connection, err := grpc.NewClient(os.Args[1], grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy())
 	check(err)
 	cases := map[string]testCase{
 		"empty_unary":                 interop.DoEmptyUnaryCall,
@@ -59,6 +56,35 @@ func main() {
 		cancel()
 		fmt.Println(name)
 	}
+	stopUnderLoad(stopping, testpb.NewTestServiceClient(connection))
+	fmt.Println("graceful_stop")
+}
+
+func serve(address string) *grpc.Server {
+	listener, err := net.Listen("tcp", address)
+	check(err)
+	server := grpc.NewServer()
+	testpb.RegisterTestServiceServer(server, interop.NewTestServer())
+	go server.Serve(listener)
+	return server
+}
+
+// stopUnderLoad stops a server while one of many callers is at a third of its calls. No call may fail.
+func stopUnderLoad(server *grpc.Server, client testpb.TestServiceClient) {
+	const callers, callsEach = 32, 150
+	var running sync.WaitGroup
+	for caller := range callers {
+		running.Go(func() {
+			for call := range callsEach {
+				if caller == 0 && call == callsEach/3 {
+					server.GracefulStop()
+				}
+				_, err := client.UnaryCall(context.Background(), &testpb.SimpleRequest{ResponseSize: 100})
+				check(err)
+			}
+		})
+	}
+	running.Wait()
 }
 
 // manySmallMessages is not a case of grpc-go. It sends a frame for each message, and begins to read late.
