@@ -11,7 +11,9 @@ use crate::counter::period::Period;
 const DAY_S: u64 = 86_400;
 /// The Gregorian calendar repeats after 400 years.
 const ERA_DAYS: u64 = 146_097;
-const ERA_YEARS: u64 = 400;
+const ERA_MONTHS: u64 = 400 * 12;
+/// Number of days from 1 March of the year 0 to 1970.
+const DAYS_BEFORE_1970: u64 = 719_468;
 
 /// A window. Its number is the Unix time in seconds divided by the length; months and years are counted from January
 /// 1970.
@@ -72,7 +74,7 @@ fn number_at(period: AnyPeriod, unix_s: u64) -> u64 {
         Some(Period::Hour) => unix_s / 3_600,
         Some(Period::Day) => unix_s / DAY_S,
         Some(Period::Month) => month(unix_s / DAY_S),
-        Some(Period::Year) => year(unix_s / DAY_S).0,
+        Some(Period::Year) => month(unix_s / DAY_S) / 12,
         None => unix_s / period.length_s(),
     }
 }
@@ -81,56 +83,26 @@ fn number_at(period: AnyPeriod, unix_s: u64) -> u64 {
 fn start_of(period: AnyPeriod, number: u64) -> u64 {
     match period.calendar() {
         Some(Period::Month) => DAY_S * month_start(number),
-        Some(Period::Year) => DAY_S * year_start(number),
+        Some(Period::Year) => DAY_S * month_start(12 * number),
         Some(Period::Second | Period::Minute | Period::Hour | Period::Day) | None => number * period.length_s(),
     }
 }
 
-/// Returns the year that contains a day, and its first day. Years and days are counted from 1970.
-fn year(day: u64) -> (u64, u64) {
-    // A year has at most 366 days, so this estimate is never too high; the loop corrects it in a step or two.
-    let mut number = day / ERA_DAYS * ERA_YEARS + day % ERA_DAYS / 366;
-    let mut start = year_start(number);
-    while start + days_of(number) <= day {
-        start += days_of(number);
-        number += 1;
-    }
-    (number, start)
-}
-
-/// Returns the month that contains a day, counted from January 1970.
+/// Returns the month that contains a day. Both are counted from January 1970.
 fn month(day: u64) -> u64 {
-    let (year, start) = year(day);
-    let rest = day - start;
-    let month = (1..12).take_while(|&month| month_offset(year, month) <= rest).count();
-    12 * year + month as u64
+    // A month begins less than 8 days from where it would if all had the mean length. So the estimate is right, or too
+    // high by one.
+    let estimate = (day + 8) * ERA_MONTHS / ERA_DAYS;
+    estimate - u64::from(month_start(estimate) > day)
 }
 
-/// Returns the first day of a year; years and days are counted from 1970.
-fn year_start(number: u64) -> u64 {
-    365 * number + leap_year_count(1970, 1970 + number)
-}
-
+/// Returns the first day of a month. Both are counted from January 1970.
 fn month_start(number: u64) -> u64 {
-    year_start(number / 12) + month_offset(number / 12, number % 12)
-}
-
-/// Returns the number of days in the year before a month; January is 0.
-fn month_offset(year: u64, month: u64) -> u64 {
-    const DAYS_BEFORE: [u16; 12] = [0, 31, 59, 90, 120, 151, 181, 212, 243, 273, 304, 334];
-    let leap = if month > 1 { days_of(year) - 365 } else { 0 };
-    u64::from(DAYS_BEFORE[month as usize % 12]) + leap
-}
-
-/// Returns the length of a year in days.
-fn days_of(number: u64) -> u64 {
-    365 + leap_year_count(1970 + number, 1971 + number)
-}
-
-/// Returns the number of leap years in `from..to`.
-fn leap_year_count(from: u64, to: u64) -> u64 {
-    let before = |year: u64| (year - 1) / 4 - (year - 1) / 100 + (year - 1) / 400;
-    before(to) - before(from)
+    // In a year that begins with March, the leap day comes last, and every five months have 153 days.
+    let since_march = number + 12 * 1970 - 2;
+    let (year, month) = (since_march / 12, since_march % 12);
+    let leap_days = year / 4 - year / 100 + year / 400;
+    365 * year + leap_days + (153 * month + 2) / 5 - DAYS_BEFORE_1970
 }
 
 #[cfg(test)]
@@ -167,6 +139,14 @@ mod tests {
             let last = Window::at(period, u64::MAX);
             assert_eq!((last.number, last.next().number), (u32::MAX, u32::MAX), "{period:?}");
             assert!(last.start_s() < last.end_s(), "{period:?}");
+        }
+    }
+
+    #[test]
+    fn every_day_of_an_era_is_in_its_month() {
+        for (day, date) in (0..=ERA_DAYS).zip(jiff::civil::date(1970, 1, 1).series(jiff::Span::new().days(1))) {
+            let number = u64::try_from(12 * (date.year() - 1970) + i16::from(date.month()) - 1).unwrap();
+            assert_eq!((month(day), day + 1 - month_start(number)), (number, u64::try_from(date.day()).unwrap()));
         }
     }
 
