@@ -119,7 +119,7 @@ async fn load(counts: &SharedCounts, table: &dyn CountTable, is_first: bool) -> 
     let (_, book) = read(table, rules).await?;
     let (had_key, totals, inherits) = (book.key.is_some(), book.len(), counts.is_new_disk && is_first);
     counts.expects_peers.fetch_or(has_running_peer(&book, &counts.cluster.view().me), SeqCst);
-    counts.with_keeper(move |keeper| keeper.learn_database(&book, inherits)).await;
+    counts.with_keeper(move |keeper| keeper.learn_database(book, inherits)).await;
     counts.has_database_counts.send_replace(true);
     if totals > 0 {
         let elapsed_ms = started.elapsed().as_millis();

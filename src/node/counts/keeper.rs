@@ -181,8 +181,13 @@ impl CountKeeper {
         if let Some(key) = books.iter().filter_map(|book| book.key).min().filter(|key| *key < self.key) {
             self.adopt(key);
         }
-        let mut totals = books.iter().flat_map(CountBook::totals);
-        if !totals.any(|total| total.process == FOLDED || !self.book.includes(total)) {
+        // The lengths spare the comparison when a node starts without counts.
+        let has_news = |book: &CountBook| {
+            self.book.len() < book.len()
+                || book.totals().iter().any(|total| total.process == FOLDED)
+                || !book.shared_beyond(&self.book).is_empty()
+        };
+        if !books.iter().any(has_news) {
             if !self.book.is_empty() {
                 self.recent.extend(books.into_iter().map(|book| CountBook::new(None, book.processes, Vec::new())));
             }
@@ -194,9 +199,10 @@ impl CountKeeper {
         let (rules, recent) = (self.rules(), std::mem::take(&mut self.recent));
         let mut merged = CountBook::merge(books.iter().chain([&*self.book]).chain(&recent), rules);
         merged.key = Some(self.key);
-        let changed = merged.select(|total| !total.counter.is_local && !self.book.includes(total));
-        let me = self.me.id();
-        for totals in changed.by_key().map(|totals| merged.totals_of(totals[0].counter.key)) {
+        drop((books, recent));
+        let (changed, me) = (merged.shared_beyond(&self.book), self.me.id());
+        let mut merged_of = merged.reader();
+        for totals in changed.by_key().map(move |totals| merged_of(totals[0].counter.key)) {
             CountBook::restore_shared(totals, Some(me), &self.counters, rules.now_ms);
         }
         self.book = Arc::new(merged);
@@ -210,11 +216,10 @@ impl CountKeeper {
 
     /// Merges the contents of the database, and queues what it lacks. A node with a new disk also keeps its local counts
     /// for `inherit`.
-    pub(super) fn learn_database(&mut self, stored: &CountBook, is_new_disk: bool) {
+    pub(super) fn learn_database(&mut self, stored: CountBook, is_new_disk: bool) {
         self.inheritance = is_new_disk.then(|| stored.select(|total| total.counter.is_local));
-        self.learn(vec![shared_part(stored)]);
-        let lacking = self.book.select(|total| !total.counter.is_local && !stored.includes(total));
-        self.queue_for_database(lacking);
+        self.queue_for_database(self.book.shared_beyond(&stored));
+        self.learn(vec![stored]);
     }
 
     /// Continues the local counts of this node's earlier processes. If there are none, the node replaces another one, and

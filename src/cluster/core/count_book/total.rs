@@ -74,8 +74,13 @@ pub(super) fn merge(totals: &[Total], tables: &[&ProcessTable], union: &ProcessT
     };
     let running = processes.iter().filter(|process| ended.get(process) == 0).map(dot_of);
     let dots = std::iter::once(Dot::new(FOLDED, folded.min(COUNT_MAX))).chain(running).filter(|dot| dot.counter > 0);
-    let limit = totals.iter().rev().map(|total| total.limit).find(|limit| *limit > 0).unwrap_or(0);
+    let limit = latest_limit(totals);
     dots.map(|dot| Total { counter: last.counter, process: dot.actor, count: dot.counter, limit }).collect()
+}
+
+/// Returns the last known limit among the totals of one counter; 0 if there is none.
+pub(super) fn latest_limit(totals: &[Total]) -> u64 {
+    totals.iter().rev().map(|total| total.limit).find(|limit| *limit > 0).unwrap_or(0)
 }
 
 fn value(counter: &GCounter<ProcessId>) -> u64 {
