@@ -51,10 +51,12 @@ impl AdminService for ConsoleListener {
         self.console.api.header_options()
     }
 
-    /// Leads all other paths to the first page, so that bookmarks of Kong Manager work with any `admin_gui_path`.
+    /// `/` is the first page, too. All other paths lead there, so that bookmarks of Kong Manager work with any
+    /// `admin_gui_path`.
     fn rejection(&self, head: &Parts, is_loopback: bool) -> Option<Reply> {
         let refusal = self.console.rejection(head, is_loopback, !is_loopback || self.is_api_guarded);
-        refusal.or_else(|| (!is_own(head.uri.path())).then(|| response::redirect(ROOT)))
+        let path = head.uri.path();
+        refusal.or_else(|| (path != "/" && !is_own(path)).then(|| response::redirect(ROOT)))
     }
 
     async fn answer(&self, request: Request<Bytes>) -> Reply {

@@ -199,6 +199,10 @@ fn stream(items: BoxStream<'static, Markup>, places: &Arc<Semaphore>) -> Reply {
 
 /// Returns the response to a request without a session. A browser that opens a page is led to the form.
 fn to_sign_in(head: &Parts) -> Reply {
+    // The browser may have a cookie, which it sends only for the paths of the console.
+    if !is_own(head.uri.path()) && response::lists(&head.headers, ACCEPT, "text/html") {
+        return response::redirect(ROOT);
+    }
     let target = head.uri.path_and_query().filter(|_| is_read(head)).map_or(ROOT, |target| target.as_str());
     if is_read(head) && head.headers.get("sec-fetch-mode").is_some_and(|mode| mode == "navigate") {
         return response::redirect(&link(SIGN_IN, &[("next", Some(target).filter(|target| *target != ROOT))]));

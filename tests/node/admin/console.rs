@@ -22,5 +22,7 @@ fn a_listener_for_other_machines_opens_only_with_a_token() {
     assert_eq!(fetch("/console", &[]), 401);
     assert_eq!(fetch("/console/sign-in", &["-d", &format!("token={TOKEN}")]), 303);
     assert_eq!(fetch("/console", &[]), 200);
+    assert_eq!(fetch("/", &["-H", "Accept: text/html"]), 303);
+    assert_eq!(fetch("/", &["-H", &format!("Kong-Admin-Token: {TOKEN}")]), 200);
     assert_eq!(fetch("/services", &["-H", &format!("Kong-Admin-Token: {TOKEN}")]), 303, "it serves no Admin API");
 }
