@@ -102,20 +102,23 @@ pub struct Counters {
     strict: StrictCounters,
     shadow: ShadowRefusals,
     in_progress: Arc<InProgress>,
-    credits: Credits,
+    credits: Arc<Credits>,
 }
 
 impl Counters {
     pub fn new(options: CounterOptions) -> Self {
         let key = u128::from_le_bytes(options.key);
         let estimated = Arc::new(EstimatedCounters::new(options.capacity));
+        let credits = Arc::<Credits>::default();
+        let shared = credits.clone();
+        let credit = Box::new(move |subject: u64, window: AnyWindow| shared.here(subject, window, 0).current);
         Counters {
             key: [key as u64, (key >> 64) as u64].map(AtomicU64::new),
-            strict: StrictCounters::beside(estimated.clone(), options.capacity / 4),
+            strict: StrictCounters::beside(estimated.clone(), credit, options.capacity / 4),
             estimated,
             shadow: ShadowRefusals::default(),
             in_progress: Arc::default(),
-            credits: Credits::default(),
+            credits,
         }
     }
 

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use smallvec::SmallVec;
 
 use crate::counter::any_period::AnyPeriod;
+use crate::counter::calendar::AnyWindow;
 use crate::counter::estimated::EstimatedCounters;
 use crate::counter::limit::{Charge, Limit};
 use crate::counter::period::{Consistency, Period};
@@ -17,11 +18,15 @@ use crate::counter::period::{Consistency, Period};
 /// Exclusive or of a subject and that of its twin, and so also of their keys. It is part of stored counts.
 pub(super) const TWIN_MASK: u64 = 0x5851_f42d_4c95_7f2d;
 
+/// Returns the credit of a subject in a window.
+pub(crate) type CreditLookup = Box<dyn Fn(u64, AnyWindow) -> u64 + Send + Sync>;
+
 /// The estimated counters, as strict limits use them.
 #[derive(Default)]
 pub(crate) struct Carryover {
     /// `None`: nothing is carried over.
     estimated: Option<Arc<EstimatedCounters>>,
+    credit: Option<CreditLookup>,
     /// Whether the cluster has or had strict limits. Until then, other limits do not look for twins.
     is_on: AtomicBool,
 }
@@ -33,8 +38,8 @@ pub fn is_long(period: AnyPeriod) -> bool {
 }
 
 impl Carryover {
-    pub(super) fn new(estimated: Arc<EstimatedCounters>) -> Self {
-        Self { estimated: Some(estimated), is_on: AtomicBool::new(false) }
+    pub(super) fn new(estimated: Arc<EstimatedCounters>, credit: CreditLookup) -> Self {
+        Self { estimated: Some(estimated), credit: Some(credit), is_on: AtomicBool::new(false) }
     }
 
     pub(super) fn turn_on(&self) {
@@ -46,9 +51,11 @@ impl Carryover {
         self.is_on.load(Ordering::Relaxed)
     }
 
-    /// Returns the number of requests in the current window that limits have admitted which are not strict.
-    pub(super) fn ordinary_count(&self, subject: u64, period: AnyPeriod, unix_ms: u64) -> u64 {
-        self.count(subject, Consistency::Cluster, period, unix_ms)
+    /// Returns the number of requests in the current `window` that limits have admitted which are not strict, less the
+    /// credits for them.
+    pub(super) fn ordinary_count(&self, subject: u64, window: AnyWindow, unix_ms: u64) -> u64 {
+        let count = self.count(subject, Consistency::Cluster, window.period, unix_ms);
+        self.credit.as_ref().filter(|_| count > 0).map_or(count, |credit| count.saturating_sub(credit(subject, window)))
     }
 
     /// Returns the number of requests in the current window that strict limits have admitted.

@@ -62,7 +62,7 @@ use crate::counter::estimated::EstimatedCounters;
 use crate::counter::keys;
 use crate::counter::limit::Limit;
 use crate::counter::period::Period;
-use crate::counter::strict::carry::{Carryover, TWIN_MASK};
+use crate::counter::strict::carry::{Carryover, CreditLookup, TWIN_MASK};
 use crate::counter::strict::shard::StrictShard;
 use crate::counter::strict::share::Share;
 use crate::counter::strict::succession::ShardWindows;
@@ -110,8 +110,8 @@ impl StrictCounters {
     }
 
     /// Returns strict counters whose counts can carry over to these estimated ones and back.
-    pub(super) fn beside(estimated: Arc<EstimatedCounters>, capacity: usize) -> StrictCounters {
-        StrictCounters { carryover: Carryover::new(estimated), ..StrictCounters::new(capacity) }
+    pub(super) fn beside(estimated: Arc<EstimatedCounters>, credit: CreditLookup, capacity: usize) -> StrictCounters {
+        StrictCounters { carryover: Carryover::new(estimated, credit), ..StrictCounters::new(capacity) }
     }
 
     /// Returns the number of requests that `wait` has refused because their time was over.

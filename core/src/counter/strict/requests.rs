@@ -85,11 +85,12 @@ impl StrictCounters {
     }
 
     fn window_limit(&self, subject: StrictSubject, period: AnyPeriod, limit: u64, unix_ms: u64) -> WindowLimit {
+        let window = Window::at(period, self.cluster_ms(unix_ms) / 1000);
         WindowLimit {
             subject,
-            window: Window::at(period, self.cluster_ms(unix_ms) / 1000),
+            window,
             configured: limit.min(STRICT_LIMIT_MAX),
-            carried: self.carryover.ordinary_count(subject.hash, period, unix_ms),
+            carried: self.carryover.ordinary_count(subject.hash, window, unix_ms),
             counted: self.carryover.strict_count(subject.hash, Consistency::Cluster, period, unix_ms),
         }
     }

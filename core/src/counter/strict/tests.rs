@@ -7,6 +7,7 @@ use crate::counter::Consistency;
 use crate::counter::CounterOptions;
 use crate::counter::Counters;
 use crate::counter::Verdict;
+use crate::counter::usage::credits::Credit;
 
 const NOW_S: u64 = 1_795_519_380;
 const MINUTE: Period = Period::Minute;
@@ -92,6 +93,8 @@ fn the_count_carries_over_whenever_the_guarantee_changes() {
         let verdict = counters.hit(5, consistency, &limits, NOW_S * 1000);
         assert_eq!((verdict.admitted, verdict.usage[0]), (used < 7, used.min(7)), "{consistency:?}");
     }
+    counters.credits().merge([Credit::new(key(), window(NOW_S).any(), 50)], "me", NOW_S);
+    assert_eq!(hits(&counters, 7, NOW_S, 99), 4, "a credit returns only what was not strict");
     assert_eq!(hits(&counters, 7, NOW_S + 60, 99), 7);
 }
 

@@ -105,8 +105,9 @@ impl UsageReading {
         let (_, counted, credit) = most_used.copied().unwrap_or_default();
         // Only the unspent rights of a strict limit outlast the nodes that leave.
         let (used, remaining) = if meter.consistency == Consistency::Strict {
-            let spare = self.sum(|usage| usage.spare).min(meter.limit.saturating_sub(counted));
-            ((meter.limit - spare).max(counted), spare)
+            let used = counted.saturating_sub(credit);
+            let spare = self.sum(|usage| usage.spare).min(meter.limit.saturating_sub(used));
+            ((meter.limit - spare).max(used), spare)
         } else {
             (counted.saturating_sub(credit), meter.limit.saturating_add(credit).saturating_sub(counted))
         };

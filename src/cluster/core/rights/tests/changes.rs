@@ -115,3 +115,11 @@ fn a_crash_closes_only_the_families_and_periods_that_the_disk_has_had() {
     let third = configured("a", second.disk.as_deref(), &[daily(2, 9), daily(3, 9)], true);
     assert_eq!([daily(2, 9), daily(3, 9)].map(|limit| third.spend(limit, 0, 20)), [0, 9]);
 }
+
+#[test]
+fn the_sample_with_families_is_read_whole() {
+    let sample = include_str!("../../../../../tests/releases/strict-1-families.json");
+    assert_eq!(PersistedShares::from_text(sample).map(|file| file.to_text()).as_deref(), Some(sample.trim()));
+    let node = configured("a", Some(sample), &[daily(1, 9), daily(2, 9)], true);
+    assert_eq!([daily(1, 9), daily(2, 9)].map(|limit| node.spend(limit, 0, 20)), [0, 9]);
+}
