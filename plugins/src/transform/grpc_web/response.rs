@@ -7,7 +7,7 @@ use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::BodyFilter;
 
 use crate::transform::grpc_web::format::WebFormat;
-use crate::transform::transcoding::frames::{Frame, TRAILERS};
+use crate::transform::transcoding::frames::{Frame, FramePosition, TRAILERS};
 use crate::transform::transcoding::json_response::JsonResponse;
 use crate::transform::transcoding::status::{GRPC_MESSAGE, GRPC_STATUS};
 
@@ -21,6 +21,9 @@ pub(super) struct WebResponse {
     /// response, because clients would then report the status twice.
     sends_trailers: bool,
     is_http_error: bool,
+    /// The position in the frames that pass without conversion to JSON.
+    position: FramePosition,
+    failure: Option<&'static str>,
 }
 
 impl WebResponse {
@@ -28,7 +31,16 @@ impl WebResponse {
         let of_head = |name| head.headers.get(&name).cloned().map(|value| (name, value));
         let trailers: HeaderMap = [GRPC_STATUS, GRPC_MESSAGE].into_iter().filter_map(of_head).collect();
         let is_http_error = head.status != StatusCode::OK;
-        Self { format, json, sends_trailers: trailers.is_empty() && !is_http_error, trailers, is_http_error }
+        let sends_trailers = trailers.is_empty() && !is_http_error;
+        Self {
+            format,
+            json,
+            trailers,
+            sends_trailers,
+            is_http_error,
+            position: FramePosition::default(),
+            failure: None,
+        }
     }
 
     /// Returns the frame of the trailers. As in Kong, it begins with the status, which is 0 if the service sent none.
@@ -63,7 +75,10 @@ impl BodyFilter for WebResponse {
                 json.filter(chunk, is_last, &mut converted);
                 self.write(&converted, out);
             }
-            None => self.write(chunk, out),
+            None => {
+                self.position.advance(chunk);
+                self.write(chunk, out);
+            }
         }
         if is_last && self.format.is_framed && self.sends_trailers {
             self.write(&self.trailer_frame(), out);
@@ -76,11 +91,13 @@ impl BodyFilter for WebResponse {
         } else if let Some(trailers) = trailers.take() {
             self.trailers.extend(trailers);
             self.sends_trailers = true;
+            // The client would take the frame of the trailers for the rest of the message.
+            self.failure = (!self.position.is_between_frames()).then_some("the gRPC call ended within a message");
         }
     }
 
     fn failure(&self) -> Option<&'static str> {
-        self.json.as_ref()?.failure()
+        self.failure.or_else(|| self.json.as_ref()?.failure())
     }
 
     fn buffered_bytes(&self) -> usize {

@@ -61,6 +61,18 @@ fn no_frame_reports_success_after_an_error_in_the_head() {
 }
 
 #[test]
+fn a_call_that_ends_within_a_message_is_aborted() {
+    let (plugin, body) = (plugin(), [frame(1, &[0; 300]), frame(0, b"")].concat());
+    for length in 0..=body.len() {
+        let mut fixture = request("POST /S/R", "application/grpc-web", b"");
+        access(&*plugin, &mut fixture).unwrap();
+        let trailers = &[("grpc-status", "14")];
+        let response = ServiceResponse { body: &body[..length], piece_bytes: 7, trailers, ..ServiceResponse::EMPTY };
+        assert_eq!(response.filter(&*plugin, &mut fixture).1.is_ok(), [0, 305, 310].contains(&length), "{length}");
+    }
+}
+
+#[test]
 fn bad_requests_are_refused() {
     let plugin = plugin();
     let check = |line: &str, content_type: &str, body: &[u8], expected: &str| {
