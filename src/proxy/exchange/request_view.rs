@@ -84,7 +84,8 @@ impl ExchangeDetails for RequestDetails<'_> {
         };
         let mut path = Vec::new();
         let base = plan.service.as_ref().and_then(|service| service.path.as_deref());
-        UpstreamPath::new(base, plan.strips_path(), request_path)?.write(&mut path);
+        // Stripped for a gRPC service, too: with `pass_stripped_path`, `grpc-web` sends it this path.
+        UpstreamPath::new(base, plan.strip_path, request_path)?.write(&mut path);
         Some(path)
     }
 
