@@ -139,20 +139,28 @@ impl Http2RequestBody {
             });
             more.await?;
         }
-        Ok(self.is_ended() && self.ready <= at_most && self.trailers.is_none())
+        let is_whole = self.is_ended() && self.ready <= at_most && self.trailers.is_none();
+        // Plugins get the body from `slices`, which returns at most `SEGMENTS_MAX` frames.
+        if is_whole && self.frames.len() > SEGMENTS_MAX {
+            self.join_frames();
+        }
+        Ok(is_whole)
+    }
+
+    fn join_frames(&mut self) {
+        let mut whole = BytesMut::with_capacity(self.frames.iter().map(Bytes::len).sum());
+        self.frames.drain(..).for_each(|frame| whole.extend_from_slice(&frame));
+        self.frames.push_back(whole.freeze());
     }
 
     /// Takes a body that was received whole. A body of one frame is not copied. Its memory stays counted until the end
     /// of the exchange.
     pub(super) fn take_body(&mut self) -> BufferedBody {
         self.ready = 0;
-        let mut frames = std::mem::take(&mut self.frames);
-        if frames.len() < 2 {
-            return frames.pop_front().map_or(BufferedBody::Empty, BufferedBody::Bytes);
+        if self.frames.len() > 1 {
+            self.join_frames();
         }
-        let mut whole = BytesMut::with_capacity(frames.iter().map(Bytes::len).sum());
-        frames.iter().for_each(|frame| whole.extend_from_slice(frame));
-        BufferedBody::Bytes(whole.freeze())
+        std::mem::take(&mut self.frames).pop_front().map_or(BufferedBody::Empty, BufferedBody::Bytes)
     }
 
     /// Discards the rest of the body, up to a time and a size. Call it after the last frame of the
