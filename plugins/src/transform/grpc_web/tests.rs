@@ -2,6 +2,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::json;
 use tidegate_core::plugin::Plugin;
+use tidegate_core::plugin::exchange::details::ResponseSource;
 
 use crate::testing::build_validated;
 use crate::transform::transcoding::tests::{ServiceResponse, access, frame, request, write_files};
@@ -106,10 +107,17 @@ fn a_page_may_send_and_read_metadata() {
     let exposed = |headers| {
         let mut call = request("POST /S/R", "application/grpc-web", b"").with_header("origin", "http://a.test");
         let head = ServiceResponse { headers, ..ServiceResponse::EMPTY }.filter(&*plugin, &mut call).0;
-        // `access` has not run, as after a refusal by an earlier plugin.
-        assert_eq!(call.response_headers[0].1, "*");
         head.headers.get_all("access-control-expose-headers").iter().next_back().unwrap().to_str().unwrap().to_owned()
     };
     assert!(exposed(&[("x-a", "1"), ("set-cookie", "a=1")]).ends_with("grpc-status-details-bin,x-a"));
     assert!(exposed(&[("x-a", "1"), ("access-control-expose-headers", "x-b")]).ends_with("grpc-status-details-bin"));
+}
+
+#[test]
+fn a_page_sees_the_refusal_of_an_earlier_plugin() {
+    let mut call = request("POST /S/R", "application/grpc-web", b"").with_header("origin", "http://a.test");
+    call.details.response_source = Some(ResponseSource::Exit);
+    let headers = &[("content-type", "application/json")];
+    let (head, _) = ServiceResponse { status: 429, headers, ..ServiceResponse::EMPTY }.filter(&*plugin(), &mut call);
+    assert!(call.response_headers[0].1 == "*" && !head.headers.contains_key("content-type"));
 }

@@ -6,16 +6,15 @@
 use std::collections::HashMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::LazyLock;
 
 use prost_reflect::prost_types::{
     DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto, UninterpretedOption,
 };
 use prost_reflect::{DescriptorPool, FileDescriptor};
 use protox::file::{File, FileResolver, GoogleFileResolver};
-use regex::{Captures, Regex};
 
 use crate::transform::transcoding::builtin_imports::{self, HTTP_RULE_FILE, HTTP_RULE_OPTION};
+use crate::transform::transcoding::lenient_syntax::{self, HIDDEN_SLASH};
 
 /// Maximum size of one file in bytes.
 const FILE_BYTES_MAX: u64 = 4 << 20;
@@ -25,11 +24,6 @@ const FILES_MAX: usize = 500;
 /// Folders that are searched last: the working directory, that of Kong's container image, and Kong's include paths.
 const INCLUDE_FOLDERS: [&str; 5] =
     ["", "/", "/usr/local/kong/include", "/usr/local/opt/protobuf/include", "/usr/include"];
-
-static IMPORT: LazyLock<Option<Regex>> =
-    LazyLock::new(|| Regex::new(r#"\bimport\s*(?:public|weak)?\s*["'][^"'\n]*["']"#).ok());
-/// Replaces the slashes of imports during parsing, because the parser rejects the segments `.` and `..`.
-const HIDDEN_SLASH: &str = "|";
 
 /// The files that a compilation has read, with their content.
 #[derive(Default)]
@@ -141,12 +135,12 @@ fn read(path: &Path) -> Result<String, String> {
 }
 
 fn parse(name: &str, text: &str) -> Result<FileDescriptorProto, String> {
-    let hide_slashes = |import: &Captures<'_>| import[0].replace('/', HIDDEN_SLASH);
-    let text = IMPORT.as_ref().map_or(text.into(), |import| import.replace_all(text, hide_slashes));
-    File::from_source(name, &text).map(Into::into).map_err(|error| match name.ends_with(".proto") {
-        true => format!("{error:?}"),
-        // The parser quotes the file, which may be any file of the node, such as one with a secret.
-        false => format!("{name}: not a valid .proto file"),
+    File::from_source(name, &lenient_syntax::rewrite(text)).map(Into::into).map_err(|error| {
+        match name.ends_with(".proto") {
+            true => format!("{error:?}"),
+            // The parser quotes the file, which may be any file of the node, such as one with a secret.
+            false => format!("{name}: not a valid .proto file"),
+        }
     })
 }
 

@@ -137,9 +137,9 @@ fn options_of_other_tools_need_no_declaration() {
 }
 
 #[test]
-fn a_rule_may_have_several_methods_and_no_import() {
+fn a_rule_may_have_several_methods_and_no_import_or_semicolon() {
     let text =
-        "message M {} service S { rpc R(M) returns (M) { option (google.api.http) = { get: '/a' post: '/b' }; } }";
+        "message M {} service S { rpc R(M) returns (M) { option (google.api.http) = { get: '/a' post: '/b' } }; }";
     let file = load(&[("a.proto", text)]).unwrap();
     assert!(file.rules.find(&Method::GET, b"/a").is_ok() && file.rules.find(&Method::POST, b"/b").is_ok());
 }

@@ -1,0 +1,58 @@
+//! Rewrites the text of a `.proto` file that Kong accepts and the parser rejects. Lines keep their numbers.
+
+use std::borrow::Cow;
+use std::sync::LazyLock;
+
+use regex::{Captures, Regex};
+
+/// Replaces the slashes of imports, because the parser rejects the segments `.` and `..`.
+pub(super) const HIDDEN_SLASH: &str = "|";
+
+/// Comments and strings are tokens, so that their content is skipped.
+static TOKEN: LazyLock<Option<Regex>> = LazyLock::new(|| {
+    let pattern = r#"(?x)
+        //.* | (?s:/\*.*?\*/) | "(?:\\.|[^"\\\n])*" | '(?:\\.|[^'\\\n])*'
+        | (?<import> \bimport \s* (?:public|weak)? \s* ["'] [^"'\n]* ["'] )
+        | (?<option> \boption \s* \( [\w.\s]+ \) [\w.]* \s* = \s* \{ )
+        | \{ | \} (?:\s*;)?"#;
+    Regex::new(pattern).ok()
+});
+
+/// Hides the slashes of imports, and adds the semicolon after an option in braces, which Kong's own examples lack.
+pub(super) fn rewrite(text: &str) -> Cow<'_, str> {
+    let Some(tokens) = &*TOKEN else { return text.into() };
+    // Number of open braces in the value of an option.
+    let mut depth = 0_usize;
+    tokens.replace_all(text, |token: &Captures<'_>| {
+        let text = &token[0];
+        if token.name("import").is_some() {
+            return text.replace('/', HIDDEN_SLASH);
+        }
+        if token.name("option").is_some() || (depth > 0 && text == "{") {
+            depth += 1;
+        } else if depth > 0 && text.starts_with('}') {
+            depth -= 1;
+            if depth == 0 && text == "}" {
+                return "};".to_owned();
+            }
+        }
+        text.to_owned()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_imports_and_options_change() {
+        assert_eq!(
+            rewrite("import public '../a.proto'; // import 'b/c'"),
+            "import public '..|a.proto'; // import 'b/c'"
+        );
+        let option = "{ option (a.b) = { c { d: '{' } /* } */ } // }\n}";
+        assert_eq!(rewrite(option), option.replace("*/ }", "*/ };"));
+        let complete = "option (a) = { b {} } ; message M { int32 c = 1 [(d) = { e: \"\\\"}\" }]; }";
+        assert_eq!(rewrite(complete), complete);
+    }
+}
