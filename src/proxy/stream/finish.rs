@@ -58,7 +58,7 @@ fn run_plugins(session: &mut StreamRecord, ended: Instant) {
             received: summary.request_bytes,
             sent: summary.response_bytes,
             status: summary.status,
-            server_port: Some(facts.local.port()),
+            server_port: (facts.protocol != StreamProtocol::Tls).then_some(facts.local.port()),
             upstream_received: session.download.read.get(),
             upstream_sent: session.upload.written.get(),
             kong_ms,

@@ -293,9 +293,8 @@ fn a_cluster_shares_the_limits_on_open_and_new_connections() {
     drop(held);
     fleet.until("the places are not free again", |_| connect(1).is_some());
 
-    limit(json!({"day": 1_000, "limit_by": "route"}));
-    (0..3).for_each(|_| assert!(connect(0).is_some()));
     limit(json!({"day": 3, "limit_by": "route"}));
+    (0..3).for_each(|_| assert!(connect(0).is_some()));
     fleet.until("the count has not reached the second node", |fleet| {
         let counters = fleet.nodes[1].admin_ok("GET", "/cluster/limits", &Value::Null);
         counters["data"].as_array().unwrap().iter().any(|counter| counter["remote"] == 3)
