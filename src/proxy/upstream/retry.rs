@@ -22,7 +22,7 @@ pub(super) struct FailedTry {
     pub(super) progress: TryProgress,
     /// Whether a timeout caused the failure.
     pub(super) timeout: bool,
-    /// Whether the connection was taken from the keep-alive pool.
+    /// Whether the connection was taken from the keep-alive pool, or was ended in order before the request.
     pub(super) reused: bool,
 }
 

@@ -334,7 +334,8 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
                     Ok((head, download)) => return Ok((head, Download(Transfer::Http2(download)), Instant::now())),
                     Err(error) => error,
                 };
-            let may_reconnect = reused && is_connection_gone && connections < HTTP2_CONNECTIONS_MAX;
+            let is_blameless = reused || error.progress == TryProgress::NothingSent;
+            let may_reconnect = is_connection_gone && is_blameless && connections < HTTP2_CONNECTIONS_MAX;
             let try_error = try_error(error, may_reconnect, !is_streamed || body.is_some());
             http2.streamed.set(body);
             if !self.reconnects_after(&try_error) {
