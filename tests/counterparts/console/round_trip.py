@@ -47,6 +47,7 @@ CONFIGS: dict[str, dict[str, Any]] = {
     "ai-response-transformer": {"prompt": LUA, "llm": MODEL},
     "azure-functions": {"appname": "a", "functionname": "b"},
     "concurrency-limiting": {"limit": 1},
+    "connection-limiting": {"open": 1},
     "file-log": {"path": "/dev/null"},
     "http-log": {"http_endpoint": "http://127.0.0.1:9", "custom_fields_by_lua": {"a.b": LUA}},
     "ip-restriction": {"allow": ["10.0.0.1"]},

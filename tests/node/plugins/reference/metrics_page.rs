@@ -6,6 +6,7 @@ use serde_json::json;
 
 use crate::harness::backend::Backend;
 use crate::harness::fleet::Fleet;
+use crate::harness::process::free_address;
 use crate::plugins::reference::{assert_current, code_list, in_repository, row, table_head};
 
 const PAGE: &str = "docs/reference/metrics.md";
@@ -64,6 +65,8 @@ const MEANINGS: &[(&str, &str)] = &[
         "Milliseconds from the start of a request to the end of its response, with trace ids as exemplars; needs \
          `latency_metrics`.",
     ),
+    ("kong_session_duration_ms", "Milliseconds for which a TCP, TLS or UDP stream was open; needs `latency_metrics`."),
+    ("kong_stream_sessions_total", "TCP, TLS and UDP streams that have ended, by status; needs `status_code_metrics`."),
     ("kong_upstream_latency_ms", "Milliseconds that a request waited for its service; needs `latency_metrics`."),
     (
         "kong_upstream_target_health",
@@ -82,7 +85,7 @@ const MEANINGS: &[(&str, &str)] = &[
 ];
 
 /// Labels whose values are fixed. Their metrics always have a sample for each value.
-const FIXED_LABELS: &[&str] = &["direction", "label", "limit", "of", "result", "standing", "state"];
+const FIXED_LABELS: &[&str] = &["direction", "label", "limit", "of", "protocol", "result", "standing", "state"];
 
 /// Metrics that have no samples in a healthy cluster, with their only label.
 const WITHOUT_SAMPLES: &[(&str, &str)] = &[
@@ -127,9 +130,10 @@ fn the_reference_of_metrics_is_current_and_has_every_metric_of_the_code() {
     assert_current(PAGE, &page);
 }
 
-/// Returns the metrics of a node that has a peer and has proxied and logged a request.
+/// Returns the metrics of a node that has a peer and has proxied and logged a request and a stream.
 fn served_metrics() -> BTreeMap<String, ServedMetric> {
-    let (backend, fleet) = (Backend::responding_ok(), Fleet::start(2, |_| Vec::new()));
+    let (backend, streams) = (Backend::responding_ok(), [free_address(), free_address()]);
+    let fleet = Fleet::start(2, |node| vec![("stream_listen".to_owned(), streams[node].to_string())]);
     let node = &fleet.nodes[0];
     let all = json!({
         "status_code_metrics": true, "latency_metrics": true, "bandwidth_metrics": true, "upstream_health_metrics": true,
@@ -139,7 +143,9 @@ fn served_metrics() -> BTreeMap<String, ServedMetric> {
         ("/upstreams/pool/targets", json!({ "target": backend.address.to_string() })),
         ("/services", json!({ "name": "orders", "host": "pool" })),
         ("/services/orders/routes", json!({ "name": "orders", "paths": ["/"] })),
-        ("/plugins", json!({ "name": "prometheus", "config": all })),
+        ("/services", json!({ "name": "raw", "protocol": "tcp", "host": "pool" })),
+        ("/services/raw/routes", json!({ "protocols": ["tcp"], "destinations": [{ "port": streams[0].port() }] })),
+        ("/plugins", json!({ "name": "prometheus", "protocols": ["http", "tcp"], "config": all })),
         ("/plugins", json!({ "name": "file-log", "config": { "path": node.prefix().join("requests.log") } })),
     ] {
         node.admin_ok("POST", path, &entity);
@@ -147,8 +153,9 @@ fn served_metrics() -> BTreeMap<String, ServedMetric> {
     let mut metrics = BTreeMap::new();
     fleet.until("a metric has no samples; give it some, or add it to WITHOUT_SAMPLES", |_| {
         node.get(node.proxy, "/").unwrap();
+        node.get(streams[0], "/").unwrap();
         metrics = parse(&node.get(node.status, "/metrics").unwrap().text());
-        metrics.contains_key("kong_upstream_latency_ms")
+        ["kong_upstream_latency_ms", "kong_session_duration_ms"].iter().all(|name| metrics.contains_key(*name))
             && metrics.iter().all(|(name, metric)| metric.has_samples || lookup(WITHOUT_SAMPLES, name).is_some())
     });
     metrics
