@@ -54,8 +54,10 @@ fn grpcio_observes_the_same_as_without_a_gateway() {
 fn plugins_apply_to_calls_and_failed_calls_count_as_errors() {
     let Some(mut gateway) = Gateway::start() else { return };
     let server = gateway.server();
+    let service = json!({"url": format!("grpc://{}", server.address("grpc"))});
+    gateway.node.admin_ok("PUT", "/services/calls", &service);
     assert_eq!(gateway.call(&["echo", ""])[0], "NOT_FOUND", "no route");
-    gateway.route_to(json!({"url": format!("grpc://{}", server.address("grpc")), "read_timeout": 60_000}));
+    gateway.route_to(service);
     let consumer = gateway.node.admin_ok("POST", "/consumers", &json!({"username": "ann"}));
     gateway.node.admin_ok("POST", "/consumers/ann/key-auth", &json!({"key": "key"}));
     let log = gateway.file("calls.log");
@@ -93,7 +95,7 @@ fn calls_move_to_the_other_target_when_a_server_stops_gracefully() {
     drop(servers[0].process.stdin.take());
     assert!(servers[0].process.wait().unwrap().success());
     // More than the budget for retries allows.
-    gateway.wait_for_further_calls(1_500);
+    gateway.wait_for_further_calls(900);
 
     let mut counts: Value = serde_json::from_slice(&load.wait_with_output().unwrap().stdout).unwrap();
     // grpcio itself gives this answer to the calls that reach it at the moment of its stop, also without a gateway. The
@@ -146,7 +148,7 @@ fn script() -> Command {
     python::script(SCRIPT).unwrap()
 }
 
-/// A node that accepts HTTP/2 with and without TLS, and a folder with its certificate.
+/// A node, and a folder with its certificate.
 struct Gateway {
     node: Node,
     folder: TempDir,

@@ -147,7 +147,7 @@ fn connections_are_shared_up_to_the_limit_of_the_upstream() {
     assert_eq!(connections.load(SeqCst), 3);
 
     // A client that accepts no data leaves the connection to others.
-    let connections = add_upstream(&node, ("slow", "http", 60_000), 2, |peer| {
+    let connections = add_upstream(&node, ("slow", "grpc", 60_000), 2, |peer| {
         let (slow, _) = peer.next(HEADERS)?;
         peer.send(&[head(slow), frame(DATA, 0, slow, &[0; 4]).repeat(WINDOW_BYTES / 4)])?;
         let (other, _) = peer.next(HEADERS)?;
