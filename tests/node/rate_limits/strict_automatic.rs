@@ -123,16 +123,16 @@ fn a_quota_follows_changes_of_its_limit_and_of_its_guarantee() {
     assert_eq!(usage(1), [20, 10]);
     let at_once = rush(&fleet.nodes[1..]);
     assert_eq!((at_once + admitted(&fleet.nodes[1], "ann", 30), usage(2)), (10, [30, 0]));
-    change(json!({ "year": 45 }));
-    assert_eq!((admitted(&fleet.nodes[2], "ann", 30), usage(0)), (15, [45, 0]));
+    change(json!({ "year": 63 }));
+    assert_eq!((admitted(&fleet.nodes[2], "ann", 40), usage(0)), (33, [63, 0]));
 
     assert_eq!(admitted(&fleet.nodes[0], "bob", 4), 4);
     until_reported(1, 4);
     change(json!({ "guarantee": "forecast" }));
-    assert_eq!((usage(0), admitted(&fleet.nodes[1], "bob", 9)), ([45, 0], 9));
+    assert_eq!((usage(0), admitted(&fleet.nodes[1], "bob", 9)), ([63, 0], 9));
     until_reported(2, 9);
     change(json!({ "guarantee": "strict" }));
-    assert_eq!(admitted(&fleet.nodes[2], "bob", 40), 32);
+    assert_eq!(admitted(&fleet.nodes[2], "bob", 60), 50);
 }
 
 #[test]
