@@ -53,6 +53,7 @@ CONFIGS: dict[str, dict[str, Any]] = {
     "ip-restriction": {"allow": ["10.0.0.1"]},
     "ldap-auth": {"ldap_host": "127.0.0.1", "base_dn": "dc=a, dc=b", "attribute": "cn"},
     "loggly": {"key": "a"},
+    "oauth2": {"enable_password_grant": True},
     "opentelemetry": {"traces_endpoint": "http://127.0.0.1:9", "propagation": {"default_format": "aws"}},
     "post-function": {"access": [LUA, "return 1"]},
     "pre-function": {"access": [LUA, "return 1"]},
@@ -124,6 +125,7 @@ def leaves(schema: dict[str, Any], path: tuple[str, ...] = ()) -> Iterator[tuple
 
 def enriched(console: Console, kind: str, entity: dict[str, Any], schema: dict[str, Any]) -> dict[str, Any]:
     """Returns the entity with a value in each further field for which a candidate is valid."""
+    console.admin("POST", f"/schemas/{kind}/validate", entity)
     for (*records, name), field in leaves(schema):
         for value in candidates(field):
             tried = record = copy.deepcopy(entity)

@@ -118,12 +118,15 @@ fn chain(stored: StoredEntities<'_>, explanation: &Value) -> Markup {
                 h2 { "Route" }
                 p { (entity(Kind::ROUTES, &explanation["route"]).unwrap_or_else(|| html! { "No route matches." })) }
                 @if !list("candidates").is_empty() {
-                    ul.passed {
-                        @for other in list("candidates") {
-                            li {
-                                "Not " (entity(Kind::ROUTES, &other["route"]).unwrap_or_default()) ": "
-                                @if other["lost"] == "priority" { "it matches too, but has a lower priority" }
-                                @else { "the request does not match its " code { (text(&other["lost"])) } }
+                    details.passed open[explanation["route"].is_null()] {
+                        summary { "Why not another route?" }
+                        ul {
+                            @for other in list("candidates") {
+                                li {
+                                    "Not " (entity(Kind::ROUTES, &other["route"]).unwrap_or_default()) ": "
+                                    @if other["lost"] == "priority" { "it matches too, but has a lower priority" }
+                                    @else { "the request does not match its " code { (text(&other["lost"])) } }
+                                }
                             }
                         }
                     }

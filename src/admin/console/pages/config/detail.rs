@@ -142,7 +142,8 @@ async fn referrers(visit: &Visit, entity: &OpenedEntity) -> Result<Markup, ApiAn
         }
         @if visit.may_configure() && !children.is_empty() {
             div.row {
-                @for (view, field) in &children {
+                // Clients get their tokens from the plugin.
+                @for (view, field) in children.iter().filter(|(view, _)| view.kind != Kind::OAUTH2_TOKENS) {
                     a.button.small href=(link(&format!("{}/new", view.list_path()), &[(field, Some(&id))])) {
                         "Add " (view.singular)
                     }

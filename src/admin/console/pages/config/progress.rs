@@ -40,7 +40,7 @@ pub(super) async fn after_write(visit: &Visit, before: &VersionVector, path: &st
     let mut written = handles.ledger.vector();
     let epoch = written.epoch;
     written.counts.retain(|origin, count| epoch != before.epoch || *count > before.count(origin));
-    let href = link(path, &[("saved", Some(&encode_offset(&written)))]);
+    let href = link(path, &[("saved", Some(&encode_offset(&(epoch, &written.counts))))]);
     // The next page names the nodes that are late.
     let _ = handles.cluster.wait_until_applied(written, APPLY_WAIT).await;
     Page::redirect(&href).notice(Tone::Good, sentence)
@@ -48,7 +48,8 @@ pub(super) async fn after_write(visit: &Visit, before: &VersionVector, path: &st
 
 /// Returns a page that begins with the progress of the write in the argument `saved`, if there is one.
 pub(super) async fn with_progress(visit: &Visit, content: Markup, page: impl FnOnce(Markup) -> Page) -> Page {
-    let Ok(Some(written)) = visit.query.decoded::<VersionVector>("saved") else { return page(content) };
+    let Ok(Some((epoch, counts))) = visit.query.decoded("saved") else { return page(content) };
+    let written = VersionVector { epoch, counts };
     let cluster = &visit.handles().cluster;
     let is_here = visit.handles().ledger.vector().covers(&written);
     let late = cluster.wait_until_applied(written, Duration::ZERO).await.err().unwrap_or_default();

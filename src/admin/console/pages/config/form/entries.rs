@@ -124,14 +124,14 @@ impl FormEntries {
                 list(lines.map(|line| unquoted(line).map_or_else(|| parse(*scalar, line), Value::from)).collect())
             }
             FormControl::Rows(element) => {
-                let row = |row: u32| self.value(element, &format!("{name}.{row}.value"), &stored[row as usize]);
+                let row = |row: u32| self.row_value(element, name, row, stored.get(row as usize));
                 list(self.rows(name).into_iter().map(row).collect())
             }
             FormControl::Pairs(element) => {
                 let pair = |row: u32| {
-                    let stored = &stored[self.text(&format!("{name}.{row}.stored"))];
+                    let stored = stored.get(self.text(&format!("{name}.{row}.stored")));
                     let key = self.text(&format!("{name}.{row}.key")).to_owned();
-                    (key, self.value(element, &format!("{name}.{row}.value"), stored))
+                    (key, self.row_value(element, name, row, stored))
                 };
                 let map: Doc = self.rows(name).into_iter().map(pair).collect();
                 if map.is_empty() && !empty { Value::Null } else { map.into() }
@@ -143,6 +143,11 @@ impl FormEntries {
                 members.iter().map(|field| (field.name, member(field))).collect()
             }
         }
+    }
+
+    /// `stored` is `None` for a row that was added.
+    fn row_value(&self, element: &FormField, list: &str, row: u32, stored: Option<&Value>) -> Value {
+        self.value(element, &format!("{list}.{row}.value"), stored.unwrap_or(&element.initial()))
     }
 
     fn fill(&mut self, field: &FormField, name: &str, value: &Value) {
