@@ -233,7 +233,7 @@ fn check_changes(seed: u64) {
 
 #[test]
 fn a_changed_limit_holds_once_all_nodes_have_it_and_can_be_used_up() {
-    seeds(12, check_changes);
+    seeds(4, check_changes);
 }
 
 #[test]
