@@ -28,7 +28,7 @@ def main() -> None:
             serve_assets(context, options.assets)
         page = context.new_page()
         # The charts need a minute of traffic, and the limits are fullest at the end of a minute of the clock.
-        time.sleep(60 + (55 - time.time()) % 60)
+        time.sleep(60 + (45 - time.time()) % 60)
         for name, path, scheme, height in PAGES:
             page.emulate_media(color_scheme=scheme)
             page.set_viewport_size({"width": 1280, "height": height})
