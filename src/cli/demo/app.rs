@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
+use http::header::{CONNECTION, CONTENT_TYPE, HeaderMap, HeaderValue};
 use http::{Request, Response};
 use http_body_util::Full;
 use hyper::body::Incoming;
@@ -65,6 +65,8 @@ async fn respond(region: &str, request: Request<Incoming>) -> Result<Response<Fu
     if let Some(outcome) = shop::outcome(region, path) {
         sleep(outcome.delay).await;
         *response.status_mut() = outcome.status.ok_or("the shop closes some connections on purpose")?;
+        // A failure on a new connection uses the retry budget, which the console shows.
+        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
     Ok(response)
 }
