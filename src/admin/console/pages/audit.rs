@@ -46,7 +46,8 @@ pub(crate) async fn changes(visit: &Visit) -> Outcome {
         (search_form(visit, CHANGES, "Entity, field, client or node", None))
         @if !entries.is_empty() {
             div.card {
-                (parts::table("Changes, newest first", &["Time", "Change", "Fields", "Client", "Node", ">Revision"], rows))
+                @let columns = ["Time", "Change", "Fields", "Client", "Node", ">Revision"];
+                (parts::table("Changes, newest first", &columns, rows))
                 (paging.links(visit, CHANGES))
             }
         } @else if search.is_empty() {
@@ -79,12 +80,13 @@ pub(crate) async fn conflicts(visit: &Visit) -> Outcome {
         @if dangling.len() > paging.first() {
             (parts::card("Entities refer to deleted ones", html! {
                 p.hint { "Such a reference has no effect. Change it, or delete the entity." }
-                (parts::table("References", &["Kind", "Entity", "Field", "Refers to"], rows(dangling, dangling_reference)))
+                @let columns = ["Kind", "Entity", "Field", "Refers to"];
+                (parts::table("References", &columns, rows(dangling, dangling_reference)))
             }))
         }
         (paging.links(visit, CONFLICTS))
         @if keys.is_empty() && dangling.is_empty() {
-            (parts::empty("No conflicts", html! { "There is nothing to do. After a network partition, look here again." }))
+            (parts::empty("No conflicts", html! { "After a network partition, look here again." }))
         }
     };
     let lead = "With the embedded store, nodes accept writes independently, and such writes can contradict each other.";

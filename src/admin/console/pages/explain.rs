@@ -32,7 +32,7 @@ pub(crate) async fn page(visit: &Visit) -> Outcome {
         @match &explained {
             Some(Ok(explanation)) => { (chain(StoredEntities(visit.handles()), explanation)) }
             Some(Err(_)) => {}
-            None => { (parts::empty("Enter a URL", html! { "You will see its route, its plugins in order, and its targets." })) }
+            None => { (parts::empty("Enter a URL", html! { "You will see its route, plugins and targets." })) }
         }
     };
     let page = Page::new(Section::Explain, "Explain", content)
@@ -57,7 +57,8 @@ fn form(visit: &Visit, message: Option<&str>) -> Markup {
     let about = message.and_then(|message| message.split_once(": "));
     let invalid = |name: &str| about.filter(|(argument, _)| *argument == name).map(|_| "true");
     let error = |name: &str| {
-        html! { @if let Some((_, text)) = about.filter(|_| invalid(name).is_some()) { p.error id="error" { (parts::text(text)) } } }
+        let text = about.filter(|_| invalid(name).is_some()).map(|(_, text)| text);
+        html! { @if let Some(text) = text { p.error id="error" { (parts::text(text)) } } }
     };
     let field = |name: &str, label: &str, placeholder: &str| {
         html! {
@@ -135,7 +136,7 @@ fn chain(stored: StoredEntities<'_>, explanation: &Value) -> Markup {
             li {
                 h2 { "Plugins" }
                 @if list("plugins").is_empty() { p.muted { "None applies." } } @else {
-                    (parts::table("Plugins in the order in which they run", &["In this order", "Scope", ">Priority"], html! {
+                    (parts::table("Plugins", &["In this order", "Scope", ">Priority"], html! {
                         @for plugin in list("plugins") {
                             tr {
                                 td { (entity(Kind::PLUGINS, plugin).unwrap_or_default()) }

@@ -41,8 +41,14 @@ impl Paging {
                         (count(self.first() + 1)) " to " (count(self.total.min(self.first() + Self::SIZE)))
                         " of " (count(self.total))
                     }
-                    @if self.number > 1 { a href=(href(1)) { "First" } a href=(href(self.number - 1)) rel="prev" { "Previous" } }
-                    @if self.number < last { a href=(href(self.number + 1)) rel="next" { "Next" } a href=(href(last)) { "Last" } }
+                    @if self.number > 1 {
+                        a href=(href(1)) { "First" }
+                        a href=(href(self.number - 1)) rel="prev" { "Previous" }
+                    }
+                    @if self.number < last {
+                        a href=(href(self.number + 1)) rel="next" { "Next" }
+                        a href=(href(last)) { "Last" }
+                    }
                 }
             }
         }

@@ -55,7 +55,9 @@ pub(crate) async fn page(visit: &Visit) -> Outcome {
                 }
             }
             button.primary { "Filter" }
-            @if FILTERS.iter().any(|(name, ..)| visit.argument(name).is_some()) { a.button.quiet href=(PATH) { "Clear" } }
+            @if FILTERS.iter().any(|(name, ..)| visit.argument(name).is_some()) {
+                a.button.quiet href=(PATH) { "Clear" }
+            }
         }
         @if let Some(message) = message {
             (parts::notice(Tone::Bad, parts::text(message)))
@@ -80,7 +82,7 @@ pub(crate) async fn page(visit: &Visit) -> Outcome {
                 }
                 @if recorded.is_empty() {
                     div data-feed-empty {
-                        (parts::empty("No requests yet", html! { "Send one to the proxy of any node, or remove a filter." }))
+                        (parts::empty("No requests yet", html! { "Send one to any node, or remove a filter." }))
                     }
                 }
             }
@@ -114,7 +116,7 @@ fn row(event: &Value) -> Markup {
         Ok(RequestEvent::Request(request)) => request_row(&request, node, region),
         Ok(RequestEvent::LeftOut { left_out }) => html! {
             tr { td.muted colspan="7" {
-                (parts::name(node)) " left out " (units::count(left_out)) " requests. Set a filter or a sample to see all that matter."
+                (parts::name(node)) " left out " (units::counted(left_out, "request")) ". Set a filter to see fewer."
             } }
         },
         Err(_) => html! {},
@@ -153,7 +155,9 @@ fn request_row(request: &ShownRequest, node: &str, region: &str) -> Markup {
                 details {
                     summary.mono { strong { (parts::name(&request.method)) } " " (parts::name(&request.uri)) }
                     dl.facts {
-                        @for (name, value) in facts { @if let Some(value) = value { dt { (name) } dd { (parts::text(value)) } } }
+                        @for (name, value) in facts {
+                            @if let Some(value) = value { dt { (name) } dd { (parts::text(value)) } }
+                        }
                     }
                     a href=(link("/console/explain", &arguments)) { "Explain this request" }
                 }

@@ -30,7 +30,7 @@ pub(super) fn confirm(visit: &Visit, view: &'static KindView, key: &str) -> Outc
     Ok(confirmation(visit, &StoredEntities(visit.handles()).open(view, key)?, None))
 }
 
-/// POST of `/console/config/{kind}/{id}/delete`. Leads to the entity's owner, such as the consumer of a key, or to its list.
+/// POST of `/console/config/{kind}/{id}/delete`. Leads to the owner, such as the consumer of a key, or to the list.
 pub(super) async fn execute(visit: &Visit, view: &'static KindView, key: &str) -> Outcome {
     require_writable(visit)?;
     let entity = StoredEntities(visit.handles()).open(view, key)?;
@@ -73,7 +73,9 @@ fn confirmation(visit: &Visit, entity: &OpenedEntity, failure: Option<&str>) -> 
             p {
                 "The " (subject) " cannot be deleted, because "
                 @match (&rejection, by_kind(&rejection)) {
-                    (_, Some(by)) => { (by.several()) " still refer to it. Change or delete them first; its page lists them." }
+                    (_, Some(by)) => {
+                        (by.several()) " still refer to it. Change or delete them first; its page lists them."
+                    }
                     (other, None) => { "it is in use: " (parts::text(&other.message())) }
                 }
             }
@@ -81,7 +83,9 @@ fn confirmation(visit: &Visit, entity: &OpenedEntity, failure: Option<&str>) -> 
         },
     };
     let content = html! {
-        @if let Some(reason) = failure { (parts::notice(Tone::Bad, html! { "Nothing was deleted. " (parts::text(reason)) })) }
+        @if let Some(reason) = failure {
+            (parts::notice(Tone::Bad, html! { "Nothing was deleted. " (parts::text(reason)) }))
+        }
         div.card.stack.question { (body) }
     };
     entity.action_page("Delete", content)

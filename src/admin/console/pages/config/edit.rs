@@ -1,8 +1,8 @@
 //! Creates and changes entities in three steps: the form, a comparison of old and new values, and the write.
 //!
-//! The node keeps no state between the steps. Each page carries the entries, the entries with which the form was opened,
-//! and the `ETag` of the entity. Only edited fields are written. If somebody else has changed the entity, the edits are
-//! applied to the new version, and the comparison is shown again.
+//! The node keeps no state between the steps. Each page carries the entries, the entries with which the form was
+//! opened, and the `ETag` of the entity. Only edited fields are written. If somebody else has changed the entity, the
+//! edits are applied to the new version, and the comparison is shown again.
 
 use http::{HeaderMap, Method, StatusCode};
 use maud::{Markup, html};
@@ -239,7 +239,10 @@ impl Editor<'_> {
                 div.card { (shown.members("", others)) }
             } @else {
                 section.card {
-                    @if config.is_some() { h2 { "Scope" } p.hint { "Without a scope, the plugin applies to all requests." } }
+                    @if config.is_some() {
+                        h2 { "Scope" }
+                        p.hint { "Without a scope, the plugin applies to all requests." }
+                    }
                     (shown.members("", first))
                 }
                 details.card open[others.iter().any(|field| shown.is_open(field, field.name))] {
@@ -304,7 +307,8 @@ impl Editor<'_> {
     }
 
     fn cancel(&self) -> Markup {
-        html! { a.button.quiet href=(self.entity.map_or_else(|| self.view.list_path(), OpenedEntity::path)) { "Cancel" } }
+        let path = self.entity.map_or_else(|| self.view.list_path(), OpenedEntity::path);
+        html! { a.button.quiet href=(path) { "Cancel" } }
     }
 }
 

@@ -66,7 +66,9 @@ pub(super) async fn of_kind(visit: &Visit, view: &'static KindView) -> Outcome {
         @if !listing.found.is_empty() {
             div.card { (listing.table(stored, paging.first(), Paging::SIZE, "")) (paging.links(visit, &path)) }
         } @else if search.is_some() {
-            (parts::empty("Nothing found", html! { "Try fewer words, or " a href=(path) { "list all " (view.several()) } "." }))
+            (parts::empty("Nothing found", html! {
+                "Try fewer words, or " a href=(path) { "list all " (view.several()) } "."
+            }))
         } @else {
             (parts::empty(&format!("No {} yet", view.several()), html! {
                 @if visit.may_configure() { "Create the first one with the button above." }
@@ -112,10 +114,13 @@ async fn found_in_all_kinds(visit: &Visit, search: &str) -> Result<Markup, ApiAn
     Ok(html! {
         @for listing in &listings {
             @let all = link(&listing.view.list_path(), &[("q", Some(search))]);
-            (parts::card(listing.view.plural, listing.excerpt(StoredEntities(visit.handles()), FOUND_PER_KIND, "", &all)))
+            @let table = listing.excerpt(StoredEntities(visit.handles()), FOUND_PER_KIND, "", &all);
+            (parts::card(listing.view.plural, table))
         }
         @if listings.is_empty() {
-            (parts::empty("Nothing found", html! { "Try fewer words. Secrets and the configs of plugins are not searched." }))
+            (parts::empty("Nothing found", html! {
+                "Try fewer words. Secrets and the configs of plugins are not searched."
+            }))
         }
     })
 }

@@ -73,13 +73,15 @@ impl EntityListing {
         html! {
             (self.table(stored, 0, count, omitted))
             @if self.found.len() > count {
-                p.paging { a href=(all) { "Show all " (units::count(self.found.len() as u64)) " " (self.view.several()) } }
+                p.paging {
+                    a href=(all) { "Show all " (units::count(self.found.len() as u64)) " " (self.view.several()) }
+                }
             }
         }
     }
 
-    /// Returns the table of `count` entities from the position `first` on. It leaves out the column `omitted`, and those
-    /// that are empty in all rows.
+    /// Returns the table of `count` entities from the position `first` on. It leaves out the column `omitted`, and
+    /// those that are empty in all rows.
     pub(super) fn table(&self, stored: StoredEntities<'_>, first: usize, count: usize, omitted: &str) -> Markup {
         let view = self.view;
         let shown = self.found.iter().skip(first).take(count);

@@ -23,7 +23,7 @@ pub(super) fn page(visit: &Visit, view: &KindView) -> Page {
     let (running, stored): (Vec<&str>, Vec<&str>) = names.into_iter().partition(runs);
     let path = format!("{}/new", view.list_path());
     let content = html! {
-        @for (heading, names) in [("Choose a plugin", running), ("This version stores these, but cannot run them", stored)] {
+        @for (heading, names) in [("Choose a plugin", running), ("Plugins that this version cannot run", stored)] {
             @if !names.is_empty() {
                 section.kinds {
                     h2 { (heading) }

@@ -13,8 +13,8 @@ use crate::admin::message::query::{encode_offset, link};
 use crate::cluster::core::databases::DatabaseRelation;
 use crate::cluster::core::view::{Member, MemberState};
 
-/// Time for which the response to a write waits for all nodes. It covers a round trip around the world, so that the next
-/// page usually shows the end of the progress.
+/// Time for which the response to a write waits for all nodes. It covers a round trip around the world, so that the
+/// next page usually shows the end of the progress.
 const APPLY_WAIT: Duration = Duration::from_millis(500);
 
 const DECLARATIVE: &str = "This node takes its configuration from a declarative file (database = off), so it cannot be \
@@ -71,10 +71,15 @@ pub(super) async fn with_progress(visit: &Visit, content: Markup, page: impl FnO
             ul {
                 @for node in &nodes {
                     @let (tone, word) = state(node);
-                    li { (parts::name(&node.node_id)) " " span.muted { (parts::name(&node.region)) } " " (parts::badge(tone, word)) }
+                    li {
+                        (parts::name(&node.node_id)) " " span.muted { (parts::name(&node.region)) } " "
+                        (parts::badge(tone, word))
+                    }
                 }
             }
-            @if applied < nodes.len() { p.hint { "The change is stored. A node without contact applies it when it returns." } }
+            @if applied < nodes.len() {
+                p.hint { "The change is stored. A node without contact applies it when it returns." }
+            }
         }
         (content)
     });

@@ -89,11 +89,17 @@ impl FormView<'_> {
                 }
             },
             FormControl::Rows(_) | FormControl::Pairs(_) => html! {
-                div.record role="group" aria-label=(spoken(name)) { div.title { (title) } (about) (self.control(field, name)) }
+                div.record role="group" aria-label=(spoken(name)) {
+                    div.title { (title) }
+                    (about) (self.control(field, name))
+                }
             },
             _ => html! {
                 div.setting role=[is_group.then_some("group")] aria-label=[is_group.then(|| spoken(name))] {
-                    div { @if is_group { div.title { (title) } } @else { label.title for=(id(name)) { (title) } } (about) }
+                    div {
+                        @if is_group { div.title { (title) } } @else { label.title for=(id(name)) { (title) } }
+                        (about)
+                    }
                     div.control { (self.control(field, name)) }
                 }
             },
@@ -117,7 +123,10 @@ impl FormView<'_> {
                     div.choices id=(id(name)) {
                         @for option in options {
                             @let is_chosen = self.entries.all(name).contains(option);
-                            label.check { input type="checkbox" name=(name) value=(option) checked[is_chosen]; (option) }
+                            label.check {
+                                input type="checkbox" name=(name) value=(option) checked[is_chosen];
+                                (option)
+                            }
                         }
                     }
                 }
@@ -236,8 +245,8 @@ impl FormView<'_> {
         (!self.problems.at(name).is_empty()).then_some("true")
     }
 
-    /// Returns the id of the element that describes a control: its errors, or else its hint. The parts of rows and secrets
-    /// have no hints.
+    /// Returns the id of the element that describes a control: its errors, or else its hint. The parts of rows and
+    /// secrets have no hints.
     fn notes(&self, name: &str) -> Option<String> {
         let has_hint = ![".key", ".value", ".remove"].iter().any(|part| name.ends_with(part));
         let note = if self.invalid(name).is_some() { Some("error") } else { has_hint.then_some("hint") };

@@ -1,7 +1,7 @@
 //! The texts in the controls of a form, and their conversion from and to JSON.
 //!
-//! Texts cannot express all of JSON: null, `""` and `[]` look alike, browsers change line ends, and secrets are not sent.
-//! So a control whose texts are unchanged is not converted back. It keeps the stored value.
+//! Texts cannot express all of JSON: null, `""` and `[]` look alike, browsers change line ends, and secrets are not
+//! sent. So a control whose texts are unchanged is not converted back. It keeps the stored value.
 //!
 //! | control | entries |
 //! |---|---|
@@ -55,7 +55,8 @@ impl FormEntries {
         self.0.contains_key(name)
     }
 
-    /// Returns the numbers of the rows of a list or map. A stored element has its index; added rows have greater numbers.
+    /// Returns the numbers of the rows of a list or map. A stored element has its index; added rows have greater
+    /// numbers.
     pub(crate) fn rows(&self, name: &str) -> BTreeSet<u32> {
         self.all(name).iter().filter_map(|number| number.parse().ok()).collect()
     }
@@ -85,8 +86,8 @@ impl FormEntries {
         Some(list)
     }
 
-    /// Returns `current` with the edits that turned `opened` into these entries. An edited list or map replaces the whole
-    /// one, because its rows may have other numbers in `current`.
+    /// Returns `current` with the edits that turned `opened` into these entries. An edited list or map replaces the
+    /// whole one, because its rows may have other numbers in `current`.
     pub(crate) fn rebased(&self, opened: &Self, current: &Self) -> Self {
         let differs = |name: &&String| self.all(name) != opened.all(name);
         let edited: BTreeSet<_> = self.0.keys().chain(opened.0.keys()).filter(differs).map(|name| unit(name)).collect();
@@ -102,8 +103,8 @@ impl FormEntries {
         self.0.iter().filter(|(other, _)| is_within(other, name)).eq(&shown.0)
     }
 
-    /// Returns the value of the control `name`, whose stored value is `stored`. A text that is no value of the field's type
-    /// stays a string, so that the Admin API reports it.
+    /// Returns the value of the control `name`, whose stored value is `stored`. A text that is no value of the field's
+    /// type stays a string, so that the Admin API reports it.
     pub(crate) fn value(&self, field: &FormField, name: &str, stored: &Value) -> Value {
         if self.shows(field, name, stored) {
             return stored.clone();

@@ -111,8 +111,8 @@ enum Owner {
 }
 
 impl FormField {
-    /// Returns the form for entities of a kind. For the kind `plugins`, `plugin` is the entity's plugin; without it, the
-    /// config is one secret, because nothing declares which of its members are secrets.
+    /// Returns the form for entities of a kind. For the kind `plugins`, `plugin` is the entity's plugin; without it,
+    /// the config is one secret, because nothing declares which of its members are secrets.
     pub(crate) fn of_entity(kind: Kind, plugin: Option<&'static PluginDeclaration>) -> Self {
         let owner = Owner::Kind(kind);
         let is_editable =
