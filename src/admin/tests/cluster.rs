@@ -428,6 +428,9 @@ async fn conflicting_writes_are_listed() {
             "dangling": [],
         }),
     );
+    let page = node.call("GET /console/audit/conflicts", Value::Null).await.body;
+    let links = [one, two].map(|id| String::from_utf8_lossy(&page).find(&format!("/console/config/consumers/{id}")));
+    assert!(links[0].is_some() && links[0] < links[1], "{page:?}");
 }
 
 #[tokio::test]

@@ -13,6 +13,9 @@ PAGES = [
     ("cluster", "/console", "light", 860),
     ("traffic", "/console/traffic?window=60", "dark", 900),
     ("upstreams", "/console/upstreams", "light", 600),
+    ("requests", "/console/requests", "light", 640),
+    ("explain", "/console/explain?url=localhost/shop/checkout/7", "light", 980),
+    ("form", "/console/config/plugins/new?plugin=rate-limiting", "dark", 780),
 ]
 
 
