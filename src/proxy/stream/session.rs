@@ -194,7 +194,7 @@ impl StreamRecord {
 
     /// Logs why the stream is closed. Clients can cause this at will, so the level is low.
     pub(super) fn refusal(&self, status: u16, reason: impl Display) -> Refused {
-        tracing::info!(client = %self.facts.client, port = self.facts.local.port(), status, %reason, "stream is closed");
+        tracing::debug!(client = %self.facts.client, port = self.facts.local.port(), status, %reason, "stream is closed");
         Refused(status)
     }
 

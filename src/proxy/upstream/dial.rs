@@ -125,10 +125,13 @@ impl<'a> StreamTries<'a> {
         let began = Instant::now();
         (self.has_succeeded, self.lease) = (false, None);
         if self.permit.is_none() {
-            self.permit = Some(self.connector.permit().await.ok_or_else(|| UpstreamFailure::BadResponse {
-                reason: "too many upstream connections: raise the limit of open files (ulimit -n)".into(),
-                timing: UpstreamTiming { target_chosen_at: began, responded_at: began, tries: 0 },
-            })?);
+            self.permit = self.connector.permit().await;
+        }
+        if self.permit.is_none() {
+            let reason = "too many upstream connections: raise the limit of open files (ulimit -n)";
+            tracing::warn!(reason, "stream to upstream failed");
+            let timing = UpstreamTiming { target_chosen_at: began, responded_at: began, tries: 0 };
+            return Err(UpstreamFailure::BadResponse { reason: reason.into(), timing });
         }
         let target = self.targets.next(&self.connector.names).await?;
         let (address, host, selected) = (target.address, target.target.configured_host.clone(), Instant::now());
