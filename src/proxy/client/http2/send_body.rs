@@ -64,7 +64,7 @@ impl ResponseTransfer {
 
     /// Sends the body after the head of the response, and ends the exchange. Returns the rest of the request's body if
     /// the response is complete.
-    pub(super) async fn run(mut self, mut stream: SendStream<UnsentData>) -> Option<Http2RequestBody> {
+    pub(super) async fn run(mut self: Box<Self>, mut stream: SendStream<UnsentData>) -> Option<Http2RequestBody> {
         let end = if self.is_empty() { TransferEnd::Complete } else { poll_fn(|cx| self.poll(cx, &mut stream)).await };
         self.record.is_complete = matches!(end, TransferEnd::Complete);
         self.record.grpc_status = self.body.grpc_status();

@@ -31,6 +31,7 @@ use crate::proxy::exchange::request::admission::{InvalidRequest, check_head_size
 use crate::proxy::exchange::response_body::ResponseBody;
 use crate::proxy::exchange::{self, ReceivedRequest};
 use crate::proxy::grpc;
+use crate::proxy::header_names::REQUEST_ID;
 use crate::proxy::io::scratch::Scratch;
 use crate::proxy::upstream::body_source::{BodySource, ClientFault};
 
@@ -64,7 +65,7 @@ pub(super) async fn serve_stream(
         prepared
     };
     let Some((response, transfer)) = prepared else { return responder.send_reset(Reason::INTERNAL_ERROR) };
-    match responder.send_response(response, transfer.as_ref().is_none_or(ResponseTransfer::is_empty)) {
+    match responder.send_response(response, transfer.as_deref().is_none_or(ResponseTransfer::is_empty)) {
         Ok(stream) => {
             let Some(transfer) = transfer else { return };
             if let Some(request_body) = transfer.run(stream).await {
@@ -78,8 +79,8 @@ pub(super) async fn serve_stream(
     }
 }
 
-/// A response, and the transfer of its body.
-type PreparedResponse = (Response<()>, Option<ResponseTransfer>);
+/// A response, and the transfer of its body, which is boxed because it is large and moved several times.
+type PreparedResponse = (Response<()>, Option<Box<ResponseTransfer>>);
 
 /// Returns the response to a request, or `None` if the exchange ended without one.
 async fn run_exchange(
@@ -230,6 +231,10 @@ impl ClientExchange for Http2Client<'_> {
         let headers = response.headers_mut();
         *headers = std::mem::replace(&mut head.headers, HeaderMap::with_capacity(RESPONSE_HEADERS));
         params.added.drain_into(headers);
+        if let Some(id) = headers.get_mut(&REQUEST_ID.header) {
+            // Keeps a value that never repeats out of the table for header compression.
+            id.set_sensitive(true);
+        }
         CONNECTION_FIELDS.iter().for_each(|name| drop(headers.remove(name)));
         if !headers.contains_key(DATE) {
             headers.insert(DATE, date_value(record.facts.now_ms / 1_000));
@@ -238,9 +243,11 @@ impl ClientExchange for Http2Client<'_> {
     }
 
     async fn send_body(&mut self, body: ResponseBody, record: &mut Option<ExchangeRecord>) {
-        let ready = self.response.as_mut().zip(self.source.take()).zip(record.take());
-        if let Some((((_, transfer), source), record)) = ready {
-            *transfer = Some(ResponseTransfer::new(body, record, source, Rc::clone(self.served)));
+        if let Some((_, transfer)) = &mut self.response
+            && let Some(source) = self.source.take()
+            && let Some(record) = record.take()
+        {
+            *transfer = Some(Box::new(ResponseTransfer::new(body, record, source, Rc::clone(self.served))));
         }
     }
 
