@@ -49,7 +49,8 @@ def check_calls(call, is_text):
     same((seen["messages"], seen["errors"]), ([{"text": "ä", "count": 0}], []))
     same((seen["headers"]["x-note"], seen["headers"]["x-raw-bin"].rstrip("=")), ("n", "/wA"))
     same(seen["trailers"], {"x-last": "end"})
-    same(len(call("Echo", text="x" * 1_000_000)["messages"][0]["text"]), 1_000_000)
+    # By HTTP/2, this request has more than 16 frames.
+    same(len(call("Echo", text="x" * 400_000)["messages"][0]["text"]), 400_000)
     same([message["count"] for message in call("Repeat", count=100)["messages"]], list(range(100)))
     # The status is in the head, in the trailers, and in the trailers after messages.
     same(call("Echo", code=5)["errors"], [[5, ERROR]])
