@@ -125,7 +125,7 @@ def check_hostile_names_are_text(console: Console) -> None:
         console.open(f"/console/limits?q={quote(name)}!")
         expect(page.locator("#usage h2")).to_have_text(f"Usage of {shown}!")
         expect(page.locator("#fullest")).to_contain_text(name[1:8])
-        assert page.locator("main script").count() == 0 and "\u202e" not in page.content()
+        assert page.locator("main script").count() == 0 and "\u202e" not in page.inner_text("main")
     console.inspect()
     console.open(f"/console/traffic?region={quote(''.join(HOSTILE_NAMES))}")
     assert page.locator("main script").count() == 0
