@@ -119,7 +119,7 @@ impl Compilation {
 
 /// Returns the first regular file with this name in `folders` and `INCLUDE_FOLDERS`.
 fn find<'a>(name: &str, folders: impl IntoIterator<Item = &'a Path>) -> Option<PathBuf> {
-    let folders = folders.into_iter().chain(INCLUDE_FOLDERS.into_iter().map(|folder| Path::new(folder)));
+    let folders = folders.into_iter().chain(INCLUDE_FOLDERS.into_iter().map(Path::new));
     folders.map(|folder| folder.join(name)).find(|path| path.is_file())
 }
 
