@@ -23,6 +23,9 @@ use crate::pace;
 /// Maximum number of the elements of a list that a cell shows.
 const CELL_ELEMENTS_MAX: usize = 3;
 
+/// More entities than this are searched in the background, where a busy node gives them little time.
+const INLINE_ENTITIES_MAX: usize = 500;
+
 /// Entities of one kind with their titles, in alphabetical order.
 pub(super) struct EntityListing {
     pub view: &'static KindView,
@@ -31,7 +34,7 @@ pub(super) struct EntityListing {
 
 impl EntityListing {
     /// Returns the entities that have all words of `search` in their id, title, tags or columns. `parent` selects those
-    /// whose foreign key has an id. The work grows with the number of entities, so it runs in the background.
+    /// whose foreign key has an id.
     pub(super) async fn search(
         visit: &Visit,
         view: &'static KindView,
@@ -43,9 +46,7 @@ impl EntityListing {
             Some((field, id)) => stored.read(|draft| draft.children(view.kind, field, id)),
             None => visit.handles().ledger.read(|catalog| catalog.all(view.kind).cloned().collect()),
         };
-        if entities.is_empty() {
-            return Ok(Self::of(view, entities));
-        }
+        let is_small = entities.len() <= INLINE_ENTITIES_MAX;
         let (visit, search, now_s) = (visit.clone(), search.to_lowercase(), unix_s());
         let select = move || {
             entities.retain(|entity| !view.kind.ttl || !expired(view.kind, &entity.doc(), now_s));
@@ -58,6 +59,9 @@ impl EntityListing {
             }
             Self::of(view, entities)
         };
+        if is_small {
+            return Ok(select());
+        }
         let failed = |_| ApiAnswer::refusal(StatusCode::INTERNAL_SERVER_ERROR, "the search failed: see the node's log");
         pace::run_in_background(select).await.map_err(failed)
     }

@@ -72,7 +72,8 @@ pub(super) async fn with_progress(visit: &Visit, content: Markup, page: impl FnO
                 @for node in &nodes {
                     @let (tone, word) = state(node);
                     li {
-                        (parts::name(&node.node_id)) " " span.muted { (parts::name(&node.region)) } " "
+                        (parts::name(&node.node_id)) " "
+                        @if node.region != node.node_id { span.muted { (parts::name(&node.region)) } " " }
                         (parts::badge(tone, word))
                     }
                 }
