@@ -148,6 +148,24 @@ impl Selector {
         self.addresses.get(found as usize).cloned()
     }
 
+    /// Makes the next choice of `RoundRobin` follow the rotation that the workers share. This is for streams: they are
+    /// few and last long, so the differences between the rotations of the workers would not even out. Has no effect
+    /// while several levels get requests, because each level would see only some of the turns.
+    pub fn take_shared_turn(&mut self, now: Option<Instant>) {
+        let generation = self.shared.generation();
+        if self.generation != Some(generation) {
+            self.refresh(generation, now);
+        }
+        if self.shares.len() == 1 {
+            let turn = self.shared.next_turn();
+            for (level, rotation) in self.pool.levels.iter().zip(&mut self.rotations) {
+                if let LevelOrder::Turns(turns) = &level.order {
+                    rotation.seek(turns, turn);
+                }
+            }
+        }
+    }
+
     /// Selects an address of the level at the position `first` in `shares`, or of another level if that one has no
     /// available address. Returns the position of the address.
     fn choose_by_shares(&mut self, first: usize, input: &ChoiceInput<'_>, avoids_failed: bool) -> Option<u32> {

@@ -58,9 +58,16 @@ pub struct SharedPool {
     pub retries: Mutex<RetryRecord>,
     /// Number of workers that have started to use the pool. Each begins its rotation at another address.
     workers: AtomicUsize,
+    /// Number of turns that were taken in the rotation which the workers share.
+    turns: AtomicUsize,
 }
 
 impl SharedPool {
+    /// Returns the number of the next turn in the rotation which the workers share.
+    pub(super) fn next_turn(&self) -> usize {
+        self.turns.fetch_add(1, Relaxed)
+    }
+
     pub fn current(&self) -> Arc<AddressPool> {
         self.pool.load_full()
     }

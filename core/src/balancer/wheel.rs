@@ -58,6 +58,11 @@ impl Rotation {
         }
     }
 
+    /// Continues with the turn that has this number, counted over all rotations of the available addresses.
+    pub fn seek(&mut self, turns: &[u32], turn: usize) {
+        self.next = turn.checked_rem(self.available.as_ref().map_or(turns.len(), Vec::len)).unwrap_or(0);
+    }
+
     /// Returns the member whose turn it is, among those that are accepted.
     pub fn next(&mut self, turns: &[u32], accepts: impl Fn(u32) -> bool) -> Option<u32> {
         let count = self.available.as_ref().map_or(turns.len(), Vec::len);

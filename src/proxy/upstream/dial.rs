@@ -133,6 +133,9 @@ impl<'a> StreamTries<'a> {
             let timing = UpstreamTiming { target_chosen_at: began, responded_at: began, tries: 0 };
             return Err(UpstreamFailure::BadResponse { reason: reason.into(), timing });
         }
+        if self.log.borrow().is_empty() {
+            self.origin.take_shared_turn();
+        }
         let target = self.targets.next(&self.connector.names).await?;
         let (address, host, selected) = (target.address, target.target.configured_host.clone(), Instant::now());
         let record =

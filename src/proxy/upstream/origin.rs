@@ -158,6 +158,13 @@ impl Origin {
         })
     }
 
+    /// Makes the next choice of a target follow the rotation that the workers share.
+    pub(super) fn take_shared_turn(&self) {
+        if let Some(upstream) = &self.upstream {
+            upstream.targets.take_shared_turn();
+        }
+    }
+
     /// Counts a request that begins now.
     pub(super) fn record_request(&self, now: Instant) {
         self.retry_budget.borrow_mut().record_request(self.age_s(now));

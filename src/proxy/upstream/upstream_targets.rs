@@ -85,6 +85,12 @@ impl UpstreamTargets {
         self.group.pool.retries.locked().add(is_allowed, used, unix_s().unsigned_abs());
     }
 
+    /// See `Selector::take_shared_turn`.
+    pub fn take_shared_turn(&self) {
+        let now = (!self.group.settings.pool.slow_start.is_zero()).then(Instant::now);
+        self.selector.borrow_mut().take_shared_turn(now);
+    }
+
     /// Selects the address of the next try. The address of the previous try counts as failed.
     pub async fn choose(
         &self,
