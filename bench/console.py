@@ -88,8 +88,12 @@ def send_requests(ports: list[int], routes: int, per_s: int) -> None:
     """Requests every route once as fast as possible, and then goes on at a steady rate."""
     proxies = [connect(port) for port in ports]
     for number in itertools.count():
-        with contextlib.suppress(ConnectionError):
-            get(proxies[number % len(proxies)], f"/{number % routes}/").read()
+        proxy = proxies[number % len(proxies)]
+        try:
+            get(proxy, f"/{number % routes}/").read()
+        except OSError:
+            # The proxy of the last node may not be open yet.
+            proxy.close()
         time.sleep(0 if number < routes else 1 / per_s)
 
 
@@ -180,6 +184,8 @@ def main() -> int:
         proxies = [options.port + 3 * number for number in range(options.nodes)]
         threading.Thread(target=send_requests, args=[proxies, options.routes, options.rate], daemon=True).start()
         time.sleep(20)
+        served = json.load(get(connect(options.port + 1), "/cluster/traffic/timeline"))["total"]["requests"]
+        print(f"{served:,} requests so far")
         print(f"{options.nodes} nodes, {options.routes:,} routes, load average {os.getloadavg()[0]:.1f}")
         return 0 if measure(nodes[0].pid, options.port + 1, options.seconds) else 1
 
