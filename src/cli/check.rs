@@ -32,6 +32,7 @@ pub(crate) fn run(global: &GlobalOptions, file: Option<String>) -> Result<(), Co
 pub(crate) fn files(settings: &Settings) -> Result<(), CommandFailure> {
     let problems = [
         listeners(settings),
+        repeated_stream_addresses(settings),
         certificates(settings),
         settings.file_problems(),
         postgres(settings),
@@ -69,6 +70,21 @@ fn listeners(Settings { proxy, streams, admin, console, .. }: &Settings) -> Vec<
     let mut seen = std::collections::HashSet::new();
     problems.retain(|problem| seen.insert(problem.clone()));
     problems
+}
+
+/// Finds the addresses of `stream_listen` that an earlier entry or `proxy_listen` has, too.
+fn repeated_stream_addresses(Settings { proxy, streams, .. }: &Settings) -> Vec<String> {
+    let of_proxy = proxy.listen.iter().flat_map(|entry| entry.addresses().unwrap_or_default());
+    let mut used: std::collections::HashSet<_> = of_proxy.map(|address| (address.socket, false)).collect();
+    let entries = streams.iter().flat_map(|it| &it.listen);
+    let sockets =
+        entries.flat_map(|entry| entry.addresses().unwrap_or_default()).map(|it| (it.address.socket, it.is_udp));
+    sockets
+        .filter(|socket| socket.0.port() != 0 && !used.insert(*socket))
+        .map(|(socket, _)| {
+            format!("stream_listen: {socket} is listed twice, there or in proxy_listen: use another port")
+        })
+        .collect()
 }
 
 /// Loads the certificates and keys that are not those of listeners.

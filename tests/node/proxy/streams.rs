@@ -129,6 +129,8 @@ fn plugins_that_restrict_access_close_streams_also_if_they_cannot_run() {
     assert!(warning("/routes/lines/plugins", json!({"name": "key-auth"})).contains("does not run for this route"));
     assert!(warning("/services/lines/plugins", json!({"name": "key-auth"})).contains("does not run for streams"));
     node.admin_ok("PUT", "/services/web", &json!({"url": "http://127.0.0.1:1"}));
+    let limit = json!({"name": "connection-limiting", "config": {"minute": 1_000}});
+    assert!(warning("/services/web/plugins", limit).contains("runs only for streams"));
     let route = json!({"protocols": ["tcp"], "expression": "net.src.port > 0", "priority": 9});
     assert!(warning("/services/web/routes", route).contains("the streams of this route are closed"));
     assert_eq!(LineClient::connect(address).ask("x"), "");

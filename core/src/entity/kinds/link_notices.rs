@@ -1,5 +1,7 @@
 //! Warnings about two valid entities of which one refers to the other, but that cannot work together.
 
+use serde_json::Value;
+
 use crate::entity::declare::rules::value_at;
 use crate::entity::doc::Doc;
 use crate::entity::kinds::service_tags;
@@ -20,7 +22,7 @@ pub(in crate::entity) struct LinkNotice {
     pub text: &'static str,
 }
 
-pub(in crate::entity) static LINK_NOTICES: [LinkNotice; 4] = [
+pub(in crate::entity) static LINK_NOTICES: [LinkNotice; 6] = [
     GRPC_BY_HTTP1,
     LinkNotice {
         child: "routes",
@@ -46,6 +48,22 @@ pub(in crate::entity) static LINK_NOTICES: [LinkNotice; 4] = [
         applies: |plugin, service| is_for_streams(service) && !has_stream_protocol(plugin),
         text: "the plugin does not run for streams, because its protocols include none of tcp, tls and udp",
     },
+    LinkNotice {
+        child: "plugins",
+        field: "route",
+        parent: "routes",
+        markers: STREAM_MARKERS,
+        applies: |plugin, route| is_only_for_streams(plugin) && !has_stream_protocol(route),
+        text: "the plugin runs only for streams, so it has no effect on this route, which has none of the protocols tcp, tls and udp",
+    },
+    LinkNotice {
+        child: "plugins",
+        field: "service",
+        parent: "services",
+        markers: STREAM_MARKERS,
+        applies: |plugin, service| is_only_for_streams(plugin) && !is_for_streams(service),
+        text: "the plugin runs only for streams, so it has no effect on this service, which has none of the protocols tcp, tls and udp",
+    },
 ];
 
 const GRPC_BY_HTTP1: LinkNotice = LinkNotice {
@@ -63,4 +81,9 @@ const GRPC_BY_HTTP1: LinkNotice = LinkNotice {
 
 fn is_for_streams(service: &Doc) -> bool {
     value_at(service, "protocol").as_str().is_some_and(|protocol| STREAM_PROTOCOLS.contains(&protocol))
+}
+
+fn is_only_for_streams(plugin: &Doc) -> bool {
+    let is_of_streams = |protocol: &Value| protocol.as_str().is_some_and(|name| STREAM_PROTOCOLS.contains(&name));
+    value_at(plugin, "protocols").as_array().is_some_and(|all| !all.is_empty() && all.iter().all(is_of_streams))
 }

@@ -32,6 +32,9 @@ impl ExplainedRequest {
     pub(super) fn parse(arguments: &QueryArguments) -> Result<Self, String> {
         let url = arguments.first("url").ok_or("url: required, as in ?url=https://example.com/path")?;
         let uri: Uri = url.parse().map_err(|error| format!("url: '{url}' is not valid: {error}"))?;
+        if let Some(scheme) = uri.scheme_str().filter(|scheme| ["tcp", "tls", "udp"].contains(scheme)) {
+            return Err(format!("url: streams ({scheme}://) cannot be explained: give the URL of an HTTP request"));
+        }
         let is_https = uri.scheme() == Some(&Scheme::HTTPS);
         let path = if uri.path().is_empty() { "/" } else { uri.path() };
         if !path.starts_with('/') || path::is_rejected(path.as_bytes()) {
@@ -132,6 +135,7 @@ mod tests {
         };
         check("", "url: required");
         check("url=http://", "url: 'http://' is not valid");
+        check("url=tcp://a:1", "url: streams (tcp://) cannot be explained");
         check("url=/../..", "url: the gateway rejects the path");
         check("url=/&header=x", "header: 'x' has no colon");
         check("url=/&client_ip=x", "client_ip: 'x' is not an IP address");
