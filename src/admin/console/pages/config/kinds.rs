@@ -19,8 +19,14 @@ pub(crate) static GROUPS: &[(&str, &[KindView])] = &[
         &[
             view(Kind::SERVICES, "service", "Services", &["name"], &["protocol", "host", "port", "path"])
                 .leading(&["name", "protocol", "host", "port", "path", "enabled", "tags"]),
-            view(Kind::ROUTES, "route", "Routes", &["name"], &["service", "hosts", "paths", "methods", "expression"])
-                .leading(&["name", "service", "paths", "hosts", "methods", "expression", "strip_path", "tags"]),
+            view(
+                Kind::ROUTES,
+                "route",
+                "Routes",
+                &["name"],
+                &["service", "hosts", "paths", "methods", "snis", "destinations", "expression"],
+            )
+            .leading(&["name", "service", "paths", "hosts", "methods", "expression", "strip_path", "tags"]),
             view(
                 Kind::PLUGINS,
                 "plugin",
