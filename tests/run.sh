@@ -223,7 +223,7 @@ lint_other_languages() {
         tail -n 5 "$logs/go.log"
         without_tool "lints and format of Go" "a recent Go or the modules cannot be installed"
     else
-        check "lints of Go (go vet)" go -C "$go_module" vet .
+        check "lints of Go (go vet)" go -C "$go_module" vet ./...
         check "format of Go (gofmt)" is_go_formatted
     fi
 }
