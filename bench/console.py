@@ -84,6 +84,14 @@ def wait_for_members(port: int, count: int) -> None:
     sys.exit(f"{count} nodes did not form a cluster in five minutes")
 
 
+def wait_for_requests(port: int, count: int) -> None:
+    for _ in range(60):
+        time.sleep(5)
+        if json.load(get(connect(port), "/cluster/traffic/timeline?window=900"))["total"]["requests"] >= count:
+            return
+    sys.exit(f"the nodes did not serve {count} requests in five minutes")
+
+
 def send_requests(ports: list[int], routes: int, per_s: int) -> None:
     """Requests every route once as fast as possible, and then goes on at a steady rate."""
     proxies = [connect(port) for port in ports]
@@ -183,9 +191,7 @@ def main() -> int:
             wait_for_members(options.port + 1, number + 1)
         proxies = [options.port + 3 * number for number in range(options.nodes)]
         threading.Thread(target=send_requests, args=[proxies, options.routes, options.rate], daemon=True).start()
-        time.sleep(20)
-        served = json.load(get(connect(options.port + 1), "/cluster/traffic/timeline"))["total"]["requests"]
-        print(f"{served:,} requests so far")
+        wait_for_requests(options.port + 1, options.routes)
         print(f"{options.nodes} nodes, {options.routes:,} routes, load average {os.getloadavg()[0]:.1f}")
         return 0 if measure(nodes[0].pid, options.port + 1, options.seconds) else 1
 

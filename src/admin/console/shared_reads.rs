@@ -78,6 +78,10 @@ impl SharedRead {
 
     /// Returns the current answer if it arrives within `limit`, and else the one before it.
     pub(super) async fn within(self, limit: Duration) -> Option<Arc<Value>> {
+        if limit.is_zero() {
+            // Polling would send the queries now, before the page.
+            return self.current.peek().map_or(self.previous, |(answer, _)| answer.clone().ok());
+        }
         tokio::time::timeout(limit, self.current).await.map_or(self.previous, |(answer, _)| answer.ok())
     }
 }

@@ -23,6 +23,8 @@ use crate::admin::server::service::{AdminService, ClientIp};
 
 /// Time for which `Visit::recent` waits for other nodes. It is enough for those in the same region.
 const RECENT_WAIT: Duration = Duration::from_millis(15);
+/// Number of nodes above which it does not wait at all, because so many do not answer in that time.
+const RECENT_NODES_MAX: usize = 8;
 
 /// An authorized request.
 #[derive(Clone)]
@@ -85,7 +87,8 @@ impl Visit {
 
     /// As `shared`, but does not wait for distant nodes: returns the answer before, if there is one.
     pub(crate) async fn recent(&self, target: &str) -> Option<Arc<Value>> {
-        self.shared_read(target).within(RECENT_WAIT).await
+        let is_small = self.handles().cluster.view().nodes.len() <= RECENT_NODES_MAX;
+        self.shared_read(target).within(if is_small { RECENT_WAIT } else { Duration::ZERO }).await
     }
 
     /// Sends a request to the Admin API.
