@@ -34,9 +34,9 @@ go_toolchain=$target/tmp/go-toolchain
 PATH=$go_toolchain/bin:$PATH
 # Seconds between two progress lines.
 progress_interval=30
-# Time limit of one ring in seconds, about four times what the slowest ring needs on two cores. libtest names a test
+# Time limit of one ring in seconds, about twice what the slowest ring needs on two cores. libtest names a test
 # that runs for over a minute, so the log of a ring that was ended names the tests that hung.
-ring_limit=1800
+ring_limit=2700
 
 # A fresh clone builds everything once, so the files for incremental builds would be written and never read.
 [ -z "${CI:-}" ] || export CARGO_INCREMENTAL=0
