@@ -45,6 +45,7 @@ const NEEDED: &[(&str, &str)] = &[
     ("ai-proxy", "model"),
     ("ai-request-transformer", "llm"),
     ("ai-response-transformer", "llm"),
+    ("connection-limiting", "open"),
     ("datadog", "metrics"),
     ("ip-restriction", "allow"),
     ("oauth2", "enable_client_credentials"),

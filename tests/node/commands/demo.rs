@@ -228,12 +228,12 @@ fn the_printed_commands_work() {
     assert_eq!(header(&refused, "ratelimit-remaining"), "0", "{refused}");
     assert!(run_shell(request_without_key).starts_with("HTTP/1.1 401 "));
 
-    assert!(run_shell(list_limits).lines().nth(1).unwrap().starts_with("ann "));
+    // A limit of the shop may be used up as well, and stand first.
+    assert!(run_shell(list_limits).lines().any(|line| line.starts_with("ann ")));
     let listed = json(&format!("{list_limits} --json"));
-    let row = &listed["data"][0];
+    let row = listed["data"].as_array().unwrap().iter().find(|row| row["identifier"] == "ann").unwrap();
     assert_eq!((&row["limit"], &row["period"]), (&10.into(), &"minute".into()), "{listed}");
     assert_eq!(row["own"].as_u64().unwrap() + row["remote"].as_u64().unwrap(), 10, "{listed}");
-    assert_eq!(row["identifier"], "ann", "{listed}");
 
     let usage = json(&format!("{reset} --json"));
     assert_eq!((&usage["data"][0]["used"], &usage["data"][0]["remaining"]), (&0.into(), &10.into()), "{usage}");
