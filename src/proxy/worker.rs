@@ -29,7 +29,7 @@ const ACCEPTS_PER_ROUND: u32 = 16;
 /// Time after the limit of the shutdown in which the requests that still wait for a plugin get their refusal.
 const REFUSAL_TIME: Duration = Duration::from_millis(100);
 
-/// What the connections of a listening socket carry.
+/// The kind of traffic on a listening socket: HTTP requests, or the streams of `stream_listen`.
 enum Carried {
     Requests(Rc<Listener>),
     Streams(Rc<StreamContext>, StreamListener),

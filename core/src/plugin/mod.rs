@@ -378,7 +378,7 @@ impl Exchange<'_> {
     }
 }
 
-/// The argument of `Plugin::preread`.
+/// The client of a TCP, TLS or UDP stream, as `Plugin::preread` receives it.
 #[doc(hidden)]
 pub struct StreamSession<'a> {
     pub client_ip: IpAddr,

@@ -49,7 +49,7 @@ pub struct RouteTraffic {
     pub durations: Durations,
 }
 
-/// The course of the traffic in a period, of one route or of all.
+/// A time series of the requests in a period, for one route or for all routes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Timeline {

@@ -7,7 +7,7 @@ use crate::admin::console::page::{ApiAnswer, PageDocument, Section};
 use crate::admin::console::parts::{self, Tone};
 use crate::admin::console::visit::Visit;
 
-/// The entries of the navigation, each with its address and the path of its symbol in a square of 16.
+/// The entries of the navigation, each with its label, its URL path, and the SVG path of its 16 by 16 icon.
 const NAVIGATION: [(Section, &str, &str, &str); 8] = [
     (
         Section::Cluster,

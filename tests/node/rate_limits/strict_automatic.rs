@@ -82,7 +82,7 @@ fn a_single_node_admits_at_once_and_keeps_its_windows_over_a_regular_restart() {
     node.wait_for_log("strict limits per year admit only 0 % of their requests until 20");
     assert!(problem(&node, "strict_rights_missing").unwrap().contains("-01-01 00:00:00 UTC"));
 
-    // A limit that shares no counter with an earlier one is whole. A write to the earlier one gets a warning.
+    // After the crash, a write to the old limit gets a warning. A new limit with other counters admits its full number.
     let raised = node.admin("PATCH", "/plugins/quota", &json!({ "config": { "year": 20, "guarantee": "strict" } }));
     assert!(raised.unwrap().header("warning").unwrap().contains("no rights of the strict limit per year"));
     node.admin_ok("DELETE", "/plugins/quota", &Value::Null);

@@ -27,7 +27,7 @@ pub(super) struct WebFormat {
 }
 
 impl WebFormat {
-    /// Returns the format of a content type. All but those of gRPC-Web stand for plain JSON.
+    /// Returns the body format that `Content-Type` selects. A type other than those of gRPC-Web means unframed JSON.
     pub(super) fn of(content_type: Option<&HeaderValue>) -> Self {
         let framed = |is_text, is_json| Self { is_text, is_json, is_framed: true };
         match content_type.and_then(|value| value.as_bytes().strip_prefix(b"application/grpc-web")) {

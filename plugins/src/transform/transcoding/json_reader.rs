@@ -23,7 +23,7 @@ const PATH_DEPTH_MAX: usize = 32;
 /// A field of a message or of its nested messages, such as `book.author.name`.
 pub(super) struct FieldPath(Vec<FieldDescriptor>);
 
-/// A value that does not fit its field.
+/// The error for a JSON value that cannot be converted to the type of its protobuf field.
 struct Mismatch {
     /// The names of the field and of its parents, innermost first.
     names: Vec<String>,

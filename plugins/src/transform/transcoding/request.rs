@@ -24,7 +24,7 @@ pub(crate) fn body(exchange: &Exchange<'_>, bytes_max: usize) -> Result<Bytes, C
     })
 }
 
-/// Appends the frame of a message.
+/// Encodes a protobuf message, and appends it to `out` as an uncompressed gRPC frame.
 pub(crate) fn write_frame(message: &DynamicMessage, out: &mut Vec<u8>) {
     Frame { flags: PLAIN, payload: &message.encode_to_vec() }.write(out);
 }

@@ -84,7 +84,7 @@ pub(crate) struct ServiceResponse<'a> {
 impl ServiceResponse<'_> {
     pub(crate) const EMPTY: Self = Self { status: 200, headers: &[], body: b"", piece_bytes: 1, trailers: &[] };
 
-    /// Runs the response phases. Returns the head, and the body or the reason why it was aborted.
+    /// Passes a response through the filters of `plugin`. Returns the head, and the body or why it was aborted.
     pub(crate) fn filter(
         &self,
         plugin: &dyn Plugin,

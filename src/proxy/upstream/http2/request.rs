@@ -16,7 +16,7 @@ use crate::proxy::header_names::{GRPC_TIMEOUT, REQUEST_ID};
 use crate::proxy::upstream::http2::upload::OutgoingBody;
 use crate::snapshot::upstream_path::UpstreamPath;
 
-/// The characters that HTTP/1 clients may send in a query, and that `http::Uri` rejects.
+/// Characters to percent-encode for HTTP/2: HTTP/1 clients may send them in a query, but `http::Uri` rejects them.
 const NOT_IN_URI: &AsciiSet = &CONTROLS.add(b'"').add(b'<').add(b'>');
 /// Number of fields that the gateway adds to most requests.
 const ADDED_FIELDS: usize = 10;

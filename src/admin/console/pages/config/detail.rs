@@ -123,7 +123,7 @@ fn value(stored: StoredEntities<'_>, view: &KindView, leaf: &FormLeaf<'_>) -> Ma
     }
 }
 
-/// Returns the entities that refer to this one by kind, and the buttons that add more.
+/// Renders the entities that refer to `entity`, grouped by kind, with buttons to create further ones.
 async fn referrers(visit: &Visit, entity: &OpenedEntity) -> Result<Markup, ApiAnswer> {
     let (stored, id) = (StoredEntities(visit.handles()), entity.id.to_string());
     let views = KindView::enabled(&visit.handles().plugins);

@@ -48,7 +48,8 @@ fn half_spent() -> (Node, Node) {
     (a, b)
 }
 
-/// Sends 20 requests to "b" every 100 ms for 3 s, and returns how many were admitted. Frames pass `edit`.
+/// Sends 20 requests to "b" every 100 ms for 3 s, and returns how many were admitted.
+/// `edit` changes the extensions of the frames between the nodes.
 fn admitted_by_b(a: &mut Node, b: &mut Node, limit: u64, from_ms: u64, edit: fn(&mut Extensions)) -> usize {
     let mut admitted = 0;
     for ms in (from_ms..from_ms + 3_000).step_by(100) {
