@@ -81,7 +81,7 @@ impl NodeSettings {
     pub fn declarations(&self) -> Plugins {
         let plugins = bundled::declarations().with_policy(self.unsupported_plugins).with_review(self.lua.clone());
         let plugins = plugins.with_review(Arc::new(TraceReview(self.traces)));
-        let plugins = plugins.with_absent(self.absent_plugins.clone()).with_kind(self.router_flavor.route_kind());
+        let plugins = plugins.with_kind(self.router_flavor.route_kind());
         if self.serves_streams {
             return plugins;
         }

@@ -86,6 +86,13 @@ pub trait Plugin: Send + Sync {
         Step::Continue
     }
 
+    /// Runs when the upstream's whole response is in memory, if a plugin has requested
+    /// `ResponseBuffering::ForResponsePhase`. May change `ResponseInPhase`, respond, or wait.
+    fn response(&self, exchange: &mut Exchange<'_>) -> Step {
+        let _ = exchange;
+        Step::Continue
+    }
+
     /// Runs before the response head is sent, whether the response is the upstream's or the gateway's own. May change
     /// the head.
     fn header_filter(&self, exchange: &mut Exchange<'_>, head: &mut ResponseHead) {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use crate::entity::declare::check;
 use crate::entity::declare::rules;
+use crate::entity::declare::violations::Violations;
 use crate::entity::declare::{DocumentRule, FieldMatch, RecordSchema};
 use crate::entity::doc::Doc;
 use crate::entity::kind::Kind;
@@ -92,8 +93,8 @@ pub struct Plugins {
     policy: UnsupportedPlugins,
     /// Kinds whose declaration depends on the settings of this node, such as `routes` on the router flavor.
     kinds: Vec<Kind>,
-    /// Names in the setting `plugins` that are not plugins of this program.
-    absent: Vec<String>,
+    /// The code in the schemas of custom plugins, by the name of the plugin.
+    programs: Vec<(&'static str, &'static dyn SchemaProgram)>,
     config_reviews: Vec<Arc<dyn ConfigReview>>,
     /// Warnings about entities that the settings of the node keep from working.
     entity_notices: Vec<(Kind, EntityNotice)>,
@@ -105,6 +106,16 @@ pub type EntityNotice = fn(&Doc) -> Option<&'static str>;
 /// Finds the parts of valid plugin configs that the settings of the node keep from working.
 pub trait ConfigReview: fmt::Debug + Send + Sync + std::panic::RefUnwindSafe {
     fn warnings(&self, plugin: &str, config: &Doc) -> Vec<String>;
+}
+
+/// The parts of a plugin's schema that a `PluginDeclaration` cannot express, because they are code.
+pub trait SchemaProgram: fmt::Debug + Send + Sync + std::panic::RefUnwindSafe {
+    /// Replaces the shorthands in a client's input for an entity.
+    fn expand(&self, input: &mut Doc) -> Result<(), Violations>;
+
+    /// Adds the violations of a complete entity to those that the declaration has found. Returns the entity if the code
+    /// has changed it.
+    fn check(&self, entity: &Doc, updating: bool, violations: &mut Violations) -> Option<Doc>;
 }
 
 impl Plugins {
@@ -140,9 +151,22 @@ impl Plugins {
         self
     }
 
-    /// Sets the names that the setting `plugins` lists although this program has no such plugins.
-    pub fn with_absent(self, absent: Vec<String>) -> Self {
-        Self { absent, ..self }
+    /// Adds a plugin that was loaded at the start. It replaces a plugin of the same name.
+    #[must_use]
+    pub fn with_custom(self, declaration: &'static PluginDeclaration, program: &'static dyn SchemaProgram) -> Self {
+        let mut plugins = self.without(declaration.name);
+        plugins.declarations.push(declaration);
+        plugins.programs.push((declaration.name, program));
+        plugins
+    }
+
+    /// Removes the plugin with this name.
+    #[must_use]
+    pub fn without(mut self, name: &str) -> Self {
+        self.declarations.retain(|plugin| plugin.name != name);
+        self.unsupported.retain(|other| *other != name);
+        self.programs.retain(|(other, _)| *other != name);
+        self
     }
 
     /// Adds a source of the warnings that `review` returns.
@@ -162,14 +186,9 @@ impl Plugins {
         self.entity_notices.iter().filter(move |(other, _)| *other == kind).filter_map(move |(_, notice)| notice(doc))
     }
 
-    /// Returns the error text for a plugin that the setting `plugins` lists although this program does not have it.
-    pub(crate) fn absence(&self, name: &str) -> Option<String> {
-        self.absent.iter().any(|absent| absent == name).then(|| {
-            format!(
-                "plugin '{name}' not enabled; the setting 'plugins' lists it, but tidegate has no such plugin and does \
-                 not load custom plugins"
-            )
-        })
+    /// Returns the code in the schema of a custom plugin.
+    pub(crate) fn program(&self, name: &str) -> Option<&'static dyn SchemaProgram> {
+        self.programs.iter().find(|(other, _)| *other == name).map(|(_, program)| *program)
     }
 
     /// Returns the warnings about a valid config that depend on the settings of the node.

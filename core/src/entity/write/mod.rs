@@ -203,14 +203,13 @@ fn validate_input(
     if !is_copy {
         input.remove(UPDATED_AT);
     }
-    if let Some(fields) = kind.plugin_fields()
-        && let Some(text) = input.get(fields.name).and_then(|name| plugins.absence(name.as_str()?))
-    {
-        return Err(Rejection::Schema(Violations::field(fields.name, text)));
-    }
     let plugin = plugin_of(kind, &input, stored, plugins);
     let stored = stored.map(|stored| merge_base(kind, stored, plugin));
     let stored = stored.as_deref();
+    let program = plugin.and_then(|plugin| plugins.program(plugin.name));
+    if let Some(program) = program {
+        program.expand(&mut input).map_err(Rejection::Schema)?;
+    }
     shorthand::expand(kind, plugin, &mut input)
         .map_err(|fields| Rejection::Schema(Violations { entity: Vec::new(), fields }))?;
     if let Some(draft) = draft {
@@ -227,7 +226,12 @@ fn validate_input(
 
     let schema = EffectiveSchema::of(kind, &input, stored, plugin).map_err(Rejection::Schema)?;
     let sent = (kind.cross_entity_check.is_some() || kind.hash_secrets.is_some()).then(|| input.clone());
-    let (mut doc, violations) = validate::merge_and_check(&schema, input, stored, updating);
+    let (mut doc, mut violations) = validate::merge_and_check(&schema, input, stored, updating);
+    if let Some(changed) = program.and_then(|program| program.check(&doc, updating, &mut violations))
+        && violations.is_empty()
+    {
+        (doc, violations) = validate::merge_and_check(&schema, changed, None, updating);
+    }
     if !violations.is_empty() {
         return Err(Rejection::Schema(violations));
     }

@@ -184,6 +184,19 @@ impl PluginChain {
         step
     }
 
+    /// Runs `response` of the selected instances, starting at the one with the number `next`. `Step::Wait` is handled
+    /// as in `rewrite`.
+    pub fn response(&self, run: &ChainRun, exchange: &mut Exchange<'_>, next: &mut usize) -> Step {
+        for instance in self.selected_instances(run).skip(*next) {
+            *next += 1;
+            match instance.plugin.response(exchange) {
+                Step::Continue => {}
+                ended => return ended,
+            }
+        }
+        Step::Continue
+    }
+
     /// Runs `header_filter` of the selected instances that implement it. Each one sees the headers that earlier plugins
     /// have requested in `Exchange::response_headers`. Those of the last one remain there.
     pub fn header_filter(&self, run: &ChainRun, exchange: &mut Exchange<'_>, head: &mut ResponseHead) {
