@@ -141,14 +141,14 @@ impl Gateway {
         client.read_response(request.split(' ').next().unwrap())
     }
 
-    /// Waits until all connections are closed. Returns whether no connection is still counted as open.
+    /// Waits until all connections are closed. Returns whether no connection is still counted as open. A connection
+    /// counts only once its task runs, so a test that got no response has to wait for another sign of that first.
     pub fn becomes_idle(&self) -> bool {
+        let Traffic { accepted, active, reading, writing, waiting, .. } = &*self.traffic;
         until(|| {
-            self.traffic.accepted.load(Relaxed) >= self.opened_connections.get()
-                && self.traffic.active.load(Relaxed) == 0
-        }) && self.traffic.writing.load(Relaxed) == 0
-            && self.traffic.waiting.load(Relaxed) == 0
-            && self.traffic.reading.load(Relaxed) == 0
+            accepted.load(Relaxed) >= self.opened_connections.get()
+                && [active, reading, writing, waiting].iter().all(|gauge| gauge.load(Relaxed) == 0)
+        })
     }
 
     /// Returns the lines of the access log so far.

@@ -212,8 +212,9 @@ fn a_disconnected_client_ends_the_wait() {
     let mut client = gateway.connect();
     client.send(b"GET / HTTP/1.1\r\nHost: a\r\n\r\n");
     drop(client);
-    assert!(gateway.becomes_idle());
+    assert!(until(|| gateway.log_lines().len() == 1));
     assert!(gateway.log_lines()[0].contains("\" 499 0 "));
+    assert!(gateway.becomes_idle());
     assert_eq!(backend.requests().len(), 0);
 }
 
