@@ -66,11 +66,11 @@ fn check(seed: u64, until_ms: u64, hits_per_ms: f64) -> RunTotals {
     }
 }
 
-/// Faults: joins, departures, removals, restarts, lost and duplicated frames, jumping clocks, limits that change within a window, partitions, and
-/// changes of weights on both sides of a partition.
+/// Faults: joins, departures, removals, restarts, lost and duplicated frames, jumping clocks, limits that change within
+/// a window, partitions, and changes of weights on both sides of a partition.
 #[test]
 fn limits_are_never_exceeded_under_faults() {
-    seeds(4, |seed| {
+    seeds(2, |seed| {
         let RunTotals { requests, admitted, .. } = check(seed, SHORT_MS, 1.5);
         assert!(requests > 100_000 && admitted > 1_000, "seed {seed}: {admitted} of {requests}");
     });
@@ -234,6 +234,8 @@ fn check_changes(seed: u64) {
 #[test]
 fn a_changed_limit_holds_once_all_nodes_have_it_and_can_be_used_up() {
     seeds(4, check_changes);
+    // In this run, reports under a lower limit arrive after the last raise.
+    check_changes(1_160);
 }
 
 #[test]

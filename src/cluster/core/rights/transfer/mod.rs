@@ -136,6 +136,8 @@ struct Account {
     offers: u8,
     /// The limit of the window when it was last looked at.
     limit: u64,
+    /// Time of the last raise of the limit, while it is recent.
+    raised_ms: Option<u64>,
     inquiries: Inquiries,
     /// The highest limit that the window may get, and the time until which that holds.
     ceiling: Option<(u64, u64)>,
@@ -250,7 +252,7 @@ impl RightsTransfers {
         if is_too_high || self.counters.strict().set_limit(id.0, window, family_in(request), request.limit).is_none() {
             return Vec::new();
         }
-        self.notice_raise(id);
+        self.notice_raise(id, now);
         // A hit that waits at the peer goes before one that is only expected here.
         let is_urgent = extension(&request.extensions, WAITING).is_some();
         let has_last = self.counters.strict().rights(id.0, window).is_none_or(|rights| rights.spare() <= 1);

@@ -35,7 +35,7 @@ impl RightsTransfers {
 
     /// Returns the inquiries after a lowering, and the requests for a debt, for hits that wait, and for expected ones.
     pub(super) fn requests(&mut self, id: AccountId, now: Now) -> Vec<RightsOutput> {
-        self.notice_raise(id);
+        self.notice_raise(id, now);
         if let Some(mut inquiries) = self.inquire(id, now) {
             if self.has_debt(id) {
                 inquiries.extend(self.request_for_waiting(id, now));

@@ -3,9 +3,12 @@
 use crate::cluster::core::rights::events::{Now, RightsOutput};
 use crate::cluster::core::rights::transfer::demand::available;
 use crate::cluster::core::rights::transfer::{AccountId, OFFER_MS, Peer, RightsTransfers, SKIP_MS};
+use crate::counter::strict::Lowering;
 
 /// Number of times that spare rights are offered to a peer that does not request them.
 const OFFERS_MAX: u8 = 5;
+/// Time in ms after a raise within which peers may still report their rights under the lower limit.
+const RAISE_MS: u64 = 2 * Lowering::SPREAD_MS;
 
 impl RightsTransfers {
     /// Handles requests that have timed out, and offers spare rights to peers that lack some.
@@ -56,14 +59,19 @@ impl RightsTransfers {
         outputs.extend(self.requests(id, now));
     }
 
-    /// If the limit of a window was raised, drops what is known about the rights of peers, and offers this node's.
-    pub(super) fn notice_raise(&mut self, id: AccountId) {
+    /// If the limit of a window was raised, drops what is known about the rights of peers, and offers this node's. Does so
+    /// again `RAISE_MS` later.
+    pub(super) fn notice_raise(&mut self, id: AccountId, now: Now) {
         let Some(account) = self.accounts.get_mut(&id) else { return };
         let limit = self.counters.strict().rights(id.0, id.1).map_or(0, |rights| rights.limit);
         if std::mem::replace(&mut account.limit, limit) < limit {
-            account.urged.clear();
-            account.spare.clear();
-            self.watched.insert(id);
+            account.raised_ms = Some(now.mono_ms);
+        } else if account.raised_ms.take_if(|raised_ms| *raised_ms + RAISE_MS <= now.mono_ms).is_none() {
+            return;
         }
+        account.urged.clear();
+        account.spare.clear();
+        self.counters.strict().set_exhausted(id.0, id.1, false);
+        self.watched.insert(id);
     }
 }
