@@ -7,19 +7,16 @@ use std::time::Duration;
 
 use tidegate_plugins::bundled;
 
-use crate::entity::Kind;
 use crate::entity::kind::plugin_declaration::{Plugins, UnsupportedPlugins};
-use crate::entity::kinds::streams::notice_without_listeners;
-use crate::entity::kinds::upstream::tcp_checks_notice;
 use crate::entity::secrets::Secrets;
 use crate::entity::syntax::misspelling;
 use crate::listen::access_log::{LogFormat, LogTarget};
 use crate::plugin::tools::lua_policy::{LuaPolicy, UntrustedLua};
 use crate::plugin::trace::sampling::TraceSettings;
 use crate::router::flavor::RouterFlavor;
-use crate::settings::listen;
 use crate::settings::log_target;
 use crate::settings::reader::SettingsReader;
+use crate::settings::stream_ports::StreamPorts;
 use crate::settings::tracing::{TraceReview, trace_settings};
 
 /// Settings of the node.
@@ -36,8 +33,7 @@ pub struct NodeSettings {
     pub plugins: Option<Vec<String>>,
     /// Names in the setting `plugins` that are not plugins of this program.
     absent_plugins: Vec<String>,
-    /// Whether `stream_listen` names a listener.
-    serves_streams: bool,
+    pub(super) stream_ports: Arc<StreamPorts>,
     /// What happens to enabled plugins that this version cannot run.
     pub unsupported_plugins: UnsupportedPlugins,
     pub router_flavor: RouterFlavor,
@@ -81,11 +77,7 @@ impl NodeSettings {
     pub fn declarations(&self) -> Plugins {
         let plugins = bundled::declarations().with_policy(self.unsupported_plugins).with_review(self.lua.clone());
         let plugins = plugins.with_review(Arc::new(TraceReview(self.traces)));
-        let plugins = plugins.with_kind(self.router_flavor.route_kind());
-        if self.serves_streams {
-            return plugins;
-        }
-        plugins.with_notice(Kind::ROUTES, notice_without_listeners).with_notice(Kind::UPSTREAMS, tcp_checks_notice)
+        plugins.with_kind(self.router_flavor.route_kind()).with_entity_review(self.stream_ports.clone())
     }
 
     /// Like `declarations`, with only the plugins that the setting `plugins` enables.
@@ -125,7 +117,7 @@ impl NodeSettings {
                 .unwrap_or(1),
             plugins: plugins(reader),
             absent_plugins: reader.list("plugins").into_iter().filter(|name| is_absent(name)).collect(),
-            serves_streams: listen::is_on(&reader.list("stream_listen")),
+            stream_ports: Arc::default(),
             unsupported_plugins: match reader.text("unsupported_plugins").as_deref() {
                 Some("store") => UnsupportedPlugins::Store,
                 _ => UnsupportedPlugins::Refuse,

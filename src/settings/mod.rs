@@ -14,6 +14,7 @@ pub mod listen;
 mod property;
 pub mod raw;
 pub mod reader;
+mod stream_ports;
 pub(crate) mod streams;
 pub mod table;
 pub mod tls;
@@ -93,6 +94,8 @@ impl Settings {
             file: raw.file,
             node,
         };
+        let stream_listen = settings.streams.iter().flat_map(|streams| &streams.listen);
+        settings.node.stream_ports = stream_ports::StreamPorts::new(stream_listen, &settings.proxy.port_maps).into();
         admin_access::review(&mut reader, &settings.admin, &raw.admin_attempts);
         let reveal = |message: &String| invisible::reveal(message);
         settings.source_warnings = raw.warnings.iter().chain(&reader.warnings).map(reveal).collect();

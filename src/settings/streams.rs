@@ -36,7 +36,7 @@ pub(crate) struct StreamSettings {
 #[derive(Clone, Debug)]
 pub(crate) struct StreamEntry {
     pub entry: ListenEntry,
-    is_udp: bool,
+    pub(super) is_udp: bool,
     keepalive: Option<TcpKeepalive>,
 }
 
@@ -73,7 +73,7 @@ impl StreamSettings {
 
 impl StreamEntry {
     /// Parses an entry such as `0.0.0.0:53 udp reuseport`. The error begins with Kong's wording.
-    fn parse(text: &str) -> Result<Self, String> {
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
         let invalid = || {
             format!(
                 "stream_listen must be of form: [off] | <ip>:<port> [udp] [ssl] [proxy_protocol] [bind] [reuseport] \

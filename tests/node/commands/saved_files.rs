@@ -86,6 +86,7 @@ fn what_is_accepted_without_effect_is_named() {
 services:
 - {name: calls, url: 'grpc://127.0.0.1:1', tags: ['http-version:3'], routes: [{name: sockets, protocols: [tcp], destinations: [{port: 1}]}]}
 - {url: 'http://127.0.0.1:1', routes: [{name: rpc, protocols: [grpc], paths: [/]}]}
+- {url: 'tcp://127.0.0.1:1', routes: [{name: web, paths: [/web]}]}
 upstreams:
 - {name: pool, tags: ['slowstart:30s', 'probes:own'], healthchecks: {active: {type: tcp, healthy: {interval: 1}}}}
 plugins:
@@ -104,6 +105,7 @@ consumers:
         "upstreams 'pool': active health checks have no effect",
         "plugins 'pre-function': require 'cjson' fails",
         "routes 'rpc': a grpc route with an http or https service",
+        "routes 'web': the requests of this route fail, because its service is for streams",
         "plugins 'statsd': this plugin has no effect on tcp, tls and udp streams",
         "plugins 'opentelemetry': no traces are sent",
         "has the no-break space U+00A0",

@@ -96,12 +96,13 @@ pub struct Plugins {
     /// The code in the schemas of custom plugins, by the name of the plugin.
     programs: Vec<(&'static str, &'static dyn SchemaProgram)>,
     config_reviews: Vec<Arc<dyn ConfigReview>>,
-    /// Warnings about entities that the settings of the node keep from working.
-    entity_notices: Vec<(Kind, EntityNotice)>,
+    entity_reviews: Vec<Arc<dyn EntityReview>>,
 }
 
-/// Returns the warning about a valid entity, if it applies.
-pub type EntityNotice = fn(&Doc) -> Option<&'static str>;
+/// Finds valid entities that the settings of the node keep from working.
+pub trait EntityReview: fmt::Debug + Send + Sync + std::panic::RefUnwindSafe {
+    fn notice(&self, kind: Kind, doc: &Doc) -> Option<&'static str>;
+}
 
 /// Finds the parts of valid plugin configs that the settings of the node keep from working.
 pub trait ConfigReview: fmt::Debug + Send + Sync + std::panic::RefUnwindSafe {
@@ -175,15 +176,15 @@ impl Plugins {
         self
     }
 
-    /// Adds a warning about entities of a kind that has `notices`.
-    pub fn with_notice(mut self, kind: Kind, notice: EntityNotice) -> Self {
-        self.entity_notices.push((kind, notice));
+    /// Adds a source of warnings about entities of any kind.
+    pub fn with_entity_review(mut self, review: Arc<dyn EntityReview>) -> Self {
+        self.entity_reviews.push(review);
         self
     }
 
-    /// Returns the warnings of `with_notice` that apply to an entity.
+    /// Returns the warnings of `with_entity_review` that apply to an entity.
     pub(crate) fn entity_notices(&self, kind: Kind, doc: &Doc) -> impl Iterator<Item = &'static str> {
-        self.entity_notices.iter().filter(move |(other, _)| *other == kind).filter_map(move |(_, notice)| notice(doc))
+        self.entity_reviews.iter().filter_map(move |review| review.notice(kind, doc))
     }
 
     /// Returns the code in the schema of a custom plugin.

@@ -22,7 +22,7 @@ pub(in crate::entity) struct LinkNotice {
     pub text: &'static str,
 }
 
-pub(in crate::entity) static LINK_NOTICES: [LinkNotice; 6] = [
+pub(in crate::entity) static LINK_NOTICES: [LinkNotice; 7] = [
     GRPC_BY_HTTP1,
     LinkNotice {
         child: "routes",
@@ -31,6 +31,14 @@ pub(in crate::entity) static LINK_NOTICES: [LinkNotice; 6] = [
         markers: STREAM_MARKERS,
         applies: |route, service| has_stream_protocol(route) && !is_for_streams(service),
         text: "the streams of this route are closed, because its service does not have the protocol tcp, tls or udp",
+    },
+    LinkNotice {
+        child: "routes",
+        field: "service",
+        parent: "services",
+        markers: &[""],
+        applies: |route, service| is_for_streams(service) && !has_stream_protocol(route),
+        text: "the requests of this route fail, because its service is for streams: give the route the protocol tcp, tls or udp",
     },
     LinkNotice {
         child: "plugins",

@@ -56,11 +56,6 @@ pub fn runs_for_streams(plugin: &Doc) -> bool {
     has_stream_protocol(plugin) && !PLUGINS_WITHOUT_STREAMS.contains(&name)
 }
 
-/// Returns the warning about a route on a node without listeners for streams.
-pub fn notice_without_listeners(route: &Doc) -> Option<&'static str> {
-    has_stream_protocol(route).then_some("this node has no listener for tcp, tls and udp routes: set stream_listen")
-}
-
 /// Returns the warning about a service whose tag `proxy-protocol` has no effect.
 pub(in crate::entity) fn service_notice(service: &Doc) -> Option<&'static str> {
     proxy_protocol_tag(service)?;
