@@ -52,6 +52,7 @@ fn a_call_is_built_from_path_query_and_body() {
     );
     check(&format!("GET /m/a?{}id=1", "inner.".repeat(1_000)), "", "Get", json!({"id": "a"}));
     check("DELETE /any/a/b", "", "Get", json!({"inner": {"id": "a/b"}}));
+    check("GET /m/a?is_on=False", "", "Get", json!({"id": "a"}));
     check("PUT /m/a?list=1", r#"{"id":"other","is_on":true}"#, "Put", json!({"id": "a", "isOn": true}));
     check("PUT /m/a", "", "Put", json!({"id": "a"}));
     let expected = json!({"id": "q", "inner": {"id": "a", "list": [1]}});

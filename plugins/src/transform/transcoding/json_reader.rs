@@ -83,7 +83,7 @@ impl FieldPath {
         let kind = field.kind();
         let is_bool = kind == Kind::Bool
             || kind.as_message().is_some_and(|inner| inner.full_name() == "google.protobuf.BoolValue");
-        let json = if is_bool { Json::Bool(!matches!(text, "0" | "false")) } else { text.into() };
+        let json = if is_bool { Json::Bool(text != "0" && !text.eq_ignore_ascii_case("false")) } else { text.into() };
         let value =
             single(&kind, &json, dialect).map_err(|mismatch| self.names().rev().fold(mismatch, Mismatch::within))?;
         let parent = parents.iter().try_fold(message, |outer, parent| outer.get_field_mut(parent).as_message_mut());
