@@ -8,7 +8,7 @@ import subprocess
 from demo import free_port, wait_until
 from harness import HOSTILE_NAMES, Console
 from playwright.sync_api import Locator, Page, expect
-from round_trip import key_pair
+from round_trip import fill_in, key_pair
 
 SECRET = "hunter2-hunter2"
 
@@ -73,6 +73,13 @@ def check_a_service_is_created_found_edited_and_deleted(console: Console) -> Non
     console.inspect()
     press(page, "Conflicts")
     expect(main).to_contain_text("No conflicts")
+
+
+def check_a_grpc_route_needs_no_change_of_the_defaults_for_http(console: Console) -> None:
+    console.open("/console/config")
+    fill_in(console, "/console/config/routes/new", {"name": "calls", "protocols": ["grpc"], "paths": ["/calls"]})
+    assert console.admin("GET", "/routes/calls")["strip_path"] is False
+    console.admin("DELETE", "/routes/calls")
 
 
 def check_a_change_by_somebody_else_is_not_overwritten(console: Console) -> None:

@@ -157,7 +157,7 @@ fn change(stored: StoredEntities<'_>, entry: &AuditEntry) -> Markup {
                 }
             }
             td.nowrap { @if let Some(client) = entry.client { (client) } }
-            td { (parts::name(&entry.node)) }
+            td.narrow { (parts::name(&entry.node)) }
             td.num { (entry.revision.as_deref().unwrap_or_default()) }
         }
     }

@@ -141,6 +141,10 @@ impl Editor<'_> {
             None => edited.as_object().cloned().unwrap_or_default(),
             Some(_) => self.form.changes(&self.base, edited),
         };
+        if self.entity.is_none() {
+            // The default of a checkbox can depend on other fields, as that of `strip_path` does on `protocols`.
+            body.retain(|name, value| !value.is_boolean() || *value != self.base[name]);
+        }
         let members = self.form.members();
         let is_new_secret = |field: &FormField| body.get(field.name).is_some_and(|value| field.hides(value));
         if self.view.kind.hash_secrets.is_some() && members.iter().any(is_new_secret) {
