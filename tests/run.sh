@@ -7,8 +7,9 @@
 # leave nothing running.
 #
 # The run ends with a list of what was skipped. If the variable CI is set, a missing tool is a failure. With --long, the
-# ignored tests of the rings node and sim also run, in a release build, and the program is installed from its packages.
-# As root, --long also deploys fly.toml in a look-alike of Fly.io.
+# ignored tests of the rings node and sim also run, in a release build, other selections of features and crates are
+# built, and the program is installed from its packages. As root, --long also deploys fly.toml in a look-alike of
+# Fly.io.
 #
 # The tests run in parallel groups, called rings: node, unit and sim. Every check runs even when an earlier one failed,
 # so one run reports all failures. Only a failed build ends the run early. The logs of the rings stay in the folder
@@ -38,8 +39,9 @@ progress_interval=30
 # that runs for over a minute, so the log of a ring that was ended names the tests that hung.
 ring_limit=2700
 
-# A fresh clone builds everything once, so the files for incremental builds would be written and never read.
-[ -z "${CI:-}" ] || export CARGO_INCREMENTAL=0
+# A fresh clone builds everything once, so the files for incremental builds would be written and never read. Without
+# line tables, panics still name their line, and backtraces their functions.
+[ -z "${CI:-}" ] || export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=0
 
 failed=()
 skipped=()
@@ -80,7 +82,7 @@ install_missing_packages() {
     compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || missing+=(postgresql)
     python3 -c 'import ensurepip, venv' 2>/dev/null || missing+=(python3-venv)
     type -P go >/dev/null || missing+=(golang-go)
-    for program in dig:bind9-dnsutils dnsmasq:dnsmasq-base ${long:+ip:iproute2}; do
+    for program in luacheck:lua-check dig:bind9-dnsutils dnsmasq:dnsmasq-base ${long:+ip:iproute2}; do
         PATH=$PATH:/usr/sbin type -P "${program%:*}" >/dev/null || missing+=("${program#*:}")
     done
     if [ ${#missing[@]} = 0 ]; then
@@ -202,6 +204,8 @@ lint_other_languages() {
     local scripts status=0
     mapfile -t scripts < <(find . -name target -prune -o -type f -name '*.sh' -print)
     check "lints of shell scripts (shellcheck)" shellcheck .ci/run "${scripts[@]}"
+    mapfile -t scripts < <(find . -name target -prune -o -type f -name '*.lua' -print)
+    check "lints of Lua (luacheck)" luacheck --quiet "${scripts[@]}"
     if [ -x "$venv/bin/ruff" ]; then
         check "lints of Python (ruff)" "$venv/bin/ruff" check --no-cache
         check "format of Python (ruff)" "$venv/bin/ruff" format --no-cache --check
@@ -298,16 +302,24 @@ await_rings() {
 
 # ---- Other builds ---------------------------------------------------------------------------------------------------
 
-# Builds the documentation, and the program without optional features. The selections include the targets of tests, so
-# that the dependencies have the features with which they are compiled already.
-check_other_builds() {
-    local minimal=(--workspace --exclude tidegate-bench --locked --no-default-features --quiet)
-    check "lints without default features" nice -n 9 cargo clippy "${minimal[@]}" --all-targets -- -D warnings
-    check "build without default features" nice -n 9 cargo test "${minimal[@]}" --bins --no-run
-    # In a build of the workspace, the features that other crates enable hide a missing one.
-    check "the plugins and the core alone" nice -n 9 cargo check --package tidegate-plugins --locked --quiet
+# The selections include a target of tests, so that the dependencies have the features with which they are compiled
+# already.
+minimal=(--workspace --exclude tidegate-bench --locked --no-default-features --quiet)
+
+# Runs the lints of Rust, also without optional features, and builds the documentation.
+lint_rust() {
+    check "lints" nice -n 9 cargo clippy --workspace --all-targets --locked -- -D warnings
+    check "lints without default features" \
+        nice -n 9 cargo clippy "${minimal[@]}" --lib --bins --test tidy -- -D warnings
     check "documentation (rustdoc)" env RUSTDOCFLAGS="-D warnings" \
         nice -n 9 cargo doc --workspace --locked --no-deps --lib --quiet
+}
+
+check_other_builds() {
+    check "lints of the tests without default features" cargo clippy "${minimal[@]}" --all-targets -- -D warnings
+    check "build without default features" cargo test "${minimal[@]}" --bins --no-run
+    # In a build of the workspace, the features that other crates enable hide a missing one.
+    check "the plugins and the core alone" cargo check --package tidegate-plugins --locked --quiet
 }
 
 # ---- Dependencies ---------------------------------------------------------------------------------------------------
@@ -382,12 +394,8 @@ start_go_build
 
 check "format" cargo fmt --all --check
 
-# The lints need a build of their own: clippy reads only the metadata of dependencies, which `cargo check` writes, and
-# the tests need compiled code. Both share build scripts and procedural macros, the C code of aws-lc and zstd included.
 step "build of all tests"
 cargo test --workspace --locked --no-run
-check "lints" cargo clippy --workspace --all-targets --locked -- -D warnings
-lint_other_languages
 
 # The ring "node" has real sockets and time limits, and mostly waits. The other rings only compute; their lower
 # priority keeps the processors free for "node" whenever it needs them.
@@ -395,14 +403,16 @@ start_ring node 0 --test node
 start_ring unit 9 --lib --bins --test tidy --test released_paths --test http1 --test memory
 start_ring sim 9 --test sim
 install_cargo_deny
-# Other builds have to wait until the rings have started, because cargo locks the target folder.
+lint_other_languages
+# The lints of Rust have to wait until the rings have started, because cargo locks the target folder.
 finish_ring unit
-check_other_builds
+lint_rust
 await_rings
 check "scripts of the image" tests/packages/image.sh "$target/debug/tidegate"
 check "documentation tests" cargo test --workspace --locked --doc
 
 if [ -n "$long" ]; then
+    check_other_builds
     step "release build of the long tests"
     cargo test --workspace --locked --release --test node --test sim --no-run
     # One after the other, because some tests of nodes measure times.

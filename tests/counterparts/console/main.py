@@ -17,7 +17,7 @@ from harness import Console, chromium
 from playwright.sync_api import Error
 
 # `failure` kills a node, so it comes last.
-MODULES = [access, monitoring, inspection, configuration, round_trip, failure]
+MODULES = [access, monitoring, inspection, configuration, failure]
 
 
 def main() -> int:
@@ -25,9 +25,11 @@ def main() -> int:
     parser.add_argument("program", help="path of tidegate")
     parser.add_argument("axe", type=Path, help="path of axe.min.js")
     parser.add_argument("--assets", type=Path, help="folder with a style sheet and a script to use instead")
+    parser.add_argument("--round-trips", action="store_true", help="instead, save and reopen every form")
     parser.add_argument("filters", nargs="*", help="run only the checks whose names contain one of these")
     options = parser.parse_intermixed_args()
-    checks = [(f"{module.__name__}.{name}", check) for module in MODULES for name, check in vars(module).items()]
+    modules = [round_trip] if options.round_trips else MODULES
+    checks = [(f"{module.__name__}.{name}", check) for module in modules for name, check in vars(module).items()]
     checks = [(name, check) for name, check in checks if ".check_" in name]
     failures = 0
     with demo.running(options.program) as running, chromium() as browser:
