@@ -5,6 +5,7 @@
 //! plugins and sends it to the client. No other module runs plugin chains for requests.
 
 pub mod buffered_body;
+mod buffering;
 pub mod client;
 mod compressor;
 pub mod connection;
@@ -59,10 +60,17 @@ pub async fn serve<C: ClientExchange>(client: &mut C, connection: &Rc<ClientConn
     };
     let mut slot = Some(ExchangeRecord::start(connection, head, fields, snapshot));
     let Some(record) = &mut slot else { return };
-    let outcome = match invalid {
+    let mut outcome = match invalid {
         Some(reason) => Err(EarlyEnd::from(reason)),
         None => steps::run(client, record).await,
     };
+    if let Ok(response) = &mut outcome
+        && let Some(buffering) = record.plugins.buffering()
+        // Boxed, because this future is rarely needed and would enlarge that of every exchange.
+        && let Err(end) = Box::pin(buffering::buffer(client, record, response, buffering)).await
+    {
+        outcome = Err(end);
+    }
     record.request_body_bytes = client.received_bytes();
     let started = match outcome {
         Ok(response) => respond::start_upstream_response(client, record, response),
@@ -76,6 +84,7 @@ pub async fn serve<C: ClientExchange>(client: &mut C, connection: &Rc<ClientConn
     match started {
         StartedResponse::Body(body) => client.send_body(body, &mut slot).await,
         StartedResponse::Tunnel(body) => client.tunnel(body, &mut slot).await,
+        StartedResponse::Aborted => client.abort(),
     }
     if let Some(record) = &mut slot {
         record.request_body_bytes = client.received_bytes();

@@ -14,6 +14,7 @@ use crate::plugin::chain::{BodyFilters, ChainRun, PluginChain};
 use crate::plugin::entry::LogEntry;
 use crate::plugin::exchange::details::ResponseSource;
 use crate::plugin::exchange::request_edits::RequestEdits;
+use crate::plugin::exchange::response_control::ResponseBuffering;
 use crate::plugin::exchange::summary::ExchangeSummary;
 use crate::plugin::trace::recorder::{ExchangePart, TracedPhase};
 use crate::plugin::trace::report::TraceReport;
@@ -151,6 +152,33 @@ impl PluginRun {
             self.state.borrow_mut().trace.stop_unless_kept();
         }
         step
+    }
+
+    /// Returns how the plugins have requested the upstream's response to be buffered.
+    pub fn buffering(&self) -> Option<ResponseBuffering> {
+        self.state.borrow().extensions.find().copied()
+    }
+
+    /// Adds a value to the data that plugins keep for later phases.
+    pub fn keep<T: 'static>(&self, value: T) {
+        self.state.borrow_mut().extensions.insert(value);
+    }
+
+    /// Removes a value from the data that plugins keep for later phases.
+    pub fn take<T: 'static>(&self) -> Option<T> {
+        self.state.borrow_mut().extensions.remove()
+    }
+
+    /// Runs the phase `response` of the selected plugins from number `next` on. `resume`: continues a plugin that
+    /// returned `Step::Wait`.
+    pub fn response(&self, request: RequestView<'_>, next: &mut usize, resume: Option<Resume>) -> Step {
+        let scope = PhaseScope { response_source: Some(ResponseSource::Service), ..self.scope() };
+        phase(&mut self.state.borrow_mut(), &scope, request, |exchange, run| {
+            match resume.map_or(Step::Continue, |resume| resume(exchange)) {
+                Step::Continue => scope.chain.response(run, exchange, next),
+                step => step,
+            }
+        })
     }
 
     /// Sets the response headers that plugins requested in earlier phases, runs the phase `header_filter`, and returns

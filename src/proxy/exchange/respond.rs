@@ -10,9 +10,12 @@ use crate::http1::added::{AddedHeaders, AddedValue};
 use crate::http1::framing::{Framing, is_bodiless};
 use crate::http1::parse_decimal;
 use crate::http1::response::ResponseHead;
+use crate::plugin::BodyFilter;
 use crate::plugin::chain::BodyFilters;
 use crate::plugin::entry::LogSource;
 use crate::plugin::exchange::details::ResponseSource;
+use crate::plugin::exchange::response_control::ResponseOverride;
+use crate::proxy::exchange::buffering::ReceivedPart;
 use crate::proxy::exchange::client::{ClientExchange, ResponseParams};
 use crate::proxy::exchange::compressor::Compressor;
 use crate::proxy::exchange::facts::ExchangeFacts;
@@ -39,6 +42,8 @@ pub(super) enum StartedResponse {
     Body(ResponseBody),
     /// The upstream has accepted a protocol upgrade (status 101).
     Tunnel(ResponseBody),
+    /// A plugin has failed in `header_filter`. No head was passed to the connection.
+    Aborted,
 }
 
 /// Starts the response that an upstream sent.
@@ -48,8 +53,10 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
     response: UpstreamResponse,
 ) -> StartedResponse {
     let UpstreamResponse { mut head, mut download, timing, target } = response;
-    let is_upgrade = head.status == StatusCode::SWITCHING_PROTOCOLS;
-    let framing = match Framing::of_response(&head, record.facts.is_head_request || is_upgrade) {
+    let received = record.plugins.take::<ReceivedPart>();
+    let mut is_upgrade = head.status == StatusCode::SWITCHING_PROTOCOLS && received.is_none();
+    let of_head = || Framing::of_response(&head, record.facts.is_head_request || is_upgrade);
+    let mut framing = match received.as_ref().map_or_else(of_head, |received| Ok(received.framing)) {
         Ok(framing) => framing,
         Err(reason) => {
             tracing::info!(reason, request_id = record.facts.id.as_str(), "invalid response head from upstream");
@@ -69,13 +76,23 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
     let body_action = response_headers::remove_proxy_instructions(&mut head.headers, allow_fly_replay);
     let (plugins, request) = record.plugins_and_request();
     let mut filters = plugins.filter_head(request, ResponseSource::Service, &mut head, &mut added);
+    let mut replacement = None;
+    match record.plugins.take() {
+        None => {}
+        Some(ResponseOverride::Abort) => return abort(record),
+        Some(ResponseOverride::Body(body)) => {
+            head.headers.insert(CONTENT_LENGTH, body.len().into());
+            (framing, is_upgrade) = (Framing::Length(body.len() as u64), false);
+            replacement = Some(body);
+        }
+    }
     drop_filters_of_ended_call(&record.facts, &head, &mut filters);
     response_headers::add_charset(head.status, &mut head.headers);
     if let Some(cookie) = target.cookie {
         head.headers.append(SET_COOKIE, *cookie);
     }
     record.set_status(head.status);
-    let has_body = body_action == BodyAction::Forward;
+    let has_body = body_action == BodyAction::Forward || replacement.is_some();
     let compressor = match &record.facts.connection.worker.gzip {
         Some(options) if has_body => start_compression(options, record, &mut head, &mut added, (framing, &filters)),
         _ => None,
@@ -87,7 +104,7 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
     let enabled = &worker.options.response_headers;
     response_headers::add_proxied_headers(&mut added, &head.headers, enabled, &worker.identity_headers, &proxied);
     add_common_headers(facts, record.plugins.plan(), &mut added);
-    if !is_upgrade {
+    if !is_upgrade && received.is_none() {
         let read_bytes = if facts.version == Version::HTTP_2 { HTTP2_READ_BYTES } else { HTTP1_READ_BYTES };
         download.begin(framing, read_bytes);
     }
@@ -98,7 +115,14 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
     }
     framing.correct_content_length(head.status, &mut head.headers);
     let closes = facts.is_last() && !is_upgrade;
-    let mut body = if has_body || is_upgrade {
+    let mut body = if let Some(body) = replacement {
+        drop(download);
+        let body = if framing == Framing::None { Bytes::new() } else { body };
+        ResponseBody::new(ResponseBodySource::Bytes(body), filters, compressor)
+    } else if has_body || is_upgrade {
+        if let Some(received) = received.filter(|received| received.buffered_bytes() > 0) {
+            filters.insert(0, Box::new(received));
+        }
         ResponseBody::new(ResponseBodySource::Upstream(download), filters, compressor)
     } else {
         drop(download);
@@ -136,6 +160,14 @@ pub(super) fn start_local_response<C: ClientExchange>(
     let mut added = AddedHeaders::default();
     let (plugins, request) = record.plugins_and_request();
     let mut filters = plugins.filter_head(request, source, &mut head, &mut added);
+    match record.plugins.take() {
+        None => {}
+        Some(ResponseOverride::Abort) => return abort(record),
+        Some(ResponseOverride::Body(replacement)) => {
+            head.headers.insert(CONTENT_LENGTH, replacement.len().into());
+            body = LocalBody::Bytes(replacement);
+        }
+    }
     drop_filters_of_ended_call(&record.facts, &head, &mut filters);
     response_headers::add_charset(head.status, &mut head.headers);
     record.set_status(head.status);
@@ -185,6 +217,12 @@ pub(super) fn start_local_response<C: ClientExchange>(
     let params = ResponseParams { added: &mut added, framing, closes, is_local: true, is_uploading: false };
     client.send_head(record, &mut head, params);
     StartedResponse::Body(body)
+}
+
+/// Ends an exchange whose plugin has failed in `header_filter`.
+fn abort(record: &mut ExchangeRecord) -> StartedResponse {
+    record.set_status(StatusCode::INTERNAL_SERVER_ERROR);
+    StartedResponse::Aborted
 }
 
 /// Removes the body filters if the head has the status of a gRPC call. The head must then end the stream.

@@ -190,7 +190,7 @@ async fn access<C: ClientExchange>(client: &mut C, record: &mut ExchangeRecord) 
 
 /// Waits for the future of a plugin that returned `Step::Wait`, until the client closes the connection, or until the
 /// time for a shutdown is over.
-async fn wait_for_plugin<C: ClientExchange>(
+pub(super) async fn wait_for_plugin<C: ClientExchange>(
     client: &mut C,
     record: &ExchangeRecord,
     wait: LocalBoxFuture<'static, Resume>,
@@ -207,7 +207,7 @@ async fn wait_for_plugin<C: ClientExchange>(
 }
 
 /// Returns an error if the result of a plugin phase ends the exchange.
-fn phase_result(step: Step) -> Result<(), EarlyEnd> {
+pub(super) fn phase_result(step: Step) -> Result<(), EarlyEnd> {
     match step {
         Step::Continue => Ok(()),
         Step::Respond(response) => Err(LocalResponse::from(response).into()),
