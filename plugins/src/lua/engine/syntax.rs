@@ -32,7 +32,7 @@ mod tests {
         for code in [
             "",
             "kong.log.err('x') -- comment\nkong.response.exit(403, { message = 'no', [1] = 2; 3, })",
-            "goto done ::done:: ; local goto = 1",
+            "goto done ::done:: ; local a = 1",
             "return 0x1F + 1e-3 + 10ULL",
         ] {
             assert_eq!(check(code), Ok(()), "{code}");
