@@ -1,6 +1,7 @@
 //! Who sent a request: the headers that state it to the upstream, and the tokens that tell the users of one credential
 //! apart.
 
+use http::header::AUTHORIZATION;
 use http::{HeaderName, HeaderValue};
 use tidegate_core::http1::edits::HeaderEdits;
 use tidegate_core::plugin::{Exchange, may_hide_fields};
@@ -35,6 +36,22 @@ pub(crate) struct AcceptedTokens(pub(crate) Vec<Box<[u8]>>);
 /// The request header whose first value is a verified signature, in `Exchange::extensions`. The signature differs with
 /// each request and identifies nothing but the credential, so `proxy-cache` ignores it.
 pub(crate) struct SignedIn(pub(crate) &'static HeaderName);
+
+/// States that the received `Authorization` has the token that the plugin `jwt` verified, in `Exchange::extensions`.
+pub(crate) struct JwtInAuthorization;
+
+/// The token that the plugin `jwt` verified, in `Exchange::extensions`, if it was not in `Authorization`.
+pub(crate) struct VerifiedJwt(pub(crate) Box<[u8]>);
+
+/// Returns the token that the plugin `jwt` verified.
+pub(crate) fn verified_jwt<'e>(exchange: &'e Exchange<'_>) -> Option<&'e [u8]> {
+    match exchange.extensions.find::<JwtInAuthorization>() {
+        Some(JwtInAuthorization) => {
+            Some(exchange.request.headers.get(AUTHORIZATION)?.as_bytes().get("Bearer".len()..)?.trim_ascii())
+        }
+        None => exchange.extensions.find::<VerifiedJwt>().map(|token| &*token.0),
+    }
+}
 
 /// Adds a token to the `AcceptedTokens` of the exchange.
 pub(crate) fn accept_token(exchange: &mut Exchange<'_>, token: Box<[u8]>) {

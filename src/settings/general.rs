@@ -10,6 +10,7 @@ use tidegate_plugins::bundled;
 use crate::entity::kind::plugin_declaration::{Plugins, UnsupportedPlugins};
 use crate::entity::secrets::Secrets;
 use crate::entity::syntax::misspelling;
+use crate::listen::access_log::variable::DeclaredVariables;
 use crate::listen::access_log::{LogFormat, LogTarget};
 use crate::plugin::tools::lua_policy::{LuaPolicy, UntrustedLua};
 use crate::plugin::trace::sampling::TraceSettings;
@@ -170,7 +171,12 @@ impl LogSettings {
 /// Reads the format of the proxy's access log: `proxy_access_log_format`, or as in Kong the name after the path in
 /// `proxy_access_log`, which `nginx_http_log_format` can define.
 fn proxy_format(reader: &mut SettingsReader, name: Option<&str>) -> LogFormat {
-    let defined = reader.text("nginx_http_log_format").map(|text| LogFormat::parse_directive(&text));
+    let declared = reader.text("nginx_proxy_set").map(|text| DeclaredVariables::parse(&text)).transpose();
+    let declared = declared.map_err(|problem| reader.add_problem(format!("nginx_proxy_set: {problem}")));
+    let declared = declared.unwrap_or_default().unwrap_or_default();
+    let parse = |text: &str| LogFormat::parse_with(text, declared.clone());
+    let defined = reader.text("nginx_http_log_format");
+    let defined = defined.map(|text| LogFormat::parse_directive_with(&text, declared.clone()));
     let defined = match defined.transpose() {
         Ok(defined) => defined,
         Err(problem) => {
@@ -178,13 +184,13 @@ fn proxy_format(reader: &mut SettingsReader, name: Option<&str>) -> LogFormat {
             None
         }
     };
-    let format = reader.text("proxy_access_log_format").map(|text| LogFormat::parse(&text));
+    let format = reader.text("proxy_access_log_format").map(|text| parse(&text));
     let format = format.or_else(|| match (name?, defined) {
         (name, Some((defined, format))) if name == defined => Some(Ok(format)),
-        (name @ ("kong_log_format" | "combined"), _) => Some(LogFormat::parse(name)),
+        (name @ ("kong_log_format" | "combined"), _) => Some(parse(name)),
         (name, _) => Some(Err(format!("unknown log format '{name}': define it with nginx_http_log_format"))),
     });
-    format.unwrap_or_else(|| Ok(LogFormat::default())).unwrap_or_else(|problem| {
+    format.unwrap_or_else(|| parse("kong")).unwrap_or_else(|problem| {
         reader.add_problem(format!("proxy_access_log_format: {problem}"));
         LogFormat::default()
     })

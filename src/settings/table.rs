@@ -48,6 +48,7 @@ pub static PROPERTIES: &[Property] = &[
     supported("proxy_access_log", ValueType::Text, "/dev/stdout"),
     supported("proxy_access_log_format", ValueType::Text, ""),
     supported("nginx_http_log_format", ValueType::Text, ""),
+    supported("nginx_proxy_set", ValueType::Text, ""),
     supported("proxy_error_log", ValueType::Text, "/dev/stderr"),
     supported("admin_access_log", ValueType::Text, "/dev/stdout"),
     supported("status_access_log", ValueType::Text, "off"),

@@ -69,6 +69,12 @@ pub trait Plugin: Send + Sync {
         false
     }
 
+    /// Whether the instance reads variables of the response, such as `upstream_addr`, from
+    /// `ExchangeDetails::variables`. The proxy records their values only then.
+    fn reads_response_variables(&self) -> bool {
+        false
+    }
+
     /// Receives the consumer group that the instance is scoped to, if it has one, before any phase runs.
     fn set_consumer_group(&mut self, id: Uuid) {
         let _ = id;

@@ -43,6 +43,10 @@ impl CustomFields {
         Self { fields: fields.map(field).collect(), node: Arc::clone(&build.tools.node), plugin: build.id }
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.fields.is_empty()
+    }
+
     /// Sets or removes the members of the log document.
     pub fn apply(&self, exchange: &mut Exchange<'_>, entry: &mut Arc<LogEntry>) {
         LuaContext::move_log_members(exchange.extensions, entry);

@@ -57,6 +57,10 @@ impl Plugin for LogPlugin {
         Phases { skips_access: true, log: true, ..Phases::default() }
     }
 
+    fn reads_response_variables(&self) -> bool {
+        !self.fields.is_empty()
+    }
+
     fn log(&self, exchange: &mut Exchange<'_>, entry: &mut Arc<LogEntry>) {
         self.fields.apply(exchange, entry);
         self.queue.push(entry.clone(), entry.memory_bytes());

@@ -6,9 +6,12 @@ use std::rc::Rc;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use http::{Method, Version};
+use uuid::Uuid;
 
 use crate::http1::fields::RequestFields;
 use crate::http1::request::RequestHead;
+use crate::plugin::directory::{Directory, Principal};
+use crate::plugin::exchange::external_consumers::ExternalConsumers;
 use crate::plugin::trace::report::ExchangeClock;
 use crate::proxy::exchange::connection::ClientConnection;
 use crate::proxy::exchange::error_body;
@@ -36,6 +39,7 @@ pub struct ExchangeFacts {
     pub sends_debug_headers: bool,
     /// Whether this is a gRPC request: HTTP/2 with a gRPC content type.
     pub is_grpc: bool,
+    pub external_consumers: ExternalConsumers,
 }
 
 impl ExchangeFacts {
@@ -55,8 +59,14 @@ impl ExchangeFacts {
             fields,
             sends_debug_headers: worker.options.allow_debug_header && head.headers.contains_key(&DEBUG.header),
             is_grpc: head.version == Version::HTTP_2 && error_body::is_grpc(&head.headers),
+            external_consumers: ExternalConsumers::default(),
             connection,
         }
+    }
+
+    /// Returns the consumer with an id that a plugin has set.
+    pub fn consumer<'a>(&'a self, directory: &'a Directory, id: Uuid) -> Option<&'a Principal> {
+        directory.consumers.get(&id).map(|consumer| &**consumer).or_else(|| self.external_consumers.find(id))
     }
 
     /// Returns the clock that converts times of this exchange to Unix time.

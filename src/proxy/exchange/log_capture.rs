@@ -9,7 +9,6 @@ use http::header::{HeaderMap, HeaderValue, TRANSFER_ENCODING};
 use crate::http1::added::AddedHeaders;
 use crate::http1::framing::Framing;
 use crate::http1::header_name::bloom_bit;
-use crate::http1::response::ResponseHead;
 use crate::listen::access_log::AccessLog;
 use crate::plugin::BodyFilter;
 use crate::plugin::chain::BodyFilters;
@@ -49,11 +48,11 @@ pub struct LogCapture {
     pub sent_request: RefCell<Option<SentRequest>>,
     /// Whether the service is reached by TLS.
     pub is_upstream_tls: bool,
-    /// The request's body, if the access log shows it and it is short.
+    /// The request's body, if the access log or a plugin needs it and it is short.
     pub request_body: Option<Vec<u8>>,
     /// The headers that the gateway added to the request, by lower-case name, if the access log needs them.
     pub added_headers: Vec<(&'static str, Vec<u8>)>,
-    /// Headers of the response as the upstream sent them, if the access log needs them.
+    /// Headers of the response as the upstream sent them, if the access log or a plugin needs them.
     pub upstream_headers: Option<HeaderMap>,
     /// Size in bytes of the body before the filters of plugins; `None` if that is the size that was sent.
     pub source_bytes: Option<Rc<Cell<u64>>>,
@@ -81,6 +80,8 @@ pub struct CaptureNeeds {
     pub body_sizes: bool,
     /// The attempts to send the request to a target.
     pub tries: bool,
+    /// The values of the response's variables, for plugins.
+    pub variables: bool,
 }
 
 /// Length of `HTTP/1.1 200 ` and CR LF.
@@ -90,22 +91,19 @@ const STATUS_LINE_BYTES: usize = 15;
 const LOGGED_BODY_BYTES_MAX: usize = 8 * 1024;
 
 impl LogCapture {
-    /// Captures a request that is about to be forwarded. `body`: the request's body if it is in memory.
-    pub fn capture_request(&mut self, access_log: &AccessLog, is_tls: bool, added: &AddedHeaders<'_>, body: &[&[u8]]) {
+    /// Captures a request that is about to be forwarded.
+    pub fn capture_request(&mut self, access_log: &AccessLog, is_tls: bool, added: &AddedHeaders<'_>) {
         self.is_upstream_tls = is_tls;
         if access_log.format().needs.added_headers {
             self.added_headers = added.lines().map(|(name, value)| (name.lower, value.to_vec())).collect();
         }
-        let length: usize = body.iter().map(|piece| piece.len()).sum();
-        if access_log.format().needs.request_body && (1..=LOGGED_BODY_BYTES_MAX).contains(&length) {
-            self.request_body = Some(body.concat());
-        }
     }
 
-    /// Captures the head of an upstream's response, before the gateway and plugins change it.
-    pub fn capture_upstream_head(&mut self, access_log: &AccessLog, head: &ResponseHead) {
-        if access_log.format().needs.upstream_headers {
-            self.upstream_headers = Some(head.headers.clone());
+    /// Captures the part of the request's body that is in memory, if it is short.
+    pub fn capture_body(&mut self, body: &[&[u8]]) {
+        let length: usize = body.iter().map(|piece| piece.len()).sum();
+        if (1..=LOGGED_BODY_BYTES_MAX).contains(&length) {
+            self.request_body = Some(body.concat());
         }
     }
 }

@@ -4,7 +4,7 @@
 //! by its reference count, and stores the position of the route's plan, the id of the consumer, and the positions of
 //! plugin instances in the chain.
 
-use std::cell::Ref;
+use std::cell::{Cell, Ref};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -34,9 +34,9 @@ pub struct PluginRun {
     /// The matched route; `None` before a route has matched.
     matched: Option<RouteMatch>,
     /// Whether the phase `access` has started. If the exchange ends earlier, only global plugins process the response.
-    has_run_access: bool,
+    has_run_access: Cell<bool>,
     /// The origin of the response; `None` before there is one.
-    response_source: Option<ResponseSource>,
+    response_source: Cell<Option<ResponseSource>>,
     state: Rc<PhaseStateCell>,
 }
 
@@ -45,7 +45,7 @@ impl PluginRun {
         if snapshot.is_traced {
             state.borrow_mut().trace.start();
         }
-        Self { snapshot, matched: None, has_run_access: false, response_source: None, state }
+        Self { snapshot, matched: None, has_run_access: Cell::new(false), response_source: Cell::new(None), state }
     }
 
     pub fn snapshot(&self) -> &SnapshotHandle {
@@ -95,7 +95,7 @@ impl PluginRun {
     }
 
     /// Makes the request's body available to plugins.
-    pub fn set_body(&mut self, body: Bytes) {
+    pub fn set_body(&self, body: Bytes) {
         self.state.borrow_mut().body = Some(body);
     }
 
@@ -116,7 +116,7 @@ impl PluginRun {
 
     /// Runs the phase `rewrite` of the global plugins from position `next` on. `resume`: continues a plugin that
     /// returned `Step::Wait`.
-    pub fn rewrite(&mut self, request: RequestView<'_>, next: &mut usize, resume: Option<Resume>) -> Step {
+    pub fn rewrite(&self, request: RequestView<'_>, next: &mut usize, resume: Option<Resume>) -> Step {
         let Self { snapshot, state, .. } = self;
         phase(&mut state.borrow_mut(), &PhaseScope::new(snapshot, None), request, |exchange, _| {
             match resume.map_or(Step::Continue, |resume| resume(exchange)) {
@@ -127,8 +127,8 @@ impl PluginRun {
     }
 
     /// Runs the phase `access` of the route's plugins. `resume`: continues a plugin that returned `Step::Wait`.
-    pub fn access(&mut self, request: RequestView<'_>, resume: Option<Resume>) -> Step {
-        self.has_run_access = true;
+    pub fn access(&self, request: RequestView<'_>, resume: Option<Resume>) -> Step {
+        self.has_run_access.set(true);
         let scope = PhaseScope::new(&self.snapshot, self.matched);
         if scope.chain.is_empty() {
             return Step::Continue;
@@ -187,20 +187,20 @@ impl PluginRun {
     /// If no later phase reads the head, the requested headers go to `added`, which is cheaper than inserting them into
     /// the map.
     pub fn filter_head(
-        &mut self,
+        &self,
         request: RequestView<'_>,
         source: ResponseSource,
         head: &mut ResponseHead,
         added: &mut AddedHeaders<'_>,
     ) -> BodyFilters {
-        self.response_source = Some(source);
+        self.response_source.set(Some(source));
         let scope = self.scope();
         let chain = scope.chain;
         if chain.is_empty() {
             return BodyFilters::new();
         }
         let state = &mut *self.state.borrow_mut();
-        if !self.has_run_access {
+        if !self.has_run_access.get() {
             state.run = chain.select_without_access();
         }
         let phases = chain.phases();
@@ -243,10 +243,15 @@ impl PluginRun {
         self.scope().chain.phases()
     }
 
+    /// Whether a plugin of the phases after `access` reads variables of the response.
+    pub fn reads_response_variables(&self) -> bool {
+        self.scope().chain.reads_response_variables()
+    }
+
     /// Runs the phase `trace`. If `access` has not run, the global plugins are selected here.
     pub fn trace<'a>(&'a self, request: RequestView<'a>, mut report: TraceReport<'a>) {
         let (scope, state) = (self.scope(), &mut *self.state.borrow_mut());
-        if !self.has_run_access {
+        if !self.has_run_access.get() {
             state.run = scope.chain.select_without_access();
         }
         let named = state.trace.steps().iter().map(|step| {
@@ -262,7 +267,7 @@ impl PluginRun {
     /// Runs the phase `measure`. If `access` has not run, the global plugins are selected here.
     pub fn measure(&self, summary: &ExchangeSummary<'_>) {
         let (chain, state) = (self.scope().chain, &mut *self.state.borrow_mut());
-        if !self.has_run_access {
+        if !self.has_run_access.get() {
             state.run = chain.select_without_access();
         }
         chain.measure(&state.run, summary);
@@ -271,7 +276,7 @@ impl PluginRun {
     /// Runs the phase `log`. If `access` has not run, the global plugins are selected here.
     pub fn log(&self, request: RequestView<'_>, entry: &mut Arc<LogEntry>) {
         let (scope, state) = (self.scope(), &mut *self.state.borrow_mut());
-        if !self.has_run_access {
+        if !self.has_run_access.get() {
             state.run = scope.chain.select_without_access();
         }
         phase(state, &scope, request, |exchange, run| scope.chain.log(run, exchange, entry));
@@ -279,8 +284,8 @@ impl PluginRun {
 
     /// Returns the plugins of the phases after `access`.
     fn scope(&self) -> PhaseScope<'_> {
-        let scope = PhaseScope::new(&self.snapshot, self.matched.filter(|_| self.has_run_access));
-        PhaseScope { response_source: self.response_source, ..scope }
+        let scope = PhaseScope::new(&self.snapshot, self.matched.filter(|_| self.has_run_access.get()));
+        PhaseScope { response_source: self.response_source.get(), ..scope }
     }
 }
 
@@ -309,7 +314,7 @@ fn phase<T>(
     request: RequestView<'_>,
     run: impl FnOnce(&mut Exchange<'_>, &mut ChainRun) -> T,
 ) -> T {
-    let RequestView { facts, head, path } = request;
+    let RequestView { facts, head, path, .. } = request;
     let PhaseScope { snapshot, matched, plan, chain, response_source } = *scope;
     let directory = &*snapshot.directory;
     let mut exchange = Exchange {
@@ -321,7 +326,7 @@ fn phase<T>(
         client_ip: facts.client_ip,
         now_s: facts.now_ms / 1_000,
         now_ms: facts.now_ms,
-        consumer: state.consumer.and_then(|id| directory.consumers.get(&id)).map(|consumer| &**consumer),
+        consumer: state.consumer.and_then(|id| facts.consumer(directory, id)),
         credential: state.credential,
         request_edits: &mut state.request_edits,
         response_headers: &mut state.response_headers,

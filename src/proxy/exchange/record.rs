@@ -7,11 +7,11 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
-use http::StatusCode;
+use http::{HeaderValue, StatusCode};
 
 use crate::balancer::selector::TargetLease;
 use crate::entity::syntax::path;
-use crate::http1::fields::RequestFields;
+use crate::http1::fields::{HopByHop, RequestFields};
 use crate::http1::request::RequestHead;
 use crate::plugin::directory::Principal;
 use crate::plugin::exchange::request_edits::RequestEdits;
@@ -21,6 +21,7 @@ use crate::proxy::exchange::log_capture::{CaptureNeeds, ResponseCapture};
 use crate::proxy::exchange::phase_state::PhaseStateCell;
 use crate::proxy::exchange::plugin_run::PluginRun;
 use crate::proxy::exchange::request::fly_proxy;
+use crate::proxy::exchange::request::forwarded::ForwardedFacts;
 use crate::proxy::exchange::request_view::RequestView;
 use crate::proxy::exchange::visible_fields::visible_fields;
 use crate::proxy::grpc::GrpcStatus;
@@ -28,7 +29,7 @@ use crate::proxy::upstream::failure::UpstreamTiming;
 use crate::snapshot::affinity::AffinityRequest;
 use crate::snapshot::live::SnapshotHandle;
 use crate::snapshot::plan::{Destination, RoutePlan};
-use crate::snapshot::upstream_path::{RequestPath, UpstreamPath};
+use crate::snapshot::upstream_path::{RequestPath, UpstreamPath, stripped_prefix};
 
 /// Status that nginx logs when the client closes the connection before a response.
 const CLIENT_CLOSED_REQUEST: u16 = 499;
@@ -93,15 +94,13 @@ impl ExchangeRecord {
     }
 
     /// Returns the plugin run and the view of the request that its methods take.
-    pub fn plugins_and_request(&mut self) -> (&mut PluginRun, RequestView<'_>) {
-        let head = self.visible_head.as_deref().unwrap_or(&self.head);
-        let request = RequestView { facts: &self.facts, head, path: &self.path };
-        (&mut self.plugins, request)
+    pub fn plugins_and_request(&self) -> (&PluginRun, RequestView<'_>) {
+        (&self.plugins, self.request_view())
     }
 
     /// Returns the view of the request for plugins.
     pub fn request_view(&self) -> RequestView<'_> {
-        RequestView { facts: &self.facts, head: self.visible_head(), path: &self.path }
+        RequestView { facts: &self.facts, head: self.visible_head(), path: &self.path, variables: self }
     }
 
     /// Returns the request's head without the fields that are hidden from plugins and the router.
@@ -126,7 +125,7 @@ impl ExchangeRecord {
     /// Returns the consumer that a plugin identified.
     pub fn consumer(&self) -> Option<&Principal> {
         let id = self.plugins.state().consumer?;
-        self.plugins.snapshot().directory.consumers.get(&id).map(|consumer| &**consumer)
+        self.facts.consumer(&self.plugins.snapshot().directory, id)
     }
 
     /// Returns the data that plugins and the access log need of this exchange. Call it after the route is determined.
@@ -138,11 +137,13 @@ impl ExchangeRecord {
         let worker = &self.facts.connection.worker;
         let access_log = &worker.options.access_log;
         let has_details = access_log.needs_details();
+        let variables = self.plugins.reads_response_variables();
         let needs = CaptureNeeds {
-            head: phases.measure || phases.log || is_traced || has_details,
+            head: variables || phases.measure || phases.log || is_traced || has_details,
             headers: phases.log || (has_details && access_log.format().needs.sent_headers),
             body_sizes: has_details && access_log.format().needs.body_sizes,
-            tries: phases.log || is_traced || worker.traffic.feed.is_watched() || access_log.needs_tries(),
+            variables,
+            tries: variables || phases.log || is_traced || worker.traffic.feed.is_watched() || access_log.needs_tries(),
         };
         self.capture.needs = Some(needs);
         needs
@@ -169,6 +170,32 @@ impl ExchangeRecord {
     /// Counts bytes of the response's body that were passed to the client's connection.
     pub fn add_response_bytes(&mut self, length: usize) {
         self.response_body_bytes += length as u64;
+    }
+
+    /// Returns the data from which the headers `X-Forwarded-*` are built.
+    #[inline(always)]
+    pub fn forwarded_facts<'a>(
+        &'a self,
+        plan: &RoutePlan,
+        host: &'a HeaderValue,
+        hop_by_hop: &'a HopByHop,
+    ) -> ForwardedFacts<'a> {
+        let (facts, connection) = (&self.facts, &self.facts.connection);
+        ForwardedFacts {
+            is_peer_trusted: facts.is_peer_trusted,
+            peer_value: &connection.peer_value,
+            peer_ip: connection.peer_ip,
+            client_ip: facts.client_ip,
+            is_tls: connection.is_tls(),
+            port: &connection.listener.port_value,
+            host,
+            path: self.head.target.path(),
+            prefix: stripped_prefix(plan.strips_path(), &self.path, self.plugins.matched_len()),
+            via: connection.worker.identity_headers.via(facts.version),
+            request_id: connection.worker.options.request_id_upstream.then_some(&facts.id),
+            fields: facts.fields,
+            hop_by_hop,
+        }
     }
 
     /// Returns the path and query of the request to the upstream, or `None` if a plugin set one with invalid

@@ -3,11 +3,14 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use http::Version;
 use http::header::{HOST, HeaderValue};
 
 use crate::entity::Entity;
 use crate::http1::request::RequestHead;
 use crate::plugin::exchange::details::{ExchangeDetails, ResponseSource};
+use crate::plugin::exchange::external_consumers::ExternalConsumers;
+use crate::plugin::exchange::variables::VariableSource;
 use crate::proxy::exchange::facts::ExchangeFacts;
 use crate::router::RouteMatch;
 use crate::router::compiled::PathCaptures;
@@ -22,6 +25,7 @@ pub struct RequestView<'a> {
     pub head: &'a RequestHead,
     /// The normalised path.
     pub path: &'a [u8],
+    pub variables: &'a dyn VariableSource,
 }
 
 /// The data with which `ExchangeDetails` is implemented: facts about a request that few plugins need.
@@ -107,6 +111,18 @@ impl ExchangeDetails for RequestDetails<'_> {
 
     fn captures(&self) -> Option<PathCaptures<'_>> {
         self.snapshot.captures(self.matched.as_ref()?, self.request.path)
+    }
+
+    fn variables(&self) -> Option<&dyn VariableSource> {
+        Some(self.request.variables)
+    }
+
+    fn may_have_body(&self) -> bool {
+        self.request.facts.fields.announces_body() || self.request.facts.version == Version::HTTP_2
+    }
+
+    fn external_consumers(&self) -> Option<&ExternalConsumers> {
+        Some(&self.request.facts.external_consumers)
     }
 }
 

@@ -66,8 +66,11 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
         }
     };
     (record.timing, record.target_lease) = (Some(timing), target.lease);
-    if let Some(capture) = &mut record.capture.log {
-        capture.capture_upstream_head(&record.facts.connection.worker.options.access_log, &head);
+    if let Some(capture) = &mut record.capture.log
+        && (record.capture.needs.is_some_and(|needs| needs.variables)
+            || record.facts.connection.worker.options.access_log.format().needs.upstream_headers)
+    {
+        capture.upstream_headers = Some(head.headers.clone());
     }
     let version = std::mem::replace(&mut head.version, Version::HTTP_11);
     let mut added = AddedHeaders::default();

@@ -11,6 +11,8 @@ use crate::http1::body::Slices;
 use crate::http1::fields::HopByHop;
 use crate::http1::framing::Framing;
 use crate::http1::write::{OutgoingRequestHeaders, write_line, write_request};
+use crate::plugin::exchange::body_demand::BodyDemand;
+use crate::plugin::exchange::variables::VariableEdits;
 use crate::plugin::trace::recorder::{ExchangePart, TracedPhase};
 use crate::plugin::{Resume, Step};
 use crate::proxy::exchange::buffered_body::{BUFFERED_BODY_BYTES_MAX, BufferedBody};
@@ -21,7 +23,7 @@ use crate::proxy::exchange::local_response::{LocalResponse, grpc_tls_required, h
 use crate::proxy::exchange::log_capture::{LogCapture, SentRequest};
 use crate::proxy::exchange::record::ExchangeRecord;
 use crate::proxy::exchange::request::admission::{RequestHost, admit};
-use crate::proxy::exchange::request::forwarded::{self, ForwardedFacts, add_forwarded};
+use crate::proxy::exchange::request::forwarded::{self, add_forwarded};
 use crate::proxy::exchange::spooling::spool_body;
 use crate::proxy::grpc;
 use crate::proxy::io::scratch::Scratch;
@@ -31,7 +33,6 @@ use crate::proxy::upstream::tries::{self, RequestBody, UpstreamRequest, Upstream
 use crate::router::{RequestOrigin, RouteQuery};
 use crate::snapshot::affinity::{TargetKey, sticky_cookie, target_key};
 use crate::snapshot::plan::{RoutePlan, ServiceBackend};
-use crate::snapshot::upstream_path;
 
 /// Runs the steps in order.
 pub(super) async fn run<C: ClientExchange>(
@@ -166,10 +167,19 @@ async fn rewrite<C: ClientExchange>(client: &mut C, record: &mut ExchangeRecord)
 async fn read_body_for_plugins<C: ClientExchange>(client: &mut C, record: &mut ExchangeRecord) -> Result<(), EarlyEnd> {
     let chain = &plan(record)?.chain;
     let bytes_max = chain.phases().request_body_max;
-    if bytes_max > 0
-        && (!grpc::is_native(&record.head.headers) || chain.reads_raw_body())
-        && client.read_ahead(bytes_max).await?
-    {
+    if bytes_max > 0 && (!grpc::is_native(&record.head.headers) || chain.reads_raw_body()) {
+        read_body(client, record, bytes_max).await?;
+    }
+    Ok(())
+}
+
+/// Makes the request's body available to plugins if it has at most `bytes_max` bytes.
+async fn read_body<C: ClientExchange>(
+    client: &mut C,
+    record: &ExchangeRecord,
+    bytes_max: usize,
+) -> Result<(), EarlyEnd> {
+    if client.read_ahead(bytes_max).await? {
         let mut slices = Slices::new();
         client.slices(&mut slices);
         record.plugins.set_body(Bytes::from(slices.concat()));
@@ -189,12 +199,16 @@ async fn access<C: ClientExchange>(client: &mut C, record: &mut ExchangeRecord) 
 }
 
 /// Waits for the future of a plugin that returned `Step::Wait`, until the client closes the connection, or until the
-/// time for a shutdown is over.
+/// time for a shutdown is over. Reads the request's body first if the plugin waits for it.
 pub(super) async fn wait_for_plugin<C: ClientExchange>(
     client: &mut C,
     record: &ExchangeRecord,
     wait: LocalBoxFuture<'static, Resume>,
 ) -> Result<Resume, EarlyEnd> {
+    if let Some(demand) = record.plugins.take::<BodyDemand>() {
+        // Boxed, because this future is rarely needed and would enlarge that of every exchange.
+        Box::pin(read_body(client, record, demand.bytes_max)).await?;
+    }
     tokio::select! {
         biased;
         () = record.facts.connection.worker.drain_end.cancelled() => {
@@ -273,25 +287,10 @@ async fn forward<C: ClientExchange>(
     let worker = &connection.worker;
     let hop_by_hop = HopByHop::new(&head.headers, &facts.fields);
     let mut added = AddedHeaders::default();
-    add_forwarded(
-        &mut added,
-        &head.headers,
-        &ForwardedFacts {
-            is_peer_trusted: facts.is_peer_trusted,
-            peer_value: &connection.peer_value,
-            peer_ip: connection.peer_ip,
-            client_ip: facts.client_ip,
-            is_tls: connection.is_tls(),
-            port: &connection.listener.port_value,
-            host: host.value(),
-            path: head.target.path(),
-            prefix: upstream_path::stripped_prefix(plan.strips_path(), &record.path, record.plugins.matched_len()),
-            via: worker.identity_headers.via(facts.version),
-            request_id: worker.options.request_id_upstream.then_some(&facts.id),
-            fields: facts.fields,
-            hop_by_hop: &hop_by_hop,
-        },
-    );
+    add_forwarded(&mut added, &head.headers, &record.forwarded_facts(plan, host.value(), &hop_by_hop));
+    if let Some(edits) = record.plugins.state().extensions.find::<VariableEdits>() {
+        forwarded::apply_edits(&mut added, edits);
+    }
     let method = request_edits.method.as_ref().unwrap_or(&head.method);
     let framing = client.framing();
     let mut slices = Slices::new();
@@ -311,7 +310,10 @@ async fn forward<C: ClientExchange>(
     };
     let (try_log, sent_request) = match log_capture {
         Some(capture) => {
-            capture.capture_request(&worker.options.access_log, destination.tls, &added, &slices);
+            capture.capture_request(&worker.options.access_log, destination.tls, &added);
+            if worker.options.access_log.format().needs.request_body || record.plugins.reads_response_variables() {
+                capture.capture_body(&slices);
+            }
             (Some(&mut capture.tries), Some(&capture.sent_request))
         }
         None => (None, None),

@@ -6,8 +6,8 @@ use http::HeaderName;
 
 use crate::listen::access_log::stream_format;
 use crate::listen::access_log::values::{ExchangeValue, ValueNeeds};
+use crate::listen::access_log::variable::{DeclaredVariables, LineVariable, NginxVariable};
 use crate::listen::directive;
-use crate::version::VERSION;
 
 /// Kong's default format.
 const KONG: &str = r#"$remote_addr - $remote_user [$time_local] "$request" $status $body_bytes_sent "$http_referer" "$http_user_agent" kong_request_id: "$kong_request_id""#;
@@ -41,6 +41,8 @@ pub struct LogFormat {
     pub values: Arc<[ExchangeValue]>,
     /// The data that must be captured for `values`.
     pub needs: ValueNeeds,
+    /// The variables that the operator declared, whether or not the format shows them.
+    pub declared: DeclaredVariables,
 }
 
 /// How text from clients is escaped.
@@ -57,118 +59,37 @@ pub(super) enum Escaping {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Part {
     Text(Box<str>),
-    Variable(Variable),
+    Variable(LineVariable),
     /// The value of a request header: its position in `LogFormat::headers`.
     Header(usize),
     /// A value that the exchange supplies as text: its position in `LogFormat::values`.
     Value(usize),
 }
 
-/// The variables whose values are fields of `AccessLine`, and the user.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Variable {
-    RemoteAddr,
-    RemotePort,
-    RemoteUser,
-    TimeLocal,
-    TimeIso8601,
-    Msec,
-    Request,
-    RequestMethod,
-    RequestUri,
-    Uri,
-    Args,
-    ServerProtocol,
-    Scheme,
-    Host,
-    ServerPort,
-    Status,
-    BodyBytesSent,
-    BytesSent,
-    RequestLength,
-    RequestTime,
-    UpstreamAddr,
-    UpstreamStatus,
-    UpstreamResponseTime,
-    Referer,
-    UserAgent,
-    RequestId,
-    TraceId,
-    RouteName,
-    ServiceName,
-    Consumer,
-}
-
-/// Names of the variables. `http_NAME` is a request header.
-const VARIABLES: &[(&str, Variable)] = &[
-    ("remote_addr", Variable::RemoteAddr),
-    ("remote_port", Variable::RemotePort),
-    ("remote_user", Variable::RemoteUser),
-    ("time_local", Variable::TimeLocal),
-    ("time_iso8601", Variable::TimeIso8601),
-    ("msec", Variable::Msec),
-    ("request", Variable::Request),
-    ("request_method", Variable::RequestMethod),
-    ("request_uri", Variable::RequestUri),
-    ("uri", Variable::Uri),
-    ("document_uri", Variable::Uri),
-    ("args", Variable::Args),
-    ("query_string", Variable::Args),
-    ("server_protocol", Variable::ServerProtocol),
-    ("scheme", Variable::Scheme),
-    ("host", Variable::Host),
-    ("server_port", Variable::ServerPort),
-    ("status", Variable::Status),
-    ("body_bytes_sent", Variable::BodyBytesSent),
-    ("bytes_sent", Variable::BytesSent),
-    ("request_length", Variable::RequestLength),
-    ("request_time", Variable::RequestTime),
-    ("upstream_addr", Variable::UpstreamAddr),
-    ("upstream_status", Variable::UpstreamStatus),
-    ("upstream_response_time", Variable::UpstreamResponseTime),
-    ("http_referer", Variable::Referer),
-    ("http_user_agent", Variable::UserAgent),
-    ("kong_request_id", Variable::RequestId),
-    ("request_id", Variable::RequestId),
-    ("trace_id", Variable::TraceId),
-    ("route_name", Variable::RouteName),
-    ("service_name", Variable::ServiceName),
-    ("consumer", Variable::Consumer),
-];
-
-/// Returns the value of a variable that is the same in all lines.
-type Constant = fn() -> String;
-
-/// The variables that are the same in all lines. `kong` is the name of the server in Kong's nginx configuration.
-const CONSTANTS: &[(&str, Constant)] = &[
-    ("hostname", hostname),
-    ("pid", || std::process::id().to_string()),
-    ("server_name", || "kong".to_owned()),
-    ("nginx_version", || VERSION.to_owned()),
-];
-
 /// Kong's default format.
 impl Default for LogFormat {
     fn default() -> Self {
-        let mut format = Self::of_parts(ParsedParts::default(), Escaping::Default);
-        if let Ok(default) = Self::parse_text(KONG, Escaping::Default) {
-            format = default;
-        }
-        format
+        Self::parse("kong").unwrap_or_else(|_| Self::of_parts(ParsedParts::default(), Escaping::Default))
     }
 }
 
 impl LogFormat {
     /// Parses `json`, `combined`, `kong`, or text with variables. The error names an unknown variable.
     pub fn parse(text: &str) -> Result<Self, String> {
-        match text {
-            "" | "kong" | "kong_log_format" => Self::parse_text(KONG, Escaping::Default),
-            "combined" => Self::parse_text(COMBINED, Escaping::Default),
-            "json" => Self::parse_text(JSON, Escaping::Json),
+        Self::parse_with(text, DeclaredVariables::default())
+    }
+
+    /// As `parse`, with further variables.
+    pub fn parse_with(text: &str, declared: DeclaredVariables) -> Result<Self, String> {
+        let (text, escaping) = match text {
+            "" | "kong" | "kong_log_format" => (KONG, Escaping::Default),
+            "combined" => (COMBINED, Escaping::Default),
+            "json" => (JSON, Escaping::Json),
             // A line that begins as a JSON object needs the escaping of JSON.
-            _ if text.starts_with('{') => Self::parse_text(text, Escaping::Json),
-            _ => Self::parse_text(text, Escaping::Default),
-        }
+            _ if text.starts_with('{') => (text, Escaping::Json),
+            _ => (text, Escaping::Default),
+        };
+        Self::parse_texts(ParsedParts { declared, ..ParsedParts::default() }, [text], escaping)
     }
 
     /// Parses a format of the access log of streams: `basic`, `json`, or text with variables.
@@ -186,6 +107,11 @@ impl LogFormat {
     /// optionally `escape=default`, `escape=json` or `escape=none`, and one or more texts.
     pub fn parse_directive(arguments: &str) -> Result<(String, Self), String> {
         Self::parse_arguments(ParsedParts::default(), arguments)
+    }
+
+    /// As `parse_directive`, with further variables.
+    pub fn parse_directive_with(arguments: &str, declared: DeclaredVariables) -> Result<(String, Self), String> {
+        Self::parse_arguments(ParsedParts { declared, ..ParsedParts::default() }, arguments)
     }
 
     /// As `parse_directive`, with the variables of streams.
@@ -210,10 +136,6 @@ impl LogFormat {
         Ok((name.clone(), Self::parse_texts(parsed, texts.iter().map(String::as_str), escaping)?))
     }
 
-    fn parse_text(text: &str, escaping: Escaping) -> Result<Self, String> {
-        Self::parse_texts(ParsedParts::default(), [text], escaping)
-    }
-
     fn parse_texts<'a>(
         mut parsed: ParsedParts,
         texts: impl IntoIterator<Item = &'a str>,
@@ -223,7 +145,7 @@ impl LogFormat {
         Ok(Self::of_parts(parsed, escaping))
     }
 
-    fn of_parts(ParsedParts { parts, headers, values, .. }: ParsedParts, escaping: Escaping) -> Self {
+    fn of_parts(ParsedParts { parts, headers, values, declared, .. }: ParsedParts, escaping: Escaping) -> Self {
         let variables = || {
             parts.iter().filter_map(|part| match part {
                 Part::Variable(variable) => Some(*variable),
@@ -231,14 +153,17 @@ impl LogFormat {
             })
         };
         let needs = ValueNeeds::of(&values);
-        let has_details = !headers.is_empty() || !values.is_empty() || variables().any(Variable::needs_details);
+        let has_details = !headers.is_empty() || !values.is_empty() || variables().any(LineVariable::needs_details);
         let has_tries = needs.tries
             || variables().any(|variable| {
-                matches!(variable, Variable::UpstreamAddr | Variable::UpstreamStatus | Variable::UpstreamResponseTime)
+                matches!(
+                    variable,
+                    LineVariable::UpstreamAddr | LineVariable::UpstreamStatus | LineVariable::UpstreamResponseTime
+                )
             });
-        let has_remote_user = variables().any(|variable| variable == Variable::RemoteUser);
+        let has_remote_user = variables().any(|variable| variable == LineVariable::RemoteUser);
         let (parts, headers, values) = (parts.into(), headers.into(), values.into());
-        Self { parts, escaping, headers, has_details, has_tries, has_remote_user, values, needs }
+        Self { parts, escaping, headers, has_details, has_tries, has_remote_user, values, needs, declared }
     }
 }
 
@@ -250,6 +175,7 @@ struct ParsedParts {
     values: Vec<ExchangeValue>,
     /// Whether the format has the variables of streams.
     is_for_streams: bool,
+    declared: DeclaredVariables,
 }
 
 impl ParsedParts {
@@ -270,7 +196,9 @@ impl ParsedParts {
             };
             let lower = name.to_ascii_lowercase();
             let variable = if self.is_for_streams { stream_format::request_variable(&lower)? } else { lower.as_str() };
-            let part = self.variable(variable).ok_or_else(|| unknown_variable(name))?;
+            let declared = || self.declared.initial(variable).map(|_| ExchangeValue::Declared(variable.into()));
+            let variable = NginxVariable::named(variable).or_else(|| declared().map(NginxVariable::Value));
+            let part = self.part(variable.ok_or_else(|| unknown_variable(name))?);
             self.parts.push(part);
             if !rest.is_empty() {
                 self.parts.push(Part::Text(rest.into()));
@@ -279,74 +207,24 @@ impl ParsedParts {
         Ok(())
     }
 
-    fn variable(&mut self, name: &str) -> Option<Part> {
-        if let Some((_, variable)) = VARIABLES.iter().find(|(known, _)| *known == name) {
-            return Some(Part::Variable(*variable));
+    fn part(&mut self, variable: NginxVariable) -> Part {
+        match variable {
+            NginxVariable::Line(variable) => Part::Variable(variable),
+            NginxVariable::Constant(text) => Part::Text(text().into()),
+            NginxVariable::Value(value) => {
+                self.values.push(value);
+                Part::Value(self.values.len() - 1)
+            }
+            NginxVariable::Header(name) => {
+                self.headers.push(name);
+                Part::Header(self.headers.len() - 1)
+            }
         }
-        if let Some((_, text)) = CONSTANTS.iter().find(|(known, _)| *known == name) {
-            return Some(Part::Text(text().into()));
-        }
-        if let Some(value) = ExchangeValue::named(name) {
-            self.values.push(value);
-            return Some(Part::Value(self.values.len() - 1));
-        }
-        let is_header = matches!(name, "content_type" | "content_length");
-        let header = if is_header { name } else { name.strip_prefix("http_")? };
-        self.headers.push(HeaderName::try_from(header.replace('_', "-")).ok()?);
-        Some(Part::Header(self.headers.len() - 1))
     }
 }
 
 fn unknown_variable(name: &str) -> String {
-    let known = VARIABLES.iter().map(|(name, _)| (*name).to_owned());
-    let known = known.chain(CONSTANTS.iter().map(|(name, _)| (*name).to_owned())).chain(ExchangeValue::names());
-    format!(
-        "unknown variable '${name}'. These exist: $http_NAME, $content_type, $content_length, ${}",
-        known.collect::<Vec<_>>().join(", $")
-    )
-}
-
-fn hostname() -> String {
-    let name = std::fs::read_to_string("/proc/sys/kernel/hostname");
-    name.map_or_else(|_| "localhost".to_owned(), |name| name.trim().to_ascii_lowercase())
-}
-
-impl Variable {
-    /// Whether the value is in `AccessLine::details`.
-    fn needs_details(self) -> bool {
-        match self {
-            Self::RemoteAddr
-            | Self::RemoteUser
-            | Self::TimeLocal
-            | Self::TimeIso8601
-            | Self::Msec
-            | Self::Request
-            | Self::RequestMethod
-            | Self::RequestUri
-            | Self::Uri
-            | Self::Args
-            | Self::ServerProtocol
-            | Self::Status
-            | Self::BodyBytesSent
-            | Self::Referer
-            | Self::UserAgent
-            | Self::RequestId => false,
-            Self::RemotePort
-            | Self::Scheme
-            | Self::Host
-            | Self::ServerPort
-            | Self::BytesSent
-            | Self::RequestLength
-            | Self::RequestTime
-            | Self::UpstreamAddr
-            | Self::UpstreamStatus
-            | Self::UpstreamResponseTime
-            | Self::TraceId
-            | Self::RouteName
-            | Self::ServiceName
-            | Self::Consumer => true,
-        }
-    }
+    format!("unknown variable '${name}'. These exist: ${}", NginxVariable::names().collect::<Vec<_>>().join(", $"))
 }
 
 #[cfg(test)]
@@ -374,10 +252,18 @@ mod tests {
     }
 
     #[test]
+    fn declared_variables_can_be_shown() {
+        let declared = DeclaredVariables::parse("$tenant none").unwrap();
+        let format = LogFormat::parse_with("$tenant", declared).unwrap();
+        assert_eq!(*format.values, [ExchangeValue::Declared("tenant".into())]);
+        assert!(LogFormat::parse("$tenant").is_err());
+    }
+
+    #[test]
     fn directives_have_a_name_and_texts() {
         let (name, format) = LogFormat::parse_directive(r#"short escape=json '$status ' "${http_x_a}b";"#).unwrap();
         let expected =
-            [Part::Variable(Variable::Status), Part::Text(" ".into()), Part::Header(0), Part::Text("b".into())];
+            [Part::Variable(LineVariable::Status), Part::Text(" ".into()), Part::Header(0), Part::Text("b".into())];
         assert_eq!((name.as_str(), format.escaping, &*format.parts), ("short", Escaping::Json, &expected[..]));
         for text in ["short", "short escape=json", "short '$status", "short escape=x '$status'", "short '$nothing'"] {
             assert!(LogFormat::parse_directive(text).is_err(), "{text}");

@@ -10,9 +10,10 @@ use http::Version;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
-use crate::listen::access_log::format::{Escaping, LogFormat, Part, Variable};
+use crate::listen::access_log::format::{Escaping, LogFormat, Part};
 use crate::listen::access_log::line::{AccessDetails, AccessLine, UpstreamTry};
 use crate::listen::access_log::values::LineValues;
+use crate::listen::access_log::variable::LineVariable;
 
 /// Formatter of log lines. Caches the formatted time, because most lines fall into the same second as the line before.
 pub(super) struct Formatter {
@@ -50,7 +51,7 @@ impl Formatter {
 
     fn append_variable(
         &self,
-        variable: Variable,
+        variable: LineVariable,
         line: &AccessLine,
         more: Option<&LineValues>,
         values: &mut ValueWriter<'_>,
@@ -58,44 +59,44 @@ impl Formatter {
         let details = line.details.as_deref();
         let path_len = line.target.iter().position(|&byte| byte == b'?');
         match variable {
-            Variable::RemoteAddr => values.plain(line.client_ip),
-            Variable::RemoteUser => values.text(more.and_then(|more| more.remote_user.as_deref())),
-            Variable::TimeLocal => values.plain(&self.stamps[0]),
-            Variable::TimeIso8601 => values.plain(&self.stamps[1]),
-            Variable::Msec => values.seconds(line.time.duration_since(UNIX_EPOCH).unwrap_or_default()),
-            Variable::Request => {
+            LineVariable::RemoteAddr => values.plain(line.client_ip),
+            LineVariable::RemoteUser => values.text(more.and_then(|more| more.remote_user.as_deref())),
+            LineVariable::TimeLocal => values.plain(&self.stamps[0]),
+            LineVariable::TimeIso8601 => values.plain(&self.stamps[1]),
+            LineVariable::Msec => values.seconds(line.time.duration_since(UNIX_EPOCH).unwrap_or_default()),
+            LineVariable::Request => {
                 values.text(Some(line.method.as_str().as_bytes()));
                 values.plain(' ');
                 values.text(Some(&line.target));
                 values.plain(' ');
                 values.plain(version(line.version));
             }
-            Variable::RequestMethod => values.text(Some(line.method.as_str().as_bytes())),
-            Variable::RequestUri => values.text(Some(&line.target)),
-            Variable::Uri => values.text(Some(&line.target[..path_len.unwrap_or(line.target.len())])),
-            Variable::Args => values.text(path_len.map(|length| &line.target[length + 1..])),
-            Variable::ServerProtocol => values.plain(version(line.version)),
-            Variable::Status => values.plain(line.status),
-            Variable::BodyBytesSent => values.plain(line.body_bytes),
-            Variable::Referer => values.text(line.referer.as_ref().map(|value| value.as_bytes())),
-            Variable::UserAgent => values.text(line.user_agent.as_ref().map(|value| value.as_bytes())),
-            Variable::RequestId => values.text(Some(&line.request_id)),
-            Variable::RemotePort => values.number(details.map(|details| details.remote_port)),
-            Variable::ServerPort => values.number(details.map(|details| details.server_port)),
-            Variable::Scheme => values.text(details.map(|details| details.scheme.as_bytes())),
-            Variable::Host => values.text(details.map(|details| details.host.as_bytes())),
-            Variable::BytesSent => values.number(details.map(|details| details.response_bytes)),
-            Variable::RequestLength => values.number(details.map(|details| details.request_bytes)),
-            Variable::RequestTime => values.seconds(details.map(|details| details.duration).unwrap_or_default()),
-            Variable::UpstreamAddr => values.tries(details, |tried| tried.address.to_string()),
-            Variable::UpstreamStatus => values.tries(details, |tried| tried.status.to_string()),
-            Variable::UpstreamResponseTime => {
+            LineVariable::RequestMethod => values.text(Some(line.method.as_str().as_bytes())),
+            LineVariable::RequestUri => values.text(Some(&line.target)),
+            LineVariable::Uri => values.text(Some(&line.target[..path_len.unwrap_or(line.target.len())])),
+            LineVariable::Args => values.text(path_len.map(|length| &line.target[length + 1..])),
+            LineVariable::ServerProtocol => values.plain(version(line.version)),
+            LineVariable::Status => values.plain(line.status),
+            LineVariable::BodyBytesSent => values.plain(line.body_bytes),
+            LineVariable::Referer => values.text(line.referer.as_ref().map(|value| value.as_bytes())),
+            LineVariable::UserAgent => values.text(line.user_agent.as_ref().map(|value| value.as_bytes())),
+            LineVariable::RequestId => values.text(Some(&line.request_id)),
+            LineVariable::RemotePort => values.number(details.map(|details| details.remote_port)),
+            LineVariable::ServerPort => values.number(details.map(|details| details.server_port)),
+            LineVariable::Scheme => values.text(details.map(|details| details.scheme.as_bytes())),
+            LineVariable::Host => values.text(details.map(|details| details.host.as_bytes())),
+            LineVariable::BytesSent => values.number(details.map(|details| details.response_bytes)),
+            LineVariable::RequestLength => values.number(details.map(|details| details.request_bytes)),
+            LineVariable::RequestTime => values.seconds(details.map(|details| details.duration).unwrap_or_default()),
+            LineVariable::UpstreamAddr => values.tries(details, |tried| tried.address.to_string()),
+            LineVariable::UpstreamStatus => values.tries(details, |tried| tried.status.to_string()),
+            LineVariable::UpstreamResponseTime => {
                 values.tries(details, |tried| format!("{:.3}", tried.duration.as_secs_f64()));
             }
-            Variable::TraceId => values.text(details.and_then(|details| Some(&details.trace_id.as_ref()?[..]))),
-            Variable::RouteName => values.name(details.and_then(|details| details.route.as_deref())),
-            Variable::ServiceName => values.name(details.and_then(|details| details.service.as_deref())),
-            Variable::Consumer => values.name(details.and_then(|details| details.consumer.as_deref())),
+            LineVariable::TraceId => values.text(details.and_then(|details| Some(&details.trace_id.as_ref()?[..]))),
+            LineVariable::RouteName => values.name(details.and_then(|details| details.route.as_deref())),
+            LineVariable::ServiceName => values.name(details.and_then(|details| details.service.as_deref())),
+            LineVariable::Consumer => values.name(details.and_then(|details| details.consumer.as_deref())),
         }
     }
 

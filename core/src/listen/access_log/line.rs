@@ -61,7 +61,7 @@ pub struct AccessDetails {
 }
 
 /// One attempt to send the request to a target.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct UpstreamTry {
     pub address: SocketAddr,
     /// Status of the response; 502 or 504 if there was none.

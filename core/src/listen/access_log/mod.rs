@@ -9,6 +9,7 @@ mod formatter;
 mod line;
 mod stream_format;
 pub mod values;
+pub mod variable;
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};

@@ -1,10 +1,10 @@
-//! Variables of the access log whose values the exchange supplies as text. They are computed only for formats that have
-//! them.
+//! Variables whose values the exchange supplies as text. They are computed only for formats of the access log that have
+//! them, and when Lua code reads them.
 
 use base64::Engine;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use http::HeaderMap;
-use http::header::AUTHORIZATION;
+use http::header::{AUTHORIZATION, COOKIE, SET_COOKIE};
 
 /// The values of one line in addition to `AccessLine`, before escaping. `None`: the exchange has no such value.
 #[derive(Debug, Default)]
@@ -29,6 +29,7 @@ pub enum ExchangeValue {
     Http2,
     Https,
     ServerAddr,
+    BinaryRemoteAddr,
     RealipRemoteAddr,
     RealipRemotePort,
     ProxyProtocolAddr,
@@ -56,6 +57,8 @@ pub enum ExchangeValue {
     UpstreamCacheStatus,
     SentHttp(Box<str>),
     GzipRatio,
+    /// A variable of `DeclaredVariables`.
+    Declared(Box<str>),
 }
 
 /// The data that must be captured while an exchange is in progress.
@@ -84,6 +87,7 @@ const NAMES: &[(&str, ExchangeValue)] = &[
     ("http2", ExchangeValue::Http2),
     ("https", ExchangeValue::Https),
     ("server_addr", ExchangeValue::ServerAddr),
+    ("binary_remote_addr", ExchangeValue::BinaryRemoteAddr),
     ("realip_remote_addr", ExchangeValue::RealipRemoteAddr),
     ("realip_remote_port", ExchangeValue::RealipRemotePort),
     ("proxy_protocol_addr", ExchangeValue::ProxyProtocolAddr),
@@ -111,6 +115,7 @@ const NAMES: &[(&str, ExchangeValue)] = &[
     ("upstream_x_forwarded_port", ExchangeValue::UpstreamAdded("x-forwarded-port")),
     ("upstream_x_forwarded_path", ExchangeValue::UpstreamAdded("x-forwarded-path")),
     ("upstream_x_forwarded_prefix", ExchangeValue::UpstreamAdded("x-forwarded-prefix")),
+    ("upstream_via", ExchangeValue::UpstreamAdded("via")),
     ("proxy_host", ExchangeValue::ProxyHost),
     ("upstream_host", ExchangeValue::UpstreamHost),
     ("upstream_scheme", ExchangeValue::UpstreamScheme),
@@ -162,6 +167,11 @@ impl ExchangeValue {
         })
     }
 
+    /// Returns the variables whose names do not contain that of a header, a cookie or an argument.
+    pub fn with_fixed_names() -> impl Iterator<Item = &'static Self> {
+        NAMES.iter().map(|(_, value)| value)
+    }
+
     /// Returns the names of all variables, for error messages.
     pub(super) fn names() -> impl Iterator<Item = String> {
         let families = PREFIXES.iter().map(|(prefix, _)| format!("{prefix}NAME"));
@@ -199,6 +209,8 @@ impl ValueNeeds {
                 | ExchangeValue::Http2
                 | ExchangeValue::Https
                 | ExchangeValue::ServerAddr
+                | ExchangeValue::BinaryRemoteAddr
+                | ExchangeValue::Declared(_)
                 | ExchangeValue::RealipRemoteAddr
                 | ExchangeValue::RealipRemotePort
                 | ExchangeValue::ProxyProtocolAddr
@@ -217,8 +229,41 @@ impl ValueNeeds {
     }
 }
 
+/// Returns the values of all headers with this lower-case name as one list. As in the names of nginx's variables, `-` and
+/// `_` are equal.
+pub fn joined_header(headers: &HeaderMap, name: &str) -> Option<Vec<u8>> {
+    let unified = |byte: u8| if byte == b'_' { b'-' } else { byte };
+    let named = headers.iter().filter(|(other, _)| other.as_str().bytes().map(unified).eq(name.bytes().map(unified)));
+    let values: Vec<_> = named.map(|(_, value)| value.as_bytes()).collect();
+    (!values.is_empty()).then(|| values.join(if name == "cookie" { &b"; "[..] } else { b", " }))
+}
+
+/// Returns the value of `$arg_NAME`.
+pub fn query_argument(query: &[u8], name: &str) -> Option<Vec<u8>> {
+    pair_value(query.split(|byte| *byte == b'&'), name)
+}
+
+/// Returns the value of `$cookie_NAME`.
+pub fn request_cookie(request: &HeaderMap, name: &str) -> Option<Vec<u8>> {
+    pair_value(request.get_all(COOKIE).iter().flat_map(|field| field.as_bytes().split(|byte| *byte == b';')), name)
+}
+
+/// Returns the value of `$upstream_cookie_NAME`.
+pub fn response_cookie(response: &HeaderMap, name: &str) -> Option<Vec<u8>> {
+    let fields = response.get_all(SET_COOKIE).iter();
+    pair_value(fields.filter_map(|field| field.as_bytes().split(|byte| *byte == b';').next()), name)
+}
+
+/// Returns the value of the first of the pairs `name=value` that has this name, in any letter case. It is not decoded.
+fn pair_value<'a>(mut pairs: impl Iterator<Item = &'a [u8]>, name: &str) -> Option<Vec<u8>> {
+    pairs.find_map(|pair| {
+        let (found, value) = pair.split_at(pair.iter().position(|byte| *byte == b'=')?);
+        found.trim_ascii().eq_ignore_ascii_case(name.as_bytes()).then(|| value[1..].trim_ascii_start().to_vec())
+    })
+}
+
 /// Returns the user name in a value of `Authorization`. Credentials without a colon have none: they may be a token.
-fn basic_user(authorization: &[u8]) -> Option<Vec<u8>> {
+pub fn basic_user(authorization: &[u8]) -> Option<Vec<u8>> {
     let (scheme, encoded) = authorization.split_at_checked("Basic ".len())?;
     if !scheme.eq_ignore_ascii_case(b"Basic ") {
         return None;

@@ -29,6 +29,7 @@ pub struct PluginChain {
     plugins: Box<[Candidates]>,
     /// The phases that at least one instance implements.
     phases: Phases,
+    reads_response_variables: bool,
 }
 
 /// A plugin instance that is ready to run.
@@ -99,7 +100,9 @@ impl PluginChain {
     pub(crate) fn new(plugins: Vec<Candidates>) -> Self {
         let instances = plugins.iter().flat_map(Candidates::instances).map(|instance| instance.plugin.phases());
         let phases = instances.reduce(Phases::union).unwrap_or_default();
-        Self { plugins: plugins.into_boxed_slice(), phases }
+        let reads_response_variables =
+            plugins.iter().flat_map(Candidates::instances).any(|instance| instance.plugin.reads_response_variables());
+        Self { plugins: plugins.into_boxed_slice(), phases, reads_response_variables }
     }
 
     /// Whether the chain has no plugins.
@@ -111,6 +114,11 @@ impl PluginChain {
     pub fn reads_raw_body(&self) -> bool {
         let mut plugins = self.plugins.iter().flat_map(Candidates::instances).map(|instance| &instance.plugin);
         plugins.any(|plugin| plugin.phases().request_body_max > 0 && !plugin.reads_only_body_fields())
+    }
+
+    /// Whether an instance reads variables of the response.
+    pub fn reads_response_variables(&self) -> bool {
+        self.reads_response_variables
     }
 
     /// Returns the union of the phases of all instances in the chain.

@@ -4,6 +4,8 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use crate::entity::Entity;
+use crate::plugin::exchange::external_consumers::ExternalConsumers;
+use crate::plugin::exchange::variables::VariableSource;
 use crate::router::compiled::PathCaptures;
 
 /// Computes each property when a plugin calls its method, so that other exchanges do not pay for it.
@@ -54,6 +56,21 @@ pub trait ExchangeDetails {
     /// Returns the capture groups of the matched route's regex; `None` if the route's path is not a regex or has no
     /// groups.
     fn captures(&self) -> Option<PathCaptures<'_>>;
+
+    /// Returns the source of nginx's variables; `None` for a stream.
+    fn variables(&self) -> Option<&dyn VariableSource> {
+        None
+    }
+
+    /// Whether the request may have a body, for which a plugin can make a `BodyDemand`.
+    fn may_have_body(&self) -> bool {
+        false
+    }
+
+    /// Returns the place for consumers that are no entities; `None` if the exchange cannot have any.
+    fn external_consumers(&self) -> Option<&ExternalConsumers> {
+        None
+    }
 }
 
 /// The details of an exchange that no client has sent.

@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use crate::entity::Entity;
 use crate::plugin::exchange::details::{ExchangeDetails, ResponseSource};
+use crate::plugin::exchange::external_consumers::ExternalConsumers;
+use crate::plugin::exchange::variables::{StoredVariables, VariableSource};
 use crate::router::compiled::{CompiledRule, PathCaptures, compile};
 use crate::router::{RouteMatch, RouteRule};
 
@@ -16,6 +18,9 @@ pub struct FixedDetails {
     pub is_peer_trusted: bool,
     pub route: Option<Arc<Entity>>,
     pub response_source: Option<ResponseSource>,
+    pub variables: StoredVariables,
+    pub may_have_body: bool,
+    external_consumers: ExternalConsumers,
     /// The rule of the matched route, and the normalised path of the request.
     matched: Option<(CompiledRule, Vec<u8>)>,
 }
@@ -88,5 +93,17 @@ impl ExchangeDetails for FixedDetails {
     fn captures(&self) -> Option<PathCaptures<'_>> {
         let (rule, path) = self.matched.as_ref()?;
         rule.captures(&RouteMatch { rule: 0, matched_len: 0, path: Some(0) }, path)
+    }
+
+    fn variables(&self) -> Option<&dyn VariableSource> {
+        Some(&self.variables)
+    }
+
+    fn may_have_body(&self) -> bool {
+        self.may_have_body
+    }
+
+    fn external_consumers(&self) -> Option<&ExternalConsumers> {
+        Some(&self.external_consumers)
     }
 }

@@ -5,9 +5,9 @@ use std::time::Instant;
 use http::header::{HeaderValue, REFERER, USER_AGENT};
 use uuid::Uuid;
 
+use crate::listen::access_log::values::joined_header;
 use crate::listen::access_log::{AccessDetails, AccessLine, LogFormat, UpstreamTry};
 use crate::plugin::entry::LogSource;
-use crate::proxy::exchange::finish::access_values::header_value;
 use crate::proxy::exchange::finish::log_entry::summary;
 use crate::proxy::exchange::record::ExchangeRecord;
 use crate::proxy::exchange::request_view::host_name;
@@ -35,11 +35,7 @@ fn details(record: &ExchangeRecord, ended_at: Instant, format: &LogFormat) -> Ac
     let (connection, summary, plan) = (&record.facts.connection, summary(record, ended_at), record.plugins.plan());
     let name = |name: Option<&str>, id: Uuid| name.map_or_else(|| id.to_string(), str::to_owned);
     let service = plan.and_then(|plan| plan.service.as_ref());
-    let tries = record.capture.log.as_ref().map_or(&[][..], |capture| &capture.tries);
-    // The try whose response was forwarded lasts until the end of the body.
-    let is_forwarded = record.capture.sent_head.is_some_and(|sent| sent.source == LogSource::Upstream);
-    let end = |at: usize| if is_forwarded && at + 1 == tries.len() { ended_at } else { tries[at].ended };
-    let header = |name: &str| HeaderValue::from_bytes(&header_value(&record.head.headers, name)?).ok();
+    let header = |name: &str| HeaderValue::from_bytes(&joined_header(&record.head.headers, name)?).ok();
     AccessDetails {
         remote_port: connection.peer_port,
         server_port: connection.listener.port,
@@ -49,18 +45,24 @@ fn details(record: &ExchangeRecord, ended_at: Instant, format: &LogFormat) -> Ac
         duration: ended_at.saturating_duration_since(record.facts.started),
         request_bytes: summary.request_bytes,
         response_bytes: summary.response_bytes,
-        tries: tries
-            .iter()
-            .enumerate()
-            .map(|(at, tried)| UpstreamTry {
-                address: tried.address,
-                status: tried.status,
-                duration: end(at).saturating_duration_since(tried.selected),
-            })
-            .collect(),
+        tries: upstream_tries(record, ended_at),
         trace_id: record.plugins.state().trace.trace_id.map(|id| id.hex()),
         route: plan.map(|plan| name(plan.route_name.as_deref(), plan.route_id)),
         service: service.map(|service| name(service.name.as_deref(), service.id)),
         consumer: record.consumer().map(|consumer| name(consumer.username.as_deref(), consumer.id)),
     }
+}
+
+/// Returns the tries of an exchange that has lasted until `ended_at`.
+pub fn upstream_tries(record: &ExchangeRecord, ended_at: Instant) -> Vec<UpstreamTry> {
+    let tries = record.capture.log.as_ref().map_or(&[][..], |capture| &capture.tries);
+    // The try whose response was forwarded lasts until the end of the body.
+    let is_forwarded = record.capture.sent_head.is_some_and(|sent| sent.source == LogSource::Upstream);
+    let end = |at: usize| if is_forwarded && at + 1 == tries.len() { ended_at } else { tries[at].ended };
+    let logged = tries.iter().enumerate().map(|(at, tried)| UpstreamTry {
+        address: tried.address,
+        status: tried.status,
+        duration: end(at).saturating_duration_since(tried.selected),
+    });
+    logged.collect()
 }

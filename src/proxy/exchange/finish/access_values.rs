@@ -1,14 +1,18 @@
-//! Computes the variables of the access log that the exchange supplies as text, with the values that nginx gives them.
+//! Computes the variables that the exchange supplies as text, with the values that nginx gives them.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use http::Version;
-use http::header::{COOKIE, HeaderMap, HeaderValue, SET_COOKIE};
+use http::header::HeaderMap;
 
 use crate::listen::access_log::LogFormat;
-use crate::listen::access_log::values::{ExchangeValue, LineValues};
+use crate::listen::access_log::values::{
+    ExchangeValue, LineValues, joined_header, query_argument, request_cookie, response_cookie,
+};
 use crate::plugin::entry::TryFailureKind;
 use crate::plugin::entry::tls::LoggedTls;
+use crate::plugin::exchange::variables::VariableEdits;
 use crate::plugin::trace::report::TryRecord;
 use crate::proxy::exchange::finish::log_entry::upstream_uri;
 use crate::proxy::exchange::log_capture::{LogCapture, field_bytes};
@@ -20,32 +24,33 @@ pub fn line_values(record: &ExchangeRecord, format: &LogFormat) -> Option<Box<Li
     let may_have_user = format.has_remote_user && record.facts.fields.may_have(&AUTHORIZATION);
     let mut line = if may_have_user { LineValues::of_user(&record.head.headers) } else { None };
     if !format.values.is_empty() {
-        line.get_or_insert_default().values = format.values.iter().map(|variable| value(record, variable)).collect();
+        line.get_or_insert_default().values =
+            format.values.iter().map(|variable| final_value(record, variable)).collect();
     }
     line
 }
 
-/// Returns the values of all headers with this lower-case name as one list. As in the names of nginx's variables, `-` and
-/// `_` are equal.
-pub fn header_value(headers: &HeaderMap, name: &str) -> Option<Vec<u8>> {
-    let unified = |byte: u8| if byte == b'_' { b'-' } else { byte };
-    let named = headers.iter().filter(|(other, _)| other.as_str().bytes().map(unified).eq(name.bytes().map(unified)));
-    let values: Vec<_> = named.map(|(_, value)| value.as_bytes()).collect();
-    (!values.is_empty()).then(|| values.join(if name == "cookie" { &b"; "[..] } else { b", " }))
+/// Returns the value of a variable with the edits of plugins.
+fn final_value(record: &ExchangeRecord, variable: &ExchangeValue) -> Option<Vec<u8>> {
+    if *variable == ExchangeValue::UpstreamUri {
+        return upstream_uri(record);
+    }
+    match record.plugins.state().extensions.find::<VariableEdits>().and_then(|edits| edits.find(variable)) {
+        Some(edited) => edited.map(<[u8]>::to_vec),
+        None => value(record, variable),
+    }
 }
 
+/// Returns the value of a variable without reading the state of plugins, which a running phase has borrowed.
 #[inline(never)]
-fn value(record: &ExchangeRecord, variable: &ExchangeValue) -> Option<Vec<u8>> {
+pub fn value(record: &ExchangeRecord, variable: &ExchangeValue) -> Option<Vec<u8>> {
     let (head, connection, capture) = (&record.head, &record.facts.connection, record.capture.log.as_deref());
     let session = connection.tls_session.as_ref();
     let tls = || session.map(|session| LoggedTls::without_client_certificate(session.version, session.suite));
     let tried = || capture.filter(|capture| !capture.tries.is_empty());
     match variable {
-        ExchangeValue::Arg(name) => pair_value(head.target.query()?.split(|byte| *byte == b'&'), name),
-        ExchangeValue::Cookie(name) => {
-            let fields = head.headers.get_all(COOKIE).iter().map(HeaderValue::as_bytes);
-            pair_value(fields.flat_map(|field| field.split(|byte| *byte == b';')), name)
-        }
+        ExchangeValue::Arg(name) => query_argument(head.target.query()?, name),
+        ExchangeValue::Cookie(name) => request_cookie(&head.headers, name),
         ExchangeValue::IsArgs => text(if head.target.query().is_none_or(<[u8]>::is_empty) { "" } else { "?" }),
         ExchangeValue::RequestBody => capture?.request_body.clone(),
         ExchangeValue::RequestCompletion => text(if record.is_complete { "OK" } else { "" }),
@@ -56,11 +61,16 @@ fn value(record: &ExchangeRecord, variable: &ExchangeValue) -> Option<Vec<u8>> {
         ExchangeValue::Http2 => text(if connection.is_tls() { "h2" } else { "h2c" }),
         ExchangeValue::Https => text(if connection.is_tls() { "on" } else { "" }),
         ExchangeValue::ServerAddr => text(connection.local_ip?),
+        ExchangeValue::BinaryRemoteAddr => Some(match record.facts.client_ip {
+            IpAddr::V4(address) => address.octets().to_vec(),
+            IpAddr::V6(address) => address.octets().to_vec(),
+        }),
+        ExchangeValue::Declared(name) => text(connection.worker.options.access_log.format().declared.initial(name)?),
         ExchangeValue::RealipRemoteAddr => text(connection.peer_ip),
         ExchangeValue::RealipRemotePort => text(connection.peer_port),
         ExchangeValue::ProxyProtocolAddr => text(connection.proxied_ip?),
         ExchangeValue::ProxyAddXForwardedFor => {
-            let list = header_value(&head.headers, "x-forwarded-for").into_iter().chain(text(record.facts.client_ip));
+            let list = joined_header(&head.headers, "x-forwarded-for").into_iter().chain(text(record.facts.client_ip));
             Some(list.collect::<Vec<_>>().join(&b", "[..]))
         }
         ExchangeValue::SslProtocol => text(tls()?.version),
@@ -68,14 +78,13 @@ fn value(record: &ExchangeRecord, variable: &ExchangeValue) -> Option<Vec<u8>> {
         ExchangeValue::SslServerName => text(&session?.server_name).filter(|name| !name.is_empty()),
         ExchangeValue::SslSessionReused => text(if session?.is_resumed { "r" } else { "." }),
         ExchangeValue::SslClientVerify => session.and_then(|_| text("NONE")),
-        ExchangeValue::SslClientCertificate => None,
+        ExchangeValue::SslClientCertificate | ExchangeValue::UpstreamUri => None,
         ExchangeValue::UpstreamAdded(name) => {
             capture?.added_headers.iter().find(|(added, _)| added == name).map(|(_, value)| value.clone())
         }
         ExchangeValue::ProxyHost => text(proxy_host(capture?)?),
         ExchangeValue::UpstreamHost => Some(capture?.sent_request.borrow().as_ref()?.host.as_bytes().to_vec()),
         ExchangeValue::UpstreamScheme => text(if tried()?.is_upstream_tls { "https" } else { "http" }),
-        ExchangeValue::UpstreamUri => upstream_uri(record),
         ExchangeValue::UpstreamConnectTime => per_try(tried()?, |tried, _| connect_time(tried).map(seconds)),
         ExchangeValue::UpstreamHeaderTime => {
             per_try(tried()?, |tried, _| has_response(tried).then(|| seconds(tried.ended - tried.selected)))
@@ -89,15 +98,12 @@ fn value(record: &ExchangeRecord, variable: &ExchangeValue) -> Option<Vec<u8>> {
             let head_bytes = capture?.upstream_headers.as_ref().map(upstream_head_bytes);
             of_last_try(tried()?, head_bytes.zip(upstream_body_bytes(record, capture?)).map(|(head, body)| head + body))
         }
-        ExchangeValue::UpstreamHttp(name) => header_value(capture?.upstream_headers.as_ref()?, name),
-        ExchangeValue::UpstreamCookie(name) => {
-            let fields = capture?.upstream_headers.as_ref()?.get_all(SET_COOKIE).iter().map(HeaderValue::as_bytes);
-            pair_value(fields.filter_map(|field| field.split(|byte| *byte == b';').next()), name)
-        }
+        ExchangeValue::UpstreamHttp(name) => joined_header(capture?.upstream_headers.as_ref()?, name),
+        ExchangeValue::UpstreamCookie(name) => response_cookie(capture?.upstream_headers.as_ref()?, name),
         ExchangeValue::UpstreamCacheStatus => {
-            header_value(&capture?.headers.to_map(), "x-cache-status").map(|status| status.to_ascii_uppercase())
+            joined_header(&capture?.headers.to_map(), "x-cache-status").map(|status| status.to_ascii_uppercase())
         }
-        ExchangeValue::SentHttp(name) => header_value(&capture?.headers.to_map(), name),
+        ExchangeValue::SentHttp(name) => joined_header(&capture?.headers.to_map(), name),
         ExchangeValue::GzipRatio => {
             let (before, after) = (capture?.uncompressed_bytes.as_ref()?.get(), record.response_body_bytes());
             text(format!("{:.2}", before as f64 / after as f64)).filter(|_| after > 0)
@@ -111,14 +117,6 @@ fn text(value: impl ToString) -> Option<Vec<u8>> {
 
 fn seconds(duration: Duration) -> String {
     format!("{}.{:03}", duration.as_secs(), duration.subsec_millis())
-}
-
-/// Returns the value of the first of the pairs `name=value` that has this name, in any letter case. It is not decoded.
-fn pair_value<'a>(mut pairs: impl Iterator<Item = &'a [u8]>, name: &str) -> Option<Vec<u8>> {
-    pairs.find_map(|pair| {
-        let (found, value) = pair.split_at(pair.iter().position(|byte| *byte == b'=')?);
-        found.trim_ascii().eq_ignore_ascii_case(name.as_bytes()).then(|| value[1..].trim_ascii_start().to_vec())
-    })
 }
 
 /// Returns a list with a value for each try, or `-` for a try without one. `value` also gets whether the try is the last.

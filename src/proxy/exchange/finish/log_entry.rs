@@ -111,7 +111,7 @@ fn request(record: &ExchangeRecord, request_edits: &RequestEdits, size: u64) -> 
 
 /// Returns the latencies as Kong defines them. `kong_ms` lasts until the last selection of a target, or until the start
 /// of a local response; `proxy_ms` from there until the upstream's response; `receive_ms` until the end of the body.
-fn latencies(record: &ExchangeRecord, ended_at: Instant) -> HttpLatencies {
+pub fn latencies(record: &ExchangeRecord, ended_at: Instant) -> HttpLatencies {
     let (started, timing, sent_head) = (record.facts.started, record.timing, record.capture.sent_head);
     let since_start = |at: Instant| at.saturating_duration_since(started);
     let decided_at = timing.map(|timing| timing.target_chosen_at);
@@ -133,7 +133,7 @@ pub fn milliseconds(duration: Duration) -> u64 {
 }
 
 /// Returns the size of a request's head in bytes in the format of HTTP/1.1, also for HTTP/2 clients.
-fn request_head_bytes(head: &RequestHead) -> u64 {
+pub fn request_head_bytes(head: &RequestHead) -> u64 {
     // `GET /path HTTP/1.1` and CR LF.
     let line = head.method.as_str().len() + head.target.path_and_query().len() + " HTTP/1.1\r\n ".len();
     let fields = head.headers.iter().map(|(name, value)| field_bytes(name.as_str(), value.as_bytes()));

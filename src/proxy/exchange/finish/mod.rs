@@ -5,6 +5,7 @@
 pub(super) mod access_line;
 mod access_values;
 pub mod log_entry;
+mod plugin_variables;
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -26,13 +27,13 @@ impl Drop for ExchangeRecord {
             run_plugins(self, ended_at);
         }
         record_traffic(self, ended_at);
-        self.plugins.drop_extensions();
         let worker = &self.facts.connection.worker;
         let access_log = &worker.options.access_log;
         if !access_log.is_off() {
             let format = access_log.format();
             access_log.write_with(access_line(self, ended_at, format), line_values(self, format));
         }
+        self.plugins.drop_extensions();
         if self.head.is_small() {
             worker.request_heads.put(&self.head);
         }
@@ -40,7 +41,7 @@ impl Drop for ExchangeRecord {
     }
 }
 
-fn run_plugins(record: &mut ExchangeRecord, ended_at: Instant) {
+fn run_plugins(record: &ExchangeRecord, ended_at: Instant) {
     let phases = record.plugins.phases();
     if record.plugins.is_traced() {
         report_trace(record, ended_at);

@@ -12,6 +12,7 @@ use http::header::{HeaderMap, HeaderValue};
 use crate::http1::added::{AddedHeaders, AddedValue, append_to_list};
 use crate::http1::fields::{HopByHop, RequestFields};
 use crate::http1::header_name::StaticHeaderName;
+use crate::plugin::exchange::variables::VariableEdits;
 use crate::proxy::exchange::request::request_id::RequestId;
 use crate::proxy::header_names::{
     CONNECTION, REQUEST_ID, TE, UPGRADE, VIA, X_FORWARDED_FOR, X_FORWARDED_HOST, X_FORWARDED_PATH, X_FORWARDED_PORT,
@@ -60,6 +61,17 @@ pub fn add_forwarded<'a>(added: &mut AddedHeaders<'a>, headers: &HeaderMap, fact
         added.push(&REQUEST_ID, id.value());
     }
     add_connection(added, &facts.fields);
+}
+
+/// Replaces the headers whose variables plugins have set, such as `upstream_x_forwarded_proto`.
+#[cold]
+pub fn apply_edits(added: &mut AddedHeaders<'_>, edits: &VariableEdits) {
+    let addresses = [&X_FORWARDED_FOR, &X_FORWARDED_HOST, &X_FORWARDED_PORT, &VIA];
+    for name in addresses.into_iter().chain([&X_FORWARDED_PROTO, &X_FORWARDED_PATH, &X_FORWARDED_PREFIX]) {
+        if let Some((_, value)) = edits.added_headers.iter().find(|(set, _)| *set == name.lower) {
+            added.set(name, value.clone().map_or(AddedValue::Removed, AddedValue::Owned));
+        }
+    }
 }
 
 /// Returns the client's values of a header, or none if the header is hop-by-hop.

@@ -32,7 +32,7 @@ const OVERLAP_FREE: u32 = 8;
 const COST_FREE: u32 = 16 << 10;
 /// Maximum cost of all counted searches of a request, in positions times bytes. One unit takes 13 to 23 ns when the
 /// engine's cache does not help.
-const COST_MAX: u32 = 400 << 10;
+const COST_MAX: i32 = 400 << 10;
 
 /// A compiled expression, and an upper bound of the number of its positions that can match at the same byte.
 #[derive(Clone, Debug)]
@@ -44,8 +44,8 @@ pub struct BoundedRegex {
 /// Limits the cost of all searches of one request.
 #[derive(Debug, Default)]
 pub struct SearchBudget {
-    /// Sum of the counted costs, in positions times bytes.
-    spent: Cell<u32>,
+    /// Sum of the counted costs, in positions times bytes. An enlarged budget begins below 0.
+    spent: Cell<i32>,
 }
 
 impl BoundedRegex {
@@ -97,6 +97,11 @@ impl BoundedRegex {
 }
 
 impl SearchBudget {
+    /// Returns a budget that is `factor` times the default one.
+    pub fn enlarged(factor: u8) -> Self {
+        Self { spent: Cell::new(COST_MAX - COST_MAX * i32::from(factor)) }
+    }
+
     /// Whether the searches of the request would have cost too much. Then some searches did not run, and the route that
     /// was found may be wrong.
     pub fn is_exceeded(&self) -> bool {
@@ -107,7 +112,7 @@ impl SearchBudget {
     fn admits(&self, overlap: u32, len: usize) -> bool {
         let cost = overlap.saturating_mul(u32::try_from(len).unwrap_or(u32::MAX));
         if overlap > OVERLAP_FREE && cost > COST_FREE {
-            self.spent.set(self.spent.get().saturating_add(cost));
+            self.spent.set(self.spent.get().saturating_add_unsigned(cost));
         }
         !self.is_exceeded()
     }

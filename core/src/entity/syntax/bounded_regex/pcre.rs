@@ -3,6 +3,8 @@
 //! A pattern runs in linear time if the `regex` crate can parse it. Only the others, such as those with look-around or
 //! backreferences, run in an engine that backtracks. Its steps count towards the `SearchBudget` of the request.
 
+use std::ops::Range;
+
 use fancy_regex::{CompileError, Error, ParseError, RegexBuilder};
 use regex_syntax::ParserBuilder;
 
@@ -78,13 +80,49 @@ impl PcrePattern {
             Self::Linear(regex) => return regex.is_match(text, budget),
             Self::Backtracking(limited) => limited,
         };
-        let (units, text) = (1 + text.len() / BYTES_PER_UNIT, String::from_utf8_lossy(text));
-        let admitted = limited.iter().zip(STEP_LIMITS).take_while(|(_, steps)| budget.admits(*steps, units));
-        admitted.map(|(regex, _)| regex.is_match(&text)).find_map(Result::ok).unwrap_or_else(|| {
-            budget.spent.set(u32::MAX);
-            false
-        })
+        let lossy = String::from_utf8_lossy(text);
+        backtrack(limited, text.len(), budget, |regex| regex.is_match(&lossy).ok()).unwrap_or(false)
     }
+
+    /// Returns the positions of all groups in the first match from the byte `start` on; `None` for a group that took no
+    /// part in it. A pattern that backtracks matches only in UTF-8. See [`PcrePattern::is_match`] for the budget.
+    pub fn groups_at(&self, text: &[u8], start: usize, budget: &SearchBudget) -> Option<Vec<Option<Range<usize>>>> {
+        let limited = match self {
+            Self::Linear(regex) => {
+                let found = regex.captures_at(text, start, budget)?;
+                return Some(found.iter().map(|group| Some(group?.range())).collect());
+            }
+            Self::Backtracking(limited) => limited,
+        };
+        let text = str::from_utf8(text).ok().filter(|text| text.is_char_boundary(start))?;
+        let found = backtrack(limited, text.len() - start, budget, |regex| regex.captures_from_pos(text, start).ok())??;
+        Some(found.iter().map(|group| Some(group?.range())).collect())
+    }
+
+    /// Returns the names of all groups, from the whole match on.
+    pub fn group_names(&self) -> Vec<Option<&str>> {
+        match self {
+            Self::Linear(regex) => regex.regex().capture_names().collect(),
+            Self::Backtracking(limited) => limited.iter().take(1).flat_map(|regex| regex.capture_names()).collect(),
+        }
+    }
+}
+
+/// Runs a search in `len` bytes with each limit on its steps, until it ends within one. `search` returns `None` if it
+/// does not. Returns `None` if the budget is exceeded.
+fn backtrack<T>(
+    limited: &[fancy_regex::Regex],
+    len: usize,
+    budget: &SearchBudget,
+    search: impl Fn(&fancy_regex::Regex) -> Option<T>,
+) -> Option<T> {
+    let units = 1 + len / BYTES_PER_UNIT;
+    let mut admitted = limited.iter().zip(STEP_LIMITS).take_while(|(_, steps)| budget.admits(*steps, units));
+    let found = admitted.find_map(|(regex, _)| search(regex));
+    if found.is_none() {
+        budget.spent.set(i32::MAX);
+    }
+    found
 }
 
 fn is_linear(pattern: &str) -> bool {

@@ -1,0 +1,58 @@
+//! Supplies plugins with the variables of the access log while the exchange is in progress.
+//!
+//! A plugin phase has borrowed the state of the plugins, so nothing here may read it.
+
+use std::time::Instant;
+
+use http::HeaderMap;
+
+use crate::http1::added::AddedHeaders;
+use crate::http1::fields::HopByHop;
+use crate::listen::access_log::values::ExchangeValue;
+use crate::listen::access_log::variable::DeclaredVariables;
+use crate::plugin::exchange::variables::{ExchangeProgress, VariableSource};
+use crate::proxy::exchange::finish::access_line::upstream_tries;
+use crate::proxy::exchange::finish::access_values::value;
+use crate::proxy::exchange::finish::log_entry::{latencies, request_head_bytes};
+use crate::proxy::exchange::record::ExchangeRecord;
+use crate::proxy::exchange::request::admission::admit;
+use crate::proxy::exchange::request::forwarded::add_forwarded;
+
+impl VariableSource for ExchangeRecord {
+    fn value(&self, variable: &ExchangeValue) -> Option<Vec<u8>> {
+        if let ExchangeValue::UpstreamAdded(name) = variable { added_header(self, name) } else { value(self, variable) }
+    }
+
+    fn progress(&self) -> ExchangeProgress {
+        let now = Instant::now();
+        ExchangeProgress {
+            started_at_ms: self.facts.now_ms,
+            tries: upstream_tries(self, now),
+            request_bytes: request_head_bytes(&self.head) + self.request_body_bytes,
+            response_bytes: self.capture.sent_head.map_or(0, |sent| sent.bytes) + self.response_body_bytes(),
+            response_body_bytes: self.response_body_bytes(),
+            latencies: latencies(self, now),
+        }
+    }
+
+    fn upstream_headers(&self) -> Option<&HeaderMap> {
+        self.capture.log.as_ref()?.upstream_headers.as_ref()
+    }
+
+    fn declared(&self) -> &DeclaredVariables {
+        &self.facts.connection.worker.options.access_log.format().declared
+    }
+}
+
+/// Returns a header that the gateway adds to the request for the upstream; `None` before a route has matched.
+fn added_header(record: &ExchangeRecord, name: &str) -> Option<Vec<u8>> {
+    let (head, fields) = (&record.head, &record.facts.fields);
+    let (host, hop_by_hop) = (admit(head, fields.host_count).ok()?, HopByHop::new(&head.headers, fields));
+    let mut added = AddedHeaders::default();
+    add_forwarded(
+        &mut added,
+        &head.headers,
+        &record.forwarded_facts(record.plugins.plan()?, host.value(), &hop_by_hop),
+    );
+    added.lines().find(|(added, _)| added.lower == name).map(|(_, value)| value.to_vec())
+}
