@@ -36,7 +36,7 @@ impl CustomFields {
         let fields = build.config.get("custom_fields_by_lua").and_then(Value::as_object).into_iter().flatten();
         let field = |(name, code): (&String, &Value)| CustomField {
             name: name.as_str().into(),
-            code: lua::function(code.as_str().unwrap_or_default(), &build.tools.lua)
+            code: lua::function_with(code.as_str().unwrap_or_default(), build.tools)
                 .inspect_err(|reason| tracing::warn!(plugin = label, "the log field {name} is left out: {reason}"))
                 .ok(),
         };

@@ -1,11 +1,17 @@
 //! Stands in for the Lua interpreter in builds without the cargo feature `lua`.
 
 use serde_json::Value;
+use tidegate_core::plugin::{Exchange, Step};
+use uuid::Uuid;
 
-use crate::lua::call::LuaCall;
+use crate::lua::call::{LuaCall, LuaPhase};
 use crate::lua::chunk::LuaChunk;
 
 const REFUSAL: &str = "this build of tidegate cannot run Lua code: it was built without the cargo feature 'lua'";
+
+pub(super) fn step(_: &[LuaChunk], _: &LuaPhase<'_>, _: Uuid, _: &mut Exchange<'_>) -> Step {
+    Step::Fail(REFUSAL.into())
+}
 
 pub(super) fn run(_: &[LuaChunk], _: &mut LuaCall<'_, '_>) -> Result<(), String> {
     Err(REFUSAL.to_owned())

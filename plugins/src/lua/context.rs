@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use http::HeaderMap;
 #[cfg(feature = "lua")]
-use mlua::Table;
+use mlua::{Table, WeakLua};
 use tidegate_core::entity::Doc;
 use tidegate_core::http1::edits::HeaderEdits;
 use tidegate_core::plugin::entry::LogEntry;
@@ -21,6 +21,9 @@ pub struct LuaContext(Rc<ContextData>);
 struct ContextData {
     #[cfg(feature = "lua")]
     tables: RefCell<Vec<(ContextTable, Table)>>,
+    /// The state that has run code for the exchange. The tables belong to it.
+    #[cfg(feature = "lua")]
+    state: std::cell::OnceCell<WeakLua>,
     /// Response headers that were set before the response existed.
     response_headers: RefCell<HeaderEdits>,
     /// The body of the response, if `kong.service.request.enable_buffering` was called. It grows while it is sent.
@@ -63,6 +66,12 @@ impl LuaContext {
     #[cfg(feature = "lua")]
     pub(super) fn tables(&self) -> &RefCell<Vec<(ContextTable, Table)>> {
         &self.0.tables
+    }
+
+    /// The state that has run code for the exchange.
+    #[cfg(feature = "lua")]
+    pub(super) fn state(&self) -> &std::cell::OnceCell<WeakLua> {
+        &self.0.state
     }
 
     /// The headers that functions set for a response that does not exist yet.

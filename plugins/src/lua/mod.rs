@@ -1,65 +1,108 @@
-//! Runs Lua code of plugin configs: the functions of `pre-function` and `post-function`, the custom fields of log
-//! plugins, and the templates of `request-transformer`.
+//! Runs Lua code: custom plugins, the functions of `pre-function` and `post-function`, the custom fields of log plugins,
+//! and the templates of `request-transformer`.
 //!
-//! The module `engine` has the Lua interpreter. In builds without the cargo feature `lua`, `absent` stands in for it
-//! and refuses all code.
-//!
-//! Departure from Kong: Lua code cannot wait, so there are no timers, sockets, subrequests or database queries. Code
-//! that calls the functions of Kong for them is refused.
+//! `engine` has the interpreter, its limits and its coroutines. `pdk`, `socket`, `shared` and `libraries` are what code
+//! can call, and `worker` assembles a state from them. `phase` runs a function for an exchange, and `sandbox` does so
+//! for the code of plugin configs. In builds without the cargo feature `lua`, `absent` stands in for `sandbox` and
+//! refuses all code.
 
 #[cfg(not(feature = "lua"))]
 mod absent;
+pub(crate) mod body_filter;
 pub mod call;
+#[cfg(feature = "lua")]
+mod called_names;
 pub mod chunk;
 pub mod context;
 #[cfg(feature = "lua")]
 mod engine;
+#[cfg(feature = "lua")]
+mod libraries;
+pub mod options;
+#[cfg(feature = "lua")]
+mod pdk;
+#[cfg(feature = "lua")]
+mod phase;
+#[cfg(feature = "lua")]
+mod sandbox;
+#[cfg(feature = "lua")]
+mod shared;
+#[cfg(feature = "lua")]
+mod socket;
+mod stored_exchange;
+#[cfg(feature = "lua")]
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod testing;
+#[cfg(feature = "lua")]
+mod worker;
 
 use std::sync::Arc;
 
 use serde_json::Value;
+use tidegate_core::plugin::tools::Tools;
 use tidegate_core::plugin::tools::lua_policy::LuaPolicy;
+use tidegate_core::plugin::{Exchange, Step};
+use uuid::Uuid;
 
 #[cfg(not(feature = "lua"))]
-use crate::lua::absent as engine;
-use crate::lua::call::LuaCall;
+use crate::lua::absent as sandbox;
+use crate::lua::call::{LuaCall, LuaPhase};
 use crate::lua::chunk::LuaChunk;
 
 /// Returns a function that uses `kong` and `ngx`. Fails if the code has a syntax error or the settings forbid Lua.
 pub fn function(code: &str, policy: &Arc<LuaPolicy>) -> Result<LuaChunk, String> {
     policy.check_enabled()?;
     check_syntax(code, code)?;
-    Ok(LuaChunk::function(code, policy))
+    Ok(LuaChunk::function(code, policy, None))
 }
 
-/// Runs chunks in order, until one fails or sets `call.ended`. The error is the reason, for the log.
+/// As `function`, for code that uses the tools of a node.
+pub(crate) fn function_with(code: &str, tools: &Tools) -> Result<LuaChunk, String> {
+    tools.lua.check_enabled()?;
+    check_syntax(code, code)?;
+    Ok(LuaChunk::function(code, &tools.lua, Some(tools)))
+}
+
+/// Runs the chunks of the plugin instance `plugin` in order, as its phase `rewrite` or `access`. They can wait.
+pub(crate) fn step(chunks: &[LuaChunk], phase: &LuaPhase<'_>, plugin: Uuid, exchange: &mut Exchange<'_>) -> Step {
+    sandbox::step(chunks, phase, plugin, exchange)
+}
+
+/// Runs the timers of this thread for the last time. A worker calls this when it stops.
+pub async fn stop_worker() {
+    #[cfg(feature = "lua")]
+    worker::stop().await;
+}
+
+/// Runs chunks in order, until one fails or sets `call.ended`. They cannot wait. The error is the reason, for the log.
 pub fn run(chunks: &[LuaChunk], call: &mut LuaCall<'_, '_>) -> Result<(), String> {
-    engine::run(chunks, call)
+    sandbox::run(chunks, call)
 }
 
 /// Returns the result of a chunk as JSON.
 pub fn evaluate(chunk: &LuaChunk, call: &mut LuaCall<'_, '_>) -> Result<Value, String> {
-    engine::evaluate(chunk, call)
+    sandbox::evaluate(chunk, call)
 }
 
 /// Returns the result of a chunk as text, as `tostring` does; nil and false are empty.
 pub fn render(chunk: &LuaChunk, call: &mut LuaCall<'_, '_>) -> Result<Vec<u8>, String> {
-    engine::render(chunk, call)
+    sandbox::render(chunk, call)
 }
 
 /// Returns an error if this build cannot run Lua code.
 pub fn check_available() -> Result<(), String> {
-    engine::check_syntax("", "")
+    sandbox::check_syntax("", "")
 }
 
 /// Checks the syntax of Lua code without running it. The error is that of LuaJIT and shows `name` in place of the code:
 /// `[string "NAME"]:1: '=' expected near 'y'`.
 pub fn check_syntax(code: &str, name: &str) -> Result<(), String> {
-    engine::check_syntax(code, name)
+    sandbox::check_syntax(code, name)
 }
 
 /// Returns an error if the code calls a member of `kong` or `ngx` that does not exist. Code can hide such calls, which
 /// then fail when they run.
 pub fn check_functions(code: &str) -> Result<(), String> {
-    engine::check_functions(code)
+    sandbox::check_functions(code)
 }

@@ -6,39 +6,39 @@ use mlua::{IntoLua, IntoLuaMulti, Lua, MultiValue, Table, Value};
 use crate::lua::engine::memory::without_limit;
 
 /// What a Rust function returns to Lua code: its results, or the error that it raises there.
-pub(super) type LuaResult<T = MultiValue> = mlua::Result<T>;
+pub(crate) type LuaResult<T = MultiValue> = mlua::Result<T>;
 
 /// Maximum length in bytes of a string that is created without a check of the memory limit.
 const SHORT_LEN_MAX: usize = 1_024;
 
 /// The arguments of one call, by position from 0. Missing arguments are nil.
-pub(super) struct LuaArguments(MultiValue);
+pub(crate) struct LuaArguments(MultiValue);
 
 impl LuaArguments {
-    pub(super) fn new(values: MultiValue) -> Self {
+    pub(crate) fn new(values: MultiValue) -> Self {
         Self(values)
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.0.len()
     }
 
-    pub(super) fn value(&self, position: usize) -> &Value {
+    pub(crate) fn value(&self, position: usize) -> &Value {
         self.0.get(position).unwrap_or(&Value::Nil)
     }
 
     /// Returns an argument as bytes; numbers and booleans become text. `name` names the argument in the error.
-    pub(super) fn bytes(&self, position: usize, name: &str) -> LuaResult<Vec<u8>> {
+    pub(crate) fn bytes(&self, position: usize, name: &str) -> LuaResult<Vec<u8>> {
         text_bytes(self.value(position)).ok_or_else(|| failure(format!("{name} must be a string")))
     }
 
     /// Returns an argument as text; bytes that are not UTF-8 are replaced.
-    pub(super) fn text(&self, position: usize, name: &str) -> LuaResult<String> {
+    pub(crate) fn text(&self, position: usize, name: &str) -> LuaResult<String> {
         let bytes = self.bytes(position, name)?;
         Ok(String::from_utf8(bytes).unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned()))
     }
 
-    pub(super) fn number(&self, position: usize, name: &str) -> LuaResult<f64> {
+    pub(crate) fn number(&self, position: usize, name: &str) -> LuaResult<f64> {
         match self.value(position) {
             Value::Integer(number) => Ok(*number as f64),
             Value::Number(number) => Ok(*number),
@@ -46,14 +46,14 @@ impl LuaArguments {
         }
     }
 
-    pub(super) fn table(&self, position: usize, name: &str) -> LuaResult<&Table> {
+    pub(crate) fn table(&self, position: usize, name: &str) -> LuaResult<&Table> {
         match self.value(position) {
             Value::Table(table) => Ok(table),
             _ => Err(failure(format!("{name} must be a table"))),
         }
     }
 
-    pub(super) fn header_name(&self, position: usize) -> LuaResult<HeaderName> {
+    pub(crate) fn header_name(&self, position: usize) -> LuaResult<HeaderName> {
         let name = match self.value(position) {
             Value::String(name) => HeaderName::from_bytes(&name.as_bytes()).ok(),
             _ => HeaderName::from_bytes(&self.bytes(position, "header name")?).ok(),
@@ -63,13 +63,13 @@ impl LuaArguments {
         })
     }
 
-    pub(super) fn header_value(&self, position: usize) -> LuaResult<HeaderValue> {
+    pub(crate) fn header_value(&self, position: usize) -> LuaResult<HeaderValue> {
         header_value(self.value(position))
     }
 }
 
 /// Returns the bytes of a string, number or boolean; `None` for other values.
-pub(super) fn text_bytes(value: &Value) -> Option<Vec<u8>> {
+pub(crate) fn text_bytes(value: &Value) -> Option<Vec<u8>> {
     match value {
         Value::String(text) => Some(text.as_bytes().to_vec()),
         Value::Integer(number) => Some(number.to_string().into_bytes()),
@@ -79,7 +79,7 @@ pub(super) fn text_bytes(value: &Value) -> Option<Vec<u8>> {
     }
 }
 
-pub(super) fn header_value(value: &Value) -> LuaResult<HeaderValue> {
+pub(crate) fn header_value(value: &Value) -> LuaResult<HeaderValue> {
     let parse = |text: &[u8]| {
         HeaderValue::from_bytes(text.trim_ascii())
             .map_err(|_| failure(format!("invalid header value {:?}", String::from_utf8_lossy(text))))
@@ -91,23 +91,23 @@ pub(super) fn header_value(value: &Value) -> LuaResult<HeaderValue> {
 }
 
 /// Returns an error that is raised in the calling Lua code.
-pub(super) fn failure(reason: impl Into<String>) -> mlua::Error {
+pub(crate) fn failure(reason: impl Into<String>) -> mlua::Error {
     mlua::Error::RuntimeError(reason.into())
 }
 
 /// Returns one result.
-pub(super) fn one(lua: &Lua, value: impl IntoLua) -> LuaResult {
+pub(crate) fn one(lua: &Lua, value: impl IntoLua) -> LuaResult {
     value.into_lua(lua)?.into_lua_multi(lua)
 }
 
 /// Returns a string of any bytes.
-pub(super) fn bytes(lua: &Lua, bytes: &[u8]) -> LuaResult {
+pub(crate) fn bytes(lua: &Lua, bytes: &[u8]) -> LuaResult {
     let string = || lua.create_string(bytes);
     one(lua, if bytes.len() <= SHORT_LEN_MAX { without_limit(lua, string)? } else { string()? })
 }
 
 /// Returns a string of any bytes, or nil.
-pub(super) fn optional_bytes(lua: &Lua, found: Option<&[u8]>) -> LuaResult {
+pub(crate) fn optional_bytes(lua: &Lua, found: Option<&[u8]>) -> LuaResult {
     match found {
         Some(found) => bytes(lua, found),
         None => nothing(),
@@ -115,11 +115,11 @@ pub(super) fn optional_bytes(lua: &Lua, found: Option<&[u8]>) -> LuaResult {
 }
 
 /// Returns no result, which the caller reads as nil.
-pub(super) fn nothing() -> LuaResult {
+pub(crate) fn nothing() -> LuaResult {
     Ok(MultiValue::new())
 }
 
 /// Returns nil and the reason of a failure, as is usual for Lua functions that do not raise errors.
-pub(super) fn nil_and(lua: &Lua, reason: &str) -> LuaResult {
+pub(crate) fn nil_and(lua: &Lua, reason: &str) -> LuaResult {
     (Value::Nil, reason).into_lua_multi(lua)
 }

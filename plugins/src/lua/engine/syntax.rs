@@ -8,7 +8,7 @@ thread_local! {
     static COMPILER: Lua = Lua::new();
 }
 
-pub(super) fn check_syntax(code: &str, name: &str) -> Result<(), String> {
+pub(crate) fn check_syntax(code: &str, name: &str) -> Result<(), String> {
     let chunk = |lua: &Lua| lua.load(code).set_name(name).set_mode(ChunkMode::Text).into_function().map(drop);
     COMPILER.with(chunk).map_err(|error| match error {
         mlua::Error::SyntaxError { message, .. } => message,

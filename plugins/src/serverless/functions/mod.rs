@@ -5,9 +5,7 @@
 //! Departures from Kong: functions of the phase `certificate` do not run. An error in a phase after `access` is logged,
 //! and the response is sent unchanged.
 
-mod body_filter;
 mod phase_functions;
-mod stored_exchange;
 
 use std::sync::Arc;
 
@@ -19,9 +17,9 @@ use tidegate_core::plugin::{BodyFilter, BuildContext, BuildResult, Exchange, Pha
 
 use crate::fields::list;
 use crate::lua;
+use crate::lua::body_filter::{LuaFilter, PieceCode};
 use crate::lua::call::LuaPhase;
 use crate::lua::context::LuaContext;
-use crate::serverless::functions::body_filter::FunctionFilter;
 use crate::serverless::functions::phase_functions::PhaseFunctions;
 
 /// Maximum length in bytes of a request body that functions can read.
@@ -83,14 +81,14 @@ impl Plugin for FunctionPlugin {
         if self.0.rewrite.is_empty() {
             return Step::Continue;
         }
-        self.0.run(&self.0.rewrite, exchange, LuaPhase::Rewrite)
+        self.0.run(&self.0.rewrite, exchange, &LuaPhase::Rewrite)
     }
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
         if self.0.access.is_empty() {
             return Step::Continue;
         }
-        self.0.run(&self.0.access, exchange, LuaPhase::Access)
+        self.0.run(&self.0.access, exchange, &LuaPhase::Access)
     }
 
     fn header_filter(&self, exchange: &mut Exchange<'_>, head: &mut ResponseHead) {
@@ -105,7 +103,11 @@ impl Plugin for FunctionPlugin {
         if self.0.body_filter.is_empty() && context.is_none() {
             return None;
         }
-        Some(Box::new(FunctionFilter::new(Arc::clone(&self.0), context, exchange, head)))
+        let functions = Arc::clone(&self.0);
+        let run = (!functions.body_filter.is_empty()).then(|| -> PieceCode {
+            Box::new(move |exchange, phase| functions.run_later(&functions.body_filter, exchange, phase))
+        });
+        Some(Box::new(LuaFilter::new(run, context, exchange, head)))
     }
 
     fn log(&self, exchange: &mut Exchange<'_>, entry: &mut Arc<LogEntry>) {

@@ -4,13 +4,12 @@ use std::sync::Arc;
 
 use serde_json::Value;
 use tidegate_core::entity::Doc;
-use tidegate_core::plugin::tools::NodeIdentity;
-use tidegate_core::plugin::tools::lua_policy::LuaPolicy;
+use tidegate_core::plugin::tools::{NodeIdentity, Tools};
 use tidegate_core::plugin::{BuildContext, Exchange, Step};
 use uuid::Uuid;
 
 use crate::lua;
-use crate::lua::call::{LuaCall, LuaEnd, LuaPhase};
+use crate::lua::call::{LuaCall, LuaPhase};
 use crate::lua::chunk::LuaChunk;
 
 /// The functions of an instance, by phase.
@@ -26,7 +25,7 @@ pub(super) struct PhaseFunctions {
 
 impl PhaseFunctions {
     pub(super) fn new(build: &BuildContext<'_>) -> Result<Self, String> {
-        let functions = |phase| chunks(build.config, phase, &build.tools.lua);
+        let functions = |phase| chunks(build.config, phase, build.tools);
         if !functions("certificate")?.is_empty() {
             tracing::warn!(plugin = %build.id, "functions of the phase 'certificate' are not supported and do not run");
         }
@@ -53,13 +52,8 @@ impl PhaseFunctions {
     }
 
     /// Runs the functions of a phase that can end the request.
-    pub(super) fn run(&self, functions: &[LuaChunk], exchange: &mut Exchange<'_>, phase: LuaPhase<'_>) -> Step {
-        let mut call = LuaCall::new(exchange, phase, &self.node, self.plugin);
-        match (lua::run(functions, &mut call), call.ended) {
-            (Err(reason), _) => Step::Fail(format!("the function of plugin {} failed: {reason}", self.plugin).into()),
-            (Ok(()), Some(LuaEnd::Respond(response))) => Step::Respond(response),
-            (Ok(()), Some(LuaEnd::Continue) | None) => Step::Continue,
-        }
+    pub(super) fn run(&self, functions: &[LuaChunk], exchange: &mut Exchange<'_>, phase: &LuaPhase<'_>) -> Step {
+        lua::step(functions, phase, self.plugin, exchange)
     }
 
     /// Runs the functions of a phase that cannot end the request. Returns whether they succeeded.
@@ -73,7 +67,7 @@ impl PhaseFunctions {
     }
 }
 
-fn chunks(config: &Doc, phase: &str, policy: &Arc<LuaPolicy>) -> Result<Box<[LuaChunk]>, String> {
+fn chunks(config: &Doc, phase: &str, tools: &Tools) -> Result<Box<[LuaChunk]>, String> {
     let codes = config.get(phase).and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str);
-    codes.map(|code| lua::function(code, policy)).collect()
+    codes.map(|code| lua::function_with(code, tools)).collect()
 }

@@ -1,21 +1,22 @@
-//! Runs the functions of the phase `body_filter` for each piece of a response's body.
-
-use std::sync::Arc;
+//! Runs Lua code of the phase `body_filter` for each piece of a response's body.
 
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::{BodyFilter, Exchange};
 
 use crate::lua::call::{FilteredChunk, LuaPhase};
 use crate::lua::context::LuaContext;
-use crate::serverless::functions::phase_functions::PhaseFunctions;
-use crate::serverless::functions::stored_exchange::StoredExchange;
+use crate::lua::stored_exchange::StoredExchange;
 
 /// Maximum length in bytes of a body that is kept for the phase `log`. Pieces that exceed it are left out.
 const KEPT_BYTES_MAX: usize = 1 << 20;
 
+/// Runs the code for one piece, and returns whether it succeeded.
+pub(crate) type PieceCode = Box<dyn Fn(&mut Exchange<'_>, LuaPhase<'_>) -> bool>;
+
 /// Filters the body of one response.
-pub(super) struct FunctionFilter {
-    functions: Arc<PhaseFunctions>,
+pub(crate) struct LuaFilter {
+    /// `None`: the filter only keeps a copy.
+    run: Option<PieceCode>,
     /// Set if the filter keeps a copy of the body for the phase `log`.
     context: Option<LuaContext>,
     exchange: StoredExchange,
@@ -32,34 +33,33 @@ enum FilterState {
     Ended,
 }
 
-impl FunctionFilter {
+impl LuaFilter {
     /// `context`: where the filter keeps a copy of the body.
-    pub(super) fn new(
-        functions: Arc<PhaseFunctions>,
+    pub(crate) fn new(
+        run: Option<PieceCode>,
         context: Option<LuaContext>,
         exchange: &mut Exchange<'_>,
         head: &ResponseHead,
     ) -> Self {
         let chunk = FilteredChunk { status: head.status, headers: head.headers.clone(), ..FilteredChunk::default() };
-        Self { functions, context, exchange: StoredExchange::new(exchange), chunk, state: FilterState::Running }
+        Self { run, context, exchange: StoredExchange::new(exchange), chunk, state: FilterState::Running }
     }
 }
 
-impl BodyFilter for FunctionFilter {
+impl BodyFilter for LuaFilter {
     fn filter(&mut self, data: &[u8], is_last: bool, out: &mut Vec<u8>) {
         if let Some(context) = &self.context {
             context.extend_response_body(data, KEPT_BYTES_MAX);
         }
-        match self.state {
-            FilterState::Running if self.functions.body_filter.is_empty() => return out.extend_from_slice(data),
+        let Self { run: Some(run), exchange, chunk, state, .. } = self else { return out.extend_from_slice(data) };
+        match state {
             FilterState::Running => {}
             FilterState::Failed => return out.extend_from_slice(data),
             FilterState::Ended => return,
         }
-        let Self { functions, exchange, chunk, state, .. } = self;
         (chunk.data, chunk.is_last) = (data.to_vec(), is_last);
         let phase = LuaPhase::BodyFilter(chunk);
-        if !functions.run_later(&functions.body_filter, &mut exchange.exchange(), phase) {
+        if !run(&mut exchange.exchange(), phase) {
             *state = FilterState::Failed;
             out.append(&mut std::mem::take(&mut chunk.collected));
         } else if chunk.is_last {
@@ -69,7 +69,7 @@ impl BodyFilter for FunctionFilter {
     }
 
     fn keeps_length(&self) -> bool {
-        self.functions.body_filter.is_empty()
+        self.run.is_none()
     }
 
     fn buffered_bytes(&self) -> usize {

@@ -15,7 +15,7 @@ use crate::lua::call::{LuaCall, LuaPhase};
 use crate::lua::context::{ContextTable, LuaContext};
 use crate::lua::engine::arguments::{LuaArguments, LuaResult, failure, nothing, one, text_bytes};
 use crate::lua::engine::host_function::{HostFunction, function};
-use crate::lua::engine::json::{NullMembers, from_doc, to_json};
+use crate::lua::pdk::json::{NullMembers, from_doc, to_json};
 
 pub(super) const FUNCTIONS: &[HostFunction] = &[
     function("kong.client.get_ip", |lua, call, _| one(lua, call.exchange.client_ip.to_string())),

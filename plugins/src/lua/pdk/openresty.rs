@@ -16,19 +16,20 @@ use crate::lua::engine::arguments::{
     LuaArguments, LuaResult, bytes, failure, nothing, one, optional_bytes, text_bytes,
 };
 use crate::lua::engine::host_function::{HostFunction, function};
-use crate::lua::engine::json::{NullMembers, from_json, to_json};
-use crate::lua::engine::request::{arguments_table, encode_arguments};
+use crate::lua::pdk::json::{NullMembers, from_json, to_json};
+use crate::lua::pdk::request::{arguments_table, encode_arguments};
 
 pub(super) const FUNCTIONS: &[HostFunction] = &[
-    function("cjson.encode", |lua, _, arguments| bytes(lua, to_json(arguments.value(0))?.to_string().as_bytes())),
-    function("cjson.decode", |lua, _, arguments| {
+    function("internal.cjson.encode", |lua, _, arguments| {
+        bytes(lua, to_json(arguments.value(0))?.to_string().as_bytes())
+    }),
+    function("internal.cjson.decode", |lua, _, arguments| {
         let json = serde_json::from_slice(&arguments.bytes(0, "JSON text")?);
         let json = json.map_err(|error| failure(format!("invalid JSON: {error}")))?;
         one(lua, from_json(lua, &json, NullMembers::Keep)?)
     }),
     function("ngx.now", |lua, call, _| one(lua, call.exchange.now_ms as f64 / 1000.0)),
     function("ngx.time", |lua, call, _| one(lua, call.exchange.now_s)),
-    function("ngx.get_phase", |lua, call, _| one(lua, call.phase.name())),
     function("ngx.encode_base64", |lua, _, arguments| {
         let engine = if *arguments.value(1) == Value::Boolean(true) { &STANDARD_NO_PAD } else { &STANDARD };
         one(lua, engine.encode(arguments.bytes(0, "str")?))

@@ -14,7 +14,7 @@ const LEVELS_MAX: usize = 128;
 
 /// What becomes of null members of objects.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum NullMembers {
+pub(crate) enum NullMembers {
     /// They become `ngx.null`.
     Keep,
     /// They are left out, so that they are nil.
@@ -22,7 +22,7 @@ pub(super) enum NullMembers {
 }
 
 /// Returns a value as JSON. Functions and other values that JSON lacks are errors.
-pub(super) fn to_json(value: &LuaValue) -> LuaResult<Value> {
+pub(crate) fn to_json(value: &LuaValue) -> LuaResult<Value> {
     nested_to_json(value, LEVELS_MAX)
 }
 
@@ -88,7 +88,7 @@ fn from_f64(number: f64) -> Option<Value> {
 }
 
 /// Returns JSON as a Lua value.
-pub(super) fn from_json(lua: &Lua, value: &Value, nulls: NullMembers) -> LuaResult<LuaValue> {
+pub(crate) fn from_json(lua: &Lua, value: &Value, nulls: NullMembers) -> LuaResult<LuaValue> {
     Ok(match value {
         Value::Null => LuaValue::NULL,
         Value::Bool(boolean) => LuaValue::Boolean(*boolean),
@@ -106,7 +106,7 @@ pub(super) fn from_json(lua: &Lua, value: &Value, nulls: NullMembers) -> LuaResu
 }
 
 /// Returns a JSON object as a table.
-pub(super) fn from_doc(lua: &Lua, members: &Doc, nulls: NullMembers) -> LuaResult<Table> {
+pub(crate) fn from_doc(lua: &Lua, members: &Doc, nulls: NullMembers) -> LuaResult<Table> {
     let table = lua.create_table_with_capacity(0, members.len())?;
     for (name, value) in members {
         if nulls == NullMembers::Keep || !value.is_null() {

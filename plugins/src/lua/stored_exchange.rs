@@ -20,7 +20,7 @@ use uuid::Uuid;
 use crate::lua::context::LuaContext;
 
 /// A copy of an exchange without the request's body.
-pub(super) struct StoredExchange {
+pub(crate) struct StoredExchange {
     request: RequestHead,
     path: Vec<u8>,
     client_ip: IpAddr,
@@ -55,7 +55,7 @@ struct StoredDetails {
 }
 
 impl StoredExchange {
-    pub(super) fn new(exchange: &mut Exchange<'_>) -> Self {
+    pub(crate) fn new(exchange: &mut Exchange<'_>) -> Self {
         let mut extensions = Extensions::default();
         extensions.insert(LuaContext::of(exchange.extensions));
         let details = exchange.details;
@@ -90,7 +90,7 @@ impl StoredExchange {
         }
     }
 
-    pub(super) fn exchange(&mut self) -> Exchange<'_> {
+    pub(crate) fn exchange(&mut self) -> Exchange<'_> {
         let consumer = self.consumer.and_then(|id| self.directory.consumers.get(&id));
         Exchange {
             request: &self.request,

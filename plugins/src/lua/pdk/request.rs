@@ -16,7 +16,7 @@ use crate::lua::engine::arguments::{
     LuaArguments, LuaResult, bytes, failure, nil_and, nothing, one, optional_bytes, text_bytes,
 };
 use crate::lua::engine::host_function::{HostFunction, function};
-use crate::lua::engine::json::{NullMembers, from_json, to_json};
+use crate::lua::pdk::json::{NullMembers, from_json, to_json};
 
 /// Maximum number of headers or arguments that a table contains; the rest is left out. Kong's default.
 const LIST_LEN_MAX: usize = 100;

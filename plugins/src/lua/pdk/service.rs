@@ -7,8 +7,8 @@ use tidegate_core::plugin::exchange::request_edits::{DestinationEdits, TargetEdi
 use crate::lua::call::{LuaCall, LuaPhase};
 use crate::lua::engine::arguments::{LuaArguments, LuaResult, bytes, failure, nil_and, nothing, one};
 use crate::lua::engine::host_function::{HostFunction, function};
-use crate::lua::engine::request::decoded_body;
-use crate::lua::engine::response::whole_body;
+use crate::lua::pdk::request::decoded_body;
+use crate::lua::pdk::response::whole_body;
 
 /// Greatest timeout in milliseconds.
 const TIMEOUT_MAX_MS: u32 = 2_147_483_646;

@@ -12,6 +12,7 @@ use tidegate_core::entity::syntax::bounded_regex::BoundedRegex;
 
 use crate::lua::call::LuaCall;
 use crate::lua::engine::arguments::{LuaArguments, LuaResult, failure, nothing};
+use crate::lua::engine::current::worker_data;
 use crate::lua::engine::host_function::{HostFunction, function};
 
 /// Maximum number of compiled expressions per worker. When it is reached, all are dropped.
@@ -43,7 +44,7 @@ fn search(lua: &Lua, call: &mut LuaCall<'_, '_>, arguments: &LuaArguments) -> Lu
     if start > text.len() {
         return nothing();
     }
-    let cache = lua.app_data_ref::<PatternCache>().ok_or_else(|| failure("the state has no cache of patterns"))?;
+    let cache = worker_data::<PatternCache>(lua);
     let regex = cache.compiled(&pattern, &options)?;
     let found = regex.captures_at(&text, start, &call.searches);
     if call.searches.is_exceeded() {

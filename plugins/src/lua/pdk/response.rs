@@ -11,9 +11,9 @@ use crate::lua::engine::arguments::{
     LuaArguments, LuaResult, bytes, failure, header_value, nothing, one, optional_bytes, text_bytes,
 };
 use crate::lua::engine::host_function::{HostFunction, function};
-use crate::lua::engine::json::to_json;
-use crate::lua::engine::phase_access::HeaderChange;
-use crate::lua::engine::request::headers_table;
+use crate::lua::pdk::json::to_json;
+use crate::lua::pdk::phase_access::HeaderChange;
+use crate::lua::pdk::request::headers_table;
 
 /// Maximum length in bytes of a response body that functions read as a whole.
 const COLLECTED_BYTES_MAX: usize = 8 << 20;

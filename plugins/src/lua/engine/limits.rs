@@ -1,0 +1,59 @@
+//! Ends calls that run too long or use too much memory.
+//!
+//! Known limit: a single call of a library function is not interrupted, so `string.find` with a pattern like
+//! `.-.-.-.-x` can take long on a long text, as in Kong.
+
+use std::time::{Duration, Instant};
+
+use mlua::{Lua, VmState};
+
+use crate::lua::engine::arguments::{LuaResult, failure};
+use crate::lua::engine::current::{CallData, Phase, with_call};
+use crate::lua::engine::errors::{located, position};
+use crate::lua::engine::state::StateData;
+
+/// Number of instructions between two checks of the limits.
+pub(super) const INSTRUCTIONS_PER_CHECK: u32 = 500;
+/// Number of instructions that a call may run per millisecond of its time limit. A plain loop runs several times as
+/// many, and so ends well before that limit.
+const INSTRUCTIONS_PER_MS: u64 = 50_000;
+/// The limits are this many times higher while plugins are loaded, which compiles their libraries.
+const LOADING_FACTOR: u32 = 5;
+
+/// Returns an error, and ends the running call, if the call exceeds a limit.
+pub(super) fn check(lua: &Lua) -> LuaResult<VmState> {
+    let check = |call: &CallData| {
+        let Some(reason) = exceeded(lua, &*StateData::of(lua)?, call) else { return Ok(VmState::Continue) };
+        call.has_ended.set(true);
+        Err(failure(call.exceeded.borrow_mut().get_or_insert_with(|| located(reason, || position(lua))).clone()))
+    };
+    with_call(check).unwrap_or(Ok(VmState::Continue))
+}
+
+/// The text of LuaJIT's error when an allocation fails.
+pub(super) const NO_MEMORY: &str = "not enough memory";
+
+fn exceeded(lua: &Lua, state: &StateData, call: &CallData) -> Option<String> {
+    let usage = &call.usage;
+    let time_max =
+        state.options.run_time_max.saturating_mul(if call.phase == Phase::Init { LOADING_FACTOR } else { 1 });
+    let instructions_max = INSTRUCTIONS_PER_MS.saturating_mul(whole_ms(time_max));
+    usage.instructions.set(usage.instructions.get() + u64::from(INSTRUCTIONS_PER_CHECK));
+    if usage.instructions.get() > instructions_max {
+        return Some(format!("the Lua code runs more than {instructions_max} instructions (see lua_time_limit)"));
+    }
+    let now = Instant::now();
+    let since = usage.since.get().unwrap_or(now);
+    usage.since.set(Some(since));
+    if usage.earlier.get() + (now - since) > time_max {
+        return Some(format!("the Lua code runs longer than {} ms (see lua_time_limit)", whole_ms(time_max)));
+    }
+    if lua.used_memory() > state.memory.bytes_max() / 4 {
+        usage.allocating_at.replace(position(lua));
+    }
+    (!state.memory.make_room(lua)).then(|| NO_MEMORY.to_owned())
+}
+
+fn whole_ms(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,46 @@
+//! The settings that apply to all Lua code of the process.
+
+use std::path::PathBuf;
+use std::sync::{Arc, LazyLock, Mutex};
+use std::time::Duration;
+
+use tidegate_core::lock::Lock;
+
+/// Where Lua code is found, and its limits.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LuaOptions {
+    /// The setting `lua_package_path`: templates of file names, separated by `;`. The standard places follow them.
+    pub package_path: String,
+    /// Maximum time for which one call runs, without its waits.
+    pub run_time_max: Duration,
+    /// Maximum memory in bytes of the state of one worker.
+    pub memory_bytes_max: usize,
+    /// Number of idle connections that a worker keeps per pool, unless the code asks for another number.
+    pub socket_pool_size: usize,
+    /// PEM files with certificate authorities that sockets trust in addition to the system's.
+    pub trusted_certificates: Vec<PathBuf>,
+}
+
+impl Default for LuaOptions {
+    fn default() -> Self {
+        Self {
+            package_path: String::new(),
+            run_time_max: Duration::from_secs(1),
+            memory_bytes_max: 128 << 20,
+            socket_pool_size: 256,
+            trusted_certificates: Vec::new(),
+        }
+    }
+}
+
+static INSTALLED: LazyLock<Mutex<Arc<LuaOptions>>> = LazyLock::new(Mutex::default);
+
+/// Sets the options of the Lua states that are created from now on.
+pub fn install(options: LuaOptions) {
+    *INSTALLED.locked() = Arc::new(options);
+}
+
+pub fn current() -> Arc<LuaOptions> {
+    Arc::clone(&INSTALLED.locked())
+}

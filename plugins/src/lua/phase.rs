@@ -1,0 +1,107 @@
+//! Runs a Lua function as a phase of an exchange.
+
+use std::task::Poll;
+
+use http::StatusCode;
+use mlua::{Function, IntoLuaMulti, Lua, MultiValue};
+use tidegate_core::plugin::{Exchange, Resume, Step};
+
+use crate::lua::call::{LuaCall, LuaEnd, LuaPhase};
+use crate::lua::engine::current::{self, Origin, Phase};
+use crate::lua::engine::errors::describe;
+use crate::lua::engine::run::{self, Progress, Run};
+use crate::lua::{pdk, worker};
+
+/// What a `LuaCall` keeps while its code waits.
+#[derive(Default)]
+struct Output {
+    printed: Vec<u8>,
+    status: Option<StatusCode>,
+}
+
+/// Runs a function as the phase `Rewrite`, `Access` or `Response`. It can wait and respond.
+pub(super) fn step(
+    lua: &Lua,
+    phase: Phase,
+    origin: Origin,
+    function: &Function,
+    arguments: impl IntoLuaMulti,
+    exchange: &mut Exchange<'_>,
+) -> Step {
+    match Run::new(lua, phase, origin) {
+        Ok(run) => advance(run, Output::default(), exchange, |run, call| run.start(function, arguments, Some(call))),
+        Err(reason) => failed(origin, phase, &reason),
+    }
+}
+
+/// Runs a function in a phase that can neither wait nor respond. Logs its error, and returns whether it succeeded.
+pub(super) fn run(
+    lua: &Lua,
+    origin: Origin,
+    function: &Function,
+    arguments: impl IntoLuaMulti,
+    exchange: &mut Exchange<'_>,
+    phase: LuaPhase<'_>,
+) -> bool {
+    let tools = current::tools(lua);
+    let mut call = LuaCall::new(exchange, phase, &tools.node, origin.instance);
+    let result = evaluate(lua, origin, function, arguments, &mut call).and_then(|_| finish(&mut call));
+    if let Err(reason) = &result {
+        let request_id = call.exchange.details.request_id();
+        tracing::error!(plugin = %origin, phase = call.phase.name(), request_id, "a function failed: {reason}");
+    }
+    result.is_ok()
+}
+
+/// Returns the results of a function that cannot wait.
+pub(super) fn evaluate(
+    lua: &Lua,
+    origin: Origin,
+    function: &Function,
+    arguments: impl IntoLuaMulti,
+    call: &mut LuaCall<'_, '_>,
+) -> Result<MultiValue, String> {
+    let results = run::call_with(lua, Phase::of(&call.phase), origin, function, arguments, Some(call));
+    worker::pin(lua, call.exchange);
+    results
+}
+
+/// Applies what the code has left for the end of its phase.
+pub(super) fn finish(call: &mut LuaCall<'_, '_>) -> Result<(), String> {
+    pdk::finish(call).map_err(|error| describe(&error))
+}
+
+/// Lends the exchange to a call until the call ends or waits.
+fn advance(
+    mut run: Run,
+    output: Output,
+    exchange: &mut Exchange<'_>,
+    proceed: impl FnOnce(&mut Run, &mut LuaCall<'_, '_>) -> Progress,
+) -> Step {
+    let tools = current::tools(run.lua());
+    let phase = if run.phase() == Phase::Rewrite { LuaPhase::Rewrite } else { LuaPhase::Access };
+    let mut call = LuaCall::new(exchange, phase, &tools.node, run.origin().instance);
+    (call.printed, call.status) = (output.printed, output.status);
+    let progress = proceed(&mut run, &mut call);
+    worker::pin(run.lua(), call.exchange);
+    let Poll::Ready(result) = progress else { return wait(run, Output { printed: call.printed, status: call.status }) };
+    match (result.and_then(|_| finish(&mut call)), call.ended) {
+        (Err(reason), _) => failed(run.origin(), run.phase(), &reason),
+        (Ok(()), Some(LuaEnd::Respond(response))) => Step::Respond(response),
+        (Ok(()), Some(LuaEnd::Continue) | None) => Step::Continue,
+    }
+}
+
+fn wait(mut run: Run, output: Output) -> Step {
+    Step::Wait(Box::pin(async move {
+        let wakeup = run.wait().await;
+        let resume: Resume =
+            Box::new(move |exchange| advance(run, output, exchange, |run, call| run.resume(wakeup, Some(call))));
+        resume
+    }))
+}
+
+fn failed(origin: Origin, phase: Phase, reason: &str) -> Step {
+    let code = if origin.plugin.is_empty() { "function" } else { phase.name() };
+    Step::Fail(format!("the {code} of plugin {origin} failed: {reason}").into())
+}
