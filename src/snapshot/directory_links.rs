@@ -45,11 +45,15 @@ impl ByConsumer {
 
 /// Updates the maps of consumers after a refresh. Returns the ids of the consumers that changed.
 pub(crate) fn update_consumers(directory: &mut Directory, consumers: &CompiledKind<Arc<Principal>>) -> BTreeSet<Uuid> {
+    let by_custom_id = &mut Arc::make_mut(&mut directory.credentials).consumers_by_custom_id;
     for item in consumers.recompiled() {
         pace::yield_point();
         directory.consumers.remove_if(&item.id, |_| consumers.get(item.id).is_none());
         if let Some(username) = item.previous.as_ref().and_then(|previous| previous.username.as_ref()) {
             directory.consumers_by_username.remove_if(username, |consumer| consumer.id == item.id);
+        }
+        if let Some(custom_id) = item.previous.as_ref().and_then(|previous| previous.custom_id()) {
+            by_custom_id.remove_if(custom_id, |consumer| consumer.id == item.id);
         }
     }
     // All old names are removed before: a consumer can get the name that another one had.
@@ -58,6 +62,9 @@ pub(crate) fn update_consumers(directory: &mut Directory, consumers: &CompiledKi
         directory.consumers.insert(principal.id, Arc::clone(principal));
         if let Some(username) = &principal.username {
             directory.consumers_by_username.insert(Arc::clone(username), Arc::clone(principal));
+        }
+        if let Some(custom_id) = principal.custom_id() {
+            by_custom_id.insert(custom_id.into(), Arc::clone(principal));
         }
     }
     consumers.recompiled().iter().map(|item| item.id).collect()
@@ -133,7 +140,7 @@ mod tests {
     fn document(kind: Kind, consumer: u128, name: &str) -> Value {
         let consumer = json!({"id": Uuid::from_u128(consumer)});
         match kind.name {
-            "consumers" => json!({"username": name}),
+            "consumers" => json!({"username": name, "custom_id": name}),
             "keyauth_credentials" => json!({"key": name, "consumer": consumer}),
             "acls" => json!({"group": name, "consumer": consumer}),
             "consumer_groups" => json!({"name": name}),
@@ -147,7 +154,10 @@ mod tests {
             let credential = directory.credentials.find(Kind::KEYAUTH_CREDENTIALS, key);
             format!("{key} {:?}", credential.map(|found| (found.reference.id, found.consumer.username.clone())))
         });
-        let names = NAMES.iter().map(|name| format!("{name} {:?}", directory.consumer(name).map(|found| found.id)));
+        let names = NAMES.iter().map(|name| {
+            let found = [directory.consumer(name), directory.consumer_by_custom_id(name)];
+            format!("{name} {:?}", found.map(|found| found.map(|consumer| consumer.id)))
+        });
         let consumers = CONSUMERS.map(Uuid::from_u128).map(|id| {
             let groups = [true, false].map(|with_groups| directory.groups.find(id, with_groups));
             format!("{:?} {groups:?}", directory.consumers.get(&id).map(|found| &found.username))

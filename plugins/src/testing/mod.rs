@@ -48,6 +48,9 @@ pub fn directory_of(consumers: &[&Arc<Principal>], credentials: &[(Kind, Value)]
         referenced.extend(data.is_referenced.then(|| (id, Arc::clone(&credential))));
         index.of_kind(*kind).insert(data.lookup_key, credential);
     }
+    let by_custom_id =
+        consumers.iter().filter_map(|consumer| Some((consumer.custom_id()?.into(), Arc::clone(consumer))));
+    index.consumers_by_custom_id = by_custom_id.collect();
     directory.credentials = Arc::new(index);
     directory.credentials_by_id = referenced.into_iter().collect();
     directory

@@ -13,7 +13,7 @@ use crate::entity::write::placeholders::{self, DECK_ADVICE, contains_deck_templa
 use crate::pace;
 
 /// Lists of entities of Kong's Enterprise edition.
-const ENTERPRISE_KINDS: [&str; 16] = [
+const ENTERPRISE_KINDS: [&str; 15] = [
     "admins",
     "consumer_group_overrides",
     "credentials",
@@ -25,7 +25,6 @@ const ENTERPRISE_KINDS: [&str; 16] = [
     "files",
     "graphql_ratelimiting_advanced_cost_decoration",
     "licenses",
-    "mtls_auth_credentials",
     "partials",
     "rbac_roles",
     "rbac_users",

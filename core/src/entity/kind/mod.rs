@@ -9,8 +9,8 @@ use std::ops::Deref;
 
 use crate::entity::declare::Declaration;
 use crate::entity::kinds::credentials::{
-    acl, basicauth_credential, hmacauth_credential, jwt_secret, keyauth_credential, oauth2_authorization_code,
-    oauth2_credential, oauth2_token, session,
+    acl, basicauth_credential, hmacauth_credential, jwt_secret, keyauth_credential, mtls_auth_credential,
+    oauth2_authorization_code, oauth2_credential, oauth2_token, session,
 };
 use crate::entity::kinds::{
     acme_storage, automatic_weights, ca_certificate, cache_purge, certificate, consumer, consumer_group,
@@ -44,6 +44,7 @@ static KINDS: &[Kind] = &[
     Kind(&hmacauth_credential::DECLARATION),
     Kind(&jwt_secret::DECLARATION),
     Kind(&keyauth_credential::DECLARATION),
+    Kind(&mtls_auth_credential::DECLARATION),
     Kind(&oauth2_credential::DECLARATION),
     Kind(&oauth2_authorization_code::DECLARATION),
     Kind(&oauth2_token::DECLARATION),
@@ -77,6 +78,7 @@ impl Kind {
     pub const HMACAUTH_CREDENTIALS: Kind = Kind(&hmacauth_credential::DECLARATION);
     pub const JWT_SECRETS: Kind = Kind(&jwt_secret::DECLARATION);
     pub const KEYAUTH_CREDENTIALS: Kind = Kind(&keyauth_credential::DECLARATION);
+    pub const MTLS_AUTH_CREDENTIALS: Kind = Kind(&mtls_auth_credential::DECLARATION);
     pub const OAUTH2_CREDENTIALS: Kind = Kind(&oauth2_credential::DECLARATION);
     pub const OAUTH2_AUTHORIZATION_CODES: Kind = Kind(&oauth2_authorization_code::DECLARATION);
     pub const OAUTH2_TOKENS: Kind = Kind(&oauth2_token::DECLARATION);

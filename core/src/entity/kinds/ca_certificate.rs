@@ -1,4 +1,4 @@
-//! The kind `ca_certificates`: certificates of authorities, with which the certificates of upstreams are verified.
+//! The kind `ca_certificates`: certificates of authorities, with which those of upstreams and clients are verified.
 
 use serde_json::Value;
 use uuid::Uuid;

@@ -39,8 +39,8 @@ pub enum ExchangeValue {
     SslServerName,
     SslSessionReused,
     SslClientVerify,
-    /// A part of the client's certificate, which the proxy never asks for.
-    SslClientCertificate,
+    /// A part of the client's certificate, by its name for `ClientCertificate::variable`.
+    SslClientCertificate(&'static str),
     /// The header with this name that the gateway adds to the request to the upstream.
     UpstreamAdded(&'static str),
     ProxyHost,
@@ -97,18 +97,18 @@ const NAMES: &[(&str, ExchangeValue)] = &[
     ("ssl_server_name", ExchangeValue::SslServerName),
     ("ssl_session_reused", ExchangeValue::SslSessionReused),
     ("ssl_client_verify", ExchangeValue::SslClientVerify),
-    ("ssl_client_cert", ExchangeValue::SslClientCertificate),
-    ("ssl_client_escaped_cert", ExchangeValue::SslClientCertificate),
-    ("ssl_client_raw_cert", ExchangeValue::SslClientCertificate),
-    ("ssl_client_fingerprint", ExchangeValue::SslClientCertificate),
-    ("ssl_client_serial", ExchangeValue::SslClientCertificate),
-    ("ssl_client_s_dn", ExchangeValue::SslClientCertificate),
-    ("ssl_client_s_dn_legacy", ExchangeValue::SslClientCertificate),
-    ("ssl_client_i_dn", ExchangeValue::SslClientCertificate),
-    ("ssl_client_i_dn_legacy", ExchangeValue::SslClientCertificate),
-    ("ssl_client_v_start", ExchangeValue::SslClientCertificate),
-    ("ssl_client_v_end", ExchangeValue::SslClientCertificate),
-    ("ssl_client_v_remain", ExchangeValue::SslClientCertificate),
+    ("ssl_client_cert", ExchangeValue::SslClientCertificate("cert")),
+    ("ssl_client_escaped_cert", ExchangeValue::SslClientCertificate("escaped_cert")),
+    ("ssl_client_raw_cert", ExchangeValue::SslClientCertificate("raw_cert")),
+    ("ssl_client_fingerprint", ExchangeValue::SslClientCertificate("fingerprint")),
+    ("ssl_client_serial", ExchangeValue::SslClientCertificate("serial")),
+    ("ssl_client_s_dn", ExchangeValue::SslClientCertificate("s_dn")),
+    ("ssl_client_s_dn_legacy", ExchangeValue::SslClientCertificate("s_dn_legacy")),
+    ("ssl_client_i_dn", ExchangeValue::SslClientCertificate("i_dn")),
+    ("ssl_client_i_dn_legacy", ExchangeValue::SslClientCertificate("i_dn_legacy")),
+    ("ssl_client_v_start", ExchangeValue::SslClientCertificate("v_start")),
+    ("ssl_client_v_end", ExchangeValue::SslClientCertificate("v_end")),
+    ("ssl_client_v_remain", ExchangeValue::SslClientCertificate("v_remain")),
     ("upstream_x_forwarded_for", ExchangeValue::UpstreamAdded("x-forwarded-for")),
     ("upstream_x_forwarded_proto", ExchangeValue::UpstreamAdded("x-forwarded-proto")),
     ("upstream_x_forwarded_host", ExchangeValue::UpstreamAdded("x-forwarded-host")),
@@ -220,7 +220,7 @@ impl ValueNeeds {
                 | ExchangeValue::SslServerName
                 | ExchangeValue::SslSessionReused
                 | ExchangeValue::SslClientVerify
-                | ExchangeValue::SslClientCertificate
+                | ExchangeValue::SslClientCertificate(_)
                 | ExchangeValue::RequestCompletion
                 | ExchangeValue::UpstreamUri => {}
             }

@@ -113,7 +113,8 @@ impl Certificates {
         self.build_config(self.clone(), clients, http2)
     }
 
-    fn build_config(
+    /// Returns a rustls configuration. `resolver` selects the certificates, and `clients` verifies those of clients.
+    pub fn build_config(
         &self,
         resolver: Arc<dyn ResolvesServerCert>,
         clients: Arc<dyn ClientCertVerifier>,

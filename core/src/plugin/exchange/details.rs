@@ -1,9 +1,14 @@
 //! Properties of an exchange that few plugins read, computed on demand.
 
 use std::net::{IpAddr, Ipv4Addr};
+use std::rc::Rc;
 use std::sync::Arc;
 
+use rustls::pki_types::CertificateDer;
+use uuid::Uuid;
+
 use crate::entity::Entity;
+use crate::plugin::exchange::client_certificate::ClientCertificate;
 use crate::plugin::exchange::external_consumers::ExternalConsumers;
 use crate::plugin::exchange::variables::VariableSource;
 use crate::router::compiled::PathCaptures;
@@ -69,6 +74,22 @@ pub trait ExchangeDetails {
 
     /// Returns the place for consumers that are no entities; `None` if the exchange cannot have any.
     fn external_consumers(&self) -> Option<&ExternalConsumers> {
+        None
+    }
+
+    /// Returns the certificate that the client presented in its TLS handshake.
+    fn client_certificate(&self) -> Option<&Rc<ClientCertificate>> {
+        None
+    }
+
+    /// Whether the request came over an HTTP/2 connection for another host, whose handshake asked for no certificate.
+    fn is_misdirected(&self) -> bool {
+        false
+    }
+
+    /// Returns the entity of `ca_certificates` with this id. The `Arc` is the same as long as the entity is.
+    fn ca_certificate(&self, id: Uuid) -> Option<&Arc<CertificateDer<'static>>> {
+        let _ = id;
         None
     }
 }

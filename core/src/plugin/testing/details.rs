@@ -1,9 +1,14 @@
 //! Fixed `ExchangeDetails` for plugin tests.
 
 use std::net::{IpAddr, Ipv4Addr};
+use std::rc::Rc;
 use std::sync::Arc;
 
+use rustls::pki_types::CertificateDer;
+use uuid::Uuid;
+
 use crate::entity::Entity;
+use crate::plugin::exchange::client_certificate::ClientCertificate;
 use crate::plugin::exchange::details::{ExchangeDetails, ResponseSource};
 use crate::plugin::exchange::external_consumers::ExternalConsumers;
 use crate::plugin::exchange::variables::{StoredVariables, VariableSource};
@@ -18,6 +23,9 @@ pub struct FixedDetails {
     pub is_peer_trusted: bool,
     pub route: Option<Arc<Entity>>,
     pub response_source: Option<ResponseSource>,
+    pub client_certificate: Option<Rc<ClientCertificate>>,
+    pub is_misdirected: bool,
+    pub ca_certificates: Vec<(Uuid, Arc<CertificateDer<'static>>)>,
     pub variables: StoredVariables,
     pub may_have_body: bool,
     external_consumers: ExternalConsumers,
@@ -88,6 +96,18 @@ impl ExchangeDetails for FixedDetails {
 
     fn response_source(&self) -> Option<ResponseSource> {
         self.response_source
+    }
+
+    fn client_certificate(&self) -> Option<&Rc<ClientCertificate>> {
+        self.client_certificate.as_ref()
+    }
+
+    fn is_misdirected(&self) -> bool {
+        self.is_misdirected
+    }
+
+    fn ca_certificate(&self, id: Uuid) -> Option<&Arc<CertificateDer<'static>>> {
+        self.ca_certificates.iter().find(|(other, _)| *other == id).map(|(_, certificate)| certificate)
     }
 
     fn captures(&self) -> Option<PathCaptures<'_>> {

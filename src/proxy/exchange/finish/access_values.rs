@@ -78,7 +78,7 @@ pub fn value(record: &ExchangeRecord, variable: &ExchangeValue) -> Option<Vec<u8
         ExchangeValue::SslServerName => text(&session?.server_name).filter(|name| !name.is_empty()),
         ExchangeValue::SslSessionReused => text(if session?.is_resumed { "r" } else { "." }),
         ExchangeValue::SslClientVerify => session.and_then(|_| text("NONE")),
-        ExchangeValue::SslClientCertificate | ExchangeValue::UpstreamUri => None,
+        ExchangeValue::SslClientCertificate(_) | ExchangeValue::UpstreamUri => None,
         ExchangeValue::UpstreamAdded(name) => {
             capture?.added_headers.iter().find(|(added, _)| added == name).map(|(_, value)| value.clone())
         }

@@ -62,6 +62,7 @@ pub(crate) static GROUPS: &[(&str, &[KindView])] = &[
             view(Kind::BASICAUTH_CREDENTIALS, "password", "Passwords", &["username"], &["consumer"]),
             view(Kind::HMACAUTH_CREDENTIALS, "HMAC secret", "HMAC secrets", &["username"], &["consumer"]),
             view(Kind::JWT_SECRETS, "JWT credential", "JWT credentials", &["key"], &["consumer", "algorithm"]),
+            view(Kind::MTLS_AUTH_CREDENTIALS, "mTLS name", "mTLS names", &["subject_name"], &["consumer"]),
             view(Kind::OAUTH2_CREDENTIALS, "OAuth 2 client", "OAuth 2 clients", &["client_id"], &["name", "consumer"]),
             view(Kind::OAUTH2_TOKENS, "OAuth 2 token", "OAuth 2 tokens", &[], &["credential", "service", "scope"]),
             view(Kind::SESSIONS, "session", "Sessions", &[], &[]),
