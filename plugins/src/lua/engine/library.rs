@@ -25,7 +25,7 @@ pub(crate) struct Script {
 /// A module that `require` loads without a file.
 #[derive(Clone, Copy)]
 pub(crate) struct Module {
-    pub(super) name: &'static str,
+    pub(crate) name: &'static str,
     /// Whether a file of the same name is loaded in its place.
     pub(super) is_fallback: bool,
     code: ModuleCode,

@@ -1,0 +1,22 @@
+-- `ffi-zlib`. `input` returns pieces until nil, and `output` gets the whole result. A negative `windowBits` selects
+-- DEFLATE without the frame of gzip.
+
+local native = require "tidegate.native"
+
+local function converter(convert)
+  return function(input, output, piece_bytes, options)
+    local pieces, window_bits = {}, type(options) == "table" and options.windowBits or tonumber(options) or 31
+    repeat
+      local piece = input(piece_bytes or 16384)
+      pieces[#pieces + 1] = piece
+    until (piece or "") == ""
+    local result, message = convert(table.concat(pieces), window_bits > 0)
+    if not result then
+      return false, message
+    end
+    output(result)
+    return true, "stream end"
+  end
+end
+
+return { deflateGzip = converter(native.deflate), inflateGzip = converter(native.inflate) }

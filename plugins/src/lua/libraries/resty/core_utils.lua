@@ -1,0 +1,7 @@
+-- `resty.core.utils`.
+
+return {
+  str_replace_char = function(text, old, new)
+    return (text:gsub(".", { [old] = new }))
+  end,
+}
