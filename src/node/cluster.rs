@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tidegate_core::clock::unix_ms;
+use tidegate_plugins::lua::node::LuaNode;
 use tidegate_proto::frame::{EntityRecord, Hello, Span};
 use tidegate_proto::{Revision, VersionVector};
 use tokio::sync::{broadcast, watch};
@@ -36,6 +37,7 @@ use crate::node::counts::{CountResponder, CountWait, LastingCounts};
 use crate::node::database_access::WriteResponder;
 use crate::node::join;
 use crate::node::limits::LimitQueries;
+use crate::node::lua::relay::EventResponder;
 use crate::node::process::{build_id, identity};
 use crate::node::strict::StrictLimits;
 use crate::settings::Settings;
@@ -62,6 +64,8 @@ pub struct ClusterParts<'a> {
     pub strict: &'a StrictLimits,
     /// Answers the queries of peers about counts, once it is set.
     pub(super) counts: &'a Arc<OnceLock<LastingCounts>>,
+    /// Receives the events of Lua code on other nodes.
+    pub(super) lua: &'a Arc<LuaNode>,
     pub live: &'a Arc<LiveSnapshot>,
     pub probe_sharing: &'a Arc<ProbeSharing>,
     /// Answers the queries of peers.
@@ -79,7 +83,7 @@ pub async fn start(
     node_id: &str,
     parts: &ClusterParts<'_>,
 ) -> Result<Arc<dyn Cluster>, String> {
-    let ClusterParts { ledger, counters, strict, counts, live, probe_sharing, queries, draining, stop } = *parts;
+    let ClusterParts { ledger, counters, strict, counts, lua, live, probe_sharing, queries, draining, stop } = *parts;
     let prefix = &settings.node.prefix;
     let failed = |name| move |error| format!("cannot write the file '{name}' in {}: {error}", prefix.display());
     let incarnation = identity::incarnation(prefix, unix_ms()).map_err(failed("incarnation"))?;
@@ -97,6 +101,7 @@ pub async fn start(
         Database::Postgres(_) => Arc::new(WriteResponder { ledger: ledger.clone(), others: queries.clone() }),
         Database::Embedded | Database::Off(_) => queries.clone(),
     };
+    let queries = Arc::new(EventResponder::new(lua.clone(), queries));
     let overview = Arc::new(OverviewQueries::new(parts.queries.traffic.clone(), live.clone(), queries));
     let options = driver::ClusterOptions {
         transport: transport::MeshOptions {

@@ -6,6 +6,7 @@ mod database_access;
 mod join;
 mod limits;
 mod listener_resources;
+mod lua;
 mod outbound;
 mod peer_plugins;
 mod plugin_tools;

@@ -39,7 +39,7 @@ use crate::node::tasks::follow::StoreFollower;
 use crate::node::tasks::publisher::Publisher;
 use crate::node::tasks::{cache_purges, retire, session_tickets, snapshot_writer, sweep, undone_changes};
 use crate::node::telemetry::{self, Telemetry};
-use crate::node::{cluster, limits, peer_plugins, plugin_tools};
+use crate::node::{cluster, limits, lua, peer_plugins, plugin_tools};
 use crate::plugin::tools::exchange_metrics::ExchangeMetrics;
 use crate::plugin::tools::response_cache::ResponseCache;
 use crate::plugin::tools::{NodeIdentity, Tools};
@@ -157,12 +157,14 @@ impl Node {
             audit: Arc::default(),
         });
         let strict = StrictLimits::new(&settings, &ledger, &counters);
+        let (lua, relay) = lua::attach(&settings, &ledger, &counters);
         let parts = cluster::ClusterParts {
             strict: &strict,
             queries: &queries,
             ledger: &ledger,
             counters: &counters,
             counts: &answering,
+            lua: &lua,
             live: &live,
             probe_sharing: &probe_sharing,
             draining: &draining,
@@ -174,6 +176,9 @@ impl Node {
         if let (Some(identity), Some(certificates)) = (identity, listener_resources.proxy_certificates()) {
             let share = session_tickets::share(certificates, identity, cluster.clone());
             tasks.spawn(stop.clone().run_until_cancelled_owned(share));
+        }
+        if let Some(relay) = relay {
+            tasks.spawn(stop.clone().run_until_cancelled_owned(relay.run(cluster.clone())));
         }
         let outbound = NodeOutbound::new(settings.proxy.upstream.trusted_certificates.clone());
         let entity_writer = LedgerEntityWriter::new(ledger.clone(), live.clone(), plugins.clone());
@@ -217,7 +222,7 @@ impl Node {
         }
         let (unsupported, flavor) = (settings.node.unsupported_plugins, settings.node.router_flavor);
         let region = settings.node.region.as_str().into();
-        let publisher = Publisher::new(ledger.clone(), live.clone(), tools, unsupported, flavor, region);
+        let publisher = Publisher::new(ledger.clone(), live.clone(), tools, unsupported, flavor, region).with_lua(lua);
         let mut node = Self {
             listener_resources,
             node_id,

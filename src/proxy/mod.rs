@@ -235,6 +235,7 @@ fn start_worker(
     let (start_sender, start_result) = std::sync::mpsc::sync_channel(1);
     let (end_sender, ended) = oneshot::channel();
     let handle = thread::Builder::new().name(format!("proxy-{number}")).spawn(move || {
+        tidegate_plugins::lua::node::set_worker_number(number);
         match Builder::new_current_thread().enable_all().build_local(LocalOptions::default()) {
             Ok(runtime) => runtime.block_on(run_worker(sockets, arguments, start_sender)),
             Err(error) => drop(start_sender.send(Err(error))),

@@ -27,12 +27,16 @@ mod connection_url;
 mod database_url;
 mod directives;
 mod log_target;
+mod lua_shared;
 mod named_files;
 mod stray_characters;
 mod unknown_names;
 mod vault;
 
 use std::path::PathBuf;
+use std::sync::Arc;
+
+use tidegate_plugins::lua::node::{LuaNode, LuaSharedOptions};
 
 use crate::entity::syntax::invisible;
 use crate::settings::raw::{RawSettings, SettingsSources};
@@ -53,6 +57,7 @@ pub struct Settings {
     /// The parameters of the connection to PostgreSQL that `database` cannot express.
     pub(crate) postgres_parameters: ConnectionParameters,
     pub cluster: cluster::ClusterSettings,
+    lua_shared: LuaSharedOptions,
     /// Whether `pg_host` is set but `database` is not. Kong would use PostgreSQL; tidegate uses the embedded store and
     /// warns about it.
     pg_host_ignored: bool,
@@ -86,6 +91,7 @@ impl Settings {
             database: database::Database::read(&mut reader),
             postgres_parameters,
             cluster: cluster::ClusterSettings::read(&mut reader, environment),
+            lua_shared: lua_shared::read(&mut reader),
             document: reader.document(),
             without_effect: raw::without_effect(&raw).into_iter().map(str::to_owned).collect(),
             unknown: unknown(&raw),
@@ -120,6 +126,13 @@ impl Settings {
         let unverified = is_unverified.then(|| "pg_ssl_verify has no effect without pg_ssl = on".to_owned());
         let of_node = [open, pg_host_ignored, unverified, self.unreplicated_configuration()].into_iter().flatten();
         self.source_warnings.iter().cloned().chain(of_node).chain(self.node.plugin_warnings()).collect()
+    }
+
+    /// Returns what the Lua states of this process share. The first call creates it from these settings.
+    pub(crate) fn install_lua_node(&self) -> Arc<LuaNode> {
+        let mut options = self.lua_shared.clone();
+        (options.workers, options.configuration) = (self.node.workers, self.document.clone());
+        LuaNode::install(&options)
     }
 
     /// Logs the warnings, and the names of the settings without effect.

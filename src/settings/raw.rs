@@ -24,6 +24,9 @@ const MARKERS: [&str; 2] = ["KONG_", "TIDEGATE_"];
 /// The secrets without which the node lets others in.
 pub(super) const GUARDS: [&str; 3] = ["admin_token", "admin_token_readonly", "cluster_secret"];
 
+/// The settings to which a directive of nginx adds its value, where it replaces that of others.
+const CUMULATIVE: [&str; 2] = ["trusted_ips", "nginx_http_lua_shared_dict"];
+
 /// Maximum size in bytes of a configuration file and of a file named by a `<NAME>_FILE` variable.
 const FILE_BYTES_MAX: usize = 1 << 20;
 
@@ -238,7 +241,7 @@ impl RawSettings {
                 continue;
             };
             let text = match self.texts.get(setting) {
-                Some(earlier) if setting == "trusted_ips" => format!("{earlier}, {text}"),
+                Some(earlier) if CUMULATIVE.contains(&setting) => format!("{earlier}, {text}"),
                 Some(_) if !overrides => continue,
                 _ => text.to_owned(),
             };

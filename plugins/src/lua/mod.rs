@@ -18,6 +18,7 @@ pub mod context;
 mod engine;
 #[cfg(feature = "lua")]
 mod libraries;
+pub mod node;
 pub mod options;
 #[cfg(feature = "lua")]
 mod pdk;
@@ -49,6 +50,7 @@ use uuid::Uuid;
 use crate::lua::absent as sandbox;
 use crate::lua::call::{LuaCall, LuaPhase};
 use crate::lua::chunk::LuaChunk;
+use crate::lua::node::LuaNode;
 
 /// Returns a function that uses `kong` and `ngx`. Fails if the code has a syntax error or the settings forbid Lua.
 pub fn function(code: &str, policy: &Arc<LuaPolicy>) -> Result<LuaChunk, String> {
@@ -61,6 +63,7 @@ pub fn function(code: &str, policy: &Arc<LuaPolicy>) -> Result<LuaChunk, String>
 pub(crate) fn function_with(code: &str, tools: &Tools) -> Result<LuaChunk, String> {
     tools.lua.check_enabled()?;
     check_syntax(code, code)?;
+    LuaNode::notice_source(code.as_bytes());
     Ok(LuaChunk::function(code, &tools.lua, Some(tools)))
 }
 

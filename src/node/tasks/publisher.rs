@@ -12,6 +12,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidegate_plugins::lua::node::LuaNode;
 use tidegate_proto::Revision;
 use tokio::sync::watch;
 
@@ -41,6 +42,8 @@ pub struct Publisher {
     router_flavor: RouterFlavor,
     /// Region of this node.
     region: Arc<str>,
+    /// Gets the changes of entities before their snapshot is published.
+    lua: Option<Arc<LuaNode>>,
     /// Problems of the previous build, which are not logged again.
     logged: HashSet<String>,
     /// Revision of the current snapshot; `None` before the first.
@@ -58,10 +61,18 @@ struct FinishedBuild {
 }
 
 impl FinishedBuild {
-    fn build(ledger: &Ledger, mut builder: SnapshotBuilder, position: Option<JournalPosition>) -> Self {
+    fn build(
+        ledger: &Ledger,
+        lua: Option<&LuaNode>,
+        mut builder: SnapshotBuilder,
+        position: Option<JournalPosition>,
+    ) -> Self {
         let before = pace::thread_cpu_time();
         let (entities, position, revision) = ledger.in_force_since(position.as_ref());
         let (snapshot, problems) = builder.update(entities, revision);
+        if let Some(lua) = lua {
+            lua.follow_entities();
+        }
         Self { builder, position, snapshot, problems, cpu_time: pace::thread_cpu_time().saturating_sub(before) }
     }
 }
@@ -79,7 +90,23 @@ impl Publisher {
         let builder = SnapshotBuilder::new(tools.clone(), unsupported)
             .with_router_flavor(router_flavor)
             .with_region(region.clone());
-        Self { ledger, live, builder, position: None, tools, unsupported, router_flavor, region, logged, published }
+        Self {
+            ledger,
+            live,
+            builder,
+            position: None,
+            tools,
+            unsupported,
+            router_flavor,
+            region,
+            lua: None,
+            logged,
+            published,
+        }
+    }
+
+    pub(in crate::node) fn with_lua(self, lua: Arc<LuaNode>) -> Self {
+        Self { lua: Some(lua), ..self }
     }
 
     /// Returns a channel with the revision of the current snapshot; `None` before the first.
@@ -118,7 +145,7 @@ impl Publisher {
 
     fn publish_blocking(&mut self) {
         let (ledger, builder, position) = self.take_builder();
-        match catch_unwind(AssertUnwindSafe(|| FinishedBuild::build(&ledger, builder, position))) {
+        match catch_unwind(AssertUnwindSafe(|| FinishedBuild::build(&ledger, self.lua.as_deref(), builder, position))) {
             Ok(built) => self.publish_built(built),
             Err(_) => tracing::error!("cannot build the configuration: the build panicked"),
         }
@@ -126,7 +153,8 @@ impl Publisher {
 
     async fn publish(&mut self) {
         let (ledger, builder, position) = self.take_builder();
-        match pace::run_in_background(move || FinishedBuild::build(&ledger, builder, position)).await {
+        let lua = self.lua.clone();
+        match pace::run_in_background(move || FinishedBuild::build(&ledger, lua.as_deref(), builder, position)).await {
             Ok(built) => self.publish_built(built),
             Err(error) => tracing::error!(%error, "cannot build the configuration, keeping the previous one"),
         }

@@ -16,6 +16,7 @@ use crate::lua::engine::host_function::{HostFunction, plain};
 use crate::lua::engine::library::Module;
 use crate::lua::engine::run;
 use crate::lua::engine::state::StateData;
+use crate::lua::node::LuaNode;
 
 /// The places that are searched after those of the settings: the working directory, and where LuaRocks installs.
 const STANDARD_PATH: &str = "./?.lua;./?/init.lua;/usr/local/share/lua/5.1/?.lua;/usr/local/share/lua/5.1/?/init.lua;\
@@ -97,6 +98,7 @@ pub(crate) fn source(file: &Path) -> io::Result<Arc<[u8]>> {
         return Ok(Arc::clone(source));
     }
     let source: Arc<[u8]> = fs::read(file)?.into();
+    LuaNode::notice_source(&source);
     sources.insert(file.to_owned(), Arc::clone(&source));
     Ok(source)
 }

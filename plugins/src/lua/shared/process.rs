@@ -1,0 +1,51 @@
+//! What Lua code can learn about its node: the settings, the secrets, and the workers.
+
+use mlua::{Lua, Value};
+use tidegate_core::entity::Kind;
+use tidegate_core::entity::kinds::vault::Vault;
+
+use crate::lua::engine::arguments::{LuaArguments, LuaResult, nil_and, one};
+use crate::lua::engine::current::tools;
+use crate::lua::engine::host_function::{HostFunction, plain};
+use crate::lua::engine::timer::is_stopping;
+use crate::lua::node::worker_number;
+use crate::lua::pdk::json::{NullMembers, from_json};
+use crate::lua::shared::values::node;
+
+pub(super) const FUNCTIONS: &[HostFunction] = &[
+    plain("internal.setting", setting),
+    plain("internal.settings", |lua, _| one(lua, from_json(lua, &node(lua).options.configuration, NullMembers::Drop)?)),
+    plain("kong.vault.is_reference", |lua, arguments| one(lua, reference(arguments).is_some())),
+    plain("kong.vault.get", secret),
+    plain("ngx.worker.id", |lua, _| one(lua, worker_number())),
+    plain("ngx.worker.count", |lua, _| one(lua, node(lua).options.workers)),
+    plain("ngx.worker.pid", |lua, _| one(lua, std::process::id())),
+    plain("ngx.worker.exiting", |lua, _| one(lua, is_stopping(lua))),
+];
+
+fn setting(lua: &Lua, arguments: &LuaArguments) -> LuaResult {
+    let node = node(lua);
+    let value = arguments.text(0, "name").ok().and_then(|name| node.options.configuration.get(name));
+    match value.filter(|value| !value.is_null()) {
+        Some(value) => one(lua, from_json(lua, value, NullMembers::Drop)?),
+        None => one(lua, Value::Nil),
+    }
+}
+
+fn secret(lua: &Lua, arguments: &LuaArguments) -> LuaResult {
+    let Some(reference) = reference(arguments) else { return nil_and(lua, "not a reference to a secret") };
+    let vaults: Vec<Vault> = match reference.starts_with("{vault://env/") {
+        true => Vec::new(),
+        false => node(lua).read_entities(|all| all.all(Kind::VAULTS).filter_map(|vault| vault.read().ok()).collect()),
+    };
+    let vaults = vaults.iter().map(|vault| (&*vault.prefix, vault.config.prefix.as_deref().unwrap_or_default()));
+    match tools(lua).secrets.with_vaults(vaults).resolve(&reference) {
+        Ok(secret) => one(lua, secret),
+        Err(reason) => nil_and(lua, &format!("could not get value from external vault ({reason})")),
+    }
+}
+
+fn reference(arguments: &LuaArguments) -> Option<String> {
+    let text = arguments.value(0).as_string()?.to_string_lossy();
+    (text.starts_with("{vault://") && text.ends_with('}')).then_some(text)
+}
