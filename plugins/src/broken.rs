@@ -12,6 +12,7 @@ use tidegate_core::plugin::{Exchange, Plugin, Step};
 use uuid::Uuid;
 
 use crate::bundled::definition;
+use crate::lua::custom::registry;
 
 struct BrokenPlugin {
     /// Why the instance could not be built, for the log.
@@ -24,10 +25,22 @@ impl Plugin for BrokenPlugin {
     }
 }
 
-/// Returns the placeholder for instance `id` of plugin `name`. If this program has no such plugin, the placeholder runs
+/// Returns the placeholder for instance `id` of plugin `name`. If this node has no such plugin, the placeholder runs
 /// first in the chain, so that no other plugin handles the request before it fails.
 pub fn instance(id: Uuid, name: &str, reason: &str) -> Instance {
-    let priority = definition(name).map_or(i32::MAX, |definition| definition.declaration.priority);
+    placeholder(id, name, reason, i32::MAX)
+}
+
+/// As `instance`, for an instance that is scoped to a consumer or a consumer group. If this node has no such plugin, the
+/// placeholder runs last, because it is selected only after another plugin has identified the consumer.
+pub fn instance_for_consumers(id: Uuid, name: &str, reason: &str) -> Instance {
+    placeholder(id, name, reason, i32::MIN)
+}
+
+fn placeholder(id: Uuid, name: &str, reason: &str, priority_if_unknown: i32) -> Instance {
+    let custom = registry::named(name).map(|plugin| &plugin.declaration);
+    let declaration = custom.or_else(|| Some(definition(name)?.declaration));
+    let priority = declaration.map_or(priority_if_unknown, |declaration| declaration.priority);
     let reason = format!("plugin instance {id} cannot run: {reason}").into();
     Instance { id, name: name.into(), priority, plugin: Box::new(BrokenPlugin { reason }) }
 }

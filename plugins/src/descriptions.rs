@@ -4,6 +4,8 @@ use std::sync::LazyLock;
 
 use tidegate_core::entity::descriptions::Descriptions;
 
+use crate::lua::custom::registry;
+
 static DESCRIPTIONS: LazyLock<Descriptions> = LazyLock::new(|| Descriptions::parse(FILES));
 
 const FILES: &[&str] = &[
@@ -21,7 +23,10 @@ const FILES: &[&str] = &[
 /// Returns the sentence about the field at the dotted `path` in the `config` of a plugin. Elements of lists and maps add
 /// no segment to a path. The empty path gives the sentence about the plugin itself.
 pub fn of_plugin(plugin_name: &str, path: &str) -> Option<&'static str> {
-    DESCRIPTIONS.find(plugin_name, path)
+    match registry::named(plugin_name) {
+        Some(custom) => custom.description(path),
+        None => DESCRIPTIONS.find(plugin_name, path),
+    }
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ pub mod delivery;
 pub mod descriptions;
 pub mod fields;
 pub(crate) mod identity;
+pub mod installed;
 pub mod logging;
 pub mod lua;
 pub mod monitoring;

@@ -19,8 +19,9 @@ use crate::store::postgres::PostgresStore;
 pub(crate) fn run(global: &GlobalOptions, file: Option<String>) -> Result<(), CommandFailure> {
     let file = file.or_else(|| global.conf.clone()).map(PathBuf::from);
     let settings = load_from(file, global.prefix.clone()).map_err(failure)?;
+    let checked = files(&settings);
     settings.log_warnings();
-    files(&settings)?;
+    checked?;
     print(&match settings.file {
         Some(file) => format!("configuration at {} is valid\n", file.display()),
         None => "configuration in the environment is valid; there is no configuration file\n".to_owned(),
@@ -28,7 +29,7 @@ pub(crate) fn run(global: &GlobalOptions, file: Option<String>) -> Result<(), Co
     Ok(())
 }
 
-/// Checks the host names and the files that the settings name, and prints the mistakes.
+/// Checks the host names, the files and the custom plugins that the settings name, and prints the mistakes.
 pub(crate) fn files(settings: &Settings) -> Result<(), CommandFailure> {
     let problems = [
         listeners(settings),
@@ -36,7 +37,7 @@ pub(crate) fn files(settings: &Settings) -> Result<(), CommandFailure> {
         certificates(settings),
         settings.file_problems(),
         postgres(settings),
-        declarative(settings),
+        settings.load_plugins().map_or_else(|problems| problems, |()| declarative(settings)),
     ]
     .concat();
     if problems.is_empty() { Ok(()) } else { Err(failure(problems)) }

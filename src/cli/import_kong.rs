@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidegate_core::clock::unix_s;
-use tidegate_plugins::bundled;
+use tidegate_plugins::installed;
 use tidegate_proto::Revision;
 use tokio::time::timeout;
 
@@ -47,7 +47,7 @@ pub(crate) fn run(
         let (tables, target) = open(access).await?;
         let release = tables.release;
         progress.print(&format!("Reading the tables of Kong {release}...\n"));
-        let plugins = bundled::declarations().with_policy(unsupported);
+        let plugins = installed::declarations().with_policy(unsupported);
         let catalog = Catalog::empty(Revision::default());
         let mut import = KongImport::new(&catalog, &plugins, unix_s(), release.major < 3);
         read(&tables, &mut import, progress).await.map_err(text)?;

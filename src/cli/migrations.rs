@@ -46,7 +46,10 @@ pub(crate) fn run(options: &MigrationOptions, settings: &Settings) -> Result<(),
         MigrationCommand::Finish => finish(access, &print_unless_quiet),
         MigrationCommand::List => list(access, &print_unless_quiet),
         MigrationCommand::Status => print_status(access),
-        MigrationCommand::ImportKong => import_kong::run(options, access, settings.node.unsupported_plugins),
+        MigrationCommand::ImportKong => {
+            settings.load_plugins().map_err(|problems| problems.join("\n"))?;
+            import_kong::run(options, access, settings.node.unsupported_plugins)
+        }
     }
 }
 

@@ -83,6 +83,7 @@ pub fn run(settings: Settings, leave: CancellationToken) -> Result<(), String> {
 
 async fn run_node(settings: Settings, leave: CancellationToken, telemetry: &Telemetry) -> Result<(), String> {
     let mut signals = Signals::listen().map_err(|error| format!("cannot install signal handlers: {error}"))?;
+    settings.load_plugins().map_err(|problems| problems.join("\n"))?;
     settings.log_warnings();
     let mut node = Node::assemble(settings, leave, telemetry).await?;
     let ended = node.serve(&mut signals, telemetry).await;

@@ -11,6 +11,7 @@
 #[doc(hidden)]
 pub mod benchmark;
 mod client;
+mod custom_plugins;
 mod exchange;
 mod grpc;
 pub(crate) mod gzip;
@@ -253,6 +254,7 @@ async fn run_worker(
     let WorkerArguments { options, streams, names, live, counters, traffic, shared, mut shutdown } = arguments;
     let worker = WorkerContext::new(options, names, &live, counters, traffic, shared).and_then(|context| {
         let worker = Rc::new(Worker::new(context));
+        custom_plugins::start(&live);
         streams.map_or(Ok(()), |streams| worker.serve_streams(streams, sockets.streams))?;
         Ok(worker)
     });

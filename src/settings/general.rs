@@ -5,11 +5,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidegate_plugins::bundled;
+use tidegate_plugins::installed;
 
 use crate::entity::kind::plugin_declaration::{Plugins, UnsupportedPlugins};
 use crate::entity::secrets::Secrets;
-use crate::entity::syntax::misspelling;
 use crate::listen::access_log::variable::DeclaredVariables;
 use crate::listen::access_log::{LogFormat, LogTarget};
 use crate::plugin::tools::lua_policy::{LuaPolicy, UntrustedLua};
@@ -30,10 +29,8 @@ pub struct NodeSettings {
     pub region: String,
     /// Number of worker threads of the proxy.
     pub workers: usize,
-    /// Names of the enabled plugins. `None`: all bundled plugins.
+    /// Names of the enabled plugins. `None`: all bundled plugins, and the custom ones.
     pub plugins: Option<Vec<String>>,
-    /// Names in the setting `plugins` that are not plugins of this program.
-    absent_plugins: Vec<String>,
     pub(super) stream_ports: Arc<StreamPorts>,
     /// What happens to enabled plugins that this version cannot run.
     pub unsupported_plugins: UnsupportedPlugins,
@@ -74,9 +71,9 @@ pub struct LogSettings {
 }
 
 impl NodeSettings {
-    /// Returns the declarations of all bundled plugins, and of the routes of the router flavor.
+    /// Returns the declarations of all bundled and loaded plugins, and of the routes of the router flavor.
     pub fn declarations(&self) -> Plugins {
-        let plugins = bundled::declarations().with_policy(self.unsupported_plugins).with_review(self.lua.clone());
+        let plugins = installed::declarations().with_policy(self.unsupported_plugins).with_review(self.lua.clone());
         let plugins = plugins.with_review(Arc::new(TraceReview(self.traces)));
         plugins.with_kind(self.router_flavor.route_kind()).with_entity_review(self.stream_ports.clone())
     }
@@ -87,18 +84,6 @@ impl NodeSettings {
             Some(enabled) => self.declarations().only(enabled),
             None => self.declarations(),
         }
-    }
-
-    /// Returns a warning for each name in the setting `plugins` that is not a plugin of this program.
-    pub(super) fn plugin_warnings(&self) -> impl Iterator<Item = String> {
-        self.absent_plugins.iter().map(|name| {
-            let known = bundled::PLUGINS.iter().map(|plugin| plugin.declaration.name).chain(["bundled"]);
-            let advice = match misspelling::nearest(name, known) {
-                Some(known) => format!("did you mean '{known}'?"),
-                None => "tidegate does not load custom plugins".to_owned(),
-            };
-            format!("unknown plugin in the setting plugins: {name}: {advice}")
-        })
     }
 
     pub fn read(reader: &mut SettingsReader, environment: &BTreeMap<String, String>) -> Self {
@@ -117,7 +102,6 @@ impl NodeSettings {
                 .parsed("nginx_worker_processes", "auto, or a whole number from 1 to 256", workers)
                 .unwrap_or(1),
             plugins: plugins(reader),
-            absent_plugins: reader.list("plugins").into_iter().filter(|name| is_absent(name)).collect(),
             stream_ports: Arc::default(),
             unsupported_plugins: match reader.text("unsupported_plugins").as_deref() {
                 Some("store") => UnsupportedPlugins::Store,
@@ -196,7 +180,7 @@ fn proxy_format(reader: &mut SettingsReader, name: Option<&str>) -> LogFormat {
     })
 }
 
-/// Returns the names of the enabled plugins. `None`: all bundled plugins.
+/// Returns the names of the enabled plugins. `None`: all bundled plugins, and the custom ones.
 fn plugins(reader: &SettingsReader) -> Option<Vec<String>> {
     let names = reader.list("plugins");
     match names.first().map(String::as_str) {
@@ -204,11 +188,6 @@ fn plugins(reader: &SettingsReader) -> Option<Vec<String>> {
         _ if names.iter().any(|name| name == "bundled") => None,
         Some(_) => Some(names),
     }
-}
-
-/// Whether an item of the setting `plugins` names a plugin that this program does not have.
-fn is_absent(name: &str) -> bool {
-    !matches!(name, "bundled" | "off") && bundled::definition(name).is_none()
 }
 
 /// Parses the number of workers: a number, or `auto` for the number of available CPUs.

@@ -27,6 +27,7 @@ mod connection_url;
 mod database_url;
 mod directives;
 mod log_target;
+mod lua;
 mod lua_shared;
 mod named_files;
 mod stray_characters;
@@ -36,9 +37,11 @@ mod vault;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use tidegate_plugins::installed;
 use tidegate_plugins::lua::node::{LuaNode, LuaSharedOptions};
 
 use crate::entity::syntax::invisible;
+use crate::plugin::tools::Tools;
 use crate::settings::raw::{RawSettings, SettingsSources};
 use crate::settings::reader::SettingsReader;
 use crate::store::postgres::ConnectionParameters;
@@ -53,6 +56,7 @@ pub struct Settings {
     pub(crate) streams: Option<streams::StreamSettings>,
     pub admin: edge::AdminSettings,
     pub(crate) console: edge::ConsoleSettings,
+    lua: lua::LuaSettings,
     pub database: database::Database,
     /// The parameters of the connection to PostgreSQL that `database` cannot express.
     pub(crate) postgres_parameters: ConnectionParameters,
@@ -88,6 +92,7 @@ impl Settings {
             streams: streams::StreamSettings::read(&mut reader, &node.prefix),
             admin: edge::AdminSettings::read(&mut reader),
             console: edge::ConsoleSettings::read(&mut reader, &node.prefix),
+            lua: lua::LuaSettings::read(&mut reader),
             database: database::Database::read(&mut reader),
             postgres_parameters,
             cluster: cluster::ClusterSettings::read(&mut reader, environment),
@@ -108,6 +113,18 @@ impl Settings {
         if reader.has_problems() { Err(reader.into_problems().iter().map(reveal).collect()) } else { Ok(settings) }
     }
 
+    /// Loads the custom plugins, once per process. The error has a text for each plugin that cannot be loaded.
+    pub(crate) fn load_plugins(&self) -> Result<(), Vec<String>> {
+        self.lua.load_plugins(&self.prepare_lua())
+    }
+
+    /// Applies the settings of Lua to this process. Returns the tools for code that runs without a node.
+    pub(crate) fn prepare_lua(&self) -> Tools {
+        self.lua.install_options();
+        self.install_lua_node();
+        Tools { lua: self.node.lua.clone(), secrets: self.node.secrets.clone(), ..Tools::none() }
+    }
+
     /// Returns warnings about settings that are valid but probably not intended.
     pub fn warnings(&self) -> Vec<String> {
         let open = self.admin.is_open().then(|| {
@@ -125,7 +142,7 @@ impl Settings {
         let is_unverified = matches!(&self.database, database::Database::Postgres(pg) if pg.ssl_verify && !pg.ssl);
         let unverified = is_unverified.then(|| "pg_ssl_verify has no effect without pg_ssl = on".to_owned());
         let of_node = [open, pg_host_ignored, unverified, self.unreplicated_configuration()].into_iter().flatten();
-        self.source_warnings.iter().cloned().chain(of_node).chain(self.node.plugin_warnings()).collect()
+        self.source_warnings.iter().cloned().chain(of_node).chain(installed::warnings()).collect()
     }
 
     /// Returns what the Lua states of this process share. The first call creates it from these settings.

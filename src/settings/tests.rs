@@ -230,7 +230,7 @@ fn files_as_people_save_them_give_the_same_settings() {
 
 #[test]
 fn probable_mistakes_are_named_with_their_place() {
-    let file = "log_levl = warn\nlog_level: warn\npg_user = \"zoë\"\npg_password = a#b\nplugins = bundled, mine, corss";
+    let file = "log_levl = warn\nlog_level: warn\npg_user = \"zoë\"\npg_password = a#b";
     let settings = load_bytes(file.as_bytes(), &[("TIDEGATE_LOGLEVEL", "warn"), ("KONG_VERSION", "3")]).unwrap();
     let expected = [
         "a.conf, line 1: unknown setting 'log_levl': did you mean 'log_level'?",
@@ -238,8 +238,6 @@ fn probable_mistakes_are_named_with_their_place() {
         "a.conf, line 4: pg_password ends at the '#', which begins a comment: write it as '\\#'",
         "a.conf, line 2 is not of the form 'name = value': log_level is not set by it",
         "TIDEGATE_LOGLEVEL: unknown setting 'loglevel': did you mean 'log_level'?",
-        "unknown plugin in the setting plugins: mine: tidegate does not load custom plugins",
-        "unknown plugin in the setting plugins: corss: did you mean 'cors'?",
     ];
     assert_eq!(settings.warnings(), expected);
 }

@@ -16,6 +16,7 @@ use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use rustls::pki_types::CertificateDer;
 use tidegate_plugins::bundled;
+use tidegate_plugins::lua::custom::configs::CustomInstances;
 use tidegate_proto::Revision;
 
 use crate::entity::Kind;
@@ -84,6 +85,8 @@ pub struct SnapshotBuilder {
     /// The plugin chain for requests that match no route.
     unmatched: Arc<PluginChain>,
     plugins_without_effect: Arc<BTreeSet<&'static str>>,
+    plugin_names: Arc<BTreeSet<Box<str>>>,
+    custom_instances: Option<Arc<CustomInstances>>,
     has_grpc_services: bool,
     chains: Chains,
     /// The chains of the previous build, while routes are linked after a change of plugins. Empty otherwise.
@@ -122,6 +125,8 @@ impl SnapshotBuilder {
             .map(|ticket| CompiledKind::new(ticket.kind, move |entity, _, _| compile_output((ticket.read)(entity))));
         let parsed = ParsedCertificates::default();
         Self {
+            plugin_names: Arc::default(),
+            custom_instances: CustomInstances::among(std::iter::empty(), &tools),
             tools,
             routes: CompiledKind::new(Kind::ROUTES, |entity, _, _| compile::route(entity, RouterFlavor::default())),
             services: CompiledKind::new(Kind::SERVICES, compile::service),
@@ -234,6 +239,8 @@ impl SnapshotBuilder {
             unmatched: Arc::clone(&self.unmatched),
             is_traced: self.instances.is_traced,
             plugins_without_effect: Arc::clone(&self.plugins_without_effect),
+            plugin_names: Arc::clone(&self.plugin_names),
+            custom_instances: self.custom_instances.clone(),
             upstreams: Arc::clone(&self.target_groups),
             has_grpc_services: self.has_grpc_services,
             router: Arc::clone(&self.router),
@@ -349,6 +356,11 @@ impl SnapshotBuilder {
     /// Rebuilds the index of plugin instances and the chain for unmatched requests.
     fn update_instances(&mut self) {
         let running = || self.plugins.compiled().filter_map(CompiledPlugin::running);
+        if self.plugins.changed() {
+            let names: BTreeSet<&str> = running().map(|plugin| &*plugin.instance.name).collect();
+            self.plugin_names = Arc::new(names.into_iter().map(Box::from).collect());
+            self.custom_instances = CustomInstances::among(running().map(|plugin| &*plugin.instance), &self.tools);
+        }
         // A stream has no consumer, so instances for consumer groups never apply to it.
         let of_streams = running().filter(|plugin| plugin.runs_for.streams && plugin.consumer_group.is_none());
         self.stream_instances = ScopedInstances::new(of_streams.map(|it| (it.scope, Arc::clone(&it.instance))));

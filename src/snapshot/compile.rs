@@ -7,8 +7,12 @@ use std::sync::Arc;
 use http::StatusCode;
 use tidegate_plugins::broken;
 use tidegate_plugins::bundled::definition;
+use tidegate_plugins::lua::custom::configs::InstanceConfig;
+use tidegate_plugins::lua::custom::registry::CustomPlugin;
+use tidegate_plugins::lua::custom::{self, registry};
 use uuid::Uuid;
 
+use crate::entity::declare::rules::value_at;
 use crate::entity::kind::plugin_declaration::UnsupportedPlugins;
 use crate::entity::kinds::consumer::Consumer;
 use crate::entity::kinds::plugin::{PluginInstance, is_for_streams_only};
@@ -19,7 +23,7 @@ use crate::entity::{Doc, Entity};
 use crate::plugin::chain::{Instance, PluginChain};
 use crate::plugin::directory::{CredentialData, Principal};
 use crate::plugin::tools::Tools;
-use crate::plugin::{BuildContext, Scope};
+use crate::plugin::{BuildContext, BuildResult, PluginDefinition, Scope};
 use crate::router::compiled::{CompiledRule, compile};
 use crate::router::expression::compile::ExpressionRule;
 use crate::router::flavor::RouterFlavor;
@@ -234,11 +238,19 @@ pub(crate) fn plugin(
     match built {
         Ok(compiled) => (Some(compiled), None),
         Err(((scope, name), reason)) => {
-            let instance = Arc::new(broken::instance(entity.id(), &name, &reason));
+            let needs_consumer = scope.consumer.is_some() || consumer_group.is_some();
+            let placeholder = if needs_consumer { broken::instance_for_consumers } else { broken::instance };
+            let instance = Arc::new(placeholder(entity.id(), &name, &reason));
             let running = RunningPlugin { scope, consumer_group, runs_for: PluginTraffic::of(entity), instance };
             (Some(CompiledPlugin::Running(running)), Some(reason))
         }
     }
+}
+
+/// What runs the instances of a plugin.
+enum PluginCode {
+    Bundled(fn(BuildContext<'_>) -> BuildResult),
+    Custom(&'static CustomPlugin),
 }
 
 /// Builds the instance of a plugin. On failure, returns the error, and the scope and name that its placeholder needs.
@@ -252,16 +264,24 @@ fn build(
     let id = |reference: Option<crate::entity::Reference>| reference.map(|reference| reference.id);
     let scope = Scope { route: id(plugin.route), service: id(plugin.service), consumer: id(plugin.consumer) };
     let failed = |reason: String| ((scope, plugin.name.clone()), reason.into_boxed_str());
-    let definition = definition(&plugin.name).ok_or_else(|| failed(format!("there is no plugin {}", plugin.name)))?;
-    let declaration = definition.declaration;
-    let Some(build_instance) = definition.build else {
-        return match unsupported {
-            UnsupportedPlugins::Store => Ok(CompiledPlugin::WithoutEffect(declaration.name)),
-            UnsupportedPlugins::Refuse => Err(failed(format!(
+    let (declaration, code) = match (registry::named(&plugin.name), definition(&plugin.name)) {
+        (Some(custom), _) => (&custom.declaration, PluginCode::Custom(custom)),
+        (None, Some(&PluginDefinition { declaration, build: Some(build), .. })) => {
+            (declaration, PluginCode::Bundled(build))
+        }
+        (None, Some(PluginDefinition { declaration, .. })) if unsupported == UnsupportedPlugins::Store => {
+            return Ok(CompiledPlugin::WithoutEffect(declaration.name));
+        }
+        (None, Some(_)) => {
+            return Err(failed(format!(
                 "this version cannot run the plugin {}; delete it, or set unsupported_plugins = store to ignore it",
-                declaration.name
-            ))),
-        };
+                plugin.name
+            )));
+        }
+        (None, None) => {
+            let way_out = "install it, and add it to the setting 'plugins'";
+            return Err(failed(format!("there is no plugin {} on this node; {way_out}", plugin.name)));
+        }
     };
     let previous = previous.and_then(CompiledPlugin::running).map(|running| &running.instance);
     let previous = previous.filter(|instance| *instance.name == *plugin.name);
@@ -269,7 +289,14 @@ fn build(
     let resolved = secrets::resolved_config(entity, plugin, declaration, &tools.secrets).map_err(failed)?;
     let config = resolved.as_ref().unwrap_or(&plugin.config);
     let build = BuildContext { id: plugin.id, config, scope, tools, previous_state: previous };
-    let mut running = build_instance(build).map_err(|reason| match resolved {
+    let built = match code {
+        PluginCode::Bundled(build_instance) => build_instance(build),
+        PluginCode::Custom(custom) => {
+            let doc = entity.doc();
+            custom::build(InstanceConfig::new(custom, &build, value_at(&doc, "instance_name").as_str()), tools)
+        }
+    };
+    let mut running = built.map_err(|reason| match resolved {
         None => failed(reason),
         Some(_) => {
             failed("the plugin rejects its config. The reason is hidden, because it may contain a secret".into())

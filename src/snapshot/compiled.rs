@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use tidegate_plugins::lua::custom::configs::CustomInstances;
 use tidegate_proto::Revision;
 use uuid::Uuid;
 
@@ -31,6 +32,10 @@ pub struct Snapshot {
     pub is_traced: bool,
     /// Names of the plugins whose enabled entities have no effect, because this version cannot run them.
     pub plugins_without_effect: Arc<BTreeSet<&'static str>>,
+    /// Names of the plugins that have enabled instances, whether or not they can run.
+    pub(crate) plugin_names: Arc<BTreeSet<Box<str>>>,
+    /// `None`: this process has no custom plugins.
+    pub(crate) custom_instances: Option<Arc<CustomInstances>>,
     pub upstreams: Arc<TargetGroups>,
     /// Whether a service has the protocol `grpc` or `grpcs`.
     pub(crate) has_grpc_services: bool,

@@ -7,6 +7,7 @@ mod commands;
 #[path = "../counterparts/mod.rs"]
 mod counterparts;
 mod harness;
+mod lua;
 mod mesh;
 mod plugins;
 mod proxy;

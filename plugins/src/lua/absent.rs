@@ -7,7 +7,8 @@ use uuid::Uuid;
 use crate::lua::call::{LuaCall, LuaPhase};
 use crate::lua::chunk::LuaChunk;
 
-const REFUSAL: &str = "this build of tidegate cannot run Lua code: it was built without the cargo feature 'lua'";
+pub(super) const REFUSAL: &str =
+    "this build of tidegate cannot run Lua code: it was built without the cargo feature 'lua'";
 
 pub(super) fn step(_: &[LuaChunk], _: &LuaPhase<'_>, _: Uuid, _: &mut Exchange<'_>) -> Step {
     Step::Fail(REFUSAL.into())

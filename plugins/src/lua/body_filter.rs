@@ -22,6 +22,8 @@ pub(crate) struct LuaFilter {
     exchange: StoredExchange,
     chunk: FilteredChunk,
     state: FilterState,
+    /// The state after the code has failed.
+    on_failure: FilterState,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -29,6 +31,8 @@ enum FilterState {
     Running,
     /// A function failed. The rest of the body is sent unchanged.
     Failed,
+    /// A function failed. The rest of the body is withheld, and the response is aborted.
+    BrokenOff,
     /// The last piece was sent, or a function ended the body early. Further pieces are dropped.
     Ended,
 }
@@ -42,7 +46,14 @@ impl LuaFilter {
         head: &ResponseHead,
     ) -> Self {
         let chunk = FilteredChunk { status: head.status, headers: head.headers.clone(), ..FilteredChunk::default() };
-        Self { run, context, exchange: StoredExchange::new(exchange), chunk, state: FilterState::Running }
+        let (state, on_failure) = (FilterState::Running, FilterState::Failed);
+        Self { run, context, exchange: StoredExchange::new(exchange), chunk, state, on_failure }
+    }
+
+    /// Makes a failure of the code abort the response.
+    #[cfg(feature = "lua")]
+    pub(crate) fn breaking_off(self) -> Self {
+        Self { on_failure: FilterState::BrokenOff, ..self }
     }
 }
 
@@ -51,16 +62,21 @@ impl BodyFilter for LuaFilter {
         if let Some(context) = &self.context {
             context.extend_response_body(data, KEPT_BYTES_MAX);
         }
-        let Self { run: Some(run), exchange, chunk, state, .. } = self else { return out.extend_from_slice(data) };
+        let Self { run: Some(run), exchange, chunk, state, on_failure, .. } = self else {
+            return out.extend_from_slice(data);
+        };
         match state {
             FilterState::Running => {}
             FilterState::Failed => return out.extend_from_slice(data),
-            FilterState::Ended => return,
+            FilterState::BrokenOff | FilterState::Ended => return,
         }
         (chunk.data, chunk.is_last) = (data.to_vec(), is_last);
         let phase = LuaPhase::BodyFilter(chunk);
         if !run(&mut exchange.exchange(), phase) {
-            *state = FilterState::Failed;
+            *state = *on_failure;
+            if *state == FilterState::BrokenOff {
+                return;
+            }
             out.append(&mut std::mem::take(&mut chunk.collected));
         } else if chunk.is_last {
             *state = FilterState::Ended;
@@ -70,6 +86,10 @@ impl BodyFilter for LuaFilter {
 
     fn keeps_length(&self) -> bool {
         self.run.is_none()
+    }
+
+    fn failure(&self) -> Option<&'static str> {
+        (self.state == FilterState::BrokenOff).then_some("the body_filter of a plugin failed")
     }
 
     fn buffered_bytes(&self) -> usize {

@@ -14,6 +14,7 @@ pub mod call;
 mod called_names;
 pub mod chunk;
 pub mod context;
+pub mod custom;
 #[cfg(feature = "lua")]
 mod engine;
 #[cfg(feature = "lua")]
@@ -26,6 +27,8 @@ mod pdk;
 mod phase;
 #[cfg(feature = "lua")]
 mod sandbox;
+#[cfg(feature = "lua")]
+mod schema;
 #[cfg(feature = "lua")]
 mod shared;
 #[cfg(feature = "lua")]

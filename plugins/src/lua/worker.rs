@@ -15,11 +15,11 @@ use crate::lua::engine::library::Library;
 use crate::lua::engine::setup::new_state;
 use crate::lua::engine::state::StateData;
 use crate::lua::engine::timer;
-use crate::lua::{engine, libraries, options, pdk, shared, socket};
+use crate::lua::{engine, libraries, options, pdk, schema, shared, socket};
 
 /// In the order in which their scripts run.
 pub(super) const LIBRARIES: &[Library] =
-    &[engine::LIBRARY, pdk::LIBRARY, socket::LIBRARY, shared::LIBRARY, libraries::LIBRARY];
+    &[engine::LIBRARY, pdk::LIBRARY, socket::LIBRARY, shared::LIBRARY, libraries::LIBRARY, schema::LIBRARY];
 
 /// Time for which exchanges can still use a state that was replaced.
 const RETIREMENT: Duration = Duration::from_secs(60);

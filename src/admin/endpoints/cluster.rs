@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use serde_json::{Value, json};
 use tidegate_core::version::split_build;
+use tidegate_plugins::bundled;
+use tidegate_plugins::lua::custom::registry;
 use uuid::Uuid;
 
 use crate::admin::endpoints::info::uuid_of_node;
@@ -17,10 +19,14 @@ use crate::admin::message::query::{encode_offset, link};
 use crate::admin::message::reply::{self, Reply};
 use crate::admin::server::cross_site;
 use crate::cluster::core::databases::DatabaseRelation;
+use crate::cluster::core::plugin_lists::{self, PeerPluginLists};
 use crate::cluster::core::view::{ClusterView, Member, MemberState};
 use crate::entity::catalog::conflicts::{DanglingReference, KeyConflict};
 use crate::entity::{Doc, Kind};
 use crate::pace;
+
+/// Maximum number of missing plugins that a problem names.
+const MISSING_PLUGINS_MAX: usize = 5;
 
 const DEPRECATION: HeaderName = HeaderName::from_static("deprecation");
 
@@ -42,7 +48,8 @@ pub(crate) fn show(handles: &AdminHandles) -> Reply {
     }))
 }
 
-/// Returns the problems of this node as (code, sentence): dead members, an outage of the store, and those on the board.
+/// Returns the problems of this node as (code, sentence): dead members, an outage of the store, missing
+/// plugins, and those on the board.
 pub(crate) fn problems(handles: &AdminHandles, view: &ClusterView) -> Vec<(&'static str, String)> {
     let dead = view.nodes.iter().filter(|member| member.state == MemberState::Dead);
     let dead: Vec<&str> = dead.map(|member| member.node_id.as_str()).collect();
@@ -61,7 +68,29 @@ pub(crate) fn problems(handles: &AdminHandles, view: &ClusterView) -> Vec<(&'sta
     let outage = "the node cannot use its database, and serves the configuration that it has: its log names the cause";
     let outage = (!handles.ledger.reachable()).then(|| ("database_unreachable", outage.to_owned()));
     let dead = sentence.map(|sentence| ("nodes_dead", sentence));
-    dead.into_iter().chain(outage).chain(handles.ledger.problems().list()).collect()
+    let missing = missing_plugins(handles, view).map(|sentence| ("plugin_missing", sentence));
+    dead.into_iter().chain(outage).chain(missing).chain(handles.ledger.problems().list()).collect()
+}
+
+/// Returns a sentence about the custom plugins that have enabled instances, and that some nodes lack.
+fn missing_plugins(handles: &AdminHandles, view: &ClusterView) -> Option<String> {
+    let (snapshot, published) = (handles.live.load()?, handles.cluster.published(plugin_lists::KEY));
+    // Without a database, each node has a configuration of its own.
+    let peers = handles.ledger.store().writable().then(|| PeerPluginLists::new(view, &published));
+    let peers_with =
+        |name: &str, has_it| peers.as_ref().map(|peers| peers.with_custom(name, has_it)).unwrap_or_default();
+    let clauses = snapshot.plugin_names.iter().filter_map(|name| {
+        let (is_here, is_bundled) = (registry::named(name).is_some(), bundled::definition(name).is_some());
+        let lacking = if is_here || !peers_with(name, true).is_empty() { peers_with(name, false) } else { Vec::new() };
+        let lacks_here = !is_here && !(is_bundled && peers_with(name, true).is_empty());
+        let nodes =
+            plugin_lists::some_nodes(&[&Vec::from_iter(lacks_here.then_some(&*view.me))[..], &lacking].concat())?;
+        let effect = if is_bundled { "the bundled one runs instead" } else { "its requests fail with status 500" };
+        Some(format!("the plugin '{}' is missing on {nodes}, where {effect}", name.escape_debug()))
+    });
+    let clauses: Vec<String> = clauses.take(MISSING_PLUGINS_MAX).collect();
+    let way_out = "install the plugin there and add it to the setting 'plugins', or disable its instances";
+    (!clauses.is_empty()).then(|| format!("{}: {way_out}", clauses.join("; ")))
 }
 
 /// `DELETE /cluster/nodes/{node_id}`: removes a node that has ended from the list of members, on all nodes. The id may

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use http::StatusCode;
 use serde_json::{Value, json};
 use tidegate_core::lock::Lock;
+use tidegate_plugins::lua::custom::registry;
 use tidegate_proto::Revision;
 use uuid::Uuid;
 
@@ -22,6 +23,7 @@ use crate::admin::message::query::QueryArguments;
 use crate::admin::message::reply::{self, Reply};
 use crate::admin::paths::{children, enabled_kinds, parents};
 use crate::entity::Kind;
+use crate::entity::kind::plugin_declaration::PluginDeclaration;
 use crate::entity::kind::plugin_declaration::Plugins;
 use crate::listen::access_log::AccessLog;
 
@@ -59,11 +61,11 @@ impl NodeInfo {
         let database = configuration["database"].take();
         configuration["database"] = if database == "off" { "off" } else { "postgres" }.into();
         configuration["log_level"] = handles.log_level.current().into();
-        let available: serde_json::Map<String, Value> = handles
-            .plugins
-            .iter()
-            .map(|plugin| (plugin.name.to_owned(), json!({ "version": KONG_VERSION, "priority": plugin.priority })))
-            .collect();
+        let described = |plugin: &PluginDeclaration| {
+            let version = registry::named(plugin.name).map_or(KONG_VERSION, |custom| &custom.version);
+            (plugin.name.to_owned(), json!({ "version": version, "priority": plugin.priority }))
+        };
+        let available: serde_json::Map<String, Value> = handles.plugins.iter().map(described).collect();
         json!({
             "tagline": "Welcome to tidegate",
             "version": KONG_VERSION,

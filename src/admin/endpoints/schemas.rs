@@ -4,6 +4,7 @@ use http::StatusCode;
 use serde_json::{Value, json};
 use tidegate_core::entity::descriptions;
 use tidegate_plugins::descriptions::of_plugin as plugin_description;
+use tidegate_plugins::lua::custom::registry;
 
 use crate::admin::message::reply::{self, Reply};
 use crate::entity::kind::plugin_declaration::{PluginDeclaration, Plugins};
@@ -31,6 +32,9 @@ pub(crate) fn of_kind(name: &str, plugins: &Plugins) -> Reply {
 
 pub(crate) fn of_plugin(name: &str, plugins: &Plugins) -> Reply {
     let Some(plugin) = plugins.named(name) else { return no_plugin(name) };
+    if let Some(custom) = registry::named(name) {
+        return reply::ok(&custom.schema);
+    }
     described(schema::of_plugin(Kind::PLUGINS, plugin), |path| match path.strip_prefix("config.") {
         Some(path) => plugin_description(name, path),
         None if path == "config" => plugin_description(name, ""),

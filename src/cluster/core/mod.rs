@@ -12,6 +12,7 @@ pub mod databases;
 pub mod hybrid_clock;
 pub mod members;
 pub mod plausibility;
+pub(crate) mod plugin_lists;
 pub mod problems;
 pub mod refusal;
 pub mod registers;

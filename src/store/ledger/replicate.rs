@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use tidegate_plugins::bundled;
+use tidegate_plugins::installed;
 use tidegate_proto::VersionVector;
 use tidegate_proto::frame::{EntityRecord, Span};
 use tokio::sync::broadcast;
@@ -119,7 +119,7 @@ impl Ledger {
     /// Returns the plugins with which documents of peers are validated. `None` while the cluster has several versions
     /// of tidegate, because a newer version may allow more.
     pub(super) fn document_check(&self) -> Option<Plugins> {
-        self.peers.has_one_version().then(bundled::declarations)
+        self.peers.has_one_version().then(installed::common_declarations)
     }
 
     fn log_rejected(&self, span: &DecodedSpan) {

@@ -122,10 +122,7 @@ consumers:
         assert!(response.header("warning").unwrap_or_default().contains(warning), "{warning}: {:?}", response.headers);
     }
 
-    let node = Node::started([("plugins", "bundled, mine")]);
-    node.wait_for_log("unknown plugin in the setting plugins: mine");
-    let refused = node.admin("POST", "/plugins", &json!({"name": "mine"})).unwrap();
-    assert!(refused.status == 400 && refused.text().contains("does not load custom plugins"), "{}", refused.text());
+    let node = Node::started([("database", "embedded")]);
     let service = json!({"url": "https://127.0.0.1:1", "tags": ["http-version:3"]});
     let batch = json!([{"method": "POST", "path": "/services", "body": service}]);
     for (path, body) in [("/services", &service), ("/schemas/services/validate", &service), ("/batch", &batch)] {

@@ -1,8 +1,8 @@
 //! The first step to a new plugin entity: choosing the plugin.
 
 use maud::html;
-use tidegate_plugins::bundled;
 use tidegate_plugins::descriptions::of_plugin;
+use tidegate_plugins::installed;
 
 use crate::admin::console::page::Page;
 use crate::admin::console::pages::config::form::controls::sentence;
@@ -19,8 +19,7 @@ pub(super) fn page(visit: &Visit, view: &KindView) -> Page {
     let allowed = plugins.filter(|plugin| scopes.iter().all(|(field, _)| plugin.scopes.contains(field)));
     let mut names: Vec<&str> = allowed.map(|plugin| plugin.name).collect();
     names.sort_unstable();
-    let runs = |name: &&str| bundled::definition(name).is_none_or(|definition| definition.build.is_some());
-    let (running, stored): (Vec<&str>, Vec<&str>) = names.into_iter().partition(runs);
+    let (running, stored): (Vec<&str>, Vec<&str>) = names.into_iter().partition(|name| installed::can_run(name));
     let path = format!("{}/new", view.list_path());
     let content = html! {
         @for (heading, names) in [("Choose a plugin", running), ("Plugins that this version cannot run", stored)] {

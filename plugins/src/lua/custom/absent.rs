@@ -1,0 +1,22 @@
+//! Stands in for the loader in builds without the cargo feature `lua`.
+
+use std::sync::Arc;
+
+use tidegate_core::plugin::BuildResult;
+use tidegate_core::plugin::tools::Tools;
+
+use crate::lua::absent::REFUSAL;
+use crate::lua::custom::configs::{CustomInstances, InstanceConfig};
+use crate::lua::custom::registry::CustomPlugin;
+
+pub(super) fn load(_: &str, _: &Tools) -> Result<Option<&'static CustomPlugin>, String> {
+    Err(REFUSAL.to_owned())
+}
+
+pub(super) fn build(_: InstanceConfig, _: &Tools) -> BuildResult {
+    Err(REFUSAL.to_owned())
+}
+
+pub(super) fn start_worker(_: Box<dyn Fn() -> Option<Arc<CustomInstances>>>) {}
+
+pub(super) fn reconfigure() {}

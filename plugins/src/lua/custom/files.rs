@@ -1,0 +1,49 @@
+//! Finds the files of a plugin.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use mlua::Lua;
+
+use crate::lua::custom::program::module_name;
+use crate::lua::engine::modules;
+
+/// Maximum depth of folders that are searched. Symbolic links can form a cycle.
+const DEPTH_MAX: usize = 8;
+/// Folders of a repository whose code is not part of a running plugin.
+const OTHER_FOLDERS: [&str; 7] = ["migrations", "node_modules", "servroot", "spec", "t", "test", "tests"];
+
+/// Reads the code of a plugin now, so that a module which is loaded later, such as within a request, has the same
+/// version as the handler.
+pub(super) fn read_ahead(lua: &Lua, plugin: &str, handler: &Path) {
+    let folder = handler.parent().unwrap_or(handler);
+    for part in below(folder, "lua").iter().filter_map(|file| relative_module(folder, file)) {
+        drop(modules::file(lua, &module_name(plugin, &part)).map(|file| modules::source(&file)));
+    }
+}
+
+/// Returns the files with an extension below a folder, in the order of their paths.
+pub(super) fn below(folder: &Path, extension: &str) -> Vec<PathBuf> {
+    let (mut files, mut folders) = (Vec::new(), vec![(folder.to_owned(), 0)]);
+    while let Some((folder, depth)) = folders.pop() {
+        for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+            let (name, path) = (entry.file_name().to_string_lossy().into_owned(), entry.path());
+            if name.starts_with('.') {
+                continue;
+            }
+            if path.is_dir() && depth < DEPTH_MAX && !OTHER_FOLDERS.contains(&name.as_str()) {
+                folders.push((path, depth + 1));
+            } else if path.extension().is_some_and(|found| found == extension) && path.is_file() {
+                files.push(path);
+            }
+        }
+    }
+    files.sort();
+    files
+}
+
+/// Returns the dotted name under which a file is found from a folder on the search path.
+pub(super) fn relative_module(folder: &Path, file: &Path) -> Option<String> {
+    let name = file.strip_prefix(folder).ok()?.to_str()?.strip_suffix(".lua")?;
+    Some(name.strip_suffix("/init").unwrap_or(name).replace('/', "."))
+}

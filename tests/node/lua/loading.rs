@@ -1,0 +1,86 @@
+//! Custom plugins in the commands, in the Admin API, and in a cluster whose nodes differ.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::commands::command::check;
+use crate::harness::backend::Backend;
+use crate::harness::fleet::Fleet;
+use crate::lua::plugin_folder::{PluginFolder, add_route};
+use crate::scenario::client::Client;
+
+const GREETS: &str = "function Handler:access(config) kong.response.exit(200, config.text) end";
+const FIELDS: &str =
+    "{ text = { type = 'string', default = 'hello', match = '^%l+$', description = 'The greeting.' } },
+    { times = { type = 'integer', one_of = { 1, 2 } } }";
+
+#[test]
+fn commands_name_the_plugins_that_cannot_load() {
+    let folder = PluginFolder::new().with("bad", "local x = nil + 1", "").with("greeter", GREETS, FIELDS);
+    let node = folder.node(&[("plugins", "bundled, bad, absent, corss")]);
+    for command in ["check", "start"] {
+        check(&node, command, 1, "", "kong/plugins/bad/handler.lua:2: attempt to perform arithmetic");
+        check(&node, command, 1, "", "absent plugin is enabled but not installed");
+    }
+    check(&node, "check", 1, "", "did you mean 'cors'?");
+
+    let folder = folder.with_file("kong/plugins/greeter/daos.lua", "return {}");
+    let node = folder.node(&[("plugins", "greeter")]);
+    check(&node, "check", 0, "is valid", "plugin 'greeter': daos.lua is not loaded");
+    for (text, status, stdout, stderr) in [("hi", 0, "parse successful", ""), ("Hi", 1, "", "invalid value: Hi")] {
+        let file = json!({"_format_version": "3.0", "plugins": [{"name": "greeter", "config": {"text": text}}]});
+        std::fs::write(node.prefix().join("kong.yml"), file.to_string()).unwrap();
+        check(&node, "config parse kong.yml", status, stdout, stderr);
+    }
+}
+
+#[test]
+fn the_admin_api_treats_a_custom_plugin_like_a_bundled_one() {
+    let file = json!({"_format_version": "3.0", "routes": [{"paths": ["/"], "plugins": [{"name": "greeter"}]}]});
+    let folder = PluginFolder::new().with("greeter", GREETS, FIELDS);
+    let settings = [("plugins", "greeter"), ("database", "off"), ("declarative_config_string", &file.to_string())];
+    let node = folder.start(&settings);
+    assert_eq!(node.get(node.proxy, "/").unwrap().text(), "hello");
+
+    let get = |path: &str| node.admin_ok("GET", path, &Value::Null);
+    assert_eq!(get("/plugins/enabled")["enabled_plugins"], json!(["greeter"]));
+    assert_eq!(get("/")["plugins"]["available_on_server"], json!({"greeter": {"version": "1.0.0", "priority": 1000}}));
+    assert_eq!(get("/schemas/plugins/greeter")["fields"][1]["config"]["fields"][0]["text"]["match"], "^%l+$");
+    let described = &get("/openapi.json")["components"]["schemas"]["GreeterConfig"]["properties"]["text"];
+    assert_eq!(described["description"], "The greeting.");
+    let invalid = json!({"name": "greeter", "config": {"text": "Hi", "times": 3}});
+    let refused = node.admin("POST", "/schemas/plugins/validate", &invalid).unwrap().json().unwrap();
+    let message = "2 schema violations (config.text: invalid value: Hi; config.times: expected one of: 1, 2)";
+    assert_eq!(refused["message"], message);
+}
+
+#[test]
+fn a_node_that_lacks_a_plugin_fails_its_requests_and_keeps_its_instances() {
+    let (folder, backend) = (PluginFolder::new().with("greeter", GREETS, FIELDS), Backend::responding_ok());
+    let fleet = Fleet::start(2, |node| if node == 0 { folder.settings() } else { Vec::new() });
+    let (with, without) = (&fleet.nodes[0], &fleet.nodes[1]);
+    add_route(with, "greeted", &backend.url(), &[("greeter", json!({"times": 2}))]);
+    add_route(with, "open", &backend.url(), &[]);
+    add_route(with, "keyed", &backend.url(), &[("key-auth", json!({}))]);
+    with.admin_ok("POST", "/consumers", &json!({"username": "ann"}));
+    with.admin_ok("POST", "/consumers/ann/key-auth", &json!({"key": "k"}));
+    let of_ann = with.admin_ok("POST", "/consumers/ann/plugins", &json!({"name": "greeter"}));
+    let problems = |node: usize| fleet.cluster_view(node)["problems"].to_string();
+    let lacking = fleet.cluster_view(1)["self"].as_str().unwrap().to_owned();
+    let sentence = format!("the plugin 'greeter' is missing on {lacking}, where its requests fail");
+    fleet.until("no problem", |fleet| fleet.is_converged(2) && (0..2).all(|node| problems(node).contains(&sentence)));
+
+    let statuses = |node: usize| {
+        let mut client = Client::new(fleet.nodes[node].proxy, false);
+        let paths = ["/greeted", "/keyed?apikey=k", "/open"];
+        paths.map(|path| client.request("GET", path, &[], b"", Duration::from_secs(30)).unwrap().status)
+    };
+    fleet.until("other statuses", |_| [statuses(0), statuses(1)] == [[200; 3], [500, 500, 200]]);
+    let path = format!("/plugins/{}", of_ann["id"].as_str().unwrap());
+    assert_eq!(without.admin_ok("GET", &path, &Value::Null), of_ann);
+    check(without, "cluster status --check", 2, &sentence, "");
+
+    with.admin_ok("POST", "/plugins", &json!({"name": "greeter"}));
+    fleet.until("a global instance does not fail all routes", |_| statuses(1) == [500; 3]);
+}
