@@ -10,6 +10,7 @@ mod grpc;
 mod ldap;
 mod openapi;
 mod otlp;
+mod programs;
 mod python;
 mod streams;
 mod tokens;

@@ -1,0 +1,77 @@
+//! Runs programs of others in a folder of their own.
+
+use std::fs::{self, File};
+use std::net::{SocketAddr, TcpStream};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use tempfile::TempDir;
+
+use crate::harness::skip;
+use crate::harness::streams::WAIT_MAX;
+use crate::harness::time_limits::in_time;
+
+/// A folder in which programs run. The servers among them are killed when it is dropped.
+pub(super) struct Programs {
+    folder: TempDir,
+    servers: Vec<Child>,
+}
+
+impl Programs {
+    /// Returns `None` if the test is skipped, because one of these programs is missing.
+    pub(super) fn with(names: &[&str]) -> Option<Self> {
+        let has_all = names.iter().all(|name| skip::program(name).is_some());
+        has_all.then(|| Self { folder: tempfile::tempdir().unwrap(), servers: Vec::new() })
+    }
+
+    pub(super) fn command(&self, line: &str) -> Command {
+        let mut words = line.split_whitespace();
+        let mut command = Command::new(skip::program(words.next().unwrap()).unwrap());
+        command.args(words).current_dir(&self.folder);
+        command
+    }
+
+    pub(super) fn write(&self, name: &str, text: &str) {
+        fs::write(self.folder.path().join(name), text).unwrap();
+    }
+
+    pub(super) fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.folder.path().join(name)).unwrap()
+    }
+
+    /// Starts a server and waits until it accepts TCP connections.
+    pub(super) fn serve(&mut self, address: SocketAddr, line: &str) {
+        let log = File::create(self.folder.path().join("log")).unwrap();
+        let server = self.command(line).stdin(Stdio::piped()).stdout(log.try_clone().unwrap()).stderr(log).spawn();
+        self.servers.push(server.unwrap());
+        let start = Instant::now();
+        while TcpStream::connect(address).is_err() {
+            assert!(in_time(start.elapsed(), WAIT_MAX), "{line}: {}", self.read("log"));
+            std::thread::sleep(Duration::from_millis(10));
+        }
+    }
+
+    /// Runs a program with this input. Returns its output, or that of errors if it fails.
+    pub(super) fn run(&self, line: &str, input: &str) -> Result<String, String> {
+        self.write("input", input);
+        let output = self.command(line).stdin(File::open(self.folder.path().join("input")).unwrap()).output().unwrap();
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
+        if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+    }
+
+    /// Creates `NAME.pem` and `NAME.key`, a self-signed certificate for the name `NAME.test`.
+    pub(super) fn create_certificate(&self, name: &str) {
+        let key = format!("-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout {name}.key");
+        let names = format!("-subj /CN={name}.test -addext subjectAltName=DNS:{name}.test");
+        self.run(&format!("openssl req -x509 {key} {names} -out {name}.pem"), "").unwrap();
+    }
+}
+
+impl Drop for Programs {
+    fn drop(&mut self) {
+        for server in &mut self.servers {
+            let _ = server.kill();
+            let _ = server.wait();
+        }
+    }
+}
