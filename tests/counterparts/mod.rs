@@ -8,6 +8,7 @@ mod clients;
 mod console;
 mod grpc;
 mod ldap;
+mod lua_clients;
 mod openapi;
 mod otlp;
 mod programs;

@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::net::{SocketAddr, TcpStream};
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -24,19 +25,23 @@ impl Programs {
         has_all.then(|| Self { folder: tempfile::tempdir().unwrap(), servers: Vec::new() })
     }
 
-    pub(super) fn command(&self, line: &str) -> Command {
+    fn command(&self, line: &str) -> Command {
         let mut words = line.split_whitespace();
         let mut command = Command::new(skip::program(words.next().unwrap()).unwrap());
         command.args(words).current_dir(&self.folder);
         command
     }
 
+    pub(super) fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
     pub(super) fn write(&self, name: &str, text: &str) {
-        fs::write(self.folder.path().join(name), text).unwrap();
+        fs::write(self.path(name), text).unwrap();
     }
 
     pub(super) fn read(&self, name: &str) -> String {
-        fs::read_to_string(self.folder.path().join(name)).unwrap()
+        fs::read_to_string(self.path(name)).unwrap()
     }
 
     /// Starts a server and waits until it accepts TCP connections.
