@@ -193,7 +193,7 @@ end
 function Session:destroy()
   expect_open(self, "destroy")
   session_cookie.clear(self.name, self.attributes, 1)
-  if self.options.remember then
+  if self.options.remember or ngx.var["cookie_" .. self.remember_name] then
     session_cookie.clear(self.remember_name, self.attributes, 1)
   end
   self.state = "closed"

@@ -19,7 +19,8 @@ end
 
 local rsa, ec, digest = pkey.new(samples.rsa), pkey.new(samples.ec), require("resty.openssl.digest").new("sha256")
 digest:update("hel", "lo")
-equal(rsa:sign(digest), samples.rsa_signature)
+local pkcs1 = rsa:tostring("private", "DER"):sub(27)
+equal(pkey.new(pkcs1):sign(digest), samples.rsa_signature)
 equal(rsa:verify(samples.pss_signature, "hello", "sha384", PSS), true)
 equal(rsa:verify(samples.pss_signature, "hello", "sha384"), false)
 equal(rsa:decrypt(samples.oaep_ciphertext, OAEP), "hello")

@@ -32,6 +32,8 @@ local confused, unsigned = parser.encode({}, samples.ec_public, "HS256"), base64
 equal(jwt:verify(samples.ec_public, confused).verified, false)
 equal(parser:new(confused):verify_signature(samples.ec_public), false)
 equal(jwt:verify(samples.ec_public, parser.encode({}, samples.rsa, "RS256")).verified, false)
+local jwk = pkey.new(samples.ec):tostring("public", "JWK")
+equal(jwt:verify(jwk, parser.encode({}, jwk, "HS256")).verified, false)
 equal(jwt:verify("key", unsigned).reason, "Unsupported algorithm none")
 refused("invalid alg", parser:new(unsigned))
 equal(jwt:verify(nil, confused).verified, false)

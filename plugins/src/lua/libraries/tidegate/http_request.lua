@@ -99,7 +99,7 @@ function http_request.build(params, defaults)
     if not name:find(TOKEN) then
       return nil, string.format("invalid header name %q", name)
     end
-    for _, value in ipairs(type(values) == "table" and values or { values }) do
+    for _, value in pairs(type(values) == "table" and values or { values }) do
       value = tostring(value)
       if value:find("[%z\r\n]") then
         return nil, "invalid value of the header " .. name .. ": it contains a line break or a zero byte"

@@ -57,7 +57,7 @@ function jws.verify(name, key, message, signature)
   local algorithm = ALGORITHMS[name]
   if not algorithm.kty then
     -- The sender chooses the algorithm, and must not be able to use a public key as a secret.
-    return type(key) == "string" and not encoding.is_pem(key)
+    return type(key) == "string" and not encoding.is_pem(key) and not key:find('"kty"', 1, true)
       and native.equal(native.hmac(algorithm.digest, key, message), signature)
   end
   local members, reason = read_key(name, key)

@@ -38,7 +38,7 @@ local function read(text, format)
     return native.read_key(text)
   end
   local members = format ~= "PEM"
-    and (native.read_key(encoding.pem("PUBLIC KEY", text)) or native.read_key(encoding.pem("PRIVATE KEY", text)))
+    and (native.read_key(encoding.pem("PRIVATE KEY", text)) or native.read_key(encoding.pem("PUBLIC KEY", text)))
   return members, not members and "expect a key as PEM, DER or JWK" or nil
 end
 
