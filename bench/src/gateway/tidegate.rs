@@ -11,6 +11,20 @@ use crate::BenchResult;
 use crate::gateway::{GatewayOptions, GatewayProgram, TlsFiles, free_address, version};
 use crate::workload::{KEY, ROUTES, SHARED_PATHS, TARGETS, WorkloadKind, prefix, tenant};
 
+/// Plugins in Lua: the name, the fields of the config, and the code of the phase `access`.
+const CUSTOM_PLUGINS: [(&str, &str, &str); 2] = [
+    (
+        "copy-header",
+        "{ from = { type = 'string', default = 'y' } }, { to = { type = 'string', default = 'x' } }",
+        "kong.service.request.set_header(config.to, kong.request.get_header(config.from))",
+    ),
+    (
+        "call-http",
+        "{ url = { type = 'string' } }",
+        "assert(assert(require('resty.http').new():request_uri(config.url)).status == 200)",
+    ),
+];
+
 /// Returns the build at `program`, or by default the one in the folder of this benchmark program.
 pub fn find(name: &str, program: Option<PathBuf>) -> BenchResult<GatewayProgram> {
     let program = self::program(program)?;
@@ -36,6 +50,9 @@ fn prepare(program: &Path, setup: &GatewayOptions<'_>) -> BenchResult<Command> {
     }
     if setup.workload.name == "opentelemetry" {
         command.env("TIDEGATE_TRACING_INSTRUMENTATIONS", "all");
+    }
+    if setup.workload.name == "custom-plugin" {
+        install_plugins(&mut command, setup.folder)?;
     }
     if setup.workload.kind == WorkloadKind::Balanced {
         let hosts = setup.folder.join("hosts");
@@ -78,6 +95,22 @@ pub fn node(
     ];
     command.arg("start").envs(settings.map(|(name, value)| (format!("TIDEGATE_{name}"), value)));
     Ok(command)
+}
+
+/// Writes the plugins of `CUSTOM_PLUGINS` to `folder`, and makes the node load them.
+pub fn install_plugins(command: &mut Command, folder: &Path) -> BenchResult<()> {
+    let mut names = "bundled".to_owned();
+    for (name, fields, access) in CUSTOM_PLUGINS {
+        let plugin = folder.join("kong/plugins").join(name);
+        std::fs::create_dir_all(&plugin)?;
+        let config = format!("{{ config = {{ type = 'record', fields = {{ {fields} }} }} }}");
+        std::fs::write(plugin.join("schema.lua"), format!("return {{ name = '{name}', fields = {{ {config} }} }}"))?;
+        let handler = format!("return {{ PRIORITY = 1, VERSION = '1.0', access = function(_, config) {access} end }}");
+        std::fs::write(plugin.join("handler.lua"), handler)?;
+        write!(names, ",{name}")?;
+    }
+    command.env("TIDEGATE_PLUGINS", names).env("TIDEGATE_LUA_PACKAGE_PATH", folder.join("?.lua"));
+    Ok(())
 }
 
 /// Returns the host name of a target in the workload `balanced`.

@@ -15,6 +15,9 @@ use tidegate_bench::message::MessageReader;
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 const BUFFER_LEN: usize = 64 * 1024;
 
+/// Maximum time until a node under callgrind accepts connections.
+const START_MAX: Duration = Duration::from_secs(120);
+
 pub enum TestClient {
     Http1 { stream: TcpStream, request: Vec<u8>, buffer: Vec<u8> },
     Http2 { program: PathBuf, address: SocketAddr },
@@ -94,4 +97,15 @@ mod tests {
         assert_eq!(succeeded(&format!("starting\n{line}\nstatus codes: 20 2xx")), Some(19));
         assert_eq!(succeeded("Could not resolve host"), None);
     }
+}
+
+pub fn wait_until_it_listens(gateway: &mut RunningGateway) -> BenchResult<()> {
+    let start = Instant::now();
+    while std::net::TcpStream::connect(gateway.tls.unwrap_or(gateway.address)).is_err() {
+        if start.elapsed() > START_MAX || gateway.has_ended() {
+            return Err(format!("the node does not start; its log:\n{}", gateway.log()).into());
+        }
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    Ok(())
 }

@@ -11,12 +11,12 @@ mod callgrind;
 mod client;
 mod options;
 mod table;
+mod waits;
 mod workloads;
 
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
 
 use clap::Parser;
 use tidegate_bench::event_loop::EventLoop;
@@ -25,18 +25,19 @@ use tidegate_bench::workload::{Workload, WorkloadKind};
 use tidegate_bench::{BenchResult, cpu};
 
 use crate::callgrind::{Callgrind, InstructionCounts};
-use crate::client::TestClient;
+use crate::client::{TestClient, wait_until_it_listens};
 use crate::options::InstructionOptions;
 use crate::table::{RequestCost, WorkloadCosts};
 use crate::workloads::WORKLOADS;
-
-/// Maximum time until a node under callgrind accepts connections.
-const START_MAX: Duration = Duration::from_secs(120);
 
 fn main() -> BenchResult<ExitCode> {
     let options = InstructionOptions::parse();
     let (requests, runs) = (options.requests.get(), options.runs.get());
     cpu::pin_to(1)?;
+    if options.waits {
+        let is_within_limit = waits::measure(&tidegate::program(options.binary)?)?;
+        return Ok(if is_within_limit { ExitCode::SUCCESS } else { ExitCode::FAILURE });
+    }
     let mut builds = vec![tidegate::find("now", options.binary.clone())?];
     if let Some(before) = &options.before {
         builds.insert(0, tidegate::find("before", Some(before.clone()))?);
@@ -139,15 +140,4 @@ fn exchange(
         return Err("invalid count: twice the requests took no more instructions".into());
     }
     Ok(RequestCost { worker: worker_each, others: more(&|counts| counts.total() - counts.of(worker)) })
-}
-
-fn wait_until_it_listens(gateway: &mut RunningGateway) -> BenchResult<()> {
-    let start = Instant::now();
-    while std::net::TcpStream::connect(gateway.tls.unwrap_or(gateway.address)).is_err() {
-        if start.elapsed() > START_MAX || gateway.has_ended() {
-            return Err(format!("the node does not start; its log:\n{}", gateway.log()).into());
-        }
-        std::thread::sleep(Duration::from_millis(50));
-    }
-    Ok(())
 }

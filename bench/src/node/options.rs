@@ -31,6 +31,9 @@ pub struct InstructionOptions {
     /// Folder for the worker's profiles, which callgrind_annotate can read
     #[arg(long, value_name = "FOLDER")]
     pub keep: Option<PathBuf>,
+    /// Count nothing, and time 1,000 simultaneous requests whose plugin waits 50 ms; the exit code is 1 above 1 s
+    #[arg(long)]
+    pub waits: bool,
 }
 
 impl InstructionOptions {

@@ -3,7 +3,7 @@
 
 use tidegate_bench::workload::{PluginSetup, Workload, WorkloadKind};
 
-pub const WORKLOADS: [Workload; 22] = [
+pub const WORKLOADS: [Workload; 23] = [
     workload("plain", "plain route", WorkloadKind::Plain),
     workload("limited", "key-auth + rate-limiting", WorkloadKind::Limited),
     workload("sliding", "key-auth + rate-limiting-advanced", WorkloadKind::Plugins(SLIDING)),
@@ -58,6 +58,7 @@ pub const WORKLOADS: [Workload; 22] = [
         "kong.service.request.set_header('x', kong.request.get_header('y'))"]}}]"#,
         "Y: 1\r\n",
     ),
+    plugins("custom-plugin", r#"[{"name": "copy-header"}]"#, "Y: 1\r\n"),
 ];
 
 /// As `limited`, with a sliding window.
