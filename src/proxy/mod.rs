@@ -264,6 +264,7 @@ async fn run_worker(
     let drain_limit =
         async move { shutdown.wait_for(Option::is_some).await.ok().and_then(|limit| *limit).unwrap_or_default() };
     worker.run(listeners(sockets.http), drain_limit).await;
+    tidegate_plugins::lua::stop_worker().await;
 }
 
 fn listeners(sockets: Vec<(TcpListener, ListenerConfig)>) -> Vec<(TcpListener, Rc<Listener>)> {

@@ -125,7 +125,7 @@ impl NodeSettings {
     }
 }
 
-fn lua_policy(reader: &SettingsReader) -> LuaPolicy {
+pub(super) fn lua_policy(reader: &SettingsReader) -> LuaPolicy {
     LuaPolicy {
         access: match reader.text("untrusted_lua").as_deref() {
             Some("off") => UntrustedLua::Off,

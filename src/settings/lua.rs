@@ -1,10 +1,17 @@
 //! The settings for all Lua code of the process, and the loading of custom plugins.
 
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
 use tidegate_plugins::lua::options::{self, LuaOptions};
 use tidegate_plugins::{bundled, installed};
 
 use crate::plugin::tools::Tools;
-use crate::settings::reader::SettingsReader;
+use crate::settings::general::lua_policy;
+use crate::settings::reader::{SettingsReader, duration, size};
+
+/// The allowed limits on the memory of a Lua state, in bytes. A state needs a few MB for its own code.
+const MEMORY_BYTES: RangeInclusive<usize> = 8 << 20..=2 << 30;
 
 /// Which custom plugins there are, and how Lua code runs.
 #[derive(Clone, Debug)]
@@ -18,6 +25,20 @@ impl LuaSettings {
     pub(super) fn read(reader: &mut SettingsReader) -> Self {
         let mut options = LuaOptions::default();
         options.package_path = reader.text("lua_package_path").unwrap_or_default();
+        options.policy = Arc::new(lua_policy(reader));
+        let time = |text: &str| duration(text).filter(|time| !time.is_zero());
+        if let Some(time) = reader.parsed("lua_time_limit", "a time above zero, as in 500ms or 2s", time) {
+            options.run_time_max = time;
+        }
+        let bytes = |text: &str| usize::try_from(size(text)?).ok().filter(|bytes| MEMORY_BYTES.contains(bytes));
+        if let Some(bytes) = reader.parsed("lua_memory_limit", "a size from 8m to 2g", bytes) {
+            options.memory_bytes_max = bytes;
+        }
+        if let Some(size) = reader.whole("lua_socket_pool_size", 1..=1_000_000) {
+            options.socket_pool_size = size as usize;
+        }
+        let bundles = reader.list("lua_ssl_trusted_certificate");
+        options.trusted_certificates = bundles.iter().filter(|path| *path != "system").map(Into::into).collect();
         Self { options, enabled: enabled(&reader.list("plugins")) }
     }
 
