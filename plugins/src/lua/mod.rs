@@ -10,8 +10,6 @@
 mod absent;
 pub(crate) mod body_filter;
 pub mod call;
-#[cfg(feature = "lua")]
-mod called_names;
 pub mod chunk;
 pub mod context;
 pub mod custom;
@@ -38,6 +36,8 @@ mod stored_exchange;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod testing;
+#[cfg(feature = "lua")]
+mod usage;
 #[cfg(feature = "lua")]
 mod worker;
 
@@ -107,8 +107,8 @@ pub fn check_syntax(code: &str, name: &str) -> Result<(), String> {
     sandbox::check_syntax(code, name)
 }
 
-/// Returns an error if the code calls a member of `kong` or `ngx` that does not exist. Code can hide such calls, which
-/// then fail when they run.
+/// Returns an error if the code uses a function, a module or a regular expression that this node lacks. Code can hide
+/// such uses, which then fail when they run.
 pub fn check_functions(code: &str) -> Result<(), String> {
     sandbox::check_functions(code)
 }

@@ -5,13 +5,16 @@ use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
 
 use tidegate_core::lock::Lock;
+use tidegate_core::plugin::tools::lua_policy::LuaPolicy;
 
 /// Where Lua code is found, and its limits.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct LuaOptions {
     /// The setting `lua_package_path`: templates of file names, separated by `;`. The standard places follow them.
     pub package_path: String,
+    /// What the code of plugin configs can use.
+    pub policy: Arc<LuaPolicy>,
     /// Maximum time for which one call runs, without its waits.
     pub run_time_max: Duration,
     /// Maximum memory in bytes of the state of one worker.
@@ -26,6 +29,7 @@ impl Default for LuaOptions {
     fn default() -> Self {
         Self {
             package_path: String::new(),
+            policy: Arc::default(),
             run_time_max: Duration::from_secs(1),
             memory_bytes_max: 128 << 20,
             socket_pool_size: 256,

@@ -40,8 +40,10 @@ local function view(name, target, is_deep)
       return value
     elseif kind == "table" and is_deep then
       members[key] = view(full_name, value, true)
+    elseif kind == "function" and name:find("table$") then
+      members[key] = value
     elseif kind == "function" then
-      -- A method receives the table itself in place of the view.
+      -- A method receives the table itself in place of the view. The functions for tables do not: they would change it.
       members[key] = function(...)
         if (...) == seen then
           return value(target, select(2, ...))
@@ -116,8 +118,10 @@ visible.ngx = view("ngx", ngx, true)
 local function grant(globals, path)
   local name, member = path:match("^([^.]+)%.?([^.]*)")
   local value = _G[name or ""]
-  if name == "kong" or name == "ngx" or name == "require" or value == nil then
+  if name == "require" or value == nil then
     return
+  elseif name == "kong" or name == "ngx" then
+    globals[name] = visible[name]
   elseif name == "load" or name == "loadstring" then
     globals[name] = function(source, chunk_name, _, environment)
       return load(source, chunk_name, "t", environment or globals)
@@ -137,15 +141,18 @@ local function grant(globals, path)
   end
 end
 
-local sandbox = {}
-
--- Returns the globals of a sandboxed chunk that can load the modules `requires` and use the globals `granted`.
-function sandbox.sandboxed_globals(requires, granted)
-  local globals, is_allowed, modules = setmetatable({}, { __index = visible, __metatable = "protected" }), {}, {}
-  globals._G = globals
-  for _, path in ipairs(granted) do
+-- Returns globals that have the members of `base`. Trusted code can use all that a custom plugin can, but the globals
+-- that it sets stay its own. Other code can load the modules `requires` and use the globals `granted`.
+local function new_globals(base, is_trusted, requires, granted)
+  base = is_trusted and _G or base
+  local globals, is_allowed, modules = setmetatable({}, { __index = base, __metatable = "protected" }), {}, {}
+  for _, path in ipairs(is_trusted and { "load", "loadstring" } or granted) do
     grant(globals, path)
   end
+  if is_trusted then
+    return globals
+  end
+  globals._G = globals
   for _, name in ipairs(requires) do
     is_allowed[name] = true
   end
@@ -161,12 +168,10 @@ function sandbox.sandboxed_globals(requires, granted)
   return globals
 end
 
--- Returns the globals of a chunk that can use all that a custom plugin can. Its own globals stay its own.
-function sandbox.trusted_globals()
-  local globals = setmetatable({}, { __index = _G })
-  grant(globals, "load")
-  grant(globals, "loadstring")
-  return globals
+local sandbox = {}
+
+function sandbox.function_globals(...)
+  return new_globals(visible, ...)
 end
 
 -- Returns the function that runs a chunk. As in Kong, a function that the chunk returns is called, and takes the place
@@ -194,21 +199,6 @@ end
 
 function sandbox.render(chunk)
   return tostring(chunk() or "")
-end
-
--- Returns whether `kong` or `ngx` can have a member with a full name such as `kong.request.get_path`.
-function sandbox.exists(name)
-  local member, path = _G, nil
-  for part in name:gmatch("[^.]+") do
-    path = path and path .. "." .. part or part
-    if OF_REQUEST[path] or path == "ngx.shared" then
-      return true
-    elseif type(member) ~= "table" then
-      return false
-    end
-    member = member[part]
-  end
-  return member ~= nil
 end
 
 -- The globals of templates
@@ -242,7 +232,7 @@ local function member_of(read)
   end
 end
 
-sandbox.template_globals = {
+local of_templates = {
   headers = lookup("headers", member_of(kong.request.get_headers)),
   query_params = lookup("query_params", member_of(kong.request.get_query)),
   uri_captures = lookup("uri_captures", function(name)
@@ -254,5 +244,13 @@ sandbox.template_globals = {
   end),
   type = type,
 }
+
+function sandbox.template_globals(...)
+  local globals = new_globals({}, ...)
+  for name, value in pairs(of_templates) do
+    globals[name] = value
+  end
+  return globals
+end
 
 return sandbox

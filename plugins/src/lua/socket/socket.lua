@@ -62,7 +62,7 @@ end
 
 -- The certificate and the key are PEM, as the functions of `ngx.ssl` return them.
 function stream:setclientcert(certificate, key)
-  if not certificate ~= not key then
+  if (not certificate) ~= (not key) then
     return nil, "client certificate must be supplied with corresponding private key"
   elseif certificate and (type(certificate) ~= "string" or type(key) ~= "string") then
     return nil, "bad cert arg: use parse_pem_cert and parse_pem_priv_key of ngx.ssl"
