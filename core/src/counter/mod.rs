@@ -17,14 +17,11 @@
 mod admission;
 mod any_period;
 mod atomic;
-mod block;
 mod calendar;
 mod dirty_queue;
 mod estimated;
-mod free_entries;
 mod hit;
 pub mod in_progress;
-mod index;
 mod keys;
 mod limit;
 mod names;
