@@ -2,6 +2,7 @@
 
 pub mod ai;
 pub mod auth;
+pub(crate) mod aws;
 pub mod broken;
 pub mod bundled;
 pub mod decode;
@@ -10,6 +11,7 @@ pub mod descriptions;
 pub mod fields;
 pub(crate) mod identity;
 pub mod installed;
+pub(crate) mod limiting;
 pub mod logging;
 pub mod lua;
 pub mod monitoring;

@@ -25,7 +25,7 @@ use uuid::Uuid;
 
 use crate::decode::header_config;
 use crate::fields::flag;
-use crate::traffic::rate_limiting::subject::LimitBy;
+use crate::limiting::subject::LimitBy;
 
 /// The definition of `concurrency-limiting`.
 pub static PLUGIN: PluginDefinition =

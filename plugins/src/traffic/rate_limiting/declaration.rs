@@ -13,7 +13,8 @@ use tidegate_core::entity::declare::{
 use tidegate_core::entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
 
 use crate::fields::redis::{self, redis_aliases};
-use crate::traffic::rate_limiting::strict;
+use crate::limiting::checks::{PATH, STRICT_SECOND_MIN};
+use crate::limiting::strict;
 
 pub(crate) static DECLARATION: PluginDeclaration = PluginDeclaration {
     name: "rate-limiting",
@@ -59,20 +60,6 @@ static FIELDS: &[Field] = &[
     strict::WAIT_FIELD,
 ];
 
-pub(crate) static PATH: DescribedCheck = DescribedCheck {
-    members: &[
-        ("starts_with", Literal::Str("/")),
-        (
-            "match_none",
-            Literal::Records(&[&[
-                ("err", Literal::Str("must not have empty segments")),
-                ("pattern", Literal::Str("//")),
-            ]]),
-        ),
-    ],
-    check: |path| (format::PATH.check)(path.as_str().unwrap_or_default()),
-};
-
 static RULES: &[DocumentRule] = &[
     DocumentRule::AtLeastOneOf(&[
         "config.second",
@@ -98,10 +85,6 @@ static RULES: &[DocumentRule] = &[
         check: |plugin| invalid_strict_limit(plugin).into_iter().collect(),
     },
 ];
-
-/// Minimum limit per second for `guarantee: strict`. A strict limit is divided among the nodes before requests arrive.
-/// With a lower limit, too large a part would be at nodes that receive no requests.
-pub(crate) const STRICT_SECOND_MIN: f64 = 100.0;
 
 /// Declares the limit of one period.
 const fn limit(name: &'static str) -> Field {

@@ -13,8 +13,6 @@
 
 pub(crate) mod declaration;
 pub(crate) mod response_headers;
-pub(crate) mod strict;
-pub(crate) mod subject;
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -31,7 +29,7 @@ use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginD
 use uuid::Uuid;
 
 use crate::traffic::rate_limiting::declaration::DECLARATION;
-use crate::traffic::rate_limiting::subject::LimitBy;
+use crate::limiting::subject::LimitBy;
 
 /// The definition of `rate-limiting`.
 pub static PLUGIN: PluginDefinition =

@@ -4,7 +4,6 @@
 //! without one counts by its own id. The strategy `cluster` is accepted with every database setting.
 
 use serde_json::Value;
-use tidegate_core::counter::AnyPeriod;
 use tidegate_core::entity::Doc;
 use tidegate_core::entity::declare::{
     Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema, Violation, format,
@@ -12,8 +11,8 @@ use tidegate_core::entity::declare::{
 use tidegate_core::entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
 
 use crate::fields::{TEXT, enterprise_redis, flag};
-use crate::traffic::rate_limiting::declaration::{PATH, STRICT_SECOND_MIN};
-use crate::traffic::rate_limiting::strict::{GUARANTEE_FIELD, WAIT_FIELD};
+use crate::limiting::checks::{PATH, SLIDING_LIMIT_MAX, STRICT_SECOND_MIN, check_not_negative, check_size, check_status, check_sync_rate};
+use crate::limiting::strict::{GUARANTEE_FIELD, WAIT_FIELD};
 
 /// Declares the config of both plugins, with two lists of further fields at their places in Kong's order.
 macro_rules! config {
@@ -116,9 +115,6 @@ pub(crate) static SERVICE_PROTECTION: PluginDeclaration = PluginDeclaration {
 
 /// Maximum number of windows of an instance; each costs every request a counter and two headers.
 const WINDOWS_MAX: usize = 16;
-/// Largest limit of a sliding window: a counter has 32 bits for the count of the previous window.
-const SLIDING_LIMIT_MAX: f64 = u32::MAX as f64;
-
 const IDENTIFIERS: &[Check] =
     &[Check::OneOf(&["consumer", "consumer-group", "credential", "header", "ip", "path", "route", "service"])];
 
@@ -131,34 +127,6 @@ static THROTTLING: RecordSchema = RecordSchema::of(&[
 ]);
 
 const CONSISTENT: DocumentRule = DocumentRule::Custom { name: "", fields: &["config"], check: inconsistencies };
-
-fn check_not_negative(number: &Value) -> Result<(), String> {
-    if number.as_f64() >= Some(0.0) { Ok(()) } else { Err(format!("value must be 0 or greater: it is {number}")) }
-}
-
-fn check_size(size: &Value) -> Result<(), String> {
-    size.as_u64().and_then(AnyPeriod::sliding).map(drop).ok_or_else(|| {
-        format!(
-            "value must be a whole number of seconds from 1 to {}, and above {} a multiple of 60: it is {size}",
-            AnyPeriod::LENGTH_MAX_S,
-            AnyPeriod::SECONDS_MAX
-        )
-    })
-}
-
-fn check_sync_rate(rate: &Value) -> Result<(), String> {
-    match rate.as_f64() {
-        Some(-1.0 | 0.0 | 0.02..) => Ok(()),
-        _ => Err(format!("value must be -1, 0, or at least 0.02: it is {rate}")),
-    }
-}
-
-fn check_status(code: &Value) -> Result<(), String> {
-    match code.as_u64() {
-        Some(200..=599) => Ok(()),
-        _ => Err(format!("value must be an HTTP status from 200 to 599: it is {code}")),
-    }
-}
 
 /// Returns the rules that several members of a plugin break together.
 fn inconsistencies(plugin: &Doc) -> Vec<Violation> {

@@ -1,25 +1,19 @@
 //! The response headers that report limits of any window size: Kong's, and the fields of the IETF draft.
 
-use std::collections::BTreeMap;
-use std::sync::Mutex;
-
 use http::{HeaderName, HeaderValue};
 use tidegate_core::counter::{AnyLimit, Period};
-use tidegate_core::http1::header_name::{StaticHeaderName, bloom_bit, capitalise};
-use tidegate_core::lock::Lock;
+use tidegate_core::http1::header_name::StaticHeaderName;
 use tidegate_core::plugin::values::short_value;
 
+use crate::limiting::header_names;
 use crate::traffic::rate_limiting::response_headers::{self, RATE_LIMIT_LIMIT, RATE_LIMIT_REMAINING, RATE_LIMIT_RESET};
-
-/// Maximum number of window sizes that get header names in one process. The names are never freed.
-const SIZES_MAX: usize = 1_024;
 
 pub(crate) const IETF_POLICY: HeaderName = HeaderName::from_static("ratelimit-policy");
 pub(crate) const IETF_STATE: HeaderName = HeaderName::from_static("ratelimit");
 
 /// The constant parts of the headers of one limit.
 pub(crate) struct WindowHeaders {
-    /// `X-RateLimit-Limit-W` and `X-RateLimit-Remaining-W`; `None` beyond `SIZES_MAX`.
+    /// `X-RateLimit-Limit-W` and `X-RateLimit-Remaining-W`; `None` if the process has too many names.
     names: Option<&'static [StaticHeaderName; 2]>,
     limit: HeaderValue,
     /// Name of the limit in the IETF fields, with its quotation marks.
@@ -84,27 +78,7 @@ pub(crate) fn ietf_policy(limits: &[AnyLimit], headers: &[WindowHeaders]) -> Opt
     HeaderValue::try_from(limits.iter().zip(headers).map(item).collect::<Vec<_>>().join(", ")).ok()
 }
 
-/// Returns the names for a window without a word, such as `X-RateLimit-Limit-30`. They are static, because the proxy
-/// writes static names without a hash table; so each is created once.
+/// Returns the names for a window without a word, such as `X-RateLimit-Limit-30`.
 fn numbered_names(length_s: u64) -> Option<&'static [StaticHeaderName; 2]> {
-    static NAMES: Mutex<BTreeMap<u64, &'static [StaticHeaderName; 2]>> = Mutex::new(BTreeMap::new());
-    let mut names = NAMES.locked();
-    if names.len() < SIZES_MAX && !names.contains_key(&length_s) {
-        let pair = ["limit", "remaining"].map(|word| static_name(format!("x-ratelimit-{word}-{length_s}")));
-        names.insert(length_s, Box::leak(Box::new(pair)));
-    }
-    names.get(&length_s).copied()
-}
-
-/// `lower` consists of lower-case letters, digits and hyphens.
-fn static_name(lower: String) -> StaticHeaderName {
-    let mut capitalised = lower.clone().into_bytes();
-    capitalise(&mut capitalised);
-    let lower: &'static str = lower.leak();
-    StaticHeaderName {
-        header: HeaderName::from_static(lower),
-        lower,
-        capitalised: str::from_utf8(capitalised.leak()).unwrap_or(lower),
-        bloom_bit: bloom_bit(lower.as_bytes()),
-    }
+    header_names::limit_and_remaining("x-ratelimit", &length_s.to_string())
 }

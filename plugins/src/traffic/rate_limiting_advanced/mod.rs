@@ -13,7 +13,6 @@
 mod config;
 mod declaration;
 mod headers;
-mod identifier;
 mod throttling;
 
 use std::borrow::Cow;
@@ -36,10 +35,10 @@ use tidegate_core::plugin::{
 use uuid::Uuid;
 
 use crate::traffic::rate_limiting::response_headers::RETRY_AFTER;
-use crate::traffic::rate_limiting::strict;
+use crate::limiting::strict;
 use crate::traffic::rate_limiting_advanced::config::AdvancedConfig;
 use crate::traffic::rate_limiting_advanced::headers::{IETF_POLICY, IETF_STATE, WindowHeaders};
-use crate::traffic::rate_limiting_advanced::identifier::SubjectSelector;
+use crate::limiting::identifier::SubjectSelector;
 use crate::traffic::rate_limiting_advanced::throttling::{Throttling, Waiter};
 
 /// The definition of `rate-limiting-advanced`.

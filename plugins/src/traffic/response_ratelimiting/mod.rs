@@ -26,7 +26,7 @@ use crate::fields::redis::{self, redis_aliases};
 use crate::fields::{TEXT, flag};
 use crate::traffic::rate_limiting::declaration::decreasing_limit;
 use crate::traffic::rate_limiting::response_headers::number_header;
-use crate::traffic::rate_limiting::subject::LimitBy;
+use crate::limiting::subject::LimitBy;
 
 /// The definition of `response-ratelimiting`.
 pub static PLUGIN: PluginDefinition =

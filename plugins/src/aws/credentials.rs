@@ -4,17 +4,17 @@ use jiff::Timestamp;
 use serde::Deserialize;
 
 /// Time in seconds before their expiry at which credentials are replaced, so that no request arrives with expired ones.
-pub(super) const EXPIRY_MARGIN_S: i64 = 60;
+pub(crate) const EXPIRY_MARGIN_S: i64 = 60;
 
 /// An access key and its secret.
 #[derive(Clone, PartialEq, Eq)]
-pub(super) struct AwsCredentials {
-    pub(super) access_key_id: String,
-    pub(super) secret_access_key: String,
+pub(crate) struct AwsCredentials {
+    pub(crate) access_key_id: String,
+    pub(crate) secret_access_key: String,
     /// Sent together with temporary credentials; `None` for permanent ones.
-    pub(super) session_token: Option<String>,
+    pub(crate) session_token: Option<String>,
     /// Unix time in seconds. `None`: the credentials do not expire.
-    pub(super) expires_at_s: Option<i64>,
+    pub(crate) expires_at_s: Option<i64>,
 }
 
 /// Credentials as the metadata services and credential programs return them.
@@ -31,7 +31,7 @@ struct CredentialDocument {
 
 impl AwsCredentials {
     /// Parses the JSON document of a metadata service or a credential program.
-    pub(super) fn from_json(document: &[u8]) -> Result<Self, String> {
+    pub(crate) fn from_json(document: &[u8]) -> Result<Self, String> {
         // The reason does not quote the document, which can contain a secret.
         let document: CredentialDocument = serde_json::from_slice(document)
             .map_err(|error| format!("the document has no credentials at column {}", error.column()))?;

@@ -7,8 +7,8 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
 use tidegate_core::lock::Lock;
 
-use crate::serverless::aws_lambda::credential_chain::CredentialChain;
-use crate::serverless::aws_lambda::credentials::{AwsCredentials, EXPIRY_MARGIN_S};
+use crate::aws::credential_chain::CredentialChain;
+use crate::aws::credentials::{AwsCredentials, EXPIRY_MARGIN_S};
 
 /// Minimum time in seconds between two searches while the last credentials have not expired.
 const SEARCH_PAUSE_S: i64 = 5;
@@ -20,20 +20,20 @@ type CredentialResult = Result<Arc<AwsCredentials>, Arc<str>>;
 type SearchResult = Result<(Arc<AwsCredentials>, i64), Arc<str>>;
 
 /// Gets credentials from a chain of sources and keeps them until they expire.
-pub(super) struct CredentialCache {
+pub(crate) struct CredentialCache {
     chain: Arc<CredentialChain>,
     /// The last search for credentials, which may still run.
     last: Mutex<Option<Shared<BoxFuture<'static, SearchResult>>>>,
 }
 
 impl CredentialCache {
-    pub(super) fn new(chain: CredentialChain) -> Self {
+    pub(crate) fn new(chain: CredentialChain) -> Self {
         Self { chain: Arc::new(chain), last: Mutex::default() }
     }
 
     /// Returns valid credentials. Concurrent calls share one search. After an error the next call starts a new one.
     /// `now_s`: the current Unix time in seconds.
-    pub(super) fn credentials(&self, now_s: u64) -> impl Future<Output = CredentialResult> + use<> {
+    pub(crate) fn credentials(&self, now_s: u64) -> impl Future<Output = CredentialResult> + use<> {
         let mut last = self.last.locked();
         let reusable = last.clone().filter(|search| match search.peek() {
             None => true,
@@ -59,7 +59,7 @@ async fn search(chain: Arc<CredentialChain>, previous: Option<Arc<AwsCredentials
         (Err(reason), Some(previous)) => {
             tracing::warn!(
                 reason,
-                "aws-lambda: cannot renew the credentials; the current ones are used until they expire"
+                "cannot renew the AWS credentials; the current ones are used until they expire"
             );
             previous
         }

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use tidegate_core::plugin::tools::http_url::HttpUrl;
 use tidegate_core::plugin::tools::outbound::RemoteServer;
 
-use crate::serverless::aws_lambda::credential_chain::{AmbientSources, ContainerEndpoint, CredentialSources};
-use crate::serverless::aws_lambda::credentials::AwsCredentials;
-use crate::serverless::aws_lambda::profile::{ProfileFiles, SESSION_NAME};
-use crate::serverless::aws_lambda::token_service::AwsRole;
+use crate::aws::credential_chain::{AmbientSources, ContainerEndpoint, CredentialSources};
+use crate::aws::credentials::AwsCredentials;
+use crate::aws::profile::{ProfileFiles, SESSION_NAME};
+use crate::aws::token_service::AwsRole;
 
 /// Address of the metadata service of EC2 instances.
 const INSTANCE_METADATA_URL: &str = "http://169.254.169.254";
@@ -20,20 +20,20 @@ const CONTAINER_HOST: &str = "169.254.170.2";
 const AGENT_ADDRESSES: [&str; 3] = [CONTAINER_HOST, "169.254.170.23", "fd00:ec2::23"];
 
 /// The environment of the process. Tests replace it.
-pub(super) struct AwsEnvironment<'a> {
+pub(crate) struct AwsEnvironment<'a> {
     /// Returns the value of an environment variable.
-    pub(super) variable: &'a dyn Fn(&str) -> Option<String>,
+    pub(crate) variable: &'a dyn Fn(&str) -> Option<String>,
 }
 
 impl AwsEnvironment<'_> {
     /// Returns the region; `None` if the environment does not name one.
-    pub(super) fn region(&self) -> Option<String> {
+    pub(crate) fn region(&self) -> Option<String> {
         self.variable("AWS_REGION").or_else(|| self.variable("AWS_DEFAULT_REGION"))
     }
 
     /// Returns the sources of credentials that the environment names. Keys in variables, if there are any, are the only
     /// source.
-    pub(super) fn sources(&self) -> CredentialSources {
+    pub(crate) fn sources(&self) -> CredentialSources {
         if let Some(keys) = self.keys("AWS").or_else(|| self.keys("AMAZON")) {
             return CredentialSources::Keys(keys);
         }

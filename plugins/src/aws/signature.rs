@@ -10,10 +10,10 @@ use tidegate_core::hex::hex;
 use tidegate_core::plugin::tools::outbound::{HttpCall, secret_header_value};
 
 use crate::decode::header_config::header_value;
-use crate::serverless::aws_lambda::credentials::AwsCredentials;
+use crate::aws::credentials::AwsCredentials;
 
 /// The characters that AWS encodes in names and values: all but letters, digits, `-`, `_`, `.` and `~`.
-pub(super) const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
+pub(crate) const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 /// As `ENCODED`, for a whole path.
 const ENCODED_IN_PATH: &AsciiSet = &ENCODED.remove(b'/');
 
@@ -22,15 +22,15 @@ static SECURITY_TOKEN: HeaderName = HeaderName::from_static("x-amz-security-toke
 
 /// The region and the service for which a signature is valid.
 #[derive(Clone, Copy)]
-pub(super) struct SigningScope<'a> {
-    pub(super) region: &'a str,
+pub(crate) struct SigningScope<'a> {
+    pub(crate) region: &'a str,
     /// Name of the service in signatures, such as `lambda`.
-    pub(super) service: &'a str,
+    pub(crate) service: &'a str,
 }
 
 /// Adds the headers of a signed request. The signature includes all headers, so none may be added or changed later.
 /// `now_s`: the current Unix time in seconds. The query must be encoded with `ENCODED`.
-pub(super) fn sign(
+pub(crate) fn sign(
     call: &mut HttpCall,
     credentials: &AwsCredentials,
     scope: SigningScope<'_>,

@@ -3,31 +3,31 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use crate::serverless::aws_lambda::credentials::AwsCredentials;
-use crate::serverless::aws_lambda::token_service::AwsRole;
+use crate::aws::credentials::AwsCredentials;
+use crate::aws::token_service::AwsRole;
 
 /// Maximum number of roles that are assumed one after the other. It also ends cycles of `source_profile`.
 const ROLES_MAX: usize = 8;
 
 /// Default session name for assuming an AWS role.
-pub(super) const SESSION_NAME: &str = "tidegate";
+pub(crate) const SESSION_NAME: &str = "tidegate";
 
 /// The files, and the profile in them that is used.
-pub(super) struct ProfileFiles {
-    pub(super) name: String,
-    pub(super) credentials: Option<PathBuf>,
-    pub(super) config: Option<PathBuf>,
+pub(crate) struct ProfileFiles {
+    pub(crate) name: String,
+    pub(crate) credentials: Option<PathBuf>,
+    pub(crate) config: Option<PathBuf>,
 }
 
 /// How a profile gets its credentials.
-pub(super) struct AwsProfile {
-    pub(super) origin: ProfileOrigin,
+pub(crate) struct AwsProfile {
+    pub(crate) origin: ProfileOrigin,
     /// The roles to assume in this order, beginning with the credentials of `origin`.
-    pub(super) roles: Vec<AwsRole>,
+    pub(crate) roles: Vec<AwsRole>,
 }
 
 /// Where the first credentials of a profile come from.
-pub(super) enum ProfileOrigin {
+pub(crate) enum ProfileOrigin {
     Keys(AwsCredentials),
     /// A command that prints credentials.
     Process(String),
@@ -41,7 +41,7 @@ pub(super) enum ProfileOrigin {
 
 impl ProfileFiles {
     /// Reads the files. Returns `None` if they are missing or the profile has no credentials.
-    pub(super) async fn read(&self) -> Result<Option<AwsProfile>, String> {
+    pub(crate) async fn read(&self) -> Result<Option<AwsProfile>, String> {
         let credentials = text(self.credentials.as_ref()).await;
         parse(&credentials, &text(self.config.as_ref()).await, &self.name)
     }

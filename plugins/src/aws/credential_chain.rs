@@ -10,10 +10,10 @@ use http::{HeaderName, HeaderValue, Method};
 use tidegate_core::plugin::tools::http_url::HttpUrl;
 use tidegate_core::plugin::tools::outbound::{HttpCall, Outbound, RemoteServer, secret_header_value};
 
-use crate::serverless::aws_lambda::credential_process;
-use crate::serverless::aws_lambda::credentials::{AwsCredentials, EXPIRY_MARGIN_S};
-use crate::serverless::aws_lambda::profile::{AwsProfile, ProfileFiles, ProfileOrigin};
-use crate::serverless::aws_lambda::token_service::{AwsRole, TokenService};
+use crate::aws::credential_process;
+use crate::aws::credentials::{AwsCredentials, EXPIRY_MARGIN_S};
+use crate::aws::profile::{AwsProfile, ProfileFiles, ProfileOrigin};
+use crate::aws::token_service::{AwsRole, TokenService};
 
 /// Time limit for one request to a metadata service. These services run on the same machine or next to it.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
@@ -27,44 +27,44 @@ static METADATA_TOKEN: HeaderName = HeaderName::from_static("x-aws-ec2-metadata-
 static METADATA_TOKEN_TTL: HeaderName = HeaderName::from_static("x-aws-ec2-metadata-token-ttl-seconds");
 
 /// Where credentials come from.
-pub(super) enum CredentialSources {
+pub(crate) enum CredentialSources {
     /// Keys in the config of the plugin or in environment variables.
     Keys(AwsCredentials),
     Ambient(Box<AmbientSources>),
 }
 
 /// The sources on the machine and next to it, in the order in which they are tried.
-pub(super) struct AmbientSources {
-    pub(super) profile: ProfileFiles,
+pub(crate) struct AmbientSources {
+    pub(crate) profile: ProfileFiles,
     /// An error ends the search, so that the container does not get the role of its host by mistake.
-    pub(super) container: Result<Option<ContainerEndpoint>, String>,
+    pub(crate) container: Result<Option<ContainerEndpoint>, String>,
     /// A file with a token, which the token service exchanges for the credentials of the role.
-    pub(super) web_identity: Option<(PathBuf, AwsRole)>,
+    pub(crate) web_identity: Option<(PathBuf, AwsRole)>,
     /// The metadata service of the instance, or the reason why it is not used.
-    pub(super) instance_metadata: Result<RemoteServer, String>,
+    pub(crate) instance_metadata: Result<RemoteServer, String>,
 }
 
 /// The endpoint that gives a container the credentials of its role.
-pub(super) struct ContainerEndpoint {
-    pub(super) url: HttpUrl,
+pub(crate) struct ContainerEndpoint {
+    pub(crate) url: HttpUrl,
     /// Value of the header `Authorization`.
-    pub(super) authorization: Option<String>,
+    pub(crate) authorization: Option<String>,
     /// File with the value of `Authorization`, which changes over time. Takes precedence over `authorization`.
-    pub(super) authorization_file: Option<PathBuf>,
+    pub(crate) authorization_file: Option<PathBuf>,
 }
 
 /// The sources of one plugin instance, and the role that it assumes with their credentials.
-pub(super) struct CredentialChain {
-    pub(super) sources: CredentialSources,
-    pub(super) role: Option<AwsRole>,
-    pub(super) token_service: TokenService,
-    pub(super) outbound: Arc<dyn Outbound>,
+pub(crate) struct CredentialChain {
+    pub(crate) sources: CredentialSources,
+    pub(crate) role: Option<AwsRole>,
+    pub(crate) token_service: TokenService,
+    pub(crate) outbound: Arc<dyn Outbound>,
 }
 
 impl CredentialChain {
     /// Returns the credentials of the first source that has some, or those of the role that the plugin assumes with
     /// them. `now_s`: the current Unix time in seconds.
-    pub(super) async fn find(&self, now_s: u64) -> Result<AwsCredentials, String> {
+    pub(crate) async fn find(&self, now_s: u64) -> Result<AwsCredentials, String> {
         let own = match &self.sources {
             CredentialSources::Keys(keys) => keys.clone(),
             CredentialSources::Ambient(sources) => {
@@ -72,7 +72,7 @@ impl CredentialChain {
                 let found = self.first_credentials(sources, now_s, &mut reasons).await;
                 let reasons = reasons.join("; ");
                 if found.is_some() && !reasons.is_empty() {
-                    tracing::warn!(reasons, "aws-lambda: a source of credentials failed, and a later one is used");
+                    tracing::warn!(reasons, "a source of AWS credentials failed, and a later one is used");
                 }
                 found.ok_or_else(|| format!("no AWS credentials found: {reasons}"))?
             }

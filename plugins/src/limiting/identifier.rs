@@ -4,7 +4,7 @@ use smallvec::SmallVec;
 use tidegate_core::plugin::Exchange;
 use uuid::Uuid;
 
-use crate::traffic::rate_limiting::subject::{self, LimitBy, printable, tagged};
+use crate::limiting::subject::{self, LimitBy, printable, tagged};
 
 /// Selects the counters of a request.
 pub(crate) struct SubjectSelector {

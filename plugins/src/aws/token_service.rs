@@ -8,8 +8,8 @@ use http::header::CONTENT_TYPE;
 use jiff::Timestamp;
 use tidegate_core::plugin::tools::outbound::{HttpCall, Outbound, RemoteServer};
 
-use crate::serverless::aws_lambda::credentials::AwsCredentials;
-use crate::serverless::aws_lambda::signature::{SigningScope, sign};
+use crate::aws::credentials::AwsCredentials;
+use crate::aws::signature::{SigningScope, sign};
 
 /// Version of the API that the requests use.
 const API_VERSION: &str = "2011-06-15";
@@ -19,27 +19,27 @@ const SHOWN_MAX: usize = 300;
 
 /// A role whose credentials are requested.
 #[derive(Clone, PartialEq, Eq)]
-pub(super) struct AwsRole {
-    pub(super) arn: String,
+pub(crate) struct AwsRole {
+    pub(crate) arn: String,
     /// Identifies the session in the logs of AWS.
-    pub(super) session_name: String,
+    pub(crate) session_name: String,
     /// The value that the trust policy of the role demands, if any.
-    pub(super) external_id: Option<String>,
+    pub(crate) external_id: Option<String>,
 }
 
 /// A client of the service in one region.
-pub(super) struct TokenService {
-    pub(super) outbound: Arc<dyn Outbound>,
-    pub(super) remote: RemoteServer,
+pub(crate) struct TokenService {
+    pub(crate) outbound: Arc<dyn Outbound>,
+    pub(crate) remote: RemoteServer,
     /// Path of the requests, usually `/`.
-    pub(super) path: String,
-    pub(super) region: String,
+    pub(crate) path: String,
+    pub(crate) region: String,
 }
 
 impl TokenService {
     /// Returns credentials of a role. `own`: credentials of an identity that may assume the role. `now_s`: the current
     /// Unix time in seconds.
-    pub(super) async fn assume_role(
+    pub(crate) async fn assume_role(
         &self,
         role: &AwsRole,
         own: &AwsCredentials,
@@ -52,7 +52,7 @@ impl TokenService {
 
     /// Returns credentials of a role that the holder of a web identity token may assume. The token takes the place of a
     /// signature.
-    pub(super) async fn assume_role_with_web_identity(
+    pub(crate) async fn assume_role_with_web_identity(
         &self,
         role: &AwsRole,
         token: &str,

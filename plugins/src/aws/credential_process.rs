@@ -6,7 +6,7 @@ use std::os::unix::net::UnixStream;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::serverless::aws_lambda::credentials::AwsCredentials;
+use crate::aws::credentials::AwsCredentials;
 
 /// Time limit for the program, which may call servers itself.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -17,7 +17,7 @@ const EXIT_POLL: Duration = Duration::from_millis(5);
 
 /// Returns the credentials that a shell command prints. Errors contain neither the command nor its output, which can
 /// have secrets.
-pub(super) async fn credentials(command: String) -> Result<AwsCredentials, String> {
+pub(crate) async fn credentials(command: String) -> Result<AwsCredentials, String> {
     let ran = tokio::task::spawn_blocking(move || run(&command, TIMEOUT)).await;
     let found = match ran.unwrap_or_else(|error| Err(error.into())) {
         Ok((status, output)) if status.success() => AwsCredentials::from_json(&output),
