@@ -54,13 +54,14 @@ impl GroupLinks {
         for consumer in affected {
             pace::yield_point();
             let acls: Vec<Box<str>> = self.acl_names(consumer).collect();
-            let groups: Vec<Box<str>> = self.group_names(consumer).collect();
-            let all = if groups.is_empty() { Vec::new() } else { [acls.clone(), groups].concat() };
-            for (map, names) in [(&mut directory.acl_groups, acls), (&mut directory.all_groups, all)] {
-                if names.is_empty() {
-                    map.remove_if(&consumer, |_| true);
+            let groups: Vec<_> = self.consumer_groups(consumer).collect();
+            let all = (!groups.is_empty()).then(|| GroupList::with_consumer_groups(&acls, groups));
+            let acls = (!acls.is_empty()).then(|| GroupList::new(acls));
+            for (map, list) in [(&mut directory.acl_groups, acls), (&mut directory.all_groups, all)] {
+                if let Some(list) = list {
+                    map.insert(consumer, Arc::new(list));
                 } else {
-                    map.insert(consumer, Arc::new(GroupList::new(names)));
+                    map.remove_if(&consumer, |_| true);
                 }
             }
         }
@@ -71,10 +72,11 @@ impl GroupLinks {
         self.acls_by_consumer.of(consumer).filter_map(|id| Some(self.acls.get(id)?.group.as_str().into()))
     }
 
-    /// Returns the names of the consumer groups that a consumer is a member of.
-    fn group_names(&self, consumer: Uuid) -> impl Iterator<Item = Box<str>> {
+    /// Returns name and id of the consumer groups that a consumer is a member of.
+    fn consumer_groups(&self, consumer: Uuid) -> impl Iterator<Item = (Box<str>, Uuid)> {
         let memberships = self.memberships_by_consumer.of(consumer).filter_map(|id| self.memberships.get(id));
-        memberships.filter_map(|member| Some(self.groups.get(member.consumer_group.id)?.name.as_deref()?.into()))
+        let ids = memberships.map(|member| member.consumer_group.id);
+        ids.filter_map(|id| Some((self.groups.get(id)?.name.as_deref()?.into(), id)))
     }
 }
 

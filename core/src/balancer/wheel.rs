@@ -8,7 +8,7 @@
 const TURNS_MAX: u64 = 65_536;
 
 /// Returns the members in the order of their turns. `members`: each with its weight, which is above 0.
-pub(super) fn turns(members: &[(u32, u32)]) -> Box<[u32]> {
+pub fn turns(members: &[(u32, u32)]) -> Box<[u32]> {
     let divisor = members.iter().fold(0, |divisor, (_, weight)| greatest_common_divisor(divisor, *weight)).max(1);
     let sum: u64 = members.iter().map(|(_, weight)| u64::from(weight / divisor)).sum();
     let turns_of = |weight: u32| {

@@ -17,6 +17,7 @@
 mod admission;
 mod any_period;
 mod atomic;
+pub mod budget;
 mod calendar;
 mod dirty_queue;
 mod estimated;
@@ -28,6 +29,7 @@ mod names;
 mod packed;
 mod parameters;
 mod period;
+mod reserved;
 mod shadow;
 mod siphash;
 mod sketch;
@@ -76,6 +78,7 @@ use crate::counter::atomic::Counter;
 use crate::counter::estimated::EstimatedCounters;
 use crate::counter::in_progress::InProgress;
 use crate::counter::limit::AdjustedLimits;
+use crate::counter::reserved::Reservations;
 use crate::counter::strict::{CounterFamily, StrictCounters, StrictSubject};
 use crate::counter::usage::NodeUsage;
 use crate::counter::usage::UsageQuery;
@@ -100,6 +103,7 @@ pub struct Counters {
     shadow: ShadowRefusals,
     in_progress: Arc<InProgress>,
     credits: Arc<Credits>,
+    reservations: Reservations,
 }
 
 impl Counters {
@@ -116,6 +120,7 @@ impl Counters {
             shadow: ShadowRefusals::default(),
             in_progress: Arc::default(),
             credits,
+            reservations: Reservations::default(),
         }
     }
 

@@ -12,6 +12,7 @@
 
 pub mod chain;
 pub mod directory;
+pub mod diversion;
 pub mod endpoint;
 pub mod entry;
 pub mod exchange;
@@ -53,6 +54,7 @@ use crate::plugin::exchange::summary::ExchangeSummary;
 use crate::plugin::tools::Tools;
 use crate::plugin::trace::recorder::TraceRecorder;
 use crate::plugin::trace::report::TraceReport;
+use crate::traffic::models::ModelCall;
 
 /// An instance of a plugin, built from one plugin entity. Its phases are methods, which do nothing by default.
 pub trait Plugin: Send + Sync {
@@ -120,6 +122,11 @@ pub trait Plugin: Send + Sync {
     /// Runs after the last byte of the response was sent, before `log`. Must not block.
     fn measure(&self, summary: &ExchangeSummary<'_>) {
         let _ = summary;
+    }
+
+    /// Runs before `measure`, for each call to a language model that a plugin has made.
+    fn measure_model_call(&self, call: &ModelCall, consumer: Option<&Principal>) {
+        let _ = (call, consumer);
     }
 
     /// Runs instead of `measure` when a stream has ended. The request of `summary` stands for the bytes from the

@@ -17,6 +17,7 @@ use uuid::Uuid;
 use crate::clock::unix_s;
 use crate::lock::Lock;
 use crate::traffic::durations::{self, BUCKETS, Durations};
+use crate::traffic::models::ModelHistory;
 use crate::traffic::streams::StreamTraffic;
 
 /// Number of seconds that are kept.
@@ -29,6 +30,7 @@ const BYTES_MAX: usize = 8 << 20;
 pub struct TrafficHistory {
     workers: Mutex<Vec<Arc<Mutex<WorkerHistory>>>>,
     pub(super) streams: StreamTraffic,
+    pub(super) models: ModelHistory,
 }
 
 /// Records the exchanges of one worker thread.

@@ -57,10 +57,7 @@ async fn search(chain: Arc<CredentialChain>, previous: Option<Arc<AwsCredentials
     let credentials = match (found, previous.filter(|previous| now_s < expiry_s(previous))) {
         (Ok(found), _) => Arc::new(found),
         (Err(reason), Some(previous)) => {
-            tracing::warn!(
-                reason,
-                "cannot renew the AWS credentials; the current ones are used until they expire"
-            );
+            tracing::warn!(reason, "cannot renew the AWS credentials; the current ones are used until they expire");
             previous
         }
         (Err(reason), None) => return Err(reason.into()),

@@ -9,8 +9,8 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use tidegate_core::hex::hex;
 use tidegate_core::plugin::tools::outbound::{HttpCall, secret_header_value};
 
-use crate::decode::header_config::header_value;
 use crate::aws::credentials::AwsCredentials;
+use crate::decode::header_config::header_value;
 
 /// The characters that AWS encodes in names and values: all but letters, digits, `-`, `_`, `.` and `~`.
 pub(crate) const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');

@@ -52,4 +52,3 @@ pub(crate) fn check_status(code: &Value) -> Result<(), String> {
         _ => Err(format!("value must be an HTTP status from 200 to 599: it is {code}")),
     }
 }
-

@@ -1,6 +1,6 @@
 //! The plugin `prometheus`: counts exchanges for `GET /metrics` of the Admin API.
 //!
-//! Departures from Kong: there are no metrics of AI plugins, and the bytes of streams count in `kong_bandwidth_bytes`.
+//! Departures from Kong: the bytes of streams count in `kong_bandwidth_bytes`.
 
 use std::sync::Arc;
 
@@ -8,10 +8,12 @@ use serde::Deserialize;
 use tidegate_core::entity::declare::RecordSchema;
 use tidegate_core::entity::declare::fields::PROTOCOLS;
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_core::plugin::directory::Principal;
 use tidegate_core::plugin::exchange::summary::ExchangeSummary;
 use tidegate_core::plugin::tools::exchange_metrics::selection::MetricSelection;
 use tidegate_core::plugin::tools::exchange_metrics::{ActiveInstance, ExchangeMetrics};
 use tidegate_core::plugin::{BuildContext, BuildResult, Phases, Plugin, PluginDefinition};
+use tidegate_core::traffic::models::ModelCall;
 
 use crate::fields::flag;
 
@@ -38,6 +40,7 @@ static DECLARATION: PluginDeclaration = PluginDeclaration {
 struct Config {
     per_consumer: Option<bool>,
     status_code_metrics: Option<bool>,
+    ai_metrics: Option<bool>,
     latency_metrics: Option<bool>,
     bandwidth_metrics: Option<bool>,
     upstream_health_metrics: Option<bool>,
@@ -53,13 +56,15 @@ fn build(build: BuildContext<'_>) -> BuildResult {
         upstream_health: config.upstream_health_metrics.unwrap_or_default(),
     };
     let metrics = build.tools.exchange_metrics.clone();
-    Ok(Box::new(Prometheus { _active: metrics.activate(selection), metrics, selection }))
+    let counts_models = config.ai_metrics.unwrap_or_default();
+    Ok(Box::new(Prometheus { _active: metrics.activate(selection), metrics, selection, counts_models }))
 }
 
 /// An instance of the plugin. All instances of a node add to the same counters.
 struct Prometheus {
     metrics: Arc<ExchangeMetrics>,
     selection: MetricSelection,
+    counts_models: bool,
     /// `GET /metrics` shows the counters while any instance has this guard.
     _active: ActiveInstance,
 }
@@ -72,6 +77,13 @@ impl Plugin for Prometheus {
 
     fn measure(&self, summary: &ExchangeSummary<'_>) {
         self.metrics.count(summary, self.selection);
+    }
+
+    fn measure_model_call(&self, call: &ModelCall, consumer: Option<&Principal>) {
+        if self.counts_models && call.has_statistics {
+            let consumer = consumer.filter(|_| self.selection.per_consumer);
+            self.metrics.count_model_call(call, consumer.and_then(|consumer| consumer.username.clone()));
+        }
     }
 
     fn measure_session(&self, summary: &ExchangeSummary<'_>) {

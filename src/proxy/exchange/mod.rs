@@ -9,6 +9,7 @@ mod buffering;
 pub mod client;
 mod compressor;
 pub mod connection;
+mod diverted;
 mod early_end;
 mod error_body;
 pub mod facts;

@@ -11,8 +11,10 @@ use std::sync::Arc;
 use crate::http1::added::{AddedHeaders, AddedValue};
 use crate::http1::response::ResponseHead;
 use crate::plugin::chain::{BodyFilters, ChainRun, PluginChain};
+use crate::plugin::directory::Principal;
 use crate::plugin::entry::LogEntry;
 use crate::plugin::exchange::details::ResponseSource;
+use crate::plugin::exchange::model_calls::OpenModelCall;
 use crate::plugin::exchange::request_edits::RequestEdits;
 use crate::plugin::exchange::response_control::ResponseBuffering;
 use crate::plugin::exchange::summary::ExchangeSummary;
@@ -26,6 +28,7 @@ use crate::router::RouteMatch;
 use crate::snapshot::compiled::{MatchedRoute, Snapshot};
 use crate::snapshot::live::SnapshotHandle;
 use crate::snapshot::plan::RoutePlan;
+use crate::traffic::models::ModelCall;
 use bytes::Bytes;
 
 /// The plugin phases of one exchange.
@@ -167,6 +170,24 @@ impl PluginRun {
     /// Removes a value from the data that plugins keep for later phases.
     pub fn take<T: 'static>(&self) -> Option<T> {
         self.state.borrow_mut().extensions.remove()
+    }
+
+    /// Calls a function that a plugin has left for the time after `access`.
+    pub fn call(&self, request: RequestView<'_>, function: impl FnOnce(&mut Exchange<'_>) -> Step) -> Step {
+        phase(&mut self.state.borrow_mut(), &self.scope(), request, |exchange, _| function(exchange))
+    }
+
+    /// Frees the request's body, which later phases then lack.
+    pub fn drop_body(&self) {
+        self.state.borrow_mut().body = None;
+    }
+
+    /// Ends a call to a language model, and passes it to the plugins that count it.
+    pub fn finish_model_call(&self, call: &dyn OpenModelCall, consumer: Option<&Principal>) -> Option<ModelCall> {
+        let (chain, state) = (self.scope().chain, &mut *self.state.borrow_mut());
+        let call = call.finish(chain.phases().log.then_some(&mut state.log_members))?;
+        chain.measure_model_call(&state.run, &call, consumer);
+        Some(call)
     }
 
     /// Runs the phase `response` of the selected plugins from number `next` on. `resume`: continues a plugin that

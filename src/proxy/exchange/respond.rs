@@ -2,7 +2,7 @@
 //! the framing, and sends the head.
 
 use bytes::Bytes;
-use http::header::{CONNECTION, CONTENT_LENGTH, HeaderValue, SET_COOKIE};
+use http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HeaderValue, SET_COOKIE};
 use http::{StatusCode, Version};
 use uuid::Uuid;
 
@@ -36,6 +36,8 @@ const HTTP1_READ_BYTES: (usize, usize) = (128 * 1024, 256 * 1024);
 /// Initial and maximum size in bytes of one read of a long response body for an HTTP/2 stream. It is small, because a
 /// connection can have many streams.
 const HTTP2_READ_BYTES: (usize, usize) = (16 * 1024, 16 * 1024);
+/// Initial and maximum size in bytes of one read of a stream of events, which are short and keep their buffer for long.
+const EVENT_READ_BYTES: (usize, usize) = (8 * 1024, 8 * 1024);
 
 /// A response whose head was passed to the client's connection, and whose body is still to be sent.
 pub(super) enum StartedResponse {
@@ -108,7 +110,11 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
     response_headers::add_proxied_headers(&mut added, &head.headers, enabled, &worker.identity_headers, &proxied);
     add_common_headers(facts, record.plugins.plan(), &mut added);
     if !is_upgrade && received.is_none() {
-        let read_bytes = if facts.version == Version::HTTP_2 { HTTP2_READ_BYTES } else { HTTP1_READ_BYTES };
+        let read_bytes = match framing {
+            Framing::Chunked | Framing::UntilClose if is_event_stream(&head) => EVENT_READ_BYTES,
+            _ if facts.version == Version::HTTP_2 => HTTP2_READ_BYTES,
+            _ => HTTP1_READ_BYTES,
+        };
         download.begin(framing, read_bytes);
     }
     let framing = if compressor.is_some() { Framing::Chunked } else { framing };
@@ -220,6 +226,11 @@ pub(super) fn start_local_response<C: ClientExchange>(
     let params = ResponseParams { added: &mut added, framing, closes, is_local: true, is_uploading: false };
     client.send_head(record, &mut head, params);
     StartedResponse::Body(body)
+}
+
+fn is_event_stream(head: &ResponseHead) -> bool {
+    let media_type = head.headers.get(CONTENT_TYPE).map_or(&[][..], HeaderValue::as_bytes);
+    media_type.starts_with(b"text/event-stream") || media_type == b"application/vnd.amazon.eventstream"
 }
 
 /// Ends an exchange whose plugin has failed in `header_filter`.

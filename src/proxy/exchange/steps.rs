@@ -11,12 +11,14 @@ use crate::http1::body::Slices;
 use crate::http1::fields::HopByHop;
 use crate::http1::framing::Framing;
 use crate::http1::write::{OutgoingRequestHeaders, write_line, write_request};
+use crate::plugin::diversion::Diversion;
 use crate::plugin::exchange::body_demand::BodyDemand;
 use crate::plugin::exchange::variables::VariableEdits;
 use crate::plugin::trace::recorder::{ExchangePart, TracedPhase};
 use crate::plugin::{Resume, Step};
 use crate::proxy::exchange::buffered_body::{BUFFERED_BODY_BYTES_MAX, BufferedBody};
 use crate::proxy::exchange::client::ClientExchange;
+use crate::proxy::exchange::diverted::{self, DivertedRequest};
 use crate::proxy::exchange::early_end::EarlyEnd;
 use crate::proxy::exchange::error_body;
 use crate::proxy::exchange::local_response::{LocalResponse, grpc_tls_required, http2_required, https_required};
@@ -58,11 +60,48 @@ pub(super) async fn run<C: ClientExchange>(
     if let Some(bytes_max) = record.plugins.request_edits().body_bytes_max {
         client.limit_body(bytes_max)?;
     }
+    if let Some(diversion) = record.plugins.take() {
+        // Boxed, because this future is rarely needed and would enlarge that of every exchange.
+        return Box::pin(divert(client, record, &host, diversion)).await;
+    }
     let body = buffer_body(client, record).await?;
     let mut log_capture = record.capture_needs().tries.then(Box::<LogCapture>::default);
-    let outcome = forward(client, record, &host, body, log_capture.as_deref_mut()).await;
+    let outcome = forward(client, record, (&host, None), body, log_capture.as_deref_mut()).await;
     record.capture.log = log_capture;
     outcome
+}
+
+/// Forwards a request that a plugin has diverted, and those with which the plugin replaces it after a failure.
+async fn divert<C: ClientExchange>(
+    client: &mut C,
+    record: &mut ExchangeRecord,
+    host: &RequestHost,
+    mut diversion: Diversion,
+) -> Result<UpstreamResponse, EarlyEnd> {
+    let (mut capture, is_captured) = (Box::<LogCapture>::default(), record.capture_needs().tries);
+    let outcome = loop {
+        let body = buffer_body(client, record).await?;
+        let body = diversion.body.take().map(BufferedBody::Bytes).or(body);
+        let (request, earlier) =
+            (DivertedRequest::new(&record.plugins.request_edits(), &mut diversion), capture.tries.len());
+        let outcome = forward(client, record, (host, Some(&request)), body, Some(&mut capture)).await;
+        let Some(tried) = diverted::try_outcome(&outcome, &capture.tries[earlier..]) else { break outcome };
+        let after_try = diversion.after_try;
+        let mut step = record.plugins.call(record.request_view(), |exchange| after_try(exchange, tried));
+        while let Step::Wait(wait) = step {
+            let resume = wait_for_plugin(client, record, wait).await?;
+            step = record.plugins.call(record.request_view(), resume);
+        }
+        match (phase_result(step), record.plugins.take()) {
+            (Ok(()), Some(next)) => diversion = next,
+            (ended, _) => break ended.and(outcome),
+        }
+    };
+    record.capture.log = is_captured.then_some(capture);
+    record.plugins.drop_body();
+    let mut response = outcome?;
+    response.head.headers.remove(http::header::SET_COOKIE);
+    Ok(response)
 }
 
 /// Rejects a request whose `Content-Length` is over `client_max_body_size`. Chunked bodies are measured while they are
@@ -266,21 +305,23 @@ async fn buffer_body<C: ClientExchange>(
 async fn forward<C: ClientExchange>(
     client: &mut C,
     record: &ExchangeRecord,
-    host: &RequestHost,
+    (host, diverted): (&RequestHost, Option<&DivertedRequest>),
     buffered_body: Option<BufferedBody>,
     log_capture: Option<&mut LogCapture>,
 ) -> Result<UpstreamResponse, EarlyEnd> {
     let (plan, facts, head) = (plan(record)?, &record.facts, &record.head);
     let no_service = || LocalResponse::error(StatusCode::SERVICE_UNAVAILABLE, "no Service found with those values");
     let destination = plan.service.as_ref().ok_or_else(no_service)?;
-    let request_edits = record.plugins.request_edits();
+    let visible_edits = record.plugins.request_edits();
+    let request_edits = diverted.map_or(&*visible_edits, |request| &request.edits);
     let edited = request_edits.destination.as_ref().map(|edits| {
-        facts.connection.worker.edited_destinations.edited(destination, edits, &record.plugins.snapshot().upstreams)
+        let (cache, upstreams) = (&facts.connection.worker.edited_destinations, &record.plugins.snapshot().upstreams);
+        cache.find(destination, (edits, diverted.is_some_and(|request| request.verifies_certificate)), upstreams)
     });
     let destination = edited.as_ref().unwrap_or(destination);
     let has_own_host = request_edits.destination.as_ref().is_some_and(|edits| edits.has_own_host());
     let path = record
-        .upstream_path(plan, destination, &request_edits)
+        .upstream_path(plan, destination, request_edits)
         .ok_or_else(|| LocalResponse::server_error(StatusCode::BAD_REQUEST))?;
 
     let connection = &facts.connection;
@@ -312,7 +353,11 @@ async fn forward<C: ClientExchange>(
         Some(capture) => {
             capture.capture_request(&worker.options.access_log, destination.tls, &added);
             if worker.options.access_log.format().needs.request_body || record.plugins.reads_response_variables() {
-                capture.capture_body(&slices);
+                match diverted {
+                    None => capture.capture_body(&slices),
+                    // The body for the server may contain a credential.
+                    Some(_) => capture.capture_body(record.plugins.state().body.as_deref().as_slice()),
+                }
             }
             (Some(&mut capture.tries), Some(&capture.sent_request))
         }

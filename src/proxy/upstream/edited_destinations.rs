@@ -10,12 +10,16 @@ use std::sync::Arc;
 use foldhash::fast::RandomState;
 use hashbrown::HashTable;
 
+use crate::entity::kinds::service::TlsSans;
 use crate::plugin::exchange::request_edits::{DestinationEdits, TargetEdit};
 use crate::snapshot::plan::{Destination, ServiceBackend};
 use crate::snapshot::target_groups::TargetGroups;
+use crate::snapshot::upstream_tls::UpstreamTls;
 
 /// Maximum number of cached destinations. When it is reached, the cache is cleared.
 const DESTINATIONS_MAX: usize = 1_024;
+/// Maximum number of intermediate certificates of a public server. Cross-signed roots make such chains long.
+const PUBLIC_CHAIN_MAX: u32 = 5;
 
 /// Cache of one worker's changed destinations.
 #[derive(Default)]
@@ -29,6 +33,7 @@ struct EditedDestination {
     /// The destination of the service.
     base: Arc<Destination>,
     edits: DestinationEdits,
+    verifies: bool,
     /// The upstreams of the snapshot for which `destination` was made.
     upstreams: Arc<TargetGroups>,
     destination: Arc<Destination>,
@@ -43,10 +48,22 @@ impl EditedDestinations {
         edits: &DestinationEdits,
         upstreams: &Arc<TargetGroups>,
     ) -> Arc<Destination> {
+        self.find(base, (edits, false), upstreams)
+    }
+
+    /// As `edited`. With `verifies`, the server needs a certificate of an authority that the node trusts.
+    pub(crate) fn find(
+        &self,
+        base: &Arc<Destination>,
+        (edits, verifies): (&DestinationEdits, bool),
+        upstreams: &Arc<TargetGroups>,
+    ) -> Arc<Destination> {
         let hash = self.hasher.hash_one((Arc::as_ptr(base).addr(), edits));
         let mut known = self.known.borrow_mut();
         let is_same = |found: &EditedDestination| {
-            Arc::ptr_eq(&found.base, base) && Arc::ptr_eq(&found.upstreams, upstreams) && found.edits == *edits
+            Arc::ptr_eq(&found.base, base)
+                && Arc::ptr_eq(&found.upstreams, upstreams)
+                && (&found.edits, found.verifies) == (edits, verifies)
         };
         if let Some(found) = known.find(hash, is_same) {
             return Arc::clone(&found.destination);
@@ -54,9 +71,14 @@ impl EditedDestinations {
         if known.len() >= DESTINATIONS_MAX {
             known.clear();
         }
-        let destination = Arc::new(edited(base, edits, upstreams));
+        let mut destination = edited(base, edits, upstreams);
+        if verifies {
+            let settings = UpstreamTls::new((Some(true), Some(PUBLIC_CHAIN_MAX)), None, TlsSans::default(), None);
+            destination.tls_settings = Some(Arc::new(settings));
+        }
+        let destination = Arc::new(destination);
         let (base, upstreams, edits) = (Arc::clone(base), Arc::clone(upstreams), edits.clone());
-        let new = EditedDestination { hash, base, edits, upstreams, destination: Arc::clone(&destination) };
+        let new = EditedDestination { hash, base, edits, verifies, upstreams, destination: Arc::clone(&destination) };
         known.insert_unique(hash, new, |known| known.hash);
         destination
     }

@@ -31,7 +31,7 @@ pub struct WindowRights<P = Period> {
     pub received: u64,
     /// Rights given to peers.
     pub given: u64,
-    /// Rights spent: requests that this node admitted.
+    /// Rights spent or reserved: requests that this node admitted.
     pub admitted: u64,
     /// Requests that this node refused.
     pub refused: u64,

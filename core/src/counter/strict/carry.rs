@@ -63,11 +63,11 @@ impl Carryover {
         self.count(subject ^ TWIN_MASK, consistency, period, unix_ms)
     }
 
-    /// Counts a request that strict limits have admitted.
-    pub(super) fn add<P: Copy + Into<AnyPeriod>>(&self, subject: u64, limits: &[Limit<P>], unix_ms: u64) {
+    /// Counts requests that strict limits have admitted, or the used part of a reservation.
+    pub(super) fn add<P: Copy + Into<AnyPeriod>>(&self, subject: u64, limits: &[Limit<P>], amount: u64, unix_ms: u64) {
         let Some(estimated) = self.estimated.as_ref().filter(|_| self.is_on()) else { return };
         let long: SmallVec<[_; 6]> = limits.iter().map(Limit::any).filter(|limit| is_long(limit.period)).collect();
-        let charge = Charge { has_penalty: true, ..Charge::ONE };
+        let charge = Charge { amount, has_penalty: true, ..Charge::ONE };
         estimated.add(subject ^ TWIN_MASK, Consistency::Cluster, &long[..], charge, unix_ms);
     }
 

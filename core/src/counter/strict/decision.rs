@@ -16,7 +16,7 @@ use crate::counter::strict::shard::{OpenError, StrictShard};
 const NAMING_THRESHOLD: u64 = 8;
 /// Maximum number of requests that wait for the rights of one counter, and of those that wait in one shard for their
 /// windows to open. Further requests are refused at once.
-const WAITING_MAX: usize = 1_024;
+pub(super) const WAITING_MAX: usize = 1_024;
 
 /// One limit of a request, in its current window.
 #[derive(Clone, Copy)]
@@ -42,7 +42,7 @@ pub(super) struct StrictHitOutcome {
 
 /// Whether one limit admits a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Room {
+pub(super) enum Room {
     Right,
     NoRight,
     /// The limit was lowered, and peers may have debts.
@@ -63,7 +63,7 @@ impl WindowLimit {
 }
 
 impl StrictHitOutcome {
-    fn came_early(&mut self, period: AnyPeriod) {
+    pub fn came_early(&mut self, period: AnyPeriod) {
         self.early_length_s = self.early_length_s.max(period.length_s());
     }
 }
@@ -118,7 +118,7 @@ impl StrictShard {
     }
 
     /// Gives the window of a request its limit, and returns whether that admits the request.
-    fn room(&mut self, limit: &WindowLimit) -> Result<Room, OpenError> {
+    pub(super) fn room(&mut self, limit: &WindowLimit) -> Result<Room, OpenError> {
         let (WindowLimit { subject, window, .. }, key) = (*limit, limit.key());
         if limit.rights() == 0 {
             return Ok(Room::UsedUp);
@@ -189,10 +189,7 @@ impl StrictShard {
             return None;
         }
         let change = counter.waiting.get_or_insert_with(|| watch::Sender::new(())).subscribe();
-        if !std::mem::replace(&mut counter.is_listed, true) {
-            self.changed.push((limit.key(), limit.window.period));
-            outcome.newly_changed = true;
-        }
+        self.list_changed(limit.key(), limit.window.period, outcome);
         Some(change)
     }
 
@@ -208,8 +205,15 @@ impl StrictShard {
         } else {
             rights.refused += 1;
         }
-        if !std::mem::replace(&mut counter.is_listed, true) {
-            self.changed.push((limit.key(), limit.window.period));
+        if !counter.is_listed {
+            self.list_changed(limit.key(), limit.window.period, outcome);
+        }
+    }
+
+    /// Adds a counter to the changed ones, unless it is among them.
+    pub(super) fn list_changed(&mut self, key: u64, period: AnyPeriod, outcome: &mut StrictHitOutcome) {
+        if self.counters.get_mut(&key).is_some_and(|counter| !std::mem::replace(&mut counter.is_listed, true)) {
+            self.changed.push((key, period));
             outcome.newly_changed = true;
         }
     }

@@ -2,12 +2,13 @@
 //!
 //! Each node may admit as many requests as it has rights. In each window of a counter it begins with its share of the
 //! limit, and it can give rights to peers and receive some. `cluster::core::rights` moves the rights between nodes; its
-//! module page describes the model and proves the bound. The proof relies on five properties of this module:
+//! module page describes the model and proves the bound. The proof relies on six properties of this module:
 //!
 //! - A window that was dropped, or that is older than the two windows a counter keeps, is never opened again.
 //! - A window that starts at or after `ShareSchedule::until_s`, or is longer than `set_longest` permits, is not opened.
 //! - A window has the base rights of its latest limit. What was spent or given stays so when the limit changes.
 //! - No right is spent or given unless `set_families` has recorded the family of its counter.
+//! - A request returns reserved rights at most once, and only to the window from which it took them.
 //! - After `close`, no right is spent or given.
 //!
 //! All numbers of a counter, and the schedule, are changed under one lock per shard, so no right can be spent twice.
@@ -24,6 +25,7 @@ mod decision;
 mod family;
 mod lowering;
 mod requests;
+mod reservation;
 mod saved;
 mod shard;
 mod succession;
@@ -54,6 +56,7 @@ pub use crate::counter::strict::saved::InheritedShare;
 pub use crate::counter::strict::saved::LostWindows;
 pub use crate::counter::strict::saved::SavedRights;
 pub use crate::counter::strict::saved::SavedWindow;
+pub use crate::counter::strict::wait::ReservationWait;
 pub use crate::counter::strict::wait::RightWait;
 
 use crate::counter::any_period::AnyPeriod;
@@ -229,7 +232,7 @@ impl StrictCounters {
         }
     }
 
-    /// Returns the number of requests that wait for a right of a counter.
+    /// Returns the number of rights of a counter for which requests wait.
     pub fn waiting(&self, key: u64, period: AnyPeriod) -> u64 {
         self.shard_by(key, period).waiting(key)
     }

@@ -22,7 +22,7 @@ impl StrictCounters {
         let (windows, mut outcome) = (self.window_limits(subject, limits, unix_ms), StrictHitOutcome::default());
         let verdict = self.shard_of(subject.hash).hit(&windows, self.cluster_ms(unix_ms), &mut outcome);
         if verdict.admitted {
-            self.carryover.add(subject.hash, limits, unix_ms);
+            self.carryover.add(subject.hash, limits, 1, unix_ms);
         }
         self.report(outcome);
         verdict
@@ -41,7 +41,7 @@ impl StrictCounters {
         let verdict = changes.is_empty().then(|| shard.hit(&windows, self.cluster_ms(unix_ms), &mut outcome));
         drop(shard);
         if verdict.as_ref().is_some_and(|verdict| verdict.admitted) {
-            self.carryover.add(subject.hash, limits, unix_ms);
+            self.carryover.add(subject.hash, limits, 1, unix_ms);
         }
         self.report(outcome);
         let limits = limits.iter().map(Limit::any);
@@ -80,11 +80,17 @@ impl StrictCounters {
         self.shard_of(subject.hash).rights_with(limit.key(), limit.window, subject.family, limit.rights())
     }
 
-    fn cluster_ms(&self, unix_ms: u64) -> u64 {
+    pub(super) fn cluster_ms(&self, unix_ms: u64) -> u64 {
         unix_ms.saturating_add_signed(self.offset_ms.load(Ordering::Relaxed))
     }
 
-    fn window_limit(&self, subject: StrictSubject, period: AnyPeriod, limit: u64, unix_ms: u64) -> WindowLimit {
+    pub(super) fn window_limit(
+        &self,
+        subject: StrictSubject,
+        period: AnyPeriod,
+        limit: u64,
+        unix_ms: u64,
+    ) -> WindowLimit {
         let window = Window::at(period, self.cluster_ms(unix_ms) / 1000);
         WindowLimit {
             subject,
@@ -105,7 +111,7 @@ impl StrictCounters {
     }
 
     /// Reports the effects of a request to the task that exchanges rights with peers.
-    fn report(&self, outcome: StrictHitOutcome) {
+    pub(super) fn report(&self, outcome: StrictHitOutcome) {
         if outcome.early_length_s > 0 {
             self.early_length_s.fetch_max(outcome.early_length_s, Ordering::AcqRel);
         }

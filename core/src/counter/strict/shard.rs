@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use foldhash::fast::FixedState;
 use smallvec::SmallVec;
@@ -79,7 +80,18 @@ pub(super) struct StrictCounter {
     /// Wakes the requests that wait for a right; each of them has a receiver.
     pub waiting: Option<watch::Sender<()>>,
     pub name: Option<Box<CounterName>>,
+    /// `None` unless requests have tried to reserve rights.
+    pub reserved: Option<Box<ReservedRights>>,
     settlement: Option<Box<Settlement>>,
+}
+
+/// The reservations of one counter.
+#[derive(Default)]
+pub(super) struct ReservedRights {
+    /// The part of the admitted rights that requests may still return, by the number of the window; newest last.
+    by_window: SmallVec<[(u32, u64); WINDOWS_MAX]>,
+    /// Number of rights for which requests wait.
+    pub awaited: Arc<AtomicU64>,
 }
 
 /// Why a window cannot be opened.
@@ -148,9 +160,12 @@ impl StrictShard {
         self.counters.values().for_each(StrictCounter::wake);
     }
 
-    /// Returns the number of requests that wait for a right of a counter.
+    /// Returns the number of rights of a counter for which requests wait.
     pub fn waiting(&self, key: u64) -> u64 {
-        self.counters.get(&key).map_or(0, StrictCounter::waiting_count)
+        self.counters.get(&key).map_or(0, |counter| match &counter.reserved {
+            Some(reserved) => reserved.awaited.load(Ordering::Relaxed),
+            None => counter.waiting_count(),
+        })
     }
 
     pub fn set_exhausted(&mut self, key: u64, window: AnyWindow, is_exhausted: bool) {
@@ -332,6 +347,23 @@ impl StrictShard {
 /// Returns the rights that inherited shares give in a window.
 pub(super) fn inherited_rights(shares: &[InheritedShare], window: AnyWindow, limit: u64) -> i64 {
     shares.iter().map(|share| share.in_window(window).rights(limit)).sum::<u64>().min(limit).cast_signed()
+}
+
+impl ReservedRights {
+    pub fn in_window(&self, window: AnyWindow) -> u64 {
+        self.by_window.iter().find(|(number, _)| *number == window.number).map_or(0, |(_, reserved)| *reserved)
+    }
+
+    /// Replaces the number of a window that is open.
+    pub fn change(&mut self, window: AnyWindow, change: impl FnOnce(u64) -> u64) {
+        let reserved = change(self.in_window(window));
+        self.by_window.retain(|(number, _)| *number != window.number);
+        if self.by_window.len() == WINDOWS_MAX {
+            self.by_window.remove(0);
+        }
+        let at = self.by_window.partition_point(|(number, _)| *number < window.number);
+        self.by_window.insert(at, (window.number, reserved));
+    }
 }
 
 impl StrictCounter {

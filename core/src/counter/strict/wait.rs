@@ -1,5 +1,8 @@
 //! Requests that wait for a right, because a peer may have one or because their window is about to open.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use smallvec::SmallVec;
 use tokio::sync::watch;
 
@@ -31,5 +34,35 @@ impl RightWait {
     #[doc(hidden)]
     pub fn has_changed(&self) -> bool {
         self.changes.first().is_none_or(|change| change.has_changed().unwrap_or(true))
+    }
+}
+
+/// A request that waits for the rights of its reservation. While this value exists, the node requests them.
+#[derive(Debug)]
+pub struct ReservationWait {
+    pub(super) change: watch::Receiver<()>,
+    /// `ReservedRights::awaited` and the part of this request in it; `None` if the request waits for its window to open.
+    pub(super) awaited: Option<(Arc<AtomicU64>, u64)>,
+}
+
+impl ReservationWait {
+    /// Waits until another attempt may have another result.
+    pub async fn changed(&mut self) {
+        // A closed channel also is a change: its counter was removed.
+        let _ = self.change.changed().await;
+    }
+
+    /// For simulations: whether another attempt may have another result.
+    #[doc(hidden)]
+    pub fn has_changed(&self) -> bool {
+        self.change.has_changed().unwrap_or(true)
+    }
+}
+
+impl Drop for ReservationWait {
+    fn drop(&mut self) {
+        if let Some((awaited, amount)) = &self.awaited {
+            awaited.fetch_sub(*amount, Ordering::Relaxed);
+        }
     }
 }

@@ -10,6 +10,7 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
 mod any_period;
+mod budget;
 mod model;
 
 const NOW_S: u64 = 1_795_519_399;

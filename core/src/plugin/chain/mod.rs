@@ -16,11 +16,13 @@ use smallvec::SmallVec;
 use uuid::Uuid;
 
 use crate::http1::response::ResponseHead;
+use crate::plugin::directory::Principal;
 use crate::plugin::entry::LogEntry;
 use crate::plugin::exchange::summary::ExchangeSummary;
 use crate::plugin::trace::recorder::{ExchangePart, TracedPhase};
 use crate::plugin::trace::report::TraceReport;
 use crate::plugin::{BodyFilter, Exchange, Phases, Plugin, Resume, Step, StreamSession};
+use crate::traffic::models::ModelCall;
 
 /// The plugins of one route, highest priority first, each with its candidate instances.
 #[derive(Default)]
@@ -241,6 +243,11 @@ impl PluginChain {
     /// Runs `measure` of the selected instances.
     pub fn measure(&self, run: &ChainRun, summary: &ExchangeSummary<'_>) {
         self.selected_instances(run).for_each(|instance| instance.plugin.measure(summary));
+    }
+
+    /// Runs `measure_model_call` of the selected instances.
+    pub fn measure_model_call(&self, run: &ChainRun, call: &ModelCall, consumer: Option<&Principal>) {
+        self.selected_instances(run).for_each(|instance| instance.plugin.measure_model_call(call, consumer));
     }
 
     /// Runs `measure_session` of the selected instances.

@@ -32,6 +32,8 @@ pub struct GroupList {
     names: Box<[Box<str>]>,
     /// The names, separated by `, `. Empty if a name is not valid in a header.
     header: HeaderValue,
+    /// Name and id of those groups that are consumer groups, in alphabetical order.
+    consumer_groups: Box<[(Box<str>, Uuid)]>,
 }
 
 impl GroupList {
@@ -40,7 +42,18 @@ impl GroupList {
         names.sort_unstable();
         names.dedup();
         let header = HeaderValue::try_from(names.join(", ")).unwrap_or(HeaderValue::from_static(""));
-        Self { names: names.into(), header }
+        Self { names: names.into(), header, consumer_groups: Box::default() }
+    }
+
+    /// Creates a list of groups from `acls` entities, and of consumer groups with their ids.
+    pub fn with_consumer_groups(acls: &[Box<str>], mut groups: Vec<(Box<str>, Uuid)>) -> Self {
+        groups.sort_unstable();
+        let names = acls.iter().chain(groups.iter().map(|(name, _)| name)).cloned().collect();
+        Self { consumer_groups: groups.into(), ..Self::new(names) }
+    }
+
+    pub fn consumer_groups(&self) -> &[(Box<str>, Uuid)] {
+        &self.consumer_groups
     }
 
     pub fn names(&self) -> impl Iterator<Item = &str> {

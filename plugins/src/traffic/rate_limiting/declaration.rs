@@ -7,9 +7,7 @@ use serde_json::Value;
 use tidegate_core::counter::Period;
 use tidegate_core::entity::Doc;
 use tidegate_core::entity::declare::format;
-use tidegate_core::entity::declare::{
-    Check, DescribedCheck, DocumentRule, Field, FieldMatch, Literal, RecordSchema, Violation,
-};
+use tidegate_core::entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema, Violation};
 use tidegate_core::entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
 
 use crate::fields::redis::{self, redis_aliases};

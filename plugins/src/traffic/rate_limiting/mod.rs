@@ -28,8 +28,9 @@ use tidegate_core::entity::Entity;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginResponse, Step};
 use uuid::Uuid;
 
-use crate::traffic::rate_limiting::declaration::DECLARATION;
+use crate::limiting::strict;
 use crate::limiting::subject::LimitBy;
+use crate::traffic::rate_limiting::declaration::DECLARATION;
 
 /// The definition of `rate-limiting`.
 pub static PLUGIN: PluginDefinition =

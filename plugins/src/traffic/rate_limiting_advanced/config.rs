@@ -6,9 +6,9 @@ use tidegate_core::counter::{AnyLimit, AnyPeriod, Consistency, Limit};
 use uuid::Uuid;
 
 use crate::decode::header_config::header_name;
+use crate::limiting::identifier::{Attribute, SubjectSelector};
 use crate::limiting::strict::namespace_id;
 use crate::limiting::subject::LimitBy;
-use crate::limiting::identifier::{Attribute, SubjectSelector};
 use crate::traffic::rate_limiting_advanced::throttling::ThrottlingConfig;
 
 /// Members that only `rate-limiting-advanced` has are `None` for `service-protection`.

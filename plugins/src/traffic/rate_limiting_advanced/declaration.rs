@@ -11,7 +11,9 @@ use tidegate_core::entity::declare::{
 use tidegate_core::entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
 
 use crate::fields::{TEXT, enterprise_redis, flag};
-use crate::limiting::checks::{PATH, SLIDING_LIMIT_MAX, STRICT_SECOND_MIN, check_not_negative, check_size, check_status, check_sync_rate};
+use crate::limiting::checks::{
+    PATH, SLIDING_LIMIT_MAX, STRICT_SECOND_MIN, check_not_negative, check_size, check_status, check_sync_rate,
+};
 use crate::limiting::strict::{GUARANTEE_FIELD, WAIT_FIELD};
 
 /// Declares the config of both plugins, with two lists of further fields at their places in Kong's order.

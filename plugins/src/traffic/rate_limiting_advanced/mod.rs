@@ -34,11 +34,11 @@ use tidegate_core::plugin::{
 };
 use uuid::Uuid;
 
-use crate::traffic::rate_limiting::response_headers::RETRY_AFTER;
+use crate::limiting::identifier::SubjectSelector;
 use crate::limiting::strict;
+use crate::traffic::rate_limiting::response_headers::RETRY_AFTER;
 use crate::traffic::rate_limiting_advanced::config::AdvancedConfig;
 use crate::traffic::rate_limiting_advanced::headers::{IETF_POLICY, IETF_STATE, WindowHeaders};
-use crate::limiting::identifier::SubjectSelector;
 use crate::traffic::rate_limiting_advanced::throttling::{Throttling, Waiter};
 
 /// The definition of `rate-limiting-advanced`.

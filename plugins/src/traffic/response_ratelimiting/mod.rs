@@ -24,9 +24,9 @@ use uuid::Uuid;
 use crate::decode::header_config::header_name;
 use crate::fields::redis::{self, redis_aliases};
 use crate::fields::{TEXT, flag};
+use crate::limiting::subject::LimitBy;
 use crate::traffic::rate_limiting::declaration::decreasing_limit;
 use crate::traffic::rate_limiting::response_headers::number_header;
-use crate::limiting::subject::LimitBy;
 
 /// The definition of `response-ratelimiting`.
 pub static PLUGIN: PluginDefinition =

@@ -25,6 +25,11 @@ pub(crate) fn in_progress(page: &mut MetricsPage, stats: PlaceStats) {
     total(page, "tidegate_limits_refused_concurrency_total", help, stats.refused);
 }
 
+/// Adds the metric of the plugin `ai-rate-limiting-advanced`.
+pub(crate) fn reservations(page: &mut MetricsPage, count: u64) {
+    gauge(page, "tidegate_limits_reservations", "Requests on this node that hold a part of a token budget.", count);
+}
+
 fn decisions(page: &mut MetricsPage, stats: &LimitStats) {
     page.family("tidegate_limits_decisions_total", "counter", "Requests that rate limits admitted or refused.");
     page.sample("tidegate_limits_decisions_total", "result=\"admitted\"", stats.admitted);

@@ -24,6 +24,7 @@ pub(crate) fn render(page: &mut MetricsPage, cluster: &dyn Cluster, epochs_adopt
     traffic(page, &stats);
     limits::render(page, &stats.limits, &LimitMode::new(&view, &stats.limits));
     limits::in_progress(page, cluster.counters().map(|counters| counters.in_progress().stats()).unwrap_or_default());
+    limits::reservations(page, cluster.counters().map_or(0, |counters| counters.open_reservations()));
     events(page, &stats, epochs_adopted);
 }
 

@@ -131,6 +131,15 @@ fn exchange_metrics(
         for (label, is_full) in metrics.full_labels() {
             page.sample("tidegate_metric_label_full", &format!("label=\"{label}\""), u64::from(is_full));
         }
+        let costs = metrics.model_costs();
+        if !costs.is_empty() {
+            page.family(
+                "kong_ai_llm_cost_total",
+                "counter",
+                "Cost of calls to language models, by the configured prices",
+            );
+        }
+        costs.iter().for_each(|(labels, cost)| page.sample("kong_ai_llm_cost_total", labels, cost));
         families = metrics.families();
     }
     let mut lines = families.into_iter().flat_map(|family| {

@@ -7,6 +7,8 @@
 //! - Every node has a *share* of every limit. Shares are disjoint. When a process opens a window, it gets the *base
 //!   rights* that its share contains.
 //! - A *transfer* moves rights between two processes: the holder subtracts them first, then sends a grant.
+//! - A *reservation* takes many rights for one request, such as one for each token that a model may use. When the request
+//!   ends, it *returns* those that it has not used to its process. Below, every other one counts as an admitted request.
 //! - A *share assignment* gives every node its share. It is computed from *weights*: an operator's
 //!   `strict_weights`, or else `automatic_weights`, which the nodes write and which give them equal shares. The
 //!   assignment with the greatest *version* applies. Automatic weights have the epoch 0 unless they replace deleted ones,
@@ -55,7 +57,9 @@
 //! rights create rights. Spending and giving subtract a right under one lock. A grant contains the total that one
 //! process has given to another in this window, and the receiver adds only what exceeds the greatest total so far. So
 //! lost, repeated and reordered grants never add more than the giver subtracted. A restarted process has another
-//! incarnation, so it cannot receive again what its predecessor has spent.
+//! incarnation, so it cannot receive again what its predecessor has spent. A return undoes a part of one subtraction:
+//! once, under the same lock, in the same window of the same process. Until then the rights count as spent, also in what
+//! a stopping process saves. A return only raises a balance to a value that it would have had without the reservation.
 //!
 //! **2. Each base right of a node is created at most once.** A process opens a window once, and only if the window
 //! starts before `until_s` and is at most `longest_s` long; both are on the disk. If its share grows, an open window
@@ -112,6 +116,8 @@
 //! no balance is negative, their sum is positive, and fewer than l requests were admitted. ∎
 //!
 //! # Assumptions
+//!
+//! A request uses no more than it has reserved. What it uses beyond that is counted, and may cause a debt.
 //!
 //! Step 3 needs a node z that Q and R both list. The Admin API ensures it by rejecting weights that omit a node of the
 //! previous ones. Operators have to ensure the rest:

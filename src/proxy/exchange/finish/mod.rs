@@ -10,6 +10,7 @@ mod plugin_variables;
 use std::sync::Arc;
 use std::time::Instant;
 
+use crate::plugin::exchange::model_calls::ModelCalls;
 use crate::plugin::trace::report::TraceReport;
 use crate::proxy::exchange::finish::access_line::access_line;
 use crate::proxy::exchange::finish::access_values::line_values;
@@ -22,6 +23,9 @@ impl Drop for ExchangeRecord {
     fn drop(&mut self) {
         self.facts.connection.end_exchange();
         let ended_at = Instant::now();
+        if let Some(calls) = self.plugins.take() {
+            finish_model_calls(self, calls, ended_at);
+        }
         // `head` is captured whenever a plugin has one of the phases `trace`, `measure` and `log`.
         if self.capture_needs().head {
             run_plugins(self, ended_at);
@@ -38,6 +42,16 @@ impl Drop for ExchangeRecord {
             worker.request_heads.put(&self.head);
         }
         worker.phase_states.put(self.plugins.state_cell());
+    }
+}
+
+/// Ends the calls to language models, and records what they have used.
+#[cold]
+fn finish_model_calls(record: &ExchangeRecord, ModelCalls(calls): ModelCalls, ended_at: Instant) {
+    let (facts, consumer) = (&record.facts, record.consumer());
+    let now_s = (facts.now_ms + milliseconds(ended_at.saturating_duration_since(facts.started))) / 1_000;
+    for call in calls.iter().filter_map(|call| record.plugins.finish_model_call(&**call, consumer)) {
+        facts.connection.worker.traffic.models().record(consumer.map(|consumer| consumer.id), &call, now_s);
     }
 }
 

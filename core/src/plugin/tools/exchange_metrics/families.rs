@@ -147,7 +147,11 @@ fn bandwidth_samples((route, consumer, counts): &LabelledTraffic) -> Vec<MetricS
 }
 
 /// Returns the buckets of a route, their count and their sum; nothing for a histogram without values.
-fn histogram_samples<const N: usize>(bounds: &[u64; N], route: &str, histogram: &Histogram<N>) -> Vec<MetricSample> {
+pub(super) fn histogram_samples<const N: usize>(
+    bounds: &[u64; N],
+    route: &str,
+    histogram: &Histogram<N>,
+) -> Vec<MetricSample> {
     let count = histogram.count();
     if count == 0 {
         return Vec::new();

@@ -8,6 +8,7 @@
 pub mod families;
 mod histogram;
 mod labels;
+mod models;
 pub mod selection;
 mod shard;
 
@@ -19,8 +20,10 @@ use crate::lock::Lock;
 use crate::plugin::exchange::summary::ExchangeSummary;
 use crate::plugin::tools::exchange_metrics::families::{MetricFamily, families};
 use crate::plugin::tools::exchange_metrics::labels::Labels;
+use crate::plugin::tools::exchange_metrics::models::ModelCounts;
 use crate::plugin::tools::exchange_metrics::selection::MetricSelection;
 use crate::plugin::tools::exchange_metrics::shard::{Counted, Shard, Totals};
+use crate::traffic::models::ModelCall;
 
 /// Number of shards. If there are more threads, some share a shard.
 const SHARDS: usize = 64;
@@ -29,6 +32,8 @@ const SHARDS: usize = 64;
 pub struct ExchangeMetrics {
     shards: Box<[Mutex<Shard>]>,
     labels: Mutex<Labels>,
+    /// Not by thread, because calls to language models are rare compared with other exchanges.
+    models: Mutex<ModelCounts>,
     /// Cloned by each instance of the plugin, so that its reference count shows whether instances exist.
     instance: Arc<()>,
     /// Cloned by each instance whose config has `upstream_health`.
@@ -47,6 +52,7 @@ impl Default for ExchangeMetrics {
         Self {
             shards: (0..SHARDS).map(|_| Mutex::default()).collect(),
             labels: Mutex::default(),
+            models: Mutex::default(),
             instance: Arc::default(),
             health_instance: Arc::default(),
         }
@@ -83,6 +89,17 @@ impl ExchangeMetrics {
         self.count_as(Counted::Session, session, MetricSelection { per_consumer: false, ..selection });
     }
 
+    /// Counts a call to a language model, by the name of a consumer if one is given.
+    pub fn count_model_call(&self, call: &ModelCall, consumer: Option<Arc<str>>) {
+        self.models.locked().count(call, consumer);
+    }
+
+    /// Returns the labels and the values of `kong_ai_llm_cost_total`. It is not in `families`, because it has fractions.
+    pub fn model_costs(&self) -> Vec<(String, f64)> {
+        let models = self.models.locked().clone();
+        models.costs()
+    }
+
     fn count_as(&self, counted: Counted, exchange: &ExchangeSummary<'_>, selection: MetricSelection) {
         if let Some(route) = exchange.route {
             self.shards[shard_of_thread()].locked().count(counted, route, exchange, selection, &self.labels);
@@ -93,7 +110,9 @@ impl ExchangeMetrics {
     pub fn families(&self) -> Vec<MetricFamily> {
         let mut totals = Totals::default();
         self.shards.iter().for_each(|shard| totals.add(&shard.locked()));
-        families(totals, &self.labels.locked())
+        let (mut all, models) = (families(totals, &self.labels.locked()), self.models.locked().clone());
+        all.extend(models.families());
+        all
     }
 
     /// Returns for `route` and `consumer` whether there are too many, so that further ones are counted as `other`.

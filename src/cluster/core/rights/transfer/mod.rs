@@ -10,6 +10,7 @@
 //! 4. For hits that wait, several peers are asked at once (`waiting`).
 //! 5. A request contains the limit, which the peer applies to its window. So a raised limit also adds rights on nodes
 //!    without traffic. `settlement` handles lowered limits.
+//! 6. A reservation is a hit that needs many rights on one node (`waiting`). The frames are the same.
 //!
 //! `RightsRequest::wanted_total` and `RightsGrant::total` are totals between two processes in one window. A repeated
 //! request therefore gets the same rights again, and a repeated grant adds nothing.
@@ -260,14 +261,19 @@ impl RightsTransfers {
         let need =
             if is_urgent && has_last { 0 } else { need }.max(self.counters.strict().waiting(id.0, window.period));
         // No hit here gets a right before all debts are paid.
-        let need = if extension(&request.extensions, DEBT).is_some() { 0 } else { need };
+        let is_debt = extension(&request.extensions, DEBT).is_some();
+        let (need, surplus) = match self.surplus_of_reservations(id, is_urgent && peer < self.me.as_str()) {
+            _ if is_debt => (0, u64::MAX),
+            Some(surplus) if is_urgent => (0, surplus),
+            surplus => (need, surplus.unwrap_or(u64::MAX)),
+        };
         let Some(account) = self.account_mut(id) else { return Vec::new() };
         let process = (peer.to_owned(), request.incarnation);
         if account.given.len() >= PARTNERS_MAX && !account.given.contains_key(&process) {
             return Vec::new();
         }
         let given_before = account.given.get(&process).copied().unwrap_or(0);
-        let wanted = request.wanted_total.saturating_sub(given_before);
+        let wanted = request.wanted_total.saturating_sub(given_before).min(surplus);
         let Some(donation) = self.counters.strict().give(request.key, window, request.limit, wanted, need) else {
             return Vec::new();
         };
@@ -275,6 +281,7 @@ impl RightsTransfers {
         let Some(account) = self.accounts.get_mut(&id) else { return Vec::new() };
         account.given.insert(process, total);
         let spare = if is_urgent && donation.given > 0 { donation.spare } else { available(donation.spare, need) };
+        let spare = spare.min(surplus - donation.given);
         if spare == 0 {
             account.denied.insert(peer.to_owned());
             account.offers = 0;

@@ -22,6 +22,10 @@ impl RightsTransfers {
         let Some(reading) = self.counters.strict().read(key, period) else { return };
         for rights in reading.windows {
             let id = (key, rights.window);
+            // A request may have returned rights, which are then offered.
+            if rights.spare() > 0 && self.accounts.get(&id).is_some_and(|account| !account.denied.is_empty()) {
+                self.watched.insert(id);
+            }
             let is_low = rights.refused > 0 || rights.spare() * 2 < rights.base + rights.received;
             let needs_account = || is_low && self.open_window(Some(rights.window), now).is_some();
             let is_unsettled = || self.counters.strict().unsettled(key, rights.window).is_some();

@@ -2,7 +2,7 @@
 //!
 //! The first round goes to as many of the nearest peers as are expected to have two base rights. If that was not
 //! enough, the second round goes to all others. When every peer has answered that it has none, hits are refused without
-//! waiting until a peer offers rights.
+//! waiting until a peer offers rights. Reservations go on waiting, because requests may return rights at any time.
 
 use std::cmp::Reverse;
 
@@ -26,6 +26,16 @@ impl RightsTransfers {
         }
         let more = lacking.max(rights.limit / REQUEST_MIN_DIVISOR);
         donors.into_iter().filter_map(|donor| self.request(id, donor, (rights.limit, more), true, now)).collect()
+    }
+
+    /// Returns the most rights that this node gives while its requests reserve rights; `None` if they do not.
+    ///
+    /// It keeps those that they wait for. But if it has too few and `yields`, it gives them all. Otherwise several nodes
+    /// could each hold a part of the last reservation that the limit has room for.
+    pub(super) fn surplus_of_reservations(&self, (key, window): AccountId, yields: bool) -> Option<u64> {
+        let awaited = self.counters.strict().awaited(key, window.period)?;
+        let spare = self.counters.strict().rights(key, window)?.spare();
+        Some(spare.checked_sub(awaited).unwrap_or(if yields { spare } else { 0 }))
     }
 
     /// Returns the peers to ask now for `lacking` rights.

@@ -1,0 +1,143 @@
+//! Requests that take many rights at once, and return those that they do not use.
+//!
+//! Reserved rights count as admitted, so they can be neither spent again nor given. A return lowers that number, in the
+//! window from which the rights came, and only while this process has the window open. Otherwise they stay spent.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use tokio::sync::watch;
+
+use crate::counter::any_period::AnyPeriod;
+use crate::counter::calendar::{AnyWindow, Window};
+use crate::counter::keys::key_of;
+use crate::counter::limit::AnyLimit;
+use crate::counter::strict::StrictCounters;
+use crate::counter::strict::account::{RightProspect, STRICT_LIMIT_MAX};
+use crate::counter::strict::decision::{Room, StrictHitOutcome, WAITING_MAX, WindowLimit};
+use crate::counter::strict::family::StrictSubject;
+use crate::counter::strict::shard::{OpenError, StrictShard};
+use crate::counter::strict::wait::ReservationWait;
+
+impl StrictCounters {
+    /// Returns the number of rights for which reservations wait; `None` unless requests to this node reserve rights of
+    /// the counter.
+    pub fn awaited(&self, key: u64, period: AnyPeriod) -> Option<u64> {
+        let shard = self.shard_by(key, period);
+        Some(shard.counters.get(&key)?.reserved.as_ref()?.awaited.load(Ordering::Relaxed))
+    }
+
+    /// Takes `amount` rights. Returns their window, and whether the counter needs a name. The error has a wait if the
+    /// rights may come soon.
+    pub(crate) fn reserve(
+        &self,
+        subject: StrictSubject,
+        limit: AnyLimit,
+        amount: u64,
+        unix_ms: u64,
+    ) -> Result<(AnyWindow, bool), Option<ReservationWait>> {
+        let limit = self.window_limit(subject, limit.period, limit.max_requests(), unix_ms);
+        let mut outcome = StrictHitOutcome::default();
+        let reserved = self.shard_of(subject.hash).reserve(&limit, amount, &mut outcome);
+        self.report(outcome);
+        reserved.map(|needs_name| (limit.window, needs_name))
+    }
+
+    /// Ends a reservation of `amount` rights in a window, of which the request has used `spent`. More than `amount`
+    /// takes further rights, or causes a debt.
+    pub(crate) fn release(
+        &self,
+        subject: u64,
+        (limit, window): (AnyLimit, AnyWindow),
+        (amount, spent): (u64, u64),
+        unix_ms: u64,
+    ) {
+        let (key, mut outcome) = (key_of(subject, window.period), StrictHitOutcome::default());
+        if spent > 0 && Window::at(window.period, self.cluster_ms(unix_ms) / 1000) == window {
+            self.carryover.add(subject, &[limit], spent, unix_ms);
+        }
+        let mut shard = self.shard_of(subject);
+        if let Some((counter, at)) = shard.window_mut(key, window) {
+            let rights = &mut counter.windows[at];
+            rights.admitted = rights.admitted.saturating_sub(amount).saturating_add(spent).min(STRICT_LIMIT_MAX);
+            counter.reserved.get_or_insert_default().change(window, |reserved| reserved.saturating_sub(amount));
+            counter.wake();
+            shard.list_changed(key, window.period, &mut outcome);
+        }
+        drop(shard);
+        self.report(outcome);
+    }
+
+    /// Counts a refused reservation as demand.
+    pub(crate) fn refuse(&self, subject: StrictSubject, limit: AnyLimit, amount: u64, unix_ms: u64) {
+        let window = Window::at(limit.period, self.cluster_ms(unix_ms) / 1000);
+        let (key, mut outcome) = (key_of(subject.hash, limit.period), StrictHitOutcome::default());
+        let mut shard = self.shard_of(subject.hash);
+        shard.stats.refused += 1;
+        if let Some((counter, at)) = shard.window_mut(key, window) {
+            let rights = &mut counter.windows[at];
+            rights.refused = rights.refused.saturating_add(amount.min(rights.limit));
+            shard.list_changed(key, window.period, &mut outcome);
+        }
+        drop(shard);
+        self.report(outcome);
+    }
+
+    /// Returns the numbers of `BudgetBalance`: left, free and reserved.
+    pub(crate) fn balance(&self, subject: StrictSubject, limit: AnyLimit, unix_ms: u64) -> [u64; 3] {
+        let limit = self.window_limit(subject, limit.period, limit.max_requests(), unix_ms);
+        self.shard_of(subject.hash).balance(&limit)
+    }
+}
+
+impl StrictShard {
+    fn balance(&self, limit: &WindowLimit) -> [u64; 3] {
+        let rights = self.rights_with(limit.key(), limit.window, limit.subject.family, limit.rights());
+        let counter = self.counters.get(&limit.key()).and_then(|counter| counter.reserved.as_ref());
+        let reserved = counter.map_or(0, |counter| counter.in_window(limit.window));
+        let left = rights.limit.saturating_sub(rights.admitted.saturating_sub(reserved).max(limit.counted));
+        [left, rights.spare().min(left.saturating_sub(reserved)), reserved]
+    }
+
+    /// As `StrictCounters::reserve`, without the window.
+    fn reserve(
+        &mut self,
+        limit: &WindowLimit,
+        amount: u64,
+        outcome: &mut StrictHitOutcome,
+    ) -> Result<bool, Option<ReservationWait>> {
+        let room = match self.room(limit) {
+            Ok(room) => room,
+            Err(OpenError::NotYet) if self.opening.receiver_count() < WAITING_MAX => {
+                outcome.came_early(limit.window.period);
+                return Err(Some(ReservationWait { change: self.opening.subscribe(), awaited: None }));
+            }
+            Err(error) => {
+                self.stats.table_full += u64::from(error == OpenError::Full);
+                self.stats.closed += u64::from(error != OpenError::Full);
+                return Err(None);
+            }
+        };
+        let ([left, free, reserved], has_peers) = (self.balance(limit), self.prospect != RightProspect::None);
+        let (counter, at) = self.window_mut(limit.key(), limit.window).ok_or(None)?;
+        // The window may have a lower ceiling than the limit that `balance` assumes.
+        let is_covered = room == Room::Right && amount <= free.min(counter.windows[at].spare());
+        // Also after all peers have reported that they have no rights, because their requests may return some.
+        let may_come = amount <= left && (has_peers || reserved > 0) && counter.waiting_count() < WAITING_MAX as u64;
+        let rights = counter.reserved.get_or_insert_default();
+        let result = if is_covered {
+            rights.change(limit.window, |reserved| reserved + amount);
+            counter.windows[at].admitted += amount;
+            Ok(counter.name.is_none())
+        } else if may_come {
+            rights.awaited.fetch_add(amount, Ordering::Relaxed);
+            let awaited = Some((Arc::clone(&rights.awaited), amount));
+            let change = counter.waiting.get_or_insert_with(|| watch::Sender::new(())).subscribe();
+            Err(Some(ReservationWait { change, awaited }))
+        } else {
+            Err(None)
+        };
+        self.list_changed(limit.key(), limit.window.period, outcome);
+        result
+    }
+}

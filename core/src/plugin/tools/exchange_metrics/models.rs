@@ -1,0 +1,92 @@
+//! Kong's metrics of calls to language models.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::plugin::tools::exchange_metrics::families::{MetricFamily, MetricSample, histogram_samples};
+use crate::plugin::tools::exchange_metrics::histogram::Histogram;
+use crate::plugin::tools::exchange_metrics::labels::escaped;
+use crate::traffic::models::{ModelCall, ModelTotals};
+
+/// Upper bounds in milliseconds of the histogram buckets of a provider's latency.
+const BUCKETS: [u64; 14] =
+    [250, 500, 1_000, 1_500, 2_000, 2_500, 3_000, 3_500, 4_000, 4_500, 5_000, 10_000, 30_000, 60_000];
+/// Maximum number of combinations of model and consumer. Further ones count as the model `other`.
+const SERIES_MAX: usize = 10_000;
+
+/// The counts by provider, model and the name of the consumer.
+#[derive(Clone, Default)]
+pub(super) struct ModelCounts(BTreeMap<(&'static str, Arc<str>, Option<Arc<str>>), Counts>);
+
+#[derive(Clone, Default)]
+struct Counts {
+    totals: ModelTotals,
+    latency: Histogram<{ BUCKETS.len() }>,
+}
+
+impl ModelCounts {
+    pub(super) fn count(&mut self, call: &ModelCall, consumer: Option<Arc<str>>) {
+        let key = (call.provider, Arc::clone(&call.model), consumer);
+        let has_room = self.0.len() < SERIES_MAX || self.0.contains_key(&key);
+        let counts = self.0.entry(if has_room { key } else { (call.provider, "other".into(), None) }).or_default();
+        counts.totals.add(&ModelTotals::of(call));
+        counts.latency.record(&BUCKETS, call.latency_ms);
+    }
+
+    /// Returns the labels and the value of each series of `kong_ai_llm_cost_total`.
+    pub(super) fn costs(&self) -> Vec<(String, f64)> {
+        let priced = self.series().filter(|(_, counts)| counts.totals.cost > 0.0);
+        priced.map(|(labels, counts)| (format!("{labels},workspace=\"default\""), counts.totals.cost)).collect()
+    }
+
+    /// Returns the other metrics, if there was a call.
+    pub(super) fn families(&self) -> Vec<MetricFamily> {
+        if self.0.is_empty() {
+            return Vec::new();
+        }
+        let series: Vec<_> = self.series().map(|(labels, counts)| (labels, counts.clone())).collect();
+        let family = |name, metric_type, help, samples: fn(&str, &Counts) -> Vec<MetricSample>| {
+            let samples = series.clone().into_iter().flat_map(move |(labels, counts)| samples(&labels, &counts));
+            MetricFamily { name, metric_type, help, samples: Box::new(samples) }
+        };
+        vec![
+            family("kong_ai_llm_requests_total", "counter", "Calls to language models", |labels, counts| {
+                vec![sample(labels, counts.totals.requests)]
+            }),
+            family("kong_ai_llm_tokens_total", "counter", "Tokens of calls to language models", token_samples),
+            family(
+                "kong_ai_llm_provider_latency_ms",
+                "histogram",
+                "Time until the answer of a language model was complete",
+                |labels, counts| histogram_samples(&BUCKETS, labels, &counts.latency),
+            ),
+        ]
+    }
+
+    /// Returns the counts with their labels, up to `workspace`.
+    fn series(&self) -> impl Iterator<Item = (String, &Counts)> {
+        const UNUSED: &str = r#"cache_status="",vector_db="",embeddings_provider="",embeddings_model="""#;
+        self.0.iter().map(|((provider, model, consumer), counts)| {
+            let consumer = consumer.as_ref().map(|name| format!(",consumer=\"{}\"", escaped(name))).unwrap_or_default();
+            (format!("ai_provider=\"{provider}\",ai_model=\"{}\",{UNUSED}{consumer}", escaped(model)), counts)
+        })
+    }
+}
+
+fn sample(labels: &str, value: u64) -> MetricSample {
+    MetricSample { suffix: "", labels: format!("{labels},workspace=\"default\""), value, exemplar: None }
+}
+
+fn token_samples(labels: &str, counts: &Counts) -> Vec<MetricSample> {
+    let tokens = counts.totals.tokens;
+    let types = [
+        ("prompt", tokens.prompt),
+        ("completion", tokens.completion),
+        ("total", tokens.total()),
+        ("cached", tokens.cached),
+        ("cache_write", tokens.cache_written),
+        ("reasoning", tokens.reasoning),
+    ];
+    let used = types.into_iter().filter(|(_, count)| *count > 0);
+    used.map(|(name, count)| sample(&format!("{labels},token_type=\"{name}_tokens\""), count)).collect()
+}
