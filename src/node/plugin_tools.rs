@@ -1,6 +1,7 @@
 //! The tools that the node provides to plugins: outbound calls, writing entities, and background tasks. All of them run
 //! on the node's main runtime.
 
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use futures_util::FutureExt;
@@ -26,12 +27,13 @@ use crate::store::ledger::{Ledger, WriteError};
 /// settings. Background tasks end when `stop` is cancelled, and `tracker` tracks them. Call this on the main runtime.
 pub fn of_node(
     node: NodeIdentity,
+    prefix: PathBuf,
     outbound: NodeOutbound,
     entity_writer: LedgerEntityWriter,
     stop: CancellationToken,
     tracker: TaskTracker,
 ) -> Tools {
-    let tasks = NodeTasks { runtime: Handle::current(), stop, tracker };
+    let tasks = NodeTasks { runtime: Handle::current(), prefix, stop, tracker };
     Tools {
         node: Arc::new(node),
         functions: Arc::new(outbound.for_functions()),
@@ -52,6 +54,7 @@ pub fn of_node(
 /// Starts background tasks that end when the node stops.
 struct NodeTasks {
     runtime: Handle,
+    prefix: PathBuf,
     stop: CancellationToken,
     tracker: TaskTracker,
 }
@@ -70,6 +73,10 @@ impl Tasks for NodeTasks {
         };
         self.tracker.spawn_on(named, &self.runtime);
         Ok(())
+    }
+
+    fn directory(&self) -> Option<&Path> {
+        Some(&self.prefix)
     }
 }
 
@@ -181,7 +188,14 @@ mod tests {
         let (stop, tracker) = (CancellationToken::new(), TaskTracker::new());
         let outbound = NodeOutbound::new(Vec::new());
         let entity_writer = LedgerEntityWriter::new(ledger, Arc::default(), bundled::declarations());
-        let tools = of_node(NodeIdentity::default(), outbound, entity_writer, stop.clone(), tracker.clone());
+        let tools = of_node(
+            NodeIdentity::default(),
+            folder.path().into(),
+            outbound,
+            entity_writer,
+            stop.clone(),
+            tracker.clone(),
+        );
         TestTools { tools, stop, tracker, _folder: folder }
     }
 

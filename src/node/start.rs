@@ -193,7 +193,14 @@ impl Node {
             log_feed: telemetry.feed.clone(),
             exchange_metrics: exchange_metrics.clone(),
             response_cache: response_cache.clone(),
-            ..plugin_tools::of_node(node, outbound, entity_writer, stop.clone(), tasks.clone())
+            ..plugin_tools::of_node(
+                node,
+                settings.node.prefix.clone(),
+                outbound,
+                entity_writer,
+                stop.clone(),
+                tasks.clone(),
+            )
         };
         let is_replicated = settings.cluster.listen.is_some() && !matches!(settings.database, Database::Off(_));
         let plugins = if is_replicated { peer_plugins::share(plugins, &cluster) } else { plugins };

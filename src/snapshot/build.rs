@@ -275,6 +275,10 @@ impl SnapshotBuilder {
             let groups = &mut Arc::make_mut(&mut self.directory).groups;
             self.group_links.update(Arc::make_mut(groups));
         }
+        if self.group_links.groups.changed() {
+            let index = &mut Arc::make_mut(&mut self.directory).credentials;
+            Arc::make_mut(index).consumer_groups_by_name = self.group_links.ids_by_name();
+        }
         for kind in self.tickets.iter().filter(|kind| kind.changed()) {
             directory_links::update_tickets(Arc::make_mut(&mut self.directory), kind);
         }

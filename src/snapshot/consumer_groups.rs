@@ -12,6 +12,7 @@ use crate::entity::kinds::credentials::acl::AclMembership;
 use crate::entity::{Entity, Kind};
 use crate::pace;
 use crate::plugin::directory::groups::{GroupDirectory, GroupList};
+use crate::plugin::directory::sharded_map::ShardedMap;
 use crate::plugin::tools::Tools;
 use crate::snapshot::compile_cache::{CompileOutput, compile_output};
 use crate::snapshot::compiled_kind::CompiledKind;
@@ -65,6 +66,12 @@ impl GroupLinks {
                 }
             }
         }
+    }
+
+    /// Returns the ids of all consumer groups by name.
+    pub(crate) fn ids_by_name(&self) -> ShardedMap<Arc<str>, Uuid> {
+        let groups = self.groups.compiled().inspect(|_| pace::yield_point());
+        groups.filter_map(|group| Some((group.name.as_deref()?.into(), group.id))).collect()
     }
 
     /// Returns the groups that `acls` entities give to a consumer.

@@ -1,4 +1,5 @@
-//! Gives a plugin instance that is limited to a consumer group one scope per member of the group.
+//! Gives a plugin instance that is limited to a consumer group one scope per member of the group, and one for the
+//! requests whose token names the group.
 //!
 //! The data plane selects plugin instances by consumer, so a request costs the same with and without groups. Memory
 //! grows with the number of members of the groups that plugins are limited to.
@@ -15,6 +16,7 @@ use crate::entity::kinds::consumer_group::ConsumerGroup;
 use crate::entity::kinds::consumer_group_consumer::GroupMembership;
 use crate::plugin::Scope;
 use crate::plugin::chain::Instance;
+use crate::plugin::directory::groups::ClaimedGroups;
 use crate::snapshot::compile::RunningPlugin;
 
 /// Returns all plugin instances with their scopes. Of two instances with the same plugin name and scope the later one
@@ -42,6 +44,8 @@ pub(crate) fn instances<'a>(
             .filter_map(|plugin| Some((&*plugin.instance.name, plugin.scope.service?, plugin.scope.consumer?)))
             .collect();
         for (group, plugin) in limited {
+            let claimed = Scope { consumer: Some(ClaimedGroups::scope_of(group)), ..plugin.scope };
+            instances.push((claimed, Arc::clone(&plugin.instance)));
             // An instance for a consumer and a service comes before one for a group and a route.
             let service = plugin.scope.route.filter(|_| plugin.scope.service.is_none()).and_then(&service_of);
             for consumer in members.get(&group).into_iter().flatten() {

@@ -155,7 +155,7 @@ fn sent_headers(headers: &HeaderMap, added: &AddedHeaders<'_>, framing: Framing)
     let mut lines = HeaderLines::with_capacity(headers.len() + 8);
     for (name, value) in headers {
         if !added.replaces(name, bloom_bit(name.as_str().as_bytes())) {
-            lines.push(name, value.as_bytes());
+            lines.push_redacted(name, value);
         }
     }
     added.lines().for_each(|(name, value)| lines.push(&name.header, value));

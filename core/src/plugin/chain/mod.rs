@@ -17,6 +17,7 @@ use uuid::Uuid;
 
 use crate::http1::response::ResponseHead;
 use crate::plugin::directory::Principal;
+use crate::plugin::directory::groups::ClaimedGroups;
 use crate::plugin::entry::LogEntry;
 use crate::plugin::exchange::summary::ExchangeSummary;
 use crate::plugin::trace::recorder::{ExchangePart, TracedPhase};
@@ -155,7 +156,7 @@ impl PluginChain {
         while let Some(plugin) = self.plugins.get(run.next) {
             let position = run.next;
             run.next += 1;
-            let Some((scope, instance)) = plugin.select(exchange.consumer.map(|consumer| consumer.id)) else {
+            let Some((scope, instance)) = plugin.select_for(exchange) else {
                 continue;
             };
             run.selected.push(Selected { plugin: position, scope });
@@ -186,9 +187,8 @@ impl PluginChain {
             return step;
         }
         exchange.trace.end();
-        let consumer = exchange.consumer.map(|consumer| consumer.id);
         for (position, plugin) in self.plugins.iter().enumerate().skip(run.next) {
-            run.selected.extend(plugin.select(consumer).map(|(scope, _)| Selected { plugin: position, scope }));
+            run.selected.extend(plugin.select_for(exchange).map(|(scope, _)| Selected { plugin: position, scope }));
         }
         run.next = self.plugins.len();
         step
@@ -275,7 +275,7 @@ impl PluginChain {
 
     /// Returns the instances that run for a consumer, in execution order. `None`: for requests without a consumer.
     pub fn applicable(&self, consumer: Option<Uuid>) -> impl Iterator<Item = &Instance> {
-        self.plugins.iter().filter_map(move |plugin| plugin.select(consumer).map(|(_, instance)| instance))
+        self.plugins.iter().filter_map(move |plugin| plugin.select(consumer, &[]).map(|(_, instance)| instance))
     }
 
     /// Selects the instance of each plugin that is not scoped to a consumer, without running `access`. Used for
@@ -310,16 +310,24 @@ impl PluginChain {
 }
 
 impl Candidates {
-    /// Returns the instance with the most specific scope that applies to `consumer`, and its position. `consumer` is
-    /// `None` for a request without a consumer.
-    fn select(&self, consumer: Option<Uuid>) -> Option<(SelectedScope, &Instance)> {
-        if let Some(consumer) = consumer {
-            if let Some((position, instance)) = self.route_and_consumer.find(consumer) {
-                return Some((SelectedScope::RouteAndConsumer(position), instance));
-            }
-            if let Some((position, instance)) = self.consumer_only.as_ref().and_then(|all| all.find(consumer)) {
-                return Some((SelectedScope::ConsumerOnly(position), instance));
-            }
+    /// Returns the instance with the most specific scope that applies to an exchange, and its position.
+    fn select_for(&self, exchange: &Exchange<'_>) -> Option<(SelectedScope, &Instance)> {
+        if self.route_and_consumer.0.is_empty() && self.consumer_only.is_none() {
+            return Some((SelectedScope::AnyConsumer, self.any_consumer.as_deref()?));
+        }
+        let groups = exchange.extensions.find::<ClaimedGroups>().map(ClaimedGroups::scopes);
+        self.select(exchange.consumer.map(|consumer| consumer.id), groups.unwrap_or_default())
+    }
+
+    /// As `select_for`. `consumer` is `None` for a request without a consumer; `groups` are the scopes of its claimed
+    /// groups.
+    fn select(&self, consumer: Option<Uuid>, groups: &[Uuid]) -> Option<(SelectedScope, &Instance)> {
+        let ids = || consumer.iter().chain(groups).copied();
+        if let Some((position, instance)) = ids().find_map(|id| self.route_and_consumer.find(id)) {
+            return Some((SelectedScope::RouteAndConsumer(position), instance));
+        }
+        if let Some((position, instance)) = ids().find_map(|id| self.consumer_only.as_ref()?.find(id)) {
+            return Some((SelectedScope::ConsumerOnly(position), instance));
         }
         Some((SelectedScope::AnyConsumer, self.any_consumer.as_deref()?))
     }

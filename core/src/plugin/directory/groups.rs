@@ -68,3 +68,35 @@ impl GroupList {
 /// Groups that were assigned to a request, instead of the groups of its consumer. `acl` reads them from
 /// `Exchange::extensions`. Lua functions set them, as in Kong by `kong.ctx.shared.authenticated_groups`.
 pub struct AuthenticatedGroups(pub GroupList);
+
+/// Consumer groups that a token names, in `Exchange::extensions`. The request counts as one of a member, also without a
+/// consumer.
+pub struct ClaimedGroups {
+    names: GroupList,
+    /// The results of `scope_of`, in the order of the names.
+    scopes: Box<[Uuid]>,
+}
+
+impl ClaimedGroups {
+    /// Creates the list from names and ids. Returns `None` if there is no group.
+    pub fn new(mut groups: Vec<(&str, Uuid)>) -> Option<Self> {
+        groups.sort_unstable();
+        (!groups.is_empty()).then(|| Self {
+            scopes: groups.iter().map(|(_, id)| Self::scope_of(*id)).collect(),
+            names: GroupList::with_consumer_groups(&[], groups.iter().map(|(name, id)| (Box::from(*name), *id)).collect()),
+        })
+    }
+
+    /// Returns the id that stands for a group in `Scope::consumer`. Not the group's own, which a consumer may have, too.
+    pub fn scope_of(group: Uuid) -> Uuid {
+        Uuid::from_u128(!group.as_u128())
+    }
+
+    pub fn names(&self) -> &GroupList {
+        &self.names
+    }
+
+    pub(crate) fn scopes(&self) -> &[Uuid] {
+        &self.scopes
+    }
+}

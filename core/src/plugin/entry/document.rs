@@ -13,14 +13,12 @@ use crate::plugin::entry::{
     LogEntry, LogSource, LoggedCredential, LoggedHttp, LoggedRequest, LoggedResponse, LoggedSession, LoggedTraffic,
     LoggedTry, WORKSPACE,
 };
+use crate::plugin::values::header_lines::REDACTED;
 use crate::plugin::values::parameter::arguments;
 
 /// Maximum number of header lines, and of query arguments, in the document; further ones are omitted. The default of
 /// Kong's settings `lua_max_req_headers`, `lua_max_resp_headers` and `lua_max_uri_args`.
 const LIST_LEN_MAX: usize = 100;
-
-/// The value that is shown for request headers with credentials.
-const REDACTED: &str = "REDACTED";
 
 impl Serialize for LogEntry {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {

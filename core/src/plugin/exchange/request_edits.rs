@@ -82,7 +82,7 @@ impl RequestEdits {
         headers
     }
 
-    /// Returns the same headers as `headers_of`, as a list.
+    /// Returns the same headers as `headers_of`, as a list for logs: without the secrets that plugins have set.
     pub fn header_lines_of(&self, request: &RequestHead) -> HeaderLines {
         let mut lines = HeaderLines::with_capacity(request.headers.len() + 2);
         let mut keep = |name: &HeaderName, value: &[u8]| {
@@ -95,7 +95,7 @@ impl RequestEdits {
         if let Some(host) = request.target.authority() {
             keep(&HOST, host);
         }
-        self.headers.lines().for_each(|(name, value)| lines.push(name, value.as_bytes()));
+        self.headers.lines().for_each(|(name, value)| lines.push_redacted(name, value));
         lines
     }
 

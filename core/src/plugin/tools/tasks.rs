@@ -1,6 +1,7 @@
 //! Background tasks of plugins.
 
 use std::fmt;
+use std::path::Path;
 
 use futures_util::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
@@ -13,6 +14,11 @@ pub type BackgroundTask = Box<dyn FnOnce(CancellationToken) -> BoxFuture<'static
 pub trait Tasks: Send + Sync {
     /// Starts a task. A panic ends only this task and is logged with `name`.
     fn spawn(&self, name: &'static str, task: BackgroundTask) -> Result<(), TasksEnded>;
+
+    /// Returns the node's `prefix`, in which tasks keep files for the next start; `None` if there is no such directory.
+    fn directory(&self) -> Option<&Path> {
+        None
+    }
 }
 
 /// The task was not started, because the node is stopping or was never running.

@@ -7,6 +7,8 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 
 /// Initial capacity of the text in bytes, enough for most requests.
 const TEXT_LEN: usize = 512;
+/// What logs show in place of a secret.
+pub(crate) const REDACTED: &str = "REDACTED";
 
 /// The headers of a request or a response, in their order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -27,6 +29,11 @@ impl HeaderLines {
         self.text.extend_from_slice(name.as_str().as_bytes());
         self.text.extend_from_slice(value);
         self.lengths.push((name.as_str().len() as u32, value.len() as u32));
+    }
+
+    /// As `push`, but a value that is marked as sensitive, such as a token, is replaced by `REDACTED`.
+    pub fn push_redacted(&mut self, name: &HeaderName, value: &HeaderValue) {
+        self.push(name, if value.is_sensitive() { REDACTED.as_bytes() } else { value.as_bytes() });
     }
 
     pub fn to_map(&self) -> HeaderMap {
