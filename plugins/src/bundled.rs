@@ -10,7 +10,7 @@ use tidegate_core::plugin::endpoint::PluginEndpoint;
 use crate::ai::{
     ai_prompt_decorator, ai_prompt_guard, ai_prompt_template, ai_proxy, ai_request_transformer, ai_response_transformer,
 };
-use crate::auth::{basic_auth, hmac_auth, jwt, key_auth, ldap_auth, oauth2, session};
+use crate::auth::{basic_auth, hmac_auth, jwt, key_auth, ldap_auth, oauth2, openid_connect, session};
 use crate::logging::{file_log, http_log, loggly, syslog, tcp_log, udp_log};
 use crate::monitoring::{datadog, opentelemetry, prometheus, statsd, zipkin};
 use crate::security::{acl, acme, bot_detection, cors, ip_restriction, standard_webhooks};
@@ -38,7 +38,9 @@ pub static PLUGINS: &[&PluginDefinition] = &[
     &key_auth::PLUGIN,
     &ldap_auth::PLUGIN,
     &basic_auth::PLUGIN,
+    &openid_connect::PLUGIN,
     &hmac_auth::PLUGIN,
+    &openid_connect::community::PLUGIN,
     &grpc_gateway::PLUGIN,
     &ip_restriction::PLUGIN,
     &request_size_limiting::PLUGIN,

@@ -12,6 +12,7 @@ const FILES: &[&str] = &[
     include_str!("fields/descriptions.txt"),
     include_str!("ai/descriptions.txt"),
     include_str!("auth/descriptions.txt"),
+    include_str!("auth/openid_connect/descriptions.txt"),
     include_str!("logging/descriptions.txt"),
     include_str!("monitoring/descriptions.txt"),
     include_str!("security/descriptions.txt"),

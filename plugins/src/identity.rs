@@ -82,8 +82,9 @@ fn is_identity_header(received: &HeaderName) -> bool {
         .any(|name| name.as_str().len() == received.as_str().len() && name.as_str().bytes().eq(dashed()))
 }
 
+/// Removes the values of a header that the client sent, in all spellings. Values that plugins have set remain.
 #[cold]
-fn remove_received(edits: &mut HeaderEdits, name: &HeaderName) {
+pub(crate) fn remove_received(edits: &mut HeaderEdits, name: &HeaderName) {
     let own: Vec<HeaderValue> =
         edits.lines().filter(|(other, _)| *other == name).map(|(_, value)| value.clone()).collect();
     edits.set_trusted(name, None);

@@ -10,6 +10,7 @@ mod grpc;
 mod ldap;
 mod lua_clients;
 mod openapi;
+mod openid;
 mod otlp;
 mod programs;
 mod python;

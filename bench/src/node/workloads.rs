@@ -1,9 +1,10 @@
 //! The workloads of this program. The cost of a plugin is the difference to the same request without it: for `cors` to
-//! `origin`, for `jwt` to `authorization`, for `acl` to `key-auth`, and for the others to `plain`.
+//! `origin`, for `jwt` to `authorization`, for `openid-connect` to `access-token`, for `acl` to `key-auth`, and for the
+//! others to `plain`.
 
 use tidegate_bench::workload::{PluginSetup, Workload, WorkloadKind};
 
-pub const WORKLOADS: [Workload; 23] = [
+pub const WORKLOADS: [Workload; 25] = [
     workload("plain", "plain route", WorkloadKind::Plain),
     workload("limited", "key-auth + rate-limiting", WorkloadKind::Limited),
     workload("sliding", "key-auth + rate-limiting-advanced", WorkloadKind::Plugins(SLIDING)),
@@ -20,6 +21,15 @@ pub const WORKLOADS: [Workload; 23] = [
         "apikey: bench-key\r\n",
     ),
     plugins("jwt", r#"[{"name": "jwt"}]"#, TOKEN),
+    plugins("access-token", "[]", ACCESS_TOKEN),
+    plugins(
+        "openid-connect",
+        r#"[{"name": "openid-connect", "config": {"issuer": "https://id.test/realms/bench", "using_pseudo_issuer": true,
+        "client_id": ["web"], "client_secret": ["bench-secret"], "enable_hs_signatures": true,
+        "audience_required": ["api"], "scopes_required": ["read"],
+        "upstream_headers": [{"header": "x-email", "path": ["email"]}]}}]"#,
+        ACCESS_TOKEN,
+    ),
     plugins(
         "cors",
         r#"[{"name": "cors", "config": {"origins": ["https://web.test"]}}]"#,
@@ -72,6 +82,18 @@ const SLIDING: PluginSetup = PluginSetup {
 /// A header with a JSON Web Token, signed by HS256 with the secret in the configuration.
 const TOKEN: &str = "Authorization: Bearer eyJhbGciOiJIUzI1NiIsInR5cCI6IkpXVCJ9.eyJpc3MiOiJiZW5jaCJ9.\
     mwNWYqUwqqyBzI2xSTcdnMeGSMwe70bcpiOrWjIWKuo\r\n";
+
+/// A header with a token of 876 bytes and the claims that Keycloak issues. It is signed by HS512, so that no provider
+/// is needed; a token that was verified before costs the same with any algorithm.
+const ACCESS_TOKEN: &str = "Authorization: Bearer eyJhbGciOiJIUzUxMiIsInR5cCI6IkpXVCJ9.eyJpc3MiOiJodHRwczovL2lkL\
+    nRlc3QvcmVhbG1zL2JlbmNoIiwic3ViIjoiNmQxZjBhNTItN2MzZS00YjhhLTllMjEtNWY0YzNiMmExZDAwIiwiYXVkIjpbImFwaSIsImFjY291b\
+    nQiXSwiZXhwIjo0MTAyNDQ0ODAwLCJpYXQiOjE3NjQwMDAwMDAsImp0aSI6IjBiOWYzYzFlLTJkNGEtNGU2Yi04YzdkLTFhMmIzYzRkNWU2ZiIsI\
+    mF6cCI6IndlYiIsInNpZCI6ImYxZTJkM2M0LWI1YTYtNDk3OC04Njk1LWE0YjNjMmQxZTBmOSIsInNjb3BlIjoib3BlbmlkIHByb2ZpbGUgZW1ha\
+    WwgcmVhZCIsInJlYWxtX2FjY2VzcyI6eyJyb2xlcyI6WyJvZmZsaW5lX2FjY2VzcyIsInVtYV9hdXRob3JpemF0aW9uIiwiZGVmYXVsdC1yb2xlc\
+    y1iZW5jaCIsInJlYWRlciJdfSwicmVzb3VyY2VfYWNjZXNzIjp7ImFjY291bnQiOnsicm9sZXMiOlsibWFuYWdlLWFjY291bnQiLCJtYW5hZ2UtY\
+    WNjb3VudC1saW5rcyIsInZpZXctcHJvZmlsZSJdfX0sInByZWZlcnJlZF91c2VybmFtZSI6ImFubiIsIm5hbWUiOiJBbm4gQmVuY2giLCJlbWFpb\
+    CI6ImFubkBiZW5jaC50ZXN0IiwiZW1haWxfdmVyaWZpZWQiOnRydWV9.UjPdfSbXQVdIW1kf83ylghtFCeQVffF2953xQoVG6WqYCvTekKP7Otmx\
+    bQYK5OwedwI0W22Db8MYRfT90Jyo8w\r\n";
 
 const fn workload(name: &'static str, title: &'static str, kind: WorkloadKind) -> Workload {
     Workload { name, title, kind, response_len: 1024, connections: 1 }

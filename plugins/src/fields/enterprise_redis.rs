@@ -6,46 +6,52 @@ use tidegate_core::entity::declare::{Check, Field, FieldType, Literal, RecordSch
 
 use crate::fields::{TEXT, flag, port, timeout};
 
-pub(crate) static RECORD: RecordSchema = RecordSchema {
-    shorthands: &[
-        expanded("timeout", FieldType::Integer, |timeout, redis| {
-            for name in ["connect_timeout", "send_timeout", "read_timeout"] {
-                set_unless_present(redis, name, timeout.clone());
-            }
-        }),
-        expanded("sentinel_addresses", FieldType::Array(&TEXT), |addresses, redis| {
-            set_unless_present(redis, "sentinel_nodes", nodes(addresses, "host"));
-        }),
-        expanded("cluster_addresses", FieldType::Array(&TEXT), |addresses, redis| {
-            set_unless_present(redis, "cluster_nodes", nodes(addresses, "ip"));
-        }),
-    ],
-    ..RecordSchema::of(&[
-        host("host"),
-        PORT,
-        timeout("connect_timeout", 2_000),
-        timeout("send_timeout", 2_000),
-        timeout("read_timeout", 2_000),
-        Field::string("username").referenceable(),
-        secret("password"),
-        Field::string("sentinel_username").referenceable(),
-        secret("sentinel_password"),
-        Field::integer("database").default(Literal::Int(0)),
-        Field::integer("keepalive_pool_size").default(Literal::Int(256)),
-        Field::integer("keepalive_backlog"),
-        Field::string("sentinel_master"),
-        Field::string("sentinel_role").checks(&[Check::OneOf(&["any", "master", "slave"])]),
-        Field::array("sentinel_nodes", &Field::record("", &SENTINEL_NODE)),
-        Field::array("cluster_nodes", &Field::record("", &CLUSTER_NODE)),
-        Field::integer("cluster_max_redirections").default(Literal::Int(5)),
-        flag("ssl", false),
-        flag("ssl_verify", true),
-        Field::string("server_name").referenceable().checks(&[Check::Format(&format::SNI)]),
-        flag("connection_is_proxied", false),
-        Field::string("redis_proxy_type").checks(&[Check::OneOf(&["envoy_v1.31"])]),
-        Field::record("cloud_authentication", &CLOUD_AUTHENTICATION),
-    ])
-};
+pub(crate) static RECORD: RecordSchema =
+    RecordSchema { shorthands: OLD_NAMES, ..RecordSchema::of(FIELDS.split_at(2).1) };
+/// As `RECORD`, with the two further fields of a server that stores sessions.
+pub(crate) static SESSION_RECORD: RecordSchema = RecordSchema { shorthands: OLD_NAMES, ..RecordSchema::of(FIELDS) };
+
+const OLD_NAMES: &[Shorthand] = &[
+    expanded("timeout", FieldType::Integer, |timeout, redis| {
+        for name in ["connect_timeout", "send_timeout", "read_timeout"] {
+            set_unless_present(redis, name, timeout.clone());
+        }
+    }),
+    expanded("sentinel_addresses", FieldType::Array(&TEXT), |addresses, redis| {
+        set_unless_present(redis, "sentinel_nodes", nodes(addresses, "host"));
+    }),
+    expanded("cluster_addresses", FieldType::Array(&TEXT), |addresses, redis| {
+        set_unless_present(redis, "cluster_nodes", nodes(addresses, "ip"));
+    }),
+];
+
+static FIELDS: &[Field] = &[
+    Field::string("prefix"),
+    Field::string("socket"),
+    host("host"),
+    PORT,
+    timeout("connect_timeout", 2_000),
+    timeout("send_timeout", 2_000),
+    timeout("read_timeout", 2_000),
+    Field::string("username").referenceable(),
+    secret("password"),
+    Field::string("sentinel_username").referenceable(),
+    secret("sentinel_password"),
+    Field::integer("database").default(Literal::Int(0)),
+    Field::integer("keepalive_pool_size").default(Literal::Int(256)),
+    Field::integer("keepalive_backlog"),
+    Field::string("sentinel_master"),
+    Field::string("sentinel_role").checks(&[Check::OneOf(&["any", "master", "slave"])]),
+    Field::array("sentinel_nodes", &Field::record("", &SENTINEL_NODE)),
+    Field::array("cluster_nodes", &Field::record("", &CLUSTER_NODE)),
+    Field::integer("cluster_max_redirections").default(Literal::Int(5)),
+    flag("ssl", false),
+    flag("ssl_verify", true),
+    Field::string("server_name").referenceable().checks(&[Check::Format(&format::SNI)]),
+    flag("connection_is_proxied", false),
+    Field::string("redis_proxy_type").checks(&[Check::OneOf(&["envoy_v1.31"])]),
+    Field::record("cloud_authentication", &CLOUD_AUTHENTICATION),
+];
 
 const HOST: &[Check] = &[Check::Format(&format::HOST)];
 const PORT: Field = port("port").default(Literal::Int(6379)).referenceable();

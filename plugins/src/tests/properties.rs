@@ -46,8 +46,12 @@ impl Choices {
     /// Returns the members of a record. Most fields are absent.
     fn record(&mut self, schema: &RecordSchema, levels: usize) -> Map<String, Value> {
         let mut members = Map::new();
-        for field in schema.fields {
-            if self.next(3) == 0 || (field.required && field.default.is_none()) {
+        // With a third of the fields of a large record, one of them would always be invalid.
+        let count = schema.fields.len();
+        let few: Option<Vec<usize>> = (count > 40).then(|| (0..5).map(|_| self.next(count)).collect());
+        for (position, field) in schema.fields.iter().enumerate() {
+            let is_chosen = few.as_ref().map_or_else(|| self.next(3) == 0, |few| few.contains(&position));
+            if is_chosen || (field.required && field.default.is_none()) {
                 members.insert(field.name.to_owned(), self.value(field, levels));
             }
         }

@@ -19,7 +19,12 @@ const VALUES: &[(&str, &str)] = &[
     ("traces_endpoint", r#""http://backend.test/path""#),
     ("upstream_url", r#""http://backend.test/path""#),
     ("uri", r#""/path""#),
+    // No provider is called.
+    ("using_pseudo_issuer", "true"),
 ];
+
+/// Ends of the names of the fields of `openid-connect` that are URLs.
+const URL_ENDINGS: &[&str] = &["issuer", "_endpoint", "_proxy", "_uri", "_uris"];
 
 /// Fields, as JSON, that are changed in the full configuration of a plugin, because its fields exclude or need each
 /// other.
@@ -49,6 +54,8 @@ const NEEDED: &[(&str, &str)] = &[
     ("datadog", "metrics"),
     ("ip-restriction", "allow"),
     ("oauth2", "enable_client_credentials"),
+    ("openid-connect", "using_pseudo_issuer"),
+    ("openid-connect", "cache_tokens_salt"),
     ("opentelemetry", "traces_endpoint"),
     ("post-function", "access"),
     ("pre-function", "access"),
@@ -68,7 +75,7 @@ pub fn all(node: &Node) -> String {
             full[field] = value;
         }
         let needed: Map<String, Value> = fields(config)
-            .filter(|(field, schema)| lookup(NEEDED, name) == Some(field) || has_no_default(schema))
+            .filter(|(field, schema)| NEEDED.contains(&(name.as_str(), *field)) || has_no_default(schema))
             .map(|(field, _)| (field.to_owned(), full[field].clone()))
             .collect();
         global.push(json!({ "name": name, "config": needed }));
@@ -105,6 +112,7 @@ fn value(plugin: &str, name: &str, schema: &Value) -> Value {
         "string" => usual().unwrap_or_else(|| match plugin {
             "pre-function" | "post-function" => "return".into(),
             "request-transformer" | "response-transformer" => format!("{name}:value").into(),
+            "openid-connect" if URL_ENDINGS.iter().any(|end| name.ends_with(end)) => "http://backend.test/".into(),
             _ => name.into(),
         }),
         other => panic!("{plugin}: {name} has the type {other}"),

@@ -54,6 +54,8 @@ CONFIGS: dict[str, dict[str, Any]] = {
     "ldap-auth": {"ldap_host": "127.0.0.1", "base_dn": "dc=a, dc=b", "attribute": "cn"},
     "loggly": {"key": "a"},
     "oauth2": {"enable_password_grant": True},
+    "oidc": {"client_id": "a", "client_secret": "b"},
+    "openid-connect": {"issuer": "http://round.test", "cache_tokens_salt": "a"},
     "opentelemetry": {"traces_endpoint": "http://127.0.0.1:9", "propagation": {"default_format": "aws"}},
     "post-function": {"access": [LUA, "return 1"]},
     "pre-function": {"access": [LUA, "return 1"]},

@@ -92,7 +92,9 @@ impl PageRun {
     /// Replaces documented addresses by those of this test.
     fn localized(&mut self, command: &str) -> String {
         let node = [(8000, self.node.proxy), (8001, self.node.admin), (8007, self.node.status)];
-        let mut command = command.replace("http://httpbin.org", &self.backend.url());
+        let servers = ["http://httpbin.org", "https://id.example.com"];
+        let mut command =
+            servers.iter().fold(command.to_owned(), |command, url| command.replace(url, &self.backend.url()));
         if command.contains("127.0.0.1:80") {
             let ports = self.demo.get_or_insert_with(Demo::started).ports();
             // The highest port first, because the actual port of one region may be the documented port of the next.

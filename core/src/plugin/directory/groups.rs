@@ -83,7 +83,10 @@ impl ClaimedGroups {
         groups.sort_unstable();
         (!groups.is_empty()).then(|| Self {
             scopes: groups.iter().map(|(_, id)| Self::scope_of(*id)).collect(),
-            names: GroupList::with_consumer_groups(&[], groups.iter().map(|(name, id)| (Box::from(*name), *id)).collect()),
+            names: GroupList::with_consumer_groups(
+                &[],
+                groups.iter().map(|(name, id)| (Box::from(*name), *id)).collect(),
+            ),
         })
     }
 

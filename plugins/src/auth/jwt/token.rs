@@ -10,12 +10,12 @@ use smallvec::SmallVec;
 use crate::decode::lenient_base64::{self, URL_SAFE};
 
 /// A token of the form `HEADER.CLAIMS.SIGNATURE`, with its parts decoded from base64.
-pub(super) struct JsonWebToken<'t> {
+pub(crate) struct JsonWebToken<'t> {
     /// The text that was signed: `HEADER.CLAIMS` before decoding.
-    pub(super) signed: &'t [u8],
-    pub(super) signature: SmallVec<[u8; 64]>,
-    header: SmallVec<[u8; 64]>,
-    claims: SmallVec<[u8; 512]>,
+    pub(crate) signed: &'t [u8],
+    pub(crate) signature: SmallVec<[u8; 64]>,
+    pub(crate) header: SmallVec<[u8; 64]>,
+    pub(crate) claims: SmallVec<[u8; 512]>,
 }
 
 /// The members of a token that the plugin reads.
@@ -55,7 +55,7 @@ const INVALID_SIGNATURE: &str = "invalid signature";
 
 impl<'t> JsonWebToken<'t> {
     /// Splits a token and decodes its parts.
-    pub(super) fn decode(text: &'t [u8]) -> Result<Self, &'static str> {
+    pub(crate) fn decode(text: &'t [u8]) -> Result<Self, &'static str> {
         let mut dots = memchr::memchr_iter(b'.', text);
         let (Some(first), Some(second)) = (dots.next(), dots.next()) else { return Err(INVALID_JSON) };
         Ok(Self {

@@ -64,26 +64,12 @@ impl HmacSecret {
 impl VerificationKey {
     pub(super) fn new(credential: JwtSecret) -> Self {
         let algorithm = credential.algorithm.as_deref().unwrap_or("HS256");
-        let hmac = |algorithm| Some(KeyMaterial::Secret(HmacSecret::new(algorithm, credential.secret.as_deref()?)));
-        let public_key = |parse: fn(PublicKeyValue) -> Option<ParsedPublicKey>| {
-            let value = jwt_secret::public_key(credential.rsa_public_key.as_deref()?)?;
-            Some(KeyMaterial::PublicKey(Box::new(parse(value)?)))
-        };
-        let material = match algorithm {
-            "HS256" => hmac(HMAC_SHA256),
-            "HS384" => hmac(HMAC_SHA384),
-            "HS512" => hmac(HMAC_SHA512),
-            "RS256" => public_key(|key| rsa(&key, &RSA_PKCS1_2048_8192_SHA256)),
-            "RS384" => public_key(|key| rsa(&key, &RSA_PKCS1_2048_8192_SHA384)),
-            "RS512" => public_key(|key| rsa(&key, &RSA_PKCS1_2048_8192_SHA512)),
-            "PS256" => public_key(|key| rsa(&key, &RSA_PSS_2048_8192_SHA256)),
-            "PS384" => public_key(|key| rsa(&key, &RSA_PSS_2048_8192_SHA384)),
-            "PS512" => public_key(|key| rsa(&key, &RSA_PSS_2048_8192_SHA512)),
-            "ES256" => public_key(|key| ecdsa(&key, &ECDSA_P256_SHA256_FIXED)),
-            "ES384" => public_key(|key| ecdsa(&key, &ECDSA_P384_SHA384_FIXED)),
-            "ES512" => public_key(|key| ecdsa(&key, &ECDSA_P521_SHA512_FIXED)),
-            "EdDSA" => public_key(|key| ed25519(&key)),
-            _ => None,
+        let material = match hmac_algorithm(algorithm) {
+            Some(hmac) => credential.secret.as_deref().map(|secret| KeyMaterial::Secret(HmacSecret::new(hmac, secret))),
+            None => {
+                let value = credential.rsa_public_key.as_deref().and_then(jwt_secret::public_key);
+                value.and_then(|value| public_key(algorithm, &value)).map(|key| KeyMaterial::PublicKey(Box::new(key)))
+            }
         };
         Self { algorithm: algorithm.into(), material }
     }
@@ -101,6 +87,37 @@ impl VerificationKey {
             }
             KeyMaterial::PublicKey(key) => Some(key.verify_sig(message, signature).is_ok()),
         }
+    }
+}
+
+/// Returns the function for the name of an algorithm with a secret, such as `HS256`.
+pub(crate) fn hmac_algorithm(name: &str) -> Option<hmac::Algorithm> {
+    match name {
+        "HS256" => Some(HMAC_SHA256),
+        "HS384" => Some(HMAC_SHA384),
+        "HS512" => Some(HMAC_SHA512),
+        _ => None,
+    }
+}
+
+/// The algorithms for which `public_key` returns a key.
+pub(crate) const PUBLIC_KEY_ALGORITHMS: &[&str] =
+    &["RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA", "Ed25519"];
+
+/// Prepares a key for an algorithm. Returns `None` if the algorithm needs another type of key.
+pub(crate) fn public_key(algorithm: &str, key: &PublicKeyValue) -> Option<ParsedPublicKey> {
+    match algorithm {
+        "RS256" => rsa(key, &RSA_PKCS1_2048_8192_SHA256),
+        "RS384" => rsa(key, &RSA_PKCS1_2048_8192_SHA384),
+        "RS512" => rsa(key, &RSA_PKCS1_2048_8192_SHA512),
+        "PS256" => rsa(key, &RSA_PSS_2048_8192_SHA256),
+        "PS384" => rsa(key, &RSA_PSS_2048_8192_SHA384),
+        "PS512" => rsa(key, &RSA_PSS_2048_8192_SHA512),
+        "ES256" => ecdsa(key, &ECDSA_P256_SHA256_FIXED),
+        "ES384" => ecdsa(key, &ECDSA_P384_SHA384_FIXED),
+        "ES512" => ecdsa(key, &ECDSA_P521_SHA512_FIXED),
+        "EdDSA" | "Ed25519" => ed25519(key),
+        _ => None,
     }
 }
 

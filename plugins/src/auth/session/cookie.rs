@@ -5,25 +5,25 @@ use std::time::{Duration, UNIX_EPOCH};
 use http::HeaderValue;
 
 /// The name of a cookie, and its attributes in the form of the header.
-pub(super) struct CookieTemplate {
-    pub(super) name: Box<str>,
+pub(crate) struct CookieTemplate {
+    pub(crate) name: Box<str>,
     /// Begins with `; ` unless it is empty.
     attributes: Box<str>,
 }
 
 /// The options that become attributes.
 #[derive(Clone, Copy)]
-pub(super) struct CookieOptions<'a> {
-    pub(super) domain: Option<&'a str>,
-    pub(super) path: Option<&'a str>,
+pub(crate) struct CookieOptions<'a> {
+    pub(crate) domain: Option<&'a str>,
+    pub(crate) path: Option<&'a str>,
     /// `Default`: no attribute.
-    pub(super) same_site: &'a str,
-    pub(super) secure: bool,
-    pub(super) http_only: bool,
+    pub(crate) same_site: &'a str,
+    pub(crate) secure: bool,
+    pub(crate) http_only: bool,
 }
 
 impl CookieTemplate {
-    pub(super) fn new(name: &str, options: CookieOptions<'_>) -> Self {
+    pub(crate) fn new(name: &str, options: CookieOptions<'_>) -> Self {
         let mut attributes = String::new();
         let mut add = |name: &str, value: Option<&str>| attributes.extend(["; ", name, value.unwrap_or_default()]);
         if let Some(domain) = options.domain.filter(|domain| !["", "localhost"].contains(domain)) {
@@ -47,7 +47,7 @@ impl CookieTemplate {
 
     /// Returns the header that sets the cookie. `lifetime`: the current time and the lifetime, both in seconds; without
     /// it, the browser deletes the cookie when it is closed.
-    pub(super) fn set(&self, value: &str, lifetime: Option<(u64, u64)>) -> Option<HeaderValue> {
+    pub(crate) fn set(&self, value: &str, lifetime: Option<(u64, u64)>) -> Option<HeaderValue> {
         let lifetime = lifetime.map(|(now_s, max_age_s)| {
             let end = UNIX_EPOCH.checked_add(Duration::from_secs(now_s.saturating_add(max_age_s)));
             let expires = end.map(|end| format!("; Expires={}", httpdate::fmt_http_date(end)));
@@ -58,7 +58,7 @@ impl CookieTemplate {
     }
 
     /// Returns the header that deletes the cookie.
-    pub(super) fn delete(&self) -> Option<HeaderValue> {
+    pub(crate) fn delete(&self) -> Option<HeaderValue> {
         self.set("", Some((1, 0)))
     }
 }

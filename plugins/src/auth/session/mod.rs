@@ -7,14 +7,15 @@
 //! started are not accepted. With `storage: kong`, a session also needs an entity of the kind `sessions`, so that a
 //! logout ends it for every copy of the cookie.
 
-mod cookie;
-mod seal;
-mod ticket;
+pub(super) mod cookie;
+pub(super) mod property;
+pub(super) mod seal;
+pub(super) mod ticket;
 
 use std::sync::Arc;
 
 use http::header::SET_COOKIE;
-use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
+use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use serde::Deserialize;
 use serde_json::Value;
 use tidegate_core::entity::declare::fields::PROTOCOLS;
@@ -34,6 +35,7 @@ use uuid::Uuid;
 
 use crate::auth::authentication::set_identity;
 use crate::auth::session::cookie::{CookieOptions, CookieTemplate};
+use crate::auth::session::property::{SESSION_PROPERTY, SessionFacts, SessionProperty};
 use crate::auth::session::seal::Sealer;
 use crate::auth::session::ticket::{SessionTicket, SessionUse, Timeouts};
 use crate::decode::body::BodyFields;
@@ -86,17 +88,6 @@ static DECLARATION: PluginDeclaration = PluginDeclaration {
     ..PluginDeclaration::EMPTY
 };
 
-/// A property of the session that is sent in a header, such as `Session-Id`.
-static SESSION_PROPERTY: Field = Field::string("").checks(&[Check::OneOf(&[
-    "id",
-    "audience",
-    "subject",
-    "timeout",
-    "idling-timeout",
-    "rolling-timeout",
-    "absolute-timeout",
-])]);
-
 /// Field names of earlier versions of Kong. They take precedence over the current names.
 static OLD_NAMES: &[Shorthand] = &[
     old_name("cookie_lifetime", FieldType::Number, |value, config| set(config, "rolling_timeout", value)),
@@ -124,7 +115,7 @@ fn set(config: &mut Doc, name: &str, value: &Value) {
 /// Maximum length in bytes of a request body that is searched for the logout parameter.
 const BODY_MAX: usize = 1 << 20;
 /// Maximum lifetime of a cookie in seconds. Browsers limit it to 400 days.
-const COOKIE_AGE_MAX_S: f64 = 400.0 * 86_400.0;
+pub(super) const COOKIE_AGE_MAX_S: f64 = 400.0 * 86_400.0;
 
 #[derive(Deserialize)]
 struct Config {
@@ -151,21 +142,6 @@ struct Config {
     logout_methods: Option<Vec<Box<str>>>,
     logout_query_arg: Option<Box<str>>,
     logout_post_arg: Option<Box<str>>,
-}
-
-/// A property of a session that is sent in a header.
-#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq)]
-#[serde(rename_all = "kebab-case")]
-enum SessionProperty {
-    Id,
-    Audience,
-    /// The name of the consumer.
-    Subject,
-    /// Time in seconds until the session ends.
-    Timeout,
-    IdlingTimeout,
-    RollingTimeout,
-    AbsoluteTimeout,
 }
 
 /// Purpose for which the text in the session cookie is encrypted.
@@ -430,34 +406,9 @@ impl Session {
         consumer: &Principal,
         now_s: u64,
     ) -> Option<HeaderValue> {
-        let [idling, rolling, absolute] = self.timeouts.remaining(ticket, now_s);
-        let seconds = |time: Option<f64>| Some(HeaderValue::from(time? as u64));
-        match property {
-            SessionProperty::Id => HeaderValue::try_from(ticket.id.simple().to_string()).ok(),
-            SessionProperty::Audience => HeaderValue::from_str(&self.audience).ok(),
-            SessionProperty::Subject => {
-                let name = consumer.username_header.as_ref().or(consumer.custom_id_header.as_ref());
-                Some(name.unwrap_or(&consumer.id_header).clone())
-            }
-            SessionProperty::Timeout => seconds([idling, rolling, absolute].into_iter().flatten().reduce(f64::min)),
-            SessionProperty::IdlingTimeout => seconds(idling),
-            SessionProperty::RollingTimeout => seconds(rolling),
-            SessionProperty::AbsoluteTimeout => seconds(absolute),
-        }
-    }
-}
-
-impl SessionProperty {
-    fn header(self) -> HeaderName {
-        HeaderName::from_static(match self {
-            SessionProperty::Id => "session-id",
-            SessionProperty::Audience => "session-audience",
-            SessionProperty::Subject => "session-subject",
-            SessionProperty::Timeout => "session-timeout",
-            SessionProperty::IdlingTimeout => "session-idling-timeout",
-            SessionProperty::RollingTimeout => "session-rolling-timeout",
-            SessionProperty::AbsoluteTimeout => "session-absolute-timeout",
-        })
+        let name = consumer.username_header.as_ref().or(consumer.custom_id_header.as_ref());
+        let subject = Some(name.unwrap_or(&consumer.id_header));
+        property.value(&SessionFacts { ticket, timeouts: &self.timeouts, audience: &self.audience, subject, now_s })
     }
 }
 

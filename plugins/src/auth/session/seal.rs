@@ -14,10 +14,10 @@ const SALT_LEN: usize = 16;
 /// Length in bytes of the key and the nonce together.
 const KEY_AND_NONCE_LEN: usize = 32 + 12;
 /// Maximum length of an encrypted text in characters.
-const TEXT_MAX: usize = 512;
+const TEXT_MAX: usize = 16 << 10;
 
 /// Encrypts and decrypts with a secret.
-pub(super) struct Sealer(Prk);
+pub(crate) struct Sealer(Prk);
 
 /// Tells the key derivation how many bytes are needed.
 struct KeyAndNonce;
@@ -30,13 +30,13 @@ impl KeyType for KeyAndNonce {
 
 impl Sealer {
     /// `audience` separates the cookies of applications with the same secret.
-    pub(super) fn new(secret: &str, audience: &str) -> Self {
+    pub(crate) fn new(secret: &str, audience: &str) -> Self {
         Self(Salt::new(HKDF_SHA256, audience.as_bytes()).extract(secret.as_bytes()))
     }
 
     /// Encrypts `content`. A text can only be decrypted for the same purpose. Fails only without a source of
     /// randomness.
-    pub(super) fn seal(&self, purpose: &'static str, content: &[u8]) -> Option<String> {
+    pub(crate) fn seal(&self, purpose: &'static str, content: &[u8]) -> Option<String> {
         let mut salt = [0; SALT_LEN];
         rand::fill(&mut salt).ok()?;
         let (key, nonce) = self.key(purpose, &salt)?;
@@ -46,7 +46,7 @@ impl Sealer {
     }
 
     /// Decrypts a text; `None` if it was not made by `seal` with the same secret.
-    pub(super) fn open(&self, purpose: &'static str, text: &[u8]) -> Option<Vec<u8>> {
+    pub(crate) fn open(&self, purpose: &'static str, text: &[u8]) -> Option<Vec<u8>> {
         let mut sealed = URL_SAFE_NO_PAD.decode(Some(text).filter(|text| text.len() <= TEXT_MAX)?).ok()?;
         let (salt, content) = sealed.split_at_mut_checked(SALT_LEN)?;
         let (key, nonce) = self.key(purpose, salt)?;

@@ -11,33 +11,33 @@ const RENEWAL_SHARE: f64 = 0.75;
 /// timeouts shorten this time.
 const TOUCH_INTERVAL_S: f64 = 60.0;
 /// Length of an encoded ticket in bytes.
-pub(super) const ENCODED_LEN: usize = 3 * 16 + 3 * 8;
+pub(crate) const ENCODED_LEN: usize = 3 * 16 + 3 * 8;
 
 /// The content of a session cookie. Times are in Unix seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct SessionTicket {
-    pub(super) id: Uuid,
-    pub(super) consumer: Uuid,
-    pub(super) credential: Uuid,
+pub(crate) struct SessionTicket {
+    pub(crate) id: Uuid,
+    pub(crate) consumer: Uuid,
+    pub(crate) credential: Uuid,
     /// Time of the login.
-    pub(super) created_s: u64,
+    pub(crate) created_s: u64,
     /// Time of the last renewal.
-    pub(super) renewed_s: u64,
+    pub(crate) renewed_s: u64,
     /// Approximate time of the last use; see `TOUCH_INTERVAL_S`.
-    pub(super) used_s: u64,
+    pub(crate) used_s: u64,
 }
 
 /// Timeouts in seconds; `None`: unlimited.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(super) struct Timeouts {
-    pub(super) idling: Option<f64>,
-    pub(super) rolling: Option<f64>,
-    pub(super) absolute: Option<f64>,
+pub(crate) struct Timeouts {
+    pub(crate) idling: Option<f64>,
+    pub(crate) rolling: Option<f64>,
+    pub(crate) absolute: Option<f64>,
 }
 
 /// What happens with a valid session at a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum SessionUse {
+pub(crate) enum SessionUse {
     /// The ticket remains valid as it is.
     Unchanged,
     /// The ticket gets a new time of use.
@@ -47,17 +47,17 @@ pub(super) enum SessionUse {
 }
 
 impl SessionTicket {
-    pub(super) fn new(consumer: Uuid, credential: Uuid, now_s: u64) -> Self {
+    pub(crate) fn new(consumer: Uuid, credential: Uuid, now_s: u64) -> Self {
         let id = Uuid::new_v4();
         Self { id, consumer, credential, created_s: now_s, renewed_s: now_s, used_s: now_s }
     }
 
     /// Returns the ticket after a renewal.
-    pub(super) fn renewed(self, now_s: u64) -> Self {
+    pub(crate) fn renewed(self, now_s: u64) -> Self {
         Self { id: Uuid::new_v4(), renewed_s: now_s, used_s: now_s, ..self }
     }
 
-    pub(super) fn encode(&self) -> [u8; ENCODED_LEN] {
+    pub(crate) fn encode(&self) -> [u8; ENCODED_LEN] {
         let mut bytes = [0; ENCODED_LEN];
         let ids = [self.id, self.consumer, self.credential];
         for (part, id) in bytes.chunks_exact_mut(16).zip(ids) {
@@ -69,7 +69,7 @@ impl SessionTicket {
         bytes
     }
 
-    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let bytes: &[u8; ENCODED_LEN] = bytes.try_into().ok()?;
         let id = |at: usize| Uuid::from_slice(&bytes[16 * at..16 * (at + 1)]).unwrap_or_default();
         let time = |at: usize| {
@@ -89,7 +89,7 @@ impl SessionTicket {
 
 impl Timeouts {
     /// Returns what happens with a session that is used at this time; `None` if it has ended.
-    pub(super) fn check(&self, ticket: &SessionTicket, now_s: u64) -> Option<SessionUse> {
+    pub(crate) fn check(&self, ticket: &SessionTicket, now_s: u64) -> Option<SessionUse> {
         let since = |time_s: u64| now_s.saturating_sub(time_s) as f64;
         let is_over = |since_s: u64, limit: Option<f64>| limit.is_some_and(|limit| since(since_s) > limit);
         if is_over(ticket.used_s, self.idling)
@@ -107,7 +107,7 @@ impl Timeouts {
     }
 
     /// Returns the seconds until the idling, the rolling and the absolute timeout end the session. `None`: unlimited.
-    pub(super) fn remaining(&self, ticket: &SessionTicket, now_s: u64) -> [Option<f64>; 3] {
+    pub(crate) fn remaining(&self, ticket: &SessionTicket, now_s: u64) -> [Option<f64>; 3] {
         let until = |start_s: u64, limit: Option<f64>| Some((limit? - now_s.saturating_sub(start_s) as f64).max(0.0));
         [
             until(ticket.used_s, self.idling),

@@ -9,6 +9,9 @@ use crate::entity::descriptions::of_kind;
 use crate::entity::kind::plugin_declaration::PluginDeclaration;
 use crate::entity::{Doc, Kind};
 
+/// Names of lists whose elements are no secrets, although they accept references to a vault.
+const PUBLIC_LISTS: &[&str] =
+    &["extra_jwks_uris", "issuers_allowed", "login_redirect_uri", "logout_redirect_uri", "scopes"];
 /// Names of fields that hold a secret wherever they occur, although their declarations do not mark them as encrypted.
 const SECRET_NAMES: &[&str] = &[
     "access_token",
@@ -271,9 +274,10 @@ fn text_control(field: &Field, owner: Owner, path: &str) -> FormControl {
     let (is_secret, is_code_or_key) = match owner {
         Owner::Kind(kind) => (is_secret_of(kind, name), kind == Kind::CERTIFICATES),
         // Elements that accept a reference to a vault are values of headers, such as `Authorization`.
-        Owner::Plugin(plugin) => {
-            (SECRET_NAMES.contains(&name) || (is_element && field.referenceable), CODE_PLUGINS.contains(&plugin))
-        }
+        Owner::Plugin(plugin) => (
+            SECRET_NAMES.contains(&name) || (is_element && field.referenceable && !PUBLIC_LISTS.contains(&name)),
+            CODE_PLUGINS.contains(&plugin),
+        ),
     };
     // The lists named `body` have the names of arguments.
     let is_long = (is_code_or_key && name != "tags") || (LONG_NAMES.contains(&name) && !(is_element && name == "body"));

@@ -1,0 +1,203 @@
+//! Finds the credentials that a request presents, and removes them from it.
+
+use std::borrow::Cow;
+
+use http::HeaderName;
+use http::header::AUTHORIZATION;
+use tidegate_core::plugin::Exchange;
+use tidegate_core::plugin::values::parameter::{ParameterValue, cookie_value, form_without};
+
+use crate::auth::jwt::bearer;
+use crate::auth::login::Login;
+use crate::auth::openid_connect::browser::cookies::remove_request_cookies;
+use crate::auth::openid_connect::config::{AuthMethod, EngineConfig, header_name};
+use crate::auth::openid_connect::failure::{AuthFailure, AuthResult};
+use crate::auth::openid_connect::provider::endpoints::TokenGrant;
+use crate::auth::openid_connect::request::{RequestParameters, RequestPart, body_fields, header_spellings};
+
+/// Name of the query argument and of the body field with an access token (RFC 6750 §2).
+const TOKEN_PARAMETER: &str = "access_token";
+/// Maximum length of a token in bytes.
+const TOKEN_LEN_MAX: usize = 16 << 10;
+
+/// Where credentials are searched. The list of a method that is not enabled is empty.
+pub(crate) struct CredentialSearch {
+    token_parts: Vec<RequestPart>,
+    token_headers: Vec<HeaderName>,
+    token_cookie: Option<String>,
+    refresh_parts: Vec<RequestPart>,
+    refresh_parameter: String,
+    password_parts: Vec<RequestPart>,
+    client_parts: Vec<RequestPart>,
+}
+
+/// Where a request has its credentials.
+pub(crate) enum CredentialPlace {
+    Header(HeaderName),
+    /// Parameters by their names.
+    In(RequestPart, Vec<String>),
+}
+
+impl CredentialSearch {
+    pub(crate) fn new(config: &EngineConfig, methods: &[AuthMethod]) -> Result<Self, String> {
+        let parts = |option: &str, is_enabled: bool| {
+            let mut parts: Vec<RequestPart> = if is_enabled { config.list(option)? } else { Vec::new() };
+            parts.sort_unstable();
+            Ok::<_, String>(parts)
+        };
+        let has = |method| methods.contains(&method);
+        let token_headers = match config.text("bearer_token_header_name") {
+            Some(name) => vec![header_name("bearer_token_header_name", &name)?],
+            None => {
+                vec![AUTHORIZATION, HeaderName::from_static("access-token"), HeaderName::from_static("x-access-token")]
+            }
+        };
+        let refresh_parameter = config.text("refresh_token_param_name");
+        Ok(Self {
+            token_parts: parts("bearer_token_param_type", AuthMethod::WITH_TOKEN.into_iter().any(has))?,
+            token_headers,
+            token_cookie: config.text("bearer_token_cookie_name"),
+            refresh_parts: parts(
+                "refresh_token_param_type",
+                has(AuthMethod::RefreshToken) && refresh_parameter.is_some(),
+            )?,
+            refresh_parameter: refresh_parameter.unwrap_or_default(),
+            password_parts: parts("password_param_type", has(AuthMethod::Password))?,
+            client_parts: parts("client_credentials_param_type", has(AuthMethod::ClientCredentials))?,
+        })
+    }
+
+    pub(crate) fn reads_body(&self) -> bool {
+        let lists = [&self.token_parts, &self.refresh_parts, &self.password_parts, &self.client_parts];
+        lists.iter().any(|parts| parts.contains(&RequestPart::Body))
+    }
+
+    /// Returns the first access token of a request. A repeated parameter is an error: the service might read the other.
+    pub(crate) fn token<'r>(
+        &'r self,
+        request: &'r RequestParameters<'_, '_>,
+    ) -> AuthResult<Option<(Cow<'r, [u8]>, CredentialPlace)>> {
+        let parameter = |part, value: ParameterValue<'r>, name: &str| match value {
+            ParameterValue::Text(token) if !token.is_empty() => {
+                Ok(Some((token, CredentialPlace::In(part, vec![name.to_owned()]))))
+            }
+            ParameterValue::Multiple => Err(repeated()),
+            ParameterValue::Text(_) | ParameterValue::Missing | ParameterValue::NotText => Ok(None),
+        };
+        for part in self.token_parts.iter().copied() {
+            let found = match (part, &self.token_cookie) {
+                (RequestPart::Header, _) => self.token_in_header(request.exchange)?,
+                (RequestPart::Cookie, Some(name)) => {
+                    let value = cookie_value(&request.exchange.request.headers, name);
+                    parameter(
+                        part,
+                        value.map_or(ParameterValue::Missing, |value| ParameterValue::Text(value.into())),
+                        name,
+                    )?
+                }
+                (RequestPart::Cookie, None) => None,
+                (RequestPart::Query, _) => parameter(part, request.in_query(TOKEN_PARAMETER), TOKEN_PARAMETER)?,
+                (RequestPart::Body, _) => parameter(part, request.in_body(TOKEN_PARAMETER), TOKEN_PARAMETER)?,
+            };
+            if found.is_some() {
+                return Ok(found);
+            }
+        }
+        Ok(None)
+    }
+
+    fn token_in_header<'e>(
+        &'e self,
+        exchange: &'e Exchange<'_>,
+    ) -> AuthResult<Option<(Cow<'e, [u8]>, CredentialPlace)>> {
+        for name in &self.token_headers {
+            let mut values = exchange.header_values(name);
+            let Some(value) = values.next() else { continue };
+            if values.next().is_some() {
+                return Err(repeated());
+            }
+            let token = bearer(value).or_else(|| (*name != AUTHORIZATION).then(|| value.as_bytes()));
+            if let Some(token) = token.filter(|token| !token.is_empty()) {
+                return Ok(Some((token.into(), CredentialPlace::Header(name.clone()))));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the grants that a request asks for, in the order in which they are tried. A header with the scheme `Basic`
+    /// can be the password of a user or the secret of a client.
+    pub(crate) fn grants(&self, request: &RequestParameters<'_, '_>) -> Option<(Vec<TokenGrant>, CredentialPlace)> {
+        let name = &self.refresh_parameter;
+        if let Some((part, token)) =
+            self.refresh_parts.iter().find_map(|part| Some((*part, request.text(*part, name)?)))
+        {
+            return Some((vec![TokenGrant::Refresh(token)], CredentialPlace::In(part, vec![name.clone()])));
+        }
+        [RequestPart::Header, RequestPart::Query, RequestPart::Body].into_iter().find_map(|part| {
+            let pair = |parts: &[RequestPart], names: [&str; 2]| match part {
+                _ if !parts.contains(&part) => None,
+                RequestPart::Header => basic_login(request),
+                _ => request.text(part, names[0]).zip(request.text(part, names[1])),
+            };
+            let (user_names, client_names) = (["username", "password"], ["client_id", "client_secret"]);
+            let user =
+                pair(&self.password_parts, user_names).map(|(user, password)| TokenGrant::Password { user, password });
+            let client =
+                pair(&self.client_parts, client_names).map(|(id, secret)| TokenGrant::ClientCredentials { id, secret });
+            let names = [user.is_some().then_some(user_names), client.is_some().then_some(client_names)];
+            let place = match part {
+                RequestPart::Header => CredentialPlace::Header(AUTHORIZATION),
+                _ => CredentialPlace::In(part, names.into_iter().flatten().flatten().map(str::to_owned).collect()),
+            };
+            let grants: Vec<_> = user.into_iter().chain(client).collect();
+            (!grants.is_empty()).then_some((grants, place))
+        })
+    }
+}
+
+impl CredentialPlace {
+    pub(crate) fn is_authorization(&self) -> bool {
+        matches!(self, Self::Header(name) if *name == AUTHORIZATION)
+    }
+
+    /// Removes the credentials from the request for the upstream.
+    pub(crate) fn hide(&self, exchange: &mut Exchange<'_>) {
+        let (part, names) = match self {
+            Self::Header(name) => return exchange.request_edits.headers.set_trusted(name, None),
+            Self::In(part, names) => (part, names),
+        };
+        for name in names {
+            match part {
+                RequestPart::Header => {
+                    header_spellings(name).for_each(|name| exchange.request_edits.headers.remove(&name))
+                }
+                RequestPart::Cookie => {
+                    remove_request_cookies(exchange, |found| found.eq_ignore_ascii_case(name.as_bytes()))
+                }
+                RequestPart::Query => exchange.request_edits.query = Some(form_without(exchange.query(), name)),
+                RequestPart::Body => {
+                    if let Some(fields) = body_fields(exchange) {
+                        exchange.request_edits.body = Some(fields.without(name));
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Returns a token as text if it can be one, so that nothing else is sent to the provider.
+pub(crate) fn token_text(token: &[u8]) -> AuthResult<String> {
+    let is_token = token.len() <= TOKEN_LEN_MAX && token.iter().all(u8::is_ascii_graphic);
+    let text = str::from_utf8(token).ok().filter(|_| is_token);
+    text.map(str::to_owned).ok_or(AuthFailure::Invalid("the token is too long or has invalid characters".into()))
+}
+
+fn basic_login(request: &RequestParameters<'_, '_>) -> Option<(String, String)> {
+    let login = Login::parse_basic(request.header(&AUTHORIZATION)?.as_bytes())?;
+    let password = str::from_utf8(login.password()).ok().filter(|password| !password.is_empty())?;
+    Some((login.user().to_owned(), password.to_owned()))
+}
+
+fn repeated() -> AuthFailure {
+    AuthFailure::Invalid("the request has several tokens".into())
+}

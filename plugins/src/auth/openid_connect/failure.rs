@@ -1,0 +1,30 @@
+//! Why a request is not admitted.
+
+use std::borrow::Cow;
+
+/// The texts are logged, and may be shown to the client. They contain no token, secret or claim.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum AuthFailure {
+    NoCredentials,
+    /// The credentials are not valid.
+    Invalid(Cow<'static, str>),
+    /// The credentials are valid, but do not permit the request.
+    Forbidden(Cow<'static, str>),
+    /// The provider could not be asked, or the config does not fit it.
+    Provider(String),
+    /// Too many requests wait for the provider.
+    Busy,
+}
+
+pub(crate) type AuthResult<T> = Result<T, AuthFailure>;
+
+/// Returns `AuthFailure::Invalid` with `reason` unless the condition holds.
+pub(crate) fn ensure(condition: bool, reason: &'static str) -> AuthResult<()> {
+    if condition { Ok(()) } else { Err(AuthFailure::Invalid(reason.into())) }
+}
+
+/// Returns an error code of OAuth, such as `invalid_grant`, if `text` has the form of one. Other text may repeat a token.
+pub(crate) fn error_code(text: &str) -> &str {
+    let is_code = (1..=40).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_');
+    if is_code { text } else { "no error code" }
+}

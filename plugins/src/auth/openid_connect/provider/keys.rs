@@ -1,0 +1,68 @@
+//! The provider's public keys (RFC 7517), and the verification of signatures with them.
+//!
+//! The key decides the algorithm, and only the provider's documents supply keys: `jwk`, `jku`, `x5c` and `x5u` in a token
+//! are never read.
+
+use serde_json::Value;
+use tidegate_core::entity::kinds::credentials::jwt_secret;
+use tidegate_core::entity::syntax::x509::PublicKeyValue;
+
+use crate::auth::jwt::verification_key::public_key;
+use crate::auth::openid_connect::tokens::UnverifiedToken;
+
+/// Maximum number of keys that are tried for one token, which matters for tokens without a key id.
+const TRIES_MAX: usize = 8;
+
+/// The keys for signatures.
+#[derive(Default)]
+pub(crate) struct ProviderKeys(Vec<SigningKey>);
+
+struct SigningKey {
+    id: Option<String>,
+    /// `None`: any algorithm for the type of the key.
+    algorithm: Option<String>,
+    value: PublicKeyValue,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SignatureVerdict {
+    Valid,
+    Wrong,
+    UnknownKey,
+}
+
+impl ProviderKeys {
+    /// Reads the elements of key sets. Keys for encryption and of unknown types are skipped.
+    pub(crate) fn read<'k>(keys: impl Iterator<Item = &'k Value>) -> Self {
+        let is_for_signatures = |key: &&Value| {
+            let may_verify = key["key_ops"].as_array().is_none_or(|uses| uses.iter().any(|name| name == "verify"));
+            may_verify && key["use"].as_str().is_none_or(|purpose| purpose == "sig")
+        };
+        let read = |key: &Value| {
+            let text = |name: &str| key[name].as_str().map(str::to_owned);
+            Some(SigningKey {
+                id: text("kid"),
+                algorithm: text("alg"),
+                value: jwt_secret::public_key(&key.to_string())?,
+            })
+        };
+        Self(keys.filter(is_for_signatures).filter_map(read).collect())
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn verify(&self, token: &UnverifiedToken<'_>) -> SignatureVerdict {
+        let named = || self.0.iter().filter(|key| token.key_id.is_none() || key.id.is_none() || key.id == token.key_id);
+        let fitting = named().filter(|key| key.algorithm.as_ref().is_none_or(|name| *name == token.algorithm));
+        let mut prepared = fitting.filter_map(|key| public_key(&token.algorithm, &key.value)).take(TRIES_MAX);
+        if prepared.any(|key| key.verify_sig(token.parts.signed, &token.parts.signature).is_ok()) {
+            SignatureVerdict::Valid
+        } else if token.key_id.is_some() && named().any(|key| key.id.is_some()) {
+            SignatureVerdict::Wrong
+        } else {
+            SignatureVerdict::UnknownKey
+        }
+    }
+}

@@ -1,0 +1,269 @@
+//! Turns tokens into verified claims, by their signatures or by asking the provider.
+//!
+//! Sessions contain only tokens and pass the same checks. So the key of the cookies is not enough to invent a user.
+
+use serde_json::Value;
+use tidegate_core::entity::Doc;
+
+use crate::auth::openid_connect::claims::{VerifiedClaims, has_audience};
+use crate::auth::openid_connect::config::{AuthMethod, EngineConfig};
+use crate::auth::openid_connect::failure::{AuthFailure, AuthResult, ensure};
+use crate::auth::openid_connect::provider::endpoints::{CallContext, ProviderEndpoints};
+use crate::auth::openid_connect::token_rules::{TokenChecks, TokenRules};
+use crate::auth::openid_connect::tokens::{TokenSet, UnverifiedToken, number};
+
+/// The options that select the checks.
+pub(crate) struct TokenVerifier {
+    pub(crate) rules: TokenRules,
+    pub(crate) endpoints: ProviderEndpoints,
+    unsigned_methods: Vec<AuthMethod>,
+    /// Unless they are empty, a bearer token must have one of these audiences and algorithms.
+    bearer_audiences: Vec<String>,
+    bearer_algorithms: Vec<String>,
+    introspects_signed_tokens: bool,
+    introspects_refused_tokens: bool,
+    requires_active: bool,
+    /// Whether a requirement reads claims that an ID token does not have, such as the scope.
+    needs_access_claims: bool,
+    /// Whether the claims of a login come only from its ID token and user info, and those of a token only from the token.
+    separates_logins: bool,
+    trusts_introspected_issuer: bool,
+    searches_userinfo: bool,
+    verifies_nonce: bool,
+    checks_expiry_of_stored_id_tokens: bool,
+}
+
+/// Tokens with the claims that the provider has confirmed.
+pub(crate) struct Evidence {
+    pub(crate) method: AuthMethod,
+    pub(crate) tokens: TokenSet,
+    pub(crate) claims: VerifiedClaims,
+    /// Unix time in seconds until which the claims hold without a new check.
+    pub(crate) valid_until_s: f64,
+}
+
+/// Where tokens that the provider has issued to the gateway come from.
+#[derive(Clone, Copy)]
+pub(crate) enum TokenOrigin<'a> {
+    /// The token endpoint. A login has a nonce.
+    Provider { nonce: Option<&'a str> },
+    /// The cookie of a session, which names the client.
+    Session { client_id: &'a str },
+}
+
+impl TokenVerifier {
+    pub(crate) fn new(config: &EngineConfig, endpoints: ProviderEndpoints) -> Result<Self, String> {
+        let requirements = ["scopes_required", "audience_required", "roles_required", "groups_required"];
+        Ok(Self {
+            rules: TokenRules::new(config),
+            endpoints,
+            unsigned_methods: config.list("ignore_signature")?,
+            bearer_audiences: config.texts("bearer_audiences"),
+            bearer_algorithms: config.texts("bearer_algorithms"),
+            introspects_signed_tokens: config.flag("introspect_jwt_tokens"),
+            introspects_refused_tokens: config.flag("introspect_refused_tokens"),
+            requires_active: config.flag("introspection_check_active"),
+            needs_access_claims: requirements.iter().any(|name| !config.texts(name).is_empty()),
+            separates_logins: config.flag("separate_logins"),
+            trusts_introspected_issuer: config.flag("trust_introspected_issuer"),
+            searches_userinfo: config.flag("search_user_info"),
+            verifies_nonce: config.flag("verify_nonce"),
+            checks_expiry_of_stored_id_tokens: config.flag("reverify") || config.cookie_secret().is_none(),
+        })
+    }
+
+    /// Verifies an access token that a client has presented, by the first of `methods` that can.
+    pub(crate) async fn presented(
+        &self,
+        token: String,
+        methods: &[AuthMethod],
+        context: &CallContext,
+    ) -> AuthResult<Evidence> {
+        let tokens = TokenSet { access: token, received_s: context.clock.now_s() as u64, ..TokenSet::default() };
+        let mut evidence = Evidence::new(AuthMethod::Bearer, tokens);
+        let signed = match methods.contains(&AuthMethod::Bearer) {
+            true => self.bearer(&evidence.tokens.access, context).await,
+            false => Ok(None),
+        };
+        let introspects = methods.contains(&AuthMethod::Introspection);
+        match signed {
+            Ok(Some((claims, valid_until_s))) => {
+                (evidence.claims.access_token, evidence.valid_until_s) = (Some(claims), valid_until_s);
+                if self.introspects_signed_tokens {
+                    self.introspect(&mut evidence, context).await?;
+                }
+            }
+            Err(failure) if !(self.introspects_refused_tokens && introspects) => return Err(failure),
+            _ if introspects && (methods.len() == 1 || self.endpoints.can_introspect().await?) => {
+                evidence.method = AuthMethod::Introspection;
+                self.introspect(&mut evidence, context).await?;
+            }
+            _ if methods.contains(&AuthMethod::Userinfo) && self.endpoints.has_userinfo().await? => {
+                evidence.method = AuthMethod::Userinfo;
+                self.add_userinfo(&mut evidence, context).await?;
+                return Ok(evidence);
+            }
+            _ => return Err(AuthFailure::Invalid("no method of auth_methods can verify the token".into())),
+        }
+        evidence.tokens.expires_s =
+            evidence.claims.documents().find_map(|doc| number(doc, "exp")).map(|time| time as u64);
+        if !self.separates_logins {
+            self.search_userinfo(&mut evidence, context).await?;
+        }
+        Ok(evidence)
+    }
+
+    /// Verifies the tokens that the provider has issued to the gateway for `method`.
+    pub(crate) async fn granted(
+        &self,
+        mut evidence: Evidence,
+        origin: TokenOrigin<'_>,
+        context: &CallContext,
+    ) -> AuthResult<Evidence> {
+        let is_stored = matches!(origin, TokenOrigin::Session { .. });
+        let is_unsigned = |method| self.unsigned_methods.contains(&method);
+        let signature = !(is_unsigned(evidence.method) || (is_stored && is_unsigned(AuthMethod::Session)));
+        if evidence.method == AuthMethod::ClientCredentials {
+            // An ID token would be one for the caller, not for the gateway.
+            evidence.tokens.id = None;
+        }
+        if let Some(id_token) = &evidence.tokens.id {
+            let checks = TokenChecks { signature, expiry: !is_stored || self.checks_expiry_of_stored_id_tokens };
+            let (claims, valid_until_s) = self.id_token(id_token, checks, origin, context).await?;
+            evidence.claims.id_token = Some(claims);
+            evidence.limit(valid_until_s);
+        }
+        if !self.separates_logins {
+            self.add_access_claims(&mut evidence, signature, context).await?;
+        }
+        self.search_userinfo(&mut evidence, context).await?;
+        ensure(!is_stored || evidence.has_claims(), "the provider does not confirm the tokens of the session")?;
+        Ok(evidence)
+    }
+
+    /// Returns the claims of a signed token and their end; `None` for an opaque token.
+    async fn bearer(&self, text: &str, context: &CallContext) -> AuthResult<Option<(Doc, f64)>> {
+        let Some(token) = UnverifiedToken::parse(text) else { return Ok(None) };
+        let (algorithms, audiences) = (&self.bearer_algorithms, &self.bearer_audiences);
+        ensure(algorithms.is_empty() || algorithms.contains(&token.algorithm), "the algorithm is not accepted")?;
+        ensure(audiences.is_empty() || has_audience(&token.claims, audiences), "the token is for another audience")?;
+        let checks = TokenChecks { signature: true, expiry: true };
+        let valid_until_s = self.rules.verify(&token, checks, &self.endpoints, context).await?;
+        ensure(!is_refresh_token(&token.claims), "the token is a refresh token")?;
+        Ok(Some((token.claims, valid_until_s)))
+    }
+
+    /// Checks an ID token (OpenID Connect Core §3.1.3.7).
+    async fn id_token(
+        &self,
+        text: &str,
+        checks: TokenChecks,
+        origin: TokenOrigin<'_>,
+        context: &CallContext,
+    ) -> AuthResult<(Doc, f64)> {
+        let token =
+            UnverifiedToken::parse(text).ok_or(AuthFailure::Invalid("the ID token is not a signed token".into()))?;
+        let (client_id, nonce) = match origin {
+            TokenOrigin::Provider { nonce } => (self.endpoints.clients.id(context.client), nonce),
+            TokenOrigin::Session { client_id } => (client_id, None),
+        };
+        let claims = &token.claims;
+        let is_for_client =
+            has_audience(claims, &[client_id]) && claims.get("azp").is_none_or(|party| party == client_id);
+        ensure(is_for_client, "the ID token is for another client")?;
+        ensure(claims.get("sub").is_some_and(Value::is_string), "the ID token has no subject")?;
+        let has_nonce = |nonce: &str| claims.get("nonce").is_some_and(|claim| claim == nonce);
+        ensure(!self.verifies_nonce || nonce.is_none_or(has_nonce), "the ID token is of another login")?;
+        let valid_until_s = self.rules.verify(&token, checks, &self.endpoints, context).await?;
+        Ok((token.claims, valid_until_s))
+    }
+
+    /// Adds the claims of an access token that the provider has issued to the gateway.
+    async fn add_access_claims(
+        &self,
+        evidence: &mut Evidence,
+        signature: bool,
+        context: &CallContext,
+    ) -> AuthResult<()> {
+        let text = evidence.tokens.access.clone();
+        if let Some(token) = UnverifiedToken::parse(&text) {
+            let checks = TokenChecks { signature, expiry: true };
+            evidence.limit(self.rules.verify(&token, checks, &self.endpoints, context).await?);
+            evidence.claims.access_token = Some(token.claims);
+            return if self.introspects_signed_tokens { self.introspect(evidence, context).await } else { Ok(()) };
+        }
+        if (self.needs_access_claims || !evidence.has_claims()) && self.endpoints.can_introspect().await? {
+            without_refusal(self.introspect(evidence, context).await)?;
+        }
+        Ok(())
+    }
+
+    async fn introspect(&self, evidence: &mut Evidence, context: &CallContext) -> AuthResult<()> {
+        let (claims, reusable_until_s) = self.endpoints.introspect(&evidence.tokens.access, context).await?;
+        let is_active = claims.get("active").map_or(!self.requires_active, |active| active == true);
+        ensure(is_active, "the provider does not call the token active")?;
+        ensure(!is_refresh_token(&claims), "the token is a refresh token")?;
+        if claims.contains_key("iss") && !self.trusts_introspected_issuer {
+            let state =
+                self.endpoints.provider.until(|state| state.text("issuer").is_some() || !state.lacks_keys()).await;
+            self.rules.check_issuer(&claims, &state)?;
+        }
+        evidence.limit(self.rules.check_times(&claims, context.clock.now_s())?.min(reusable_until_s));
+        evidence.claims.introspection = Some(claims);
+        Ok(())
+    }
+
+    /// With `search_user_info`, adds the user info if the token has a user.
+    async fn search_userinfo(&self, evidence: &mut Evidence, context: &CallContext) -> AuthResult<()> {
+        if self.searches_userinfo
+            && evidence.method != AuthMethod::ClientCredentials
+            && self.endpoints.has_userinfo().await?
+        {
+            without_refusal(self.add_userinfo(evidence, context).await)?;
+        }
+        Ok(())
+    }
+
+    async fn add_userinfo(&self, evidence: &mut Evidence, context: &CallContext) -> AuthResult<()> {
+        let (claims, reusable_until_s) = self.endpoints.userinfo(&evidence.tokens.access, context).await?;
+        let subject = claims.get("sub");
+        ensure(subject.is_some(), "the user info has no subject")?;
+        // With pairwise subjects, only the ID token must have the subject of the user info (OpenID Connect Core §5.3.2).
+        ensure(
+            evidence.claims.id_token.as_ref().is_none_or(|id| id.get("sub") == subject),
+            "the user info is of another user",
+        )?;
+        evidence.limit(reusable_until_s);
+        evidence.claims.userinfo = Some(claims);
+        Ok(())
+    }
+}
+
+impl Evidence {
+    /// Returns evidence without claims.
+    pub(crate) fn new(method: AuthMethod, tokens: TokenSet) -> Self {
+        Self { method, tokens, claims: VerifiedClaims::default(), valid_until_s: f64::MAX }
+    }
+
+    pub(crate) fn limit(&mut self, end_s: f64) {
+        self.valid_until_s = self.valid_until_s.min(end_s);
+    }
+
+    pub(crate) fn has_claims(&self) -> bool {
+        self.claims.documents().next().is_some()
+    }
+}
+
+/// Whether claims describe a refresh token. Providers answer for these, too, and they live much longer.
+fn is_refresh_token(claims: &Doc) -> bool {
+    let kinds = ["token_type", "token_use", "typ"].into_iter().filter_map(|name| claims.get(name)?.as_str());
+    kinds.map(str::to_ascii_lowercase).any(|kind| kind.starts_with("refresh") || kind == "offline")
+}
+
+/// For claims that only add to valid tokens: after a refusal they are missing, so no requirement is met by them.
+fn without_refusal(result: AuthResult<()>) -> AuthResult<()> {
+    match result {
+        Err(AuthFailure::Invalid(_)) => Ok(()),
+        other => other,
+    }
+}
