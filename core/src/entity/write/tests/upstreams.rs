@@ -51,8 +51,8 @@ fn settings_without_effect_are_announced() {
     let active = |kind: &str, interval: u32| json!({"active": {"type": kind, "healthy": {"interval": interval}}});
     for (kind, interval, count) in [("http", 5, 0), ("https", 5, 0), ("tcp", 0, 0), ("tcp", 5, 1), ("grpc", 5, 0)] {
         let doc = insert(Kind::UPSTREAMS, upstream(json!({"healthchecks": active(kind, interval)}))).unwrap();
-        let without_streams = plugins().with_notice(Kind::UPSTREAMS, crate::entity::kinds::upstream::tcp_checks_notice);
-        assert_eq!(notices(Kind::UPSTREAMS, &doc, &without_streams).len(), count, "{kind} {interval}");
+        let notice = crate::entity::kinds::upstream::tcp_checks_notice(&doc);
+        assert_eq!(notice.iter().count(), count, "{kind} {interval}");
     }
 }
 
