@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use mlua::Lua;
 use tidegate_core::plugin::Exchange;
@@ -31,8 +31,8 @@ thread_local! {
 #[derive(Default)]
 struct Worker {
     current: RefCell<Option<OwnedState>>,
-    /// The state that was replaced last. Older ones are closed, so that a worker has two states at most.
-    retired: RefCell<Option<OwnedState>>,
+    /// The state that was replaced last, and when. Older ones are closed, so that a worker has two states at most.
+    retired: RefCell<Option<(OwnedState, Instant)>>,
     after_reset: RefCell<Vec<Rc<dyn Fn()>>>,
     /// Whether the functions of `after_reset` are running. If they exhaust the new state, it stays until they end.
     is_resetting: Cell<bool>,
@@ -91,11 +91,12 @@ pub(super) fn replace(options: options::LuaOptions) -> Result<(), String> {
 
 impl Worker {
     fn state(&self, tools: Option<&Tools>) -> Result<Lua, String> {
+        self.retired.borrow_mut().take_if(|(_, since)| since.elapsed() > RETIREMENT);
         if let Some(OwnedState { data, lua }) = &*self.current.borrow() {
             if let Some(tools) = tools.filter(|tools| !Arc::ptr_eq(&tools.node, &data.tools.borrow().node)) {
                 data.tools.replace(Rc::new(tools.clone()));
             }
-            if !data.is_exhausted.get() || self.is_resetting.get() {
+            if data.is_usable(lua) || self.is_resetting.get() {
                 return Ok(lua.clone());
             }
         }
@@ -114,15 +115,9 @@ impl Worker {
 
     fn reset(&self, exhausted: OwnedState) -> Result<Lua, String> {
         let (options, tools) = (Arc::clone(&exhausted.data.options), Rc::clone(&exhausted.data.tools.borrow()));
-        let closed = exhausted.data.closed.clone();
         exhausted.data.retire(&exhausted.lua);
-        self.retired.replace(Some(exhausted));
+        self.retired.replace(Some((exhausted, Instant::now())));
         let lua = self.create(options, tools)?;
-        timer::spawn_task(&lua, async move {
-            if closed.run_until_cancelled(tokio::time::sleep(RETIREMENT)).await.is_some() {
-                WORKER.with(|worker| worker.retired.take());
-            }
-        });
         self.is_resetting.set(true);
         let hooks = self.after_reset.borrow().clone();
         hooks.iter().for_each(|hook| hook());

@@ -76,6 +76,10 @@ pub(super) struct CallData {
 #[derive(Default)]
 pub(super) struct CallUsage {
     pub(super) instructions: Cell<u64>,
+    /// Number of timers that the call has started.
+    pub(super) timers: Cell<usize>,
+    /// The address of the thread's stack at which the code was last resumed.
+    pub(super) stack_base: Cell<usize>,
     /// Time for which the call ran before its last wait.
     pub(super) earlier: Cell<Duration>,
     /// Since when the call runs. Set by the first check of the limits, so that short calls read no clock.
@@ -150,6 +154,7 @@ impl CallData {
 
     /// Makes this the running call while `run` runs.
     pub(super) fn enter<R>(&self, request: Option<&mut LuaCall<'_, '_>>, run: impl FnOnce() -> R) -> R {
+        self.usage.stack_base.set(stack_address());
         CALL.set(self, || match request {
             Some(request) => REQUEST.set(request, run),
             None => run(),
@@ -174,6 +179,12 @@ impl Request for LuaCall<'_, '_> {
     fn lend(&mut self, borrower: &mut dyn FnMut(&mut LuaCall<'_, '_>)) {
         borrower(self);
     }
+}
+
+/// Returns the address up to which the thread's stack is in use.
+pub(super) fn stack_address() -> usize {
+    let local = 0_u8;
+    std::ptr::from_ref(std::hint::black_box(&local)).addr()
 }
 
 /// Calls `read` with the running call. There is none while a state is created.

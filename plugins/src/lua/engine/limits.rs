@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use mlua::{Lua, VmState};
 
 use crate::lua::engine::arguments::{LuaResult, failure};
-use crate::lua::engine::current::{CallData, Phase, with_call};
+use crate::lua::engine::current::{CallData, Phase, stack_address, with_call};
 use crate::lua::engine::errors::{located, position};
 use crate::lua::engine::state::StateData;
 
@@ -19,6 +19,9 @@ pub(super) const INSTRUCTIONS_PER_CHECK: u32 = 500;
 const INSTRUCTIONS_PER_MS: u64 = 50_000;
 /// The limits are this many times higher while plugins are loaded, which compiles their libraries.
 const LOADING_FACTOR: u32 = 5;
+/// Maximum size in bytes of the thread's stack that a call uses. LuaJIT does not limit recursion through its own C
+/// functions: each `string.gsub` takes 9 KB, so up to 1 MB more is used before the next check. A thread has 2 MB.
+const STACK_BYTES_MAX: usize = 512 << 10;
 
 /// Returns an error, and ends the running call, if the call exceeds a limit.
 pub(super) fn check(lua: &Lua) -> LuaResult<VmState> {
@@ -41,6 +44,9 @@ fn exceeded(lua: &Lua, state: &StateData, call: &CallData) -> Option<String> {
     usage.instructions.set(usage.instructions.get() + u64::from(INSTRUCTIONS_PER_CHECK));
     if usage.instructions.get() > instructions_max {
         return Some(format!("the Lua code runs more than {instructions_max} instructions (see lua_time_limit)"));
+    }
+    if usage.stack_base.get().abs_diff(stack_address()) > STACK_BYTES_MAX {
+        return Some("stack overflow".to_owned());
     }
     let now = Instant::now();
     let since = usage.since.get().unwrap_or(now);

@@ -94,11 +94,8 @@ impl Run {
         request: Option<&mut LuaCall<'_, '_>>,
     ) -> Progress {
         let idle = self.state.idle.borrow_mut().pop();
-        let step = match self.state.memory.make_room(&self.lua) {
-            true => idle.map_or_else(|| self.lua.create_thread(self.state.serve.clone()), Ok),
-            false => Err(failure(NO_MEMORY)),
-        };
-        let step = step.and_then(|thread| self.advance(thread, true, (function, arguments), request));
+        let thread = idle.map_or_else(|| self.lua.create_thread(self.state.serve.clone()), Ok);
+        let step = thread.and_then(|thread| self.advance(thread, true, (function, arguments), request));
         self.progress(step)
     }
 
@@ -132,6 +129,7 @@ impl Run {
         let wakeup = self.state.closed.run_until_cancelled(next).await;
         if self.data.phase == Phase::Timer && began.elapsed() >= TIMER_REST {
             usage.instructions.set(0);
+            usage.timers.set(0);
             usage.earlier.set(Duration::ZERO);
         }
         wakeup.unwrap_or_else(|| Wakeup { thread: None, result: Ok(MultiValue::new()) })
@@ -198,7 +196,7 @@ impl Run {
         self.data.waiting.get_mut().clear();
         let memory = &self.state.memory;
         let is_exhausted = memory.collect(&self.lua) > memory.bytes_max() / 2;
-        self.state.is_exhausted.set(is_exhausted);
+        self.state.is_exhausted.set(is_exhausted || self.state.is_exhausted.get());
         let outlook = if is_exhausted { "; the worker's Lua state is replaced" } else { "" };
         Poll::Ready(Err(format!("{reason} (lua_memory_limit is {} MB{outlook})", memory.bytes_max() >> 20)))
     }

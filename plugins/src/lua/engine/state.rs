@@ -23,7 +23,7 @@ pub(crate) struct StateData {
     pub(super) idle: RefCell<Vec<Thread>>,
     pub(super) memory: MemoryLimit,
     /// Whether code has filled the memory with data that it keeps, so that the state has to be replaced.
-    pub(crate) is_exhausted: Cell<bool>,
+    pub(super) is_exhausted: Cell<bool>,
     /// Cancelled when the state is replaced. Its timers and tasks end, while the calls of exchanges go on.
     pub(super) retired: CancellationToken,
     /// Cancelled to end all calls that still wait.
@@ -35,6 +35,16 @@ impl StateData {
     pub(crate) fn of(lua: &Lua) -> mlua::Result<Rc<Self>> {
         let data = lua.app_data_ref::<Rc<Self>>().map(|data| Rc::clone(&data));
         data.ok_or_else(|| mlua::Error::runtime("the Lua state is not complete"))
+    }
+
+    /// Whether the state has room for further calls. Collects garbage if that is due.
+    pub(crate) fn is_usable(&self, lua: &Lua) -> bool {
+        if !self.is_exhausted.get() && !self.memory.make_room(lua) {
+            let limit_mb = self.memory.bytes_max() >> 20;
+            tracing::error!(limit_mb, "the Lua state of a worker is replaced, because its data fills lua_memory_limit");
+            self.is_exhausted.set(true);
+        }
+        !self.is_exhausted.get()
     }
 
     /// Ends the timers and tasks, and makes room for the exchanges that still use the state.

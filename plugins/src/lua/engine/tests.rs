@@ -133,6 +133,9 @@ fn endless_code_is_ended() {
 #[test]
 fn code_cannot_evade_the_limits_or_end_the_process() {
     check_error("local function f() f() end f()", "stack overflow");
+    check_error("local function f(a) a:gsub(a, f) end f('a')", "test.lua:1: stack overflow");
+    check_error("local function f() coroutine.wrap(f)() end f()", "stack overflow");
+    check_error("local function f() table.sort({1, 2}, f) end f()", "stack overflow");
     check_code("getmetatable(newproxy(true)).__gc = function() while true do end end collectgarbage()", json!(null));
     check("{getmetatable(io.stdout), io.stdout.__index == nil, io.type(io.stdout)}", json!(["file", true, "file"]));
     check_error("os.exit(1)", "os.exit is not available");
@@ -177,6 +180,15 @@ fn a_state_that_stays_full_is_replaced() {
 }
 
 #[test]
+fn a_slow_leak_does_not_stop_the_worker() {
+    with_little_memory();
+    let leak = "leaked = leaked or {} leaked[#leaked + 1] = ('x'):rep(2e5) .. #leaked";
+    let failures = (0..200).filter(|_| evaluate(leak).is_err()).count();
+    assert!(failures <= 3, "{failures}");
+    check("#leaked < 80", json!(true));
+}
+
+#[test]
 fn threads_run_while_their_parent_waits() {
     let code = "local order, spawn, wait = {}, ngx.thread.spawn, ngx.thread.wait
         local function note(name, seconds) order[#order + 1] = name ngx.sleep(seconds) return name end
@@ -216,9 +228,10 @@ fn timers_run_apart_from_the_request() {
 #[test]
 fn timers_are_bounded_and_run_early_at_the_stop() {
     worker::replace(LuaOptions { run_time_max: Duration::from_secs(60), ..LuaOptions::default() }).unwrap();
-    let code = "early = 0 local function note(is_premature) early = early + (is_premature and 1 or 0) end
+    let leak = "early = 0 local function note(is_premature) early = early + (is_premature and 1 or 0) end
         while true do local ok, problem = ngx.timer.at(600, note) if not ok then return problem end end";
-    check_code(code, json!("too many pending timers"));
+    (0..4).for_each(|_| check_error(leak, "test.lua:2: the code starts more than 4096 timers"));
+    check_code(leak, json!("too many pending timers"));
     block_on(worker::stop());
     check("{early > 0, select(2, ngx.timer.at(1, print))}", json!([true, "process exiting"]));
 }

@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::lua::engine::arguments::{LuaArguments, LuaResult, failure, nil_and, one};
-use crate::lua::engine::current::{Origin, Phase, origin, phase, worker_data};
+use crate::lua::engine::current::{Origin, Phase, origin, phase, with_call, worker_data};
 use crate::lua::engine::errors::{describe, position};
 use crate::lua::engine::host_function::{HostFunction, plain};
 use crate::lua::engine::run::Run;
@@ -21,6 +21,8 @@ use crate::lua::engine::threads::{pause, seconds};
 const PENDING_MAX: usize = 16_384;
 /// Maximum number of timers per worker that have started and not ended, as in Kong.
 const RUNNING_MAX: usize = 4_096;
+/// Maximum number of timers that one call starts, so that a loop does not take those of all other code.
+const PER_CALL_MAX: usize = 4_096;
 /// Time that timers have to end when the worker stops.
 const STOP_GRACE: Duration = Duration::from_secs(3);
 
@@ -87,6 +89,9 @@ fn start(lua: &Lua, arguments: &LuaArguments) -> LuaResult {
     }
     if repeats && delay.is_zero() {
         return Err(failure("delay cannot be zero"));
+    }
+    if with_call(|call| call.usage.timers.replace(call.usage.timers.get() + 1)) >= Some(PER_CALL_MAX) {
+        return Err(failure(format!("the code starts more than {PER_CALL_MAX} timers")));
     }
     match schedule(lua, origin(), function, delay, repeats) {
         Ok(()) => one(lua, true),
