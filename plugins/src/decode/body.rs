@@ -32,7 +32,7 @@ pub struct MultipartPart {
     /// The whole part: from the start of its delimiter to the start of the next delimiter.
     pub(crate) whole: Range<usize>,
     /// The content, without headers and without the line break before the next delimiter.
-    value: Range<usize>,
+    pub(crate) value: Range<usize>,
 }
 
 impl BodyFields {
@@ -105,9 +105,14 @@ impl BodyFields {
 /// Returns the boundary of a multipart body and its parts. `parameters` is the part of the `Content-Type` header after
 /// the media type, such as `boundary=x`. Returns `None` if the body is malformed. An empty body has no parts.
 pub(crate) fn split_multipart<'a>(parameters: &'a str, body: &[u8]) -> Option<(Cow<'a, str>, Vec<MultipartPart>)> {
-    let boundary = parameter(parameters, "boundary")?;
+    let boundary = multipart_boundary(parameters)?;
     let parts = if body.is_empty() { Vec::new() } else { split_parts(body, &boundary)? };
     Some((boundary, parts))
+}
+
+/// Returns the boundary in the parameters of a `Content-Type`.
+pub(crate) fn multipart_boundary(parameters: &str) -> Option<Cow<'_, str>> {
+    parameter(parameters, "boundary")
 }
 
 /// Removes a field from the body for the upstream. The other members of a JSON object keep their text.

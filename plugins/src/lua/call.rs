@@ -11,6 +11,9 @@ use tidegate_core::plugin::tools::NodeIdentity;
 use tidegate_core::plugin::{Exchange, PluginResponse};
 use uuid::Uuid;
 
+/// The searches of `ngx.re` in one call may cost this many times as much as those of the router: about 300 ms.
+pub(super) const SEARCH_BUDGETS: u8 = 32;
+
 /// One run of the Lua code that a plugin instance has for a phase.
 pub struct LuaCall<'c, 'e> {
     pub exchange: &'c mut Exchange<'e>,
@@ -67,7 +70,7 @@ impl<'c, 'e> LuaCall<'c, 'e> {
             ended: None,
             printed: Vec::new(),
             status: None,
-            searches: SearchBudget::default(),
+            searches: SearchBudget::enlarged(SEARCH_BUDGETS),
         }
     }
 }

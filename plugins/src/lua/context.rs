@@ -4,9 +4,10 @@ use std::cell::{Ref, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use http::HeaderMap;
+use http::header::{HeaderMap, HeaderValue, SET_COOKIE};
 #[cfg(feature = "lua")]
-use mlua::{Table, WeakLua};
+use mlua::{Lua, RegistryKey, Table, WeakLua};
+use serde_json::Value;
 use tidegate_core::entity::Doc;
 use tidegate_core::http1::edits::HeaderEdits;
 use tidegate_core::plugin::entry::LogEntry;
@@ -19,17 +20,52 @@ pub struct LuaContext(Rc<ContextData>);
 
 #[derive(Default)]
 struct ContextData {
+    /// The table with `kong.ctx` and `ngx.ctx`. Not a `Table`, because a state has only about 8,000 such handles.
     #[cfg(feature = "lua")]
-    tables: RefCell<Vec<(ContextTable, Table)>>,
-    /// The state that has run code for the exchange. The tables belong to it.
+    values: std::cell::OnceCell<RegistryKey>,
+    /// The state that has run code for the exchange. `values` belongs to it.
     #[cfg(feature = "lua")]
     state: std::cell::OnceCell<WeakLua>,
     /// Response headers that were set before the response existed.
     response_headers: RefCell<HeaderEdits>,
-    /// The body of the response, if `kong.service.request.enable_buffering` was called. It grows while it is sent.
+    /// Only the released methods use it: the proxy buffers responses.
     response_body: RefCell<Option<KeptBody>>,
     /// Members for the log document that were set while the response's body was sent.
     log_members: RefCell<Doc>,
+    /// Changes that depend on the members of the log document, which does not exist yet.
+    log_edits: RefCell<Vec<LogEdit>>,
+    pdk: RefCell<PdkState>,
+}
+
+/// What the functions of `kong` and `ngx` keep about a request.
+#[derive(Default)]
+#[cfg_attr(not(feature = "lua"), expect(dead_code, reason = "only the interpreter reads it"))]
+pub(super) struct PdkState {
+    /// The header `Host` that code has set.
+    pub(super) host: Option<HeaderValue>,
+    /// The value of `ngx.var.uri` that code has set.
+    pub(super) uri: Option<Vec<u8>>,
+    /// The maximum length with which the request's body was last demanded.
+    pub(super) demanded_body_bytes: usize,
+    /// Whether code has begun a response with `ngx.print`.
+    pub(super) has_output: bool,
+}
+
+/// A change of the log document. Dots in the name separate nested members.
+pub(super) struct LogEdit {
+    pub(super) name: String,
+    pub(super) value: Value,
+    pub(super) mode: LogEditMode,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+#[cfg_attr(not(feature = "lua"), expect(dead_code, reason = "only the interpreter creates them"))]
+pub(super) enum LogEditMode {
+    Set,
+    /// Only if the member is absent.
+    Add,
+    /// Only if the member is present.
+    Replace,
 }
 
 /// The body of a response, as far as it was sent.
@@ -40,7 +76,8 @@ struct KeptBody {
     has_begun: bool,
 }
 
-/// A table that exists once per exchange.
+/// A released name. Nothing uses it.
+#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ContextTable {
     /// `kong.ctx.shared`
@@ -62,12 +99,6 @@ impl LuaContext {
         context
     }
 
-    /// The tables that exist in this exchange.
-    #[cfg(feature = "lua")]
-    pub(super) fn tables(&self) -> &RefCell<Vec<(ContextTable, Table)>> {
-        &self.0.tables
-    }
-
     /// The state that has run code for the exchange.
     #[cfg(feature = "lua")]
     pub(super) fn state(&self) -> &std::cell::OnceCell<WeakLua> {
@@ -82,7 +113,21 @@ impl LuaContext {
     /// Moves the headers that functions set before the response existed to `headers`, those of the response.
     pub fn move_response_headers(extensions: &Extensions, headers: &mut HeaderMap) {
         if let Some(context) = extensions.find::<Self>() {
-            context.0.response_headers.take().apply(headers);
+            context.apply_response_headers(headers);
+        }
+    }
+
+    /// As `move_response_headers`. A header replaces that of the upstream, but the upstream's cookies remain.
+    pub(super) fn apply_response_headers(&self, headers: &mut HeaderMap) {
+        let edits = self.0.response_headers.take();
+        if edits.lines().all(|(name, _)| *name != SET_COOKIE) {
+            return edits.apply(headers);
+        }
+        let cookies: Vec<_> = headers.get_all(SET_COOKIE).iter().cloned().collect();
+        headers.remove(SET_COOKIE);
+        edits.apply(headers);
+        for cookie in cookies {
+            headers.append(SET_COOKIE, cookie);
         }
     }
 
@@ -92,14 +137,17 @@ impl LuaContext {
         for (name, value) in context.0.log_members.take() {
             Arc::make_mut(entry).set_member(&name, value);
         }
+        context.0.log_edits.take().into_iter().for_each(|edit| edit.apply(Arc::make_mut(entry)));
     }
 
     /// Makes the next filter of the response's body keep a copy for the phase `log`.
+    #[doc(hidden)]
     pub fn keep_response_body(&self) {
         self.0.response_body.borrow_mut().get_or_insert_default();
     }
 
     /// Whether the response's body has to be kept and no filter does so yet. The caller has to keep it then.
+    #[doc(hidden)]
     pub fn begin_response_body(&self) -> bool {
         match &mut *self.0.response_body.borrow_mut() {
             Some(body) => !std::mem::replace(&mut body.has_begun, true),
@@ -108,6 +156,7 @@ impl LuaContext {
     }
 
     /// Keeps a piece of the response's body, unless the body gets longer than `bytes_max`.
+    #[doc(hidden)]
     pub fn extend_response_body(&self, piece: &[u8], bytes_max: usize) {
         if let Some(body) = &mut *self.0.response_body.borrow_mut()
             && body.bytes.len() + piece.len() <= bytes_max
@@ -117,6 +166,7 @@ impl LuaContext {
     }
 
     /// Returns the kept part of the response's body; `None` if it was not to be kept.
+    #[doc(hidden)]
     pub fn response_body(&self) -> Option<Ref<'_, [u8]>> {
         Ref::filter_map(self.0.response_body.borrow(), |body| Some(&*body.as_ref()?.bytes)).ok()
     }
@@ -124,5 +174,61 @@ impl LuaContext {
     /// The log members that functions set while the response was sent.
     pub fn log_members(&self) -> &RefCell<Doc> {
         &self.0.log_members
+    }
+}
+
+#[cfg(feature = "lua")]
+impl LuaContext {
+    /// Returns the table with the Lua values of the exchange, and creates it if there is none.
+    pub(super) fn values(&self, lua: &Lua) -> mlua::Result<Table> {
+        if let Some(key) = self.0.values.get() {
+            return lua.registry_value(key);
+        }
+        // The values of exchanges that have ended stay in the registry until this is called.
+        lua.expire_registry_values();
+        let table = lua.create_table()?;
+        let key = lua.create_registry_value(&table)?;
+        self.0.values.get_or_init(|| key);
+        self.0.state.get_or_init(|| lua.weak());
+        Ok(table)
+    }
+
+    /// Returns the table of `values` if it exists, with the state that must outlive it.
+    pub(super) fn existing_values(&self) -> Option<(Lua, Table)> {
+        let (key, lua) = (self.0.values.get()?, self.0.state.get()?.try_upgrade()?);
+        let table = lua.registry_value(key).ok()?;
+        Some((lua, table))
+    }
+
+    pub(super) fn pdk(&self) -> std::cell::RefMut<'_, PdkState> {
+        self.0.pdk.borrow_mut()
+    }
+
+    /// Drops the changes of these headers that were made for a response that does not exist yet.
+    pub(super) fn forget_response_headers<'n>(&self, names: impl Iterator<Item = &'n http::HeaderName>) {
+        let (mut edits, mut kept) = (self.0.response_headers.borrow_mut(), HeaderMap::new());
+        std::mem::take(&mut *edits).apply(&mut kept);
+        names.for_each(|name| drop(kept.remove(name)));
+        kept.keys().for_each(|name| edits.remove(name));
+        kept.iter().for_each(|(name, value)| edits.append(name, value.clone()));
+    }
+
+    /// Keeps a change for the log document. It replaces an earlier one of the same member and mode.
+    pub(super) fn edit_log(&self, edit: LogEdit) {
+        let mut edits = self.0.log_edits.borrow_mut();
+        edits.retain(|earlier| (&earlier.name, earlier.mode) != (&edit.name, edit.mode));
+        edits.push(edit);
+    }
+}
+
+impl LogEdit {
+    pub(super) fn apply(self, entry: &mut LogEntry) {
+        let is_present = || {
+            let document = Value::Object(entry.to_doc());
+            self.name.split('.').try_fold(&document, Value::get).is_some_and(|member| !member.is_null())
+        };
+        if self.mode == LogEditMode::Set || is_present() == (self.mode == LogEditMode::Replace) {
+            entry.set_member(&self.name, self.value);
+        }
     }
 }

@@ -9,14 +9,16 @@ use tidegate_core::entity::{Doc, Entity};
 use tidegate_core::http1::header_name::StaticHeaderName;
 use tidegate_core::http1::request::RequestHead;
 use tidegate_core::plugin::Exchange;
-use tidegate_core::plugin::directory::{CredentialRef, Directory};
+use tidegate_core::plugin::directory::{CredentialRef, Directory, Principal};
 use tidegate_core::plugin::exchange::details::{ExchangeDetails, ResponseSource};
 use tidegate_core::plugin::exchange::extensions::Extensions;
 use tidegate_core::plugin::exchange::request_edits::RequestEdits;
+use tidegate_core::plugin::exchange::response_control::{BufferedResponse, ResponseBuffering};
+use tidegate_core::plugin::exchange::variables::{StoredVariables, VariableEdits, VariableSource};
 use tidegate_core::plugin::trace::recorder::TraceRecorder;
 use tidegate_core::router::compiled::PathCaptures;
-use uuid::Uuid;
 
+use crate::identity::{VerifiedJwt, verified_jwt};
 use crate::lua::context::LuaContext;
 
 /// A copy of an exchange without the request's body.
@@ -25,11 +27,11 @@ pub(crate) struct StoredExchange {
     path: Vec<u8>,
     client_ip: IpAddr,
     now_ms: u64,
-    consumer: Option<Uuid>,
+    consumer: Option<Principal>,
     credential: Option<CredentialRef>,
     request_edits: RequestEdits,
     response_headers: Vec<(&'static StaticHeaderName, HeaderValue)>,
-    /// Contains only the `LuaContext`, which the original exchange shares.
+    /// Contains the `LuaContext`, which the original exchange shares, and copies of the other values that code reads.
     extensions: Extensions,
     /// Contains only the trace id.
     trace: TraceRecorder,
@@ -52,19 +54,28 @@ struct StoredDetails {
     route: Option<Arc<Entity>>,
     service: Option<Arc<Entity>>,
     response_source: Option<ResponseSource>,
+    upstream_path: Option<Vec<u8>>,
+    variables: Option<StoredVariables>,
+    may_have_body: bool,
 }
 
 impl StoredExchange {
     pub(crate) fn new(exchange: &mut Exchange<'_>) -> Self {
         let mut extensions = Extensions::default();
         extensions.insert(LuaContext::of(exchange.extensions));
+        copy::<BufferedResponse>(exchange.extensions, &mut extensions);
+        copy::<ResponseBuffering>(exchange.extensions, &mut extensions);
+        copy::<VariableEdits>(exchange.extensions, &mut extensions);
+        if let Some(token) = verified_jwt(exchange) {
+            extensions.insert(VerifiedJwt(token.into()));
+        }
         let details = exchange.details;
         Self {
             request: exchange.request.clone(),
             path: exchange.path.to_vec(),
             client_ip: exchange.client_ip,
             now_ms: exchange.now_ms,
-            consumer: exchange.consumer.map(|consumer| consumer.id),
+            consumer: exchange.consumer.map(copy_consumer),
             credential: exchange.credential,
             request_edits: RequestEdits { body: None, ..exchange.request_edits.clone() },
             response_headers: Vec::new(),
@@ -86,12 +97,14 @@ impl StoredExchange {
                 route: details.route().cloned(),
                 service: details.service().cloned(),
                 response_source: details.response_source(),
+                upstream_path: details.upstream_path(),
+                variables: details.variables().map(StoredVariables::of),
+                may_have_body: details.may_have_body(),
             },
         }
     }
 
     pub(crate) fn exchange(&mut self) -> Exchange<'_> {
-        let consumer = self.consumer.and_then(|id| self.directory.consumers.get(&id));
         Exchange {
             request: &self.request,
             path: &self.path,
@@ -101,7 +114,7 @@ impl StoredExchange {
             client_ip: self.client_ip,
             now_s: self.now_ms / 1000,
             now_ms: self.now_ms,
-            consumer: consumer.map(|consumer| &**consumer),
+            consumer: self.consumer.as_ref(),
             credential: self.credential,
             request_edits: &mut self.request_edits,
             response_headers: &mut self.response_headers,
@@ -153,9 +166,8 @@ impl ExchangeDetails for StoredDetails {
         &self.request_id
     }
 
-    /// Not stored: the request was sent already.
     fn upstream_path(&self) -> Option<Vec<u8>> {
-        None
+        self.upstream_path.clone()
     }
 
     fn route(&self) -> Option<&Arc<Entity>> {
@@ -178,5 +190,31 @@ impl ExchangeDetails for StoredDetails {
     /// As in Kong, the groups of the route's path are not available.
     fn captures(&self) -> Option<PathCaptures<'_>> {
         None
+    }
+
+    fn variables(&self) -> Option<&dyn VariableSource> {
+        Some(self.variables.as_ref()?)
+    }
+
+    fn may_have_body(&self) -> bool {
+        self.may_have_body
+    }
+}
+
+fn copy<T: Clone + 'static>(from: &Extensions, to: &mut Extensions) {
+    if let Some(value) = from.find::<T>() {
+        to.insert(value.clone());
+    }
+}
+
+/// Returns a copy of a consumer, which need not be in the directory.
+fn copy_consumer(consumer: &Principal) -> Principal {
+    Principal {
+        entity: Arc::clone(&consumer.entity),
+        username: consumer.username.clone(),
+        id_header: consumer.id_header.clone(),
+        username_header: consumer.username_header.clone(),
+        custom_id_header: consumer.custom_id_header.clone(),
+        ..*consumer
     }
 }

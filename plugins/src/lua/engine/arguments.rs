@@ -1,6 +1,5 @@
 //! Arguments and results of the functions that Lua code calls.
 
-use http::header::{HeaderName, HeaderValue};
 use mlua::{IntoLua, IntoLuaMulti, Lua, MultiValue, Table, Value};
 
 use crate::lua::engine::memory::without_limit;
@@ -52,20 +51,6 @@ impl LuaArguments {
             _ => Err(failure(format!("{name} must be a table"))),
         }
     }
-
-    pub(crate) fn header_name(&self, position: usize) -> LuaResult<HeaderName> {
-        let name = match self.value(position) {
-            Value::String(name) => HeaderName::from_bytes(&name.as_bytes()).ok(),
-            _ => HeaderName::from_bytes(&self.bytes(position, "header name")?).ok(),
-        };
-        name.ok_or_else(|| {
-            failure(format!("invalid header name {:?}", self.text(position, "header name").unwrap_or_default()))
-        })
-    }
-
-    pub(crate) fn header_value(&self, position: usize) -> LuaResult<HeaderValue> {
-        header_value(self.value(position))
-    }
 }
 
 /// Returns the bytes of a string, number or boolean; `None` for other values.
@@ -76,17 +61,6 @@ pub(crate) fn text_bytes(value: &Value) -> Option<Vec<u8>> {
         Value::Number(number) => Some(number.to_string().into_bytes()),
         Value::Boolean(boolean) => Some(boolean.to_string().into_bytes()),
         _ => None,
-    }
-}
-
-pub(crate) fn header_value(value: &Value) -> LuaResult<HeaderValue> {
-    let parse = |text: &[u8]| {
-        HeaderValue::from_bytes(text.trim_ascii())
-            .map_err(|_| failure(format!("invalid header value {:?}", String::from_utf8_lossy(text))))
-    };
-    match value {
-        Value::String(text) => parse(&text.as_bytes()),
-        value => parse(&text_bytes(value).ok_or_else(|| failure("header value must be a string"))?),
     }
 }
 
@@ -110,11 +84,11 @@ pub(crate) fn bytes(lua: &Lua, bytes: &[u8]) -> LuaResult {
 pub(crate) fn optional_bytes(lua: &Lua, found: Option<&[u8]>) -> LuaResult {
     match found {
         Some(found) => bytes(lua, found),
-        None => nothing(),
+        None => one(lua, Value::Nil),
     }
 }
 
-/// Returns no result, which the caller reads as nil.
+/// Returns no result. An absent value is nil instead, because `tostring(f())` fails without a result.
 pub(crate) fn nothing() -> LuaResult {
     Ok(MultiValue::new())
 }

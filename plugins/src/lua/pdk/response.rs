@@ -1,217 +1,239 @@
-//! `kong.response` and `kong.service.response`: reads and changes the response to the client, or makes one.
+//! `kong.response`, `kong.service.response`, `ngx.header`, `ngx.status` and `ngx.arg`: read and change the response.
 
 use http::StatusCode;
-use http::header::{CONTENT_TYPE, HeaderName, HeaderValue};
-use mlua::{Lua, Table, Value};
-use tidegate_core::plugin::PluginResponse;
+use http::header::{CONTENT_TYPE, HeaderMap, HeaderName};
+use mlua::{Lua, Value};
+use tidegate_core::plugin::Exchange;
+use tidegate_core::plugin::exchange::response_control::{BufferedResponse, ResponseBuffering};
 
-use crate::decode::header_config::is_changeable;
-use crate::lua::call::{LuaCall, LuaEnd, LuaPhase};
-use crate::lua::engine::arguments::{
-    LuaArguments, LuaResult, bytes, failure, header_value, nothing, one, optional_bytes, text_bytes,
+use crate::lua::call::{FilteredChunk, LuaCall, LuaPhase};
+use crate::lua::engine::arguments::{LuaArguments, LuaResult, bytes, failure, nothing, one, optional_bytes};
+use crate::lua::engine::host_function::{HostFunction, plain};
+use crate::lua::pdk::formats;
+use crate::lua::pdk::headers::{
+    HeaderValues, dashed, first_value, header_name, headers_table, kong_header, kong_headers, nginx_values,
 };
-use crate::lua::engine::host_function::{HostFunction, function};
-use crate::lua::pdk::json::to_json;
-use crate::lua::pdk::phase_access::HeaderChange;
-use crate::lua::pdk::request::headers_table;
+use crate::lua::pdk::phases::{BODY_FILTER, REQUEST, RESPONSE, SERVICE_RESPONSE, UNTIL_HEAD_SENT};
+use crate::lua::pdk::response_head::EarlierValues;
+use crate::lua::pdk::values::{is_true, kong_maximum, nginx_maximum, optional_string, scalar_text, string, type_of};
 
-/// Maximum length in bytes of a response body that functions read as a whole.
-const COLLECTED_BYTES_MAX: usize = 8 << 20;
+/// Maximum length in bytes of a response body that code reads as a whole, or prints.
+const BODY_BYTES_MAX: usize = 8 << 20;
+/// Maximum nesting of the lists that `ngx.print` writes.
+const PRINTED_LEVELS_MAX: usize = 32;
+/// Maximum number of items in those lists.
+const PRINTED_ITEMS_MAX: usize = 1 << 20;
 
 pub(super) const FUNCTIONS: &[HostFunction] = &[
-    function("kong.response.get_status", |lua, call, _| one(lua, call.response_status())),
-    function("kong.response.get_header", header_text),
-    function("kong.response.get_headers", |lua, call, _| one(lua, headers_table(lua, &call.response_headers())?)),
-    function("kong.response.set_status", |_, call, arguments| {
-        let status = status(arguments, 0)?;
-        match &mut call.phase {
-            LuaPhase::Rewrite | LuaPhase::Access => call.status = Some(status),
-            LuaPhase::HeaderFilter(head) => {
-                head.status = status;
-                head.reason = bytes::Bytes::new();
+    plain("kong.response.get_status", |lua, _| RESPONSE.with(|call| one(lua, call.response_status()))),
+    plain("kong.response.get_header", |lua, arguments| {
+        RESPONSE.with(|call| {
+            optional_bytes(lua, first_value(&call.response_headers(), &string(arguments, 0, "header name")?))
+        })
+    }),
+    plain("kong.response.get_headers", |lua, arguments| {
+        RESPONSE.with(|call| headers_table(lua, &call.response_headers(), kong_maximum(arguments, 0, "max_headers")?))
+    }),
+    plain("kong.response.get_source", |lua, _| {
+        RESPONSE
+            .with(|call| one(lua, call.exchange.details.response_source().map_or("service", |source| source.name())))
+    }),
+    plain("kong.response.set_status", |_, arguments| {
+        UNTIL_HEAD_SENT.with(|call| status(arguments, 100).map(|status| call.set_response_status(status)))?;
+        nothing()
+    }),
+    plain("kong.response.set_header", |_, arguments| {
+        change(EarlierValues::Replaced, || Ok([kong_header(arguments.value(0), arguments.value(1))?]))
+    }),
+    plain("kong.response.add_header", |_, arguments| {
+        change(EarlierValues::Kept, || Ok([kong_header(arguments.value(0), arguments.value(1))?]))
+    }),
+    plain("kong.response.set_headers", |_, arguments| {
+        change(EarlierValues::Replaced, || kong_headers(arguments.table(0, "headers")?))
+    }),
+    plain("kong.response.clear_header", |_, arguments| {
+        change(EarlierValues::Replaced, || {
+            let name = HeaderName::from_bytes(&string(arguments, 0, "header name")?).ok();
+            Ok(name.map(|name| (name, HeaderValues::new())))
+        })
+    }),
+    plain("kong.response.get_raw_body", |lua, _| with_chunk(|chunk| optional_bytes(lua, whole_body(chunk)?))),
+    plain("kong.response.set_raw_body", |_, arguments| {
+        with_chunk(|chunk| {
+            (chunk.data, chunk.collected, chunk.is_last) = (string(arguments, 0, "body")?.to_vec(), Vec::new(), true);
+            nothing()
+        })
+    }),
+    plain("kong.service.response.get_status", |lua, _| {
+        SERVICE_RESPONSE.with(|call| one(lua, service_status(call.exchange)))
+    }),
+    plain("kong.service.response.get_header", |lua, arguments| {
+        SERVICE_RESPONSE.with(|call| {
+            let name = string(arguments, 0, "name")?;
+            optional_bytes(lua, service_headers(call.exchange).and_then(|headers| first_value(headers, &name)))
+        })
+    }),
+    plain("kong.service.response.get_headers", |lua, arguments| {
+        SERVICE_RESPONSE.with(|call| {
+            let len_max = kong_maximum(arguments, 0, "max_headers")?;
+            headers_table(lua, service_headers(call.exchange).unwrap_or(&HeaderMap::new()), len_max)
+        })
+    }),
+    plain("kong.service.response.get_raw_body", |lua, _| {
+        SERVICE_RESPONSE.with(|call| bytes(lua, service_body(call.exchange)?))
+    }),
+    plain("kong.service.response.get_body", |lua, arguments| {
+        SERVICE_RESPONSE.with(|call| {
+            let (body, stated) = (service_body(call.exchange)?, optional_string(arguments, 0, "mimetype")?);
+            let sent = || Some(service_headers(call.exchange)?.get(CONTENT_TYPE)?.as_bytes());
+            formats::decode(lua, stated.as_deref().or_else(sent), kong_maximum(arguments, 1, "max_args")?, || Ok(body))
+        })
+    }),
+    plain("ngx.resp.get_headers", |lua, arguments| {
+        REQUEST.with(|call| headers_table(lua, &call.response_headers(), nginx_maximum(arguments, 0)))
+    }),
+    plain("internal.read_header", |lua, arguments| REQUEST.with(|call| all_values(lua, call, arguments))),
+    plain("internal.write_header", |_, arguments| {
+        if REQUEST.is_current() && !UNTIL_HEAD_SENT.is_current() {
+            return ignored("ngx.header.HEADER");
+        }
+        change(EarlierValues::Replaced, || Ok([(header_name(arguments.value(0))?, nginx_values(arguments.value(1))?)]))
+    }),
+    plain("internal.read_status", |lua, _| REQUEST.with(|call| one(lua, call.response_status()))),
+    plain("internal.write_status", |_, arguments| {
+        if REQUEST.is_current() && !UNTIL_HEAD_SENT.is_current() {
+            return ignored("ngx.status");
+        }
+        UNTIL_HEAD_SENT.with(|call| status(arguments, 100).map(|status| call.set_response_status(status)))?;
+        nothing()
+    }),
+    // For `ngx.arg`: element 1 is the current piece of the response's body, element 2 whether it is the last one.
+    plain("internal.read_chunk", |lua, arguments| {
+        with_chunk(|chunk| match arguments.number(0, "index") {
+            Ok(1.0) => bytes(lua, &chunk.data),
+            Ok(2.0) => one(lua, chunk.is_last),
+            _ => one(lua, Value::Nil),
+        })
+    }),
+    plain("internal.write_chunk", |_, arguments| {
+        with_chunk(|chunk| {
+            match (arguments.number(0, "index"), arguments.value(1)) {
+                (Ok(1.0), Value::Nil) => chunk.data.clear(),
+                (Ok(1.0), data) => {
+                    chunk.data.clear();
+                    print(&mut chunk.data, data)?;
+                }
+                (Ok(2.0), is_last) => chunk.is_last = is_true(is_last),
+                _ => return Err(failure("ngx.arg has only the elements 1 and 2")),
             }
-            LuaPhase::BodyFilter(_) | LuaPhase::Log(_) => {
-                return Err(call.wrong_phase("rewrite, access, header_filter"));
-            }
-        }
-        nothing()
-    }),
-    function("kong.response.set_header", |_, call, arguments| {
-        let value = arguments.header_value(1)?;
-        change_header(call, arguments, HeaderChange::Set(value))
-    }),
-    function("kong.response.add_header", |_, call, arguments| {
-        let value = arguments.header_value(1)?;
-        change_header(call, arguments, HeaderChange::Add(value))
-    }),
-    function("kong.response.clear_header", |_, call, arguments| change_header(call, arguments, HeaderChange::Clear)),
-    function("kong.response.exit", exit),
-    function("kong.response.error", |_, call, arguments| {
-        let status = status(arguments, 0)?;
-        let message = match arguments.value(1) {
-            Value::Nil => String::new(),
-            _ => arguments.text(1, "message")?,
-        };
-        let headers = header_list(arguments.value(2))?;
-        respond(call, PluginResponse::Error { status, message: message.into(), headers })
-    }),
-    function("kong.response.get_raw_body", |lua, call, _| match whole_body(call)? {
-        Some(body) => bytes(lua, &body),
-        None => nothing(),
-    }),
-    function("kong.response.get_source", |lua, call, _| match call.exchange.details.response_source() {
-        Some(source) => one(lua, source.name()),
-        None => Err(call.wrong_phase("header_filter, body_filter, log")),
-    }),
-    function("kong.response.set_raw_body", |_, call, arguments| {
-        let body = arguments.bytes(0, "body")?;
-        let LuaPhase::BodyFilter(chunk) = &mut call.phase else { return Err(call.wrong_phase("body_filter")) };
-        chunk.data = if chunk.is_last { body } else { Vec::new() };
-        nothing()
-    }),
-    function("kong.service.response.get_status", |lua, call, _| one(lua, call.response_status())),
-    function("kong.service.response.get_header", header_text),
-    function("kong.service.response.get_headers", |lua, call, _| {
-        one(lua, headers_table(lua, &call.response_headers())?)
-    }),
-    function("ngx.print", |_, call, arguments| {
-        let (LuaPhase::Rewrite | LuaPhase::Access) = call.phase else {
-            return Err(call.wrong_phase("rewrite, access"));
-        };
-        for position in 0..arguments.len() {
-            print(&mut call.printed, arguments.value(position))?;
-        }
-        nothing()
-    }),
-    function("ngx.exit", |_, call, arguments| {
-        let code = arguments.number(0, "status")?;
-        if code < 0.0 {
-            return Err(failure("ngx.exit was called with an error"));
-        }
-        call.ended =
-            Some(if code < 200.0 { LuaEnd::Continue } else { LuaEnd::Respond(printed(call, status(arguments, 0)?)) });
-        nothing()
+            nothing()
+        })
     }),
 ];
 
-/// Returns the first value of a header.
-fn header_text(lua: &Lua, call: &mut LuaCall<'_, '_>, arguments: &LuaArguments) -> LuaResult {
-    let name = arguments.header_name(0)?;
-    optional_bytes(lua, call.response_headers().get(&name).map(HeaderValue::as_bytes))
+/// Returns the first argument as a status from `lowest` to 599.
+pub(super) fn status(arguments: &LuaArguments, lowest: u16) -> LuaResult<StatusCode> {
+    let status = StatusCode::from_u16(arguments.number(0, "code")? as u16).ok();
+    let status = status.filter(|status| (lowest..=599).contains(&status.as_u16()));
+    status.ok_or_else(|| failure(format!("code must be a number between {lowest} and 599")))
 }
 
-fn change_header(call: &mut LuaCall<'_, '_>, arguments: &LuaArguments, change: HeaderChange) -> LuaResult {
-    let name = arguments.header_name(0)?;
-    if is_changeable(&name) {
-        call.change_response_header(&name, change)?;
+/// Appends what `ngx.print` writes for a value: the items of lists without separators, and `nil` for nil.
+pub(super) fn print(out: &mut Vec<u8>, value: &Value) -> LuaResult<()> {
+    let (mut open_lists, mut next) = (Vec::new(), Some(value.clone()));
+    for _ in 0..PRINTED_ITEMS_MAX {
+        match next {
+            Some(Value::Table(_)) if open_lists.len() == PRINTED_LEVELS_MAX => break,
+            Some(Value::Table(list)) => open_lists.push((list, 0)),
+            Some(_) if out.len() > BODY_BYTES_MAX => break,
+            Some(Value::Nil) => out.extend_from_slice(b"nil"),
+            Some(value) if value.is_null() => out.extend_from_slice(b"null"),
+            Some(value) => {
+                out.extend(scalar_text(&value).ok_or_else(|| failure(format!("cannot print a {}", type_of(&value))))?)
+            }
+            None => drop(open_lists.pop()),
+        }
+        let Some((list, position)) = open_lists.last_mut() else { return Ok(()) };
+        *position += 1;
+        next = Some(list.raw_get::<Value>(*position)?).filter(|item| !item.is_nil());
     }
+    Err(failure(format!("cannot print more than {BODY_BYTES_MAX} bytes, or lists that contain themselves")))
+}
+
+/// Reports a change that comes after the head was sent. As in OpenResty, this is no error of the code.
+fn ignored(what: &str) -> LuaResult {
+    tracing::error!("attempt to set {what} after sending out response headers");
     nothing()
 }
 
-fn status(arguments: &LuaArguments, position: usize) -> LuaResult<StatusCode> {
-    let code = arguments.number(position, "code")?;
-    let status = StatusCode::from_u16(code as u16).ok().filter(|status| status.as_u16() <= 599);
-    status.ok_or_else(|| failure("code must be a number between 100 and 599"))
+fn change<H: IntoIterator<Item = (HeaderName, HeaderValues)>>(
+    earlier: EarlierValues,
+    headers: impl FnOnce() -> LuaResult<H>,
+) -> LuaResult {
+    UNTIL_HEAD_SENT.with(|call| {
+        headers()?.into_iter().for_each(|(name, values)| call.change_response_header(&dashed(name), values, earlier));
+        nothing()
+    })
 }
 
-/// Ends the request with a response. A body that is a table is sent as JSON.
-fn exit(_: &Lua, call: &mut LuaCall<'_, '_>, arguments: &LuaArguments) -> LuaResult {
-    let status = status(arguments, 0)?;
-    let mut headers = header_list(arguments.value(2))?;
-    let body = match arguments.value(1) {
-        Value::Nil => Vec::new(),
-        table @ Value::Table(_) => {
-            if !headers.iter().any(|(name, _)| *name == CONTENT_TYPE) {
-                headers.push((CONTENT_TYPE, HeaderValue::from_static("application/json; charset=utf-8")));
-            }
-            to_json(table)?.to_string().into_bytes()
-        }
-        _ => arguments.bytes(1, "body")?,
-    };
-    respond(call, PluginResponse::Exit { status, headers, body: body.into() })
-}
-
-fn respond(call: &mut LuaCall<'_, '_>, response: PluginResponse) -> LuaResult {
-    let (LuaPhase::Rewrite | LuaPhase::Access) = call.phase else { return Err(call.wrong_phase("rewrite, access")) };
-    call.ended = Some(LuaEnd::Respond(response));
-    nothing()
-}
-
-/// Returns the headers of a table whose values are strings or lists of them.
-fn header_list(headers: &Value) -> LuaResult<Vec<(HeaderName, HeaderValue)>> {
-    let table = match headers {
-        Value::Nil => return Ok(Vec::new()),
-        Value::Table(table) => table,
-        _ => return Err(failure("headers must be a nil or table")),
-    };
-    let mut list = Vec::new();
-    for pair in table.pairs::<Value, Value>() {
-        let (name, value) = pair?;
-        let name = text_bytes(&name).and_then(|name| HeaderName::from_bytes(&name).ok());
-        let name = name.ok_or_else(|| failure("invalid header name"))?;
-        if !is_changeable(&name) {
-            continue;
-        }
-        match &value {
-            Value::Table(values) => {
-                for value in values.sequence_values::<Value>() {
-                    list.push((name.clone(), header_value(&value?)?));
-                }
-            }
-            value => list.push((name, header_value(value)?)),
-        }
+/// Returns a member of `ngx.header`: nil, the only value, or a list of the values.
+fn all_values(lua: &Lua, call: &mut LuaCall<'_, '_>, arguments: &LuaArguments) -> LuaResult {
+    let Ok(name) = header_name(arguments.value(0)) else { return one(lua, Value::Nil) };
+    let headers = call.response_headers();
+    let name = if headers.contains_key(&name) { name } else { dashed(name) };
+    let values: Vec<_> = headers.get_all(name).iter().map(|value| value.as_bytes()).collect();
+    if values.len() <= 1 {
+        return optional_bytes(lua, values.first().copied());
     }
-    Ok(list)
+    let list = lua.create_table()?;
+    values.into_iter().try_for_each(|value| list.raw_push(lua.create_string(value)?))?;
+    one(lua, list)
+}
+
+fn with_chunk(run: impl FnOnce(&mut FilteredChunk) -> LuaResult) -> LuaResult {
+    BODY_FILTER.with(|call| match &mut call.phase {
+        LuaPhase::BodyFilter(chunk) => run(chunk),
+        _ => Err(BODY_FILTER.refusal()),
+    })
 }
 
 /// Returns the whole body with its last piece, and `None` before. Earlier pieces are held back.
-pub(super) fn whole_body(call: &mut LuaCall<'_, '_>) -> LuaResult<Option<Vec<u8>>> {
-    let LuaPhase::BodyFilter(chunk) = &mut call.phase else { return Err(call.wrong_phase("body_filter")) };
-    if chunk.collected.len() + chunk.data.len() > COLLECTED_BYTES_MAX {
-        return Err(failure(format!("the response body is longer than {COLLECTED_BYTES_MAX} bytes")));
+fn whole_body(chunk: &mut FilteredChunk) -> LuaResult<Option<&[u8]>> {
+    if chunk.collected.len() + chunk.data.len() > BODY_BYTES_MAX {
+        return Err(failure(format!("the response body is longer than {BODY_BYTES_MAX} bytes")));
     }
     chunk.collected.append(&mut chunk.data);
     if !chunk.is_last {
         return Ok(None);
     }
     chunk.data = std::mem::take(&mut chunk.collected);
-    Ok(Some(chunk.data.clone()))
+    Ok(Some(&chunk.data))
 }
 
-/// Appends what `ngx.print` writes for a value: the items of lists without separators, and `nil` for nil.
-fn print(out: &mut Vec<u8>, value: &Value) -> LuaResult<()> {
-    match value {
-        Value::Nil => out.extend_from_slice(b"nil"),
-        Value::Table(list) => print_list(out, list)?,
-        value => match text_bytes(value) {
-            Some(text) => out.extend(text),
-            None => return Err(failure(format!("cannot print a {}", value.type_name()))),
-        },
-    }
-    Ok(())
+/// Returns the status of the last try; `None` if the request was not forwarded.
+fn service_status(exchange: &Exchange<'_>) -> Option<u16> {
+    let buffered = exchange.extensions.find::<BufferedResponse>().map(|response| response.status.as_u16());
+    buffered.or_else(|| Some(exchange.details.variables()?.progress().tries.last()?.status))
 }
 
-fn print_list(out: &mut Vec<u8>, list: &Table) -> LuaResult<()> {
-    for item in list.sequence_values::<Value>() {
-        let text = text_bytes(&item?).ok_or_else(|| failure("lists to print can only contain strings"))?;
-        out.extend(text);
-    }
-    Ok(())
+/// Returns the headers as the upstream sent them; `None` if it sent no response.
+pub(super) fn service_headers<'e>(exchange: &'e Exchange<'_>) -> Option<&'e HeaderMap> {
+    let buffered = exchange.extensions.find::<BufferedResponse>().map(|response| &response.headers);
+    buffered.or_else(|| exchange.details.variables()?.upstream_headers())
 }
 
-/// Responds with the output of `ngx.print`, if there is any, when the code has run to its end.
-pub(super) fn end_with_output(call: &mut LuaCall<'_, '_>) {
-    if !call.printed.is_empty() {
-        call.ended = Some(LuaEnd::Respond(printed(call, StatusCode::OK)));
+/// Returns the body as the upstream sent it; it is empty if the upstream sent no response.
+fn service_body<'e>(exchange: &'e Exchange<'_>) -> LuaResult<&'e [u8]> {
+    if let Some(response) = exchange.extensions.find::<BufferedResponse>() {
+        return Ok(&response.body);
     }
-}
-
-/// Returns the response whose body is the output of `ngx.print`. Without any output, an error status gets the gateway's
-/// error body.
-fn printed(call: &mut LuaCall<'_, '_>, status: StatusCode) -> PluginResponse {
-    let body = std::mem::take(&mut call.printed);
-    if body.is_empty() && status.as_u16() >= 400 {
-        return PluginResponse::Error { status, message: "".into(), headers: Vec::new() };
+    if !ResponseBuffering::is_enabled(exchange.extensions) {
+        return Err(failure(
+            "service body is only available with buffered proxying (see: kong.service.request.enable_buffering function)",
+        ));
     }
-    PluginResponse::Exit { status: call.status.unwrap_or(status), headers: Vec::new(), body: body.into() }
+    match service_headers(exchange) {
+        Some(_) => Err(failure("the service body was not buffered: it is too long, or the connection was upgraded")),
+        None => Ok(b""),
+    }
 }

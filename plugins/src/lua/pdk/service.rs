@@ -1,110 +1,221 @@
-//! `kong.service`: changes where and how the request is sent, and reads the body of the response.
+//! `kong.service`, `kong.service.request` and the functions of `ngx.req` that change the head of the request for the
+//! upstream, and where it is sent.
 
-use http::header::CONTENT_TYPE;
-use mlua::Value;
+use http::Method;
+use http::header::{HOST, HeaderName};
+use mlua::{Lua, Value};
+use tidegate_core::entity::syntax::path;
+use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::exchange::request_edits::{DestinationEdits, TargetEdit};
+use tidegate_core::plugin::exchange::response_control::ResponseBuffering;
+use tidegate_core::plugin::values::parameter::decode;
 
-use crate::lua::call::{LuaCall, LuaPhase};
-use crate::lua::engine::arguments::{LuaArguments, LuaResult, bytes, failure, nil_and, nothing, one};
-use crate::lua::engine::host_function::{HostFunction, function};
-use crate::lua::pdk::request::decoded_body;
-use crate::lua::pdk::response::whole_body;
+use crate::decode::header_config::is_changeable;
+use crate::lua::context::LuaContext;
+use crate::lua::engine::arguments::{LuaArguments, LuaResult, failure, nil_and, nothing, one};
+use crate::lua::engine::host_function::{HostFunction, plain};
+use crate::lua::pdk::constants::METHODS;
+use crate::lua::pdk::headers::{HeaderValues, header_name, kong_header, kong_headers, nginx_values};
+use crate::lua::pdk::phases::{ACCESS, AllowedPhases, REQUEST, REWRITE_ACCESS, UNTIL_FORWARDED};
+use crate::lua::pdk::query::encode_arguments;
+use crate::lua::pdk::values::{integer, is_true, string};
 
 /// Greatest timeout in milliseconds.
 const TIMEOUT_MAX_MS: u32 = 2_147_483_646;
 
 pub(super) const FUNCTIONS: &[HostFunction] = &[
-    function("kong.service.set_target", |_, call, arguments| {
-        let (host, port) = (arguments.text(0, "host")?, integer(arguments, 1, "port", 0..=65_535)?);
-        let target = TargetEdit::Host { host: host.into(), port: port as u16 };
-        destination_edits(call)?.target = Some(target);
-        nothing()
+    plain("kong.service.set_target", |_, arguments| {
+        edit(UNTIL_FORWARDED, |exchange| {
+            let host = String::from_utf8_lossy(&string(arguments, 0, "host")?).into();
+            let port = integer(arguments, 1, "port", 0..=65_535)? as u16;
+            destination(exchange).target = Some(TargetEdit::Host { host, port });
+            Ok(())
+        })
     }),
-    function("kong.service.set_upstream", |lua, call, arguments| {
-        let name = arguments.text(0, "host")?;
-        if !call.exchange.details.has_upstream(&name) {
-            return nil_and(lua, &format!("could not find an Upstream named '{name}'"));
-        }
-        destination_edits(call)?.target = Some(TargetEdit::Upstream(name.into()));
-        one(lua, true)
+    plain("kong.service.set_upstream", |lua, arguments| {
+        ACCESS.with(|call| {
+            let name = String::from_utf8_lossy(&string(arguments, 0, "host")?).into_owned();
+            if !call.exchange.details.has_upstream(&name) {
+                return nil_and(lua, &format!("could not find an Upstream named '{name}'"));
+            }
+            destination(call.exchange).target = Some(TargetEdit::Upstream(name.into()));
+            one(lua, true)
+        })
     }),
-    function("kong.service.set_retries", |_, call, arguments| {
-        let retries = integer(arguments, 0, "retries", 0..=32_767)?;
-        destination_edits(call)?.retries = Some(retries);
-        nothing()
+    plain("kong.service.set_retries", |_, arguments| {
+        edit(ACCESS, |exchange| {
+            destination(exchange).retries = Some(integer(arguments, 0, "retries", 0..=32_767)?);
+            Ok(())
+        })
     }),
-    function("kong.service.set_timeouts", |_, call, arguments| {
-        let timeout = |position, name| integer(arguments, position, name, 1..=TIMEOUT_MAX_MS).map(u64::from);
-        let timeouts = [timeout(0, "connect_timeout")?, timeout(1, "write_timeout")?, timeout(2, "read_timeout")?];
-        destination_edits(call)?.timeouts_ms = Some(timeouts);
-        nothing()
+    plain("kong.service.set_timeouts", |_, arguments| {
+        edit(ACCESS, |exchange| {
+            let timeout = |position, name| integer(arguments, position, name, 1..=TIMEOUT_MAX_MS).map(u64::from);
+            let timeouts = [timeout(0, "connect_timeout")?, timeout(1, "write_timeout")?, timeout(2, "read_timeout")?];
+            destination(exchange).timeouts_ms = Some(timeouts);
+            Ok(())
+        })
     }),
-    function("kong.service.request.set_scheme", |_, call, arguments| {
-        let uses_tls = match &*arguments.text(0, "scheme")? {
-            "http" => false,
-            "https" => true,
-            other => return Err(failure(format!("invalid scheme: {other}"))),
-        };
-        destination_edits(call)?.uses_tls = Some(uses_tls);
-        nothing()
+    plain("kong.service.request.enable_buffering", |_, _| {
+        edit(UNTIL_FORWARDED, |exchange| {
+            ResponseBuffering::enable(exchange.extensions);
+            Ok(())
+        })
     }),
-    function("kong.service.request.enable_buffering", |_, call, _| {
-        let (LuaPhase::Rewrite | LuaPhase::Access) = call.phase else {
-            return Err(call.wrong_phase("rewrite, access"));
-        };
-        call.context().keep_response_body();
-        nothing()
+    plain("kong.service.request.set_scheme", |_, arguments| {
+        edit(UNTIL_FORWARDED, |exchange| set_scheme(exchange, &string(arguments, 0, "scheme")?))
     }),
-    function("kong.service.response.get_raw_body", |lua, call, _| match response_body(call)? {
-        Some(body) => bytes(lua, &body),
-        None => nothing(),
+    plain("kong.service.request.set_method", |_, arguments| {
+        edit(REWRITE_ACCESS, |exchange| {
+            let name = string(arguments, 0, "method")?;
+            let known = METHODS.iter().find(|(known, _)| known.as_bytes() == &*name);
+            set_method(exchange, known.ok_or_else(|| failure(format!("invalid method: {}", name.escape_ascii())))?.0)
+        })
     }),
-    function("kong.service.response.get_body", |lua, call, arguments| {
-        let stated = match arguments.value(0) {
-            Value::Nil => call.response_headers().get(CONTENT_TYPE).map(|value| value.as_bytes().to_vec()),
-            _ => Some(arguments.bytes(0, "mimetype")?),
-        };
-        match response_body(call)? {
-            Some(body) => decoded_body(lua, &stated.unwrap_or_default(), &body),
-            None => nothing(),
-        }
+    plain("kong.service.request.set_path", |_, arguments| {
+        edit(UNTIL_FORWARDED, |exchange| set_path(exchange, &string(arguments, 0, "path")?))
+    }),
+    plain("kong.service.request.set_raw_query", |_, arguments| {
+        edit(REWRITE_ACCESS, |exchange| set_query(exchange, &string(arguments, 0, "query")?))
+    }),
+    plain("kong.service.request.set_query", |_, arguments| {
+        edit(REWRITE_ACCESS, |exchange| set_query(exchange, encode_arguments(arguments.table(0, "args")?)?.as_bytes()))
+    }),
+    plain("kong.service.request.clear_query_arg", |_, arguments| {
+        edit(REWRITE_ACCESS, |exchange| {
+            let name = string(arguments, 0, "query argument name")?;
+            let is_kept = |pair: &&[u8]| *decode(pair.split(|byte| *byte == b'=').next().unwrap_or_default()) != *name;
+            let kept = exchange.query().split(|byte| *byte == b'&').filter(is_kept).collect::<Vec<_>>().join(&b'&');
+            set_query(exchange, &kept)
+        })
+    }),
+    plain("kong.service.request.set_header", set_one_header),
+    plain("kong.service.request.add_header", |_, arguments| {
+        edit(REWRITE_ACCESS, |exchange| {
+            let (name, values) = kong_header(arguments.value(0), arguments.value(1))?;
+            if name == HOST {
+                set_header(exchange, &name, values);
+            } else if is_changeable(&name) {
+                values.into_iter().for_each(|value| exchange.request_edits.headers.append(&name, value));
+            }
+            Ok(())
+        })
+    }),
+    plain("kong.service.request.set_headers", |_, arguments| {
+        edit(REWRITE_ACCESS, |exchange| {
+            let headers = kong_headers(arguments.table(0, "headers")?)?;
+            headers.into_iter().for_each(|(name, values)| set_header(exchange, &name, values));
+            Ok(())
+        })
+    }),
+    plain("kong.service.request.clear_header", |_, arguments| {
+        edit(REWRITE_ACCESS, |exchange| {
+            if let Ok(name) = HeaderName::from_bytes(&string(arguments, 0, "header")?) {
+                set_header(exchange, &name, HeaderValues::new());
+            }
+            Ok(())
+        })
+    }),
+    // As in OpenResty, these work in later phases too, where they only change what plugins read.
+    plain("ngx.req.set_header", |_, arguments| {
+        edit(REQUEST, |exchange| {
+            set_header(exchange, &header_name(arguments.value(0))?, nginx_values(arguments.value(1))?);
+            Ok(())
+        })
+    }),
+    plain("ngx.req.set_method", |_, arguments| {
+        edit(REQUEST, |exchange| {
+            let number = arguments.number(0, "method")?;
+            let known = METHODS.iter().find(|(_, known)| f64::from(*known) == number);
+            set_method(exchange, known.ok_or_else(|| failure(format!("unsupported HTTP method: {number}")))?.0)
+        })
+    }),
+    plain("ngx.req.set_uri_args", |_, arguments| {
+        edit(REQUEST, |exchange| match arguments.value(0) {
+            Value::Table(table) => set_query(exchange, encode_arguments(table)?.as_bytes()),
+            _ => set_query(exchange, &arguments.bytes(0, "args")?),
+        })
+    }),
+    // As in Kong, this changes `ngx.var.uri`, and neither the route nor the path for the upstream.
+    plain("ngx.req.set_uri", |_, arguments| {
+        edit(REQUEST, |exchange| {
+            if is_true(arguments.value(1)) {
+                return Err(failure("ngx.req.set_uri cannot jump: use kong.service.request.set_path"));
+            }
+            LuaContext::of(exchange.extensions).pdk().uri = Some(arguments.bytes(0, "uri")?);
+            Ok(())
+        })
     }),
 ];
 
+pub(super) fn set_scheme(exchange: &mut Exchange<'_>, scheme: &[u8]) -> LuaResult<()> {
+    destination(exchange).uses_tls = Some(match scheme {
+        b"http" => false,
+        b"https" => true,
+        other => return Err(failure(format!("invalid scheme: {}", other.escape_ascii()))),
+    });
+    Ok(())
+}
+
+pub(super) fn set_path(exchange: &mut Exchange<'_>, path: &[u8]) -> LuaResult<()> {
+    exchange.request_edits.set_path(path).map_err(|_| failure("path must start with /"))
+}
+
+pub(super) fn set_query(exchange: &mut Exchange<'_>, query: &[u8]) -> LuaResult<()> {
+    // A fragment cannot be part of a request.
+    exchange.request_edits.query = Some(path::escape(query).replace('#', "%23"));
+    Ok(())
+}
+
+fn edit(phases: AllowedPhases, change: impl FnOnce(&mut Exchange<'_>) -> LuaResult<()>) -> LuaResult {
+    phases.with(|call| change(call.exchange))?;
+    nothing()
+}
+
 /// Returns the changes to where the request is sent.
-fn destination_edits<'c>(call: &'c mut LuaCall<'_, '_>) -> LuaResult<&'c mut DestinationEdits> {
-    Ok(call.request_edits()?.destination.get_or_insert_default())
+fn destination<'e>(exchange: &'e mut Exchange<'_>) -> &'e mut DestinationEdits {
+    exchange.request_edits.destination.get_or_insert_default()
 }
 
-/// Returns an argument that is an integer within a range.
-fn integer(
-    arguments: &LuaArguments,
-    position: usize,
-    name: &str,
-    range: std::ops::RangeInclusive<u32>,
-) -> LuaResult<u32> {
-    let number = arguments.number(position, name).ok().filter(|number| number.fract() == 0.0);
-    let number = number.ok_or_else(|| failure(format!("{name} must be an integer")))?;
-    if number < f64::from(*range.start()) || number > f64::from(*range.end()) {
-        let (first, last) = range.into_inner();
-        return Err(failure(format!("{name} must be an integer between {first} and {last}: given {number}")));
-    }
-    Ok(number as u32)
+fn set_method(exchange: &mut Exchange<'_>, name: &str) -> LuaResult<()> {
+    exchange.request_edits.method = Some(Method::try_from(name).map_err(|error| failure(error.to_string()))?);
+    Ok(())
 }
 
-/// Returns the body of the response if it is complete. The head is sent before the body is received, so the body is not
-/// available in `header_filter`.
-fn response_body(call: &mut LuaCall<'_, '_>) -> LuaResult<Option<Vec<u8>>> {
-    let context = call.context();
-    match &call.phase {
-        LuaPhase::BodyFilter(_) => whole_body(call),
-        LuaPhase::Log(_) => match context.response_body() {
-            Some(body) => Ok(Some(body.to_vec())),
-            None => Err(failure(
-                "service body is only available with buffered proxying (see: \
-                 kong.service.request.enable_buffering function)",
-            )),
-        },
-        _ => Err(call.wrong_phase("body_filter, log")),
+fn set_one_header(lua: &Lua, arguments: &LuaArguments) -> LuaResult {
+    UNTIL_FORWARDED.with(|call| {
+        let (name, values) = match kong_header(arguments.value(0), arguments.value(1)) {
+            Err(_) if string(arguments, 0, "header").is_ok_and(|name| name.eq_ignore_ascii_case(b":authority")) => {
+                if !call
+                    .exchange
+                    .request
+                    .headers
+                    .get("content-type")
+                    .is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"))
+                {
+                    return nil_and(lua, "cannot set :authority pseudo-header on non-grpc requests");
+                }
+                (HOST, nginx_values(arguments.value(1))?)
+            }
+            header => header?,
+        };
+        set_header(call.exchange, &name, values);
+        nothing()
+    })
+}
+
+/// Replaces all values of a header. Those that describe the connection or the length of the body remain.
+fn set_header(exchange: &mut Exchange<'_>, name: &HeaderName, values: HeaderValues) {
+    let mut values = values.into_iter();
+    if *name == HOST {
+        exchange.request_edits.host = values.next();
+        LuaContext::of(exchange.extensions).pdk().host.clone_from(&exchange.request_edits.host);
+    } else if is_changeable(name) {
+        let headers = &mut exchange.request_edits.headers;
+        match values.next() {
+            Some(first) => headers.set(name, first),
+            None => headers.remove(name),
+        }
+        values.for_each(|value| headers.append(name, value));
     }
 }

@@ -22,9 +22,6 @@ use crate::lua::call::LuaPhase;
 use crate::lua::context::LuaContext;
 use crate::serverless::functions::phase_functions::PhaseFunctions;
 
-/// Maximum length in bytes of a request body that functions can read.
-const BODY_BYTES_MAX: usize = 1 << 20;
-
 /// Declares the fields of the config, one list per phase. `code` declares the elements of the lists.
 pub const fn phase_fields(code: &'static Field) -> [Field; 6] {
     [
@@ -65,16 +62,19 @@ impl Plugin for FunctionPlugin {
         let functions = &self.0;
         // Functions can set response headers before there is a response. The phase `header_filter` adds them to it.
         let sets_headers = !(functions.rewrite.is_empty() && functions.access.is_empty());
-        let filters_body = !functions.body_filter.is_empty() || functions.may_enable_buffering();
+        let filters_body = !functions.body_filter.is_empty();
         Phases {
             rewrite: !functions.rewrite.is_empty(),
             header_filter: sets_headers || !functions.header_filter.is_empty(),
             body_filter: filters_body,
             // The phase `log` also adds the members that functions set in `body_filter`.
             log: filters_body || !functions.log.is_empty(),
-            request_body_max: if functions.may_use_request_body() { BODY_BYTES_MAX } else { 0 },
             ..Phases::default()
         }
+    }
+
+    fn reads_response_variables(&self) -> bool {
+        !(self.0.header_filter.is_empty() && self.0.body_filter.is_empty() && self.0.log.is_empty())
     }
 
     fn rewrite(&self, exchange: &mut Exchange<'_>) -> Step {
@@ -99,15 +99,13 @@ impl Plugin for FunctionPlugin {
     }
 
     fn body_filter(&self, exchange: &mut Exchange<'_>, head: &ResponseHead) -> Option<Box<dyn BodyFilter>> {
-        let context = exchange.extensions.find::<LuaContext>().filter(|context| context.begin_response_body()).cloned();
-        if self.0.body_filter.is_empty() && context.is_none() {
+        if self.0.body_filter.is_empty() {
             return None;
         }
         let functions = Arc::clone(&self.0);
-        let run = (!functions.body_filter.is_empty()).then(|| -> PieceCode {
-            Box::new(move |exchange, phase| functions.run_later(&functions.body_filter, exchange, phase))
-        });
-        Some(Box::new(LuaFilter::new(run, context, exchange, head)))
+        let run: PieceCode =
+            Box::new(move |exchange, phase| functions.run_later(&functions.body_filter, exchange, phase));
+        Some(Box::new(LuaFilter::new(run, exchange, head)))
     }
 
     fn log(&self, exchange: &mut Exchange<'_>, entry: &mut Arc<LogEntry>) {

@@ -40,17 +40,6 @@ impl PhaseFunctions {
         })
     }
 
-    /// Whether the Lua code may read or replace the request's body. If so, it contains the word `body`, since the names
-    /// of all functions for this do.
-    pub(super) fn may_use_request_body(&self) -> bool {
-        self.access.iter().any(|chunk| chunk.code().contains("body"))
-    }
-
-    /// Whether the Lua code may call `enable_buffering`, after which the phase `log` can read the response's body.
-    pub(super) fn may_enable_buffering(&self) -> bool {
-        self.rewrite.iter().chain(&self.access).any(|chunk| chunk.code().contains("enable_buffering"))
-    }
-
     /// Runs the functions of a phase that can end the request.
     pub(super) fn run(&self, functions: &[LuaChunk], exchange: &mut Exchange<'_>, phase: &LuaPhase<'_>) -> Step {
         lua::step(functions, phase, self.plugin, exchange)

@@ -162,8 +162,7 @@ fn only_the_phases_with_functions_run() {
     let phases = |config: Value| plugin(config).phases();
     let access = Phases { header_filter: true, ..Phases::default() };
     assert_eq!(phases(json!({"access": ["return 1"]})), access);
-    let body = Phases { request_body_max: BODY_BYTES_MAX, ..access };
-    assert_eq!(phases(json!({"access": ["kong.request.get_raw_body()"]})), body);
+    assert_eq!(phases(json!({"access": ["kong.request.get_raw_body()"]})), access);
     assert_eq!(phases(json!({"log": ["return 1"]})), Phases { log: true, ..Phases::default() });
     assert_eq!(phases(json!({"certificate": ["return 1"]})), Phases::default());
 }
@@ -181,28 +180,4 @@ fn functions_assign_groups_for_the_plugin_acl() {
     check("ngx.ctx.authenticated_groups = {'staff'}", "continue");
     check("ngx.ctx.authenticated_groups = {'other'}", "403 You cannot consume this service");
     check("ngx.ctx.authenticated_groups = 'staff'", "401 Unauthorized");
-}
-
-#[test]
-fn the_response_body_is_kept_for_the_log_phase() {
-    let plugin = plugin(json!({
-        "access": ["if kong.request.get_query_arg('keep') then kong.service.request.enable_buffering() end"],
-        "log": ["kong.log.set_serialize_value('body', kong.service.response.get_raw_body())"],
-    }));
-    for (target, expected) in [("/?keep", json!("one two")), ("/", Value::Null)] {
-        let mut fixture = ExchangeFixture::get(target);
-        plugin.access(&mut fixture.exchange());
-        let filter = plugin.body_filter(&mut fixture.exchange(), &ResponseHead::default());
-        assert_eq!(filter.is_some(), !expected.is_null());
-        let mut out = Vec::new();
-        if let Some(mut filter) = filter {
-            assert!(filter.keeps_length());
-            filter.filter(b"one ", false, &mut out);
-            filter.filter(b"two", true, &mut out);
-            assert_eq!(out, b"one two");
-        }
-        let mut entry = Arc::new(proxied_entry());
-        plugin.log(&mut fixture.exchange(), &mut entry);
-        assert_eq!(entry.member("body"), expected);
-    }
 }

@@ -1,0 +1,106 @@
+//! Rewrites a pattern of PCRE so that the engines of `PcrePattern` read it as PCRE does in OpenResty.
+
+use std::fmt::Write;
+
+/// The classes that match only ASCII in PCRE, and their names in POSIX.
+const CLASSES: [(char, &str); 6] =
+    [('d', "digit"), ('D', "^digit"), ('s', "space"), ('S', "^space"), ('w', "word"), ('W', "^word")];
+
+/// How a pattern is read.
+#[derive(Clone, Copy)]
+pub(super) struct PatternReading {
+    /// Whether the characters of the pattern stand for bytes.
+    pub(super) is_bytes: bool,
+    /// Whether the text is one line with a line break at its end, before which `$` matches, too.
+    pub(super) is_one_line: bool,
+}
+
+/// Returns the rewritten pattern, or the part of it that the engines lack.
+pub(super) fn rewrite(pattern: &str, reading: PatternReading) -> Result<String, String> {
+    let (mut out, mut rest, mut class_start) = (String::new(), pattern, None);
+    while let Some(first) = rest.chars().next() {
+        let is_in_class = class_start.is_some();
+        rest = &rest[first.len_utf8()..];
+        match first {
+            '\\' => rest = rewrite_escape(&mut out, rest, is_in_class, reading)?,
+            '[' if !is_in_class => {
+                out.push_str(if rest.starts_with('^') { "[^" } else { "[" });
+                rest = rest.strip_prefix('^').unwrap_or(rest);
+                class_start = Some(out.len());
+            }
+            '[' if rest.starts_with(':') && rest.contains(":]") => {
+                let (name, after) = rest.split_once(":]").unwrap_or_default();
+                let _ = write!(out, "[{name}:]");
+                rest = after;
+            }
+            ']' if class_start.is_some_and(|start| start < out.len()) => {
+                out.push(']');
+                class_start = None;
+            }
+            '[' | ']' | '&' | '~' | ' ' | '#' if is_in_class => push_literal(&mut out, first, reading),
+            '-' if is_in_class && out.ends_with('-') => push_literal(&mut out, first, reading),
+            '{' if !is_in_class && !is_repetition(rest) => push_literal(&mut out, first, reading),
+            '$' if !is_in_class && reading.is_one_line => out.push_str("(?m:$)"),
+            '(' if !is_in_class && rest.starts_with('*') => return Err("(*".to_owned()),
+            _ if !first.is_ascii() => push_literal(&mut out, first, reading),
+            _ => out.push(first),
+        }
+    }
+    Ok(out)
+}
+
+/// Rewrites an escape, given the text after its backslash. Returns the text after the escape.
+fn rewrite_escape<'p>(
+    out: &mut String,
+    text: &'p str,
+    is_in_class: bool,
+    reading: PatternReading,
+) -> Result<&'p str, String> {
+    let mut characters = text.chars();
+    let letter = characters.next();
+    let rest = characters.as_str();
+    if let Some((_, name)) = CLASSES.iter().find(|(known, _)| Some(*known) == letter) {
+        let _ = if is_in_class { write!(out, "[:{name}:]") } else { write!(out, "[[:{name}:]]") };
+        return Ok(rest);
+    }
+    match letter {
+        Some('Q') => {
+            let (literal, after) = rest.split_once(r"\E").unwrap_or((rest, ""));
+            literal.chars().for_each(|character| push_literal(out, character, reading));
+            return Ok(after);
+        }
+        Some(letter @ ('p' | 'P' | 'x')) if rest.starts_with('{') => {
+            let (name, after) = rest.split_at(rest.find('}').map_or(rest.len(), |end| end + 1));
+            let _ = write!(out, "\\{letter}{name}");
+            return Ok(after);
+        }
+        Some('0') => {
+            let digits = rest.chars().take(2).take_while(|digit| digit.is_digit(8)).count();
+            push_literal(out, u8::from_str_radix(&rest[..digits], 8).unwrap_or(0).into(), reading);
+            return Ok(&rest[digits..]);
+        }
+        Some('e') => push_literal(out, '\x1b', reading),
+        Some('b') if is_in_class => push_literal(out, '\x08', reading),
+        Some(letter @ ('C' | 'X' | 'c' | 'g' | 'o')) => return Err(format!("\\{letter}")),
+        Some(letter) if letter.is_ascii_alphanumeric() => out.extend(['\\', letter]),
+        Some(literal) => push_literal(out, literal, reading),
+        None => out.push('\\'),
+    }
+    Ok(rest)
+}
+
+/// Appends a character in a form that has no special meaning anywhere.
+fn push_literal(out: &mut String, character: char, reading: PatternReading) {
+    if character.is_ascii() || reading.is_bytes {
+        let _ = write!(out, "\\x{:02x}", u32::from(character));
+    } else {
+        out.push(character);
+    }
+}
+
+/// Whether the text after a `{` continues as that of `{2}`, `{2,}` or `{2,3}` does. PCRE takes other braces literally.
+fn is_repetition(text: &str) -> bool {
+    let Some((bounds, _)) = text.split_once('}') else { return false };
+    let (least, most) = bounds.split_once(',').unwrap_or((bounds, ""));
+    !least.is_empty() && least.bytes().chain(most.bytes()).all(|byte| byte.is_ascii_digit())
+}

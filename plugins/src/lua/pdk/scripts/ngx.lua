@@ -1,0 +1,84 @@
+-- The members of `ngx` that belong to the running request, and the functions of `ngx.req` that wait for its body.
+local internal = ...
+
+local req, receive_body, set_raw_body = ngx.req, internal.receive_body, kong.service.request.set_raw_body
+
+-- Returns a table whose members are read and written by these functions.
+local function computed(read, write)
+  return setmetatable({}, {
+    __index = function(_, name)
+      return read(name)
+    end,
+    __newindex = function(_, name, value)
+      write(name, value)
+    end,
+  })
+end
+
+ngx.is_subrequest = false
+ngx.var = computed(internal.read_variable, internal.write_variable)
+ngx.header = computed(internal.read_header, internal.write_header)
+ngx.arg = computed(internal.read_chunk, internal.write_chunk)
+
+local READERS = {
+  ctx = internal.read_context,
+  status = internal.read_status,
+  headers_sent = internal.has_sent_headers,
+}
+local WRITERS = { ctx = internal.write_context, status = internal.write_status }
+
+setmetatable(ngx, {
+  __index = function(_, name)
+    local read = READERS[name]
+    return read and read()
+  end,
+  __newindex = function(_, name, value)
+    if WRITERS[name] then
+      WRITERS[name](value)
+    else
+      rawset(ngx, name, value)
+    end
+  end,
+})
+
+-- The output is sent when the phase ends, so these only make sure that there is a response.
+local print = ngx.print
+for _, name in ipairs({ "send_headers", "flush", "eof" }) do
+  ngx[name] = function()
+    return print()
+  end
+end
+
+function req.clear_header(name)
+  req.set_header(name, nil)
+end
+
+function req.read_body()
+  receive_body(0)
+end
+
+function req.get_post_args(max_args)
+  receive_body(0)
+  return internal.post_arguments(max_args)
+end
+
+-- A body is never written to a file.
+function req.get_body_file()
+  return nil
+end
+
+function req.set_body_data(body)
+  set_raw_body(type(body) == "number" and tostring(body) or body)
+end
+
+function req.discard_body()
+  set_raw_body("")
+end
+
+req.init_body = req.discard_body
+
+function req.append_body(piece)
+  set_raw_body((req.get_body_data() or "") .. piece)
+end
+
+function req.finish_body() end
