@@ -73,7 +73,7 @@ install_missing_packages() {
     local missing=() sudo=() program policy=/usr/sbin/policy-rc.d temporary=() status=0
     type -P cc >/dev/null || missing+=(gcc libc6-dev)
     # Programs whose packages have the same names. LuaJIT is built with make.
-    for program in make curl openssl chromium haproxy nginx npm pgbouncer prometheus redis-server slapd shellcheck; do
+    for program in make curl openssl chromium haproxy nginx npm pebble pgbouncer prometheus redis-server slapd shellcheck; do
         PATH=$PATH:/usr/sbin type -P "$program" >/dev/null || missing+=("$program")
     done
     # The root certificates, which cargo needs for downloads.

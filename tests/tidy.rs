@@ -44,6 +44,7 @@ const RESTRICTED_CRATES: &[(&str, &str)] = &[
     ("hickory_resolver", "src/proxy/upstream/"),
     ("rcgen", "core/src/listen/tls"),
     ("rcgen", "src/cluster/transport/auth/identity"),
+    ("rcgen", "src/node/acme/job"),
     ("rcgen", "bench/src/gateway/"),
     ("quinn", "src/cluster/transport"),
     ("quinn_proto", "src/cluster/transport/"),

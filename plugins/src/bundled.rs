@@ -10,9 +10,10 @@ use tidegate_core::plugin::endpoint::PluginEndpoint;
 use crate::ai::{
     ai_prompt_decorator, ai_prompt_guard, ai_prompt_template, ai_proxy, ai_request_transformer, ai_response_transformer,
 };
-use crate::auth::{basic_auth, hmac_auth, jwt, key_auth, ldap_auth, oauth2, openid_connect, session};
+use crate::auth::{basic_auth, hmac_auth, jwt, key_auth, ldap_auth, mtls_auth, oauth2, openid_connect, session};
 use crate::logging::{file_log, http_log, loggly, syslog, tcp_log, udp_log};
 use crate::monitoring::{datadog, opentelemetry, prometheus, statsd, zipkin};
+use crate::security::issuance::config::AcmeReview;
 use crate::security::{acl, acme, bot_detection, cors, ip_restriction, standard_webhooks};
 use crate::serverless::{aws_lambda, azure_functions, post_function, pre_function};
 #[cfg(any(test, feature = "testing"))]
@@ -33,6 +34,7 @@ pub static PLUGINS: &[&PluginDefinition] = &[
     &cors::PLUGIN,
     &session::PLUGIN,
     &acme::PLUGIN,
+    &mtls_auth::PLUGIN,
     &jwt::PLUGIN,
     &oauth2::PLUGIN,
     &key_auth::PLUGIN,
@@ -80,7 +82,8 @@ pub static PLUGINS: &[&PluginDefinition] = &[
 ];
 
 /// The kinds of tickets: entities that plugins create for their clients, such as OAuth 2 tokens and sessions.
-pub static TICKETS: &[&TicketKind] = &[&oauth2::TOKENS, &oauth2::AUTHORIZATION_CODES, &session::SESSIONS];
+pub static TICKETS: &[&TicketKind] =
+    &[&oauth2::TOKENS, &oauth2::AUTHORIZATION_CODES, &session::SESSIONS, &acme::CHALLENGES];
 
 /// The endpoints that plugins add to the Admin API.
 pub static ENDPOINTS: &[&PluginEndpoint] =
@@ -101,4 +104,5 @@ pub fn declarations() -> Plugins {
     Plugins::new(PLUGINS.iter().map(|definition| definition.declaration))
         .with_unsupported(unsupported.map(|definition| definition.declaration.name))
         .with_review(Arc::new(ProtoReview))
+        .with_review(Arc::new(AcmeReview))
 }

@@ -33,6 +33,7 @@ use crate::cluster::transport::Identity;
 use crate::cluster::transport::auth::secret::ClusterSecret;
 use crate::counter::{Counters, ScanCursor};
 use crate::listen::resolver;
+use crate::node::acme::shelf::{Shelf, ShelfResponder};
 use crate::node::counts::{CountResponder, CountWait, LastingCounts};
 use crate::node::database_access::WriteResponder;
 use crate::node::join;
@@ -66,6 +67,8 @@ pub struct ClusterParts<'a> {
     pub(super) counts: &'a Arc<OnceLock<LastingCounts>>,
     /// Receives the events of Lua code on other nodes.
     pub(super) lua: &'a Arc<LuaNode>,
+    /// The entries of `acme` on a node without a database.
+    pub(super) shelf: Option<&'a Arc<Shelf>>,
     pub live: &'a Arc<LiveSnapshot>,
     pub probe_sharing: &'a Arc<ProbeSharing>,
     /// Answers the queries of peers.
@@ -83,7 +86,8 @@ pub async fn start(
     node_id: &str,
     parts: &ClusterParts<'_>,
 ) -> Result<Arc<dyn Cluster>, String> {
-    let ClusterParts { ledger, counters, strict, counts, lua, live, probe_sharing, queries, draining, stop } = *parts;
+    let ClusterParts { ledger, counters, strict, counts, lua, shelf, live, probe_sharing, queries, draining, stop } =
+        *parts;
     let prefix = &settings.node.prefix;
     let failed = |name| move |error| format!("cannot write the file '{name}' in {}: {error}", prefix.display());
     let incarnation = identity::incarnation(prefix, unix_ms()).map_err(failed("incarnation"))?;
@@ -97,9 +101,10 @@ pub async fn start(
         return Ok(cluster);
     };
     let cluster_id = identity::cluster_id(prefix).map_err(failed("cluster_id"))?;
-    let queries: Arc<dyn QueryResponder> = match settings.database {
-        Database::Postgres(_) => Arc::new(WriteResponder { ledger: ledger.clone(), others: queries.clone() }),
-        Database::Embedded | Database::Off(_) => queries.clone(),
+    let queries: Arc<dyn QueryResponder> = match (&settings.database, shelf) {
+        (Database::Postgres(_), _) => Arc::new(WriteResponder { ledger: ledger.clone(), others: queries.clone() }),
+        (_, Some(shelf)) => Arc::new(ShelfResponder { shelf: shelf.clone(), others: queries.clone() }),
+        (Database::Embedded | Database::Off(_), None) => queries.clone(),
     };
     let queries = Arc::new(EventResponder::new(lua.clone(), queries));
     let overview = Arc::new(OverviewQueries::new(parts.queries.traffic.clone(), live.clone(), queries));

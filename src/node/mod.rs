@@ -1,5 +1,6 @@
 //! Assembles and runs a node: settings, telemetry, background tasks, and the commands of the program.
 
+mod acme;
 mod cluster;
 mod counts;
 mod database_access;

@@ -23,6 +23,9 @@ use crate::balancer::probe_sharing::ProbeSharing;
 use crate::cluster::core::view::Cluster;
 use crate::counter::{CounterOptions, Counters};
 use crate::listen::access_log::LogTarget;
+use crate::node::acme::shelf::Shelf;
+use crate::node::acme::store::AcmeStore;
+use crate::node::acme::task::AcmeTask;
 use crate::node::counts::{LastingCounts, LoadedCounts};
 use crate::node::database_access::DatabaseAccess;
 use crate::node::limits::credits::CreditKeeper;
@@ -104,6 +107,7 @@ struct Node {
     counters: Arc<Counters>,
     strict: StrictLimits,
     counts: LastingCounts,
+    acme: Arc<AcmeTask>,
     traffic: Arc<Traffic>,
     admin: Admin,
     /// `None` until the first snapshot is published.
@@ -159,6 +163,7 @@ impl Node {
         });
         let strict = StrictLimits::new(&settings, &ledger, &counters);
         let (lua, relay) = lua::attach(&settings, &ledger, &counters);
+        let shelf = (!ledger.store().writable()).then(|| Shelf::open(&settings.node.prefix, live.clone()));
         let parts = cluster::ClusterParts {
             strict: &strict,
             queries: &queries,
@@ -166,6 +171,7 @@ impl Node {
             counters: &counters,
             counts: &answering,
             lua: &lua,
+            shelf: shelf.as_ref(),
             live: &live,
             probe_sharing: &probe_sharing,
             draining: &draining,
@@ -202,6 +208,16 @@ impl Node {
                 tasks.clone(),
             )
         };
+        let acme_store = AcmeStore {
+            ledger: ledger.clone(),
+            live: live.clone(),
+            cluster: cluster.clone(),
+            plugins: plugins.clone(),
+            shelf,
+            poll_interval: opened.poll_interval,
+        };
+        let acme = AcmeTask::new(acme_store, tools.outbound.clone());
+        acme.serve_admin();
         let is_replicated = settings.cluster.listen.is_some() && !matches!(settings.database, Database::Off(_));
         let plugins = if is_replicated { peer_plugins::share(plugins, &cluster) } else { plugins };
         let is_proxy_open = Arc::<AtomicBool>::default();
@@ -239,6 +255,7 @@ impl Node {
             counters,
             strict,
             counts,
+            acme,
             traffic,
             admin,
             proxy: None,
@@ -346,6 +363,7 @@ impl Node {
     fn open_proxy(&mut self) -> Result<(), String> {
         let resets = limits::credits::take_over_resets(self.ledger.clone(), &self.counters, &self.cluster.view());
         self.tasks.spawn(self.stop.clone().run_until_cancelled_owned(resets));
+        self.acme.prepare();
         let options = self.listener_resources.proxy_options(&self.settings)?;
         let (live, counters, traffic) = (self.live.clone(), self.counters.clone(), self.traffic.clone());
         self.proxy = Some(
@@ -361,6 +379,7 @@ impl Node {
             .map_err(|error| error.to_string())?,
         );
         self.is_proxy_open.store(true, Ordering::Release);
+        self.tasks.spawn(self.stop.clone().run_until_cancelled_owned(self.acme.clone().run()));
         let revision = self.published.borrow().unwrap_or_default();
         tracing::info!(
             node = self.node_id,

@@ -14,7 +14,6 @@ use std::sync::Arc;
 
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
-use rustls::pki_types::CertificateDer;
 use tidegate_plugins::bundled;
 use tidegate_plugins::lua::custom::configs::CustomInstances;
 use tidegate_proto::Revision;
@@ -35,7 +34,8 @@ use crate::router::Router;
 use crate::router::chunked_vec::ChunkedVec;
 use crate::router::compiled::CompiledRule;
 use crate::router::flavor::RouterFlavor;
-use crate::snapshot::certificates::{self, CompiledSni};
+use crate::snapshot::certificates::{self, CompiledAuthority, CompiledSni};
+use crate::snapshot::client_authentication::ClientAuthentication;
 use crate::snapshot::compile::{
     self, CompiledCredential, CompiledPlugin, CompiledRoute, CompiledService, RouteConditions, RunningPlugin,
 };
@@ -67,8 +67,9 @@ pub struct SnapshotBuilder {
     certificates: CompiledKind<Arc<StoredCertificate>>,
     /// The server names (SNIs) of certificates.
     names: CompiledKind<CompiledSni>,
-    /// The certificate authorities that services trust.
-    authorities: CompiledKind<CertificateDer<'static>>,
+    /// The certificate authorities that services and plugins trust.
+    authorities: CompiledKind<CompiledAuthority>,
+    client_authentication: Arc<ClientAuthentication>,
     vaults: CompiledKind<Vault>,
     /// The upstreams with their targets.
     target_groups: Arc<TargetGroups>,
@@ -143,6 +144,7 @@ impl SnapshotBuilder {
             }),
             names: CompiledKind::new(Kind::SNIS, certificates::sni),
             authorities: CompiledKind::new(Kind::CA_CERTIFICATES, certificates::authority),
+            client_authentication: Arc::default(),
             vaults: CompiledKind::new(Kind::VAULTS, secrets::vault),
             target_groups: Arc::default(),
             certificates_by_name: Arc::default(),
@@ -231,6 +233,11 @@ impl SnapshotBuilder {
             self.streams = Arc::new(StreamRoutes::link(routes, services, &self.stream_instances));
             self.link_routes(services_changed, plugins_changed);
         }
+        if self.routes.changed() || self.plugins.changed() || self.authorities.changed() {
+            let (plugins, routes) = (self.plugins.compiled(), self.routes.compiled());
+            let linked = ClientAuthentication::link(plugins, routes, self.authorities.compiled().cloned());
+            self.client_authentication = Arc::new(linked);
+        }
         self.kinds().for_each(AnyCompiledKind::finish);
         let snapshot = Snapshot {
             revision,
@@ -246,6 +253,7 @@ impl SnapshotBuilder {
             router: Arc::clone(&self.router),
             plans: self.plans.clone(),
             streams: Arc::clone(&self.streams),
+            client_authentication: Arc::clone(&self.client_authentication),
         };
         (snapshot, self.errors())
     }

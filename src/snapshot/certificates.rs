@@ -30,6 +30,9 @@ pub(crate) struct CompiledSni {
     certificate: Uuid,
 }
 
+/// The id and the DER encoding of a certificate authority.
+pub(crate) type CompiledAuthority = (Uuid, Arc<CertificateDer<'static>>);
+
 /// Compiles a certificate. `cache`: keeps the certificates that were used last in parsed form.
 pub(crate) fn certificate(
     entity: &Arc<Entity>,
@@ -87,15 +90,15 @@ pub(crate) fn sni(entity: &Arc<Entity>, _: Option<&CompiledSni>, _: &Tools) -> C
 /// Compiles a certificate authority to its DER encoding.
 pub(crate) fn authority(
     entity: &Arc<Entity>,
-    _: Option<&CertificateDer<'static>>,
+    _: Option<&CompiledAuthority>,
     _: &Tools,
-) -> CompileOutput<CertificateDer<'static>> {
+) -> CompileOutput<CompiledAuthority> {
     let authority: CaCertificate = match entity.read() {
         Ok(authority) => authority,
         Err(reason) => return (None, Some(reason)),
     };
     match pem::certificates(authority.cert.as_bytes()) {
-        Ok(certificates) => (certificates.into_iter().next(), None),
+        Ok(certificates) => (certificates.into_iter().next().map(|der| (entity.id(), Arc::new(der))), None),
         Err(reason) => (None, Some(reason.into())),
     }
 }

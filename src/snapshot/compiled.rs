@@ -14,6 +14,7 @@ use crate::plugin::directory::Directory;
 use crate::router::chunked_vec::ChunkedVec;
 use crate::router::compiled::PathCaptures;
 use crate::router::{RouteMatch, RouteQuery, Router};
+use crate::snapshot::client_authentication::ClientAuthentication;
 use crate::snapshot::plan::RoutePlan;
 use crate::snapshot::stream_routes::StreamRoutes;
 use crate::snapshot::target_groups::TargetGroups;
@@ -43,6 +44,7 @@ pub struct Snapshot {
     /// The plans of all HTTP routes. A plan has the same position as the rule of its route in `router`.
     pub(super) plans: ChunkedVec<Arc<RoutePlan>>,
     pub(crate) streams: Arc<StreamRoutes>,
+    pub(crate) client_authentication: Arc<ClientAuthentication>,
 }
 
 /// The route that a request matched.

@@ -11,6 +11,7 @@ use tidegate_core::lock::Lock;
 use tidegate_proto::Revision;
 use tokio::sync::watch;
 
+use crate::snapshot::acme::AcmeLink;
 use crate::snapshot::compiled::Snapshot;
 
 /// Holds the current snapshot; empty until the first configuration was built.
@@ -24,6 +25,8 @@ pub struct LiveSnapshot {
     published: watch::Sender<(Revision, Duration)>,
     /// Notified when a snapshot with other upstreams or targets is published.
     upstreams_changed: watch::Sender<()>,
+    /// What the plugin `acme` keeps apart from the configuration.
+    pub(crate) acme: AcmeLink,
 }
 
 /// Maximum time that `LiveSnapshot::wait_for` waits.

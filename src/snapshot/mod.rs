@@ -5,9 +5,11 @@
 //! consistent configuration. An entity that cannot be compiled fails closed: its routes respond 500, all others keep
 //! working.
 
+pub(crate) mod acme;
 pub mod affinity;
 pub mod build;
 mod certificates;
+pub(crate) mod client_authentication;
 mod compile;
 pub mod compile_cache;
 pub mod compiled;

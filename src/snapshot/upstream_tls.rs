@@ -9,6 +9,7 @@ use uuid::Uuid;
 
 use crate::entity::kinds::service::{Service, TlsSans};
 use crate::listen::tls::stored_certificate::StoredCertificate;
+use crate::snapshot::certificates::CompiledAuthority;
 use crate::snapshot::compile_cache::CompileCache;
 
 /// TLS settings of the connections to the targets of a service. Connections with equal settings are interchangeable.
@@ -98,7 +99,7 @@ impl ServiceTls {
 /// The entities to which the TLS settings of services refer.
 pub(crate) struct UpstreamTlsLinks<'a> {
     pub certificates: &'a CompileCache<Arc<StoredCertificate>>,
-    pub authorities: &'a CompileCache<CertificateDer<'static>>,
+    pub authorities: &'a CompileCache<CompiledAuthority>,
 }
 
 impl UpstreamTlsLinks<'_> {
@@ -116,7 +117,8 @@ impl UpstreamTlsLinks<'_> {
         }
         let client_certificate = client_certificate.and_then(|id| self.certificates.get(id)?.compiled.clone());
         let trusted = |ids: &Vec<Uuid>| {
-            ids.iter().filter_map(|id| self.authorities.get(*id)?.compiled.clone()).collect::<Box<[_]>>()
+            let known = ids.iter().filter_map(|id| self.authorities.get(*id)?.compiled.as_ref());
+            known.map(|(_, der)| (**der).clone()).collect::<Box<[_]>>()
         };
         let settings = UpstreamTls::new(
             (*verify, *verify_depth),

@@ -29,7 +29,7 @@ LOG_SERVER = {"host": "127.0.0.1", "port": 9}
 # The plugins that cannot do without a config. Their entities are disabled, and written with `dry_run`.
 CONFIGS = {
     "acl": {"allow": ["a"]},
-    "acme": {"account_email": "a@example.test"},
+    "acme": {"account_email": "a@example.test", "api_uri": "http://127.0.0.1:9/"},
     "ai-prompt-decorator": {"prompts": {"prepend": [{"content": "a"}]}},
     "ai-prompt-guard": {"allow_patterns": ["a"]},
     "ai-prompt-template": {"templates": [{"name": "a", "template": "b"}]},
@@ -44,6 +44,7 @@ CONFIGS = {
     "ip-restriction": {"allow": ["127.0.0.1"]},
     "ldap-auth": {"ldap_host": "127.0.0.1", "base_dn": "dc=a", "attribute": "cn"},
     "loggly": {"key": "a"},
+    "mtls-auth": {"ca_certificates": ["5b7c1f0e-3a52-4d6b-9c1e-0f2a8d4e6b71"]},
     "oauth2": {"enable_client_credentials": True},
     "opentelemetry": {"traces_endpoint": "http://127.0.0.1:9/"},
     "post-function": {"access": ["return"]},
@@ -179,6 +180,7 @@ class Entities:
             "JwtSecret": lambda: {"consumer": self.new("consumer")},
             "Key": lambda: {"kid": name, "pem": {"private_key": certificate(name)["key"]}},
             "KeyauthCredential": lambda: {"ttl": 1000, "consumer": self.new("consumer")},
+            "MtlsAuthCredential": lambda: {"subject_name": name, "consumer": self.new("consumer")},
             "Oauth2Credential": lambda: {"name": name, "consumer": self.new("consumer")},
             "Oauth2Token": lambda: {"expires_in": 1000, "credential": self.new("oauth2_credential")},
             "Plugin": lambda: {"name": "request-termination", "enabled": False},
@@ -356,6 +358,14 @@ def check_traffic(api: Api, proxy: str) -> None:
     api.call("list_targets_by_id", "pool")
 
 
+def check_acme(api: Api) -> None:
+    """Reads a certificate that counts as ordered by its tag. The config allows no name, so nothing is ordered."""
+    api.call("create_certificate", body=certificate("a") | {"snis": ["ordered.test"], "tags": ["managed-by-acme"]})
+    api.call("create_plugin", body={"name": "acme", "config": CONFIGS["acme"]}, params={"wait": "all"})
+    api.call("get_acme_certificate", "ordered.test")
+    api.call("order_acme_certificate", body={"host": "ordered.test"}, status=400)
+
+
 def check_errors(api: Api, guarded: str) -> None:
     api.call("create_service", body={"port": -1}, status=400)
     api.call("create_service", body={"name": "shop", "host": "a"}, status=409)
@@ -417,6 +427,7 @@ def main() -> None:
     Entities(api).check_all()
     check_groups(api)
     check_traffic(api, proxy)
+    check_acme(api)
     check_errors(api, declarative)
     check_declarative(api, declarative, token)
     check_others(api)

@@ -13,7 +13,7 @@ use crate::bundled::{PLUGINS, definition};
 use crate::testing::ExchangeFixture;
 
 /// Texts that configs have in place of the values which a field expects.
-const TEXTS: [&str; 18] = [
+const TEXTS: [&str; 20] = [
     "",
     "a",
     "x-a",
@@ -32,6 +32,8 @@ const TEXTS: [&str; 18] = [
     "return 1",
     "kong.response.exit(200)",
     "GET",
+    "a@b.test",
+    "5b7c1f0e-3a52-4d6b-9c1e-0f2a8d4e6b71",
 ];
 const NUMBERS: [f64; 8] = [0.0, 1.0, -1.0, 0.5, 200.0, 8_080.0, 1e9, 1e18];
 

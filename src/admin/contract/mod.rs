@@ -4,6 +4,7 @@
 //! Not derived from Rust types, because most responses are built with `json!` in Kong's irregular formats.
 //! `tests/counterparts/openapi.py` compares the declarations with the responses of running nodes.
 
+pub(crate) mod acme;
 pub(crate) mod cluster;
 pub(crate) mod configuration;
 pub(crate) mod kinds;

@@ -1,5 +1,6 @@
 //! The handlers of all endpoints other than those that read and write entities.
 
+pub(crate) mod acme;
 pub(super) mod audit;
 pub(super) mod batch;
 pub(super) mod cluster;

@@ -12,13 +12,15 @@ use serde_json::json;
 use tidegate_plugins::bundled;
 
 use crate::admin::contract::operation::{PathOperations, allowed_methods};
-use crate::admin::contract::{cluster as of_cluster, configuration, node, overview as of_overview, usage as of_usage};
+use crate::admin::contract::{
+    acme as of_acme, cluster as of_cluster, configuration, node, overview as of_overview, usage as of_usage,
+};
 use crate::admin::endpoints::config::{self, ConfigLoader};
 use crate::admin::endpoints::info::{self, NodeInfo};
 use crate::admin::endpoints::usage::{self, UsageAction};
 use crate::admin::endpoints::{
-    audit, batch, cluster, explain, kind_endpoints, limits, log_level, metrics, of_plugins, overview, schemas, shadow,
-    strict, tags, tail, traffic,
+    acme, audit, batch, cluster, explain, kind_endpoints, limits, log_level, metrics, of_plugins, overview, schemas,
+    shadow, strict, tags, tail, traffic,
 };
 use crate::admin::entities::{AdminRequest, EntityApi};
 use crate::admin::handles::AdminHandles;
@@ -31,6 +33,14 @@ use crate::plugin::endpoint::PluginEndpoint;
 /// If the paths of several rows match, the first one counts.
 static TABLE: &[FixedEndpoint] = &[
     direct("/", node::ROOT, root),
+    awaited("/acme", of_acme::ACT, |call| acme::act(call.handles, call.request).boxed()),
+    awaited("/acme/certificates", of_acme::CERTIFICATES, |call| {
+        async move { acme::certificates(call.handles, &call.request.query, call.entities.now_s).await }.boxed()
+    }),
+    awaited("/acme/certificates/{certificates}", of_acme::CERTIFICATE, |call| {
+        async move { acme::certificate(call.handles, &call.keys[0], call.entities.now_s).await }.boxed()
+    }),
+    awaited("/acme/names", of_acme::NAMES, |call| acme::names(call.handles).boxed()),
     awaited("/audit", configuration::AUDIT, |call| {
         async move { audit::show(call.handles, &call.request.query).await }.boxed()
     }),

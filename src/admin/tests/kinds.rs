@@ -288,7 +288,7 @@ async fn validation_names_an_invalid_target_and_a_write_does_not() {
 
 #[tokio::test]
 async fn validation_has_the_refusals_and_warnings_of_a_write() {
-    let unsupported = json!({ "name": "acme", "config": { "account_email": "a@b.test" } });
+    let unsupported = json!({ "name": "ai-prompt-guard", "config": { "deny_patterns": ["a"] } });
     let mut disabled = unsupported.clone();
     disabled["enabled"] = false.into();
     for (policy, kind, entity, is_valid, has_warning) in [

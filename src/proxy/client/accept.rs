@@ -8,17 +8,19 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use rustls::server::Acceptor;
 use rustls::{CipherSuite, HandshakeKind, ProtocolVersion};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tokio_rustls::server::TlsStream;
-use tokio_rustls::{Accept, TlsAcceptor};
+use tokio_rustls::{Accept, LazyConfigAcceptor, TlsAcceptor};
 
+use crate::plugin::exchange::client_certificate::ClientCertificate;
+use crate::proxy::client::certificate_request::asking_config;
 use crate::proxy::client::proxy_header;
 use crate::proxy::client::tls_socket::{TLS_STATE_BYTES, TlsSocket};
 use crate::proxy::client::{http1, http2};
@@ -118,10 +120,10 @@ async fn serve_tls(
     let limits = worker.options.client_timeouts;
     let accepted = {
         let _count = SetupCount::new(&worker.traffic);
-        Box::pin(timeout(limits.handshake, accept_tls(stream, acceptor, handshakes, limits.first_byte, &open))).await
+        Box::pin(timeout(limits.handshake, accept_tls(&worker, stream, acceptor, handshakes, &open))).await
     };
-    let stream = match accepted {
-        Ok(Ok(TlsPortStream::Tls(stream))) => stream,
+    let (stream, has_asked) = match accepted {
+        Ok(Ok(TlsPortStream::Tls { stream, has_asked })) => (stream, has_asked),
         Ok(Ok(TlsPortStream::PlainHttp(stream))) => {
             let connection = ClientConnection::open(worker, listener, from, None, open);
             let rejection = Some(InvalidRequest::PlainHttpOnTlsPort);
@@ -131,7 +133,12 @@ async fn serve_tls(
         Err(_) => return tracing::debug!(peer = %from.peer_ip, "timeout of the TLS handshake with the client"),
     };
     let tls = stream.get_ref().1;
+    let chain = tls.peer_certificates().unwrap_or_default();
+    // rustls keeps the certificates, too.
+    open.change_held(0, 2 * chain.iter().map(|der| der.len()).sum::<usize>());
     let session = TlsSession {
+        has_asked,
+        client_certificate: ClientCertificate::new(chain).map(Rc::new),
         server_name: tls.server_name().unwrap_or_default().into(),
         version: tls.protocol_version().unwrap_or(ProtocolVersion::TLSv1_2),
         suite: tls.negotiated_cipher_suite().map_or(CipherSuite::TLS_NULL_WITH_NULL_NULL, |suite| suite.suite()),
@@ -148,7 +155,11 @@ async fn serve_tls(
 
 /// A connection to a TLS port, by the protocol that the client uses.
 enum TlsPortStream {
-    Tls(Box<TlsStream<TlsSocket>>),
+    Tls {
+        stream: Box<TlsStream<TlsSocket>>,
+        /// Whether the handshake asked the client for a certificate.
+        has_asked: bool,
+    },
     /// The first byte is a letter, as in a plain HTTP request.
     PlainHttp(TcpStream),
 }
@@ -173,19 +184,35 @@ impl Drop for SetupCount<'_> {
 }
 
 async fn accept_tls(
+    worker: &WorkerContext,
     stream: TcpStream,
     acceptor: TlsAcceptor,
     handshakes: HandshakePermits,
-    first_byte_timeout: Duration,
     open: &OpenConnection,
 ) -> io::Result<TlsPortStream> {
     // Wait for the first byte before taking a permit, so that clients that send nothing hold none.
     let mut first = [0];
-    timeout(first_byte_timeout, stream.peek(&mut first)).await??;
+    timeout(worker.options.client_timeouts.first_byte, stream.peek(&mut first)).await??;
     if first[0] != TLS_HANDSHAKE && first[0].is_ascii_alphabetic() {
         return Ok(TlsPortStream::PlainHttp(stream));
     }
-    complete_handshake(|| acceptor.accept(TlsSocket::new(stream)), &handshakes, open).await.map(TlsPortStream::Tls)
+    let (socket, snapshot) = (TlsSocket::new(stream), worker.snapshot());
+    let clients =
+        snapshot.as_ref().map(|snapshot| &snapshot.client_authentication).filter(|clients| clients.is_used()).cloned();
+    drop(snapshot);
+    let Some((clients, certificates)) = clients.zip(worker.options.certificates.as_ref()) else {
+        let stream = complete_handshake(|| acceptor.accept(socket), &handshakes, open).await?;
+        return Ok(TlsPortStream::Tls { stream, has_asked: false });
+    };
+    // The server name decides whether the handshake asks for a certificate. The permit bounds the unfinished hellos.
+    let permit = handshakes.0.acquire().await.map_err(io::Error::other)?;
+    let start = Box::pin(LazyConfigAcceptor::new(Acceptor::default(), socket)).await?;
+    drop(permit);
+    let request = clients.request(start.client_hello().server_name().unwrap_or_default());
+    let (has_asked, base) = (request.is_some(), acceptor.config());
+    let config = request.map_or_else(|| Ok(Arc::clone(base)), |named| asking_config(base, certificates, named))?;
+    let stream = Box::pin(complete_handshake(|| start.into_stream(config), &handshakes, open)).await?;
+    Ok(TlsPortStream::Tls { stream, has_asked })
 }
 
 /// Waits for a permit, and runs the handshake that `begin` starts. Its memory counts for `open`.

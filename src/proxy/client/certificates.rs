@@ -25,6 +25,9 @@ impl CertificateSelection {
 
 impl ResolvesServerCert for CertificateSelection {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        if let Some(ordered) = hello.server_name().and_then(|name| self.live.acme.certificate(name)) {
+            return Some(ordered);
+        }
         let snapshot = self.live.load();
         let named = hello.server_name().zip(snapshot.as_ref());
         match named.and_then(|(name, snapshot)| snapshot.certificates.find(name)) {

@@ -1,6 +1,7 @@
 //! Client connections: connection setup, HTTP/1, HTTP/2, and tunnels.
 
 pub mod accept;
+mod certificate_request;
 pub mod certificates;
 mod client_stream;
 mod date;

@@ -1,13 +1,17 @@
 //! The request of an exchange as plugins see it.
 
 use std::net::IpAddr;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use http::Version;
 use http::header::{HOST, HeaderValue};
+use rustls::pki_types::CertificateDer;
+use uuid::Uuid;
 
 use crate::entity::Entity;
 use crate::http1::request::RequestHead;
+use crate::plugin::exchange::client_certificate::ClientCertificate;
 use crate::plugin::exchange::details::{ExchangeDetails, ResponseSource};
 use crate::plugin::exchange::external_consumers::ExternalConsumers;
 use crate::plugin::exchange::variables::VariableSource;
@@ -107,6 +111,21 @@ impl ExchangeDetails for RequestDetails<'_> {
 
     fn response_source(&self) -> Option<ResponseSource> {
         self.response_source
+    }
+
+    fn client_certificate(&self) -> Option<&Rc<ClientCertificate>> {
+        self.request.facts.connection.tls_session.as_ref()?.client_certificate.as_ref()
+    }
+
+    fn is_misdirected(&self) -> bool {
+        let (facts, host) = (self.request.facts, self.host());
+        let session = facts.connection.tls_session.as_ref().filter(|_| facts.version == Version::HTTP_2);
+        session.is_some_and(|session| !session.has_asked && *session.server_name != host)
+            && self.snapshot.client_authentication.request(&host).is_some()
+    }
+
+    fn ca_certificate(&self, id: Uuid) -> Option<&Arc<CertificateDer<'static>>> {
+        self.snapshot.client_authentication.authority(id)
     }
 
     fn captures(&self) -> Option<PathCaptures<'_>> {

@@ -8,7 +8,9 @@ use crate::harness::process::Node;
 const VALUES: &[(&str, &str)] = &[
     ("account_email", r#""operator@example.test""#),
     ("allow_status_codes", r#"["200-299"]"#),
+    ("api_uri", r#""http://127.0.0.1:9/directory""#),
     ("aws_sts_endpoint_url", r#""http://backend.test/""#),
+    ("ca_certificates", r#"["5b7c1f0e-3a52-4d6b-9c1e-0f2a8d4e6b71"]"#),
     ("custom_fields_by_lua", r#"{ "field": "return 1" }"#),
     ("enable_client_credentials", "true"),
     ("http_endpoint", r#""http://backend.test/path""#),
@@ -44,6 +46,7 @@ const EXCEPTIONS: &[(&str, &str)] = &[
 /// of the empty record `storage_config.kong` of `acme`.
 const NEEDED: &[(&str, &str)] = &[
     ("acl", "allow"),
+    ("acme", "api_uri"),
     ("acme", "storage_config"),
     ("ai-prompt-decorator", "prompts"),
     ("ai-prompt-guard", "allow_patterns"),
@@ -64,6 +67,7 @@ const NEEDED: &[(&str, &str)] = &[
 ];
 
 /// Returns a state file in which each plugin is global with defaults, and belongs to a service with all fields set.
+/// The default of `api_uri` is a real authority, so that field is always set.
 pub fn all(node: &Node) -> String {
     let root = node.admin_ok("GET", "/", &Value::Null);
     let (mut global, mut of_service) = (Vec::new(), Vec::new());

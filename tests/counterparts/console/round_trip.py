@@ -38,7 +38,7 @@ SERVER = {"host": "127.0.0.1", "port": 9}
 # What the plugins require, and what only works together.
 CONFIGS: dict[str, dict[str, Any]] = {
     "acl": {"allow": ["a, b", " c"]},
-    "acme": {"account_email": "a@round.test", "account_key": {"key_id": "a"}},
+    "acme": {"api_uri": "http://127.0.0.1:9", "account_email": "a@round.test", "account_key": {"key_id": "a"}},
     "ai-prompt-decorator": {"prompts": {"prepend": [{"role": "user", "content": LUA}]}},
     "ai-prompt-guard": {"allow_patterns": ["a, b"]},
     "ai-prompt-template": {"templates": [{"name": "a", "template": LUA}]},
@@ -53,6 +53,7 @@ CONFIGS: dict[str, dict[str, Any]] = {
     "ip-restriction": {"allow": ["10.0.0.1"]},
     "ldap-auth": {"ldap_host": "127.0.0.1", "base_dn": "dc=a, dc=b", "attribute": "cn"},
     "loggly": {"key": "a"},
+    "mtls-auth": {"ca_certificates": ["5b7c1f0e-3a52-4d6b-9c1e-0f2a8d4e6b71"]},
     "oauth2": {"enable_password_grant": True},
     "oidc": {"client_id": "a", "client_secret": "b"},
     "openid-connect": {"issuer": "http://round.test", "cache_tokens_salt": "a"},
@@ -216,6 +217,7 @@ def check_the_form_of_each_kind_keeps_its_values(console: Console) -> None:
     check("basicauth_credentials", {**owned, "username": "a", "password": " b "}, "/basic-auths")
     check("hmacauth_credentials", {**owned, "username": "a"}, "/hmac-auths")
     check("jwt_secrets", owned, "/jwts")
+    check("mtls_auth_credentials", {**owned, "subject_name": "a", "ca_certificate": authority}, "/mtls-auths")
     client = check("oauth2_credentials", {**owned, "name": "a", "hash_secret": False}, "/oauth2")
     check("oauth2_tokens", {"credential": client, "expires_in": 0})
     check("sessions", {"session_id": "a"})

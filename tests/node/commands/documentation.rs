@@ -32,6 +32,10 @@ const NOT_EXECUTED: &[(&str, &str)] = &[
     ("TIDEGATE_PROXY_LISTEN=", "starts a second node with fixed ports"),
 ];
 
+/// Pages whose commands are not executed. Those of `acme.md` would order certificates from a real authority, and those of
+/// `mtls.md` need the files of OpenSSL. `tests/counterparts` tests both plugins.
+const PAGES_NOT_EXECUTED: &[&str] = &["docs/acme.md", "docs/mtls.md"];
+
 /// Programs that the test does not have, and their replacements. Both commands write a file in Kong's declarative
 /// format.
 const REPLACEMENTS: &[(&str, &str)] = &[("kong config db_export", "tidegate config init")];
@@ -165,7 +169,7 @@ fn commands(page: &str) -> Vec<String> {
 #[test]
 fn documented_commands_work() {
     let mut unused: BTreeSet<&str> = NOT_EXECUTED.iter().map(|(beginning, _)| *beginning).collect();
-    for page in pages() {
+    for page in pages().into_iter().filter(|page| !PAGES_NOT_EXECUTED.contains(&page.as_str())) {
         let mut run = None;
         for command in commands(&page) {
             match NOT_EXECUTED.iter().find(|(beginning, _)| command.starts_with(beginning)) {

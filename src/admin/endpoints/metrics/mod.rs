@@ -4,6 +4,7 @@
 //! The metrics of exchanges can have hundreds of thousands of lines. They are created in parts while the client reads,
 //! so that a response takes little memory, whatever its length is.
 
+mod acme;
 mod edge;
 mod limits;
 mod mesh;
@@ -95,6 +96,7 @@ fn node_metrics(page: &mut MetricsPage, node_info: &NodeInfo, handles: &AdminHan
     }
     mesh::render(page, handles.cluster.as_ref(), handles.ledger.epochs_adopted());
     mesh::problems(page, handles);
+    acme::render(page, &handles.live.acme.orders().and_then(|orders| orders.latest_report()).unwrap_or_default());
     page.family("tidegate_admin_exposed", "gauge", "Whether the Admin API is open beyond loopback without a token.");
     page.sample("tidegate_admin_exposed", "", u64::from(node_info.exposed));
     page.family("tidegate_admin_log_lines_dropped_total", "counter", "Lines lost because the log was too slow.");

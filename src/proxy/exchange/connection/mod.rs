@@ -14,6 +14,8 @@ use bytes::Bytes;
 use http::HeaderValue;
 use rustls::{CipherSuite, ProtocolVersion};
 
+use crate::plugin::entry::tls::LoggedTls;
+use crate::plugin::exchange::client_certificate::ClientCertificate;
 use crate::proxy::exchange::connection::context::{Listener, WorkerContext};
 use crate::proxy::exchange::connection::open_connections::OpenConnection;
 
@@ -53,6 +55,9 @@ pub struct TlsSession {
     pub version: ProtocolVersion,
     pub suite: CipherSuite,
     pub is_resumed: bool,
+    /// Whether the handshake asked the client for a certificate.
+    pub has_asked: bool,
+    pub client_certificate: Option<Rc<ClientCertificate>>,
 }
 
 /// The addresses from which a connection comes.
@@ -65,6 +70,14 @@ pub struct ClientAddress {
     pub local_ip: Option<IpAddr>,
     /// The client's address according to the PROXY protocol header.
     pub proxied_ip: Option<IpAddr>,
+}
+
+impl TlsSession {
+    /// Returns the session as logs show it.
+    pub fn logged(&self) -> LoggedTls {
+        let client_verify = ClientCertificate::verify_status(self.client_certificate.as_deref());
+        LoggedTls { client_verify, ..LoggedTls::without_client_certificate(self.version, self.suite) }
+    }
 }
 
 impl ClientConnection {

@@ -11,9 +11,9 @@ use crate::listen::access_log::values::{
     ExchangeValue, LineValues, joined_header, query_argument, request_cookie, response_cookie,
 };
 use crate::plugin::entry::TryFailureKind;
-use crate::plugin::entry::tls::LoggedTls;
 use crate::plugin::exchange::variables::VariableEdits;
 use crate::plugin::trace::report::TryRecord;
+use crate::proxy::exchange::connection::TlsSession;
 use crate::proxy::exchange::finish::log_entry::upstream_uri;
 use crate::proxy::exchange::log_capture::{LogCapture, field_bytes};
 use crate::proxy::exchange::record::ExchangeRecord;
@@ -46,7 +46,7 @@ fn final_value(record: &ExchangeRecord, variable: &ExchangeValue) -> Option<Vec<
 pub fn value(record: &ExchangeRecord, variable: &ExchangeValue) -> Option<Vec<u8>> {
     let (head, connection, capture) = (&record.head, &record.facts.connection, record.capture.log.as_deref());
     let session = connection.tls_session.as_ref();
-    let tls = || session.map(|session| LoggedTls::without_client_certificate(session.version, session.suite));
+    let tls = || session.map(TlsSession::logged);
     let tried = || capture.filter(|capture| !capture.tries.is_empty());
     match variable {
         ExchangeValue::Arg(name) => query_argument(head.target.query()?, name),
@@ -77,8 +77,11 @@ pub fn value(record: &ExchangeRecord, variable: &ExchangeValue) -> Option<Vec<u8
         ExchangeValue::SslCipher => text(tls()?.cipher),
         ExchangeValue::SslServerName => text(&session?.server_name).filter(|name| !name.is_empty()),
         ExchangeValue::SslSessionReused => text(if session?.is_resumed { "r" } else { "." }),
-        ExchangeValue::SslClientVerify => session.and_then(|_| text("NONE")),
-        ExchangeValue::SslClientCertificate(_) | ExchangeValue::UpstreamUri => None,
+        ExchangeValue::SslClientVerify => text(tls()?.client_verify),
+        ExchangeValue::SslClientCertificate(name) => {
+            text(session?.client_certificate.as_ref()?.variable(name, (record.facts.now_ms / 1000).cast_signed())?)
+        }
+        ExchangeValue::UpstreamUri => None,
         ExchangeValue::UpstreamAdded(name) => {
             capture?.added_headers.iter().find(|(added, _)| added == name).map(|(_, value)| value.clone())
         }

@@ -6,7 +6,6 @@ use bytes::Bytes;
 
 use crate::entity::Doc;
 use crate::http1::request::RequestHead;
-use crate::plugin::entry::tls::LoggedTls;
 use crate::plugin::entry::{
     HttpLatencies, LogEntry, LogSource, LoggedCredential, LoggedHttp, LoggedRequest, LoggedResponse, LoggedTraffic,
     LoggedTry, TryFailure,
@@ -14,6 +13,7 @@ use crate::plugin::entry::{
 use crate::plugin::exchange::request_edits::RequestEdits;
 use crate::plugin::exchange::summary::ExchangeSummary;
 use crate::plugin::trace::report::{ExchangeClock, TryRecord, nanoseconds};
+use crate::proxy::exchange::connection::TlsSession;
 use crate::proxy::exchange::log_capture::{LogCapture, field_bytes};
 use crate::proxy::exchange::record::ExchangeRecord;
 use crate::proxy::exchange::request_view::host_name;
@@ -102,10 +102,7 @@ fn request(record: &ExchangeRecord, request_edits: &RequestEdits, size: u64) -> 
         query: Bytes::copy_from_slice(query),
         size,
         headers: request_edits.header_lines_of(head),
-        tls: connection
-            .tls_session
-            .as_ref()
-            .map(|session| LoggedTls::without_client_certificate(session.version, session.suite)),
+        tls: connection.tls_session.as_ref().map(TlsSession::logged),
     }
 }
 

@@ -89,6 +89,9 @@ const FIXED_LABELS: &[&str] = &["direction", "label", "limit", "of", "protocol",
 
 /// Metrics that have no samples in a healthy cluster, with their only label.
 const WITHOUT_SAMPLES: &[(&str, &str)] = &[
+    ("tidegate_acme_certificate_expiry_timestamp_seconds", "host"),
+    ("tidegate_acme_failures", "host"),
+    ("tidegate_acme_next_attempt_timestamp_seconds", "host"),
     ("tidegate_cluster_misbehaved_total", "reason"),
     ("tidegate_cluster_problem", "code"),
     ("tidegate_cluster_refused_handshakes_total", "reason"),

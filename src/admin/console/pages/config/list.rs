@@ -4,6 +4,7 @@ use maud::{Markup, html};
 use uuid::Uuid;
 
 use crate::admin::console::page::{ApiAnswer, Outcome, Page, Section};
+use crate::admin::console::pages::config::acme;
 use crate::admin::console::pages::config::form::controls::sentence;
 use crate::admin::console::pages::config::kinds::{CONFIG_PATH, GROUPS, KindView};
 use crate::admin::console::pages::config::listing::EntityListing;
@@ -13,6 +14,7 @@ use crate::admin::console::pages::paging::{Paging, search_form};
 use crate::admin::console::parts::{self, units};
 use crate::admin::console::visit::Visit;
 use crate::admin::message::query::link;
+use crate::entity::Kind;
 use crate::entity::descriptions::of_kind as description;
 
 /// Number of entities of each kind that the search through all kinds shows.
@@ -54,8 +56,10 @@ pub(super) async fn of_kind(visit: &Visit, view: &'static KindView) -> Outcome {
             a.button.primary href=(link(&format!("{path}/new"), &arguments)) { "New " (view.singular) }
         }
     };
+    let ordered = if view.kind == Kind::CERTIFICATES { acme::names(visit).await } else { Markup::default() };
     let content = html! {
         (read_only_notice(visit))
+        (ordered)
         (search_form(visit, &path, &format!("Search {}", view.several()), filter))
         @if let Some((_, parent, id, _)) = &parent {
             p {

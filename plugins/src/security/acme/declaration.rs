@@ -1,21 +1,16 @@
-//! The config of the plugin `acme`, which obtains certificates from an ACME server such as Let's Encrypt. This version
-//! cannot run the plugin.
+//! The config of `acme`.
 
 use serde_json::Value;
 use tidegate_core::entity::declare::format;
 use tidegate_core::entity::declare::{
     Check, DescribedCheck, DocumentRule, Field, FieldMatch, FieldType, Literal, RecordSchema, Shorthand,
 };
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
-use tidegate_core::plugin::PluginDefinition;
+use tidegate_core::entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
 
 use crate::fields::redis;
 use crate::fields::{flag, port};
 
-/// The definition of `acme`.
-pub static PLUGIN: PluginDefinition = PluginDefinition::declared(&DECLARATION);
-
-static DECLARATION: PluginDeclaration = PluginDeclaration {
+pub(super) static DECLARATION: PluginDeclaration = PluginDeclaration {
     name: "acme",
     priority: 1705,
     config: RecordSchema::of(&[
@@ -75,8 +70,25 @@ static DECLARATION: PluginDeclaration = PluginDeclaration {
         ),
     ],
     scopes: PluginDeclaration::GLOBAL_ONLY,
+    notices: &[
+        ConfigNotice { field: "storage", when: FieldMatch::Eq("redis"), text: OWN_STORAGE },
+        ConfigNotice { field: "storage", when: FieldMatch::Eq("consul"), text: OWN_STORAGE },
+        ConfigNotice { field: "storage", when: FieldMatch::Eq("vault"), text: OWN_STORAGE },
+        ConfigNotice {
+            field: "account_key",
+            when: FieldMatch::Required,
+            text: "account_key of acme has no effect: the cluster creates an account with a key of its own",
+        },
+        ConfigNotice {
+            field: "preferred_chain",
+            when: FieldMatch::Required,
+            text: "preferred_chain of acme has no effect: certificates have the default chain of the authority",
+        },
+    ],
     ..PluginDeclaration::EMPTY
 };
+
+const OWN_STORAGE: &str = "storage of acme has no effect: the cluster keeps accounts and certificates in its own store";
 
 /// Declares `$old` as the deprecated name of the member `$first`, or `$first.$next`, of `storage_config.redis`.
 macro_rules! alias {

@@ -1,0 +1,239 @@
+use std::rc::Rc;
+
+use rcgen::{
+    BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer, CrlDistributionPoint,
+    CrlIssuingDistributionPoint, DnType, ExtendedKeyUsagePurpose, IsCa, KeyIdMethod, KeyPair, RevokedCertParams,
+    date_time_ymd,
+};
+use rustls::pki_types::CertificateDer;
+use serde_json::{Value, json};
+use tidegate_core::plugin::exchange::client_certificate::ClientCertificate;
+use tidegate_core::plugin::tools::outbound::{HttpReply, OutboundError};
+
+use super::*;
+use crate::testing::tools::{FakeTools, ToolScript, build_with, reply};
+use crate::testing::{ExchangeFixture, describe, directory_of, principal};
+
+type TestAuthority = CertifiedIssuer<'static, KeyPair>;
+type Download = Result<HttpReply, OutboundError>;
+
+const FAILED: &str = "401 TLS certificate failed verification";
+const LIST_URL: &str = "http://crl.test/a.crl";
+
+fn params(common_name: &str, alternative_names: &[&str]) -> CertificateParams {
+    let mut params = CertificateParams::new(Vec::from_iter(alternative_names.iter().map(ToString::to_string))).unwrap();
+    params.distinguished_name.push(DnType::CommonName, common_name);
+    params.serial_number = Some(7.into());
+    params
+}
+
+fn authority_params(name: &str) -> CertificateParams {
+    let mut params = params(name, &[]);
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params
+}
+
+fn root(name: &str) -> TestAuthority {
+    CertifiedIssuer::self_signed(authority_params(name), KeyPair::generate().unwrap()).unwrap()
+}
+
+fn issue(params: &CertificateParams, issuer: &TestAuthority) -> CertificateDer<'static> {
+    params.signed_by(&KeyPair::generate().unwrap(), issuer).unwrap().der().clone()
+}
+
+fn with_list(mut params: CertificateParams) -> CertificateParams {
+    params.crl_distribution_points = vec![CrlDistributionPoint { uris: vec![LIST_URL.to_owned()] }];
+    params
+}
+
+/// Returns a list that was issued in the first of `years`, and is valid until the second.
+fn list(issuer: &TestAuthority, serial: u64, years: (i32, i32), url: &str) -> Download {
+    let this_update = date_time_ymd(years.0, 1, 1);
+    let (serial_number, uris) = (serial.into(), vec![url.to_owned()]);
+    let params = CertificateRevocationListParams {
+        this_update,
+        next_update: date_time_ymd(years.1, 1, 1),
+        crl_number: 1.into(),
+        issuing_distribution_point: Some(CrlIssuingDistributionPoint {
+            distribution_point: CrlDistributionPoint { uris },
+            scope: None,
+        }),
+        revoked_certs: vec![RevokedCertParams {
+            serial_number,
+            revocation_time: this_update,
+            reason_code: None,
+            invalidity_date: None,
+        }],
+        key_identifier_method: KeyIdMethod::Sha256,
+    };
+    Ok(HttpReply { body: params.signed_by(issuer).unwrap().der().to_vec().into(), ..reply(200, "") })
+}
+
+fn id(number: u128) -> Uuid {
+    Uuid::from_u128(number)
+}
+
+/// Returns a request with forged headers. The authorities have the ids 1, 2 and so on.
+fn request(chain: &[CertificateDer<'static>], authorities: &[&TestAuthority]) -> ExchangeFixture {
+    let names = [(1, "ann", None), (2, "bob", Some("b.test")), (3, "cy", None), (4, "guest", None)];
+    let consumers = names.map(|(id, name, custom_id)| principal(id, Some(name), custom_id));
+    let credential = |consumer, name: &str, authority: Option<u128>| {
+        let authority = authority.map(|number| json!({"id": id(number)}));
+        let doc = json!({"consumer": {"id": id(consumer)}, "subject_name": name, "ca_certificate": authority});
+        (Kind::MTLS_AUTH_CREDENTIALS, doc)
+    };
+    let credentials =
+        [credential(1, "device", None), credential(3, "device", Some(2)), credential(3, "c.test", Some(1))];
+    let directory = Arc::new(directory_of(&consumers.each_ref(), &credentials));
+    let fixture = ExchangeFixture::get("/").with_directory(&directory);
+    let forged = ["x-client-cert-dn", "x-client-cert-san", "x-consumer-username"];
+    let mut fixture = forged.iter().fold(fixture, |fixture, name| fixture.with_header(name, "forged"));
+    fixture.details.client_certificate = ClientCertificate::new(chain).map(Rc::new);
+    let ders = authorities.iter().map(|authority| Arc::new(authority.der().clone()));
+    fixture.details.ca_certificates = (1..).map(id).zip(ders).collect();
+    fixture
+}
+
+fn instance(mut config: Value, downloads: Vec<Download>) -> (Box<dyn Plugin>, Arc<FakeTools>) {
+    config.as_object_mut().unwrap().entry("ca_certificates").or_insert(json!([id(1), id(2)]));
+    let tools = FakeTools::new(ToolScript { http: downloads.into(), ..ToolScript::default() });
+    (build_with("mtls-auth", config, &tools, None), tools)
+}
+
+/// Returns the name of the consumer, or the response. `later_s` is added to the time.
+async fn outcome(plugin: &dyn Plugin, fixture: &mut ExchangeFixture, later_s: u64) -> String {
+    let mut exchange = fixture.exchange();
+    (exchange.now_s, exchange.now_ms) = (exchange.now_s + later_s, exchange.now_ms + later_s * 1000);
+    let step = match plugin.access(&mut exchange) {
+        Step::Wait(wait) => wait.await(&mut exchange),
+        step => step,
+    };
+    match step {
+        Step::Continue => fixture.header("x-consumer-username").unwrap_or_default(),
+        step => describe(&step),
+    }
+}
+
+async fn check(config: Value, chain: &[CertificateDer<'static>], authorities: &[&TestAuthority], expected: &str) {
+    let mut fixture = request(chain, authorities);
+    assert_eq!(outcome(&*instance(config.clone(), Vec::new()).0, &mut fixture, 0).await, expected, "{config}");
+    assert_eq!((fixture.header("x-client-cert-dn"), fixture.header("x-client-cert-san")), (None, None));
+}
+
+#[tokio::test]
+async fn credentials_precede_the_names_of_consumers() {
+    let (first, second) = (root("first"), root("second"));
+    for (config, common_name, alternative_names, issuer, expected) in [
+        (json!({}), "device", &[][..], &first, "ann"),
+        (json!({}), "device", &[], &second, "cy"),
+        (json!({}), "device", &["b.test"], &first, "ann"),
+        (json!({}), "device", &["c.test"], &first, "cy"),
+        (json!({}), "x", &["c.test"], &second, "401 Unauthorized"),
+        (json!({}), "ann", &["x.test", "b.test"], &first, "bob"),
+        (json!({"consumer_by": ["username"]}), "ann", &["b.test"], &first, "ann"),
+        (json!({"consumer_by": []}), "ann", &[], &first, "401 Unauthorized"),
+        (json!({}), "00000000-0000-0000-0000-000000000001", &[], &first, "401 Unauthorized"),
+        (json!({"default_consumer": "cy", "anonymous": "guest"}), "x", &[], &first, "cy"),
+        (json!({"anonymous": "guest"}), "x", &[], &first, "guest"),
+        (json!({"default_consumer": "nobody"}), "x", &[], &first, "fail"),
+    ] {
+        check(config, &[issue(&params(common_name, alternative_names), issuer)], &[&first, &second], expected).await;
+    }
+}
+
+#[tokio::test]
+async fn only_valid_chains_to_a_listed_root_pass() {
+    let (trusted, namesake) = (root("root"), root("root"));
+    let middle =
+        CertifiedIssuer::signed_by(authority_params("middle"), KeyPair::generate().unwrap(), &trusted).unwrap();
+    let no_authority = CertifiedIssuer::signed_by(params("bob", &[]), KeyPair::generate().unwrap(), &trusted).unwrap();
+    let (ann, mut expired, mut for_servers) = (params("ann", &[]), params("ann", &[]), params("ann", &[]));
+    expired.not_after = date_time_ymd(2020, 1, 1);
+    for_servers.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+    for chain in [
+        vec![issue(&ann, &namesake), namesake.der().clone()],
+        vec![issue(&expired, &trusted)],
+        vec![issue(&for_servers, &trusted)],
+        vec![issue(&ann, &middle)],
+        vec![issue(&ann, &no_authority), no_authority.der().clone()],
+        vec![CertificateDer::from(vec![0x30, 0])],
+    ] {
+        check(json!({"default_consumer": "cy"}), &chain, &[&trusted], FAILED).await;
+        check(json!({"anonymous": "guest"}), &chain, &[&trusted], "guest").await;
+    }
+    let chain = [issue(&ann, &middle), middle.der().clone()];
+    check(json!({}), &chain, &[&trusted], "ann").await;
+    check(json!({}), &chain[..1], &[&trusted, &middle], "ann").await;
+    check(json!({}), &chain, &[&middle], FAILED).await;
+    check(json!({"allow_partial_chain": true}), &chain[..1], &[&middle], "ann").await;
+    check(json!({}), &chain, &[], FAILED).await;
+    check(json!({}), &[], &[&trusted], "401 No required TLS certificate was sent").await;
+}
+
+#[tokio::test]
+async fn a_connection_keeps_its_result_only_for_the_same_authorities_and_until_the_expiry() {
+    let (first, second, mut ann) = (root("first"), root("second"), params("ann", &[]));
+    ann.not_after = date_time_ymd(2026, 1, 1);
+    let mut fixture = request(&[issue(&ann, &first)], &[&first, &second]);
+    let [of_first, of_second] = [1, 2].map(|number| instance(json!({"ca_certificates": [id(number)]}), Vec::new()).0);
+    assert_eq!(outcome(&*of_first, &mut fixture, 0).await, "ann");
+    assert_eq!(outcome(&*of_second, &mut fixture, 0).await, FAILED);
+    assert_eq!(outcome(&*of_first, &mut fixture, 0).await, "ann");
+    assert_eq!(outcome(&*of_first, &mut fixture, 60 * 86_400).await, FAILED);
+    fixture.details.ca_certificates[0].1 = Arc::new(second.der().clone());
+    assert_eq!(outcome(&*of_first, &mut fixture, 0).await, FAILED);
+}
+
+#[tokio::test]
+async fn without_a_lookup_the_service_and_acl_get_the_subject() {
+    let (trusted, mut subject) = (root("root"), params("ann", &["a.test", "10.0.0.1", "b,c.test"]));
+    subject.distinguished_name.push(DnType::OrganizationName, "Shop");
+    for (source, group) in [("CN", "ann"), ("DN", "O=Shop,CN=ann")] {
+        let mut fixture = request(&[issue(&subject, &trusted)], &[&trusted]);
+        let (plugin, _) = instance(json!({"skip_consumer_lookup": true, "authenticated_group_by": source}), Vec::new());
+        assert_eq!(outcome(&*plugin, &mut fixture, 0).await, "");
+        assert_eq!(fixture.header_values("x-client-cert-dn"), ["O=Shop,CN=ann"]);
+        assert_eq!(fixture.header_values("x-client-cert-san"), ["a.test,10.0.0.1"]);
+        assert_eq!(fixture.exchange().extensions.find::<AuthenticatedGroups>().unwrap().0.header(), group);
+    }
+}
+
+#[tokio::test]
+async fn the_mode_decides_about_certificates_whose_status_is_unknown() {
+    let (trusted, namesake, now) = (root("root"), root("root"), (2025, 2030));
+    let chain = [issue(&with_list(params("ann", &[])), &trusted)];
+    for (download, lenient, strict) in [
+        (list(&trusted, 8, now, LIST_URL), "ann", "ann"),
+        (list(&trusted, 7, now, LIST_URL), FAILED, FAILED),
+        (list(&trusted, 7, (2020, 2021), LIST_URL), FAILED, FAILED),
+        (list(&trusted, 8, (2020, 2021), LIST_URL), "ann", FAILED),
+        (list(&trusted, 8, now, "http://crl.test/b.crl"), "ann", FAILED),
+        (list(&namesake, 8, now, LIST_URL), "ann", FAILED),
+        (Ok(reply(200, "<html>")), "ann", FAILED),
+        (Err(OutboundError::Busy), "ann", FAILED),
+    ] {
+        for (mode, expected) in [("SKIP", "ann"), ("IGNORE_CA_ERROR", lenient), ("STRICT", strict)] {
+            let (plugin, tools) = instance(json!({"revocation_check_mode": mode}), vec![download.clone()]);
+            assert_eq!(outcome(&*plugin, &mut request(&chain, &[&trusted]), 0).await, expected, "{mode}");
+            assert_eq!(tools.calls().len(), usize::from(mode != "SKIP"));
+        }
+    }
+    check(json!({"revocation_check_mode": "STRICT"}), &[issue(&params("ann", &[]), &trusted)], &[&trusted], FAILED)
+        .await;
+}
+
+#[tokio::test]
+async fn a_revocation_reaches_open_connections_and_is_not_taken_back() {
+    let trusted = root("root");
+    let middle = with_list(authority_params("middle"));
+    let middle = CertifiedIssuer::signed_by(middle, KeyPair::generate().unwrap(), &trusted).unwrap();
+    let (old, new) = (list(&trusted, 8, (2024, 2030), LIST_URL), list(&trusted, 7, (2025, 2030), LIST_URL));
+    let (plugin, tools) = instance(json!({}), vec![old.clone(), new, old, Err(OutboundError::Busy)]);
+    let mut fixture = request(&[issue(&params("ann", &[]), &middle), middle.der().clone()], &[&trusted]);
+    for (later_s, expected, downloads) in
+        [(0, "ann", 1), (59, "ann", 1), (60, FAILED, 2), (120, FAILED, 3), (180, FAILED, 4)]
+    {
+        assert_eq!(outcome(&*plugin, &mut fixture, later_s).await, expected);
+        assert_eq!(tools.calls().len(), downloads);
+    }
+}

@@ -1,0 +1,303 @@
+//! The work on one name: an order from its claim to the stored certificate, or a question for renewal information.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use instant_acme::{
+    Account, AuthorizationStatus, CertificateIdentifier, ChallengeStatus, ChallengeType, Error, ExternalAccountKey,
+    Identifier, NewAccount, NewOrder, Order, OrderStatus, Problem,
+};
+use rcgen::{CertificateParams, DistinguishedName, KeyPair, PKCS_RSA_SHA256, RsaKeySize};
+use serde_json::json;
+use tidegate_core::clock::unix_s;
+use tidegate_plugins::security::issuance::AcmeInstance;
+use tidegate_plugins::security::issuance::records::{NameRecord, OrderClaim, PendingOrder, RenewalAdvice, account_key};
+use tidegate_plugins::security::issuance::schedule::LEASE_S;
+
+use crate::listen::tls::certified_key;
+use crate::node::acme::authority::{AcmeDirectory, AuthorityClient};
+use crate::node::acme::store::{AcmeStore, NewCertificate, NotStored, PemPair};
+use crate::snapshot::acme::ManagedCertificate;
+
+/// Time limit for an order, which ends before its claim.
+const ORDER_TIMEOUT: Duration = Duration::from_secs(LEASE_S.unsigned_abs() - 30);
+/// The first and the longest pause between two looks at an order.
+const POLL_MIN: Duration = Duration::from_millis(250);
+const POLL_MAX: Duration = Duration::from_secs(4);
+/// Pause after a failed question for renewal information, in seconds.
+const ADVICE_RETRY_S: i64 = 3_600;
+
+pub(super) struct NameJob {
+    pub store: Arc<AcmeStore>,
+    pub instance: Arc<AcmeInstance>,
+    pub client: AuthorityClient,
+    /// The id of this node.
+    pub node: String,
+    pub name: String,
+    /// The record and the certificate from which the job was planned.
+    pub record: NameRecord,
+    pub certificate: Option<ManagedCertificate>,
+}
+
+/// Why an order has no certificate.
+enum OrderError {
+    /// The order cannot succeed.
+    Refused(String),
+    /// The next attempt continues the order.
+    Interrupted(String),
+    /// Another node has the claim.
+    Yielded,
+    NotStored(NotStored),
+}
+
+impl NameJob {
+    /// Claims the name, obtains its certificate, and stores it or the failure.
+    pub(super) async fn order(&self) -> Result<(), NotStored> {
+        let (name, now) = (self.name.as_str(), unix_s);
+        if let Some(shelf) = &self.store.shelf {
+            shelf.fetch(&*self.store.cluster).await;
+        }
+        let is_claimed = self.update(None, |record| (record == self.record).then(|| self.claimed(record))).await?;
+        // Of two nodes that claim at once, both see the same winner when their writes have reached all nodes.
+        if !is_claimed || !self.is_mine(&self.store.record(name, &self.instance.config)) {
+            return Ok(());
+        }
+        tracing::info!(name, "acme: ordering a certificate");
+        let timed_out =
+            |_| Err(OrderError::Interrupted("the authority has not completed the order in time".to_owned()));
+        let (reason, is_final) = match tokio::time::timeout(ORDER_TIMEOUT, self.obtain())
+            .await
+            .unwrap_or_else(timed_out)
+        {
+            Ok(certificate) => {
+                let is_first =
+                    |record: &NameRecord| record.attempts == self.record.attempts || record.failure.is_some();
+                self.update(Some(&certificate), |record| is_first(&record).then(|| record.issued(&self.node, now())))
+                    .await?;
+                tracing::info!(name, not_after = certificate.not_after_s, "acme: received a certificate");
+                return Ok(());
+            }
+            Err(OrderError::Yielded) => return Ok(()),
+            Err(OrderError::NotStored(error)) => return Err(error),
+            Err(OrderError::Refused(reason)) => (reason, true),
+            Err(OrderError::Interrupted(reason)) => (reason, false),
+        };
+        tracing::warn!(name, reason, "acme: the order failed: GET /acme/names shows the next attempt");
+        let failed = |mut record: NameRecord| {
+            record.order.take_if(|_| is_final);
+            self.is_mine(&record).then(|| record.failed(&reason, now() + self.client.pause_s(), now()))
+        };
+        self.update(None, failed).await.map(drop)
+    }
+
+    /// Asks the authority when to renew the certificate, and stores the answer.
+    pub(super) async fn ask_for_advice(&self) -> Result<(), NotStored> {
+        let Some(certificate) = &self.certificate else { return Ok(()) };
+        let advice =
+            |window, pause_s| RenewalAdvice::new(&self.name, certificate.not_before_s, window, pause_s, unix_s());
+        let advice = match self.client.renewal_window(&self.instance.config.api_uri, certificate).await {
+            Ok((window, pause_s)) => advice(window, pause_s),
+            Err(reason) => {
+                tracing::info!(name = self.name, reason, "acme: the authority gave no renewal information");
+                let previous =
+                    self.record.advice.as_ref().filter(|advice| advice.not_before == certificate.not_before_s);
+                let renew_at = previous.and_then(|previous| previous.renew_at);
+                RenewalAdvice { renew_at, ..advice(None, ADVICE_RETRY_S.max(self.client.pause_s())) }
+            }
+        };
+        let advised = |record| (record == self.record).then(|| NameRecord { advice: Some(advice.clone()), ..record });
+        self.update(None, advised).await.map(drop)
+    }
+
+    async fn update(
+        &self,
+        certificate: Option<&NewCertificate<'_>>,
+        change: impl Fn(NameRecord) -> Option<NameRecord> + Send + Sync,
+    ) -> Result<bool, NotStored> {
+        self.store.update((&self.name, &self.instance.config), certificate, change).await
+    }
+
+    fn claimed(&self, record: NameRecord) -> NameRecord {
+        NameRecord { claim: Some(OrderClaim { node: self.node.clone(), until: unix_s() + LEASE_S }), ..record }
+    }
+
+    /// Whether this node may continue. A concurrent write that is not a claim can have replaced its claim.
+    fn is_mine(&self, record: &NameRecord) -> bool {
+        record.attempts == self.record.attempts && (record.claim.is_none() || record.is_claimed_by(&self.node))
+    }
+
+    async fn obtain(&self) -> Result<NewCertificate<'_>, OrderError> {
+        let directory = self.client.directory(&self.instance.config.api_uri).await.map_err(OrderError::Interrupted)?;
+        let mut account = self.account(&directory).await?;
+        let (mut order, key) = match self.resumed(&account).await? {
+            Some(resumed) => resumed,
+            None => self.begin(&mut account, &directory).await?,
+        };
+        if order.state().status == OrderStatus::Pending {
+            self.answer_challenges(&mut order).await?;
+        }
+        let mut pause = POLL_MIN;
+        let cert = loop {
+            let status = order.state().status;
+            match status {
+                OrderStatus::Pending | OrderStatus::Processing => {}
+                OrderStatus::Ready => order.finalize_csr(&signing_request(&self.name, &key)?).await?,
+                OrderStatus::Valid => break order.certificate().await?.unwrap_or_default(),
+                OrderStatus::Invalid => return Err(OrderError::Refused(why_invalid(&mut order).await)),
+            }
+            tokio::time::sleep(pause).await;
+            pause = POLL_MAX.min(2 * pause);
+            order.refresh().await?;
+        };
+        let unusable = |reason: String| OrderError::Refused(format!("the certificate cannot be used: {reason}"));
+        certified_key(cert.as_bytes(), key.as_bytes()).map_err(unusable)?;
+        let read = ManagedCertificate::read(&cert).ok_or_else(|| unusable("it cannot be read".to_owned()))?;
+        Ok(NewCertificate { name: &self.name, pair: PemPair { cert, key }, not_after_s: read.not_after_s })
+    }
+
+    /// Returns the cluster's account, and creates it if there is none.
+    async fn account(&self, directory: &AcmeDirectory) -> Result<Account, OrderError> {
+        let stored = self.store.value(&account_key(&self.instance.config));
+        match stored.and_then(|text| serde_json::from_str(&text).ok()) {
+            Some(credentials) => {
+                Ok(Account::builder_with_http(Box::new(self.client.clone())).from_credentials(credentials).await?)
+            }
+            None => self.create_account(directory).await,
+        }
+    }
+
+    async fn create_account(&self, directory: &AcmeDirectory) -> Result<Account, OrderError> {
+        let config = &self.instance.config;
+        let contact = format!("mailto:{}", config.account_email);
+        let new = NewAccount { contact: &[&contact], terms_of_service_agreed: true, only_return_existing: false };
+        let binding = config.external_account.as_ref().map(|(id, key)| ExternalAccountKey::new(id.clone(), key));
+        let builder = Account::builder_with_http(Box::new(self.client.clone()));
+        let (account, credentials) = builder.create(&new, directory.url.clone(), binding.as_ref()).await?;
+        self.store.put(&account_key(config), &json!(credentials).to_string()).await?;
+        Ok(account)
+    }
+
+    /// Returns the order that an earlier attempt has begun, with its key, if it can still succeed.
+    async fn resumed(&self, account: &Account) -> Result<Option<(Order, String)>, OrderError> {
+        let Some(pending) = &self.record.order else { return Ok(None) };
+        match account.order(pending.url.clone()).await {
+            Ok(mut order) => Ok((order.state().status != OrderStatus::Invalid).then(|| (order, pending.key.clone()))),
+            Err(Error::Api(_)) if self.client.pause_s() == 0 => Ok(None),
+            Err(error) => Err(OrderError::Interrupted(error.to_string())),
+        }
+    }
+
+    /// Creates an order, and stores it with a new key, so that any node can complete it.
+    async fn begin(&self, account: &mut Account, directory: &AcmeDirectory) -> Result<(Order, String), OrderError> {
+        let rsa_bits = self.instance.config.rsa_bits;
+        let generated = tokio::task::spawn_blocking(move || new_key(rsa_bits)).await;
+        let key = generated.map_err(|error| OrderError::Interrupted(error.to_string()))??;
+        let order = match self.new_order(account, directory).await {
+            Err(Error::Api(problem)) if has_type(&problem, "accountDoesNotExist") => {
+                *account = self.create_account(directory).await?;
+                self.new_order(account, directory).await?
+            }
+            result => result?,
+        };
+        let pending = PendingOrder { url: order.url().to_owned(), key: key.clone() };
+        let with_order =
+            |record| self.is_mine(&record).then(|| NameRecord { order: Some(pending.clone()), ..self.claimed(record) });
+        if self.update(None, with_order).await? { Ok((order, key)) } else { Err(OrderError::Yielded) }
+    }
+
+    /// Names the certificate that the order replaces, which frees it from the authority's limits. The authority refuses
+    /// that for a certificate that was replaced before, or is that of another account.
+    async fn new_order(&self, account: &Account, directory: &AcmeDirectory) -> Result<Order, Error> {
+        let identifiers = [Identifier::Dns(self.name.clone())];
+        let replaced = self.certificate.as_ref().filter(|_| directory.renewal_info.is_some());
+        if let Some(id) = replaced.and_then(|replaced| CertificateIdentifier::try_from(&replaced.der).ok()) {
+            match account.new_order(&NewOrder::new(&identifiers).replaces(id)).await {
+                Err(error) if self.client.pause_s() == 0 => {
+                    tracing::debug!(name = self.name, %error, "acme: the order cannot replace the certificate");
+                }
+                result => return result,
+            }
+        }
+        account.new_order(&NewOrder::new(&identifiers)).await
+    }
+
+    async fn answer_challenges(&self, order: &mut Order) -> Result<(), OrderError> {
+        let mut authorizations = order.authorizations();
+        while let Some(authorization) = authorizations.next().await {
+            let mut authorization = authorization?;
+            if authorization.status != AuthorizationStatus::Pending {
+                continue;
+            }
+            let missing = || OrderError::Refused("the authority does not offer the challenge http-01".to_owned());
+            let mut challenge = authorization.challenge(ChallengeType::Http01).ok_or_else(missing)?;
+            let answer = challenge.key_authorization();
+            self.store.put_challenge(&challenge.token, answer.as_str()).await?;
+            if challenge.status == ChallengeStatus::Pending {
+                challenge.set_ready().await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl From<Error> for OrderError {
+    fn from(error: Error) -> Self {
+        match error {
+            Error::Api(problem) if has_type(&problem, "badNonce") || has_type(&problem, "serverInternal") => {
+                Self::Interrupted(described(&problem))
+            }
+            Error::Api(problem) => Self::Refused(described(&problem)),
+            other => Self::Interrupted(other.to_string()),
+        }
+    }
+}
+
+impl From<rcgen::Error> for OrderError {
+    fn from(error: rcgen::Error) -> Self {
+        Self::Refused(format!("cannot create the key or the signing request: {error}"))
+    }
+}
+
+impl From<NotStored> for OrderError {
+    fn from(error: NotStored) -> Self {
+        Self::NotStored(error)
+    }
+}
+
+/// Returns the error of the failed challenge, or else that of the order.
+async fn why_invalid(order: &mut Order) -> String {
+    let mut problem = order.state().error.clone();
+    if let Some(Ok(mut authorization)) = order.authorizations().next().await
+        && let Ok(state) = authorization.refresh().await
+    {
+        problem = state.challenges.iter().find_map(|challenge| challenge.error.clone()).or(problem);
+    }
+    problem.as_ref().map_or_else(|| "the authority has declared the order invalid".to_owned(), described)
+}
+
+fn described(problem: &Problem) -> String {
+    let text = problem.to_string();
+    format!("the authority reports{}", text.strip_prefix("API error").unwrap_or(&text))
+}
+
+fn has_type(problem: &Problem, name: &str) -> bool {
+    problem.r#type.as_deref().and_then(|urn| urn.strip_prefix("urn:ietf:params:acme:error:")) == Some(name)
+}
+
+/// Returns a private key as PEM. An RSA key takes seconds.
+fn new_key(rsa_bits: Option<u32>) -> Result<String, rcgen::Error> {
+    let rsa = |size| KeyPair::generate_rsa_for(&PKCS_RSA_SHA256, size);
+    let key = match rsa_bits {
+        None => KeyPair::generate(),
+        Some(2048) => rsa(RsaKeySize::_2048),
+        Some(3072) => rsa(RsaKeySize::_3072),
+        Some(_) => rsa(RsaKeySize::_4096),
+    };
+    Ok(key?.serialize_pem())
+}
+
+fn signing_request(name: &str, key: &str) -> Result<Vec<u8>, rcgen::Error> {
+    let mut params = CertificateParams::new([name.to_owned()])?;
+    params.distinguished_name = DistinguishedName::new();
+    Ok(params.serialize_request(&KeyPair::from_pem(key)?)?.der().to_vec())
+}

@@ -1,0 +1,246 @@
+//! Keeps accounts, challenges and certificates on nodes without a database, whose configuration is replaced as a whole.
+//!
+//! Each node has all entries in the file `acme.json`. A write is sent to all peers, and nodes fetch what they have
+//! missed. The latest write to a key wins. Nothing is deleted; entries expire.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::{self, BoxStream};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use tidegate_core::clock::{unix_ms, unix_s};
+use tidegate_core::lock::Lock;
+use tidegate_plugins::security::issuance::AcmeInstance;
+use tidegate_plugins::security::issuance::records::challenge_token;
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout_at};
+use uuid::Uuid;
+
+use crate::cluster::core::view::{Cluster, QueryResponder};
+use crate::node::process::identity::replace_file;
+use crate::snapshot::live::LiveSnapshot;
+
+const FILE: &str = "acme.json";
+const TOPIC: &str = "acme";
+/// Maximum number of entries, of which a name has up to three. Further keys are dropped.
+const ENTRIES_MAX: usize = 30_000;
+/// Number of entries in one part of an answer, which is at most 1 MB.
+const PART_LEN: usize = 25;
+/// Time limit for the answers of peers.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+
+type ShelfEntries = BTreeMap<String, ShelfEntry>;
+
+/// Of two entries with one key, the greater wins.
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+struct ShelfEntry {
+    written_ms: u64,
+    value: String,
+    expires_at: Option<i64>,
+}
+
+/// The arguments of a query between nodes.
+#[derive(Default, Deserialize, Serialize)]
+#[serde(default)]
+struct ShelfQuery {
+    /// Entries for the receiver to store.
+    entries: ShelfEntries,
+    /// Asks for all entries, unless they have this digest.
+    digest: Option<Uuid>,
+}
+
+pub(in crate::node) struct Shelf {
+    prefix: PathBuf,
+    live: Arc<LiveSnapshot>,
+    entries: Mutex<ShelfEntries>,
+    /// Held while the file is written, so that older contents cannot replace newer ones.
+    file: Mutex<()>,
+    /// Counts the changes.
+    pub(super) version: watch::Sender<u64>,
+}
+
+/// Answers the queries of peers for the entries of a shelf.
+pub(in crate::node) struct ShelfResponder {
+    pub shelf: Arc<Shelf>,
+    pub others: Arc<dyn QueryResponder>,
+}
+
+impl Shelf {
+    pub(in crate::node) fn open(prefix: &Path, live: Arc<LiveSnapshot>) -> Arc<Self> {
+        let read = std::fs::read(prefix.join(FILE)).and_then(|text| Ok(serde_json::from_slice(&text)?));
+        let entries = read.unwrap_or_else(|error: io::Error| {
+            if error.kind() != io::ErrorKind::NotFound {
+                tracing::warn!(%error, file = FILE, "cannot read the certificates of acme: they are obtained again");
+            }
+            ShelfEntries::new()
+        });
+        let (entries, version) = (Mutex::new(entries), watch::Sender::new(0));
+        Arc::new(Self { prefix: prefix.to_owned(), live, entries, file: Mutex::new(()), version })
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.entries.locked().is_empty()
+    }
+
+    pub(super) fn value(&self, key: &str) -> Option<String> {
+        self.entries.locked().get(key).filter(|entry| entry.is_current(unix_s())).map(|entry| entry.value.clone())
+    }
+
+    /// Returns all values by their key.
+    pub(super) fn values(&self) -> BTreeMap<String, String> {
+        self.current().into_iter().map(|(key, entry)| (key, entry.value)).collect()
+    }
+
+    /// Stores keys with their values and their expiry, and waits until the peers have them too.
+    pub(super) async fn write(
+        self: &Arc<Self>,
+        written: Vec<(String, String, Option<i64>)>,
+        cluster: &dyn Cluster,
+    ) -> io::Result<()> {
+        let stamped = |(key, value, expires_at): (String, String, Option<i64>)| {
+            let after_ms = self.entries.locked().get(&key).map_or(0, |entry| entry.written_ms.saturating_add(1));
+            (key, ShelfEntry { written_ms: unix_ms().max(after_ms), value, expires_at })
+        };
+        let entries: ShelfEntries = written.into_iter().map(stamped).collect();
+        self.merge(entries.clone());
+        self.save().await?;
+        self.ask(cluster, &ShelfQuery { entries, digest: None }).await;
+        Ok(())
+    }
+
+    /// Fetches the entries of the peers that have other ones.
+    pub(super) async fn fetch(self: &Arc<Self>, cluster: &dyn Cluster) {
+        self.ask(cluster, &ShelfQuery { digest: Some(digest(&self.current())), ..ShelfQuery::default() }).await;
+    }
+
+    /// Gives the plugin the answers to the current challenges.
+    pub(super) fn offer_challenges(&self) {
+        let Some(instance) = instance(&self.live) else { return };
+        let (entries, now_s) = (self.entries.locked(), unix_s());
+        let current = entries.iter().filter(|(_, entry)| entry.is_current(now_s));
+        let answers =
+            current.filter_map(|(key, entry)| Some((challenge_token(key)?.to_owned(), entry.value.clone().into())));
+        instance.set_challenges(answers.collect());
+    }
+
+    async fn ask(self: &Arc<Self>, cluster: &dyn Cluster, query: &ShelfQuery) {
+        let answers = cluster.query(TOPIC, json!(query).to_string().into_bytes());
+        let mut parts = stream::select_all(answers.into_iter().map(|(_, parts)| parts));
+        let (deadline, mut has_changed) = (Instant::now() + ANSWER_TIMEOUT, false);
+        while let Ok(Some(part)) = timeout_at(deadline, parts.next()).await {
+            has_changed |= self.merge(serde_json::from_slice(&part).unwrap_or_default());
+        }
+        if has_changed {
+            self.save_received().await;
+        }
+    }
+
+    fn current(&self) -> ShelfEntries {
+        let (mut entries, now_s) = (self.entries.locked(), unix_s());
+        entries.retain(|_, entry| entry.is_current(now_s));
+        entries.clone()
+    }
+
+    /// Returns whether an entry has changed.
+    fn merge(&self, received: ShelfEntries) -> bool {
+        let has_changed = merge(&mut self.entries.locked(), received);
+        if has_changed {
+            self.offer_challenges();
+            self.version.send_modify(|version| *version += 1);
+        }
+        has_changed
+    }
+
+    async fn save(self: &Arc<Self>) -> io::Result<()> {
+        let shelf = Arc::clone(self);
+        let save = move || {
+            let _file = shelf.file.locked();
+            replace_file(&shelf.prefix, FILE, &json!(shelf.current()).to_string())
+        };
+        tokio::task::spawn_blocking(save).await?
+    }
+
+    async fn save_received(self: &Arc<Self>) {
+        if let Err(error) = self.save().await {
+            tracing::warn!(%error, file = FILE, "cannot save the certificates of acme for the next start");
+        }
+    }
+}
+
+impl ShelfEntry {
+    fn is_current(&self, now_s: i64) -> bool {
+        self.expires_at.is_none_or(|end_s| end_s > now_s)
+    }
+}
+
+impl QueryResponder for ShelfResponder {
+    fn answer(&self, topic: &str, arguments: &[u8]) -> BoxStream<'static, Vec<u8>> {
+        if topic != TOPIC {
+            return self.others.answer(topic, arguments);
+        }
+        let (shelf, query) = (Arc::clone(&self.shelf), serde_json::from_slice::<ShelfQuery>(arguments));
+        let answer = async move {
+            let query = query.unwrap_or_default();
+            if shelf.merge(query.entries) {
+                shelf.save_received().await;
+            }
+            let own = query.digest.map(|known| (known, shelf.current())).filter(|(known, own)| *known != digest(own));
+            let own = Vec::from_iter(own.into_iter().flat_map(|(_, own)| own));
+            let part =
+                |part: &[(String, ShelfEntry)]| json!(ShelfEntries::from_iter(part.to_vec())).to_string().into_bytes();
+            stream::iter(own.chunks(PART_LEN).map(part).collect::<Vec<_>>())
+        };
+        stream::once(answer).flatten().boxed()
+    }
+}
+
+/// Returns the instance of the plugin in the current snapshot.
+pub(super) fn instance(live: &LiveSnapshot) -> Option<Arc<AcmeInstance>> {
+    let snapshot = live.load()?;
+    let state = snapshot.unmatched.applicable(None).find(|instance| &*instance.name == "acme")?.plugin.state();
+    state?.downcast().ok()
+}
+
+fn merge(entries: &mut ShelfEntries, received: ShelfEntries) -> bool {
+    let mut has_changed = false;
+    for (key, entry) in received {
+        if entries.get(&key).map_or(entries.len() < ENTRIES_MAX, |known| *known < entry) {
+            entries.insert(key, entry);
+            has_changed = true;
+        }
+    }
+    has_changed
+}
+
+fn digest(entries: &ShelfEntries) -> Uuid {
+    let add = |digest, (key, entry): (&String, &ShelfEntry)| {
+        Uuid::new_v5(&digest, format!("{key} {} {}", entry.written_ms, entry.value).as_bytes())
+    };
+    entries.iter().fold(Uuid::nil(), add)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stored_file_is_read_and_the_latest_write_wins() {
+        let folder = tempfile::tempdir().unwrap();
+        let stored = r#"{"a":{"written_ms":2,"value":"stored","expires_at":null},
+            "b":{"written_ms":2,"value":"expired","expires_at":9}}"#;
+        std::fs::write(folder.path().join(FILE), stored).unwrap();
+        let shelf = Shelf::open(folder.path(), Arc::default());
+        assert_eq!(shelf.values(), BTreeMap::from([("a".to_owned(), "stored".to_owned())]));
+        for (written_ms, value, expected) in [(1, "z", "stored"), (2, "stored", "stored"), (3, "new", "new")] {
+            let entry = ShelfEntry { written_ms, value: value.to_owned(), expires_at: None };
+            assert_eq!(shelf.merge(ShelfEntries::from([("a".to_owned(), entry)])), written_ms == 3);
+            assert_eq!(shelf.value("a").unwrap(), expected);
+        }
+    }
+}

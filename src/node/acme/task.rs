@@ -1,0 +1,156 @@
+//! The task that starts the jobs which the scheduler plans. Without the plugin it wakes only for new snapshots.
+
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use tidegate_core::clock::unix_s;
+use tidegate_plugins::security::issuance::schedule::{AcmeJob, AcmeScheduler, IssuerPeers, WantedName};
+use tokio::sync::watch;
+use tokio::time::sleep;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::cluster::core::view::{ClusterView, MemberState};
+use crate::node::acme::authority::AuthorityClient;
+use crate::node::acme::job::NameJob;
+use crate::node::acme::store::{AcmeStore, NotStored};
+use crate::node::acme::survey::{Survey, SurveyInput};
+use crate::plugin::tools::outbound::Outbound;
+
+/// The longest sleep while a job is planned, because the wall clock can jump.
+const SLEEP_MAX_S: i64 = 600;
+/// Pause between two fetches of the shelves of peers. The first ones follow each second, while peers connect.
+const FETCH_PAUSE: Duration = Duration::from_secs(30);
+const QUICK_FETCHES: u32 = 12;
+
+pub(in crate::node) struct AcmeTask {
+    pub(super) store: Arc<AcmeStore>,
+    pub(super) outbound: Arc<dyn Outbound>,
+    /// The latest survey.
+    pub(super) surveys: watch::Sender<Arc<Survey>>,
+}
+
+impl AcmeTask {
+    pub(in crate::node) fn new(store: AcmeStore, outbound: Arc<dyn Outbound>) -> Arc<Self> {
+        Arc::new(Self { store: Arc::new(store), outbound, surveys: watch::Sender::default() })
+    }
+
+    /// Gives the proxy the certificates on the shelf. Call it before the proxy opens, and `run` after that.
+    pub(in crate::node) fn prepare(&self) {
+        if self.store.shelf.is_some() {
+            refresh(&self.store, &self.surveys);
+        }
+    }
+
+    pub(in crate::node) async fn run(self: Arc<Self>) {
+        tokio::join!(self.run_jobs(), self.fetch_shelves());
+    }
+
+    /// Returns the survey of the current configuration and records.
+    pub(super) async fn survey(&self) -> Arc<Survey> {
+        if SurveyInput::current(&self.store) != self.surveys.borrow().input {
+            let (store, surveys) = (Arc::clone(&self.store), self.surveys.clone());
+            let _ = tokio::task::spawn_blocking(move || refresh(&store, &surveys)).await;
+        }
+        Arc::clone(&self.surveys.borrow())
+    }
+
+    async fn run_jobs(&self) {
+        let mut scheduler = AcmeScheduler::new(unix_s());
+        let mut publications = self.store.live.publications();
+        let mut shelf_changes = self.store.shelf.as_ref().map(|shelf| shelf.version.subscribe());
+        let mut jobs = FuturesUnordered::new();
+        loop {
+            let (survey, mut wake_at_s) = (self.survey().await, None);
+            if let Some(instance) = &survey.input.instance {
+                let peers = peers(self.store.cluster.view());
+                let plan = scheduler.plan(&instance.config, &survey.wanted, survey.has_account, &peers, unix_s());
+                for (position, kind) in plan.jobs {
+                    let WantedName { name, record, .. } = &survey.wanted[position];
+                    let job = NameJob {
+                        store: Arc::clone(&self.store),
+                        instance: Arc::clone(instance),
+                        client: AuthorityClient::new(Arc::clone(&self.outbound)),
+                        node: peers.me.clone(),
+                        name: name.clone(),
+                        record: record.clone(),
+                        certificate: survey.certificates.get(name).cloned(),
+                    };
+                    jobs.push(run_job(job, kind));
+                }
+                wake_at_s = plan.wake_at_s;
+            }
+            let pause =
+                wake_at_s.map(|at_s| Duration::from_secs((at_s - unix_s()).clamp(0, SLEEP_MAX_S).unsigned_abs()));
+            tokio::select! {
+                Some((name, is_stored)) = jobs.next() => scheduler.ended(&name, is_stored, unix_s()),
+                _ = publications.changed() => {}
+                () = or_never(shelf_changes.as_mut().map(watch::Receiver::changed)) => {}
+                () = or_never(pause.map(sleep)) => {}
+            }
+        }
+    }
+
+    /// Fetches what this node has missed from the shelves of its peers, while the plugin is enabled.
+    async fn fetch_shelves(&self) {
+        let Some(shelf) = self.store.shelf.as_ref().filter(|_| self.store.cluster.view().has_mesh()) else { return };
+        let (mut surveys, mut fetches) = (self.surveys.subscribe(), 0_u32);
+        while surveys.wait_for(|survey| survey.input.instance.is_some()).await.is_ok() {
+            shelf.fetch(&*self.store.cluster).await;
+            fetches = fetches.saturating_add(1);
+            sleep(if fetches < QUICK_FETCHES { Duration::from_secs(1) } else { FETCH_PAUSE }).await;
+        }
+    }
+}
+
+/// Replaces the survey. Blocking.
+fn refresh(store: &AcmeStore, surveys: &watch::Sender<Arc<Survey>>) {
+    let previous = Arc::clone(&surveys.borrow());
+    let survey = Survey::new(store, SurveyInput::current(store), &previous, unix_s());
+    if let Some(shelf) = &store.shelf {
+        shelf.offer_challenges();
+    }
+    // Of two concurrent surveys the older may end last. It is then dropped, or replaced because its input is outdated.
+    surveys.send_if_modified(|latest| {
+        let is_newer = Arc::ptr_eq(latest, &previous) || latest.input != SurveyInput::current(store);
+        if is_newer {
+            store.live.acme.certificates.store(Arc::new(survey.served()));
+            *latest = Arc::new(survey);
+        }
+        is_newer
+    });
+}
+
+/// Runs a job as a task of its own. Returns its name, and whether its writes were stored.
+async fn run_job(job: NameJob, kind: AcmeJob) -> (String, bool) {
+    let name = job.name.clone();
+    let task = tokio::spawn(async move {
+        match kind {
+            AcmeJob::Order => job.order().await,
+            AcmeJob::AskForAdvice => job.ask_for_advice().await,
+        }
+    });
+    let result = AbortOnDropHandle::new(task).await.unwrap_or_else(|panic| Err(NotStored(panic.to_string())));
+    if let Err(NotStored(reason)) = &result {
+        tracing::warn!(name, reason, "acme: cannot write to the store: nothing is ordered until that succeeds");
+    }
+    (name, result.is_ok())
+}
+
+async fn or_never(future: Option<impl Future>) {
+    match future {
+        Some(future) => drop(future.await),
+        None => pending().await,
+    }
+}
+
+fn peers(view: ClusterView) -> IssuerPeers {
+    let mut peers =
+        IssuerPeers { has_mesh: view.has_mesh(), is_converged: view.converged, me: view.me, ..IssuerPeers::default() };
+    for peer in view.nodes.into_iter().skip(1) {
+        if peer.state == MemberState::Alive { &mut peers.alive } else { &mut peers.lost }.push(peer.node_id);
+    }
+    peers
+}

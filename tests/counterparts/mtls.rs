@@ -1,0 +1,146 @@
+//! `mtls-auth` with curl and OpenSSL as clients, and with certificates and revocation lists that OpenSSL has made.
+
+use std::io::{BufReader, Write};
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use serde_json::{Value, json};
+
+use crate::harness::backend::{Backend, read_head};
+use crate::harness::process::Node;
+use crate::harness::{curl, skip};
+use crate::scenario::client::Response;
+
+const MISSING: &str = "No required TLS certificate was sent";
+const FAILED: &str = "TLS certificate failed verification";
+
+/// Creates the authorities `ca` and `other`, and the certificates `ann` (with the CRL `$1`), `old` (without extensions,
+/// so of version 1 with OpenSSL 3.0) and `stranger`.
+const CREATE: &str = r#"
+new="-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
+for name in ca other; do openssl req -x509 $new -subj /CN=Clients -keyout $name.key -out $name.pem; done
+printf 'subjectAltName=email:ann@example.test\ncrlDistributionPoints=URI:%s\n' "$1" > ann.ext
+issue() {
+    openssl req $new -subj "/O=Shop/CN=$1" -keyout $1.key | openssl x509 -req -CA $2.pem -CAkey $2.key $3 -out $1.pem
+}
+issue ann ca '-extfile ann.ext'; issue old ca; issue stranger other
+printf '[ca]\ndefault_ca=own\n[own]\ndatabase=index\ncertificate=ca.pem\nprivate_key=ca.key\ndefault_md=sha256\n' > ca.cnf
+touch index
+openssl ca -config ca.cnf -gencrl -crldays 1 -out list.pem
+"#;
+const REVOKE: &str =
+    "openssl ca -config ca.cnf -revoke ann.pem; openssl ca -config ca.cnf -gencrl -crldays 1 -out list.pem";
+
+struct TlsClients<'a> {
+    node: &'a Node,
+    folder: &'a Path,
+}
+
+impl TlsClients<'_> {
+    /// Sends a request for a server name with curl. `owner`: the name of the client's certificate, or empty.
+    fn curl(&self, name: &str, owner: &str, arguments: &[&str]) -> Response {
+        let port = self.node.proxytls.port();
+        let file = |extension: &str| self.folder.join(format!("{owner}.{extension}")).display().to_string();
+        let (resolve, cert, key) = (format!("{name}:{port}:127.0.0.1"), file("pem"), file("key"));
+        let mut all = [&["--resolve", &resolve][..], arguments].concat();
+        if !owner.is_empty() {
+            all.extend(["--cert", &cert, "--key", &key]);
+        }
+        curl::fetch(&format!("https://{name}:{port}/"), &all)
+    }
+
+    /// Sends a request with `openssl s_client`, and returns all that it prints.
+    fn openssl(&self, name: &str, arguments: &str) -> String {
+        let mut command = Command::new("openssl");
+        command.args(["s_client", "-ign_eof", "-servername", name, "-connect", &self.node.proxytls.to_string()]);
+        command.args(arguments.split_whitespace()).current_dir(self.folder);
+        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+        write!(child.stdin.take().unwrap(), "GET / HTTP/1.1\r\nHost: {name}\r\nConnection: close\r\n\r\n").unwrap();
+        String::from_utf8_lossy(&child.wait_with_output().unwrap().stdout).into_owned()
+    }
+}
+
+fn shell(folder: &Path, script: &str, argument: &str) {
+    let output = Command::new("sh").args(["-ec", script, "sh", argument]).current_dir(folder).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
+#[track_caller]
+fn assert_refused(response: &Response, status: u16, message: &str) {
+    assert_eq!((response.status, &response.json().unwrap()["message"]), (status, &json!(message)));
+}
+
+#[test]
+fn clients_are_identified_by_their_certificates() {
+    let (Some(_), Some(_)) = (curl::command(), skip::program("openssl")) else { return };
+    let (temporary, service) = (tempfile::tempdir().unwrap(), Backend::responding_ok());
+    let (folder, list) = (temporary.path(), temporary.path().join("list.pem"));
+    let lists = Backend::with_handler(move |stream| {
+        read_head(&mut BufReader::new(stream.try_clone().unwrap()));
+        let list = std::fs::read_to_string(&list).unwrap();
+        let _ = write!(&stream, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{list}", list.len());
+    });
+    shell(folder, CREATE, &format!("{}/list.crl", lists.url()));
+    let node = Node::started([("database", "embedded")]);
+    let (clients, post) =
+        (TlsClients { node: &node, folder }, |path: &str, body: Value| node.admin_ok("POST", path, &body));
+    let authority = post("/ca_certificates", json!({"cert": std::fs::read_to_string(folder.join("ca.pem")).unwrap()}));
+    post("/services", json!({"name": "s", "url": service.url()}));
+    for (name, field, value) in
+        [("closed", "hosts", "closed.test"), ("open", "hosts", "open.test"), ("any", "snis", "*.any.test")]
+    {
+        post("/services/s/routes", json!({"name": name, field: [value]}));
+    }
+    post("/consumers", json!({"username": "Ann"}));
+    post("/consumers", json!({"username": "old"}));
+    post(
+        "/consumers/Ann/mtls-auth",
+        json!({"subject_name": "ann@example.test", "ca_certificate": {"id": authority["id"]}}),
+    );
+    clients.openssl("closed.test", "-sess_out earlier");
+    assert!(clients.openssl("closed.test", "-sess_in earlier").contains("Reused"));
+
+    let config = json!({"ca_certificates": [authority["id"]], "send_ca_dn": true, "cert_cache_ttl": 0});
+    let created =
+        node.admin("POST", "/routes/closed/plugins", &json!({"name": "mtls-auth", "config": config})).unwrap();
+    assert!(created.header("warning").unwrap().contains("not by OCSP"));
+    let config = json!({"ca_certificates": [authority["id"]], "skip_consumer_lookup": true});
+    post("/routes/any/plugins", json!({"name": "mtls-auth", "config": config}));
+    post("/routes/any/plugins", json!({"name": "acl", "config": {"allow": ["ann"]}}));
+    let is_asked = |name: &str| clients.openssl(name, "").contains("Requested Signature Algorithms");
+    let is_live = || is_asked("a.any.test") && clients.curl("a.any.test", "old", &[]).status == 403;
+    let deadline = std::time::Instant::now() + crate::harness::process::START_LIMIT;
+    while !is_live() {
+        assert!(std::time::Instant::now() < deadline, "{}", node.log());
+    }
+
+    assert_eq!(["closed.test", "open.test", "other.test"].map(is_asked), [true, false, false]);
+    assert!(clients.openssl("closed.test", "").contains("Acceptable client certificate CA names\nCN"));
+    let forged =
+        ["-H", "X-Consumer-Username: forged", "-H", "X_Client_Cert_Dn: forged", "-H", "X-Client-Cert-San: forged"];
+    for (name, owner, options, expected) in [
+        ("closed.test", "ann", "--http2", "x-consumer-username: ann"),
+        ("closed.test", "ann", "--http1.1 --tls-max 1.2", "x-credential-identifier: ann@example.test"),
+        ("closed.test", "old", "--http2", "x-consumer-username: old"),
+        ("closed.test", "old", "--tls-max 1.2", "x-consumer-username: old"),
+        ("a.any.test", "ann", "--http2", "x-client-cert-dn: cn=ann,o=shop"),
+    ] {
+        let response = clients.curl(name, owner, &Vec::from_iter(options.split(' ').chain(forged)));
+        let head = service.last_head().to_lowercase();
+        assert!(response.status == 200 && head.contains(expected) && !head.contains("forged"), "{owner}: {head}");
+    }
+
+    let served = service.request_count();
+    assert_refused(&clients.curl("closed.test", "", &[]), 401, MISSING);
+    assert_refused(&clients.curl("closed.test", "stranger", &[]), 401, FAILED);
+    assert_refused(&curl::fetch(&format!("http://{}/", node.proxy), &["-H", "Host: closed.test"]), 401, MISSING);
+    assert_refused(&clients.curl("open.test", "ann", &["--http2", "-H", "Host: closed.test"]), 421, MISSING);
+    assert_refused(&clients.curl("open.test", "ann", &["--http1.1", "-H", "Host: closed.test"]), 401, MISSING);
+    assert!(clients.openssl("closed.test", "-sess_in earlier").contains(MISSING));
+    assert_eq!(service.request_count(), served);
+    assert!(clients.openssl("closed.test", "-cert ann.pem -key ann.key -sess_out proved").contains("200 OK"));
+    assert!(!folder.join("proved").exists(), "a session with a certificate can be resumed");
+
+    shell(folder, REVOKE, "");
+    assert_refused(&clients.curl("closed.test", "ann", &[]), 401, FAILED);
+}
