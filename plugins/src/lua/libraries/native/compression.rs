@@ -1,31 +1,45 @@
-//! DEFLATE, alone or in the format of gzip.
+//! DEFLATE, alone or in the formats of zlib and gzip.
+//!
+//! As in zlib, the number of window bits selects the format: negative for none, up to 15 for zlib, and more for gzip.
 
-use std::io::Read;
+use std::io::{ErrorKind, Read};
 
 use flate2::Compression;
-use flate2::read::{DeflateDecoder, DeflateEncoder, GzEncoder, MultiGzDecoder};
+use flate2::read::{DeflateDecoder, DeflateEncoder, GzEncoder, MultiGzDecoder, ZlibDecoder, ZlibEncoder};
 use mlua::BString;
 
 /// Maximum size of a result in bytes. A small input can inflate to a thousand times its size.
 const OUTPUT_BYTES_MAX: u64 = 32 << 20;
 
-pub(super) fn deflate((data, is_gzip): (BString, bool)) -> Result<BString, String> {
-    if is_gzip {
-        read_all(&mut GzEncoder::new(&data[..], Compression::default()))
-    } else {
-        read_all(&mut DeflateEncoder::new(&data[..], Compression::default()))
+const GZIP_FIRST_BYTE: u8 = 0x1f;
+
+pub(super) fn deflate((data, window_bits): (BString, i8)) -> Result<BString, String> {
+    let (data, level) = (&data[..], Compression::default());
+    match window_bits {
+        ..0 => read_all(&mut DeflateEncoder::new(data, level)),
+        0..16 => read_all(&mut ZlibEncoder::new(data, level)),
+        16.. => read_all(&mut GzEncoder::new(data, level)),
     }
 }
 
-pub(super) fn inflate((data, is_gzip): (BString, bool)) -> Result<BString, String> {
-    if is_gzip { read_all(&mut MultiGzDecoder::new(&data[..])) } else { read_all(&mut DeflateDecoder::new(&data[..])) }
+/// From 32 window bits on, the data decides between zlib and gzip.
+pub(super) fn inflate((data, window_bits): (BString, i8)) -> Result<BString, String> {
+    let data = &data[..];
+    match (window_bits, data) {
+        (..0, _) => read_all(&mut DeflateDecoder::new(data)),
+        (16..32, _) | (32.., [GZIP_FIRST_BYTE, ..]) => read_all(&mut MultiGzDecoder::new(data)),
+        _ => read_all(&mut ZlibDecoder::new(data)),
+    }
 }
 
 fn read_all(reader: &mut dyn Read) -> Result<BString, String> {
     let mut output = Vec::new();
-    let size = reader.take(OUTPUT_BYTES_MAX + 1).read_to_end(&mut output).map_err(|error| error.to_string())?;
-    if size as u64 > OUTPUT_BYTES_MAX {
-        return Err(format!("the result is larger than {OUTPUT_BYTES_MAX} bytes"));
+    match reader.take(OUTPUT_BYTES_MAX + 1).read_to_end(&mut output) {
+        Ok(size) if size as u64 > OUTPUT_BYTES_MAX => {
+            Err(format!("the result is larger than {OUTPUT_BYTES_MAX} bytes"))
+        }
+        Ok(_) => Ok(output.into()),
+        Err(error) if error.kind() == ErrorKind::UnexpectedEof => Err("incomplete data".to_owned()),
+        Err(error) => Err(error.to_string()),
     }
-    Ok(output.into())
 }

@@ -1,16 +1,15 @@
--- `ffi-zlib`. `input` returns pieces until nil, and `output` gets the whole result. A negative `windowBits` selects
--- DEFLATE without the frame of gzip.
+-- `ffi-zlib`. `input` returns pieces until nil, and `output` gets the whole result.
 
 local native = require "tidegate.native"
 
-local function converter(convert)
+local function converter(convert, default_bits)
   return function(input, output, piece_bytes, options)
-    local pieces, window_bits = {}, type(options) == "table" and options.windowBits or tonumber(options) or 31
+    local pieces, window_bits = {}, type(options) == "table" and options.windowBits or tonumber(options)
     repeat
       local piece = input(piece_bytes or 16384)
       pieces[#pieces + 1] = piece
     until (piece or "") == ""
-    local result, message = convert(table.concat(pieces), window_bits > 0)
+    local result, message = convert(table.concat(pieces), window_bits or default_bits)
     if not result then
       return false, message
     end
@@ -19,4 +18,4 @@ local function converter(convert)
   end
 end
 
-return { deflateGzip = converter(native.deflate), inflateGzip = converter(native.inflate) }
+return { deflateGzip = converter(native.deflate, 31), inflateGzip = converter(native.inflate, 47) }

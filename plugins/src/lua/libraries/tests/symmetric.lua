@@ -61,3 +61,10 @@ local gzip = require "kong.tools.gzip"
 equal(gzip.inflate_gzip(from_hex("1f8b0800000000000003cb48cdc9c9070086a6103605000000")), "hello")
 refused("header", gzip.inflate_gzip("not compressed at all"))
 refused("larger than", gzip.inflate_gzip(gzip.deflate_gzip(("x"):rep(2 ^ 20)):rep(33)))
+
+local zlib = require "zlib"
+local inflate, compressed = zlib.inflate(), from_hex("789ccb48cdc9c90700062c0215")
+equal({ inflate(compressed:sub(1, 6)) }, { "", false, 6, 0 })
+equal({ inflate(compressed:sub(7)) }, { "hello", true, 13, 5 })
+equal(gzip.inflate_gzip((zlib.deflate(9, 31)("hello", "finish"))), "hello")
+refused("", pcall(zlib.inflate(), "not compressed at all"))

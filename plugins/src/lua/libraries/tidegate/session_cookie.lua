@@ -9,6 +9,7 @@ local native = require "tidegate.native"
 local session_cookie = {}
 
 local FORMAT, FLAG_DEFLATE = 1, 0x10
+local RAW_DEFLATE = -15
 local HEADER_CHARACTERS = 110
 local COOKIE_BYTES_MAX, COOKIES_MAX = 4096, 9
 
@@ -40,7 +41,7 @@ end
 -- Encrypts `text` under a new id. `ticket` has `material`, `flags`, `created` and `saved`, and gets the other fields.
 function session_cookie.seal(ticket, text, compression_threshold, iterations)
   local flags, deflated = ticket.flags, compression_threshold > 0 and #text > compression_threshold
-  deflated = deflated and native.deflate(text, false)
+  deflated = deflated and native.deflate(text, RAW_DEFLATE)
   if deflated and #deflated < #text then
     text, flags = deflated, flags + FLAG_DEFLATE
   end
@@ -83,7 +84,7 @@ function session_cookie.open(name, materials, iterations)
   local sealed = (encoding.from_base64url(ticket.payload) or "") .. header:sub(48, 63)
   local text = native.decrypt(cipher(ticket.material, ticket.id, header:sub(1, 47), iterations), sealed)
   if text and flags >= FLAG_DEFLATE then
-    text = native.inflate(text, false)
+    text = native.inflate(text, RAW_DEFLATE)
   end
   if not text then
     return nil, "unable to decrypt session data"
