@@ -2,7 +2,8 @@
 
 use serde_json::Value;
 
-use crate::cli::arguments::{ExplainOptions, GlobalOptions};
+use crate::cli::arguments::GlobalOptions;
+use crate::cli::arguments::traffic::ExplainOptions;
 use crate::cli::selected_node::SelectedNode;
 use crate::cli::terminal::{elements, json_or, print, printable};
 

@@ -3,7 +3,8 @@
 use http::StatusCode;
 
 use crate::admin::status::EMPTY_CONFIGURATION;
-use crate::cli::arguments::{GlobalOptions, RemoteOptions};
+use crate::cli::arguments::GlobalOptions;
+use crate::cli::arguments::remote::RemoteOptions;
 use crate::cli::client::{NodeClient, NodeResponse};
 use crate::cli::load::load;
 use crate::cli::selected_node::SelectedNode;

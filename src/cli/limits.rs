@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use crate::cli::arguments::{GlobalOptions, LimitsCommand, UsageOptions};
+use crate::cli::arguments::GlobalOptions;
+use crate::cli::arguments::traffic::{LimitsCommand, UsageOptions};
 use crate::cli::client::NodeClient;
 use crate::cli::cluster::degraded;
 use crate::cli::selected_node::SelectedNode;

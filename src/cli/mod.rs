@@ -18,6 +18,7 @@ mod listeners;
 mod load;
 mod manual;
 mod migrations;
+mod plugin;
 mod progress;
 mod running;
 mod selected_node;
@@ -98,6 +99,7 @@ fn dispatch(command: ProgramCommand, global: &GlobalOptions) -> Result<(), Comma
         ProgramCommand::Health(remote) => block_on(health::run(global, &remote))?,
         ProgramCommand::Check { file } => check::run(global, file)?,
         ProgramCommand::Config(command) => config::run(global, command)?,
+        ProgramCommand::Plugin(command) => plugin::run(global, command)?,
         ProgramCommand::Migrations(options) => migrations::run(&options, &load(global)?)?,
         ProgramCommand::Cluster { command, timeout } => cluster::run(global, command, timeout)?,
         ProgramCommand::Explain(options) => block_on(explain::run(global, &options))?,

@@ -8,7 +8,8 @@ use std::io::{self, Read};
 use std::path::PathBuf;
 
 use crate::cli::admin_url::AdminUrl;
-use crate::cli::arguments::{GlobalOptions, RemoteOptions};
+use crate::cli::arguments::GlobalOptions;
+use crate::cli::arguments::remote::RemoteOptions;
 use crate::cli::client::{NodeClient, NodeResponse};
 use crate::cli::listeners::LocalListeners;
 use crate::cli::load::load;

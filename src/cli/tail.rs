@@ -4,7 +4,8 @@ use http::StatusCode;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
-use crate::cli::arguments::{GlobalOptions, TailOptions};
+use crate::cli::arguments::GlobalOptions;
+use crate::cli::arguments::traffic::TailOptions;
 use crate::cli::client::NodeClient;
 use crate::cli::selected_node::SelectedNode;
 use crate::cli::terminal::{self, elements, print_error, printable, shortened, try_print};

@@ -12,7 +12,8 @@ use ratatui::crossterm::event::{self, Event};
 use serde_json::Value;
 use tokio::sync::mpsc;
 
-use crate::cli::arguments::{GlobalOptions, TopOptions};
+use crate::cli::arguments::GlobalOptions;
+use crate::cli::arguments::traffic::TopOptions;
 use crate::cli::client::NodeClient;
 use crate::cli::selected_node::SelectedNode;
 use crate::cli::terminal::{is_terminal, json_or, print};

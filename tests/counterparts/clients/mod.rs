@@ -16,6 +16,7 @@ use crate::harness::fleet::Fleet;
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, free_address, settings_of};
 use crate::harness::time_limits::in_time;
+use crate::lua::example;
 
 use program::{Changes, Deck};
 
@@ -37,7 +38,7 @@ fn a_second_sync_of_all_kinds_of_entities_changes_nothing() {
     let mut on_postgres = store_all("postgres");
     on_postgres.extend(settings_of(&Server::shared().create_database()));
     for settings in [store_all("embedded"), on_postgres] {
-        let node = Node::started(settings);
+        let node = Node::started([settings, example::settings()].concat());
         let everything = deck.state("everything.yaml");
         let plugins = deck.write("plugins.json", &plugins::all(&node));
         let consumers = deck.write("consumers.json", &consumers(100));

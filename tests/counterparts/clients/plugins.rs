@@ -21,6 +21,7 @@ const VALUES: &[(&str, &str)] = &[
     ("traces_endpoint", r#""http://backend.test/path""#),
     ("upstream_url", r#""http://backend.test/path""#),
     ("uri", r#""/path""#),
+    ("url", r#""http://backend.test/path""#),
     // No provider is called.
     ("using_pseudo_issuer", "true"),
 ];

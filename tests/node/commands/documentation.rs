@@ -78,6 +78,10 @@ impl PageRun {
             self.node.wait_ready(Duration::from_secs(60));
             return;
         }
+        if let Some((name, value)) = command.strip_prefix("export TIDEGATE_").and_then(|rest| rest.split_once('=')) {
+            let value = value.trim_matches('"').replace("$PWD", &self.folder.path().to_string_lossy());
+            return self.node.change_setting(name, &value);
+        }
         let comment = command.rsplit_once(" # ").map_or("", |(_, comment)| comment);
         let expected: Vec<&str> = comment.split([' ', ',']).filter(is_status).collect();
         if expected.contains(&"429") {
@@ -147,8 +151,9 @@ fn pages() -> Vec<String> {
     pages
 }
 
-/// Returns all commands in the code blocks of a page. A configuration file (`ini`) becomes a command that checks it.
-/// Output (`text`), functions of plugins (`lua`) and parts of fly.toml (`toml`, which `tests/fly` deploys) are left out.
+/// Returns all commands in the code blocks of a page. A configuration file (`ini`) becomes a command that checks it,
+/// and Lua code that begins with the name of its file one that writes it. Output (`text`), other Lua code and parts of
+/// fly.toml (`toml`, which `tests/fly` deploys) are left out.
 fn commands(page: &str) -> Vec<String> {
     let text = read(page);
     let mut found = Vec::new();
@@ -158,6 +163,9 @@ fn commands(page: &str) -> Vec<String> {
             "sh" => found.extend(lines.join("\n").replace("\\\n", " ").lines().map(str::to_owned)),
             "console" => found.extend(lines.iter().filter_map(|line| line.strip_prefix("$ ")).map(str::to_owned)),
             "ini" => found.push(format!("tidegate check /dev/stdin <<'END'\n{}\nEND", lines.join("\n"))),
+            "lua" if lines[0].ends_with(".lua") => {
+                found.push(format!("cat >{} <<'END'\n{}\nEND", lines[0].trim_start_matches("-- "), lines.join("\n")));
+            }
             "lua" | "toml" | "text" => {}
             other => panic!("{page}: code block with the language {other:?}, which this test does not support"),
         }

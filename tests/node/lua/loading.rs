@@ -84,3 +84,41 @@ fn a_node_that_lacks_a_plugin_fails_its_requests_and_keeps_its_instances() {
     with.admin_ok("POST", "/plugins", &json!({"name": "greeter"}));
     fleet.until("a global instance does not fail all routes", |_| statuses(1) == [500; 3]);
 }
+
+#[test]
+fn plugin_check_lists_what_a_plugin_lacks_in_each_layout() {
+    let rockspec = "local name = 'geo' build = { modules = {
+        ['kong.plugins.' .. name .. '.handler'] = 'src/main.lua', ['kong.plugins.geo.schema'] = 'src/schema.lua',
+        ['kong.plugins.geo.lookup'] = 'src/lookup.lua', ['kong.plugins.geo.daos'] = 'src/daos.lua' } }";
+    let handler = "return { PRIORITY = 1, VERSION = '1.2', access = function() require 'kong.plugins.geo.lookup' end,
+        certificate = function() kong.log.error('x') end }";
+    let lookup = "local ffi = require 'ffi'\npcall(require, 'absent')\nrequire 'library'";
+    let schema = "return { name = 'other', fields = { { config = { type = 'record', fields = {} } } } }";
+    let mut folder = PluginFolder::new().with_file("library.lua", "\nngx.location.capture('/')");
+    for (layout, main) in [("rock/src", "main"), ("flat", "handler"), ("tree/kong/plugins/geo", "handler")] {
+        for (file, text) in [(main, handler), ("lookup", lookup), ("schema", schema), ("daos", "return {}")] {
+            folder = folder.with_file(&format!("{layout}/{file}.lua"), text);
+        }
+    }
+    let folder = folder.with_file("rock/geo-1.2-1.rockspec", rockspec).with_file("empty/README", "");
+    let node = folder.node(&[("plugins", "bundled")]);
+    for layout in ["rock", "flat", "tree"] {
+        let output = node.command(&format!("plugin check {layout}")).current_dir(folder.path()).output().unwrap();
+        let text = String::from_utf8_lossy(&output.stdout);
+        let expected = [
+            ("ok", "the handler loads: version 1.2, priority 1, methods [access]"),
+            ("ok", "the schema loads"),
+            ("error", ".lua:2: the phase certificate does not run"),
+            ("error", "daos.lua is not loaded"),
+            ("error", "lookup.lua:1: the module 'ffi'"),
+            ("error", "library.lua:2: the function ngx.location.capture"),
+            ("warning", "lookup.lua:2: the module 'absent'"),
+            ("warning", ".lua:2: kong.log.error does not exist, in Kong either"),
+        ];
+        for (label, part) in expected {
+            assert!(text.lines().any(|line| line.trim().starts_with(label) && line.contains(part)), "{part}:\n{text}");
+        }
+        assert!(output.status.code() == Some(1) && text.ends_with("geo: 4 errors\n"), "{text}");
+    }
+    check(&node, &format!("plugin check {}/empty", folder.path().display()), 1, "", "there is no plugin in");
+}

@@ -42,6 +42,7 @@ fn handlers_start_on_each_worker_and_run_in_one_order_with_bundled_plugins() {
         .with("cors", "function Handler:access() kong.response.exit(200, 'patched') end", "");
     let backend = Backend::responding_ok();
     let node = folder.start(&[("plugins", "bundled,life,early,late,broken"), ("region", "from-vault")]);
+    node.wait_for_log(" serves");
     node.wait_for_log("broken/handler.lua:2: no start");
     node.wait_for_log("cors/handler.lua replaces the bundled one");
     assert_eq!(node.log().matches("life starts").count(), 2, "once on each worker");

@@ -1,5 +1,6 @@
 //! Stands in for the loader in builds without the cargo feature `lua`.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use tidegate_core::plugin::BuildResult;
@@ -8,8 +9,13 @@ use tidegate_core::plugin::tools::Tools;
 use crate::lua::absent::REFUSAL;
 use crate::lua::custom::configs::{CustomInstances, InstanceConfig};
 use crate::lua::custom::registry::CustomPlugin;
+use crate::lua::custom::report::PluginReport;
 
 pub(super) fn load(_: &str, _: &Tools) -> Result<Option<&'static CustomPlugin>, String> {
+    Err(REFUSAL.to_owned())
+}
+
+pub(super) fn survey(_: &Path, _: &Tools) -> Result<Vec<PluginReport>, String> {
     Err(REFUSAL.to_owned())
 }
 

@@ -1,5 +1,6 @@
 //! Finds the files of a plugin.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -7,19 +8,37 @@ use mlua::Lua;
 
 use crate::lua::custom::program::module_name;
 use crate::lua::engine::modules;
+use crate::lua::usage;
 
 /// Maximum depth of folders that are searched. Symbolic links can form a cycle.
 const DEPTH_MAX: usize = 8;
 /// Folders of a repository whose code is not part of a running plugin.
 const OTHER_FOLDERS: [&str; 7] = ["migrations", "node_modules", "servroot", "spec", "t", "test", "tests"];
 
-/// Reads the code of a plugin now, so that a module which is loaded later, such as within a request, has the same
-/// version as the handler.
+/// Reads the code of a plugin and of its libraries now, so that a module which is loaded later, such as within a
+/// request, has the same version as the handler.
 pub(super) fn read_ahead(lua: &Lua, plugin: &str, handler: &Path) {
     let folder = handler.parent().unwrap_or(handler);
-    for part in below(folder, "lua").iter().filter_map(|file| relative_module(folder, file)) {
-        drop(modules::file(lua, &module_name(plugin, &part)).map(|file| modules::source(&file)));
+    let parts = below(folder, "lua").into_iter().filter_map(|file| relative_module(folder, &file));
+    let own = parts.filter_map(|part| modules::file(lua, &module_name(plugin, &part)));
+    reachable(own.collect(), |module| library_file(lua, module));
+}
+
+/// Returns the file that `require` loads for a module.
+pub(super) fn library_file(lua: &Lua, module: &str) -> Option<PathBuf> {
+    modules::file(lua, module).filter(|_| !modules::is_built_in(lua, module))
+}
+
+/// Reads files and those that they require, and returns them all. `file_of` returns the file of a module.
+pub(super) fn reachable(mut unread: Vec<PathBuf>, file_of: impl Fn(&str) -> Option<PathBuf>) -> BTreeSet<PathBuf> {
+    let mut found = BTreeSet::new();
+    while let Some(file) = unread.pop() {
+        let source = modules::source(&file).unwrap_or_default();
+        if found.insert(file) {
+            unread.extend(usage::required(&String::from_utf8_lossy(&source)).iter().filter_map(|name| file_of(name)));
+        }
     }
+    found
 }
 
 /// Returns the files with an extension below a folder, in the order of their paths.

@@ -58,6 +58,11 @@ pub(crate) fn exists(lua: &Lua, name: &str) -> bool {
     is_in("loaded") || is_in("preload") || built_in(lua, name).is_some() || file(lua, name).is_some()
 }
 
+/// Whether `require` loads a built-in module even if a file has its name.
+pub(crate) fn is_built_in(lua: &Lua, name: &str) -> bool {
+    built_in(lua, name).is_some_and(|module| !module.is_fallback)
+}
+
 /// Returns the first file on the search path that has a module's name.
 pub(crate) fn file(lua: &Lua, name: &str) -> Option<PathBuf> {
     find(name, &package(lua).and_then(|package| package.raw_get::<String>("path")).ok()?)
