@@ -10,12 +10,12 @@ use crate::bundled;
 use crate::lua::custom::registry::{self, CustomPlugin};
 use crate::lua::{custom, options};
 
-/// Loads those of the enabled plugins that are not bundled, or that the setting `lua_package_path` replaces. Only the
+/// Loads those of the enabled plugins that are not bundled, or that a handler on the search path replaces. Only the
 /// first call that succeeds has an effect. The error has a text for each plugin that cannot be loaded.
 pub fn load(enabled: &[&str], tools: &Tools) -> Result<(), Vec<String>> {
     registry::set_once(|| {
-        let package_path = &options::current().package_path;
-        let is_custom = |name: &&str| bundled::definition(name).is_none() || is_replaced(name, package_path);
+        let search_path = options::current().search_path();
+        let is_custom = |name: &&str| bundled::definition(name).is_none() || is_replaced(name, &search_path);
         let (mut plugins, mut problems) = (Vec::new(), Vec::new());
         for name in enabled.iter().copied().filter(is_custom) {
             match custom::load(name, tools) {
@@ -55,10 +55,9 @@ pub fn warnings() -> impl Iterator<Item = String> {
     })
 }
 
-/// Whether an entry of `package_path` has a handler for a bundled plugin. An installation of Kong itself does not count,
-/// and so neither do the standard places, where it would be.
-fn is_replaced(name: &str, package_path: &str) -> bool {
-    package_path.split(';').filter(|template| template.contains('?')).any(|template| {
+/// Whether an entry of the search path has a handler for a bundled plugin. An installation of Kong itself does not count.
+fn is_replaced(name: &str, search_path: &str) -> bool {
+    search_path.split(';').filter(|template| template.contains('?')).any(|template| {
         let has = |module: &str| Path::new(&template.replace('?', module)).is_file();
         has(&format!("kong/plugins/{name}/handler")) && !has("kong/runloop/handler")
     })

@@ -7,6 +7,10 @@ use std::time::Duration;
 use tidegate_core::lock::Lock;
 use tidegate_core::plugin::tools::lua_policy::LuaPolicy;
 
+/// The places that are searched after those of the settings: the working directory, and where LuaRocks installs.
+const STANDARD_PATH: &str = "./?.lua;./?/init.lua;/usr/local/share/lua/5.1/?.lua;/usr/local/share/lua/5.1/?/init.lua;\
+    /usr/share/lua/5.1/?.lua;/usr/share/lua/5.1/?/init.lua";
+
 /// Where Lua code is found, and its limits.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -23,6 +27,20 @@ pub struct LuaOptions {
     pub socket_pool_size: usize,
     /// PEM files with certificate authorities that sockets trust in addition to the system's.
     pub trusted_certificates: Vec<PathBuf>,
+}
+
+impl LuaOptions {
+    /// Returns the templates of the setting, of the variable `LUA_PATH` and of the standard places, each once.
+    pub(crate) fn search_path(&self) -> String {
+        let (from_environment, mut templates) = (std::env::var("LUA_PATH").unwrap_or_default(), Vec::new());
+        let paths = [self.package_path.as_str(), &from_environment, STANDARD_PATH];
+        for template in paths.iter().flat_map(|path| path.split(';')).map(str::trim) {
+            if !template.is_empty() && !templates.contains(&template) {
+                templates.push(template);
+            }
+        }
+        templates.join(";")
+    }
 }
 
 impl Default for LuaOptions {

@@ -22,7 +22,7 @@ const READ_ROCKSPEC: &str = r#"
 
 /// Returns the files in a repository by the names of their modules. A rockspec decides; without one, the folders do.
 pub(super) fn modules_in(lua: &Lua, repository: &Path) -> BTreeMap<String, PathBuf> {
-    let mut found = BTreeMap::new();
+    let mut found: BTreeMap<String, PathBuf> = BTreeMap::new();
     for rockspec in below(repository, "rockspec") {
         let roots = [rockspec.parent().unwrap_or(repository), repository];
         let existing = |file: &str| roots.iter().map(|root| root.join(file)).find(|file| file.is_file());

@@ -18,18 +18,11 @@ use crate::lua::engine::run;
 use crate::lua::engine::state::StateData;
 use crate::lua::node::LuaNode;
 
-/// The places that are searched after those of the settings: the working directory, and where LuaRocks installs.
-const STANDARD_PATH: &str = "./?.lua;./?/init.lua;/usr/local/share/lua/5.1/?.lua;/usr/local/share/lua/5.1/?/init.lua;\
-    /usr/share/lua/5.1/?.lua;/usr/share/lua/5.1/?/init.lua";
-
 /// The files that were loaded. Each is read once, so that all workers run the same code, also after a file changes.
 static SOURCES: Mutex<BTreeMap<PathBuf, Arc<[u8]>>> = Mutex::new(BTreeMap::new());
 
 pub(super) const FUNCTIONS: &[HostFunction] = &[
-    plain("internal.package_path", |lua, _| {
-        let from_environment = std::env::var("LUA_PATH").unwrap_or_default();
-        one(lua, search_path(&StateData::of(lua)?.options.package_path, &from_environment))
-    }),
+    plain("internal.package_path", |lua, _| one(lua, StateData::of(lua)?.options.search_path())),
     plain("internal.built_in_module", |lua, arguments| {
         let name = arguments.text(0, "name")?;
         let module = built_in(lua, &name).filter(|module| !module.is_fallback || file(lua, &name).is_none());
@@ -74,17 +67,6 @@ fn package(lua: &Lua) -> LuaResult<Table> {
 
 fn built_in(lua: &Lua, name: &str) -> Option<Module> {
     lua.app_data_ref::<BuiltInModules>()?.0.get(name).copied()
-}
-
-/// Returns the templates of the setting, of the variable `LUA_PATH` and of the standard places, each once.
-fn search_path(setting: &str, from_environment: &str) -> String {
-    let mut templates = Vec::new();
-    for template in [setting, from_environment, STANDARD_PATH].iter().flat_map(|path| path.split(';')).map(str::trim) {
-        if !template.is_empty() && !templates.contains(&template) {
-            templates.push(template);
-        }
-    }
-    templates.join(";")
 }
 
 fn candidates(name: &str, path: &str) -> impl Iterator<Item = String> {
