@@ -2,13 +2,16 @@
 
 use std::sync::Arc;
 
+use tidegate_core::counter::strict::ConfiguredLimit;
+use tidegate_core::entity::Entity;
 use tidegate_core::entity::kind::plugin_declaration::Plugins;
 use tidegate_core::plugin::PluginDefinition;
 use tidegate_core::plugin::directory::tickets::TicketKind;
 use tidegate_core::plugin::endpoint::PluginEndpoint;
 
 use crate::ai::{
-    ai_prompt_decorator, ai_prompt_guard, ai_prompt_template, ai_proxy, ai_request_transformer, ai_response_transformer,
+    ai_prompt_decorator, ai_prompt_guard, ai_prompt_template, ai_proxy, ai_proxy_advanced, ai_rate_limiting_advanced,
+    ai_request_transformer, ai_response_transformer,
 };
 use crate::auth::{basic_auth, hmac_auth, jwt, key_auth, ldap_auth, mtls_auth, oauth2, openid_connect, session};
 use crate::logging::{file_log, http_log, loggly, syslog, tcp_log, udp_log};
@@ -49,6 +52,7 @@ pub static PLUGINS: &[&PluginDefinition] = &[
     &acl::PLUGIN,
     &rate_limiting_advanced::PLUGIN,
     &rate_limiting::PLUGIN,
+    &ai_rate_limiting_advanced::PLUGIN,
     &rate_limiting_advanced::SERVICE_PROTECTION,
     &response_ratelimiting::PLUGIN,
     &concurrency_limiting::PLUGIN,
@@ -60,6 +64,7 @@ pub static PLUGINS: &[&PluginDefinition] = &[
     &ai_prompt_template::PLUGIN,
     &ai_prompt_decorator::PLUGIN,
     &ai_prompt_guard::PLUGIN,
+    &ai_proxy_advanced::PLUGIN,
     &ai_proxy::PLUGIN,
     &ai_response_transformer::PLUGIN,
     &standard_webhooks::PLUGIN,
@@ -88,6 +93,11 @@ pub static TICKETS: &[&TicketKind] =
 /// The endpoints that plugins add to the Admin API.
 pub static ENDPOINTS: &[&PluginEndpoint] =
     &[&proxy_cache::endpoints::ALL, &proxy_cache::endpoints::ENTRY, &proxy_cache::endpoints::ENTRY_OF_PLUGIN];
+
+/// Returns the strict limits of an entity of any plugin, even if the instance is disabled.
+pub fn strict_limits(plugin: &Entity) -> Vec<ConfiguredLimit> {
+    [rate_limiting::strict_limits(plugin), ai_rate_limiting_advanced::strict_limits(plugin)].concat()
+}
 
 /// Returns the plugin with this name, or `None` if this program does not have it.
 pub fn definition(name: &str) -> Option<&'static PluginDefinition> {

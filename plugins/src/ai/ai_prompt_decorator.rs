@@ -1,14 +1,21 @@
-//! The config of the plugin `ai-prompt-decorator`, which adds messages to the prompts of requests to language models.
-//! This version cannot run the plugin.
+//! The plugin `ai-prompt-decorator`: puts fixed messages before and after those of a chat.
 
+use bytes::Bytes;
+use serde::Deserialize;
+use serde_json::{Value, json};
 use tidegate_core::entity::declare::{Check, DocumentRule, Field, Literal, RecordSchema};
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
-use tidegate_core::plugin::PluginDefinition;
+use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
 
+use crate::ai::client::body::{BodyLimit, Undecorated};
+use crate::ai::client::error::{ClientFormat, Refusal};
 use crate::ai::llm;
+use crate::ai::model::options::null_as_default;
+use crate::ai::wire::raw_object::{RawObject, elements};
 
 /// The definition of `ai-prompt-decorator`.
-pub static PLUGIN: PluginDefinition = PluginDefinition::declared(&DECLARATION);
+pub static PLUGIN: PluginDefinition =
+    PluginDefinition { declaration: &DECLARATION, credentials: None, build: Some(build) };
 
 static DECLARATION: PluginDeclaration = PluginDeclaration {
     name: "ai-prompt-decorator",
@@ -31,3 +38,102 @@ static PROMPT: RecordSchema = RecordSchema::of(&[
     ])]),
     Field::string("content").required().checks(&[Check::LenMax(500)]),
 ]);
+
+#[derive(Deserialize)]
+struct Decorator {
+    prompts: Prompts,
+    max_request_body_size: BodyLimit,
+    #[serde(default, deserialize_with = "null_as_default")]
+    llm_format: ClientFormat,
+}
+
+#[derive(Deserialize)]
+struct Prompts {
+    #[serde(default, deserialize_with = "null_as_default")]
+    prepend: Vec<Prompt>,
+    #[serde(default, deserialize_with = "null_as_default")]
+    append: Vec<Prompt>,
+}
+
+#[derive(Deserialize)]
+struct Prompt {
+    role: String,
+    content: String,
+}
+
+fn build(build: BuildContext<'_>) -> BuildResult {
+    Ok(Box::new(Decorator::deserialize(build.config).map_err(|error| error.to_string())?))
+}
+
+impl Plugin for Decorator {
+    fn phases(&self) -> Phases {
+        Phases { request_body_max: self.max_request_body_size.0, ..Phases::default() }
+    }
+
+    fn access(&self, exchange: &mut Exchange<'_>) -> Step {
+        let format = self.llm_format.or_detected(exchange);
+        let decorated = self.max_request_body_size.object(exchange).and_then(|body| {
+            let decorated = self.decorate(body.clone(), format);
+            exchange.extensions.insert(Undecorated(body));
+            decorated.ok_or_else(|| Refusal::bad_request("this LLM route only supports llm/chat type requests"))
+        });
+        decorated.map_or_else(
+            |refusal| refusal.respond(format),
+            |body| {
+                exchange.request_edits.body = Some(body);
+                Step::Continue
+            },
+        )
+    }
+}
+
+impl Decorator {
+    /// Returns `None` if the body is no chat.
+    fn decorate(&self, mut body: RawObject, format: ClientFormat) -> Option<Bytes> {
+        let message = |Prompt { role, content }: &Prompt| match format {
+            ClientFormat::OpenAi | ClientFormat::Anthropic => json!({"role": role, "content": content}),
+            ClientFormat::Bedrock => json!({"role": role, "content": [{"text": content}]}),
+            ClientFormat::Gemini => json!({"role": role.replace("assistant", "model"), "parts": [{"text": content}]}),
+        };
+        // Only OpenAI has system messages among the others.
+        let is_message = |prompt: &Prompt| format == ClientFormat::OpenAi || prompt.role != "system";
+        let name = ["messages", "contents", "input"].into_iter().find(|name| body.has(name))?;
+        let own = match body.text("input").filter(|_| name == "input") {
+            Some(text) => vec![json!({"role": "user", "content": text}).to_string().into()],
+            None => elements(body.raw(name)?).filter(|all| all.iter().all(|it| it.starts_with(b"{")))?,
+        };
+        body.set_raw(name, self.surround(own, &|prompt| is_message(prompt).then(|| message(prompt))));
+        if self.prompts.prepend.iter().chain(&self.prompts.append).all(is_message) {
+            return Some(body.encode());
+        }
+        let part = |text: &str| {
+            if format == ClientFormat::Anthropic {
+                json!({"type": "text", "text": text})
+            } else {
+                json!({"text": text})
+            }
+        };
+        let instruction = body.remove("system_instruction").or(body.remove("systemInstruction"));
+        let own = match (body.text("system"), instruction) {
+            (Some(text), _) => Vec::from_iter((!text.is_empty()).then(|| part(&text).to_string().into())),
+            (None, Some(instruction)) => elements(RawObject::parse(&instruction)?.raw("parts")?)?,
+            (None, None) => body.raw("system").map_or(Some(Vec::new()), elements)?,
+        };
+        let parts = self.surround(own, &|prompt| (!is_message(prompt)).then(|| part(&prompt.content)));
+        match format {
+            ClientFormat::Gemini => {
+                body.set_raw("systemInstruction", [b"{\"parts\":", &parts[..], b"}"].concat().into())
+            }
+            _ => body.set_raw("system", parts),
+        }
+        Some(body.encode())
+    }
+
+    /// Returns a list with these elements between those that `element` makes of the prompts.
+    fn surround(&self, own: Vec<Bytes>, element: &dyn Fn(&Prompt) -> Option<Value>) -> Bytes {
+        let texts =
+            |prompts: &[Prompt]| prompts.iter().filter_map(element).map(|it| Bytes::from(it.to_string())).collect();
+        let all: [Vec<Bytes>; 3] = [texts(&self.prompts.prepend), own, texts(&self.prompts.append)];
+        [b"[", &all.concat().join(&b',')[..], b"]"].concat().into()
+    }
+}

@@ -1,22 +1,34 @@
-//! The config of the plugin `ai-prompt-guard`, which allows or denies prompts by regular expressions. This version
-//! cannot run the plugin.
+//! The plugin `ai-prompt-guard`: allows or denies prompts by regular expressions. It refuses a body that it cannot read.
+//!
+//! Departure from Kong: the messages that `ai-prompt-decorator` adds are not checked, so they cannot hide the client's.
 
+use std::sync::Arc;
+
+use serde::Deserialize;
 use tidegate_core::entity::declare::{Check, DocumentRule, Field, FieldMatch, RecordSchema};
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
-use tidegate_core::plugin::PluginDefinition;
+use tidegate_core::entity::syntax::bounded_regex::SearchBudget;
+use tidegate_core::entity::syntax::bounded_regex::pcre::PcrePattern;
+use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
+use tokio::sync::Semaphore;
 
+use crate::ai::client::body::{BodyLimit, Undecorated};
+use crate::ai::client::error::{ClientFormat, Refusal};
+use crate::ai::client::prompt::{self, PromptText};
 use crate::ai::llm;
+use crate::ai::model::options::null_as_default;
 use crate::fields::flag;
 
 /// The definition of `ai-prompt-guard`.
-pub static PLUGIN: PluginDefinition = PluginDefinition::declared(&DECLARATION);
+pub static PLUGIN: PluginDefinition =
+    PluginDefinition { declaration: &DECLARATION, credentials: None, build: Some(build) };
 
 static DECLARATION: PluginDeclaration = PluginDeclaration {
     name: "ai-prompt-guard",
     priority: 771,
     config: RecordSchema::of(&[
-        Field::array("allow_patterns", &Field::string("").checks(&[Check::LenMax(500)])).checks(&[Check::LenMax(10)]),
-        Field::array("deny_patterns", &Field::string("").checks(&[Check::LenMax(500)])).checks(&[Check::LenMax(10)]),
+        Field::array("allow_patterns", &PATTERN).checks(&[Check::LenMax(10)]),
+        Field::array("deny_patterns", &PATTERN).checks(&[Check::LenMax(10)]),
         flag("allow_all_conversation_history", false).required(),
         llm::MAX_REQUEST_BODY_SIZE,
         flag("match_all_roles", false).required(),
@@ -33,3 +45,124 @@ static DECLARATION: PluginDeclaration = PluginDeclaration {
     ],
     ..PluginDeclaration::EMPTY
 };
+
+static PATTERN: Field = Field::string("")
+    .checks(&[Check::LenMax(500), Check::Custom(|pattern| compile(pattern.as_str().unwrap_or_default()).map(drop))]);
+
+/// Searches that are too long for a worker run on one other thread at a time.
+static LONG_SEARCH: Semaphore = Semaphore::const_new(1);
+
+#[derive(Deserialize)]
+struct Config {
+    #[serde(default, deserialize_with = "null_as_default")]
+    allow_patterns: Vec<String>,
+    #[serde(default, deserialize_with = "null_as_default")]
+    deny_patterns: Vec<String>,
+    allow_all_conversation_history: bool,
+    match_all_roles: bool,
+    max_request_body_size: BodyLimit,
+    #[serde(default, deserialize_with = "null_as_default")]
+    llm_format: ClientFormat,
+}
+
+struct Guard {
+    config: Config,
+    patterns: Arc<Patterns>,
+}
+
+struct Patterns {
+    allow: Vec<PcrePattern>,
+    deny: Vec<PcrePattern>,
+}
+
+fn build(build: BuildContext<'_>) -> BuildResult {
+    let config = Config::deserialize(build.config).map_err(|error| error.to_string())?;
+    let all = |patterns: &[String]| patterns.iter().map(|pattern| compile(pattern)).collect::<Result<_, _>>();
+    let patterns = Arc::new(Patterns { allow: all(&config.allow_patterns)?, deny: all(&config.deny_patterns)? });
+    Ok(Box::new(Guard { config, patterns }))
+}
+
+fn compile(pattern: &str) -> Result<PcrePattern, String> {
+    PcrePattern::anywhere(pattern).map_err(|error| error.message(pattern, format!("'{pattern}' is not a valid regex")))
+}
+
+impl Plugin for Guard {
+    fn phases(&self) -> Phases {
+        Phases { request_body_max: self.config.max_request_body_size.0, ..Phases::default() }
+    }
+
+    fn access(&self, exchange: &mut Exchange<'_>) -> Step {
+        let format = self.config.llm_format.or_detected(exchange);
+        let body = match exchange.extensions.remove() {
+            Some(Undecorated(body)) => Ok(body),
+            None => self.config.max_request_body_size.object(exchange),
+        };
+        // The message does not tell clients that there is a guard.
+        let conclude = move |verdict: Result<(), &str>| {
+            verdict
+                .inspect_err(|reason| tracing::info!(reason, "ai-prompt-guard: request refused"))
+                .map_or_else(|_| Refusal::bad_request("bad request").respond(format), |()| Step::Continue)
+        };
+        let texts = match body.map(|body| prompt::texts(&body)) {
+            Ok(Some(texts)) => self.examined(&texts),
+            Ok(None) => return conclude(Err("the body has no prompt that can be read")),
+            Err(refusal) => return refusal.respond(format),
+        };
+        let budget = SearchBudget::default();
+        let verdict = self.patterns.judge(&texts, |pattern, text| pattern.is_match(text, &budget));
+        if !budget.is_exceeded() {
+            return conclude(verdict);
+        }
+        let patterns = Arc::clone(&self.patterns);
+        Step::wait_for(async move {
+            let turn = LONG_SEARCH.acquire().await;
+            let verdict = tokio::task::spawn_blocking(move || {
+                let _turn = turn;
+                patterns.judge_long(&texts)
+            })
+            .await;
+            conclude(verdict.unwrap_or(Err("the search failed")))
+        })
+    }
+}
+
+impl Guard {
+    /// Returns the messages that are checked, the newest first and joined by blanks. If one has several parts, there is a
+    /// second text without blanks between them, because providers join them in either way.
+    fn examined(&self, texts: &[PromptText]) -> Vec<String> {
+        let count = if self.config.allow_all_conversation_history { 1 } else { usize::MAX };
+        let checked = || texts.iter().rev().filter(|text| text.is_from_user || self.config.match_all_roles).take(count);
+        let separators = if checked().any(|text| text.parts.len() > 1) { &[" ", ""][..] } else { &[" "] };
+        let joined = |separator: &&str| checked().map(|text| text.parts.join(separator)).collect::<Vec<_>>().join(" ");
+        separators.iter().map(joined).collect()
+    }
+}
+
+impl Patterns {
+    /// Returns the reason if the texts are not allowed.
+    fn judge(&self, texts: &[String], matches: impl Fn(&PcrePattern, &[u8]) -> bool) -> Result<(), &'static str> {
+        let is_found = |pattern| texts.iter().any(|text| matches(pattern, text.as_bytes()));
+        if self.deny.iter().any(is_found) {
+            return Err("the prompt matches a denied pattern");
+        }
+        if self.allow.is_empty() || self.allow.iter().any(is_found) {
+            Ok(())
+        } else {
+            Err("the prompt matches no allowed pattern")
+        }
+    }
+
+    /// As `judge`, with a limit only for the patterns whose search is not linear in the text.
+    fn judge_long(&self, texts: &[String]) -> Result<(), &'static str> {
+        let budget = SearchBudget::default();
+        let verdict = self.judge(texts, |pattern, text| match pattern {
+            PcrePattern::Linear(regex) => regex.regex().is_match(text),
+            PcrePattern::Backtracking(_) => pattern.is_match(text, &budget),
+        });
+        if budget.is_exceeded() {
+            Err("the prompt is too long for a pattern with look-around or references")
+        } else {
+            verdict
+        }
+    }
+}

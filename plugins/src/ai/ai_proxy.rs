@@ -1,15 +1,19 @@
-//! The config of the plugin `ai-proxy`, which translates requests to the API of a language model provider. This version
-//! cannot run the plugin.
+//! The plugin `ai-proxy`: sends requests to the provider of a language model, in the provider's format and with the
+//! gateway's credentials. `call` does the work; docs/ai.md lists the departures from Kong.
 
-use tidegate_core::entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema};
+use serde::Deserialize;
+use tidegate_core::entity::declare::{Check, DocumentRule, FieldMatch, RecordSchema};
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
-use tidegate_core::plugin::PluginDefinition;
+use tidegate_core::plugin::{BuildContext, BuildResult, PluginDefinition};
 
+use crate::ai::call::proxy;
 use crate::ai::llm;
+use crate::ai::model::target::TargetConfig;
 use crate::fields::flag;
 
 /// The definition of `ai-proxy`.
-pub static PLUGIN: PluginDefinition = PluginDefinition::declared(&DECLARATION);
+pub static PLUGIN: PluginDefinition =
+    PluginDefinition { declaration: &DECLARATION, credentials: None, build: Some(build) };
 
 static DECLARATION: PluginDeclaration = PluginDeclaration {
     name: "ai-proxy",
@@ -20,9 +24,7 @@ static DECLARATION: PluginDeclaration = PluginDeclaration {
             llm::AUTH,
             llm::MODEL,
             llm::LOGGING,
-            Field::string("response_streaming")
-                .default(Literal::Str("allow"))
-                .checks(&[Check::OneOf(&["allow", "deny", "always"])]),
+            llm::RESPONSE_STREAMING,
             llm::MAX_REQUEST_BODY_SIZE,
             flag("model_name_header", true),
             llm::LLM_FORMAT,
@@ -33,7 +35,7 @@ static DECLARATION: PluginDeclaration = PluginDeclaration {
     rules: &[
         DocumentRule::Conditional {
             if_field: "config.llm_format",
-            matches: FieldMatch::Is(Check::OneOf(&["bedrock", "gemini"])),
+            matches: FieldMatch::Is(Check::OneOf(&["bedrock", "gemini", "anthropic"])),
             then_field: "config.route_type",
             then: FieldMatch::Eq("llm/v1/chat"),
             message: Some("native provider options in llm_format can only be used with the 'llm/v1/chat' route_type"),
@@ -55,3 +57,8 @@ static DECLARATION: PluginDeclaration = PluginDeclaration {
     ],
     ..PluginDeclaration::EMPTY
 };
+
+fn build(build: BuildContext<'_>) -> BuildResult {
+    let target = TargetConfig::deserialize(build.config).map_err(|error| error.to_string())?;
+    proxy::build(&build, vec![target], None)
+}

@@ -1,20 +1,25 @@
-//! Declares the settings of a language model, which the plugins `ai-proxy`, `ai-request-transformer` and
-//! `ai-response-transformer` share. This version cannot run these plugins.
+//! Declares the settings of a language model, which the proxies and the transformers share.
 
 use serde_json::Value;
 use tidegate_core::entity::declare::format;
 use tidegate_core::entity::declare::rules;
 use tidegate_core::entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema, Violation};
 
-use crate::fields::flag;
+use crate::fields::{TEXT, flag};
+use crate::limiting::checks::check_not_negative;
 
 /// All settings as one record.
 pub static RECORD: RecordSchema =
     RecordSchema { fields: &[ROUTE_TYPE, AUTH, MODEL, LOGGING], rules: RULES, ..RecordSchema::EMPTY };
 
 /// Type of the client's requests, such as chat.
-pub const ROUTE_TYPE: Field =
-    Field::string("route_type").required().checks(&[Check::OneOf(&["llm/v1/chat", "llm/v1/completions", "preserve"])]);
+pub const ROUTE_TYPE: Field = Field::string("route_type").required().checks(&[Check::OneOf(&[
+    "llm/v1/chat",
+    "llm/v1/completions",
+    "preserve",
+    "llm/v1/responses",
+    "llm/v1/embeddings",
+])]);
 /// Credentials for the provider of the model.
 pub const AUTH: Field = Field::record("auth", &AUTH_RECORD);
 /// The provider, the model and its options.
@@ -26,9 +31,17 @@ pub const LOGGING: Field = Field::record("logging", &LOGGING_RECORD).required();
 pub const MAX_REQUEST_BODY_SIZE: Field =
     Field::integer("max_request_body_size").default(Literal::Int(8192)).checks(&[Check::GreaterThan(0)]);
 /// Format of the client's requests.
-pub const LLM_FORMAT: Field = Field::string("llm_format")
-    .default(Literal::Str("openai"))
-    .checks(&[Check::OneOf(&["openai", "bedrock", "gemini"])]);
+pub const LLM_FORMAT: Field = Field::string("llm_format").default(Literal::Str("openai")).checks(&[Check::OneOf(&[
+    "openai",
+    "bedrock",
+    "gemini",
+    "anthropic",
+])]);
+/// `MODEL` with the name that clients ask for.
+pub(crate) const ALIASED_MODEL: Field = Field::record("model", &ALIASED_MODEL_RECORD).required();
+pub(crate) const RESPONSE_STREAMING: Field = Field::string("response_streaming")
+    .default(Literal::Str("allow"))
+    .checks(&[Check::OneOf(&["allow", "deny", "always"])]);
 
 static AUTH_RECORD: RecordSchema = RecordSchema::of(&[
     Field::string("header_name").referenceable(),
@@ -43,21 +56,26 @@ static AUTH_RECORD: RecordSchema = RecordSchema::of(&[
     flag("allow_override", false),
 ]);
 
-static MODEL_RECORD: RecordSchema = RecordSchema::of(&[
-    Field::string("provider").required().checks(&[Check::OneOf(&[
-        "openai",
-        "azure",
-        "anthropic",
-        "cohere",
-        "mistral",
-        "llama2",
-        "gemini",
-        "bedrock",
-        "huggingface",
-    ])]),
+static MODEL_RECORD: RecordSchema =
+    RecordSchema::of(&[PROVIDER, Field::string("name"), Field::record("options", &OPTIONS)]);
+static ALIASED_MODEL_RECORD: RecordSchema = RecordSchema::of(&[
+    PROVIDER,
     Field::string("name"),
+    Field::string("model_alias"),
     Field::record("options", &OPTIONS),
 ]);
+
+const PROVIDER: Field = Field::string("provider").required().checks(&[Check::OneOf(&[
+    "openai",
+    "azure",
+    "anthropic",
+    "cohere",
+    "mistral",
+    "llama2",
+    "gemini",
+    "bedrock",
+    "huggingface",
+])]);
 
 static OPTIONS: RecordSchema = RecordSchema::of(&[
     Field::integer("max_tokens"),
@@ -77,6 +95,9 @@ static OPTIONS: RecordSchema = RecordSchema::of(&[
     Field::record("gemini", &GEMINI),
     Field::record("bedrock", &RecordSchema::of(&[Field::string("aws_region")])),
     Field::record("huggingface", &RecordSchema::of(&[Field::boolean("use_cache"), Field::boolean("wait_for_model")])),
+    Field::number("cache_read_cost").tidegate_only().checks(&[Check::Custom(check_not_negative)]),
+    Field::number("cache_write_cost").tidegate_only().checks(&[Check::Custom(check_not_negative)]),
+    Field::array("drop_fields", &TEXT).tidegate_only(),
 ]);
 
 static GEMINI: RecordSchema = RecordSchema {
@@ -114,10 +135,30 @@ pub static RULES: &[DocumentRule] = &[
                 && *rules::value_at(llm, "route_type") == "llm/v1/completions"
                 && *rules::value_at(llm, "model.provider") == "anthropic";
             let message = "anthropic does not support statistics when route_type is llm/v1/completions";
-            is_unsupported.then(|| Violation::Entity(message.to_owned())).into_iter().collect()
+            let conflict = route_conflict(rules::value_at(llm, "route_type"), rules::value_at(llm, "model"));
+            is_unsupported.then(|| message.to_owned()).or(conflict).map(Violation::Entity).into_iter().collect()
         },
     },
 ];
+
+/// Returns an error if the route type is not translated, and the provider has another API than OpenAI's.
+fn route_conflict(route_type: &Value, model: &Value) -> Option<String> {
+    let route_type = route_type.as_str().filter(|name| ["llm/v1/responses", "llm/v1/embeddings"].contains(name))?;
+    let provider = model["provider"].as_str()?;
+    let has_api = ["openai", "azure", "huggingface"].contains(&provider)
+        || model["options"][format!("{provider}_format")] == "openai";
+    (!has_api)
+        .then(|| format!("route_type {route_type} needs a provider with OpenAI's API, not {provider}: use preserve"))
+}
+
+/// Returns an error if a target cannot serve clients of this `llm_format`.
+pub(crate) fn format_conflict(format: &str, target: &Value) -> Option<String> {
+    if format != "openai" && target["route_type"] != "llm/v1/chat" {
+        return Some(format!("llm_format '{format}' can only be used with the 'llm/v1/chat' route_type"));
+    }
+    let is_native = ["bedrock", "gemini"].contains(&format) && target["model"]["provider"] != format;
+    is_native.then(|| format!("native llm_format '{format}' can only be used with the '{format}' model.provider"))
+}
 
 /// Returns the rule that `option` must be set if `model.provider` is `provider`.
 const fn needs(

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use http::StatusCode;
 use serde_json::Value;
-use tidegate_plugins::traffic::rate_limiting::strict_limits;
+use tidegate_plugins::bundled::strict_limits;
 
 use crate::admin::handles::AdminHandles;
 use crate::admin::message::reply::{self, Reply};

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use tidegate_plugins::traffic::rate_limiting::strict_limits;
+use tidegate_plugins::bundled::strict_limits;
 use tokio::sync::watch;
 
 use crate::cluster::core::rights::RightsInput;

@@ -41,7 +41,7 @@ pub fn is_strict(plugin: &Entity) -> bool {
     plugin.doc().get("config").is_some_and(|config| config["guarantee"] == "strict")
 }
 
-/// Returns the strict limits of an entity of any plugin, even if the instance is disabled.
+/// Returns the strict limits of an entity of a plugin that limits requests, even if the instance is disabled.
 pub fn strict_limits(plugin: &Entity) -> Vec<ConfiguredLimit> {
     strict::limits(plugin)
 }

@@ -1,0 +1,120 @@
+//! The plugin `ai-proxy-advanced`: `ai-proxy` with several targets, and failover until the response begins.
+//!
+//! Departures from Kong: there is no balancing by latency, usage or meaning, and a request tries each target once.
+
+use serde::Deserialize;
+use tidegate_core::entity::declare::{Check, DocumentRule, Field, Literal, RecordSchema, Violation, format};
+use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_core::plugin::{BuildContext, BuildResult, PluginDefinition};
+
+use crate::ai::call::balancer::{Balancer, BalancerConfig};
+use crate::ai::call::proxy;
+use crate::ai::llm;
+use crate::ai::model::options::null_as_default;
+use crate::ai::model::target::TargetConfig;
+use crate::fields::{TEXT, flag};
+
+/// The definition of `ai-proxy-advanced`.
+pub static PLUGIN: PluginDefinition =
+    PluginDefinition { declaration: &DECLARATION, credentials: None, build: Some(build) };
+
+static DECLARATION: PluginDeclaration = PluginDeclaration {
+    name: "ai-proxy-advanced",
+    priority: 770,
+    config: RecordSchema::of(&[
+        Field::array("targets", &Field::record("", &TARGET)).required().checks(&[Check::LenMin(1), Check::LenMax(100)]),
+        Field::record("balancer", &BALANCER).required(),
+        llm::RESPONSE_STREAMING,
+        Field::integer("max_request_body_size").default(Literal::Int(1 << 20)).checks(&[Check::GreaterThan(-1)]),
+        flag("model_name_header", true),
+        llm::LLM_FORMAT,
+        Field::string("genai_category").default(Literal::Str("text/generation")),
+    ]),
+    rules: &[DocumentRule::Custom {
+        name: "",
+        fields: &["config"],
+        check: |plugin| {
+            let config = plugin.get("config").unwrap_or_default();
+            let targets = config["targets"].as_array().into_iter().flatten();
+            let format = config["llm_format"].as_str().unwrap_or("openai");
+            targets.filter_map(|target| llm::format_conflict(format, target)).take(1).map(Violation::Entity).collect()
+        },
+    }],
+    ..PluginDeclaration::EMPTY
+};
+
+static TARGET: RecordSchema = RecordSchema {
+    fields: &[
+        llm::ROUTE_TYPE,
+        llm::AUTH,
+        llm::ALIASED_MODEL,
+        llm::LOGGING,
+        Field::integer("weight").default(Literal::Int(100)).checks(&[Check::Between(1, 65_535)]),
+        Field::string("description"),
+        Field::map("metadata", &TEXT, &TEXT),
+    ],
+    rules: llm::RULES,
+    ..RecordSchema::EMPTY
+};
+
+static BALANCER: RecordSchema = RecordSchema::of(&[
+    Field::string("algorithm").default(Literal::Str("round-robin")).checks(&[Check::OneOf(&[
+        "round-robin",
+        "priority",
+        "consistent-hashing",
+    ])]),
+    Field::string("hash_on_header")
+        .default(Literal::Str("X-Kong-LLM-Request-ID"))
+        .checks(&[Check::Format(&format::HEADER_NAME)]),
+    Field::integer("retries").default(Literal::Int(5)).checks(&[Check::Between(0, 32_767)]),
+    Field::array(
+        "failover_criteria",
+        &Field::string("").checks(&[Check::OneOf(&[
+            "error",
+            "timeout",
+            "invalid_header",
+            "http_403",
+            "http_404",
+            "http_429",
+            "http_500",
+            "http_502",
+            "http_503",
+            "http_504",
+            "non_idempotent",
+        ])]),
+    )
+    .default(Literal::Strs(&["error", "timeout"])),
+    Field::integer("max_fails").default(Literal::Int(0)).checks(&[Check::Between(0, 32_767)]),
+    duration("fail_timeout", 10_000),
+    duration("connect_timeout", 60_000),
+    duration("write_timeout", 60_000),
+    duration("read_timeout", 60_000),
+    Field::integer("slots").default(Literal::Int(10_000)),
+    Field::string("latency_strategy").default(Literal::Str("tpot")),
+    Field::string("tokens_count_strategy").default(Literal::Str("total-tokens")),
+]);
+
+const fn duration(name: &'static str, default_ms: i64) -> Field {
+    Field::integer(name).default(Literal::Int(default_ms)).checks(&[Check::Between(1, 2_147_483_646)])
+}
+
+#[derive(Deserialize)]
+struct Config {
+    targets: Vec<WeightedTarget>,
+    #[serde(default, deserialize_with = "null_as_default")]
+    balancer: BalancerConfig,
+}
+
+#[derive(Deserialize)]
+struct WeightedTarget {
+    weight: Option<u32>,
+    #[serde(flatten)]
+    target: TargetConfig,
+}
+
+fn build(build: BuildContext<'_>) -> BuildResult {
+    let config = Config::deserialize(build.config).map_err(|error| error.to_string())?;
+    let (weights, targets): (Vec<_>, Vec<_>) =
+        config.targets.into_iter().map(|it| (it.weight.unwrap_or(100), it.target)).unzip();
+    proxy::build(&build, targets, Some(Balancer::new(config.balancer, &weights)?))
+}

@@ -1,0 +1,230 @@
+//! Reserves the budgets of a call, and settles them.
+//!
+//! A strict budget reserves the bound of the prompt and the limit of the answer, which is lowered to what the budget has
+//! left. Other budgets reserve the estimate of the prompt and the mean of the latest answers.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Instant;
+
+use smallvec::SmallVec;
+use tidegate_core::counter::Consistency;
+use tidegate_core::counter::budget::{BudgetBalance, BudgetClaim, Reservation};
+use tidegate_core::counter::strict::ReservationWait;
+use tidegate_core::plugin::Exchange;
+use tidegate_core::traffic::models::TokenCounts;
+
+use crate::ai::budget::policy::{CallNames, Measure};
+use crate::ai::budget::refusal::{Exceeded, refusal};
+use crate::ai::budget::rules::{AppliedLimit, BudgetRules};
+use crate::ai::client::error::Refusal;
+use crate::ai::client::prompt::PromptSize;
+use crate::ai::client::request::{Api, ModelRequest};
+use crate::ai::model::options::Prices;
+
+/// The limit of an answer is not lowered below this many tokens. OpenAI's responses accept no fewer.
+const MAX_TOKENS_MIN: u64 = 16;
+/// Tokens that are expected in an answer before the first has ended.
+const FIRST_OUTPUT: u64 = 256;
+/// Number of answers over which the mean is taken, roughly.
+const MEAN_ANSWERS: u64 = 8;
+
+/// In `Exchange::extensions`: the budgets that apply to the calls of an exchange.
+#[derive(Clone)]
+pub(crate) struct ExchangeBudgets {
+    pub rules: Arc<BudgetRules>,
+    /// A Unix time in ms, and the same moment on the monotonic clock. Later phases have the time of the request's start.
+    pub clock: (u64, Instant),
+}
+
+/// What budgets have to know of a call.
+pub(crate) struct PlannedCall<'a> {
+    pub request: &'a ModelRequest,
+    pub names: CallNames<'a>,
+    pub prompt: PromptSize,
+    pub prices: Prices,
+}
+
+pub(crate) enum Admission {
+    /// No limit applies.
+    Unlimited,
+    Held(BudgetHold),
+    /// Rights may come.
+    Wait(ReservationWait),
+}
+
+/// The reservations of a call.
+pub(crate) struct BudgetHold {
+    budgets: ExchangeBudgets,
+    reservation: Reservation,
+    /// In the order of the claims.
+    measures: SmallVec<[Measure; 2]>,
+    prices: Prices,
+    /// The limit of each answer that the request must have; `None` unless the budgets are strict.
+    pub max_tokens: Option<u64>,
+}
+
+/// The claims of a call, depending on the tokens of each answer.
+struct Claims<'a> {
+    call: &'a PlannedCall<'a>,
+    applied: &'a [AppliedLimit<'a>],
+    is_strict: bool,
+}
+
+impl ExchangeBudgets {
+    fn now_ms(&self) -> u64 {
+        self.clock.0 + self.clock.1.elapsed().as_millis() as u64
+    }
+
+    /// Reserves the budgets of a call, and adds their headers to the response.
+    pub(crate) fn admit(
+        &self,
+        exchange: &mut Exchange<'_>,
+        call: &PlannedCall<'_>,
+        may_wait: bool,
+    ) -> Result<Admission, Refusal> {
+        let (rules, counters, now_ms) = (&*self.rules, exchange.counters, self.now_ms());
+        let applied = rules.applied(exchange, call.names);
+        if applied.is_empty() || call.request.api == Api::Free {
+            return Ok(Admission::Unlimited);
+        }
+        let claims = Claims { call, applied: &applied, is_strict: rules.consistency == Consistency::Strict };
+        claims.check_bounded()?;
+        let balances: SmallVec<[_; 2]> = applied.iter().map(|it| counters.balance(&it.budget, now_ms)).collect();
+        let wanted = self.wanted_output(call.request, claims.is_strict);
+        let least = wanted.min(MAX_TOKENS_MIN);
+        let mut output = claims.fitting(least..=wanted, &balances, |balance| balance.left).unwrap_or(least);
+        let mut reserved = counters.reserve(&claims.with(output), now_ms);
+        if let Some(wait) = reserved.as_mut().err().and_then(|shortage| shortage.wait.take()).filter(|_| may_wait) {
+            return Ok(Admission::Wait(wait));
+        }
+        // The last call of a budget takes what this node has, because other rights may be lost.
+        if reserved.is_err()
+            && output < wanted
+            && let Some(fewer) = claims.fitting(least..=output, &balances, |balance| balance.free)
+        {
+            (output, reserved) = (fewer, counters.reserve(&claims.with(fewer), now_ms));
+        }
+        add_headers(exchange, &applied, &balances);
+        let reservation = reserved.map_err(|shortage| {
+            counters.refuse(&claims.with(output)[shortage.position], now_ms);
+            let exceeded = claims.with(least).into_iter().zip(applied.iter().zip(&balances)).enumerate();
+            let exceeded =
+                exceeded.filter_map(|(position, (BudgetClaim { budget, needed, .. }, (applied, balance)))| {
+                    // What other calls have reserved is free again soon.
+                    let wait_ms = if needed > balance.left { counters.refill_ms(&budget, needed, now_ms) } else { 0 };
+                    let (wait_s, never_fits) = (wait_ms.div_ceil(1_000).max(1), needed > budget.limit.max_requests());
+                    (needed > balance.left || position == shortage.position).then_some(Exceeded {
+                        applied,
+                        wait_s,
+                        never_fits,
+                    })
+                });
+            refusal(rules, &exceeded.collect::<Vec<_>>())
+        })?;
+        for it in applied.iter().filter(|_| reservation.needs_name) {
+            counters.set_name(it.budget.subject, &[it.budget.limit], || rules.name(it, exchange, call.names));
+        }
+        Ok(Admission::Held(BudgetHold {
+            budgets: self.clone(),
+            reservation,
+            measures: applied.iter().map(|it| it.limit.measure).collect(),
+            prices: call.prices,
+            max_tokens: claims.limits_output().then_some(output),
+        }))
+    }
+
+    /// Returns the tokens of one answer that are reserved if the budgets have room.
+    fn wanted_output(&self, request: &ModelRequest, is_strict: bool) -> u64 {
+        match (request.max_tokens, self.rules.mean_output.load(Ordering::Relaxed)) {
+            _ if !request.api.has_output() => 0,
+            (max_tokens, _) if is_strict => max_tokens.unwrap_or(self.rules.default_max_tokens),
+            (max_tokens, mean) => max_tokens.unwrap_or(u64::MAX).min(if mean == 0 { FIRST_OUTPUT } else { mean }),
+        }
+    }
+}
+
+impl Claims<'_> {
+    fn with(&self, output: u64) -> SmallVec<[BudgetClaim; 2]> {
+        let PlannedCall { request, prompt, prices, .. } = self.call;
+        let (prompt, prices) =
+            if self.is_strict { (prompt.bound, prices.highest()) } else { (prompt.estimate, *prices) };
+        let input = TokenCounts { prompt, ..TokenCounts::default() };
+        let tokens = TokenCounts { completion: output.saturating_mul(request.answers), ..input };
+        let claim = |&AppliedLimit { policy, limit, budget }: &AppliedLimit<'_>| {
+            let amount = limit.measure.of(tokens, &prices).max(1);
+            // As in Kong, the limit of a provider admits a call while anything is left, and a policy if the prompt fits.
+            let needed = match (self.is_strict, policy.is_of_provider) {
+                (true, _) => amount,
+                (false, true) => 1,
+                (false, false) => limit.measure.of(input, &prices).max(1),
+            };
+            BudgetClaim { budget, amount, needed }
+        };
+        self.applied.iter().map(claim).collect()
+    }
+
+    /// Returns the most tokens of an answer in this range for which all budgets have room.
+    fn fitting(
+        &self,
+        range: std::ops::RangeInclusive<u64>,
+        balances: &[BudgetBalance],
+        room: fn(&BudgetBalance) -> u64,
+    ) -> Option<u64> {
+        let fits =
+            |output| self.with(output).iter().zip(balances).all(|(claim, balance)| claim.needed <= room(balance));
+        let (mut low, mut high) = range.into_inner();
+        if fits(high) {
+            return Some(high);
+        }
+        while low + 1 < high {
+            let middle = low.midpoint(high);
+            (low, high) = if fits(middle) { (middle, high) } else { (low, middle) };
+        }
+        fits(low).then_some(low)
+    }
+
+    /// Whether the limit of the answer has to be written into the request.
+    fn limits_output(&self) -> bool {
+        self.is_strict
+            && self.call.request.api.has_output()
+            && self.applied.iter().any(|it| it.limit.measure != Measure::Prompt)
+    }
+
+    /// Refuses a call that a strict budget could not count.
+    fn check_bounded(&self) -> Result<(), Refusal> {
+        let PlannedCall { request, names, prices, .. } = self.call;
+        if self.is_strict && !request.is_measurable() {
+            return Err(Refusal::bad_request(
+                "a strict budget applies, and the usage of this request cannot be counted",
+            ));
+        }
+        if self.is_strict && !prices.are_known() && self.applied.iter().any(|it| it.limit.measure == Measure::Cost) {
+            let reason =
+                format!("a strict limit of cost needs input_cost and output_cost of the model {}", names.model);
+            return Err(Refusal::internal(&reason));
+        }
+        Ok(())
+    }
+}
+
+fn add_headers(exchange: &mut Exchange<'_>, applied: &[AppliedLimit<'_>], balances: &[BudgetBalance]) {
+    for (AppliedLimit { limit, budget, .. }, balance) in applied.iter().zip(balances) {
+        let left = limit.measure.shown(balance.left.min(budget.limit.max_requests()));
+        if let Some((([limit_name, remaining_name], value), left)) = limit.headers.as_ref().zip(left.try_into().ok()) {
+            exchange.response_headers.extend([(limit_name, value.clone()), (remaining_name, left)]);
+        }
+    }
+}
+
+impl BudgetHold {
+    /// Counts the tokens of the call, and gives the rest back. `is_complete`: whether the model ended the answer.
+    pub(crate) fn settle(self, tokens: TokenCounts, is_complete: bool) {
+        let mean = &self.budgets.rules.mean_output;
+        if is_complete && tokens.completion > 0 {
+            let before = Some(mean.load(Ordering::Relaxed)).filter(|mean| *mean > 0).unwrap_or(tokens.completion);
+            mean.store((before * (MEAN_ANSWERS - 1) + tokens.completion).div_ceil(MEAN_ANSWERS), Ordering::Relaxed);
+        }
+        self.reservation.settle(|position| self.measures[position].of(tokens, &self.prices), self.budgets.now_ms());
+    }
+}

@@ -1,0 +1,181 @@
+//! The steps before a call: finds the model, gets the credentials, reserves the budgets, and composes the request.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use futures_util::FutureExt;
+use futures_util::future::LocalBoxFuture;
+use tidegate_core::plugin::exchange::model_calls::ModelCalls;
+use tidegate_core::plugin::tools::outbound::HttpCall;
+use tidegate_core::plugin::{Exchange, Resume, Step};
+use tokio::time::Instant;
+
+use crate::ai::budget::admission::{Admission, BudgetHold, ExchangeBudgets, PlannedCall};
+use crate::ai::budget::policy::CallNames;
+use crate::ai::call::answer::AnswerPlan;
+use crate::ai::call::compose::{Composition, apply_options};
+use crate::ai::call::record::{CallFacts, CallRecord, Caller};
+use crate::ai::client::answer::{AnswerHead, Translation};
+use crate::ai::client::error::{ClientFormat, Refusal};
+use crate::ai::client::prompt::PromptSize;
+use crate::ai::client::request::{Api, ModelRequest};
+use crate::ai::client::{anthropic, openai};
+use crate::ai::model::auth::CloudCredential;
+use crate::ai::model::endpoint::Model;
+use crate::ai::model::target::ModelTarget;
+
+/// Maximum length of the name of a model in bytes; an ARN of Bedrock fits.
+const NAME_BYTES_MAX: usize = 256;
+
+/// A call that is being prepared.
+pub(super) struct Draft {
+    caller: Caller,
+    target: Arc<ModelTarget>,
+    model: Arc<Model>,
+    name: Arc<str>,
+    request: ModelRequest,
+    prompt: PromptSize,
+    format: ClientFormat,
+    /// Whether the request is that of the exchange's client.
+    is_proxied: bool,
+    cloud: Option<Result<CloudCredential, String>>,
+    /// The end of the wait for rights, once it has begun.
+    waits_until: Option<Instant>,
+}
+
+/// A call that can be sent.
+pub(super) struct PreparedCall {
+    pub call: HttpCall,
+    pub plan: AnswerPlan,
+}
+
+/// Continues when a call is prepared or refused.
+pub(super) type Then = Box<dyn FnOnce(&mut Exchange<'_>, Result<PreparedCall, Refusal>) -> Step>;
+
+impl Draft {
+    /// `format`: that of the client; `None` for a request that the gateway makes itself.
+    pub(super) fn new(
+        caller: Caller,
+        target: Arc<ModelTarget>,
+        mut request: ModelRequest,
+        format: Option<ClientFormat>,
+        exchange: &Exchange<'_>,
+    ) -> Result<Self, Refusal> {
+        let model = target.model(exchange)?;
+        let name = match (&model.name, request.model.as_deref()) {
+            (_, Some(asked)) if asked.len() > NAME_BYTES_MAX || asked.contains(char::is_control) => {
+                return Err(Refusal::bad_request("the name of the model is too long, or has control characters"));
+            }
+            (_, Some(asked)) if request.is_preserved => asked.into(),
+            (Some(own), _) => Arc::clone(own),
+            (None, Some(asked)) => asked.into(),
+            (None, None) if request.is_preserved => "".into(),
+            (None, None) => {
+                return Err(Refusal::bad_request("model parameter not found in request, nor in gateway configuration"));
+            }
+        };
+        if !request.is_preserved {
+            apply_options(&mut request, &model.options);
+        }
+        let prompt = if request.api == Api::Free { PromptSize::default() } else { PromptSize::of(&request.body) };
+        let (is_proxied, format) = (format.is_some(), request.api.format().or(format).unwrap_or_default());
+        Ok(Self { caller, target, model, name, request, prompt, format, is_proxied, cloud: None, waits_until: None })
+    }
+
+    /// Prepares the call, waiting where that is necessary, and continues with `then`.
+    pub(super) fn prepare(mut self, exchange: &mut Exchange<'_>, then: Then) -> Step {
+        if self.cloud.is_none()
+            && let Some(mut credential) = self.target.auth.cloud_credential(exchange.now_s)
+        {
+            self.cloud = (&mut credential).now_or_never();
+            if self.cloud.is_none() {
+                return resume_after(credential.map(|found| Self { cloud: Some(found), ..self }).boxed_local(), then);
+            }
+        }
+        if let Some(Err(reason)) = &self.cloud {
+            return then(exchange, Err(Refusal::internal(reason)));
+        }
+        let hold = match self.admit(exchange) {
+            Ok(Admission::Unlimited) => None,
+            Ok(Admission::Held(hold)) => Some(hold),
+            Ok(Admission::Wait(mut wait)) => {
+                let until = self.waits_until.unwrap_or_else(Instant::now);
+                return resume_after(
+                    async move { tokio::time::timeout_at(until, wait.changed()).map(|_| self).await }.boxed_local(),
+                    then,
+                );
+            }
+            Err(refusal) => return then(exchange, Err(refusal)),
+        };
+        let prepared = self.compose(hold, exchange);
+        then(exchange, prepared)
+    }
+
+    fn admit(&mut self, exchange: &mut Exchange<'_>) -> Result<Admission, Refusal> {
+        let Some(budgets) = exchange.extensions.find::<ExchangeBudgets>().cloned() else {
+            return Ok(Admission::Unlimited);
+        };
+        let now = Instant::now();
+        let may_wait = now < *self.waits_until.get_or_insert(now + budgets.rules.strict_wait);
+        let names = CallNames {
+            provider: self.model.provider.name(),
+            model: self.request.model.as_deref().unwrap_or(&self.name),
+        };
+        let call =
+            PlannedCall { request: &self.request, names, prompt: self.prompt, prices: self.model.options.prices };
+        budgets.admit(exchange, &call, may_wait)
+    }
+
+    fn compose(mut self, hold: Option<BudgetHold>, exchange: &mut Exchange<'_>) -> Result<PreparedCall, Refusal> {
+        if let Some(tokens) = hold.as_ref().and_then(|hold| hold.max_tokens) {
+            self.request.set_max_tokens(tokens);
+        }
+        let Self { caller, target, model, name, request, format, is_proxied, .. } = self;
+        let composition = Composition {
+            request: &request,
+            model: &model,
+            name: &name,
+            auth: &target.auth,
+            is_budgeted: hold.is_some(),
+            is_proxied,
+        };
+        let (call, secrets) = composition.call(exchange, self.cloud.as_ref().and_then(|found| found.as_ref().ok()))?;
+        let wants_usage = request.is_stream && request.wants_usage();
+        let translation = composition.is_translated().then(|| {
+            let writer = match request.api {
+                Api::Messages => anthropic::writer(request.is_stream),
+                api => openai::writer(api == Api::Completions, request.is_stream, wants_usage),
+            };
+            let head = AnswerHead {
+                id: exchange.details.request_id().to_owned(),
+                model: name.to_string(),
+                created: exchange.now_s.into(),
+            };
+            (Translation::new(writer, head), composition.format_name())
+        });
+        let output_max = request.max_tokens.unwrap_or(u64::MAX).saturating_mul(request.answers);
+        let (dialect, logging) = (model.dialect(&request), target.logging);
+        let facts = CallFacts {
+            caller,
+            logging,
+            model,
+            name,
+            is_stream: request.is_stream,
+            prompt_tokens: self.prompt.estimate,
+            output_max: if request.api.has_output() { output_max } else { 0 },
+            payload: request.text.filter(|_| logging.log_payloads && exchange.is_logged),
+        };
+        let record = Rc::new(CallRecord::new(facts, hold));
+        match exchange.extensions.find_mut::<ModelCalls>() {
+            Some(ModelCalls(calls)) => calls.push(record.clone()),
+            None => exchange.extensions.insert(ModelCalls(vec![record.clone()])),
+        }
+        let hides_usage = !wants_usage && matches!(request.api, Api::Chat | Api::Completions);
+        Ok(PreparedCall { call, plan: AnswerPlan { record, dialect, format, translation, hides_usage, secrets } })
+    }
+}
+
+fn resume_after(draft: LocalBoxFuture<'static, Draft>, then: Then) -> Step {
+    let resume = |draft: Draft| -> Resume { Box::new(move |exchange| draft.prepare(exchange, then)) };
+    Step::Wait(draft.map(resume).boxed_local())
+}

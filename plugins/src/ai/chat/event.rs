@@ -1,0 +1,126 @@
+//! The parts of an answer, in the same form for all providers.
+
+use std::borrow::Cow;
+
+use serde_json::Value;
+
+use crate::ai::chat::usage::ReportedUsage;
+
+#[derive(Debug)]
+pub(crate) enum AnswerEvent<'a> {
+    /// What identifies the answer; each member may be null. Repetitions are ignored.
+    Start {
+        id: &'a Value,
+        model: &'a Value,
+        created: &'a Value,
+    },
+    Text(&'a str),
+    Reasoning(&'a str),
+    /// Begins a tool call. `slot` is the provider's number for it, and `id` may be empty.
+    Call {
+        slot: u64,
+        id: &'a str,
+        name: &'a str,
+        signature: Option<&'a str>,
+    },
+    /// A piece of the arguments of the latest call in this slot, as JSON text.
+    Arguments {
+        slot: u64,
+        text: Cow<'a, str>,
+    },
+    /// A member that only this provider has, which a whole answer keeps.
+    Extra(&'static str, &'a Value),
+    Finish(Finish),
+    /// Running totals. They are final if they follow `Finish`.
+    Usage(ReportedUsage),
+    Error(ModelError),
+    /// Nothing follows.
+    End,
+}
+
+/// Receives the events that a provider's module finds in a document.
+pub(crate) type Emit<'e> = &'e mut dyn FnMut(AnswerEvent<'_>);
+
+/// Why the model stopped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Finish {
+    Stop,
+    Length,
+    ToolCalls,
+    Filtered,
+}
+
+/// An error of a provider or of the gateway.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ModelError {
+    pub message: String,
+    /// The provider's name for the kind of error.
+    pub kind: Option<String>,
+}
+
+impl Finish {
+    /// Reads the reason of any provider. One that is unknown counts as `Stop`.
+    pub(crate) fn named(reason: &str) -> Self {
+        match reason.to_ascii_lowercase().as_str() {
+            "length" | "max_tokens" | "model_length" | "model_context_window_exceeded" => Self::Length,
+            "tool_calls" | "tool_call" | "tool_use" | "function_call" => Self::ToolCalls,
+            "content_filter"
+            | "content_filtered"
+            | "guardrail_intervened"
+            | "refusal"
+            | "error_toxic"
+            | "safety"
+            | "recitation"
+            | "blocklist"
+            | "prohibited_content"
+            | "spii"
+            | "image_safety" => Self::Filtered,
+            _ => Self::Stop,
+        }
+    }
+}
+
+impl ModelError {
+    pub(crate) fn new(message: impl Into<String>) -> Self {
+        Self { message: message.into(), kind: None }
+    }
+
+    /// Reads the error document of any provider.
+    pub(crate) fn read(document: &Value) -> Option<Self> {
+        let document = document.get(0).unwrap_or(document);
+        let error = &document["error"];
+        let text = |values: &[&Value]| values.iter().find_map(|value| value.as_str().map(str::to_owned));
+        let message = text(&[&error["message"], error, &document["message"], &document["Message"]])?;
+        Some(Self { message, kind: text(&[&error["type"], &error["status"]]) })
+    }
+}
+
+/// Emits `Text` if the value is a string.
+pub(crate) fn emit_text(text: &Value, emit: Emit<'_>) {
+    text.as_str().into_iter().for_each(|text| emit(AnswerEvent::Text(text)));
+}
+
+/// Emits `Finish` if the value is a string.
+pub(crate) fn emit_finish(reason: &Value, emit: Emit<'_>) {
+    reason.as_str().into_iter().for_each(|reason| emit(AnswerEvent::Finish(Finish::named(reason))));
+}
+
+/// Emits `Usage` if the value is an object with counts.
+pub(crate) fn emit_usage(usage: &Value, emit: Emit<'_>) {
+    ReportedUsage::read(usage).into_iter().for_each(|usage| emit(AnswerEvent::Usage(usage)));
+}
+
+/// Emits the beginning of a tool call if `name` is a string, and then its arguments: a piece of text, or an object.
+pub(crate) fn emit_call(slot: u64, [id, name, arguments]: [&Value; 3], signature: Option<&str>, emit: Emit<'_>) {
+    if let Some(name) = name.as_str().filter(|name| !name.is_empty()) {
+        emit(AnswerEvent::Call { slot, id: id.as_str().unwrap_or_default(), name, signature });
+    }
+    match arguments {
+        Value::String(text) => emit(AnswerEvent::Arguments { slot, text: text.into() }),
+        // Streams announce a call with an empty object, which the pieces replace.
+        Value::Object(members) if !members.is_empty() => {
+            emit(AnswerEvent::Arguments { slot, text: arguments.to_string().into() });
+        }
+        _ => {}
+    }
+}

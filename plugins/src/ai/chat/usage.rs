@@ -1,0 +1,161 @@
+//! Numbers of tokens: as providers report them, and estimated where they do not.
+
+use serde::Deserialize;
+use serde_json::Value;
+use tidegate_core::traffic::models::TokenCounts;
+
+/// The counts that a provider has reported so far.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Deserialize)]
+#[serde(from = "UsageObject")]
+pub(crate) struct ReportedUsage {
+    /// The whole input.
+    prompt: Option<u64>,
+    /// The input without what Anthropic and Bedrock count as `cache_read` and `cache_written`.
+    uncached: Option<u64>,
+    completion: Option<u64>,
+    total: Option<u64>,
+    cache_read: Option<u64>,
+    cache_written: Option<u64>,
+    reasoning: Option<u64>,
+}
+
+/// The members of the usage objects of all providers. Some send whole numbers as `7.0`.
+#[derive(Deserialize)]
+struct UsageObject {
+    #[serde(alias = "promptTokenCount", alias = "prompt_eval_count")]
+    prompt_tokens: Option<f64>,
+    #[serde(alias = "candidatesTokenCount", alias = "eval_count", alias = "generated_tokens")]
+    completion_tokens: Option<f64>,
+    #[serde(alias = "inputTokens")]
+    input_tokens: Option<f64>,
+    #[serde(alias = "outputTokens")]
+    output_tokens: Option<f64>,
+    #[serde(alias = "totalTokens", alias = "totalTokenCount")]
+    total_tokens: Option<f64>,
+    #[serde(alias = "cacheReadInputTokens", alias = "cachedContentTokenCount")]
+    cache_read_input_tokens: Option<f64>,
+    #[serde(alias = "cacheWriteInputTokens")]
+    cache_creation_input_tokens: Option<f64>,
+    #[serde(rename = "thoughtsTokenCount")]
+    thoughts: Option<f64>,
+    #[serde(rename = "toolUsePromptTokenCount")]
+    tool_prompt: Option<f64>,
+    prompt_tokens_details: Option<UsageDetails>,
+    input_tokens_details: Option<UsageDetails>,
+    completion_tokens_details: Option<UsageDetails>,
+    output_tokens_details: Option<UsageDetails>,
+}
+
+#[derive(Default, Deserialize)]
+struct UsageDetails {
+    cached_tokens: Option<f64>,
+    cache_write_tokens: Option<f64>,
+    #[serde(alias = "thinking_tokens")]
+    reasoning_tokens: Option<f64>,
+}
+
+impl From<UsageObject> for ReportedUsage {
+    fn from(usage: UsageObject) -> Self {
+        let whole = |count: Option<f64>| count.map(|count| u64::from(count as u32));
+        let sum = |a: Option<f64>, b: Option<f64>| whole(a.or(b).map(|_| a.unwrap_or(0.0) + b.unwrap_or(0.0)));
+        // OpenAI's responses have `input_tokens` with details, and count the cache in it.
+        let inclusive = usage.input_tokens.filter(|_| usage.input_tokens_details.is_some());
+        let input = usage.prompt_tokens_details.or(usage.input_tokens_details).unwrap_or_default();
+        let output = usage.completion_tokens_details.or(usage.output_tokens_details).unwrap_or_default();
+        Self {
+            prompt: sum(usage.prompt_tokens.or(inclusive), usage.tool_prompt),
+            uncached: whole(usage.input_tokens),
+            completion: sum(usage.completion_tokens.or(usage.output_tokens), usage.thoughts),
+            total: whole(usage.total_tokens),
+            cache_read: whole(input.cached_tokens.or(usage.cache_read_input_tokens)),
+            cache_written: whole(input.cache_write_tokens.or(usage.cache_creation_input_tokens)),
+            reasoning: whole(output.reasoning_tokens.or(usage.thoughts)),
+        }
+    }
+}
+
+impl ReportedUsage {
+    /// Returns `None` unless the value is an object with a count.
+    pub(crate) fn read(usage: &Value) -> Option<Self> {
+        usage.is_object().then(|| Self::deserialize(usage).ok())?.filter(|usage| *usage != Self::default())
+    }
+
+    /// Replaces the counts that a later report has.
+    pub(crate) fn update(&mut self, later: &Self) {
+        *self = Self {
+            prompt: later.prompt.or(self.prompt),
+            uncached: later.uncached.or(self.uncached),
+            completion: later.completion.or(self.completion),
+            total: later.total.or(self.total),
+            cache_read: later.cache_read.or(self.cache_read),
+            cache_written: later.cache_written.or(self.cache_written),
+            reasoning: later.reasoning.or(self.reasoning),
+        };
+    }
+
+    pub(crate) fn prompt(&self) -> Option<u64> {
+        let cache = self.cache_read.unwrap_or(0) + self.cache_written.unwrap_or(0);
+        self.prompt.or(self.uncached.map(|uncached| uncached + cache))
+    }
+
+    /// Returns the output. Some servers count reasoning only in the total.
+    pub(crate) fn completion(&self) -> Option<u64> {
+        self.completion.max(self.total.zip(self.prompt()).map(|(total, prompt)| total.saturating_sub(prompt)))
+    }
+
+    /// Returns the reported details with these two counts.
+    pub(crate) fn with(&self, prompt: u64, completion: u64) -> TokenCounts {
+        let [cached, cache_written, reasoning] =
+            [self.cache_read, self.cache_written, self.reasoning].map(Option::unwrap_or_default);
+        TokenCounts { prompt, completion, cached, cache_written, reasoning }
+    }
+}
+
+/// Estimates a text in quarters of a token. English has about four letters per token; digits, symbols and other scripts
+/// take more tokens.
+pub(crate) fn quarter_tokens(text: &[u8]) -> u64 {
+    static QUARTERS: [u8; 256] = {
+        let (mut quarters, mut byte) = ([2; 256], 0);
+        while byte < 128 {
+            if matches!(byte as u8, b'a'..=b'z' | b'A'..=b'Z' | b' ' | b'"' | b':' | b',' | b'{' | b'}' | b'[' | b']') {
+                quarters[byte] = 1;
+            }
+            byte += 1;
+        }
+        quarters
+    };
+    text.iter().map(|byte| u64::from(QUARTERS[usize::from(*byte)])).sum()
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_cache_and_reasoning_are_counted_once() {
+        let check = |reports: &[Value]| {
+            let mut usage = ReportedUsage::default();
+            reports.iter().for_each(|report| usage.update(&ReportedUsage::read(report).unwrap()));
+            let tokens = usage.with(usage.prompt().unwrap(), usage.completion().unwrap());
+            assert_eq!((tokens.prompt, tokens.completion, tokens.cached), (37, 12, 30), "{reports:?}");
+        };
+        check(&[json!({"prompt_tokens": 37, "completion_tokens": 12, "prompt_tokens_details": {"cached_tokens": 30}})]);
+        check(&[
+            json!({"prompt_tokens": 37, "completion_tokens": 2, "total_tokens": 49, "cache_read_input_tokens": 30}),
+        ]);
+        check(&[json!({"input_tokens": 37, "output_tokens": 12, "input_tokens_details": {"cached_tokens": 30}})]);
+        check(&[
+            json!({"input_tokens": 1, "cache_read_input_tokens": 30, "cache_creation_input_tokens": 6, "output_tokens": 1}),
+            json!({"output_tokens": 12, "input_tokens": null}),
+        ]);
+        check(&[
+            json!({"promptTokenCount": 37, "candidatesTokenCount": 1, "totalTokenCount": 38}),
+            json!({"promptTokenCount": 35, "toolUsePromptTokenCount": 2, "cachedContentTokenCount": 30,
+                "candidatesTokenCount": 5, "thoughtsTokenCount": 7, "totalTokenCount": 49}),
+        ]);
+        check(&[json!({"inputTokens": 7.0, "cacheReadInputTokens": 30, "outputTokens": 12, "totalTokens": 49})]);
+    }
+}

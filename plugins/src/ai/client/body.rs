@@ -1,0 +1,54 @@
+//! The body of a request, as the plugins for language models read it and pass it on to each other.
+
+use bytes::Bytes;
+use serde::Deserialize;
+use tidegate_core::plugin::Exchange;
+
+use crate::ai::client::error::Refusal;
+use crate::ai::wire::raw_object::RawObject;
+
+/// The default of Kong 3.9, which is part of every config that does not set the option.
+const KONG_DEFAULT: usize = 8_192;
+/// Maximum length in bytes in place of `KONG_DEFAULT`, which hardly any conversation fits.
+const DEFAULT_BYTES: usize = 8 << 20;
+/// Maximum length in bytes with any config.
+const BYTES_MAX: usize = 64 << 20;
+
+/// The option `max_request_body_size`, in bytes.
+#[derive(Clone, Copy, Deserialize)]
+#[serde(from = "Option<usize>")]
+pub(crate) struct BodyLimit(pub usize);
+
+/// In `Exchange::extensions`: the body before `ai-prompt-decorator` added to it, which `ai-prompt-guard` checks.
+pub(crate) struct Undecorated(pub RawObject);
+
+impl From<Option<usize>> for BodyLimit {
+    fn from(bytes: Option<usize>) -> Self {
+        Self(match bytes {
+            None | Some(KONG_DEFAULT) => DEFAULT_BYTES,
+            Some(bytes @ 1..BYTES_MAX) => bytes,
+            Some(_) => BYTES_MAX,
+        })
+    }
+}
+
+impl BodyLimit {
+    /// Returns the body with the edits of earlier plugins.
+    pub(crate) fn text(self, exchange: &Exchange<'_>) -> Result<Bytes, Refusal> {
+        let received = exchange.body.as_ref().filter(|body| body.len() <= self.0).ok_or_else(|| {
+            Refusal::bad_request(format!("the request body is longer than {} bytes (max_request_body_size)", self.0))
+        })?;
+        Ok(exchange.request_edits.body.as_ref().unwrap_or(received).clone())
+    }
+
+    /// Returns the body, which must be a JSON object.
+    pub(crate) fn object(self, exchange: &Exchange<'_>) -> Result<RawObject, Refusal> {
+        // A service would read a body of another type by other rules.
+        let is_json = exchange.header_values(&http::header::CONTENT_TYPE).all(|value| {
+            let media_type = value.as_bytes().split(|byte| *byte == b';').next().unwrap_or_default().trim_ascii();
+            media_type.eq_ignore_ascii_case(b"application/json")
+        });
+        let object = RawObject::parse(&self.text(exchange)?).filter(|_| is_json);
+        object.ok_or_else(|| Refusal::bad_request("this LLM route only supports application/json requests"))
+    }
+}

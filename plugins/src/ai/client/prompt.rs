@@ -1,0 +1,138 @@
+//! Reads the prompt of a request in any format, without translating it: its size for budgets, its texts for guards.
+
+use bytes::Bytes;
+use memchr::memmem;
+
+use crate::ai::chat::usage::quarter_tokens;
+use crate::ai::wire::raw_object::{RawObject, elements};
+
+/// The members of a body that contain messages.
+const CONVERSATIONS: [&str; 3] = ["messages", "contents", "input"];
+/// The members of a body that contain a system prompt.
+const INSTRUCTIONS: [&str; 4] = ["system", "instructions", "systemInstruction", "system_instruction"];
+/// The members of a body that a model does not read, besides all numbers and booleans.
+const NOT_READ: [&str; 5] = ["model", "stream_options", "user", "metadata", "inferenceConfig"];
+/// The members of a part that contain an image, a sound or a file.
+const MEDIA: [&str; 8] =
+    ["image_url", "input_audio", "file", "file_data", "inlineData", "inline_data", "image", "video"];
+/// Tokens that are assumed for one of them. Providers count about this many for a large image.
+const MEDIA_TOKENS: u64 = 2_000;
+/// Tokens that a server adds to each prompt, such as the default system prompt of a chat template.
+const TEMPLATE_TOKENS: u64 = 16;
+/// Tokens that a provider adds to explain the use of tools.
+const TOOL_TOKENS: u64 = 600;
+
+/// The size of a prompt in tokens.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct PromptSize {
+    pub estimate: u64,
+    /// No text has more tokens than this: a token stands for at least one byte, and the JSON around a message has more
+    /// bytes than the marks around it have tokens.
+    pub bound: u64,
+}
+
+/// The text of one message.
+pub(crate) struct PromptText {
+    pub is_from_user: bool,
+    pub parts: Vec<String>,
+}
+
+impl PromptSize {
+    pub(crate) fn of(body: &RawObject) -> Self {
+        let (mut bytes, mut quarters, mut media) = (0, 0, 0);
+        for (name, value) in body.members() {
+            let is_scalar = !matches!(value.first(), Some(b'"' | b'[' | b'{'));
+            if is_scalar || NOT_READ.iter().any(|other| name == other.as_bytes()) {
+                continue;
+            }
+            (bytes, quarters) = (bytes + value.len() as u64, quarters + quarter_tokens(value));
+            if CONVERSATIONS.iter().any(|other| name == other.as_bytes()) && may_have_media(value) {
+                visit_media(value, 3, &mut |data| {
+                    (bytes, quarters, media) = (bytes - data.len() as u64, quarters - quarter_tokens(data), media + 1);
+                });
+            }
+        }
+        let tools = if body.has("tools") || body.has("toolConfig") { TOOL_TOKENS } else { 0 };
+        let media = media * MEDIA_TOKENS;
+        Self { estimate: quarters.div_ceil(4) + media, bound: bytes + media + tools + TEMPLATE_TOKENS }
+    }
+}
+
+/// Whether messages may contain media, so that they are worth taking apart.
+fn may_have_media(messages: &[u8]) -> bool {
+    ["image", "base64", "inline", "input_audio"].iter().any(|word| memmem::find(messages, word.as_bytes()).is_some())
+}
+
+/// Calls `visit` with the media in a list of messages or parts, down to `levels` of such lists.
+fn visit_media(list: &Bytes, levels: u8, visit: &mut dyn FnMut(&[u8])) {
+    for item in elements(list).into_iter().flatten().filter_map(|item| RawObject::parse(&item)) {
+        let is_text = |source: &RawObject| !matches!(source.text("type").as_deref(), Some("base64" | "url" | "file"));
+        let source = item.raw("source").filter(|_| item.object("source").is_some_and(|source| !is_text(&source)));
+        match MEDIA.iter().find_map(|name| item.raw(name)).or(source) {
+            Some(data) => visit(data),
+            None if levels > 1 => {
+                item.raw("content").or(item.raw("parts")).into_iter().for_each(|it| visit_media(it, levels - 1, visit));
+            }
+            None => {}
+        }
+    }
+}
+
+/// Returns the texts of a request in their order; `None` if it has no prompt, or one that cannot be read.
+pub(crate) fn texts(body: &RawObject) -> Option<Vec<PromptText>> {
+    let mut texts = Vec::new();
+    for instruction in INSTRUCTIONS.iter().filter_map(|name| body.raw(name)) {
+        add_message(instruction, false, &mut texts)?;
+    }
+    let mut prompts = CONVERSATIONS.iter().chain(&["prompt"]).filter_map(|name| body.raw(name)).peekable();
+    prompts.peek()?;
+    for prompt in prompts {
+        let messages = elements(prompt).unwrap_or_else(|| vec![prompt.clone()]);
+        // Each string of a list is a prompt of its own, so none of them is history.
+        if messages.iter().all(|message| message.starts_with(b"\"")) {
+            add_message(prompt, true, &mut texts)?;
+            continue;
+        }
+        for message in messages {
+            let role = RawObject::parse(&message)?.read::<String>("role", "a string").ok()?;
+            let others = ["system", "developer", "assistant", "model", "tool", "function"];
+            add_message(&message, role.is_none_or(|role| !others.contains(&role.as_str())), &mut texts)?;
+        }
+    }
+    Some(texts)
+}
+
+/// Adds the texts of a message. The results of tools in it are not from the user.
+fn add_message(message: &Bytes, is_from_user: bool, texts: &mut Vec<PromptText>) -> Option<()> {
+    let mut parts = [Vec::new(), Vec::new()];
+    collect(message, (false, 8), &mut parts)?;
+    let [own, of_tools] = parts;
+    let found = [(false, of_tools), (is_from_user, own)].into_iter().filter(|(_, parts)| !parts.is_empty());
+    texts.extend(found.map(|(is_from_user, parts)| PromptText { is_from_user, parts }));
+    Some(())
+}
+
+/// Adds the strings in a message, a part or a list of parts to `texts`: to the second list if they come from a tool.
+fn collect(value: &Bytes, (is_from_tool, levels): (bool, u8), texts: &mut [Vec<String>; 2]) -> Option<()> {
+    let levels = levels.checked_sub(1)?;
+    match value.first()? {
+        b'"' => texts[usize::from(is_from_tool)].push(serde_json::from_slice(value).ok()?),
+        b'[' => elements(value)?.iter().try_for_each(|part| collect(part, (is_from_tool, levels), texts))?,
+        b'{' => {
+            let part = RawObject::parse(value)?;
+            let kind = part.text("type").unwrap_or_default();
+            let is_from_tool =
+                is_from_tool || (kind == "tool_result" || kind == "function_call_output") && !part.has("role");
+            // The `source` of Anthropic's documents can be plain text in `data`.
+            let names = ["content", "parts", "text", "output", "source", "guardContent"].into_iter();
+            let mut members = names.chain((kind == "text").then_some("data")).filter_map(|name| part.raw(name));
+            members.try_for_each(|member| collect(member, (is_from_tool, levels), texts))?;
+            let variables = part.object("variables").unwrap_or_default();
+            variables.members().try_for_each(|(_, value)| collect(value, (is_from_tool, levels), texts))?;
+            part.raw("toolResult").into_iter().try_for_each(|result| collect(result, (true, levels), texts))?;
+        }
+        // Such as a prompt in tokens.
+        _ => return None,
+    }
+    Some(())
+}

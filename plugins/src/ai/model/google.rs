@@ -1,0 +1,110 @@
+//! Access tokens of a service account of Google Cloud, for Vertex AI.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::signature::{RSA_PKCS1_SHA256, RsaKeyPair};
+use base64::Engine;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, Shared};
+use http::HeaderValue;
+use http::header::CONTENT_TYPE;
+use serde::Deserialize;
+use serde_json::json;
+use tidegate_core::lock::Lock;
+use tidegate_core::plugin::tools::http_url::HttpUrl;
+use tidegate_core::plugin::tools::outbound::{HttpCall, Outbound, secret_header_value};
+
+const SCOPE: &str = "https://www.googleapis.com/auth/cloud-platform";
+/// Time in seconds before its expiry at which a token is replaced.
+const EXPIRY_MARGIN_S: u64 = 60;
+
+/// The value of `Authorization`, and the Unix time in seconds until which it is used.
+type TokenResult = Result<(HeaderValue, u64), String>;
+
+/// Gets tokens, and keeps them until they expire.
+pub(super) struct GoogleTokens {
+    outbound: Arc<dyn Outbound>,
+    /// Where tokens are requested.
+    url: HttpUrl,
+    /// `None`: the metadata service has the account of the machine.
+    key: Option<(KeyFile, RsaKeyPair)>,
+    /// The last request for a token, which may still run.
+    last: Mutex<Option<Shared<BoxFuture<'static, TokenResult>>>>,
+}
+
+#[derive(Deserialize)]
+struct KeyFile {
+    client_email: String,
+    private_key: String,
+    token_uri: String,
+}
+
+#[derive(Deserialize)]
+struct TokenReply {
+    access_token: String,
+    expires_in: u64,
+}
+
+impl GoogleTokens {
+    /// `key_file`: the text of the account's key file. Errors do not quote it.
+    pub(super) fn new(key_file: Option<String>, outbound: Arc<dyn Outbound>) -> Result<Self, String> {
+        let key = key_file.or_else(|| std::env::var("GCP_SERVICE_ACCOUNT").ok()).map(|text| {
+            read_key(&text).ok_or("gcp_service_account_json needs client_email, token_uri and an RSA private_key")
+        });
+        let key = key.transpose()?;
+        let url = key.as_ref().map(|(file, _)| file.token_uri.clone()).unwrap_or_else(|| {
+            let host = std::env::var("GCE_METADATA_HOST").unwrap_or_else(|_| "metadata.google.internal".to_owned());
+            format!("http://{host}/computeMetadata/v1/instance/service-accounts/default/token")
+        });
+        Ok(Self { outbound, url: HttpUrl::parse(&url, true)?, key, last: Mutex::default() })
+    }
+
+    /// Returns the value of `Authorization`. Concurrent calls share one request; after an error the next call makes another.
+    pub(super) fn authorization(&self, now_s: u64) -> impl Future<Output = Result<HeaderValue, String>> + use<> {
+        let mut last = self.last.locked();
+        let is_usable = |result: &TokenResult| result.as_ref().is_ok_and(|(_, until_s)| now_s < *until_s);
+        let reusable = last.clone().filter(|request| request.peek().is_none_or(is_usable));
+        let current = reusable.unwrap_or_else(|| {
+            let (call, outbound) = (self.call(now_s), Arc::clone(&self.outbound));
+            let request = async move {
+                let reply = outbound.http(call?).await.map_err(|error| format!("no token from Google: {error}"))?;
+                let token: TokenReply = serde_json::from_slice(&reply.body)
+                    .map_err(|_| format!("no token from Google: status code {}", reply.status.as_u16()))?;
+                let value = secret_header_value("the token", &format!("Bearer {}", token.access_token))?;
+                Ok((value, now_s.saturating_add(token.expires_in.saturating_sub(EXPIRY_MARGIN_S))))
+            };
+            last.insert(request.boxed().shared()).clone()
+        });
+        current.map(|result| result.map(|(value, _)| value))
+    }
+
+    fn call(&self, now_s: u64) -> Result<HttpCall, String> {
+        let mut call =
+            HttpCall { keepalive: Duration::ZERO, ..HttpCall::get(self.url.remote.clone(), self.url.target()) };
+        let Some((file, key)) = &self.key else {
+            call.headers.insert("metadata-flavor", HeaderValue::from_static("Google"));
+            return Ok(call);
+        };
+        let claims = json!({"iss": file.client_email, "scope": SCOPE, "aud": file.token_uri, "iat": now_s, "exp": now_s + 3_600});
+        let parts =
+            [json!({"alg": "RS256", "typ": "JWT"}), claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string()));
+        let (message, mut signature) = (parts.join("."), vec![0; key.public_modulus_len()]);
+        key.sign(&RSA_PKCS1_SHA256, &SystemRandom::new(), message.as_bytes(), &mut signature)
+            .map_err(|_| "cannot sign with the key of the service account")?;
+        let grant = "urn%3Aietf%3Aparams%3Aoauth%3Agrant-type%3Ajwt-bearer";
+        call.body = format!("grant_type={grant}&assertion={message}.{}", URL_SAFE_NO_PAD.encode(signature)).into();
+        call.method = http::Method::POST;
+        call.headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/x-www-form-urlencoded"));
+        Ok(call)
+    }
+}
+
+fn read_key(text: &str) -> Option<(KeyFile, RsaKeyPair)> {
+    let file: KeyFile = serde_json::from_str(text).ok()?;
+    let base64: String = file.private_key.lines().map(str::trim).filter(|line| !line.starts_with("-----")).collect();
+    let key = RsaKeyPair::from_pkcs8(&STANDARD.decode(base64).ok()?).ok()?;
+    Some((file, key))
+}

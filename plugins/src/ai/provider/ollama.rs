@@ -1,0 +1,69 @@
+//! Ollama's own API.
+
+use serde_json::{Value, json};
+
+use crate::ai::chat::event::{AnswerEvent, Emit, Finish, emit_call, emit_text, emit_usage};
+use crate::ai::chat::{Chat, Part, ToolChoice, items, list_or_null, present};
+
+/// `tools`: those of the same request for OpenAI.
+pub(super) fn write(chat: &Chat<'_>, model: &str, tools: Value) -> Result<Value, String> {
+    let source = chat.source;
+    Ok(json!({
+        "model": model,
+        "prompt": chat.is_completion.then(|| chat.prompt()).transpose()?,
+        "messages": (!chat.is_completion).then(|| messages(chat)).transpose()?,
+        "tools": (chat.tool_choice != Some(ToolChoice::None)).then_some(tools),
+        "format": chat.answer_schema.map(|schema| if schema.is_null() { json!("json") } else { schema.clone() }),
+        "options": present(json!({
+            "num_predict": chat.max_tokens,
+            "temperature": source["temperature"],
+            "top_p": source["top_p"],
+            "top_k": source["top_k"],
+            "seed": source["seed"],
+            "stop": chat.stop,
+        })),
+        "think": source["think"],
+        "stream": chat.is_stream,
+    }))
+}
+
+fn messages(chat: &Chat<'_>) -> Result<Vec<Value>, String> {
+    let mut messages = Vec::new();
+    for message in &chat.messages {
+        let (mut texts, mut images, mut calls) = (Vec::new(), Vec::new(), Vec::new());
+        for part in &message.parts {
+            match part {
+                Part::Text { text, .. } => texts.push(*text),
+                Part::Inline { data, .. } => images.push(json!(data)),
+                Part::ImageUrl(_) => return Err("an image must be sent as data, not as a link".to_owned()),
+                Part::Call { name, arguments, .. } => {
+                    calls.push(json!({"function": {"name": name, "arguments": arguments}}))
+                }
+                Part::Result { id, text, .. } => {
+                    messages.push(json!({"role": "tool", "content": text, "tool_name": chat.called_tool(id)?}));
+                }
+            }
+        }
+        if texts.len() + images.len() + calls.len() > 0 {
+            let (role, text, images, calls) =
+                (message.role.name(), texts.join("\n"), list_or_null(images), list_or_null(calls));
+            messages.push(present(json!({"role": role, "content": text, "images": images, "tool_calls": calls})));
+        }
+    }
+    Ok(messages)
+}
+
+pub(super) fn read(document: &Value, emit: Emit<'_>) {
+    let message = &document["message"];
+    emit(AnswerEvent::Start { id: &Value::Null, model: &document["model"], created: &document["created_at"] });
+    message["thinking"].as_str().into_iter().for_each(|text| emit(AnswerEvent::Reasoning(text)));
+    [&message["content"], &document["response"]].into_iter().for_each(|text| emit_text(text, emit));
+    for call in items(&message["tool_calls"]) {
+        emit_call(0, [&call["id"], &call["function"]["name"], &call["function"]["arguments"]], None, emit);
+    }
+    if document["done"] == true {
+        emit(AnswerEvent::Finish(Finish::named(document["done_reason"].as_str().unwrap_or_default())));
+        emit_usage(document, emit);
+        emit(AnswerEvent::End);
+    }
+}
