@@ -89,7 +89,7 @@ impl Draft {
         {
             self.cloud = (&mut credential).now_or_never();
             if self.cloud.is_none() {
-                return resume_after(credential.map(|found| Self { cloud: Some(found), ..self }).boxed_local(), then);
+                return resume_after(credential.map(move |found| Self { cloud: Some(found), ..self }).boxed_local(), then);
             }
         }
         if let Some(Err(reason)) = &self.cloud {
