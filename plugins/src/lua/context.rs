@@ -18,6 +18,10 @@ use uuid::Uuid;
 #[derive(Clone, Default)]
 pub struct LuaContext(Rc<ContextData>);
 
+/// A Lua state, and a value whose references count the users of that state.
+#[cfg(feature = "lua")]
+pub(super) type PinnedState = (WeakLua, Rc<dyn std::any::Any>);
+
 #[derive(Default)]
 struct ContextData {
     /// The table with `kong.ctx` and `ngx.ctx`. Not a `Table`, because a state has only about 8,000 such handles.
@@ -25,7 +29,7 @@ struct ContextData {
     values: std::cell::OnceCell<RegistryKey>,
     /// The state that has run code for the exchange. `values` belongs to it.
     #[cfg(feature = "lua")]
-    state: std::cell::OnceCell<WeakLua>,
+    state: std::cell::OnceCell<PinnedState>,
     /// Response headers that were set before the response existed.
     response_headers: RefCell<HeaderEdits>,
     /// Only the released methods use it: the proxy buffers responses.
@@ -101,7 +105,7 @@ impl LuaContext {
 
     /// The state that has run code for the exchange.
     #[cfg(feature = "lua")]
-    pub(super) fn state(&self) -> &std::cell::OnceCell<WeakLua> {
+    pub(super) fn state(&self) -> &std::cell::OnceCell<PinnedState> {
         &self.0.state
     }
 

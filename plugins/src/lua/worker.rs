@@ -60,14 +60,16 @@ pub(super) fn state_with(tools: Option<&Tools>) -> Result<Lua, String> {
 
 /// Returns the state that an exchange has to use; `None` if it can use any.
 pub(super) fn pinned(exchange: &Exchange<'_>) -> Option<Result<Lua, String>> {
-    let state = exchange.extensions.find::<LuaContext>()?.state().get()?;
+    let (state, _) = exchange.extensions.find::<LuaContext>()?.state().get()?;
     Some(state.try_upgrade().ok_or_else(|| "the Lua state was replaced during the request".to_owned()))
 }
 
 /// Ties an exchange that has Lua data to the state that has run its code.
 pub(super) fn pin(lua: &Lua, exchange: &Exchange<'_>) {
-    if let Some(context) = exchange.extensions.find::<LuaContext>() {
-        context.state().get_or_init(|| lua.weak());
+    if let Some(context) = exchange.extensions.find::<LuaContext>().filter(|context| context.state().get().is_none())
+        && let Ok(data) = StateData::of(lua)
+    {
+        context.state().get_or_init(|| (lua.weak(), data));
     }
 }
 
@@ -91,7 +93,7 @@ pub(super) fn replace(options: options::LuaOptions) -> Result<(), String> {
 
 impl Worker {
     fn state(&self, tools: Option<&Tools>) -> Result<Lua, String> {
-        self.retired.borrow_mut().take_if(|(_, since)| since.elapsed() > RETIREMENT);
+        self.close_retired();
         if let Some(OwnedState { data, lua }) = &*self.current.borrow() {
             if let Some(tools) = tools.filter(|tools| !Arc::ptr_eq(&tools.node, &data.tools.borrow().node)) {
                 data.tools.replace(Rc::new(tools.clone()));
@@ -106,6 +108,13 @@ impl Worker {
         }
     }
 
+    /// Frees the state that was replaced, if no call or exchange uses it, or if its time is over.
+    fn close_retired(&self) {
+        // The two references that remain are those of the worker and of the state itself.
+        let is_unused = |state: &OwnedState| Rc::strong_count(&state.data) <= 2;
+        self.retired.borrow_mut().take_if(|(state, since)| is_unused(state) || since.elapsed() > RETIREMENT);
+    }
+
     fn create(&self, options: Arc<options::LuaOptions>, tools: Rc<Tools>) -> Result<Lua, String> {
         let state =
             new_state(LIBRARIES, options, tools).and_then(|lua| Ok(OwnedState { data: StateData::of(&lua)?, lua }));
@@ -117,6 +126,7 @@ impl Worker {
         let (options, tools) = (Arc::clone(&exhausted.data.options), Rc::clone(&exhausted.data.tools.borrow()));
         exhausted.data.retire(&exhausted.lua);
         self.retired.replace(Some((exhausted, Instant::now())));
+        self.close_retired();
         let lua = self.create(options, tools)?;
         self.is_resetting.set(true);
         let hooks = self.after_reset.borrow().clone();

@@ -82,9 +82,10 @@ pub(super) struct CallUsage {
     pub(super) stack_base: Cell<usize>,
     /// Time for which the call ran before its last wait.
     pub(super) earlier: Cell<Duration>,
-    /// Since when the call runs. Set by the first check of the limits, so that short calls read no clock.
+    /// When the code was last resumed.
     pub(super) since: Cell<Option<Instant>>,
-    /// Where the code was at the last check that found the memory filling up.
+    /// The memory in use at the last check that found it much larger, and where the code was then.
+    pub(super) sampled_bytes: Cell<usize>,
     pub(super) allocating_at: RefCell<Option<String>>,
 }
 
@@ -154,6 +155,7 @@ impl CallData {
 
     /// Makes this the running call while `run` runs.
     pub(super) fn enter<R>(&self, request: Option<&mut LuaCall<'_, '_>>, run: impl FnOnce() -> R) -> R {
+        self.usage.since.set(Some(Instant::now()));
         self.usage.stack_base.set(stack_address());
         CALL.set(self, || match request {
             Some(request) => REQUEST.set(request, run),

@@ -3,7 +3,7 @@
 //! Known limit: a single call of a library function is not interrupted, so `string.find` with a pattern like
 //! `.-.-.-.-x` can take long on a long text, as in Kong.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use mlua::{Lua, VmState};
 
@@ -13,14 +13,14 @@ use crate::lua::engine::errors::{located, position};
 use crate::lua::engine::state::StateData;
 
 /// Number of instructions between two checks of the limits.
-pub(super) const INSTRUCTIONS_PER_CHECK: u32 = 500;
+pub(super) const INSTRUCTIONS_PER_CHECK: u32 = 250;
 /// Number of instructions that a call may run per millisecond of its time limit. A plain loop runs several times as
 /// many, and so ends well before that limit.
 const INSTRUCTIONS_PER_MS: u64 = 50_000;
 /// The limits are this many times higher while plugins are loaded, which compiles their libraries.
 const LOADING_FACTOR: u32 = 5;
 /// Maximum size in bytes of the thread's stack that a call uses. LuaJIT does not limit recursion through its own C
-/// functions: each `string.gsub` takes 9 KB, so up to 1 MB more is used before the next check. A thread has 2 MB.
+/// functions: each `string.gsub` takes 9 KB, so up to 500 KB more is used before the next check. A thread has 2 MB.
 const STACK_BYTES_MAX: usize = 512 << 10;
 
 /// Returns an error, and ends the running call, if the call exceeds a limit.
@@ -48,16 +48,16 @@ fn exceeded(lua: &Lua, state: &StateData, call: &CallData) -> Option<String> {
     if usage.stack_base.get().abs_diff(stack_address()) > STACK_BYTES_MAX {
         return Some("stack overflow".to_owned());
     }
-    let now = Instant::now();
-    let since = usage.since.get().unwrap_or(now);
-    usage.since.set(Some(since));
-    if usage.earlier.get() + (now - since) > time_max {
+    if usage.earlier.get() + usage.since.get().map_or(Duration::ZERO, |since| since.elapsed()) > time_max {
         return Some(format!("the Lua code runs longer than {} ms (see lua_time_limit)", whole_ms(time_max)));
     }
-    if lua.used_memory() > state.memory.bytes_max() / 4 {
+    // The error of a failed allocation has no position, so the last place at which the memory grew stands in for it.
+    let (used, step) = (lua.used_memory(), state.memory.bytes_max() / 32);
+    if used > usage.sampled_bytes.get() + step {
+        usage.sampled_bytes.set(used);
         usage.allocating_at.replace(position(lua));
     }
-    (!state.memory.make_room(lua)).then(|| NO_MEMORY.to_owned())
+    (!state.memory.make_room(lua, true)).then(|| NO_MEMORY.to_owned())
 }
 
 fn whole_ms(time: Duration) -> u64 {

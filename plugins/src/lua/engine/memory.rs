@@ -11,11 +11,17 @@ pub(super) struct MemoryLimit {
     bytes_max: Cell<usize>,
     /// Usage in bytes at which all garbage is collected.
     collect_at: Cell<usize>,
+    /// Whether `collect_at` is high because of the data of a call, which may have ended since.
+    is_raised_by_call: Cell<bool>,
 }
 
 impl MemoryLimit {
     pub(super) fn new(bytes_max: usize) -> Self {
-        Self { bytes_max: Cell::new(bytes_max), collect_at: Cell::new(bytes_max / 2) }
+        Self {
+            bytes_max: Cell::new(bytes_max),
+            collect_at: Cell::new(bytes_max / 4),
+            is_raised_by_call: Cell::new(false),
+        }
     }
 
     pub(super) fn bytes_max(&self) -> usize {
@@ -30,8 +36,13 @@ impl MemoryLimit {
 
     /// Collects garbage if that is due. Returns whether there is room to go on: without it, the collector would run
     /// all the time.
-    pub(super) fn make_room(&self, lua: &Lua) -> bool {
-        lua.used_memory() < self.collect_at.get() || self.collect(lua) < self.bytes_max() / 8 * 7
+    pub(super) fn make_room(&self, lua: &Lua, is_in_call: bool) -> bool {
+        if lua.used_memory() < self.collect_at.get() && (is_in_call || !self.is_raised_by_call.get()) {
+            return true;
+        }
+        let used = self.collect(lua);
+        self.is_raised_by_call.set(is_in_call && used > self.bytes_max() / 8);
+        used < self.bytes_max() / 8 * 7
     }
 
     /// Collects all garbage, and returns the number of bytes that remain in use.
@@ -40,7 +51,9 @@ impl MemoryLimit {
         // If the collection fails, the result shows that.
         let _ = without_limit(lua, || lua.gc_collect());
         let used = lua.used_memory();
-        self.collect_at.set(used.midpoint(self.bytes_max()));
+        // Most of the free memory stays free for a function such as `cjson.decode`, during which nothing is collected here.
+        self.collect_at.set(used + self.bytes_max().saturating_sub(used) / 4);
+        self.is_raised_by_call.set(false);
         used
     }
 }

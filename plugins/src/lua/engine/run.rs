@@ -141,7 +141,6 @@ impl Run {
             return Poll::Ready(Err("the Lua state was replaced while the code waited".to_owned()));
         };
         drop(future);
-        self.data.usage.since.set(Some(Instant::now()));
         let step = self.lua.registry_value::<Thread>(&key).and_then(|thread| {
             self.lua.remove_registry_value(key)?;
             match wakeup.result {
@@ -170,7 +169,12 @@ impl Run {
             // The coroutine is not used again, because its stack may have grown large.
             let allocating_at = self.data.usage.allocating_at.take();
             let position = || allocating_at.or_else(|| definition(values.get(1)?.as_function()?));
-            return Err(failure(located(values.front().map(describe_value).unwrap_or_default(), position)));
+            let mut reason = values.front().map(describe_value).unwrap_or_default();
+            // Without memory, the handler that adds the position fails, too.
+            if reason == "error in error handling" && self.lua.used_memory() > self.state.memory.bytes_max() / 4 * 3 {
+                NO_MEMORY.clone_into(&mut reason);
+            }
+            return Err(failure(located(reason, position)));
         }
         let mut idle = self.state.idle.borrow_mut();
         if idle.len() < IDLE_MAX && self.data.exceeded.get_mut().is_none() {

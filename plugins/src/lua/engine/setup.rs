@@ -9,7 +9,7 @@ use mlua::{HookTriggers, Lua, StdLib};
 use tidegate_core::plugin::tools::Tools;
 use tokio_util::sync::CancellationToken;
 
-use crate::lua::engine::arguments::{LuaResult, one};
+use crate::lua::engine::arguments::{LuaResult, bytes, one};
 use crate::lua::engine::current::with_call;
 use crate::lua::engine::errors::{describe_value, located, position};
 use crate::lua::engine::host_function::{HostFunction, plain, wait_mark};
@@ -27,8 +27,10 @@ const GC_PAUSE_PERCENT: i32 = 400;
 /// The functions that `calls.lua` uses.
 const CALL_FUNCTIONS: &[HostFunction] = &[
     plain("has_ended", |lua, _| one(lua, with_call(|call| call.has_ended.get()))),
-    plain("describe", |lua, arguments| one(lua, describe_value(arguments.value(0)))),
-    plain("locate", |lua, arguments| one(lua, located(describe_value(arguments.value(0)), || position(lua)))),
+    plain("describe", |lua, arguments| bytes(lua, describe_value(arguments.value(0)).as_bytes())),
+    plain("locate", |lua, arguments| {
+        bytes(lua, located(describe_value(arguments.value(0)), || position(lua)).as_bytes())
+    }),
 ];
 
 /// Returns a state with Lua's standard library and `libraries`.

@@ -39,7 +39,7 @@ impl StateData {
 
     /// Whether the state has room for further calls. Collects garbage if that is due.
     pub(crate) fn is_usable(&self, lua: &Lua) -> bool {
-        if !self.is_exhausted.get() && !self.memory.make_room(lua) {
+        if !self.is_exhausted.get() && !self.memory.make_room(lua, false) {
             let limit_mb = self.memory.bytes_max() >> 20;
             tracing::error!(limit_mb, "the Lua state of a worker is replaced, because its data fills lua_memory_limit");
             self.is_exhausted.set(true);

@@ -155,6 +155,12 @@ fn a_memory_hog_fails_alone() {
     check_code("kept = 1", json!(null));
     check_error("return #string.rep('x', 1e9)", "not enough memory (lua_memory_limit is 16 MB)");
     check_error("\nlocal t = {} while true do t[#t + 1] = {} end", "test.lua:2: not enough memory");
+    let document = "local json = require('cjson') local text = '[' .. ('{\"a\":[]},'):rep(3e4) .. '1]'";
+    check_error(
+        &format!("{document} local t = {{}} while true do t[#t + 1] = json.decode(text) end"),
+        "not enough memory (",
+    );
+    check_code(&format!("{document} for _ = 1, 20 do json.decode(text) end"), json!(null));
     // Garbage is no reason to fail.
     check_code("for i = 1, 2e4 do local _ = ('x'):rep(5000) .. i end return kept", json!(1));
 }
