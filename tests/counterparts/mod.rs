@@ -3,14 +3,12 @@
 //! `tests/run.sh` installs the programs, and the Python packages in `requirements.txt`. The tests are part of the test
 //! program `node`, whose harness they use.
 
-mod acme;
 pub mod chromium;
 mod clients;
 mod console;
 mod grpc;
 mod ldap;
 mod lua_clients;
-mod mtls;
 mod openapi;
 mod openid;
 mod otlp;

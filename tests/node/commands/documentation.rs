@@ -33,7 +33,7 @@ const NOT_EXECUTED: &[(&str, &str)] = &[
 ];
 
 /// Pages whose commands are not executed. Those of `acme.md` would order certificates from a real authority, and those of
-/// `mtls.md` need the files of OpenSSL. `tests/counterparts` tests both plugins.
+/// `mtls.md` need the files of OpenSSL. `tests/node/plugins` tests both.
 const PAGES_NOT_EXECUTED: &[&str] = &["docs/acme.md", "docs/mtls.md"];
 
 /// Programs that the test does not have, and their replacements. Both commands write a file in Kong's declarative

@@ -1,7 +1,9 @@
 //! Plugins in running nodes.
 
+mod acme;
 mod identity;
 pub mod log_receivers;
+mod mtls;
 mod plugin_calls;
 mod plugins_cluster;
 mod prometheus;
