@@ -45,7 +45,7 @@ pub(crate) struct PlannedCall<'a> {
     pub prices: Prices,
 }
 
-pub(crate) enum Admission {
+pub(crate) enum BudgetAdmission {
     /// No limit applies.
     Unlimited,
     Held(BudgetHold),
@@ -82,11 +82,11 @@ impl ExchangeBudgets {
         exchange: &mut Exchange<'_>,
         call: &PlannedCall<'_>,
         may_wait: bool,
-    ) -> Result<Admission, Refusal> {
+    ) -> Result<BudgetAdmission, Refusal> {
         let (rules, counters, now_ms) = (&*self.rules, exchange.counters, self.now_ms());
         let applied = rules.applied(exchange, call.names);
         if applied.is_empty() || call.request.api == Api::Free {
-            return Ok(Admission::Unlimited);
+            return Ok(BudgetAdmission::Unlimited);
         }
         let claims = Claims { call, applied: &applied, is_strict: rules.consistency == Consistency::Strict };
         claims.check_bounded()?;
@@ -96,7 +96,7 @@ impl ExchangeBudgets {
         let mut output = claims.fitting(least..=wanted, &balances, |balance| balance.left).unwrap_or(least);
         let mut reserved = counters.reserve(&claims.with(output), now_ms);
         if let Some(wait) = reserved.as_mut().err().and_then(|shortage| shortage.wait.take()).filter(|_| may_wait) {
-            return Ok(Admission::Wait(wait));
+            return Ok(BudgetAdmission::Wait(wait));
         }
         // The last call of a budget takes what this node has, because other rights may be lost.
         if reserved.is_err()
@@ -125,7 +125,7 @@ impl ExchangeBudgets {
         for it in applied.iter().filter(|_| reservation.needs_name) {
             counters.set_name(it.budget.subject, &[it.budget.limit], || rules.name(it, exchange, call.names));
         }
-        Ok(Admission::Held(BudgetHold {
+        Ok(BudgetAdmission::Held(BudgetHold {
             budgets: self.clone(),
             reservation,
             measures: applied.iter().map(|it| it.limit.measure).collect(),

@@ -10,7 +10,7 @@ use tidegate_core::plugin::tools::outbound::HttpCall;
 use tidegate_core::plugin::{Exchange, Resume, Step};
 use tokio::time::Instant;
 
-use crate::ai::budget::admission::{Admission, BudgetHold, ExchangeBudgets, PlannedCall};
+use crate::ai::budget::admission::{BudgetAdmission, BudgetHold, ExchangeBudgets, PlannedCall};
 use crate::ai::budget::policy::CallNames;
 use crate::ai::call::answer::AnswerPlan;
 use crate::ai::call::compose::{Composition, apply_options};
@@ -89,16 +89,19 @@ impl Draft {
         {
             self.cloud = (&mut credential).now_or_never();
             if self.cloud.is_none() {
-                return resume_after(credential.map(move |found| Self { cloud: Some(found), ..self }).boxed_local(), then);
+                return resume_after(
+                    credential.map(move |found| Self { cloud: Some(found), ..self }).boxed_local(),
+                    then,
+                );
             }
         }
         if let Some(Err(reason)) = &self.cloud {
             return then(exchange, Err(Refusal::internal(reason)));
         }
         let hold = match self.admit(exchange) {
-            Ok(Admission::Unlimited) => None,
-            Ok(Admission::Held(hold)) => Some(hold),
-            Ok(Admission::Wait(mut wait)) => {
+            Ok(BudgetAdmission::Unlimited) => None,
+            Ok(BudgetAdmission::Held(hold)) => Some(hold),
+            Ok(BudgetAdmission::Wait(mut wait)) => {
                 let until = self.waits_until.unwrap_or_else(Instant::now);
                 return resume_after(
                     async move { tokio::time::timeout_at(until, wait.changed()).map(|_| self).await }.boxed_local(),
@@ -111,9 +114,9 @@ impl Draft {
         then(exchange, prepared)
     }
 
-    fn admit(&mut self, exchange: &mut Exchange<'_>) -> Result<Admission, Refusal> {
+    fn admit(&mut self, exchange: &mut Exchange<'_>) -> Result<BudgetAdmission, Refusal> {
         let Some(budgets) = exchange.extensions.find::<ExchangeBudgets>().cloned() else {
-            return Ok(Admission::Unlimited);
+            return Ok(BudgetAdmission::Unlimited);
         };
         let now = Instant::now();
         let may_wait = now < *self.waits_until.get_or_insert(now + budgets.rules.strict_wait);
