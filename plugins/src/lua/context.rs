@@ -193,13 +193,14 @@ impl LuaContext {
         let table = lua.create_table()?;
         let key = lua.create_registry_value(&table)?;
         self.0.values.get_or_init(|| key);
-        self.0.state.get_or_init(|| lua.weak());
+        let data: Rc<dyn std::any::Any> = crate::lua::engine::state::StateData::of(lua)?;
+        self.0.state.get_or_init(|| (lua.weak(), data));
         Ok(table)
     }
 
     /// Returns the table of `values` if it exists, with the state that must outlive it.
     pub(super) fn existing_values(&self) -> Option<(Lua, Table)> {
-        let (key, lua) = (self.0.values.get()?, self.0.state.get()?.try_upgrade()?);
+        let (key, lua) = (self.0.values.get()?, self.0.state.get()?.0.try_upgrade()?);
         let table = lua.registry_value(key).ok()?;
         Some((lua, table))
     }
