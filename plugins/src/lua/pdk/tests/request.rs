@@ -203,3 +203,23 @@ fn forwarded_and_declared_variables_are_set() {
     check_error("ngx.var.host = 'a'", "variable \"host\" not changeable");
     check_error("ngx.var.tenant = 'a'", "not found for writing; declare it with the setting nginx_proxy_set = $tenant");
 }
+
+#[test]
+fn no_argument_causes_a_panic() {
+    // `exit` and `error` would end the loop.
+    let code = r"
+        local values = {1, -1, 1e300, 0/0, 'a', '\0\255', {}, {1, a = {}}, type, true}
+        local count = 0
+        for _, functions in ipairs({kong.request, kong.response, kong.service, kong.service.request, kong.client,
+            ngx.req, ngx.re, {ngx.print, ngx.http_time, ngx.cookie_time, ngx.encode_args, kong.log.set_serialize_value}}) do
+          for name, run in pairs(functions) do
+            for i = 0, (name == 'exit' or name == 'error') and -1 or #values do
+              pcall(run, values[i], values[i], values[i])
+              pcall(run, 'a', values[i], nil, values[i], values[i])
+              count = count + 1
+            end
+          end
+        end
+        return count > 700";
+    assert_eq!(result(&mut request(), code), true);
+}

@@ -74,6 +74,14 @@ fn output_ends_the_request_however_the_code_ends() {
 }
 
 #[test]
+fn output_of_code_that_failed_does_not_replace_the_error() {
+    let mut fixture = ExchangeFixture::get("/");
+    assert_eq!(describe(&step(&mut fixture, "ngx.say('a') error('b')")), "fail");
+    filter(&mut fixture, "return");
+    assert!(fixture.exchange().extensions.find::<ResponseOverride>().is_none());
+}
+
+#[test]
 fn log_members_are_added_or_replaced_on_condition() {
     let mut fixture = ExchangeFixture::get("/");
     let code = "for _, mode in ipairs({'add', 'replace'}) do
