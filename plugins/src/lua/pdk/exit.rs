@@ -18,7 +18,7 @@ use crate::lua::context::LuaContext;
 use crate::lua::engine::arguments::{LuaArguments, LuaResult, failure, nothing, one};
 use crate::lua::engine::current::with_request;
 use crate::lua::engine::host_function::{HostFunction, function, plain};
-use crate::lua::pdk::headers::{HeaderValues, dashed, header_value, kong_headers};
+use crate::lua::pdk::headers::{FieldValues, dashed, header_value, kong_headers};
 use crate::lua::pdk::json::encode_body;
 use crate::lua::pdk::phases::{REQUEST_BODY, UNTIL_HEAD_SENT};
 use crate::lua::pdk::response::{print, status};
@@ -146,7 +146,7 @@ fn header_list(headers: &Value) -> LuaResult<ResponseHeaders> {
         _ => return Err(failure("headers must be a nil or table")),
     };
     let named = kong_headers(table)?.into_iter().map(|(name, values)| (dashed(name), values));
-    let lines = |(name, values): (HeaderName, HeaderValues)| values.into_iter().map(move |value| (name.clone(), value));
+    let lines = |(name, values): (HeaderName, FieldValues)| values.into_iter().map(move |value| (name.clone(), value));
     Ok(named.filter(|(name, _)| is_changeable(name)).flat_map(lines).collect())
 }
 
@@ -182,10 +182,10 @@ fn replace_response(call: &mut LuaCall<'_, '_>, response: PluginResponse) {
     };
     call.set_response_status(status);
     for name in headers.iter().map(|(name, _)| name).chain([&CONTENT_ENCODING]) {
-        call.change_response_header(name, HeaderValues::new(), EarlierValues::Replaced);
+        call.change_response_header(name, FieldValues::new(), EarlierValues::Replaced);
     }
     for (name, value) in headers {
-        call.change_response_header(&name, HeaderValues::from_buf([value]), EarlierValues::Kept);
+        call.change_response_header(&name, FieldValues::from_buf([value]), EarlierValues::Kept);
     }
     call.exchange.extensions.insert(if status == NO_RESPONSE {
         ResponseOverride::Abort

@@ -10,14 +10,14 @@ use crate::lua::engine::current::worker_data;
 use crate::lua::pdk::values::{add_member, listed, scalar_text, type_of};
 
 /// The values of one header. Without any, the header is removed.
-pub(super) type HeaderValues = SmallVec<[HeaderValue; 1]>;
+pub(super) type FieldValues = SmallVec<[HeaderValue; 1]>;
 
 /// The metatable with which a table of headers finds a name in any case, and with `_` in place of `-`.
 #[derive(Default)]
 pub(super) struct HeaderTables(pub(super) std::cell::OnceCell<Table>);
 
 /// Returns the name and the values for a function of `kong`, which takes a string, number, boolean or list of strings.
-pub(super) fn kong_header(name: &Value, value: &Value) -> LuaResult<(HeaderName, HeaderValues)> {
+pub(super) fn kong_header(name: &Value, value: &Value) -> LuaResult<(HeaderName, FieldValues)> {
     let parsed = header_name(name)?;
     let quoted = || format!("{:?}", name.to_string().unwrap_or_default());
     let values = match value {
@@ -32,8 +32,8 @@ pub(super) fn kong_header(name: &Value, value: &Value) -> LuaResult<(HeaderName,
             };
             list.sequence_values().map(item).collect::<LuaResult<_>>()?
         }
-        Value::String(text) => HeaderValues::from_buf([header_value(&text.as_bytes())?]),
-        other => HeaderValues::from_buf([header_value(&scalar_text(other).ok_or_else(|| {
+        Value::String(text) => FieldValues::from_buf([header_value(&text.as_bytes())?]),
+        other => FieldValues::from_buf([header_value(&scalar_text(other).ok_or_else(|| {
             let expected = "array of string, string, number or boolean";
             failure(format!("invalid header value for {}: got {}, expected {expected}", quoted(), type_of(other)))
         })?)?]),
@@ -42,12 +42,12 @@ pub(super) fn kong_header(name: &Value, value: &Value) -> LuaResult<(HeaderName,
 }
 
 /// Returns all headers of a table for a function of `kong`.
-pub(super) fn kong_headers(headers: &Table) -> LuaResult<Vec<(HeaderName, HeaderValues)>> {
+pub(super) fn kong_headers(headers: &Table) -> LuaResult<Vec<(HeaderName, FieldValues)>> {
     headers.pairs::<Value, Value>().map(|pair| pair.and_then(|(name, value)| kong_header(&name, &value))).collect()
 }
 
 /// Returns the values for a function of `ngx`, which removes a header whose value is nil or empty.
-pub(super) fn nginx_values(value: &Value) -> LuaResult<HeaderValues> {
+pub(super) fn nginx_values(value: &Value) -> LuaResult<FieldValues> {
     let text = |value: &Value| {
         scalar_text(value).ok_or_else(|| failure(format!("invalid header value: got {}", type_of(value))))
     };

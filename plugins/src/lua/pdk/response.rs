@@ -11,7 +11,7 @@ use crate::lua::engine::arguments::{LuaArguments, LuaResult, bytes, failure, not
 use crate::lua::engine::host_function::{HostFunction, plain};
 use crate::lua::pdk::formats;
 use crate::lua::pdk::headers::{
-    HeaderValues, dashed, first_value, header_name, headers_table, kong_header, kong_headers, nginx_values,
+    FieldValues, dashed, first_value, header_name, headers_table, kong_header, kong_headers, nginx_values,
 };
 use crate::lua::pdk::phases::{BODY_FILTER, REQUEST, RESPONSE, SERVICE_RESPONSE, UNTIL_HEAD_SENT};
 use crate::lua::pdk::response_head::EarlierValues;
@@ -54,7 +54,7 @@ pub(super) const FUNCTIONS: &[HostFunction] = &[
     plain("kong.response.clear_header", |_, arguments| {
         change(EarlierValues::Replaced, || {
             let name = HeaderName::from_bytes(&string(arguments, 0, "header name")?).ok();
-            Ok(name.map(|name| (name, HeaderValues::new())))
+            Ok(name.map(|name| (name, FieldValues::new())))
         })
     }),
     plain("kong.response.get_raw_body", |lua, _| with_chunk(|chunk| optional_bytes(lua, whole_body(chunk)?))),
@@ -166,7 +166,7 @@ fn ignored(what: &str) -> LuaResult {
     nothing()
 }
 
-fn change<H: IntoIterator<Item = (HeaderName, HeaderValues)>>(
+fn change<H: IntoIterator<Item = (HeaderName, FieldValues)>>(
     earlier: EarlierValues,
     headers: impl FnOnce() -> LuaResult<H>,
 ) -> LuaResult {

@@ -9,7 +9,7 @@ use tidegate_core::plugin::exchange::response_control::ResponseInPhase;
 use crate::decode::header_config::is_changeable;
 use crate::lua::call::{LuaCall, LuaPhase};
 use crate::lua::context::LuaContext;
-use crate::lua::pdk::headers::HeaderValues;
+use crate::lua::pdk::headers::FieldValues;
 
 /// What becomes of the earlier values of a header that is changed.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -71,7 +71,7 @@ impl LuaCall<'_, '_> {
     }
 
     /// Changes a header of the response, unless it describes the connection or the length of the body.
-    pub(super) fn change_response_header(&mut self, name: &HeaderName, values: HeaderValues, earlier: EarlierValues) {
+    pub(super) fn change_response_header(&mut self, name: &HeaderName, values: FieldValues, earlier: EarlierValues) {
         if !is_changeable(name) {
             return;
         }

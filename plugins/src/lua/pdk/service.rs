@@ -15,7 +15,7 @@ use crate::lua::context::LuaContext;
 use crate::lua::engine::arguments::{LuaArguments, LuaResult, failure, nil_and, nothing, one};
 use crate::lua::engine::host_function::{HostFunction, plain};
 use crate::lua::pdk::constants::METHODS;
-use crate::lua::pdk::headers::{HeaderValues, header_name, kong_header, kong_headers, nginx_values};
+use crate::lua::pdk::headers::{FieldValues, header_name, kong_header, kong_headers, nginx_values};
 use crate::lua::pdk::phases::{ACCESS, AllowedPhases, REQUEST, REWRITE_ACCESS, UNTIL_FORWARDED};
 use crate::lua::pdk::query::encode_arguments;
 use crate::lua::pdk::values::{integer, is_true, string};
@@ -111,7 +111,7 @@ pub(super) const FUNCTIONS: &[HostFunction] = &[
     plain("kong.service.request.clear_header", |_, arguments| {
         edit(REWRITE_ACCESS, |exchange| {
             if let Ok(name) = HeaderName::from_bytes(&string(arguments, 0, "header")?) {
-                set_header(exchange, &name, HeaderValues::new());
+                set_header(exchange, &name, FieldValues::new());
             }
             Ok(())
         })
@@ -205,7 +205,7 @@ fn set_one_header(lua: &Lua, arguments: &LuaArguments) -> LuaResult {
 }
 
 /// Replaces all values of a header. Those that describe the connection or the length of the body remain.
-fn set_header(exchange: &mut Exchange<'_>, name: &HeaderName, values: HeaderValues) {
+fn set_header(exchange: &mut Exchange<'_>, name: &HeaderName, values: FieldValues) {
     let mut values = values.into_iter();
     if *name == HOST {
         exchange.request_edits.host = values.next();
