@@ -8,7 +8,7 @@ use crate::admin::console::parts::{self, Tone};
 use crate::admin::console::visit::Visit;
 
 /// The entries of the navigation, each with its label, its URL path, and the SVG path of its 16 by 16 icon.
-const NAVIGATION: [(Section, &str, &str, &str); 8] = [
+const NAVIGATION: [(Section, &str, &str, &str); 9] = [
     (
         Section::Cluster,
         "Cluster",
@@ -17,6 +17,7 @@ const NAVIGATION: [(Section, &str, &str, &str); 8] = [
     ),
     (Section::Limits, "Limits", "/console/limits", "M3.4 13a6 6 0 1 1 9.2 0M8 9.5l2.5-3"),
     (Section::Traffic, "Traffic", "/console/traffic", "M1.5 8h3l2-5 3 10 2-5h3"),
+    (Section::Models, "Models", "/console/models", "M2.5 3h11v8h-6l-3 2.5V11h-2zM5.5 7h5"),
     (
         Section::Upstreams,
         "Upstreams",

@@ -16,6 +16,7 @@ pub(crate) enum Section {
     Cluster,
     Limits,
     Traffic,
+    Models,
     Upstreams,
     Requests,
     Explain,

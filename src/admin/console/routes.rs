@@ -1,7 +1,7 @@
 //! The paths of the console, and the handler of each.
 
 use crate::admin::console::page::{ApiAnswer, Outcome};
-use crate::admin::console::pages::{audit, cluster, config, explain, limits, requests, traffic, upstreams};
+use crate::admin::console::pages::{audit, cluster, config, explain, limits, models, requests, traffic, upstreams};
 use crate::admin::console::visit::Visit;
 
 pub(super) async fn respond(visit: &Visit) -> Outcome {
@@ -22,6 +22,7 @@ pub(super) async fn respond(visit: &Visit) -> Outcome {
         (false, ["requests", "events"]) => requests::events(visit).await,
         (false, ["explain"]) => explain::page(visit).await,
         (_, ["config", below @ ..]) => config::respond(visit, below).await,
+        (false, ["models"]) => models::show(visit).await,
         (false, ["audit"]) => audit::changes(visit).await,
         (false, ["audit", "conflicts"]) => audit::conflicts(visit).await,
         _ => Err(ApiAnswer::not_found()),

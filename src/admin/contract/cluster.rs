@@ -63,6 +63,14 @@ pub(crate) const SHADOW: PathOperations = &[ApiOperation::own(
 )
 .query(&[optional("plugin", Text, "The id of the only plugin to show."), SIZE])];
 
+pub(crate) const MODELS: PathOperations = &[ApiOperation::own(
+    "GET",
+    "get_model_usage",
+    "Shows tokens and cost of the calls to language models by model and by consumer, summed over all nodes.",
+    &[json(200, "The sums, those with the highest cost first.", MODEL_REPORT)],
+)
+.query(&[optional("hours", Integer, "The number of hours of the clock, with the current one: 1 to 24."), SIZE])];
+
 pub(crate) const BEGIN_STRICT: PathOperations = &[ApiOperation::own(
     "POST",
     "begin_strict_limits",
@@ -288,6 +296,52 @@ const SHADOW_REFUSALS: JsonShape = Named(
         member("regions", Map(&Integer), "These requests by region."),
         member("first_at", Integer, "The time of the first of them in Unix seconds."),
         member("last_at", Integer, "The time of the last of them in Unix seconds."),
+    ]),
+);
+
+const MODEL_REPORT: JsonShape = Named(
+    "ModelReport",
+    &Object(&[
+        member("hours", Integer, "The number of hours."),
+        member("total", MODEL_FIGURES, "The sum of all calls."),
+        member("models", List(&MODEL_SUM), "One element for each model."),
+        member("consumers", List(&CONSUMER_MODEL_SUM), "One element for each consumer and model."),
+        member("missing", List(&Text), "The ids of the alive nodes that did not answer in time."),
+    ]),
+);
+
+const PROVIDER: JsonMember = member("provider", Text, "The provider of the model.");
+const MODEL: JsonMember = member("model", Text, "The requested model.");
+const MODEL_USAGE: JsonMember = member("usage", MODEL_FIGURES, "The sum of the calls.");
+const MODEL_SUM: JsonShape = Named("ModelSum", &Object(&[PROVIDER, MODEL, MODEL_USAGE]));
+
+const CONSUMER_MODEL_SUM: JsonShape = Named(
+    "ConsumerModelSum",
+    &Object(&[
+        member(
+            "consumer",
+            Nullable(&Object(&[
+                member("id", Uuid, "The id of the consumer."),
+                member("name", Nullable(&Text), "Its `username` or `custom_id`; null if it was deleted."),
+            ])),
+            "The consumer; null for calls without one.",
+        ),
+        PROVIDER,
+        MODEL,
+        MODEL_USAGE,
+    ]),
+);
+
+const MODEL_FIGURES: JsonShape = Named(
+    "ModelFigures",
+    &Object(&[
+        member("requests", Integer, "The number of calls."),
+        member("prompt_tokens", Integer, "All tokens of the input."),
+        member("completion_tokens", Integer, "All tokens of the output."),
+        member("cached_tokens", Integer, "The part of the input that the provider read from its cache."),
+        member("cache_write_tokens", Integer, "The part of the input that the provider wrote to its cache."),
+        member("reasoning_tokens", Integer, "The part of the output that was reasoning."),
+        member("cost", Number, "The cost by the configured prices."),
     ]),
 );
 

@@ -12,6 +12,7 @@ pub(super) mod kind_endpoints;
 pub(super) mod limits;
 mod log_level;
 pub(super) mod metrics;
+pub(super) mod models;
 pub(super) mod of_plugins;
 pub(crate) mod overview;
 pub(super) mod schemas;

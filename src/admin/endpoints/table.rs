@@ -19,8 +19,8 @@ use crate::admin::endpoints::config::{self, ConfigLoader};
 use crate::admin::endpoints::info::{self, NodeInfo};
 use crate::admin::endpoints::usage::{self, UsageAction};
 use crate::admin::endpoints::{
-    acme, audit, batch, cluster, explain, kind_endpoints, limits, log_level, metrics, of_plugins, overview, schemas,
-    shadow, strict, tags, tail, traffic,
+    acme, audit, batch, cluster, explain, kind_endpoints, limits, log_level, metrics, models, of_plugins, overview,
+    schemas, shadow, strict, tags, tail, traffic,
 };
 use crate::admin::entities::{AdminRequest, EntityApi};
 use crate::admin::handles::AdminHandles;
@@ -58,6 +58,9 @@ static TABLE: &[FixedEndpoint] = &[
     }),
     awaited("/cluster/limits/shadow", of_cluster::SHADOW, |call| {
         async move { shadow::list(call.handles, &call.request.query).await }.boxed()
+    }),
+    awaited("/cluster/models", of_cluster::MODELS, |call| {
+        async move { models::show(call.handles, &call.request.query).await }.boxed()
     }),
     direct("/cluster/nodes/{node_id}", of_cluster::REMOVE, |call| cluster::remove(call.handles, call.key())),
     awaited("/cluster/strict", of_cluster::BEGIN_STRICT, |call| {

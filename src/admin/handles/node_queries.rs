@@ -23,6 +23,8 @@ pub(crate) enum Topic {
     Traffic,
     Requests,
     Audit,
+    /// Calls to language models. The argument is the number of hours.
+    Models,
     /// Answered from the counters, by `endpoints::shadow`.
     Shadow,
     /// These three are answered by `endpoints::overview`.
@@ -54,6 +56,7 @@ impl Topic {
             Self::Traffic => "traffic",
             Self::Requests => "requests",
             Self::Audit => "audit",
+            Self::Models => "models",
             Self::Shadow => "shadow",
             Self::Timeline => "timeline",
             Self::Counters => "fullest_counters",
@@ -64,7 +67,7 @@ impl Topic {
 
 impl NodeQueries {
     pub(crate) fn stream(&self, topic: &str, arguments: &[u8]) -> BoxStream<'static, Value> {
-        let topics = [Topic::Traffic, Topic::Requests, Topic::Audit];
+        let topics = [Topic::Traffic, Topic::Requests, Topic::Audit, Topic::Models];
         match topics.into_iter().find(|known| known.name() == topic) {
             Some(Topic::Traffic) => match serde_json::from_slice::<TrafficQuery>(arguments) {
                 Ok(query) => self.traffic(&query),
@@ -77,6 +80,12 @@ impl NodeQueries {
             Some(Topic::Audit) => {
                 let entries = self.audit.all();
                 let parts: Vec<_> = entries.chunks(PART_LEN).map(|part| json!(part)).collect();
+                stream::iter(parts).boxed()
+            }
+            Some(Topic::Models) => {
+                let hours = serde_json::from_slice(arguments).unwrap_or(0);
+                let uses = self.traffic.models().uses(unix_s().unsigned_abs(), hours);
+                let parts: Vec<_> = uses.chunks(PART_LEN).map(|part| json!(part)).collect();
                 stream::iter(parts).boxed()
             }
             Some(Topic::Shadow | Topic::Timeline | Topic::Counters | Topic::Upstreams) | None => {

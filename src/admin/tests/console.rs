@@ -12,7 +12,7 @@ use crate::admin::tests::cluster::member;
 use crate::admin::tests::{AdminTestNode, AdminTestResponse, request, send_to};
 use crate::cluster::core::view::{Member, MemberState};
 
-const PAGES: [&str; 4] = ["/console", "/console/limits", "/console/traffic", "/console/upstreams"];
+const PAGES: [&str; 5] = ["/console", "/console/models", "/console/limits", "/console/traffic", "/console/upstreams"];
 
 fn guarded() -> AdminTestNode {
     AdminTestNode::with(false, |options| {
@@ -169,12 +169,15 @@ async fn live_page_is_sent_when_it_changes_and_streams_are_limited() {
 async fn overview_names_the_nodes_that_do_not_answer() {
     let node = AdminTestNode::new();
     *node.cluster.peers.lock().unwrap() = vec![member("old", MemberState::Alive), member("gone", MemberState::Dead)];
-    for path in ["/cluster/traffic/timeline", "/cluster/limits/fullest", "/cluster/upstreams"] {
+    for path in ["/cluster/traffic/timeline", "/cluster/limits/fullest", "/cluster/upstreams", "/cluster/models"] {
         node.call(&format!("GET {path}"), Value::Null).await.check(200, json!({ "missing": ["old"] }));
     }
-    for (path, status) in
-        [("traffic/timeline?window=901", 400), ("traffic?sort=name", 400), ("upstreams?upstream=x", 404)]
-    {
+    for (path, status) in [
+        ("traffic/timeline?window=901", 400),
+        ("traffic?sort=name", 400),
+        ("models?hours=25", 400),
+        ("upstreams?upstream=x", 404),
+    ] {
         assert_eq!(node.call(&format!("GET /cluster/{path}"), Value::Null).await.status, status, "{path}");
     }
 }
