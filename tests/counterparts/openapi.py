@@ -23,7 +23,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from jsonschema import Draft202012Validator, ValidationError, validators
 from openapi_spec_validator import OpenAPIV31SpecValidator
 
-MODEL = {"route_type": "llm/v1/chat", "model": {"provider": "openai"}}
+MODEL = {"route_type": "llm/v1/chat", "model": {"provider": "openai", "options": {"upstream_url": "http://127.0.0.1:9"}}}
 LLM = MODEL | {"auth": {"header_name": "Authorization", "header_value": "{vault://env/key}"}}
 LOG_SERVER = {"host": "127.0.0.1", "port": 9}
 # The plugins that cannot do without a config. Their entities are disabled, and written with `dry_run`.
@@ -34,6 +34,8 @@ CONFIGS = {
     "ai-prompt-guard": {"allow_patterns": ["a"]},
     "ai-prompt-template": {"templates": [{"name": "a", "template": "b"}]},
     "ai-proxy": LLM,
+    "ai-proxy-advanced": {"targets": [LLM]},
+    "ai-rate-limiting-advanced": {"policies": [{"limits": [{"limit": 5, "window_size": 60}]}]},
     "ai-request-transformer": {"prompt": "a", "llm": LLM},
     "ai-response-transformer": {"prompt": "a", "llm": LLM},
     "azure-functions": {"appname": "a", "functionname": "b"},

@@ -96,13 +96,11 @@ fn play_file(
 ) -> Vec<ScenarioResult> {
     let document = read(path);
     let topic = document["topic"].as_str().unwrap_or_default().to_owned();
-    // Plugins that cannot run yet are stored, so that the scenarios test their schemas.
-    let store_plugins = ("unsupported_plugins".to_owned(), "store".to_owned());
     let [http1, tls, http2, stream, stream_tls] = std::array::from_fn(|_| free_address());
     let listeners = ("proxy_listen".to_owned(), format!("{http1}, {tls} ssl http2, {http2} http2"));
     let streams = ("stream_listen".to_owned(), format!("{stream}, {stream_tls} ssl"));
     let traces = ("tracing_instrumentations".to_owned(), "all".to_owned());
-    let mut node = Node::new(settings().into_iter().chain([store_plugins.clone(), listeners, streams, traces]));
+    let mut node = Node::new(settings().into_iter().chain([listeners, streams, traces]));
     (node.proxy, node.proxytls) = (http1, tls);
     node.start();
     node.wait_ready(START_LIMIT);
@@ -125,7 +123,7 @@ fn play_file(
         // A node without any entity is not ready.
         let configuration = "{_format_version: '3.0', consumers: [{username: first}]}";
         let configuration = ("declarative_config_string".to_owned(), configuration.to_owned());
-        Node::started([("database".to_owned(), "off".to_owned()), configuration, store_plugins])
+        Node::started([("database".to_owned(), "off".to_owned()), configuration])
     });
     if let Some(node) = &dbless {
         clients.insert("dbless", Client::new(node.admin, false));

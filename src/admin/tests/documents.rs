@@ -10,7 +10,7 @@ use tidegate_plugins::bundled;
 
 use crate::admin::tests::{AdminTestNode, AdminTestResponse, request};
 use crate::entity::declare::{Check, Field, FieldType};
-use crate::entity::kind::plugin_declaration::{Plugins, UnsupportedPlugins};
+use crate::entity::kind::plugin_declaration::Plugins;
 use crate::entity::syntax::x509::test_keys::{EC_CERTIFICATE, EC_KEY};
 use crate::entity::{Doc, Kind};
 
@@ -126,9 +126,8 @@ fn choices() -> impl Strategy<Value = Choices> {
     prop::collection::vec(any::<u8>(), 0..300).prop_map(|bytes| Choices(bytes.into_iter()))
 }
 
-/// Plugins that can all be enabled, also those that this version cannot run.
 fn plugins() -> Plugins {
-    bundled::declarations().with_policy(UnsupportedPlugins::Store)
+    bundled::declarations()
 }
 
 /// Adds the pairs of a form with the same values, such as `config.a[1]=b`.

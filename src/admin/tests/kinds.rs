@@ -299,7 +299,8 @@ async fn validation_has_the_refusals_and_warnings_of_a_write() {
         (UnsupportedPlugins::Refuse, "upstreams", json!({ "name": "u", "tags": ["slow-start:x"] }), true, true),
         (UnsupportedPlugins::Refuse, "routes", json!({ "headers": { "x-v": [] } }), false, false),
     ] {
-        let node = AdminTestNode::with_plugins(false, bundled::declarations().with_policy(policy), |_| {});
+        let plugins = bundled::declarations().with_unsupported(["ai-prompt-guard"]).with_policy(policy);
+        let node = AdminTestNode::with_plugins(false, plugins, |_| {});
         let validated = node.call(&format!("POST /schemas/{kind}/validate"), entity.clone()).await;
         let written = node.call(&format!("POST /{kind}"), entity.clone()).await;
         assert_eq!((validated.status, written.status), if is_valid { (200, 201) } else { (400, 400) }, "{entity}");

@@ -27,9 +27,9 @@ const UNCHANGED: Changes = Changes { created: 0, updated: 0, deleted: 0 };
 /// build.
 const CONSUMERS: usize = if cfg!(debug_assertions) { 1_000 } else { 10_000 };
 
-/// Returns the settings of a node that also stores plugins which it cannot run.
+/// Returns the settings of a node with this database.
 fn store_all(database: &str) -> Vec<(String, String)> {
-    vec![("database".into(), database.into()), ("unsupported_plugins".into(), "store".into())]
+    vec![("database".into(), database.into())]
 }
 
 #[test]

@@ -19,7 +19,7 @@ const VALUES: &[(&str, &str)] = &[
     ("logs_endpoint", r#""http://backend.test/path""#),
     ("proxy_url", r#""http://backend.test/""#),
     ("traces_endpoint", r#""http://backend.test/path""#),
-    ("upstream_url", r#""http://backend.test/path""#),
+    ("upstream_url", r#""http://127.0.0.1:9/path""#),
     ("uri", r#""/path""#),
     ("url", r#""http://backend.test/path""#),
     // No provider is called.
@@ -33,6 +33,10 @@ const URL_ENDINGS: &[&str] = &["issuer", "_endpoint", "_proxy", "_uri", "_uris"]
 /// other.
 const EXCEPTIONS: &[(&str, &str)] = &[
     ("acl", r#"{ "deny": null }"#),
+    (
+        "ai-rate-limiting-advanced",
+        r#"{ "policies": null, "path": "/path", "request_prompt_count_function": null, "custom_cost_count_function": null }"#,
+    ),
     ("ip-restriction", r#"{ "allow": ["192.0.2.0/24"], "deny": ["2001:db8::1"] }"#),
     ("rate-limiting", r#"{ "path": "/path", "limit_by": "path" }"#),
     // decK refuses `consumer_groups`, whatever the gateway is.
@@ -52,6 +56,7 @@ const NEEDED: &[(&str, &str)] = &[
     ("ai-prompt-decorator", "prompts"),
     ("ai-prompt-guard", "allow_patterns"),
     ("ai-proxy", "model"),
+    ("ai-rate-limiting-advanced", "llm_providers"),
     ("ai-request-transformer", "llm"),
     ("ai-response-transformer", "llm"),
     ("connection-limiting", "open"),

@@ -29,7 +29,7 @@ NUMBERS = [0, 2.5, 7, 418, 4096]
 LUA = '\n-- a, "b"\nlocal a = 1\n\n\tif a < 2 then return end\n'
 MODEL = {
     "route_type": "llm/v1/chat",
-    "model": {"provider": "openai"},
+    "model": {"provider": "openai", "options": {"upstream_url": "http://127.0.0.1:9"}},
     "auth": {"header_name": "a", "header_value": "b"},
 }
 LIMITS = {"limit": [5], "window_size": [60]}
@@ -43,6 +43,8 @@ CONFIGS: dict[str, dict[str, Any]] = {
     "ai-prompt-guard": {"allow_patterns": ["a, b"]},
     "ai-prompt-template": {"templates": [{"name": "a", "template": LUA}]},
     "ai-proxy": MODEL,
+    "ai-proxy-advanced": {"targets": [MODEL]},
+    "ai-rate-limiting-advanced": {"policies": [{"limits": [{"limit": 5, "window_size": 60}]}]},
     "ai-request-transformer": {"prompt": LUA, "llm": MODEL},
     "ai-response-transformer": {"prompt": LUA, "llm": MODEL},
     "azure-functions": {"appname": "a", "functionname": "b"},
@@ -178,7 +180,7 @@ def check_the_form_of_each_plugin_keeps_its_values(console: Console) -> None:
     service = {"id": console.admin("POST", "/services", {"name": "all-plugins", "host": "round.test"})["id"]}
     for name in console.admin("GET", "/plugins/enabled")["enabled_plugins"]:
         fields = dict(members(console.admin("GET", f"/schemas/plugins/{name}")))
-        # Disabled, because the node refuses to enable the plugins that it cannot run.
+        # Disabled, so that no plugin contacts anything.
         plugin = {"name": name, "enabled": False, "config": CONFIGS.get(name, {})}
         if "service" not in fields:
             plugin["service"] = service

@@ -88,7 +88,6 @@ fn configurations_of_the_ingress_controller_load() {
             ("database", "off"),
             ("declarative_config_string", "{_format_version: '3.0', consumers: [{username: first}]}"),
             ("router_flavor", flavor),
-            ("unsupported_plugins", "store"),
         ]);
         for path in files {
             let body = json!({ "config": std::fs::read_to_string(path).expect("a readable file") });

@@ -29,9 +29,7 @@ const INTRODUCTION: &str = "\
 Each name links to the fields of the plugin's `config`. A node serves the same descriptions at `/schemas/plugins/NAME`.
 Plugins with a higher priority run first, so the table is in the order of execution.
 
-The Admin API checks the configuration of a plugin that does not run, and refuses it while it is enabled. With
-`unsupported_plugins = store`, it is stored without effect. [Move from Kong](../from-kong.md) lists the differences from
-Kong's plugins.
+[Move from Kong](../from-kong.md) lists the differences from Kong's plugins.
 
 ";
 
@@ -46,12 +44,11 @@ const DEFAULT_LEN_MAX: usize = 120;
 
 #[test]
 fn the_reference_of_plugins_is_current() {
-    let mut index = INTRODUCTION.to_owned() + &table_head(&["plugin", "priority", "runs", "purpose"]);
+    let mut index = INTRODUCTION.to_owned() + &table_head(&["plugin", "priority", "purpose"]);
     for plugin in PLUGINS {
         let PluginDeclaration { name, priority, .. } = plugin.declaration;
         let link = format!("[`{name}`](plugins/{}.md#{name})", category(name));
-        let runs = if plugin.build.is_some() { "yes" } else { "no" };
-        index += &row(&[&link, &priority.to_string(), runs, of_plugin(name, "").unwrap()]);
+        index += &row(&[&link, &priority.to_string(), of_plugin(name, "").unwrap()]);
     }
     assert_current("docs/reference/plugins.md", &index);
     for (folder, title) in CATEGORIES {
@@ -75,13 +72,12 @@ fn category(name: &str) -> &'static str {
 
 fn section(plugin: &PluginDefinition) -> String {
     let PluginDeclaration { name, priority, scopes, config, .. } = plugin.declaration;
-    let runs = if plugin.build.is_some() { "Runs with" } else { "**Does not run.** Has" };
     let scopes = match scopes {
         [] => "Can only be global".to_owned(),
         scopes => format!("Can be global, or limited by {}", code_list(*scopes)),
     };
     let mut text =
-        format!("\n## {name}\n\n{}\n\n{runs} priority {priority}. {scopes}.\n\n", of_plugin(name, "").unwrap());
+        format!("\n## {name}\n\n{}\n\nRuns with priority {priority}. {scopes}.\n\n", of_plugin(name, "").unwrap());
     text += &table_head(&["field", "type", "default", "allowed values", "description"]);
     let mut notes = Vec::new();
     let fields = nested_fields(config.fields);
