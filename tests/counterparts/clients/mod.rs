@@ -1,7 +1,8 @@
-//! Kong's clients against running nodes: decK's engine, and the tests of the client library go-kong.
+//! Clients against running nodes: decK's engine, the tests of the library go-kong, and in `ai` those of language models.
 //!
-//! Both are Go programs, built from the module in `tests/counterparts/go`.
+//! Kong's clients are Go programs, built from the module in `tests/counterparts/go`.
 
+mod ai;
 mod cases;
 mod plugins;
 pub mod program;

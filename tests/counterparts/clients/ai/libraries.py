@@ -1,0 +1,165 @@
+"""Calls every provider through a gateway with the libraries of OpenAI and Anthropic. Arguments: ADMIN_URL PROXY_URL"""
+
+import json
+import sys
+import time
+from pathlib import Path
+from typing import Any
+
+import anthropic
+import openai
+import requests
+from provider import CONTENT_TYPES, KEY, Call, add_route, frame, metric, serve, target
+
+ADMIN, PROXY = sys.argv[1:]
+PROVIDERS = json.loads((Path(__file__).parents[4] / "plugins/src/ai/tests/answers.json").read_text())
+TEXT = 'Héllo 🌍\n"}'
+SCHEMA = {"type": "object", "properties": {"city": {"type": "string"}}}
+CLIENT_KEY = "key-of-the-client"
+OPENAI = openai.OpenAI(base_url=PROXY, api_key=CLIENT_KEY, max_retries=0, timeout=30)
+ANTHROPIC = anthropic.Anthropic(base_url=PROXY, api_key=CLIENT_KEY, max_retries=0, timeout=30)
+CALLS: list[Call] = []
+ANSWERED: list[Call] = []
+
+
+async def answer(call: Call) -> None:
+    CALLS.append(call)
+    provider = next(provider for provider in PROVIDERS.values() if call.path.startswith(provider["path"]))
+    if "Refuse" in json.dumps(call.body):
+        return call.respond(429, json.dumps(provider["error"]).replace("MESSAGE", f"too many calls with {KEY}"))
+    ANSWERED.append(call)
+    if not (call.body.get("stream") or "stream" in call.path):
+        return call.respond(200, json.dumps(provider["whole"]))
+    call.begin(200, CONTENT_TYPES[provider["framing"]])
+    for name, document in provider["stream"]:
+        call.chunk(frame(provider["framing"], name, document))
+    call.chunk(b"")
+
+
+async def overloaded(call: Call) -> None:
+    call.respond(503, '{"error": {"message": "overloaded"}}')
+
+
+def ask_openai(route: str, messages: list[Any], *, streams: bool = False, has_tools: bool = True) -> list[Any]:
+    """Checks the answer, and returns the messages that continue the chat."""
+    chat = OPENAI.with_options(base_url=f"{PROXY}/{route}/v1").chat.completions
+    arguments: dict[str, Any] = {"model": "m", "messages": messages}
+    if has_tools:
+        arguments["tools"] = [{"type": "function", "function": {"name": "weather", "parameters": SCHEMA}}]
+    if streams:
+        with chat.stream(**arguments, stream_options={"include_usage": True}) as stream:
+            completion = stream.get_final_completion()
+    else:
+        completion = chat.create(**arguments)
+    choice, usage = completion.choices[0], completion.usage
+    calls = choice.message.tool_calls or []
+    assert (choice.message.content, usage.prompt_tokens, usage.completion_tokens) == (TEXT, 11, 7), completion
+    assert choice.finish_reason == ("tool_calls" if has_tools else "stop"), completion
+    called = [(call.function.name, json.loads(call.function.arguments)) for call in calls]
+    assert called == [("weather", {"city": "Paris"})] * has_tools, completion
+    return [choice.message, *({"role": "tool", "tool_call_id": call.id, "content": "sunny"} for call in calls)]
+
+
+def ask_anthropic(route: str, messages: list[Any], *, streams: bool = False, has_tools: bool = True) -> list[Any]:
+    """Checks the answer, and returns the messages that continue the chat."""
+    client = ANTHROPIC.with_options(base_url=f"{PROXY}/{route}").messages
+    arguments: dict[str, Any] = {"model": "m", "messages": messages, "max_tokens": 50}
+    if has_tools:
+        arguments["tools"] = [{"name": "weather", "input_schema": SCHEMA}]
+    if streams:
+        with client.stream(**arguments) as stream:
+            message = stream.get_final_message()
+    else:
+        message = client.create(**arguments)
+    text, *calls = message.content
+    assert (text.text, message.usage.input_tokens, message.usage.output_tokens) == (TEXT, 11, 7), message
+    assert message.stop_reason == ("tool_use" if has_tools else "end_turn"), message
+    assert [(call.name, call.input) for call in calls] == [("weather", {"city": "Paris"})] * has_tools, message
+    results = [{"type": "tool_result", "tool_use_id": call.id, "content": "sunny"} for call in calls]
+    return [{"role": "assistant", "content": message.content}, {"role": "user", "content": results}]
+
+
+LIBRARIES = {"openai": ask_openai, "anthropic": ask_anthropic}
+
+
+def user(text: str) -> list[Any]:
+    return [{"role": "user", "content": text}]
+
+
+def refusal(library: str, route: str, text: str, **options: bool) -> Any:
+    try:
+        LIBRARIES[library](route, user(text), **options)
+    except (openai.APIStatusError, anthropic.APIStatusError) as error:
+        return error
+    raise AssertionError(f"{route} has answered")
+
+
+def check_translation(library: str, name: str, url: str) -> None:
+    route, ask, has_tools = f"{library}-{name}", LIBRARIES[library], "without-tools" not in name
+    config = target(PROVIDERS[name]["model"], url, input_cost=1000, output_cost=2000)
+    add_route(ADMIN, route, {"ai-proxy": {**config, "llm_format": library}})
+    for streams in (False, True):
+        print(route, f"{streams=}", file=sys.stderr)
+        more = ask(route, user("Weather?"), streams=streams, has_tools=has_tools)
+        head = CALLS[-1].head
+        assert CLIENT_KEY not in head and ("AWS4-HMAC-SHA256" if name == "bedrock" else KEY) in head, head
+        if has_tools:
+            ask(route, user("Weather?") + more, streams=streams)
+            assert all(part in json.dumps(CALLS[-1].body) for part in ("Paris", "sunny")), CALLS[-1].body
+        error = refusal(library, route, "Refuse", streams=streams, has_tools=has_tools)
+        assert error.status_code == 429 and "too many calls" in error.response.json()["error"]["message"], error
+        assert KEY not in error.response.text, error
+
+
+def check_failover(url: str) -> None:
+    models = [PROVIDERS[name]["model"] for name in ("openai", "openai", "anthropic")]
+    urls = ["http://127.0.0.1:9", serve(overloaded), url]
+    prices = {"input_cost": 1000, "output_cost": 2000}
+    targets = [{**target(models[at], urls[at], **prices), "weight": 3 - at} for at in range(3)]
+    balancer = {"algorithm": "priority", "failover_criteria": ["error", "http_503", "non_idempotent"]}
+    add_route(ADMIN, "failover", {"ai-proxy-advanced": {"targets": targets, "balancer": balancer}})
+    for streams in (False, True):
+        ask_openai("failover", user("Weather?"), streams=streams)
+    add_route(ADMIN, "careful", {"ai-proxy-advanced": {"targets": targets, "balancer": {"algorithm": "priority"}}})
+    assert refusal("openai", "careful", "Weather?").status_code == 503, "a request that was sent is not repeated"
+    add_route(ADMIN, "away", {"ai-proxy": {**target(models[0], urls[0]), "llm_format": "anthropic"}})
+    assert refusal("anthropic", "away", "Weather?").response.json()["error"]["type"] == "api_error"
+
+
+def check_budgets(url: str) -> None:
+    proxy = target(PROVIDERS["openai"]["model"], url, input_cost=1000, output_cost=2000)
+    limit = {"name": "openai", "limit": [40], "window_size": [31_536_000]}
+    limiter = {"llm_providers": [limit], "window_type": "fixed"}
+    add_route(ADMIN, "budget", {"ai-proxy": proxy, "ai-rate-limiting-advanced": limiter})
+    assert refusal("openai", "budget", "Refuse").status_code == 429, "an error costs nothing"
+    for streams in (False, True, False):
+        ask_openai("budget", user("Weather?"), streams=streams)
+    error = refusal("openai", "budget", "Weather?")
+    assert isinstance(error, openai.RateLimitError) and error.response.headers["x-should-retry"] == "false", error
+
+    strict = {**limiter, "llm_providers": [{**limit, "limit": [2000]}], "strategy": "cluster", "guarantee": "strict"}
+    add_route(ADMIN, "strict", {"ai-proxy": proxy, "ai-rate-limiting-advanced": strict})
+    ask_openai("strict", user("Weather?"))
+    assert 16 <= CALLS[-1].body["max_tokens"] < 2000, "the answer is limited to what is left"
+    assert refusal("openai", "strict", "long " * 500).status_code == 429
+
+
+def main() -> None:
+    url = serve(answer)
+    for library in LIBRARIES:
+        for name in PROVIDERS:
+            check_translation(library, name, url)
+    check_failover(url)
+    check_budgets(url)
+    count, deadline = len(ANSWERED), time.monotonic() + 10
+    while (total := requests.get(f"{ADMIN}/cluster/models", timeout=30).json()["total"])["requests"] < count:
+        assert time.monotonic() < deadline, (total, count)
+        time.sleep(0.05)
+    counted = (total["requests"], total["prompt_tokens"], total["completion_tokens"], round(total["cost"], 6))
+    assert counted == (count, 11 * count, 7 * count, round(0.025 * count, 6)), (total, count)
+    assert metric(ADMIN, "tidegate_limits_reservations") == 0
+    assert "By consumer" in requests.get(f"{ADMIN}/console/models", timeout=30).text
+    print(json.dumps({"calls": count}))
+
+
+main()
