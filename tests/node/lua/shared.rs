@@ -115,6 +115,8 @@ fn invalidations_events_and_counts_reach_all_nodes() {
 fn a_new_declarative_configuration_empties_the_cache() {
     let (_folder, mut settings) = plugin();
     settings.push(("database".to_owned(), "off".to_owned()));
+    let first = json!({"_format_version": "3.0", "routes": [{"paths": ["/"]}]});
+    settings.push(("declarative_config_string".to_owned(), first.to_string()));
     let mut node = Node::started(settings);
     let mut load = |key: &str, loads: &str| {
         let config = json!({
