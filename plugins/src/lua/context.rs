@@ -4,7 +4,7 @@ use std::cell::{Ref, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use http::header::{HeaderMap, HeaderValue, SET_COOKIE};
+use http::header::{HeaderMap, SET_COOKIE};
 #[cfg(feature = "lua")]
 use mlua::{Lua, RegistryKey, Table, WeakLua};
 use serde_json::Value;
@@ -38,15 +38,16 @@ struct ContextData {
     log_members: RefCell<Doc>,
     /// Changes that depend on the members of the log document, which does not exist yet.
     log_edits: RefCell<Vec<LogEdit>>,
+    #[cfg(feature = "lua")]
     pdk: RefCell<PdkState>,
 }
 
 /// What the functions of `kong` and `ngx` keep about a request.
+#[cfg(feature = "lua")]
 #[derive(Default)]
-#[cfg_attr(not(feature = "lua"), expect(dead_code, reason = "only the interpreter reads it"))]
 pub(super) struct PdkState {
     /// The header `Host` that code has set.
-    pub(super) host: Option<HeaderValue>,
+    pub(super) host: Option<http::HeaderValue>,
     /// The value of `ngx.var.uri` that code has set.
     pub(super) uri: Option<Vec<u8>>,
     /// The maximum length with which the request's body was last demanded.

@@ -6,10 +6,18 @@ local concat, max, search, tostring, type = table.concat, math.max, internal.sea
 local re = {}
 ngx.re = re
 
+-- Returns the results of a search without a match: nil alone, unless `problem` says why the search is invalid.
+local function not_found(problem, ...)
+  if problem then
+    return nil, ...
+  end
+  return nil
+end
+
 function re.match(subject, pattern, options, context, result)
   local first, last, groups = search(tostring(subject), pattern, options, context and context.pos)
   if not first then
-    return nil, groups
+    return not_found(groups, groups)
   end
   if context then
     context.pos = last + 1
@@ -26,7 +34,7 @@ end
 function re.find(subject, pattern, options, context, group)
   local first, last, from, to = search(tostring(subject), pattern, options, context and context.pos, group or 0)
   if not first then
-    return nil, nil, from
+    return not_found(from, nil, from)
   end
   if context then
     context.pos = last + 1
@@ -62,7 +70,7 @@ function re.gmatch(subject, pattern, options)
     if first then
       return groups
     end
-    return nil, groups
+    return not_found(groups, groups)
   end
 end
 
