@@ -22,6 +22,8 @@ equal({ tablex.merge({ a = 1, b = 2 }, { b = 3 }), tablex.find({ "a", "b" }, "b"
 refused("read-only", pcall(function() utils.EMPTY.a = 1 end))
 equal(require("inspect") { 1, a = { b = "c" } }, '{ 1,\n  a = {\n    b = "c"\n  }\n}')
 
+equal({ _G._KONG._VERSION, ngx.location.capture }, { require("kong.meta").version })
+
 local buffer = require("string.buffer").new():put("ab", 1):putf("%02d", 2)
 equal({ #buffer, buffer:get(1), tostring(buffer:put("c")), buffer:skip(1):get(2, nil) },
   { 5, "a", "b102c", "10", "2c" })

@@ -1,0 +1,6 @@
+-- Globals that plugins and libraries read while they load.
+
+_G._KONG = { _NAME = "kong", _VERSION = kong.version }
+
+-- There are no subrequests, but lua-resty-template looks up `ngx.location.capture` even if it never calls it.
+rawset(ngx, "location", {})
