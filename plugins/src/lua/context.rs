@@ -14,13 +14,16 @@ use tidegate_core::plugin::entry::LogEntry;
 use tidegate_core::plugin::exchange::extensions::Extensions;
 use uuid::Uuid;
 
+#[cfg(feature = "lua")]
+use crate::lua::engine::state::StateData;
+
 /// The data that Lua functions keep during one exchange. Clones share the data.
 #[derive(Clone, Default)]
 pub struct LuaContext(Rc<ContextData>);
 
-/// A Lua state, and a value whose references count the users of that state.
+/// A Lua state, and its data, whose references count the users of the state.
 #[cfg(feature = "lua")]
-pub(super) type PinnedState = (WeakLua, Rc<dyn std::any::Any>);
+pub(super) type PinnedState = (WeakLua, Rc<StateData>);
 
 #[derive(Default)]
 struct ContextData {
@@ -194,7 +197,7 @@ impl LuaContext {
         let table = lua.create_table()?;
         let key = lua.create_registry_value(&table)?;
         self.0.values.get_or_init(|| key);
-        let data: Rc<dyn std::any::Any> = crate::lua::engine::state::StateData::of(lua)?;
+        let data = StateData::of(lua)?;
         self.0.state.get_or_init(|| (lua.weak(), data));
         Ok(table)
     }

@@ -10,7 +10,7 @@ use crate::lua::call::{LuaCall, LuaEnd, LuaPhase};
 use crate::lua::engine::current::{self, Origin, Phase};
 use crate::lua::engine::errors::describe;
 use crate::lua::engine::run::{self, Progress, Run};
-use crate::lua::{pdk, worker};
+use crate::lua::pdk;
 
 /// What a `LuaCall` keeps while its code waits.
 #[derive(Default)]
@@ -61,9 +61,7 @@ pub(super) fn evaluate(
     arguments: impl IntoLuaMulti,
     call: &mut LuaCall<'_, '_>,
 ) -> Result<MultiValue, String> {
-    let results = run::call_with(lua, Phase::of(&call.phase), origin, function, arguments, Some(call));
-    worker::pin(lua, call.exchange);
-    results
+    run::call_with(lua, Phase::of(&call.phase), origin, function, arguments, Some(call))
 }
 
 /// Applies what the code has left for the end of its phase.
@@ -83,7 +81,6 @@ fn advance(
     let mut call = LuaCall::new(exchange, phase, &tools.node, run.origin().instance);
     (call.printed, call.status) = (output.printed, output.status);
     let progress = proceed(&mut run, &mut call);
-    worker::pin(run.lua(), call.exchange);
     let Poll::Ready(result) = progress else { return wait(run, Output { printed: call.printed, status: call.status }) };
     match (result.and_then(|_| finish(&mut call)), call.ended) {
         (Err(reason), _) => failed(run.origin(), run.phase(), &reason),

@@ -64,15 +64,6 @@ pub(super) fn pinned(exchange: &Exchange<'_>) -> Option<Result<Lua, String>> {
     Some(state.try_upgrade().ok_or_else(|| "the Lua state was replaced during the request".to_owned()))
 }
 
-/// Ties an exchange that has Lua data to the state that has run its code.
-pub(super) fn pin(lua: &Lua, exchange: &Exchange<'_>) {
-    if let Some(context) = exchange.extensions.find::<LuaContext>().filter(|context| context.state().get().is_none())
-        && let Ok(data) = StateData::of(lua)
-    {
-        context.state().get_or_init(|| (lua.weak(), data));
-    }
-}
-
 /// Calls `hook` whenever the state of this thread was replaced.
 pub(super) fn after_reset(hook: impl Fn() + 'static) {
     WORKER.with(|worker| worker.after_reset.borrow_mut().push(Rc::new(hook)));

@@ -80,9 +80,9 @@ pub(super) struct CallUsage {
     pub(super) timers: Cell<usize>,
     /// The address of the thread's stack at which the code was last resumed.
     pub(super) stack_base: Cell<usize>,
-    /// Time for which the call ran before its last wait.
-    pub(super) earlier: Cell<Duration>,
-    /// When the code was last resumed.
+    /// Time for which the call has run until `since`.
+    pub(super) run_time: Cell<Duration>,
+    /// When the code was last resumed or checked.
     pub(super) since: Cell<Option<Instant>>,
     /// The memory in use at the last check that found it much larger, and where the code was then.
     pub(super) sampled_bytes: Cell<usize>,

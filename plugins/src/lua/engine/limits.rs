@@ -3,12 +3,12 @@
 //! Known limit: a single call of a library function is not interrupted, so `string.find` with a pattern like
 //! `.-.-.-.-x` can take long on a long text, as in Kong.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use mlua::{Lua, VmState};
 
 use crate::lua::engine::arguments::{LuaResult, failure};
-use crate::lua::engine::current::{CallData, Phase, stack_address, with_call};
+use crate::lua::engine::current::{CallData, CallUsage, Phase, stack_address, with_call};
 use crate::lua::engine::errors::{located, position};
 use crate::lua::engine::state::StateData;
 
@@ -36,6 +36,14 @@ pub(super) fn check(lua: &Lua) -> LuaResult<VmState> {
 /// The text of LuaJIT's error when an allocation fails.
 pub(super) const NO_MEMORY: &str = "not enough memory";
 
+/// Adds the time since the last check to the run time of a call, and returns the sum. One interval counts as a quarter
+/// of the limit at most, so that neither one slow library call nor a pause of the machine fails a call.
+pub(super) fn count_time(usage: &CallUsage, time_max: Duration, now: Instant) -> Duration {
+    let interval = usage.since.replace(Some(now)).map_or(Duration::ZERO, |since| now - since);
+    usage.run_time.set(usage.run_time.get() + interval.min(time_max / 4));
+    usage.run_time.get()
+}
+
 fn exceeded(lua: &Lua, state: &StateData, call: &CallData) -> Option<String> {
     let usage = &call.usage;
     let time_max =
@@ -48,7 +56,7 @@ fn exceeded(lua: &Lua, state: &StateData, call: &CallData) -> Option<String> {
     if usage.stack_base.get().abs_diff(stack_address()) > STACK_BYTES_MAX {
         return Some("stack overflow".to_owned());
     }
-    if usage.earlier.get() + usage.since.get().map_or(Duration::ZERO, |since| since.elapsed()) > time_max {
+    if count_time(usage, time_max, Instant::now()) > time_max {
         return Some(format!("the Lua code runs longer than {} ms (see lua_time_limit)", whole_ms(time_max)));
     }
     // The error of a failed allocation has no position, so the last place at which the memory grew stands in for it.

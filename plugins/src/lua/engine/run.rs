@@ -12,7 +12,7 @@ use crate::lua::engine::arguments::{LuaResult, failure};
 use crate::lua::engine::current::{CallData, Origin, Phase, WaitingThread};
 use crate::lua::engine::errors::{definition, describe, describe_value, located};
 use crate::lua::engine::host_function::wait_mark;
-use crate::lua::engine::limits::NO_MEMORY;
+use crate::lua::engine::limits::{NO_MEMORY, count_time};
 use crate::lua::engine::state::StateData;
 
 /// Maximum number of idle coroutines per state. Each takes about 1 KB.
@@ -115,9 +115,7 @@ impl Run {
     /// Waits until one of the call's coroutines can go on.
     pub(crate) async fn wait(&mut self) -> Wakeup {
         let (usage, waiting, began) = (&self.data.usage, self.data.waiting.get_mut(), Instant::now());
-        if let Some(since) = usage.since.take() {
-            usage.earlier.set(usage.earlier.get() + (began - since));
-        }
+        count_time(usage, self.state.options.run_time_max, began);
         let next = poll_fn(|context| {
             for (position, waiter) in waiting.iter_mut().enumerate() {
                 if let Poll::Ready(result) = waiter.future.as_mut().poll(context) {
@@ -130,7 +128,7 @@ impl Run {
         if self.data.phase == Phase::Timer && began.elapsed() >= TIMER_REST {
             usage.instructions.set(0);
             usage.timers.set(0);
-            usage.earlier.set(Duration::ZERO);
+            usage.run_time.set(Duration::ZERO);
         }
         wakeup.unwrap_or_else(|| Wakeup { thread: None, result: Ok(MultiValue::new()) })
     }

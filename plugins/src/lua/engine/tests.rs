@@ -144,9 +144,10 @@ fn code_cannot_evade_the_limits_or_end_the_process() {
 }
 
 #[test]
-fn the_time_limit_does_not_count_waits() {
+fn the_time_limit_counts_neither_waits_nor_all_of_one_slow_function() {
     worker::replace(LuaOptions { run_time_max: Duration::from_millis(500), ..LuaOptions::default() }).unwrap();
-    check_code("for _ = 1, 1e4 do end ngx.sleep(0.6) for _ = 1, 1e4 do end return 1", json!(1));
+    check_code("for _ = 1, 6 do ngx.sleep(0.13) for _ = 1, 1e3 do end end return 1", json!(1));
+    check_code("os.execute('sleep 0.6') for _ = 1, 1e3 do end return 1", json!(1));
 }
 
 #[test]
