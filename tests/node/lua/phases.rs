@@ -54,8 +54,7 @@ fn handlers_start_on_each_worker_and_run_in_one_order_with_bundled_plugins() {
 
     let between = ("request-transformer", json!({"add": {"headers": ["x-added:yes"]}}));
     add_route(&node, "order", &backend.url(), &[("late", json!({})), between, ("early", json!({}))]);
-    let order = get(&node, "/order").headers.into_iter().filter(|(name, _)| name.eq_ignore_ascii_case("x-order"));
-    assert_eq!(order.map(|(_, value)| value).collect::<Vec<_>>(), ["802:nil", "800:yes"]);
+    assert_eq!(get(&node, "/order").header("x-order"), Some("802:nil, 800:yes"));
 
     add_route(&node, "patched", &backend.url(), &[("cors", json!({}))]);
     assert_eq!(get(&node, "/patched").text(), "patched");

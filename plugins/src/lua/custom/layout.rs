@@ -16,7 +16,7 @@ const READ_ROCKSPEC: &str = r#"
     local rockspec, found = {}, {}
     setfenv(assert(loadfile(...)), rockspec)()
     for name, file in pairs(rockspec.build.modules) do
-      found[name] = type(file) == "string" and file:match("^%.?/?(.*%.lua)$") or nil
+      found[name:gsub("%.init$", "")] = type(file) == "string" and file:match("^%.?/?(.*%.lua)$") or nil
     end
     return found"#;
 

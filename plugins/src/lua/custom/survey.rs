@@ -49,7 +49,7 @@ fn report(lua: &Lua, name: &'static str, handler: &Path, own: &BTreeMap<String, 
             let count = schema.declaration.config.fields.len();
             PluginFinding::Works(format!("the schema loads: {count} field{}", if count == 1 { "" } else { "s" }))
         }
-        Some(Err(reason)) => PluginFinding::Missing(format!("{reason}; so the schema does not load")),
+        Some(Err(reason)) => load_failure("schema", &reason),
         None => PluginFinding::Missing(format!("{}: there is no schema.lua beside it", handler.display())),
     });
 
@@ -70,13 +70,19 @@ fn report(lua: &Lua, name: &'static str, handler: &Path, own: &BTreeMap<String, 
 fn of_handler(lua: &Lua, name: &'static str, file: &Path) -> Vec<PluginFinding> {
     let handler = match read_handler(lua, name, file) {
         Ok(handler) => handler,
-        Err(reason) => return vec![PluginFinding::Missing(format!("{reason}; so the handler does not load"))],
+        Err(reason) => return vec![load_failure("handler", &reason)],
     };
     let methods: Vec<&str> = handler.methods.iter().map(|method| HandlerMethod::ALL[*method as usize].1).collect();
     let (version, priority, methods) = (handler.version, handler.priority, methods.join(", "));
     let loads = format!("the handler loads: version {version}, priority {priority}, methods [{methods}]");
     let certificate = handler.has_certificate.then(|| format!("{}: {CERTIFICATE}", place(file, "certificate")));
     [PluginFinding::Works(loads)].into_iter().chain(certificate.map(PluginFinding::Missing)).collect()
+}
+
+/// Returns the finding about a part of a plugin that does not load, without the list of the files that `require` tried.
+fn load_failure(part: &str, reason: &str) -> PluginFinding {
+    let reason = reason.split_inclusive("' not found").next().unwrap_or(reason);
+    PluginFinding::Missing(format!("{reason}; so the {part} does not load"))
 }
 
 fn of_file(lua: &Lua, file: &Path) -> Vec<PluginFinding> {
@@ -94,14 +100,20 @@ fn of_file(lua: &Lua, file: &Path) -> Vec<PluginFinding> {
 fn finding(file: &Path, missing: &Missing) -> PluginFinding {
     let (place, name) = (format!("{}:{}", file.display(), missing.line), &missing.name);
     let is_in_kong = || OF_KONG.split_whitespace().any(|known| is_within(name, known) || is_within(known, name));
-    match missing.kind {
+    let (text, is_needed) = match missing.kind {
         // A setting declares it, in Kong too.
-        MissingKind::Function if is_within(name, "ngx.shared") => PluginFinding::Warning(format!("{place}: {missing}")),
-        MissingKind::Function if !is_in_kong() => {
-            PluginFinding::Warning(format!("{place}: {name} does not exist, in Kong either"))
+        MissingKind::Function if is_within(name, "ngx.shared") => (missing.to_string(), false),
+        MissingKind::Function if !is_in_kong() => (format!("{name} does not exist, in Kong either"), false),
+        MissingKind::Module if name != "ffi" && !name.starts_with("kong.") => {
+            (format!("the module '{name}' is not built in: if it is plain Lua, install it on lua_package_path"), true)
         }
-        _ if missing.is_optional => PluginFinding::Warning(format!("{place}: {missing}; the code provides for that")),
-        _ => PluginFinding::Missing(format!("{place}: {missing}")),
+        MissingKind::Module => (format!("the module '{name}' does not exist in tidegate"), true),
+        MissingKind::Function | MissingKind::Pattern(_) => (missing.to_string(), true),
+    };
+    match (is_needed, missing.is_optional) {
+        (true, false) => PluginFinding::Missing(format!("{place}: {text}")),
+        (true, true) => PluginFinding::Warning(format!("{place}: {text}; the code can do without it")),
+        (false, _) => PluginFinding::Warning(format!("{place}: {text}")),
     }
 }
 
