@@ -81,10 +81,13 @@ fn missing_plugins(handles: &AdminHandles, view: &ClusterView) -> Option<String>
         |name: &str, has_it| peers.as_ref().map(|peers| peers.with_custom(name, has_it)).unwrap_or_default();
     let clauses = snapshot.plugin_names.iter().filter_map(|name| {
         let (is_here, is_bundled) = (registry::named(name).is_some(), bundled::definition(name).is_some());
-        let lacking = if is_here || !peers_with(name, true).is_empty() { peers_with(name, false) } else { Vec::new() };
-        let lacks_here = !is_here && !(is_bundled && peers_with(name, true).is_empty());
-        let nodes =
-            plugin_lists::some_nodes(&[&Vec::from_iter(lacks_here.then_some(&*view.me))[..], &lacking].concat())?;
+        let is_custom = is_here || !peers_with(name, true).is_empty();
+        let mut lacking = if is_custom { peers_with(name, false) } else { Vec::new() };
+        // A name that is neither custom nor bundled can be that of a newer version's plugin, which peers have.
+        if !is_here && (is_custom || !is_bundled) {
+            lacking.insert(0, &view.me);
+        }
+        let nodes = plugin_lists::some_nodes(&lacking)?;
         let effect = if is_bundled { "the bundled one runs instead" } else { "its requests fail with status 500" };
         Some(format!("the plugin '{}' is missing on {nodes}, where {effect}", name.escape_debug()))
     });

@@ -111,6 +111,8 @@ pub(super) fn read_schema(lua: &Lua, plugin: &'static str, file: &Path) -> Resul
         let set = json!({"type": "set", "required": true, "default": default_protocols, "elements": elements});
         fields.insert(0, json!({ "protocols": set }));
     }
+    // The order of a Lua table differs between processes.
+    schema.sort_all_objects();
     Ok((declared, schema))
 }
 
