@@ -11,6 +11,7 @@
 
 mod automatic;
 mod faults;
+mod reservations;
 mod world;
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};

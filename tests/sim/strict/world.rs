@@ -22,14 +22,14 @@ use crate::strict::faults::{Fault, MEMBERS, NODES, SUBJECTS};
 /// Unix time in ms at the start of a run.
 pub const BEGIN_MS: u64 = 1_795_519_380_000;
 /// Duration of a simulation step in ms.
-const TICK_MS: u64 = 5;
+pub const TICK_MS: u64 = 5;
 /// Interval of heartbeats in ms.
 const BEAT_MS: u64 = 1_000;
 /// Interval in ms at which nodes detect new and lost connections.
 const CONNECT_MS: u64 = 700;
 /// Requests wait for a right if their first limit is at most this, and for at most `WAIT_MS`.
 const SMALL_LIMIT: f64 = 50.0;
-const WAIT_MS: u64 = 1_000;
+pub const WAIT_MS: u64 = 1_000;
 
 /// Returns the initial limits of a subject.
 pub fn limits(subject: usize) -> Vec<Limit> {
@@ -47,7 +47,7 @@ pub fn limits(subject: usize) -> Vec<Limit> {
 pub type CounterWindow = (usize, Window);
 
 pub struct Process {
-    counters: Arc<Counters>,
+    pub counters: Arc<Counters>,
     pub rights: Rights,
     incarnation: u64,
     /// Sent in each heartbeat: the node's promise to use only its part of the limits in the latest weights, from a
@@ -76,7 +76,7 @@ pub struct Node {
     pub weights: Option<Rc<StrictWeights>>,
     pub automatic: Option<Written>,
     /// The limits that the node enforces, by subject.
-    limits: Vec<Vec<Limit>>,
+    pub limits: Vec<Vec<Limit>>,
     /// Weight of this node in the distribution of requests.
     pub traffic_share: u64,
     /// Fraction of a request that is left over from earlier ticks.
@@ -599,7 +599,7 @@ impl Node {
 }
 
 /// Each subject has a family of its own.
-fn strict_subject(subject: usize) -> StrictSubject {
+pub fn strict_subject(subject: usize) -> StrictSubject {
     StrictSubject { hash: 1 + subject as u64, family: CounterFamily(1 + subject as u64) }
 }
 

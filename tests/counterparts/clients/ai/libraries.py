@@ -26,7 +26,8 @@ async def answer(call: Call) -> None:
     CALLS.append(call)
     provider = next(provider for provider in PROVIDERS.values() if call.path.startswith(provider["path"]))
     if "Refuse" in json.dumps(call.body):
-        return call.respond(429, json.dumps(provider["error"]).replace("MESSAGE", f"too many calls with {KEY}"))
+        message = f"too many calls with {KEY if KEY in call.head else 'a signature'}"
+        return call.respond(429, json.dumps(provider["error"]).replace("MESSAGE", message))
     ANSWERED.append(call)
     if not (call.body.get("stream") or "stream" in call.path):
         return call.respond(200, json.dumps(provider["whole"]))
