@@ -23,7 +23,10 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from jsonschema import Draft202012Validator, ValidationError, validators
 from openapi_spec_validator import OpenAPIV31SpecValidator
 
-MODEL = {"route_type": "llm/v1/chat", "model": {"provider": "openai", "options": {"upstream_url": "http://127.0.0.1:9"}}}
+MODEL = {
+    "route_type": "llm/v1/chat",
+    "model": {"provider": "openai", "options": {"upstream_url": "http://127.0.0.1:9"}},
+}
 LLM = MODEL | {"auth": {"header_name": "Authorization", "header_value": "{vault://env/key}"}}
 LOG_SERVER = {"host": "127.0.0.1", "port": 9}
 # The plugins that cannot do without a config. Their entities are disabled, and written with `dry_run`.
@@ -48,6 +51,8 @@ CONFIGS = {
     "loggly": {"key": "a"},
     "mtls-auth": {"ca_certificates": ["5b7c1f0e-3a52-4d6b-9c1e-0f2a8d4e6b71"]},
     "oauth2": {"enable_client_credentials": True},
+    "oidc": {"client_id": "a", "client_secret": "b"},
+    "openid-connect": {"issuer": "https://id.test", "using_pseudo_issuer": True},
     "opentelemetry": {"traces_endpoint": "http://127.0.0.1:9/"},
     "post-function": {"access": ["return"]},
     "pre-function": {"access": ["return"]},
@@ -248,7 +253,7 @@ def check_paths(api: Api) -> None:
         allowed = api.session.options(f"http://{api.address}{path}", timeout=60).headers.get("Allow", "")
         methods = {method.lower() for method in allowed.split(", ")} - {"head", "options"}
         # The parent of an entity cannot be deleted through the entity's path.
-        if "patch" in item and not path.endswith("/key"):
+        if "patch" in item and not path.endswith(("/key", "/acme")):
             methods.remove("delete")
         if methods != set(item) - {"parameters"}:
             api.problems.append(f"{path} allows {allowed}")

@@ -9,6 +9,7 @@ use smallvec::SmallVec;
 use tidegate_core::counter::AnyLimit;
 use tidegate_core::http1::header_name::StaticHeaderName;
 use tidegate_core::plugin::Exchange;
+use tidegate_core::plugin::directory::groups::{ClaimedGroups, GroupList};
 use tidegate_core::traffic::models::TokenCounts;
 use uuid::Uuid;
 
@@ -179,7 +180,9 @@ impl Condition {
             Property::Username => consumer?.username.as_deref()?.as_bytes(),
             Property::CustomId => consumer?.custom_id_header.as_ref()?.as_bytes(),
             Property::ConsumerGroup(has_names) => {
-                let mut groups = exchange.directory.groups.find(consumer?.id, true)?.consumer_groups().iter();
+                let own = consumer.and_then(|consumer| exchange.directory.groups.find(consumer.id, true));
+                let claimed = exchange.extensions.find::<ClaimedGroups>().map(ClaimedGroups::names);
+                let mut groups = own.into_iter().chain(claimed).flat_map(GroupList::consumer_groups);
                 let key = |(name, id): &&(Box<str>, Uuid)| if *has_names { name.to_string() } else { id.to_string() };
                 return groups.find(|group| is_listed(key(group).as_bytes())).map(|(_, id)| id.to_string().into());
             }
