@@ -104,8 +104,11 @@ impl AcmeStore {
     /// Stores the answer to a challenge, and waits until all nodes give it.
     pub(super) async fn put_challenge(&self, token: &str, answer: &str) -> Result<(), NotStored> {
         self.write(&challenge_key(token), Some(CHALLENGE_TTL_S), None, &|_| Some(answer.to_owned())).await?;
-        let has_peers = self.cluster.view().nodes.iter().skip(1).any(|peer| peer.state == MemberState::Alive);
-        if let Some(interval) = self.poll_interval.filter(|_| !has_peers) {
+        // Nodes that are not connected to this one find the write when they poll the database.
+        let nodes = self.cluster.view().nodes;
+        let count = |state| nodes.iter().filter(|node| node.state == state).count();
+        let may_miss_nodes = count(MemberState::Alive) <= 1 || count(MemberState::Suspect) > 0;
+        if let Some(interval) = self.poll_interval.filter(|_| may_miss_nodes) {
             tokio::time::sleep(interval.min(SPREAD_TIMEOUT) + Duration::from_secs(1)).await;
         }
         Ok(())

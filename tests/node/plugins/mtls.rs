@@ -3,11 +3,12 @@
 use std::io::{BufReader, Write};
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::time::Instant;
 
 use serde_json::{Value, json};
 
 use crate::harness::backend::{Backend, read_head};
-use crate::harness::process::Node;
+use crate::harness::process::{Node, START_LIMIT};
 use crate::harness::{curl, skip};
 use crate::scenario::client::Response;
 
@@ -109,9 +110,9 @@ fn clients_are_identified_by_their_certificates() {
     post("/routes/any/plugins", json!({"name": "acl", "config": {"allow": ["ann"]}}));
     let is_asked = |name: &str| clients.openssl(name, "").contains("Requested Signature Algorithms");
     let is_live = || is_asked("a.any.test") && clients.curl("a.any.test", "old", &[]).status == 403;
-    let deadline = std::time::Instant::now() + crate::harness::process::START_LIMIT;
+    let deadline = Instant::now() + START_LIMIT;
     while !is_live() {
-        assert!(std::time::Instant::now() < deadline, "{}", node.log());
+        assert!(Instant::now() < deadline, "{}", node.log());
     }
 
     assert_eq!(["closed.test", "open.test", "other.test"].map(is_asked), [true, false, false]);
