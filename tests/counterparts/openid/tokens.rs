@@ -10,7 +10,7 @@ use crate::harness::backend::Backend;
 use crate::harness::fleet::Fleet;
 use crate::harness::process::{Node, free_address};
 use crate::harness::streams::WAIT_MAX;
-use crate::lua::plugin_folder::{PluginFolder, add_route};
+use crate::lua::plugin_folder::add_route;
 use crate::rate_limits::limits_cluster::{next_window, unix_time};
 use crate::scenario::client::{Client, Response};
 
@@ -102,11 +102,10 @@ fn tokens_of_a_real_provider_pass_through_its_outages_and_a_new_key() {
 #[cfg(feature = "lua")]
 fn a_custom_plugin_named_oidc_replaces_the_bundled_one() {
     let handler = "function Handler:access(config) return kong.response.exit(200, config.own) end";
-    let (node, backend) =
-        (PluginFolder::new().with("oidc", handler, "{ own = { type = 'string' } }"), Backend::responding_ok());
-    let running = node.start(&[]);
-    add_route(&running, "a", &backend.url(), &[("oidc", json!({"own": "custom"}))]);
-    assert_eq!(running.get(running.proxy, "/a").unwrap().text(), "custom");
+    let folder = crate::lua::plugin_folder::PluginFolder::new().with("oidc", handler, "{ own = { type = 'string' } }");
+    let (node, backend) = (folder.start(&[]), Backend::responding_ok());
+    add_route(&node, "a", &backend.url(), &[("oidc", json!({"own": "custom"}))]);
+    assert_eq!(node.get(node.proxy, "/a").unwrap().text(), "custom");
 }
 
 #[test]
