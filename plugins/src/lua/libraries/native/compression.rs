@@ -43,3 +43,13 @@ fn read_all(reader: &mut dyn Read) -> Result<BString, String> {
         Err(error) => Err(error.to_string()),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_endless_result_is_refused() {
+        assert!(read_all(&mut std::io::repeat(0)).is_err_and(|error| error.contains("larger than")));
+    }
+}

@@ -60,7 +60,6 @@ refused("maximum", random.bytes(1e9))
 local gzip = require "kong.tools.gzip"
 equal(gzip.inflate_gzip(from_hex("1f8b0800000000000003cb48cdc9c9070086a6103605000000")), "hello")
 refused("header", gzip.inflate_gzip("not compressed at all"))
-refused("larger than", gzip.inflate_gzip(gzip.deflate_gzip(("x"):rep(2 ^ 20)):rep(33)))
 
 local zlib = require "zlib"
 local inflate, compressed = zlib.inflate(), from_hex("789ccb48cdc9c90700062c0215")
