@@ -154,6 +154,12 @@ impl EventLoop {
         self.response.resize(self.response.len() + body_len, b'x');
     }
 
+    /// Sets the response of the backend to a JSON document.
+    pub fn respond_with_json(&mut self, body: &str) {
+        let head = "HTTP/1.1 200 OK\r\nContent-Type: application/json";
+        self.response = format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len()).into_bytes();
+    }
+
     /// Sets the response of the backend to a chunked body of `body_len` bytes in chunks of `chunk_len` bytes.
     pub fn respond_in_chunks(&mut self, body_len: usize, chunk_len: usize) {
         let head = "HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nTransfer-Encoding: chunked\r\n\r\n";

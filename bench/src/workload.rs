@@ -31,6 +31,8 @@ pub enum WorkloadKind {
     Upload(usize),
     /// POST with a body of this length in chunks of [`CHUNK_LEN`] bytes.
     ChunkedUpload(usize),
+    /// A chat with a prompt of this length. Tidegate runs ai-proxy, and the backend is the provider.
+    Prompt(usize),
     /// Responses in chunks of [`CHUNK_LEN`] bytes.
     ChunkedAnswer,
     /// HTTP/1.1 with `Connection: close` in each request.
@@ -178,6 +180,11 @@ impl Workload {
                 vec![request("POST", "/plain/x", "Content-Type: text/plain\r\n", body_len)]
             }
             WorkloadKind::ChunkedUpload(body_len) => vec![chunked_request(body_len)],
+            WorkloadKind::Prompt(prompt_len) => {
+                let body = chat(prompt_len);
+                let headers = format!("Content-Type: application/json\r\nContent-Length: {}\r\n", body.len());
+                vec![[head("POST", "/plain/x", "HTTP/1.1", &headers), body.into_bytes()].concat()]
+            }
             WorkloadKind::ConnectionPerRequest => vec![request("GET", "/plain/x", "Connection: close\r\n", 0)],
             WorkloadKind::Http10 => vec![head("GET", "/plain/x", "HTTP/1.0", "")],
             WorkloadKind::Http10KeepAlive => vec![head("GET", "/plain/x", "HTTP/1.0", "Connection: keep-alive\r\n")],
@@ -207,6 +214,7 @@ impl Workload {
     pub fn set_response(&self, event_loop: &mut EventLoop) {
         match self.kind {
             WorkloadKind::ChunkedAnswer => event_loop.respond_in_chunks(self.response_len, CHUNK_LEN),
+            WorkloadKind::Prompt(_) => event_loop.respond_with_json(&completion(self.response_len)),
             _ => event_loop.respond_with(self.response_len),
         }
     }
@@ -220,6 +228,20 @@ pub fn prefix(n: usize) -> String {
 /// Returns the value of the header `x-tenant` that route `n` requires. Only routes with an odd number have this header.
 pub fn tenant(n: usize) -> String {
     format!("t{n}")
+}
+
+/// Returns a request for a language model whose prompt has about `prompt_len` bytes, with line breaks as prose has.
+fn chat(prompt_len: usize) -> String {
+    const LINE: &str = "The tide rises twice a day, and the gate of the harbour closes before it.\n";
+    let prompt = LINE.repeat(prompt_len.div_ceil(LINE.len()));
+    serde_json::json!({"model": "m", "messages": [{"role": "user", "content": prompt}]}).to_string()
+}
+
+/// Returns the answer of a language model, with `len` bytes in all.
+fn completion(len: usize) -> String {
+    let start = r#"{"id":"c","model":"m","choices":[{"index":0,"message":{"role":"assistant","content":""#;
+    let end = r#""},"finish_reason":"stop"}],"usage":{"prompt_tokens":250,"completion_tokens":200}}"#;
+    format!("{start}{}{end}", "x".repeat(len.saturating_sub(start.len() + end.len())))
 }
 
 fn request_for_route(n: usize) -> Vec<u8> {

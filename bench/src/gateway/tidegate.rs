@@ -128,6 +128,15 @@ fn configuration(setup: &GatewayOptions<'_>) -> String {
         WorkloadKind::Limited => (vec![json!({"name": "limited", "paths": ["/limited"]})], limits),
         WorkloadKind::Routes => ((0..ROUTES).map(route).collect(), limits),
         WorkloadKind::Plugins(setup) => (vec![plain], serde_json::from_str(setup.plugins).unwrap_or_default()),
+        WorkloadKind::Prompt(_) => {
+            let options = json!({"upstream_url": format!("http://{}", setup.backend)});
+            let config = json!({
+                "route_type": "llm/v1/chat",
+                "auth": {"header_name": "authorization", "header_value": KEY},
+                "model": {"provider": "openai", "name": "m", "options": options},
+            });
+            (vec![plain], json!([{"name": "ai-proxy", "config": config}]))
+        }
         WorkloadKind::Plain
         | WorkloadKind::Balanced
         | WorkloadKind::Http2

@@ -77,6 +77,7 @@ fn count(
     profile: Option<&Path>,
 ) -> BenchResult<RequestCost> {
     let mut event_loop = EventLoop::open(workload.response_len)?;
+    workload.set_response(&mut event_loop);
     let (gateway, callgrind) = start(build, workload, event_loop.backend)?;
     let is_over = AtomicBool::new(false);
     std::thread::scope(|scope| {

@@ -4,13 +4,15 @@
 
 use tidegate_bench::workload::{PluginSetup, Workload, WorkloadKind};
 
-pub const WORKLOADS: [Workload; 25] = [
+pub const WORKLOADS: [Workload; 27] = [
     workload("plain", "plain route", WorkloadKind::Plain),
     workload("limited", "key-auth + rate-limiting", WorkloadKind::Limited),
     workload("sliding", "key-auth + rate-limiting-advanced", WorkloadKind::Plugins(SLIDING)),
     workload("h2", "TLS + HTTP/2", WorkloadKind::Http2),
     workload("upload", "POST of 4 KiB", WorkloadKind::Upload(4096)),
     workload("chunked", "POST of 64 KiB in chunks of 16 KiB", WorkloadKind::ChunkedUpload(64 * 1024)),
+    workload("prompt-1k", "ai-proxy, prompt of 1 KB", WorkloadKind::Prompt(1_000)),
+    workload("prompt-100k", "ai-proxy, prompt of 100 KB", WorkloadKind::Prompt(100_000)),
     workload("balanced", "upstream with 10 targets", WorkloadKind::Balanced),
     plugins("origin", "[]", "Origin: https://web.test\r\n"),
     plugins("authorization", "[]", TOKEN),
