@@ -67,7 +67,7 @@ pub struct EventLoop {
     events: Events,
     listener: TcpListener,
     pub backend: SocketAddr,
-    response: Vec<u8>,
+    pub(crate) response: Vec<u8>,
     slots: Vec<ConnectionSlot>,
     free_slots: Vec<usize>,
     buffer: Box<[u8]>,
@@ -152,12 +152,6 @@ impl EventLoop {
         let head = format!("HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: {body_len}\r\n\r\n");
         self.response = head.into_bytes();
         self.response.resize(self.response.len() + body_len, b'x');
-    }
-
-    /// Sets the response of the backend to a JSON document.
-    pub fn respond_with_json(&mut self, body: &str) {
-        let head = "HTTP/1.1 200 OK\r\nContent-Type: application/json";
-        self.response = format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len()).into_bytes();
     }
 
     /// Sets the response of the backend to a chunked body of `body_len` bytes in chunks of `chunk_len` bytes.

@@ -214,7 +214,7 @@ impl Workload {
     pub fn set_response(&self, event_loop: &mut EventLoop) {
         match self.kind {
             WorkloadKind::ChunkedAnswer => event_loop.respond_in_chunks(self.response_len, CHUNK_LEN),
-            WorkloadKind::Prompt(_) => event_loop.respond_with_json(&completion(self.response_len)),
+            WorkloadKind::Prompt(_) => event_loop.response = completion(self.response_len),
             _ => event_loop.respond_with(self.response_len),
         }
     }
@@ -237,11 +237,13 @@ fn chat(prompt_len: usize) -> String {
     serde_json::json!({"model": "m", "messages": [{"role": "user", "content": prompt}]}).to_string()
 }
 
-/// Returns the answer of a language model, with `len` bytes in all.
-fn completion(len: usize) -> String {
+/// Returns the response of a language model, with a body of `len` bytes.
+fn completion(len: usize) -> Vec<u8> {
     let start = r#"{"id":"c","model":"m","choices":[{"index":0,"message":{"role":"assistant","content":""#;
     let end = r#""},"finish_reason":"stop"}],"usage":{"prompt_tokens":250,"completion_tokens":200}}"#;
-    format!("{start}{}{end}", "x".repeat(len.saturating_sub(start.len() + end.len())))
+    let text = "x".repeat(len.saturating_sub(start.len() + end.len()));
+    let head = "HTTP/1.1 200 OK\r\nContent-Type: application/json";
+    format!("{head}\r\nContent-Length: {len}\r\n\r\n{start}{text}{end}").into_bytes()
 }
 
 fn request_for_route(n: usize) -> Vec<u8> {
