@@ -37,6 +37,12 @@ impl StateData {
         data.ok_or_else(|| mlua::Error::runtime("the Lua state is not complete"))
     }
 
+    /// Collects garbage if that is due. For functions that allocate so much that a few calls of them can fill the memory
+    /// between two checks of the limits.
+    pub(crate) fn make_room(&self, lua: &Lua) {
+        self.memory.make_room(lua, true);
+    }
+
     /// Whether the state has room for further calls. Collects garbage if that is due.
     pub(crate) fn is_usable(&self, lua: &Lua) -> bool {
         if !self.is_exhausted.get() && !self.memory.make_room(lua, false) {

@@ -7,6 +7,7 @@ use std::borrow::Cow;
 use mlua::{Lua, Table, Value};
 
 use crate::lua::engine::arguments::{LuaResult, failure};
+use crate::lua::engine::state::StateData;
 use crate::lua::pdk::json::settings::JsonSettings;
 
 struct JsonDecoder<'a> {
@@ -33,6 +34,7 @@ enum JsonToken<'a> {
 
 /// Returns the value of a text. An invalid text is a `RuntimeError`.
 pub(super) fn decode(lua: &Lua, text: &[u8], settings: JsonSettings, array_metatable: &Table) -> LuaResult<Value> {
+    StateData::of(lua)?.make_room(lua);
     let array_metatable = settings.array_with_array_mt.then_some(array_metatable);
     let mut decoder = JsonDecoder { lua, settings, array_metatable, text, at: 0, token_at: 0 };
     let first = decoder.token();
