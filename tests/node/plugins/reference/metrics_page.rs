@@ -1,6 +1,7 @@
 //! docs/reference/metrics.md, from the names, types, help texts and labels that a node of a cluster serves.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use serde_json::json;
 
@@ -8,6 +9,7 @@ use crate::harness::backend::Backend;
 use crate::harness::fleet::Fleet;
 use crate::harness::process::free_address;
 use crate::plugins::reference::{assert_current, code_list, in_repository, row, table_head};
+use crate::scenario::client::Client;
 
 const PAGE: &str = "docs/reference/metrics.md";
 
@@ -35,6 +37,10 @@ const SECTIONS: &[(&str, &str, &str)] = &[
 
 /// Meanings that replace the help text. Metrics with Kong's names keep Kong's help texts, which are about nginx and Lua.
 const MEANINGS: &[(&str, &str)] = &[
+    ("kong_ai_llm_cost_total", "Cost of calls to language models, by the configured prices; needs `ai_metrics`."),
+    ("kong_ai_llm_provider_latency_ms", "Milliseconds until the answer of a model was complete; needs `ai_metrics`."),
+    ("kong_ai_llm_requests_total", "Calls to language models with `log_statistics`; needs `ai_metrics`."),
+    ("kong_ai_llm_tokens_total", "Tokens of calls to language models; needs `ai_metrics`."),
     (
         "kong_bandwidth_bytes",
         "Bytes received from clients (`ingress`) and sent to them (`egress`); needs `bandwidth_metrics`.",
@@ -133,19 +139,29 @@ fn the_reference_of_metrics_is_current_and_has_every_metric_of_the_code() {
     assert_current(PAGE, &page);
 }
 
-/// Returns the metrics of a node that has a peer and has proxied and logged a request and a stream.
+/// Returns the metrics of a node that has a peer and has proxied and logged a request, a chat and a stream.
 fn served_metrics() -> BTreeMap<String, ServedMetric> {
     let (backend, streams) = (Backend::responding_ok(), [free_address(), free_address()]);
     let fleet = Fleet::start(2, |node| vec![("stream_listen".to_owned(), streams[node].to_string())]);
     let node = &fleet.nodes[0];
     let all = json!({
         "status_code_metrics": true, "latency_metrics": true, "bandwidth_metrics": true, "upstream_health_metrics": true,
+        "ai_metrics": true,
+    });
+    let provider = Backend::responding_ok();
+    let options = json!({ "upstream_url": provider.url(), "input_cost": 1, "output_cost": 1 });
+    let model = json!({
+        "route_type": "llm/v1/chat", "logging": { "log_statistics": true },
+        "auth": { "header_name": "x-key", "header_value": "the-secret" },
+        "model": { "provider": "openai", "name": "m", "options": options },
     });
     for (path, entity) in [
         ("/upstreams", json!({ "name": "pool" })),
         ("/upstreams/pool/targets", json!({ "target": backend.address.to_string() })),
         ("/services", json!({ "name": "orders", "host": "pool" })),
         ("/services/orders/routes", json!({ "name": "orders", "paths": ["/"] })),
+        ("/services/orders/routes", json!({ "name": "chat", "paths": ["/chat"] })),
+        ("/routes/chat/plugins", json!({ "name": "ai-proxy", "config": model })),
         ("/services", json!({ "name": "raw", "protocol": "tcp", "host": "pool" })),
         ("/services/raw/routes", json!({ "protocols": ["tcp"], "destinations": [{ "port": streams[0].port() }] })),
         ("/plugins", json!({ "name": "prometheus", "protocols": ["http", "tcp"], "config": all })),
@@ -157,8 +173,13 @@ fn served_metrics() -> BTreeMap<String, ServedMetric> {
     fleet.until("a metric has no samples; give it some, or add it to WITHOUT_SAMPLES", |_| {
         node.get(node.proxy, "/").unwrap();
         node.get(streams[0], "/").unwrap();
+        let headers = [("Content-Type".to_owned(), "application/json".to_owned())];
+        let chat = br#"{"messages": [{"role": "user", "content": "Hello"}]}"#;
+        Client::new(node.proxy, false).request("POST", "/chat", &headers, chat, Duration::from_secs(5)).unwrap();
         metrics = parse(&node.get(node.status, "/metrics").unwrap().text());
-        ["kong_upstream_latency_ms", "kong_session_duration_ms"].iter().all(|name| metrics.contains_key(*name))
+        ["kong_upstream_latency_ms", "kong_session_duration_ms", "kong_ai_llm_cost_total"]
+            .iter()
+            .all(|name| metrics.contains_key(*name))
             && metrics.iter().all(|(name, metric)| metric.has_samples || lookup(WITHOUT_SAMPLES, name).is_some())
     });
     metrics
