@@ -10,7 +10,7 @@ use serde_json::json;
 use tidegate_core::plugin::Step;
 use tidegate_core::plugin::tools::Tools;
 
-use crate::lua::engine::current::Phase;
+use crate::lua::engine::current::{Held, Phase, hold};
 use crate::lua::engine::{modules, run};
 use crate::lua::options::LuaOptions;
 use crate::lua::testing::{ORIGIN, block_on, check, check_error, evaluate, evaluate_in, last_step, request, step_in};
@@ -193,6 +193,29 @@ fn a_slow_leak_does_not_stop_the_worker() {
     let failures = (0..200).filter(|_| evaluate(leak).is_err()).count();
     assert!(failures <= 3, "{failures}");
     check("#leaked < 80", json!(true));
+}
+
+#[test]
+fn a_call_holds_a_bounded_number_of_things_and_releases_them() {
+    struct Counted(Rc<Cell<usize>>);
+
+    impl Held for Counted {
+        fn release(&self) {
+            self.0.set(self.0.get() + 1);
+        }
+
+        fn is_released(&self) -> bool {
+            false
+        }
+    }
+
+    with_little_memory();
+    let (lua, released) = (worker::state(&Tools::none()).unwrap(), Rc::new(Cell::new(0_usize)));
+    let counted = Rc::clone(&released);
+    let open = lua.create_function(move |_, ()| hold(Rc::new(Counted(Rc::clone(&counted)))));
+    lua.globals().set("open", open.unwrap()).unwrap();
+    check_error("while true do open() end", "test.lua:1: the code holds more than 1000 sockets and locks");
+    assert_eq!(released.get(), 1_000);
 }
 
 #[test]

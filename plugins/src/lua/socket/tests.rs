@@ -239,8 +239,4 @@ fn unix_sockets_and_datagrams_work() {
         s:settimeout(1) return {{echoed, select(2, s:receive()), s:close()}}"
     );
     assert_eq!(evaluate(&code), Ok(json!(["a1", "timeout", 1])));
-    let leak = format!("for _ = 1, 2000 do assert(ngx.socket.udp():setpeername('127.0.0.1', {port})) end");
-    let problem = evaluate(&leak).unwrap_err();
-    // The limit of open files can be lower than that of a call.
-    assert!(problem.contains("holds more than 1000 sockets") || problem.contains("too many open files"), "{problem}");
 }
