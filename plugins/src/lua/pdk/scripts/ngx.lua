@@ -82,3 +82,30 @@ function req.append_body(piece)
 end
 
 function req.finish_body() end
+
+-- With `raw`, OpenResty keeps the spelling of names, and plugins replace members by it. The spelling is not stored
+-- here, so names get the usual one, and are still found in any other.
+
+local function capitalised(name)
+  return (name:lower():gsub("%f[^-%z]%l", string.upper))
+end
+
+local RawHeaders = {
+  __index = function(headers, name)
+    return type(name) == "string" and rawget(headers, capitalised(name)) or nil
+  end,
+}
+
+local lower_case_response_headers = ngx.resp.get_headers
+
+function ngx.resp.get_headers(max_headers, raw)
+  if not raw then
+    return lower_case_response_headers(max_headers)
+  end
+  local headers, problem = lower_case_response_headers(max_headers)
+  local spelled = setmetatable({}, RawHeaders)
+  for name, value in pairs(headers) do
+    spelled[capitalised(name)] = value
+  end
+  return spelled, problem
+end

@@ -35,6 +35,13 @@ fn a_repeated_header_is_a_list() {
 }
 
 #[test]
+fn raw_response_headers_have_the_usual_spelling() {
+    let code = "local raw = ngx.resp.get_headers(0, true)
+        ngx.header.found = { tostring(rawget(raw, 'Content-Encoding')), tostring(raw['content-encoding']) }";
+    assert_eq!(values(&filter(&mut ExchangeFixture::get("/"), code), "found"), ["gzip", "gzip"]);
+}
+
+#[test]
 fn cookies_of_access_join_those_of_the_upstream() {
     let mut fixture = ExchangeFixture::get("/");
     assert_eq!(result(&mut fixture, "ngx.header['Set-Cookie'] = {'s=1'} return ngx.header.set_cookie"), "s=1");
