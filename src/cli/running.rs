@@ -27,7 +27,8 @@ pub(crate) fn start(
     if options.run_migrations {
         migrations::bring_up(&settings)?;
     }
-    let _lock = occupy_prefix(&settings)?;
+    // The lock lasts until the process ends, because other threads may keep the store's file open until then.
+    std::mem::forget(occupy_prefix(&settings)?);
     Ok(node::start::run(settings, CancellationToken::new())?)
 }
 
