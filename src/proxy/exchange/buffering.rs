@@ -159,7 +159,7 @@ async fn run_phase<C: ClientExchange>(
     }
     match step? {
         Step::Respond(exit @ PluginResponse::Exit { .. }) => Err(replacement(exit.into(), response, record).into()),
-        step => phase_result(step),
+        step => phase_result(step, record),
     }
 }
 

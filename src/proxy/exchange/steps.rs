@@ -92,7 +92,7 @@ async fn divert<C: ClientExchange>(
             let resume = wait_for_plugin(client, record, wait).await?;
             step = record.plugins.call(record.request_view(), resume);
         }
-        match (phase_result(step), record.plugins.take()) {
+        match (phase_result(step, record), record.plugins.take()) {
             (Ok(()), Some(next)) => diversion = next,
             (ended, _) => break ended.and(outcome),
         }
@@ -197,7 +197,7 @@ async fn rewrite<C: ClientExchange>(client: &mut C, record: &mut ExchangeRecord)
         let (plugins, request) = record.plugins_and_request();
         match plugins.rewrite(request, &mut next, resume) {
             Step::Wait(wait) => resume = Some(wait_for_plugin(client, record, wait).await?),
-            step => return phase_result(step),
+            step => return phase_result(step, record),
         }
     }
 }
@@ -232,7 +232,7 @@ async fn access<C: ClientExchange>(client: &mut C, record: &mut ExchangeRecord) 
         let (plugins, request) = record.plugins_and_request();
         match plugins.access(request, resume) {
             Step::Wait(wait) => resume = Some(wait_for_plugin(client, record, wait).await?),
-            step => return phase_result(step),
+            step => return phase_result(step, record),
         }
     }
 }
@@ -260,12 +260,13 @@ pub(super) async fn wait_for_plugin<C: ClientExchange>(
 }
 
 /// Returns an error if the result of a plugin phase ends the exchange.
-pub(super) fn phase_result(step: Step) -> Result<(), EarlyEnd> {
+pub(super) fn phase_result(step: Step, record: &ExchangeRecord) -> Result<(), EarlyEnd> {
     match step {
         Step::Continue => Ok(()),
         Step::Respond(response) => Err(LocalResponse::from(response).into()),
         Step::Fail(reason) => {
-            tracing::error!(reason = &*reason, "plugin failed: responding with status 500");
+            let request_id = record.facts.id.as_str();
+            tracing::error!(reason = &*reason, request_id, "plugin failed: responding with status 500");
             Err(LocalResponse::unexpected().into())
         }
         // Not expected: the callers handle `Wait`.
