@@ -91,6 +91,7 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
             replacement = Some(body);
         }
     }
+    let has_source = framing != Framing::None;
     drop_filters_of_ended_call(&record.facts, &head, &mut filters);
     response_headers::add_charset(head.status, &mut head.headers);
     if let Some(cookie) = target.cookie {
@@ -124,9 +125,12 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
     }
     framing.correct_content_length(head.status, &mut head.headers);
     let closes = facts.is_last() && !is_upgrade;
-    let mut body = if let Some(body) = replacement {
+    let mut body = if has_source && framing == Framing::None {
+        // For example, a plugin has set a status that forbids a body.
         drop(download);
-        let body = if framing == Framing::None { Bytes::new() } else { body };
+        ResponseBody::empty()
+    } else if let Some(body) = replacement {
+        drop(download);
         ResponseBody::new(ResponseBodySource::Bytes(body), filters, compressor)
     } else if has_body || is_upgrade {
         if let Some(received) = received.filter(|received| received.buffered_bytes() > 0) {

@@ -115,6 +115,7 @@ fn the_response_is_buffered_for_the_plugins_that_ask_for_it() {
           ngx.sleep(0.001)
           local body = kong.service.response.get_raw_body()
           kong.response.set_header('x-length', #body)
+          if kong.request.get_query_arg('empty') then kong.response.set_status(204) end
           if kong.request.get_query_arg('exit') then kong.response.exit(202, body:upper() .. '!') end
         end";
     let filter = "function Handler:access() kong.service.request.enable_buffering() end
@@ -137,6 +138,10 @@ fn the_response_is_buffered_for_the_plugins_that_ask_for_it() {
     assert_eq!(seen("/filter/0?exit=1"), json!([203, ["1", null], "abcabc"]));
     assert_eq!(get(&node, "/whole/2").body.len(), (2 << 20) + 3);
     assert_eq!(get(&node, "/whole/broken").status, 502);
+    let (mut stream, mut received) = (TcpStream::connect(node.proxy).unwrap(), String::new());
+    stream.write_all(b"GET /whole/0?empty=1 HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n").unwrap();
+    stream.read_to_string(&mut received).unwrap();
+    assert!(received.starts_with("HTTP/1.1 204") && received.ends_with("\r\n\r\n"), "{received}");
 
     assert_eq!(get(&node, "/whole/17").status, 502, "the response must not bypass the phase");
     let streamed = get(&node, "/filter/17").body;
