@@ -1,6 +1,7 @@
 //! All plugins that a node has: the bundled ones, and the custom ones that it loads at its start.
 
 use std::path::Path;
+use std::sync::OnceLock;
 
 use tidegate_core::entity::kind::plugin_declaration::Plugins;
 use tidegate_core::entity::syntax::misspelling;
@@ -10,20 +11,25 @@ use crate::bundled;
 use crate::lua::custom::registry::{self, CustomPlugin};
 use crate::lua::{custom, options};
 
-/// Loads those of the enabled plugins that are not bundled, or that a handler on the search path replaces. Only the
-/// first call that succeeds has an effect. The error has a text for each plugin that cannot be loaded.
+/// The enabled plugins that are neither bundled nor on the search path.
+static ABSENT: OnceLock<Vec<String>> = OnceLock::new();
+
+/// Loads those of the enabled plugins that have a handler on the search path. Only the first call that succeeds has an
+/// effect. The error has a text for each plugin that cannot be loaded. A name without a handler causes only a warning.
 pub fn load(enabled: &[&str], tools: &Tools) -> Result<(), Vec<String>> {
     registry::set_once(|| {
         let search_path = options::current().search_path();
-        let is_custom = |name: &&str| bundled::definition(name).is_none() || is_replaced(name, &search_path);
-        let (mut plugins, mut problems) = (Vec::new(), Vec::new());
-        for name in enabled.iter().copied().filter(is_custom) {
-            match custom::load(name, tools) {
+        let (mut plugins, mut absent, mut problems) = (Vec::new(), Vec::new(), Vec::new());
+        for name in enabled.iter().copied() {
+            let loaded = if has_handler(name, &search_path) { custom::load(name, tools) } else { Ok(None) };
+            match loaded {
                 Ok(Some(plugin)) => plugins.push(plugin),
-                Ok(None) => problems.push(not_installed(name)),
+                Ok(None) if bundled::definition(name).is_some() => {}
+                Ok(None) => absent.push(name.to_owned()),
                 Err(reason) => problems.push(format!("cannot load the plugin '{name}': {reason}")),
             }
         }
+        ABSENT.get_or_init(|| absent);
         if problems.is_empty() { Ok(plugins) } else { Err(problems) }
     })
 }
@@ -32,7 +38,7 @@ pub fn load(enabled: &[&str], tools: &Tools) -> Result<(), Vec<String>> {
 pub fn declarations() -> Plugins {
     let add =
         |plugins: Plugins, custom: &&'static CustomPlugin| plugins.with_custom(&custom.declaration, &*custom.program);
-    registry::all().iter().fold(bundled::declarations(), add)
+    registry::all().iter().fold(bundled::declarations(), add).with_absent(ABSENT.get().cloned().unwrap_or_default())
 }
 
 /// Returns the declarations that all nodes of one version agree on. The code of a custom plugin can differ.
@@ -45,29 +51,41 @@ pub fn can_run(name: &str) -> bool {
     registry::named(name).is_some() || bundled::definition(name).is_some_and(|plugin| plugin.build.is_some())
 }
 
-/// Returns a warning for each bundled plugin that is replaced, and for each part of a custom plugin that does not run.
+/// Returns a warning for each plugin that is absent or replaced, and for each part of a custom plugin that does not run.
 pub fn warnings() -> impl Iterator<Item = String> {
-    registry::all().iter().flat_map(|plugin| {
+    let of_custom = registry::all().iter().flat_map(|plugin| {
         let name = plugin.declaration.name;
         let replaces = bundled::definition(name).map(|_| format!("{} replaces the bundled one", plugin.file.display()));
         let notices = plugin.declaration.notices.iter().map(|notice| notice.text.to_owned());
         replaces.into_iter().chain(notices).map(move |text| format!("plugin '{name}': {text}"))
+    });
+    ABSENT.get().into_iter().flatten().map(String::as_str).map(not_installed).chain(of_custom)
+}
+
+/// Whether an entry of the search path has a handler for a plugin. For a bundled one, an installation of Kong itself does
+/// not count.
+fn has_handler(name: &str, search_path: &str) -> bool {
+    let is_bundled = bundled::definition(name).is_some();
+    search_path.split(';').filter(|template| template.contains('?')).any(|template| {
+        let has = |module: &str| Path::new(&template.replace('?', module)).is_file();
+        has(&handler_path(name)) && !(is_bundled && has("kong/runloop/handler"))
     })
 }
 
-/// Whether an entry of the search path has a handler for a bundled plugin. An installation of Kong itself does not count.
-fn is_replaced(name: &str, search_path: &str) -> bool {
-    search_path.split(';').filter(|template| template.contains('?')).any(|template| {
-        let has = |module: &str| Path::new(&template.replace('?', module)).is_file();
-        has(&format!("kong/plugins/{name}/handler")) && !has("kong/runloop/handler")
-    })
+/// Returns what replaces the `?` of a template in the search for a handler.
+fn handler_path(name: &str) -> String {
+    format!("kong/plugins/{}/handler", name.replace('.', "/"))
 }
 
 fn not_installed(name: &str) -> String {
     let known = bundled::PLUGINS.iter().map(|plugin| plugin.declaration.name).chain(["bundled"]);
     let advice = match misspelling::nearest(name, known) {
         Some(known) => format!("did you mean '{known}'?"),
-        None => "add its folder to lua_package_path, or remove it from the setting 'plugins'".to_owned(),
+        None => format!(
+            "it is not installed, so its requests fail. Tried {}. Set lua_package_path to DIR/?.lua, where DIR has the \
+             folder kong and ';' separates entries, or remove the name",
+            options::current().search_path().replace(';', ", ").replace('?', &handler_path(name))
+        ),
     };
-    format!("{name} plugin is enabled but not installed: there is no file kong/plugins/{name}/handler.lua; {advice}")
+    format!("unknown plugin in the setting plugins: {name}: {advice}")
 }

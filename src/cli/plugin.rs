@@ -35,6 +35,9 @@ fn text(report: &PluginReport) -> String {
         format!("  {label:<8} {}\n", text.replace(char::is_control, " "))
     };
     let verdict = match missing_count(report) {
+        0 if report.findings.iter().any(|finding| matches!(finding, PluginFinding::Warning(_))) => {
+            "no errors, but warnings".to_owned()
+        }
         0 => "tidegate has all that the code needs, as far as its text shows".to_owned(),
         1 => "1 error".to_owned(),
         count => format!("{count} errors"),

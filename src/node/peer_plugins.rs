@@ -33,6 +33,12 @@ impl ConfigReview for PeerPlugins {
         let (view, published) = (self.0.view(), self.0.published(plugin_lists::KEY));
         let lacking = plugin_lists::some_nodes(&PeerPluginLists::new(&view, &published).lacking(plugin));
         Vec::from_iter(lacking.map(|nodes| {
+            if registry::named(plugin).is_some() {
+                return format!(
+                    "the plugin '{plugin}' is missing on {nodes}, where its requests fail with status 500: install it \
+                     there and add it to the setting 'plugins', and keep the instance disabled until then"
+                );
+            }
             format!(
                 "the plugin '{plugin}' cannot run on {nodes}, so its requests fail there or pass without it: upgrade \
                  these nodes or extend their setting 'plugins', and keep the plugin disabled until then"

@@ -13,12 +13,13 @@ use tidegate_plugins::lua::custom::{self, registry};
 use uuid::Uuid;
 
 use crate::entity::declare::rules::value_at;
-use crate::entity::kind::plugin_declaration::UnsupportedPlugins;
+use crate::entity::kind::plugin_declaration::{Plugins, UnsupportedPlugins};
 use crate::entity::kinds::consumer::Consumer;
 use crate::entity::kinds::plugin::{PluginInstance, is_for_streams_only};
 use crate::entity::kinds::route::Route;
 use crate::entity::kinds::service::Service;
 use crate::entity::kinds::streams::{ProxyProtocol, STREAM_MARKERS, STREAM_PROTOCOLS, runs_for_streams};
+use crate::entity::validate::recheck::recheck;
 use crate::entity::{Doc, Entity};
 use crate::plugin::chain::{Instance, PluginChain};
 use crate::plugin::directory::{CredentialData, Principal};
@@ -292,6 +293,10 @@ fn build(
     let built = match code {
         PluginCode::Bundled(build_instance) => build_instance(build),
         PluginCode::Custom(custom) => {
+            if let Err(violations) = recheck(entity, &Plugins::new([declaration])) {
+                let (name, reason) = (declaration.name, violations.message());
+                tracing::warn!(plugin = %plugin.id, "the config does not fit the schema of '{name}', update it: {reason}");
+            }
             let doc = entity.doc();
             custom::build(InstanceConfig::new(custom, &build, value_at(&doc, "instance_name").as_str()), tools)
         }

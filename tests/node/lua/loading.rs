@@ -18,12 +18,17 @@ const FIELDS: &str =
 #[test]
 fn commands_name_the_plugins_that_cannot_load() {
     let folder = PluginFolder::new().with("bad", "local x = nil + 1", "").with("greeter", GREETS, FIELDS);
-    let node = folder.node(&[("plugins", "bundled, bad, absent, corss")]);
+    let node = folder.node(&[("plugins", "bundled, bad")]);
     for command in ["check", "start"] {
         check(&node, command, 1, "", "kong/plugins/bad/handler.lua:2: attempt to perform arithmetic");
-        check(&node, command, 1, "", "absent plugin is enabled but not installed");
     }
-    check(&node, "check", 1, "", "did you mean 'cors'?");
+
+    let node = folder.start(&[("plugins", "bundled, absent, corss")]);
+    node.wait_for_log("unknown plugin in the setting plugins: absent: it is not installed");
+    check(&node, "check", 0, "is valid", "./kong/plugins/absent/handler.lua");
+    check(&node, "check", 0, "is valid", "did you mean 'cors'?");
+    let refused = node.admin("POST", "/plugins", &json!({"name": "absent"})).unwrap();
+    assert!(refused.status == 400 && refused.text().contains("is not installed on this node"), "{}", refused.text());
 
     let folder = folder.with_file("kong/plugins/greeter/daos.lua", "return {}");
     let node = folder.node(&[("plugins", "greeter")]);

@@ -93,6 +93,8 @@ pub struct Plugins {
     policy: UnsupportedPlugins,
     /// Kinds whose declaration depends on the settings of this node, such as `routes` on the router flavor.
     kinds: Vec<Kind>,
+    /// Names in the setting `plugins` for which the node has found no code.
+    absent: Vec<String>,
     /// The code in the schemas of custom plugins, by the name of the plugin.
     programs: Vec<(&'static str, &'static dyn SchemaProgram)>,
     config_reviews: Vec<Arc<dyn ConfigReview>>,
@@ -159,6 +161,22 @@ impl Plugins {
         plugins.declarations.push(declaration);
         plugins.programs.push((declaration.name, program));
         plugins
+    }
+
+    /// Sets the names that the setting `plugins` lists although the node has found no code for them.
+    #[must_use]
+    pub fn with_absent(self, absent: Vec<String>) -> Self {
+        Self { absent, ..self }
+    }
+
+    /// Returns the error text for a plugin of `with_absent`.
+    pub(crate) fn absence(&self, name: &str) -> Option<String> {
+        self.absent.iter().any(|absent| absent == name).then(|| {
+            format!(
+                "plugin '{name}' not enabled; the setting 'plugins' lists it, but it is not installed on this node: \
+                 'tidegate check' lists the places that were searched"
+            )
+        })
     }
 
     /// Removes the plugin with this name.

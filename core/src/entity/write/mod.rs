@@ -203,6 +203,11 @@ fn validate_input(
     if !is_copy {
         input.remove(UPDATED_AT);
     }
+    if let Some(fields) = kind.plugin_fields()
+        && let Some(text) = input.get(fields.name).and_then(|name| plugins.absence(name.as_str()?))
+    {
+        return Err(Rejection::Schema(Violations::field(fields.name, text)));
+    }
     let plugin = plugin_of(kind, &input, stored, plugins);
     let stored = stored.map(|stored| merge_base(kind, stored, plugin));
     let stored = stored.as_deref();

@@ -8,6 +8,7 @@ use regex::bytes::Regex;
 use serde_json::{Value, json};
 use tidegate_core::entity::declare::{FieldMatch, check};
 use tidegate_core::entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
+use tidegate_core::entity::syntax::misspelling;
 use tidegate_core::plugin::tools::Tools;
 
 use crate::lua::custom::declaration::{DeclaredSchema, SchemaMistake, declare};
@@ -34,6 +35,8 @@ pub(super) struct HandlerFacts {
     pub version: String,
     pub methods: Vec<HandlerMethod>,
     pub has_certificate: bool,
+    /// Signs that a method does not run although it is meant to.
+    pub warnings: Vec<&'static str>,
 }
 
 pub(super) fn load(name: &str, tools: &Tools) -> Result<Option<&'static CustomPlugin>, String> {
@@ -49,7 +52,8 @@ pub(super) fn load(name: &str, tools: &Tools) -> Result<Option<&'static CustomPl
     let unused = UNUSED_FILES.iter().filter(|(unused, _)| file.with_file_name(unused).is_file()).map(|(_, text)| *text);
     // No config has a field with an empty name, so these notices always apply.
     let notice = |text| ConfigNotice { field: "", when: FieldMatch::Null, text };
-    let notices: Vec<_> = unused.chain(handler.has_certificate.then_some(CERTIFICATE)).map(notice).collect();
+    let notices: Vec<_> =
+        unused.chain(handler.has_certificate.then_some(CERTIFICATE)).chain(handler.warnings).map(notice).collect();
     Ok(Some(Box::leak(Box::new(CustomPlugin {
         declaration: PluginDeclaration { name, priority: handler.priority, notices: notices.leak(), ..declaration },
         version: handler.version,
@@ -81,7 +85,20 @@ pub(super) fn read_handler(lua: &Lua, plugin: &'static str, file: &Path) -> Resu
         let text = "it implements both `response` and `header_filter` or `body_filter` methods";
         return Err(format!("{}: {text}", place(file, "response")));
     }
+    let phases = || HandlerMethod::ALL.into_iter().map(|(_, name)| name);
+    let mut warnings: Vec<&'static str> = Vec::new();
+    for (name, value) in handler.pairs::<String, LuaValue>().flatten() {
+        let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+        let is_other_method = is_plain && value.is_function() && phases().all(|phase| phase != name);
+        if is_other_method && let Some(phase) = misspelling::nearest(&name, phases()).filter(|phase| !has(phase)) {
+            warnings.push(format!("the method {name} of the handler is not a phase: did you mean {phase}?").leak());
+        }
+    }
+    if !phases().any(has) {
+        warnings.push("the handler has no method for any phase, so the plugin does nothing");
+    }
     Ok(HandlerFacts {
+        warnings,
         priority: priority.clamp(i32::MIN.into(), i32::MAX.into()) as i32,
         version,
         methods: HandlerMethod::ALL.into_iter().filter(|(_, name)| has(name)).map(|(method, _)| method).collect(),

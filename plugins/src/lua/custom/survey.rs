@@ -26,7 +26,8 @@ const OF_KONG: &str = include_str!("kong_names.txt");
 const PRELOAD: &str = "
     for name, file in pairs(...) do
       package.preload[name] = function(...)
-        return assert(loadfile(file))(...)
+        local chunk, problem = loadfile(file)
+        return (chunk or error(problem, 0))(...)
       end
     end";
 
@@ -62,7 +63,13 @@ fn report(lua: &Lua, name: &'static str, handler: &Path, own: &BTreeMap<String, 
         }
     }
     for file in reachable(roots, |module| own.get(module).cloned().or_else(|| library_file(lua, module))) {
-        findings.extend(of_file(lua, &file));
+        // A syntax error may be known as the reason why the handler or the schema does not load.
+        let is_known = |new: &PluginFinding| {
+            let PluginFinding::Missing(new) = new else { return false };
+            findings.iter().any(|known| matches!(known, PluginFinding::Missing(known) if known.contains(new.as_str())))
+        };
+        let new: Vec<PluginFinding> = of_file(lua, &file).into_iter().filter(|new| !is_known(new)).collect();
+        findings.extend(new);
     }
     PluginReport { name: name.to_owned(), file: handler.to_owned(), findings }
 }
@@ -76,7 +83,10 @@ fn of_handler(lua: &Lua, name: &'static str, file: &Path) -> Vec<PluginFinding> 
     let (version, priority, methods) = (handler.version, handler.priority, methods.join(", "));
     let loads = format!("the handler loads: version {version}, priority {priority}, methods [{methods}]");
     let certificate = handler.has_certificate.then(|| format!("{}: {CERTIFICATE}", place(file, "certificate")));
-    [PluginFinding::Works(loads)].into_iter().chain(certificate.map(PluginFinding::Missing)).collect()
+    let mut findings = vec![PluginFinding::Works(loads)];
+    findings.extend(certificate.map(PluginFinding::Missing));
+    findings.extend(handler.warnings.iter().map(|text| PluginFinding::Warning(format!("{}: {text}", file.display()))));
+    findings
 }
 
 /// Returns the finding about a part of a plugin that does not load, without the list of the files that `require` tried.
@@ -106,6 +116,12 @@ fn finding(file: &Path, missing: &Missing) -> PluginFinding {
         MissingKind::Function if !is_in_kong() => (format!("{name} does not exist, in Kong either"), false),
         MissingKind::Module if name != "ffi" && !name.starts_with("kong.") => {
             (format!("the module '{name}' is not built in: if it is plain Lua, install it on lua_package_path"), true)
+        }
+        MissingKind::Module if name == "kong.plugins.base_plugin" => {
+            (format!("Kong 3.0 has removed the module '{name}': make the handler a plain table"), true)
+        }
+        MissingKind::Module if name.starts_with("kong.plugins.") => {
+            (format!("the module '{name}' is neither a file of the repository or its rockspec, nor built in"), true)
         }
         MissingKind::Module => (format!("the module '{name}' does not exist in tidegate"), true),
         MissingKind::Function | MissingKind::Pattern(_) => (missing.to_string(), true),

@@ -107,12 +107,16 @@ fn a_schema_becomes_a_declaration() {
             { redis = require('kong.tools.redis.schema').config_schema },
           } } },
         } }";
-    let plugin = loaded("return { PRIORITY = -5, VERSION = '0.3-1', certificate = print }", schema).0.unwrap();
+    let plugin =
+        loaded("return { PRIORITY = -5, VERSION = '0.3-1', certificate = print, acess = print, log = print }", schema)
+            .0
+            .unwrap();
     let declaration = &plugin.declaration;
     assert_eq!((declaration.priority, plugin.version.as_str()), (-5, "0.3"));
     assert_eq!((declaration.scopes, declaration.default_protocols), (&["route", "service"][..], &["https"][..]));
     assert_eq!(plugin.description("port"), Some("The port."));
-    assert_eq!(declaration.notices(&Default::default()).collect::<Vec<_>>(), [loading::CERTIFICATE]);
+    let misspelt = "the method acess of the handler is not a phase: did you mean access?";
+    assert_eq!(declaration.notices(&Default::default()).collect::<Vec<_>>(), [loading::CERTIFICATE, misspelt]);
 
     let fields = &plugin.schema["fields"][2]["config"]["fields"];
     let port = json!({"type": "integer", "between": [0, 65535], "default": 80, "description": "The port."});
