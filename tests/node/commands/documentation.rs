@@ -152,7 +152,7 @@ fn pages() -> Vec<String> {
 }
 
 /// Returns all commands in the code blocks of a page. A configuration file (`ini`) becomes a command that checks it,
-/// and Lua code that begins with the name of its file one that writes it. Output (`text`), other Lua code and parts of
+/// and Lua code that begins with the name of its file one that writes it. Output (`text`), other code, YAML and parts of
 /// fly.toml (`toml`, which `tests/fly` deploys) are left out.
 fn commands(page: &str) -> Vec<String> {
     let text = read(page);
@@ -166,7 +166,7 @@ fn commands(page: &str) -> Vec<String> {
             "lua" if lines[0].ends_with(".lua") => {
                 found.push(format!("cat >{} <<'END'\n{}\nEND", lines[0].trim_start_matches("-- "), lines.join("\n")));
             }
-            "lua" | "toml" | "text" => {}
+            "lua" | "python" | "toml" | "text" | "yaml" => {}
             other => panic!("{page}: code block with the language {other:?}, which this test does not support"),
         }
     }

@@ -45,6 +45,7 @@ pub(crate) struct PlannedCall<'a> {
     pub prices: Prices,
 }
 
+#[expect(clippy::large_enum_variant, reason = "only returned, and a box would cost each call an allocation")]
 pub(crate) enum BudgetAdmission {
     /// No limit applies.
     Unlimited,

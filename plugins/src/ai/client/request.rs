@@ -276,7 +276,10 @@ fn output_size(api: Api, body: &RawObject) -> Result<(Option<u64>, u64), String>
 fn use_camel_case(body: &mut RawObject) -> Result<(), String> {
     let rename = |object: &mut RawObject, snake: &str, camel: &str| match object.remove(snake) {
         Some(_) if object.has(camel) => Err(format!("send '{camel}' or '{snake}', not both")),
-        value => Ok(value.into_iter().for_each(|value| object.set_raw(camel, value))),
+        value => {
+            value.into_iter().for_each(|value| object.set_raw(camel, value));
+            Ok(())
+        }
     };
     rename(body, "generation_config", "generationConfig")?;
     rename(body, "system_instruction", "systemInstruction")?;

@@ -14,9 +14,11 @@ const BUCKETS: [u64; 14] =
 /// Maximum number of combinations of model and consumer. Further ones count as the model `other`.
 const SERIES_MAX: usize = 10_000;
 
-/// The counts by provider, model and the name of the consumer.
+/// Provider, model and the name of the consumer.
+type SeriesKey = (&'static str, Arc<str>, Option<Arc<str>>);
+
 #[derive(Clone, Default)]
-pub(super) struct ModelCounts(BTreeMap<(&'static str, Arc<str>, Option<Arc<str>>), Counts>);
+pub(super) struct ModelCounts(BTreeMap<SeriesKey, Counts>);
 
 #[derive(Clone, Default)]
 struct Counts {
