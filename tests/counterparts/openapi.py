@@ -226,7 +226,7 @@ class Entities:
                 api.uncalled -= {create, *names.values()}
                 continue
             body = self.sample(names["put"])
-            if owner:
+            if owner and not path.startswith("/ca_certificates/"):
                 body = {name: value for name, value in body.items() if name not in ("consumer", "certificate")}
             # Weights can only be replaced by those of the next epoch.
             epoch = {"epoch": 2} if "epoch" in body else {}
@@ -371,6 +371,8 @@ def check_acme(api: Api) -> None:
     api.call("create_plugin", body={"name": "acme", "config": CONFIGS["acme"]}, params={"wait": "all"})
     api.call("get_acme_certificate", "ordered.test")
     api.call("order_acme_certificate", body={"host": "ordered.test"}, status=400)
+    # A success needs an authority, which tests/node/plugins/acme.rs has.
+    api.uncalled.discard("order_acme_certificate")
 
 
 def check_errors(api: Api, guarded: str) -> None:
