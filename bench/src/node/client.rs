@@ -87,6 +87,17 @@ fn succeeded(text: &str) -> Option<usize> {
     line.split(',').find_map(|part| part.trim().strip_suffix(" succeeded"))?.parse().ok()
 }
 
+pub fn wait_until_it_listens(gateway: &mut RunningGateway) -> BenchResult<()> {
+    let start = Instant::now();
+    while std::net::TcpStream::connect(gateway.tls.unwrap_or(gateway.address)).is_err() {
+        if start.elapsed() > START_MAX || gateway.has_ended() {
+            return Err(format!("the node does not start; its log:\n{}", gateway.log()).into());
+        }
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -97,15 +108,4 @@ mod tests {
         assert_eq!(succeeded(&format!("starting\n{line}\nstatus codes: 20 2xx")), Some(19));
         assert_eq!(succeeded("Could not resolve host"), None);
     }
-}
-
-pub fn wait_until_it_listens(gateway: &mut RunningGateway) -> BenchResult<()> {
-    let start = Instant::now();
-    while std::net::TcpStream::connect(gateway.tls.unwrap_or(gateway.address)).is_err() {
-        if start.elapsed() > START_MAX || gateway.has_ended() {
-            return Err(format!("the node does not start; its log:\n{}", gateway.log()).into());
-        }
-        std::thread::sleep(Duration::from_millis(50));
-    }
-    Ok(())
 }
