@@ -76,7 +76,7 @@ fn advance(
     exchange: &mut Exchange<'_>,
     proceed: impl FnOnce(&mut Run, &mut LuaCall<'_, '_>) -> Progress,
 ) -> Step {
-    let tools = current::tools(run.lua());
+    let tools = run.tools();
     let phase = if run.phase() == Phase::Rewrite { LuaPhase::Rewrite } else { LuaPhase::Access };
     let mut call = LuaCall::new(exchange, phase, &tools.node, run.origin().instance);
     (call.printed, call.status) = (output.printed, output.status);

@@ -82,7 +82,7 @@ pub(super) struct CallUsage {
     pub(super) stack_base: Cell<usize>,
     /// Time for which the call has run until `since`.
     pub(super) run_time: Cell<Duration>,
-    /// When the code was last resumed or checked.
+    /// When the code was last checked, or resumed after a wait. `None` at first, so that short calls read no clock.
     pub(super) since: Cell<Option<Instant>>,
     /// The memory in use at the last check that found it much larger, and where the code was then.
     pub(super) sampled_bytes: Cell<usize>,
@@ -155,7 +155,6 @@ impl CallData {
 
     /// Makes this the running call while `run` runs.
     pub(super) fn enter<R>(&self, request: Option<&mut LuaCall<'_, '_>>, run: impl FnOnce() -> R) -> R {
-        self.usage.since.set(Some(Instant::now()));
         self.usage.stack_base.set(stack_address());
         CALL.set(self, || match request {
             Some(request) => REQUEST.set(request, run),

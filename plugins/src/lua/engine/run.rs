@@ -6,6 +6,7 @@ use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use mlua::{Function, IntoLuaMulti, Lua, MultiValue, Thread, Value};
+use tidegate_core::plugin::tools::Tools;
 
 use crate::lua::call::LuaCall;
 use crate::lua::engine::arguments::{LuaResult, failure};
@@ -24,7 +25,7 @@ const TIMER_REST: Duration = Duration::from_millis(1);
 pub(crate) struct Run {
     data: CallData,
     /// The results of the function, while threads that it has spawned still run.
-    results: MultiValue,
+    results: Option<MultiValue>,
     state: Rc<StateData>,
     lua: Lua,
 }
@@ -71,11 +72,11 @@ impl Run {
     pub(crate) fn new(lua: &Lua, phase: Phase, origin: Origin) -> Result<Self, String> {
         let state = StateData::of(lua).map_err(|error| describe(&error))?;
         let data = CallData::new(phase, origin, phase.may_wait());
-        Ok(Self { data, results: MultiValue::new(), state, lua: lua.clone() })
+        Ok(Self { data, results: None, state, lua: lua.clone() })
     }
 
-    pub(crate) fn lua(&self) -> &Lua {
-        &self.lua
+    pub(crate) fn tools(&self) -> Rc<Tools> {
+        Rc::clone(&self.state.tools.borrow())
     }
 
     pub(crate) fn phase(&self) -> Phase {
@@ -139,6 +140,7 @@ impl Run {
             return Poll::Ready(Err("the Lua state was replaced while the code waited".to_owned()));
         };
         drop(future);
+        self.data.usage.since.set(Some(Instant::now()));
         let step = self.lua.registry_value::<Thread>(&key).and_then(|thread| {
             self.lua.remove_registry_value(key)?;
             match wakeup.result {
@@ -162,7 +164,7 @@ impl Run {
             return if status == wait_mark() { adopt(&self.lua, &self.data, thread, is_main) } else { Ok(()) };
         }
         if status == Value::Boolean(true) {
-            self.results = values;
+            self.results = Some(values);
         } else if !self.data.has_ended.get() {
             // The coroutine is not used again, because its stack may have grown large.
             let allocating_at = self.data.usage.allocating_at.take();
@@ -189,7 +191,7 @@ impl Run {
             (None, _) if !has_ended && !self.data.waiting.get_mut().is_empty() => return Poll::Pending,
             (None, _) => {
                 self.data.has_succeeded = true;
-                return Poll::Ready(Ok(std::mem::take(&mut self.results)));
+                return Poll::Ready(Ok(self.results.take().unwrap_or_default()));
             }
         };
         if !reason.ends_with(NO_MEMORY) {
