@@ -15,15 +15,11 @@ pub(crate) struct LuaFilter {
     exchange: StoredExchange,
     chunk: FilteredChunk,
     state: FilterState,
-    /// The state after the code has failed.
-    on_failure: FilterState,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum FilterState {
     Running,
-    /// A function failed. The rest of the body is sent unchanged.
-    Failed,
     /// A function failed. The rest of the body is withheld, and the response is aborted.
     BrokenOff,
     /// The last piece was sent, or a function ended the body early. Further pieces are dropped.
@@ -33,34 +29,24 @@ enum FilterState {
 impl LuaFilter {
     pub(crate) fn new(run: PieceCode, exchange: &mut Exchange<'_>, head: &ResponseHead) -> Self {
         let chunk = FilteredChunk { status: head.status, headers: head.headers.clone(), ..FilteredChunk::default() };
-        let (state, on_failure) = (FilterState::Running, FilterState::Failed);
-        Self { run, exchange: StoredExchange::new(exchange), chunk, state, on_failure }
-    }
-
-    /// Makes a failure of the code abort the response.
-    #[cfg(feature = "lua")]
-    pub(crate) fn breaking_off(self) -> Self {
-        Self { on_failure: FilterState::BrokenOff, ..self }
+        Self { run, exchange: StoredExchange::new(exchange), chunk, state: FilterState::Running }
     }
 }
 
 impl BodyFilter for LuaFilter {
     fn filter(&mut self, data: &[u8], is_last: bool, out: &mut Vec<u8>) {
-        let Self { run, exchange, chunk, state, on_failure } = self;
+        let Self { run, exchange, chunk, state } = self;
         match state {
             FilterState::Running => {}
-            FilterState::Failed => return out.extend_from_slice(data),
             FilterState::BrokenOff | FilterState::Ended => return,
         }
         (chunk.data, chunk.is_last) = (data.to_vec(), is_last);
         let phase = LuaPhase::BodyFilter(chunk);
         if !run(&mut exchange.exchange(), phase) {
-            *state = *on_failure;
-            if *state == FilterState::BrokenOff {
-                return;
-            }
-            out.append(&mut std::mem::take(&mut chunk.collected));
-        } else if chunk.is_last {
+            *state = FilterState::BrokenOff;
+            return;
+        }
+        if chunk.is_last {
             *state = FilterState::Ended;
         }
         out.append(&mut chunk.data);

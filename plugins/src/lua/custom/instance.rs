@@ -97,7 +97,7 @@ impl Plugin for CustomInstance {
         let run = move |exchange: &mut Exchange<'_>, phase: LuaPhase<'_>| {
             calls.run(HandlerMethod::BodyFilter, phase, exchange)
         };
-        Some(Box::new(LuaFilter::new(Box::new(run), exchange, head).breaking_off()))
+        Some(Box::new(LuaFilter::new(Box::new(run), exchange, head)))
     }
 
     fn log(&self, exchange: &mut Exchange<'_>, entry: &mut Arc<LogEntry>) {

@@ -158,7 +158,8 @@ local function new_globals(base, is_trusted, requires, granted)
   end
   function globals.require(name)
     if not is_allowed[name] then
-      error(("require '%s' not allowed within sandbox"):format(tostring(name)), 2)
+      local hint = "add it to untrusted_lua_sandbox_requires"
+      error(("require '%s' not allowed within sandbox: %s"):format(tostring(name), hint), 2)
     elseif not modules[name] then
       local module = require(name)
       modules[name] = type(module) == "table" and view(name, module, false) or module

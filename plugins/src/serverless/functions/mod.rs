@@ -2,8 +2,9 @@
 //!
 //! They differ only in their name and priority. `plugin::lua` describes what the code can use.
 //!
-//! Departures from Kong: functions of the phase `certificate` do not run. An error in a phase after `access` is logged,
-//! and the response is sent unchanged.
+//! An error in a filter breaks the response off, because the filter may be there to withhold something.
+//!
+//! Departure from Kong: functions of the phase `certificate` do not run.
 
 mod phase_functions;
 
@@ -13,6 +14,7 @@ use serde_json::Value;
 use tidegate_core::entity::declare::{DocumentRule, Field};
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::entry::LogEntry;
+use tidegate_core::plugin::exchange::response_control::ResponseOverride;
 use tidegate_core::plugin::{BodyFilter, BuildContext, BuildResult, Exchange, Phases, Plugin, Step};
 
 use crate::fields::list;
@@ -93,8 +95,9 @@ impl Plugin for FunctionPlugin {
 
     fn header_filter(&self, exchange: &mut Exchange<'_>, head: &mut ResponseHead) {
         LuaContext::move_response_headers(exchange.extensions, &mut head.headers);
-        if !self.0.header_filter.is_empty() {
-            self.0.run_later(&self.0.header_filter, exchange, LuaPhase::HeaderFilter(head));
+        let functions = &self.0.header_filter;
+        if !functions.is_empty() && !self.0.run_later(functions, exchange, LuaPhase::HeaderFilter(head)) {
+            exchange.extensions.insert(ResponseOverride::Abort);
         }
     }
 

@@ -134,7 +134,7 @@ fn bodies_are_filtered_in_pieces_or_as_a_whole() {
         "local body = kong.response.get_raw_body() if body then kong.response.set_raw_body('<' .. body .. '>') end";
     assert_eq!(filter(code), "<one two>");
     assert_eq!(filter("kong.response.set_raw_body(kong.request.get_query_arg('b'))"), "c");
-    assert_eq!(filter("if ngx.arg[1] == 'two' then error('x') end kong.response.get_raw_body()"), "one two");
+    assert_eq!(filter("if ngx.arg[1] == 'two' then error('x') end"), "one ", "a failure withholds the rest");
     assert_eq!(filter("ngx.arg[2] = true"), "one ");
 }
 
