@@ -10,16 +10,16 @@ pub struct LuaPolicy {
     pub globals: Vec<String>,
 }
 
-/// What Lua code in plugin configs can use. In no case can it use files, the network, or processes.
+/// What Lua code in plugin configs can use.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum UntrustedLua {
     /// No Lua code runs. Requests to routes with Lua functions or templates fail, and log plugins leave out the fields
     /// that Lua code computes.
     Off,
-    /// `kong`, `ngx`, and the harmless functions of Lua.
+    /// `kong`, `ngx` with its sockets, and the harmless functions of Lua.
     #[default]
     Sandbox,
-    /// In addition to `Sandbox`: metatables, `load`, and all modules that tidegate has.
+    /// All that a custom plugin can use, including files, processes and the environment.
     On,
 }
 
