@@ -20,7 +20,7 @@ impl BodyDemand {
         let earlier = extensions.remove::<Self>();
         let (earlier_max, mut waiting) = earlier.map_or((0, Vec::new()), |demand| (demand.bytes_max, demand.waiting));
         waiting.push(sender);
-        extensions.insert(Self { bytes_max: bytes_max.max(earlier_max), waiting: waiting });
+        extensions.insert(Self { bytes_max: bytes_max.max(earlier_max), waiting });
         async move { served.await.unwrap_or_default() }
     }
 }
