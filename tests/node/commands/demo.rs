@@ -231,12 +231,14 @@ fn the_printed_commands_work() {
     // A limit of the shop may be used up as well, and stand first.
     assert!(run_shell(list_limits).lines().any(|line| line.starts_with("ann ")));
     let listed = json(&format!("{list_limits} --json"));
-    let row = listed["data"].as_array().unwrap().iter().find(|row| row["identifier"] == "ann").unwrap();
-    assert_eq!((&row["limit"], &row["period"]), (&10.into(), &"minute".into()), "{listed}");
+    let row = listed["data"].as_array().unwrap().iter().find(|row| row["identifier"] == "ann" && row["limit"] == 10);
+    let row = row.unwrap_or_else(|| panic!("{listed}"));
+    assert_eq!(row["period"], "minute", "{listed}");
     assert_eq!(row["own"].as_u64().unwrap() + row["remote"].as_u64().unwrap(), 10, "{listed}");
 
     let usage = json(&format!("{reset} --json"));
-    assert_eq!((&usage["data"][0]["used"], &usage["data"][0]["remaining"]), (&0.into(), &10.into()), "{usage}");
+    let row = usage["data"].as_array().unwrap().iter().find(|row| row["plugin"]["instance_name"] == "ann-limit");
+    assert_eq!(row.map(|row| (&row["used"], &row["remaining"])), Some((&0.into(), &10.into())), "{usage}");
 
     // Without its pauses, the command sends 24 requests within a few windows.
     let statuses = run_shell(&sliding.replace("sleep 0.5", "true"));

@@ -63,8 +63,11 @@ fn the_reference_of_plugins_is_current() {
 /// Returns the folder that has the descriptions of a plugin.
 fn category(name: &str) -> &'static str {
     let describes = |folder: &&str| {
-        let file = in_repository(&format!("plugins/src/{folder}/descriptions.txt"));
-        std::fs::read_to_string(file).unwrap().contains(&format!("\n[{name}] "))
+        let folder = in_repository(&format!("plugins/src/{folder}"));
+        let inner = std::fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().path());
+        let mut texts =
+            inner.chain([folder]).filter_map(|path| std::fs::read_to_string(path.join("descriptions.txt")).ok());
+        texts.any(|text| text.contains(&format!("\n[{name}] ")))
     };
     let found = CATEGORIES.iter().map(|(folder, _)| *folder).find(describes);
     found.unwrap_or_else(|| panic!("add the folder of {name} to CATEGORIES"))
