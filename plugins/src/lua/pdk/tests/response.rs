@@ -37,7 +37,8 @@ fn a_repeated_header_is_a_list() {
 #[test]
 fn raw_response_headers_have_the_usual_spelling() {
     let code = "local raw = ngx.resp.get_headers(0, true)
-        ngx.header.found = { tostring(rawget(raw, 'Content-Encoding')), tostring(raw['content-encoding']) }";
+        local listed = {} for name, value in pairs(raw) do listed[name] = value end
+        ngx.header.found = { tostring(listed['Content-Encoding']), tostring(raw['content-encoding']) }";
     assert_eq!(values(&filter(&mut ExchangeFixture::get("/"), code), "found"), ["gzip", "gzip"]);
 }
 
