@@ -20,7 +20,7 @@ const REQUESTS: usize = 1_000;
 const DELAY: Duration = Duration::from_millis(50);
 /// Maximum time from the first connection to the last response.
 const TIME_MAX: Duration = Duration::from_secs(1);
-/// The first round finds no connections in the pools of the node.
+/// Number of measurements. The first includes opening connections; later ones reuse those that the node has pooled.
 const ROUNDS: usize = 3;
 
 /// Prints the times, and returns whether they are within the limit.

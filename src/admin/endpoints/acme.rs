@@ -14,7 +14,7 @@ use crate::admin::message::query::QueryArguments;
 use crate::admin::message::reply::{self, Reply};
 use crate::snapshot::acme::{NameReport, OrderRefusal};
 
-/// `POST /acme` and `PATCH /acme`
+/// Handles `POST /acme`, which orders a certificate for one name, and `PATCH /acme`, which starts renewals.
 pub(crate) async fn act(handles: &AdminHandles, request: AdminRequest<'_>) -> Reply {
     let orders = handles.live.acme.orders();
     if request.method == Method::PATCH {

@@ -33,7 +33,7 @@ pub(crate) struct BudgetRules {
     pub mean_output: AtomicU64,
 }
 
-/// A limit that applies to a call.
+/// One limit of a policy that matches a call to a language model.
 pub(crate) struct AppliedLimit<'r> {
     pub policy: &'r Policy,
     pub limit: &'r PolicyLimit,

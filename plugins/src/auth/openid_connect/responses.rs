@@ -30,7 +30,7 @@ struct Refusal {
     ends_session: bool,
 }
 
-/// Headers for the response, in `Exchange::extensions`.
+/// Headers to add to the response. They are kept in `Exchange::extensions` until the response exists.
 #[derive(Default)]
 struct AddedResponseHeaders(Vec<(HeaderName, HeaderValue)>);
 

@@ -48,7 +48,7 @@ impl MemoryLimit {
     /// Collects all garbage, and returns the number of bytes that remain in use.
     pub(super) fn collect(&self, lua: &Lua) -> usize {
         lua.expire_registry_values();
-        // If the collection fails, the result shows that.
+        // An error is ignored: the memory then stays in use, and the caller sees that in the returned size.
         let _ = without_limit(lua, || lua.gc_collect());
         let used = lua.used_memory();
         // Most of the free memory stays free for a function such as `cjson.decode`, during which nothing is collected here.

@@ -98,7 +98,7 @@ pub(super) fn seconds(arguments: &LuaArguments, position: usize, name: &str) -> 
     Err(failure(format!("invalid {name} \"{}\"", arguments.text(position, name)?)))
 }
 
-/// Lets the worker do other work, for at least `time`.
+/// Sleeps for `time`. With zero, yields once so that the worker can serve other requests.
 pub(super) async fn pause(time: Duration) {
     if time.is_zero() { tokio::task::yield_now().await } else { tokio::time::sleep(time).await }
 }

@@ -1,4 +1,4 @@
-//! `kong.db` and `kong.vault`.
+//! Tests of how Lua code reaches entities with `kong.db`, and secrets with `kong.vault`.
 
 use std::sync::Arc;
 
