@@ -1,12 +1,14 @@
 //! Code shared by the benchmark programs: other gateways, load generator and backend, an HTTP client, CPU time,
-//! and deterministic permutations.
+//! medians, and deterministic permutations.
 
 pub mod client;
 pub mod cpu;
 pub mod event_loop;
 pub mod gateway;
+pub mod load;
 pub mod message;
 pub mod random;
+pub mod summary;
 pub mod workload;
 
 /// The result of a benchmark function. Errors end the program and are printed.

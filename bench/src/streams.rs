@@ -12,19 +12,17 @@ use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 use std::thread;
-use std::time::{Duration, Instant};
 
 use clap::Parser;
 use serde_json::json;
 use tidegate_bench::gateway::{RunningGateway, free_address, haproxy, tidegate};
+use tidegate_bench::summary::ValueSummary;
 use tidegate_bench::{BenchResult, cpu};
 
 /// Size in bytes of one write of a client.
 const BLOCK_BYTES: usize = 1 << 20;
 /// Maximum ratio of tidegate's CPU time to that of HAProxy with its defaults.
 const RATIO_MAX: f64 = 1.1;
-/// Maximum time until a started gateway accepts connections.
-const START_MAX: Duration = Duration::from_secs(30);
 
 /// Measures the CPU time per gigabyte of TCP streams, beside HAProxy
 #[derive(Parser)]
@@ -73,10 +71,10 @@ fn measure(options: &StreamOptions) -> BenchResult<f64> {
     println!("| gateway | CPU time per GB, ms | relative to HAProxy |\n|---|---|---|");
     let mut ratio = 0.0;
     for (at, (name, _)) in gateways.iter().enumerate() {
-        let [_, time_ms, _] = spread(rounds.iter().map(|round| round[at]));
-        let [least, median, most] = spread(rounds.iter().map(|round| round[at] / round[0]));
-        println!("| {name} | {time_ms:.0} | {median:.2} ({least:.2} to {most:.2}) |");
-        ratio = median;
+        let time_ms = ValueSummary::of(rounds.iter().map(|round| round[at])).median;
+        let ratios = ValueSummary::of(rounds.iter().map(|round| round[at] / round[0]));
+        println!("| {name} | {time_ms:.0} | {} |", ratios.text());
+        ratio = ratios.median;
     }
     Ok(ratio)
 }
@@ -118,14 +116,9 @@ fn start_service() -> io::Result<SocketAddr> {
 
 /// Starts a gateway and waits until it accepts connections. `command` gets a folder, and the address to listen on.
 fn start(command: impl FnOnce(&Path, SocketAddr) -> BenchResult<Command>) -> BenchResult<RunningGateway> {
-    let (folder, address, start) = (tempfile::tempdir()?, free_address()?, Instant::now());
+    let (folder, address) = (tempfile::tempdir()?, free_address()?);
     let mut gateway = RunningGateway::launch(&command(folder.path(), address)?, folder, address, None)?;
-    while TcpStream::connect(address).is_err() {
-        if start.elapsed() > START_MAX || gateway.has_ended() {
-            return Err(format!("a gateway does not accept connections; its log:\n{}", gateway.log()).into());
-        }
-        thread::sleep(Duration::from_millis(10));
-    }
+    gateway.wait_until_it_listens()?;
     Ok(gateway)
 }
 
@@ -154,11 +147,4 @@ fn tidegate_command(program: &Path, folder: &Path, address: SocketAddr, service:
     let mut command = tidegate::node(program, folder, free_address()?, None, &configuration)?;
     command.env("TIDEGATE_STREAM_LISTEN", address.to_string()).env("TIDEGATE_PROXY_STREAM_ACCESS_LOG", "off");
     Ok(command)
-}
-
-/// Returns the least value, the median and the greatest value. There must be at least one.
-fn spread(values: impl Iterator<Item = f64>) -> [f64; 3] {
-    let mut values = Vec::from_iter(values);
-    values.sort_by(f64::total_cmp);
-    [values[0], values[values.len() / 2], values[values.len() - 1]]
 }

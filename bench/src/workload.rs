@@ -1,10 +1,12 @@
 //! The workloads, each with its requests.
 
+use std::time::Duration;
+
 use crate::event_loop::EventLoop;
+use crate::load::{Load, LoadPace};
 use crate::message::push_chunked;
 
-/// Requests that are sent to each gateway in turn. All gateways forward them. Only tidegate also runs plugins for the
-/// kinds `Limited` and `Routes`.
+/// Requests that are sent to each gateway, and what the gateways do besides forwarding them.
 pub struct Workload {
     /// Name on the command line and in the raw results.
     pub name: &'static str,
@@ -17,8 +19,13 @@ pub struct Workload {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum WorkloadKind {
     Plain,
-    /// Tidegate runs the plugins key-auth and rate-limiting, with the policy `cluster`, as a cluster of one node.
+    /// Tidegate runs the plugins key-auth and rate-limiting, with the policy `cluster`, as a cluster of one node. nginx
+    /// and HAProxy look up the key, and count the requests of its consumer.
     Limited,
+    /// Like `Limited`, and tidegate also runs cors, correlation-id and prometheus. Tidegate and nginx write an access log.
+    Typical,
+    /// Like `Limited` and `Balanced` together, so that all requests use one counter and one upstream.
+    Hot,
     /// Like `Limited`, but tidegate has [`ROUTES`] routes, and the other gateways have [`RULES`] rules.
     Routes,
     /// Tidegate selects one of [`TARGETS`] targets of an upstream, which all have the address of the backend.
@@ -54,12 +61,26 @@ pub struct PluginSetup {
     pub in_cluster: bool,
 }
 
-pub const WORKLOADS: [Workload; 13] = [
+pub const WORKLOADS: [Workload; 15] = [
     Workload { name: "plain", title: "plain route", kind: WorkloadKind::Plain, response_len: 1024, connections: 64 },
     Workload {
         name: "limited",
         title: "key-auth + rate-limiting, policy cluster",
         kind: WorkloadKind::Limited,
+        response_len: 1024,
+        connections: 64,
+    },
+    Workload {
+        name: "typical",
+        title: "key-auth, rate-limiting, cors, correlation-id, prometheus and the access log",
+        kind: WorkloadKind::Typical,
+        response_len: 1024,
+        connections: 64,
+    },
+    Workload {
+        name: "hot",
+        title: "key-auth + rate-limiting, to an upstream with 10 targets",
+        kind: WorkloadKind::Hot,
         response_len: 1024,
         connections: 64,
     },
@@ -171,7 +192,12 @@ impl Workload {
                 vec![request("GET", "/plain/x", "", 0)]
             }
             WorkloadKind::Plugins(setup) => vec![request("GET", "/plain/x", setup.headers, 0)],
-            WorkloadKind::Limited => vec![request("GET", "/limited/x", &format!("apikey: {KEY}\r\n"), 0)],
+            WorkloadKind::Limited | WorkloadKind::Hot => {
+                vec![request("GET", "/limited/x", &format!("apikey: {KEY}\r\n"), 0)]
+            }
+            WorkloadKind::Typical => {
+                vec![request("GET", "/limited/x", &format!("apikey: {KEY}\r\nOrigin: https://web.test\r\n"), 0)]
+            }
             // 7,919 is prime, so successive requests use routes that are far apart in the configuration.
             WorkloadKind::Routes => {
                 (0..DIFFERENT_REQUESTS).map(|step| request_for_route(step * 7_919 % ROUTES)).collect()
@@ -191,23 +217,32 @@ impl Workload {
         }
     }
 
-    /// Whether tidegate is a cluster of one node.
-    pub fn in_cluster(&self) -> bool {
+    /// Whether the gateways check a key and a rate limit. Tidegate is then a cluster of one node.
+    pub fn is_limited(&self) -> bool {
         match self.kind {
-            WorkloadKind::Limited | WorkloadKind::Routes => true,
+            WorkloadKind::Limited | WorkloadKind::Typical | WorkloadKind::Hot | WorkloadKind::Routes => true,
             WorkloadKind::Plugins(setup) => setup.in_cluster,
             _ => false,
         }
     }
 
-    /// Whether each request has its own connection, which the gateway closes.
-    pub fn connection_per_request(&self) -> bool {
-        matches!(self.kind, WorkloadKind::ConnectionPerRequest | WorkloadKind::Http10)
+    /// Whether tidegate selects a target of an upstream.
+    pub fn is_balanced(&self) -> bool {
+        matches!(self.kind, WorkloadKind::Balanced | WorkloadKind::Hot)
     }
 
-    /// Whether a connection may be reused only after a response with `Connection: keep-alive`.
-    pub fn requires_keep_alive_header(&self) -> bool {
-        self.kind == WorkloadKind::Http10KeepAlive
+    /// Returns a load that sends `requests`, which are those of this workload.
+    pub fn load<'l>(&self, requests: &'l [Vec<u8>], pace: LoadPace, duration: Duration) -> Load<'l> {
+        Load {
+            requests,
+            response_len: self.response_len,
+            connections: self.connections,
+            connection_per_request: matches!(self.kind, WorkloadKind::ConnectionPerRequest | WorkloadKind::Http10),
+            requires_keep_alive_header: self.kind == WorkloadKind::Http10KeepAlive,
+            pace,
+            duration,
+            stop: None,
+        }
     }
 
     /// Sets the response of the backend.

@@ -1,49 +1,52 @@
 //! `tidegate-bench-compare`: compares CPU time per request and latency of tidegate and other gateways, with the same
 //! backend in the same run.
 //!
-//! Each gateway has one worker on the first core. Load and backend share the second core, so they take no CPU time from
-//! the gateway. The CPU time is the user and system time of the gateway's processes, divided by the number of
-//! successful requests.
+//! All gateways run at the same time on the first core, with one worker each, so that the noise of the machine hits them
+//! alike. Load and backend share the second core. The CPU time is the user and system time of the gateway's processes,
+//! divided by the number of successful requests. For its latencies, each gateway then gets a load alone.
 //!
-//! Rounds of the gateways are interleaved, and ratios are calculated within each round, because the speed of a machine
-//! changes over time. Each round starts new processes: depending on its memory layout, a process is up to 10 % faster
-//! or slower than another one of the same program, for its whole life.
+//! Ratios are calculated within each round, because the speed of a machine changes over time. Each round starts new
+//! processes: depending on its memory layout, a process is faster or slower than another one of the same program, for
+//! its whole life.
 #![allow(clippy::print_stdout)]
 
-mod h2load;
 mod options;
 mod results_file;
 mod round;
 mod table;
-
-use std::time::Duration;
+mod workers;
 
 use clap::Parser;
 use tidegate_bench::event_loop::EventLoop;
 use tidegate_bench::gateway::{self, GatewayProgram};
-use tidegate_bench::workload::{WORKLOADS, Workload, WorkloadKind};
+use tidegate_bench::load::{Load, LoadPace};
+use tidegate_bench::workload::{WORKLOADS, Workload};
 use tidegate_bench::{BenchResult, cpu};
 
 use crate::options::CompareOptions;
 use crate::results_file::ResultsFile;
-use crate::round::{RoundResult, WorkloadSender};
+use crate::round::RoundResult;
 use crate::table::GatewayResults;
 
 /// Finds a gateway. Returns `None` if it is not installed.
 type FindGateway = fn() -> Option<GatewayProgram>;
 
-/// Duration of the warm-up in each round, as a fraction of a measurement.
-const WARM_UP_FRACTION: f64 = 0.5;
-/// Rate for the latency measurement, as a fraction of the maximum rate of the first gateway.
-const LATENCY_RATE_FRACTION: f64 = 0.5;
+/// All rounds of one workload.
+struct Comparison<'c> {
+    workload: &'c Workload,
+    options: &'c CompareOptions,
+    event_loop: EventLoop,
+    results_file: &'c mut ResultsFile,
+}
 
 fn main() -> BenchResult<()> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let options = CompareOptions::parse();
+    let cores = std::thread::available_parallelism()?.get();
     cpu::pin_to(1)?;
     let programs = programs(&options)?;
     let versions: Vec<_> = programs.iter().map(|program| (program.name.clone(), program.version.clone())).collect();
-    let mut results_file = ResultsFile::create(&options.runs_folder()?, &arguments, &versions)?;
+    let mut results_file = ResultsFile::create(&options.runs_folder()?, cores, &arguments, &versions)?;
     println!(
         "{} rounds, {:?} per measurement; raw results in {}",
         options.rounds,
@@ -54,7 +57,15 @@ fn main() -> BenchResult<()> {
         println!("  {name}: {version}");
     }
     for workload in WORKLOADS.iter().filter(|workload| options.includes_workload(workload.name)) {
-        compare(workload, &programs, &options, &mut results_file)?;
+        println!("\n{} ({}; {} connections)", workload.title, workload.name, workload.connections);
+        let mut event_loop = EventLoop::open(workload.response_len)?;
+        workload.set_response(&mut event_loop);
+        let mut comparison = Comparison { workload, options: &options, event_loop, results_file: &mut results_file };
+        if options.two_workers {
+            programs.iter().try_for_each(|program| comparison.of_workers(program, workers::cores(cores)))?;
+        } else {
+            comparison.of_gateways(&programs)?;
+        }
     }
     Ok(())
 }
@@ -84,73 +95,50 @@ fn programs(options: &CompareOptions) -> BenchResult<Vec<GatewayProgram>> {
     Ok(programs)
 }
 
-/// Runs all rounds of one workload and prints its table. A gateway that fails is omitted from the remaining rounds.
-fn compare(
-    workload: &Workload,
-    programs: &[GatewayProgram],
-    options: &CompareOptions,
-    results_file: &mut ResultsFile,
-) -> BenchResult<()> {
-    let h2load = h2load::find();
-    println!("\n{} ({}; {} connections)", workload.title, workload.name, workload.connections);
-    if workload.kind == WorkloadKind::Http2 && h2load.is_none() {
-        println!("h2load is not installed, the workload is omitted: install the package nghttp2-client");
-        return Ok(());
+impl Comparison<'_> {
+    /// Compares gateways, and prints their tables. A gateway that does not start is omitted.
+    fn of_gateways(&mut self, programs: &[GatewayProgram]) -> BenchResult<()> {
+        let requests = self.workload.requests();
+        let pace = if self.options.closed { LoadPace::Closed } else { LoadPace::Volleys };
+        let load = self.workload.load(&requests, pace, self.options.duration);
+        let mut rows: Vec<_> = programs.iter().map(|program| (program, Vec::new())).collect();
+        let mut rate = None;
+        for number in 0..self.options.rounds.get() {
+            let mut gateways = Vec::new();
+            rows.retain(|(program, _)| {
+                let started = program.start(self.workload, &mut self.event_loop).map(|gateway| gateways.push(gateway));
+                started.inspect_err(|error| println!("{} failed and is omitted: {error}", program.name)).is_ok()
+            });
+            let warm_up = Load { duration: round::warm_up_time(load.duration), ..load };
+            round::costs(&gateways, &warm_up, &mut self.event_loop)?;
+            let costs = round::costs(&gateways, &load, &mut self.event_loop)?;
+            for (((program, rounds), gateway), cost) in rows.iter_mut().zip(&gateways).zip(costs) {
+                let latency = || round::latency(gateway, &load, &mut rate, &mut self.event_loop);
+                let alone = (!self.options.no_latency).then(latency).transpose()?;
+                let result = RoundResult { cost, resident_kb: gateway.resident_kb(), alone };
+                self.results_file.write_round(self.workload.name, &program.name, number, &result)?;
+                rounds.push(result);
+            }
+            self.event_loop.close_clients();
+        }
+        let rows = rows.into_iter().map(|(program, rounds)| GatewayResults { name: &program.name, rounds });
+        table::print(&rows.collect::<Vec<_>>());
+        Ok(())
     }
-    let mut event_loop = EventLoop::open(workload.response_len)?;
-    workload.set_response(&mut event_loop);
-    let sender = WorkloadSender { workload, requests: workload.requests(), h2load: h2load.as_deref() };
-    let mut gateways: Vec<_> =
-        programs.iter().map(|program| (program, GatewayResults { name: &program.name, rounds: Vec::new() })).collect();
-    let mut rate = None;
-    for round in 0..options.rounds.get() {
-        let mut remaining = Vec::new();
-        for (program, mut results) in gateways {
-            match run_round(program, &sender, &mut rate, options.duration, &mut event_loop) {
-                Ok(round_result) => {
-                    results_file.write_round(workload.name, &program.name, round, rate, &round_result)?;
-                    results.rounds.push(round_result);
-                    remaining.push((program, results));
-                }
-                Err(error) => println!("{} failed and is omitted: {error}", program.name),
+
+    /// Compares one build with different numbers of workers, and prints their table.
+    fn of_workers(&mut self, program: &GatewayProgram, cores: &str) -> BenchResult<()> {
+        let mut rows = workers::SETUPS.map(|(name, ..)| GatewayResults { name, rounds: Vec::new() });
+        for number in 0..self.options.rounds.get() {
+            let results = workers::round(program, cores, self.workload, self.options.duration, &mut self.event_loop)?;
+            for (row, result) in rows.iter_mut().zip(results) {
+                let name = format!("{}, {}", program.name, row.name);
+                self.results_file.write_round(self.workload.name, &name, number, &result)?;
+                row.rounds.push(result);
             }
         }
-        gateways = remaining;
+        println!("{} on the cores {cores}", program.name);
+        table::print(&rows);
+        Ok(())
     }
-    let results: Vec<_> = gateways.into_iter().map(|(_, results)| results).collect();
-    println!(
-        "percentiles at {:.0} requests/s; load and backend: {:.1} us/req",
-        rate.unwrap_or_default(),
-        load_us(&results)
-    );
-    table::print(&results);
-    Ok(())
-}
-
-/// Runs one round of one gateway: start, warm-up and measurement. The first warm-up of all determines the rate for the
-/// latency measurement.
-fn run_round(
-    program: &GatewayProgram,
-    sender: &WorkloadSender<'_>,
-    rate: &mut Option<f64>,
-    duration: Duration,
-    event_loop: &mut EventLoop,
-) -> BenchResult<RoundResult> {
-    let gateway = program.start(sender.workload, event_loop)?;
-    let load_result = sender.send(&gateway, None, duration.mul_f64(WARM_UP_FRACTION), event_loop)?;
-    if load_result.failed > 0 || load_result.succeeded == 0 {
-        return Err(format!(
-            "{} requests failed in the warm-up, {} succeeded",
-            load_result.failed, load_result.succeeded
-        )
-        .into());
-    }
-    let rate =
-        *rate.get_or_insert((load_result.succeeded as f64 / load_result.seconds * LATENCY_RATE_FRACTION).round());
-    sender.measure(&gateway, rate, duration, event_loop)
-}
-
-/// Returns the CPU time in microseconds that load and backend used per request in the first round of the first gateway.
-fn load_us(results: &[GatewayResults<'_>]) -> f64 {
-    results.first().and_then(|results| results.rounds.first()).map_or(f64::NAN, |round| round.load_us)
 }

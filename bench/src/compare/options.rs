@@ -21,13 +21,22 @@ pub struct CompareOptions {
     /// Gateways [default: all that are installed]
     #[arg(long, value_name = "A,B", value_delimiter = ',', value_parser = GATEWAYS)]
     peers: Option<Vec<String>>,
-    /// Number of interleaved rounds
+    /// Number of rounds, each with new processes
     #[arg(long, value_name = "N", default_value = "7", default_value_if("quick", "true", "3"))]
     pub rounds: NonZeroUsize,
-    /// Duration of a measurement; each round has one at the maximum rate, and one at half of nginx's maximum rate
+    /// Duration of a measurement; a round has one of all gateways at once, and one of each gateway's latency
     #[arg(long = "seconds", value_name = "S", value_parser = seconds)]
     #[arg(default_value = "2", default_value_if("quick", "true", "1"))]
     pub duration: Duration,
+    /// Measure only the CPU time
+    #[arg(long)]
+    pub no_latency: bool,
+    /// Send each gateway as many requests as it answers, instead of equal volleys
+    #[arg(long)]
+    pub closed: bool,
+    /// Compare tidegate with two workers to tidegate with one [default workloads: plain and hot]
+    #[arg(long, conflicts_with_all = ["peers", "closed"])]
+    pub two_workers: bool,
     /// The program to measure [default: tidegate in the folder of this program]
     #[arg(long, value_name = "PROGRAM")]
     pub tidegate: Option<PathBuf>,
@@ -43,10 +52,16 @@ const GATEWAYS: [&str; 6] = ["nginx", "haproxy", "caddy", "envoy", "pingora", "t
 
 impl CompareOptions {
     pub fn includes_workload(&self, name: &str) -> bool {
+        if self.two_workers && self.works.is_none() {
+            return ["plain", "hot"].contains(&name);
+        }
         self.includes(self.works.as_deref(), &["plain", "limited", "routes"], name)
     }
 
     pub fn includes_gateway(&self, name: &str) -> bool {
+        if self.two_workers {
+            return name == "tidegate";
+        }
         self.includes(self.peers.as_deref(), &["nginx", "tidegate"], name)
     }
 

@@ -18,7 +18,12 @@ pub struct ResultsFile {
 
 impl ResultsFile {
     /// Creates a file in `folder`, named by date and time.
-    pub fn create(folder: &Path, options: &[String], gateways: &[(String, String)]) -> BenchResult<ResultsFile> {
+    pub fn create(
+        folder: &Path,
+        cores: usize,
+        options: &[String],
+        gateways: &[(String, String)],
+    ) -> BenchResult<ResultsFile> {
         std::fs::create_dir_all(folder)?;
         let now = jiff::Timestamp::now();
         let path = folder.join(format!("{}.jsonl", now.strftime("%Y-%m-%dT%H-%M-%SZ")));
@@ -27,7 +32,7 @@ impl ResultsFile {
             gateways.iter().map(|(name, version)| json!({"name": name, "version": version})).collect();
         results_file.write(&json!({
             "date": now.to_string(),
-            "machine": {"cpu": cpu_model(), "cores": std::thread::available_parallelism()?.get(), "kernel": kernel()},
+            "machine": {"cpu": cpu_model(), "cores": cores, "kernel": kernel()},
             "options": options,
             "peers": gateways,
         }))?;
@@ -39,23 +44,26 @@ impl ResultsFile {
         workload: &str,
         gateway: &str,
         round: usize,
-        rate: Option<f64>,
         result: &RoundResult,
     ) -> BenchResult<()> {
+        let RoundResult { cost, resident_kb, alone } = result;
         self.write(&json!({
             "work": workload,
             "peer": gateway,
             "round": round,
-            "cpu_us": rounded(result.cpu_us),
-            "rps": rounded(result.rps),
-            "load_us": rounded(result.load_us),
-            "rate": rate.map(rounded),
-            "p50_us": rounded(result.p50_us),
-            "p99_us": rounded(result.p99_us),
-            "paced_cpu_us": rounded(result.fixed_rate_cpu_us),
-            "resident_kb": result.resident_kb,
-            "succeeded": result.succeeded,
-            "failed": result.failed,
+            "cpu_us": rounded(cost.cpu_us()),
+            "user_us": rounded(cost.cpu_us() * cost.usage.user_share()),
+            "system_us": rounded(cost.cpu_us() * (1.0 - cost.usage.user_share())),
+            "batch": rounded(cost.batch()),
+            "rps": alone.map(|alone| rounded(alone.rps)),
+            "load_us": alone.map(|alone| rounded(alone.load_us)),
+            "rate": alone.map(|alone| rounded(alone.rate)),
+            "p50_us": alone.map(|alone| rounded(alone.p50_us)),
+            "p99_us": alone.map(|alone| rounded(alone.p99_us)),
+            "paced_cpu_us": alone.map(|alone| rounded(alone.cpu_us)),
+            "resident_kb": resident_kb,
+            "succeeded": cost.succeeded,
+            "failed": cost.failed + alone.map_or(0, |alone| alone.failed),
         }))
     }
 

@@ -1,102 +1,119 @@
-//! One measurement of one gateway: first at its maximum rate, then at a fixed rate.
+//! The measurements of a round: CPU time of gateways under the same load, and the latency of each alone.
 
-use std::path::Path;
+use std::ops::Add;
 use std::time::Duration;
 
-use tidegate_bench::event_loop::{EventLoop, Load, LoadResult};
+use tidegate_bench::BenchResult;
+use tidegate_bench::cpu::CpuUsage;
+use tidegate_bench::event_loop::EventLoop;
 use tidegate_bench::gateway::RunningGateway;
-use tidegate_bench::workload::Workload;
-use tidegate_bench::{BenchResult, cpu};
+use tidegate_bench::load::{Load, LoadPace};
 
-use crate::h2load;
+/// Duration of the warm-up in each round, as a fraction of a measurement.
+const WARM_UP_FRACTION: f64 = 0.25;
+/// Rate for the latency measurement, as a fraction of the maximum rate of the first gateway.
+const LATENCY_RATE_FRACTION: f64 = 0.5;
 
-/// Number of parallel HTTP/2 streams on each connection.
-const STREAMS: usize = 4;
-
-/// Results of one round.
-#[derive(Clone, Copy)]
+/// Results of one gateway in one round.
+#[derive(Clone, Copy, Default)]
 pub struct RoundResult {
-    /// CPU time of the gateway per successful request at the maximum rate.
-    pub cpu_us: f64,
-    pub rps: f64,
-    /// CPU time of load and backend per request. A high value shows that they limit the rate, and not the gateway.
-    pub load_us: f64,
-    /// Median latency at the fixed rate.
-    pub p50_us: f64,
-    /// 99th percentile of the latencies at the fixed rate.
-    pub p99_us: f64,
-    /// CPU time of the gateway per request at the fixed rate.
-    pub fixed_rate_cpu_us: f64,
+    pub cost: LoadCost,
     pub resident_kb: u64,
-    /// Number of successful requests in both measurements.
+    /// `None` if latencies are not measured.
+    pub alone: Option<LatencyResult>,
+}
+
+/// What a gateway has used to answer a load.
+#[derive(Clone, Copy, Default)]
+pub struct LoadCost {
+    pub usage: CpuUsage,
     pub succeeded: usize,
     pub failed: usize,
 }
 
-/// Sends the requests of one workload.
-pub struct WorkloadSender<'s> {
-    pub workload: &'s Workload,
-    pub requests: Vec<Vec<u8>>,
-    pub h2load: Option<&'s Path>,
+/// Results of a gateway that has the core for itself.
+#[derive(Clone, Copy, Default)]
+pub struct LatencyResult {
+    /// Maximum number of requests per second.
+    pub rps: f64,
+    /// CPU time of load and backend per request. A high value shows that they limit the rate, and not the gateway.
+    pub load_us: f64,
+    /// Requests per second for the remaining fields.
+    pub rate: f64,
+    pub p50_us: f64,
+    pub p99_us: f64,
+    /// CPU time of the gateway per request.
+    pub cpu_us: f64,
+    pub failed: usize,
 }
 
-impl WorkloadSender<'_> {
-    /// Sends requests for `duration`, at `rate` per second or, for `None`, as fast as they are answered.
-    pub fn send(
-        &self,
-        gateway: &RunningGateway,
-        rate: Option<f64>,
-        duration: Duration,
-        event_loop: &mut EventLoop,
-    ) -> BenchResult<LoadResult> {
-        if let (Some(address), Some(program)) = (gateway.tls, self.h2load) {
-            let load = h2load::H2loadOptions {
-                address,
-                connections: self.workload.connections,
-                streams: STREAMS,
-                rate,
-                duration,
-            };
-            return h2load::send(program, &load, event_loop);
-        }
-        let load = Load {
-            address: gateway.address,
-            requests: &self.requests,
-            response_len: self.workload.response_len,
-            connections: self.workload.connections,
-            connection_per_request: self.workload.connection_per_request(),
-            requires_keep_alive_header: self.workload.requires_keep_alive_header(),
-            rate,
-            duration,
-            stop: None,
-        };
-        event_loop.send(&load)
+impl LoadCost {
+    /// Returns the CPU time per successful request in microseconds.
+    pub fn cpu_us(&self) -> f64 {
+        self.usage.total_us / self.succeeded as f64
     }
 
-    /// Measures one round: the maximum rate, and then `rate` requests per second.
-    pub fn measure(
-        &self,
-        gateway: &RunningGateway,
-        rate: f64,
-        duration: Duration,
-        event_loop: &mut EventLoop,
-    ) -> BenchResult<RoundResult> {
-        let (before, load_before) = (gateway.cpu_us(), cpu::spent_us(std::process::id()));
-        let load_result = self.send(gateway, None, duration, event_loop)?;
-        let (gateway_cpu_us, load_cpu_us) =
-            (gateway.cpu_us() - before, cpu::spent_us(std::process::id()) - load_before);
-        let (before, load_cpu_us) = (gateway.cpu_us(), load_cpu_us / load_result.succeeded as f64);
-        let fixed_rate = self.send(gateway, Some(rate), duration, event_loop)?;
-        Ok(RoundResult {
-            cpu_us: gateway_cpu_us / load_result.succeeded as f64,
-            rps: load_result.succeeded as f64 / load_result.seconds,
-            load_us: load_cpu_us,
-            p50_us: fixed_rate.percentile_us(0.50),
-            p99_us: fixed_rate.percentile_us(0.99),
-            fixed_rate_cpu_us: (gateway.cpu_us() - before) / fixed_rate.succeeded as f64,
-            resident_kb: gateway.resident_kb(),
-            succeeded: load_result.succeeded + fixed_rate.succeeded,
-            failed: load_result.failed + fixed_rate.failed,
-        })
+    /// Returns the number of requests per time that a thread of the gateway got a core.
+    pub fn batch(&self) -> f64 {
+        self.succeeded as f64 / self.usage.runs
     }
+}
+
+impl Add for LoadCost {
+    type Output = Self;
+
+    fn add(self, other: Self) -> Self {
+        Self {
+            usage: self.usage + other.usage,
+            succeeded: self.succeeded + other.succeeded,
+            failed: self.failed + other.failed,
+        }
+    }
+}
+
+/// Returns the duration of the warm-up before a measurement.
+pub fn warm_up_time(measurement: Duration) -> Duration {
+    measurement.mul_f64(WARM_UP_FRACTION)
+}
+
+/// Sends a load to all gateways at once, and returns the cost of each. The connections stay open.
+pub fn costs(gateways: &[RunningGateway], load: &Load<'_>, event_loop: &mut EventLoop) -> BenchResult<Vec<LoadCost>> {
+    let destinations = gateways.iter().map(RunningGateway::destination).collect::<BenchResult<Vec<_>>>()?;
+    let before: Vec<_> = gateways.iter().map(|gateway| CpuUsage::of(gateway.pid())).collect();
+    let results = event_loop.send_to_all(&destinations, load)?;
+    let costs = gateways.iter().zip(before).zip(results).map(|((gateway, before), result)| LoadCost {
+        usage: CpuUsage::of(gateway.pid()) - before,
+        succeeded: result.succeeded,
+        failed: result.failed,
+    });
+    Ok(costs.collect())
+}
+
+/// Measures the maximum rate of one gateway, and its latencies at `rate`. The first call determines that rate.
+pub fn latency(
+    gateway: &RunningGateway,
+    load: &Load<'_>,
+    rate: &mut Option<f64>,
+    event_loop: &mut EventLoop,
+) -> BenchResult<LatencyResult> {
+    let destinations = [gateway.destination()?];
+    let mut send = |pace, duration| -> BenchResult<_> {
+        Ok(event_loop.send_to_all(&destinations, &Load { pace, duration, ..*load })?.pop().unwrap_or_default())
+    };
+    let own_us = || CpuUsage::of(std::process::id()).total_us;
+    let before_us = own_us();
+    let closed = send(LoadPace::Closed, load.duration / 2)?;
+    let (rps, load_us) = (closed.succeeded as f64 / closed.seconds, (own_us() - before_us) / closed.succeeded as f64);
+    let rate = *rate.get_or_insert((rps * LATENCY_RATE_FRACTION).round().max(1.0));
+    let before_us = gateway.cpu_us();
+    let paced = send(LoadPace::Rate(rate), load.duration)?;
+    Ok(LatencyResult {
+        rps,
+        load_us,
+        rate,
+        p50_us: paced.percentile_us(0.50),
+        p99_us: paced.percentile_us(0.99),
+        cpu_us: (gateway.cpu_us() - before_us) / paced.succeeded as f64,
+        failed: closed.failed + paced.failed,
+    })
 }

@@ -1,6 +1,8 @@
-//! Prints the results of a workload as a table of medians and ratios.
+//! Prints the results of a workload as tables of medians and ratios.
 
-use crate::round::RoundResult;
+use tidegate_bench::summary::ValueSummary;
+
+use crate::round::{LatencyResult, LoadCost, RoundResult};
 
 /// The results of one gateway, by round.
 pub struct GatewayResults<'r> {
@@ -8,99 +10,105 @@ pub struct GatewayResults<'r> {
     pub rounds: Vec<RoundResult>,
 }
 
-/// Median, minimum and maximum of a measured value.
-#[derive(Clone, Copy, Default)]
-struct Summary {
-    median: f64,
-    minimum: f64,
-    maximum: f64,
-}
-
 /// Gateways that the CPU time is compared with. The reference is the one with the lower median in this run.
 const REFERENCE_GATEWAYS: [&str; 2] = ["nginx", "haproxy"];
 
-/// Prints the table of a workload. Ratios are calculated within each round: to the first row, and to the reference
-/// gateway.
+/// Prints the tables of a workload. Ratios are calculated within each round.
 pub fn print(rows: &[GatewayResults<'_>]) {
     let Some(first) = rows.first() else { return };
-    let reference = reference(rows);
-    let reference_title =
-        reference.map_or_else(|| "no reference".to_owned(), |reference| format!("CPU ratio to {}", reference.name));
-    if let Some(reference) = reference {
-        let all = rows.iter().filter(|row| REFERENCE_GATEWAYS.contains(&row.name)).map(|row| row.name);
-        println!("lowest CPU time of {}: {}", all.collect::<Vec<_>>().join(" and "), reference.name);
+    print_costs(rows, first);
+    if let Some(alone) = first.rounds.first().and_then(|round| round.alone) {
+        println!(
+            "each alone; percentiles at {:.0} requests/s; load and backend: {:.1} us/req",
+            alone.rate, alone.load_us
+        );
+        print_latencies(rows, first);
     }
+}
+
+fn print_costs(rows: &[GatewayResults<'_>], first: &GatewayResults<'_>) {
+    let reference = reference(rows);
     println!(
-        "{:<12} {:>9} {:>22} {:>22} {:>9} {:>9} {:>9} {:>22} {:>8} {:>7}",
+        "{:<12} {:>8} {:>8} {:>8} {:>22} {:>26} {:>7} {:>8} {:>7}",
         "",
         "us/req",
-        "ratio (min to max)",
-        reference_title,
-        "req/s",
-        "p50 ms",
-        "p99 ms",
-        "p99 ratio (min-max)",
+        "user",
+        "system",
+        format!("ratio to {}", first.name),
+        reference.map_or_else(String::new, |reference| format!("to the better: {}", reference.name)),
+        "batch",
         "RSS MB",
         "failed"
     );
     for row in rows {
-        let of = |pick: fn(&RoundResult) -> f64| Summary::of(row.rounds.iter().map(pick).collect());
-        let ratio_to = |other: &GatewayResults<'_>, pick: fn(&RoundResult) -> f64| {
-            Summary::of(row.rounds.iter().zip(&other.rounds).map(|(own, others)| pick(own) / pick(others)).collect())
-        };
-        let failed: usize = row.rounds.iter().map(|round| round.failed).sum();
+        // The samples of a single round are too few to divide its time.
+        let all = row.rounds.iter().fold(LoadCost::default(), |sum, round| sum + round.cost);
+        let (cpu_us, user_share) = (row.median(cpu_us_of), all.usage.user_share());
         println!(
-            "{:<12} {:>9.1} {:>22} {:>22} {:>9.0} {:>9.3} {:>9.3} {:>22} {:>8.1} {:>7}",
+            "{:<12} {cpu_us:>8.1} {:>8.1} {:>8.1} {:>22} {:>26} {:>7.1} {:>8.1} {:>7}",
             row.name,
-            of(|round| round.cpu_us).median,
-            ratio_to(first, |round| round.cpu_us).text(),
-            reference.map_or_else(|| "-".to_owned(), |reference| ratio_to(reference, |round| round.cpu_us).text()),
-            of(|round| round.rps).median,
-            of(|round| round.p50_us / 1e3).median,
-            of(|round| round.p99_us / 1e3).median,
-            ratio_to(first, |round| round.p99_us).text(),
+            cpu_us * user_share,
+            cpu_us * (1.0 - user_share),
+            row.ratio_to(first, cpu_us_of),
+            reference.map_or_else(String::new, |reference| row.ratio_to(reference, cpu_us_of)),
+            all.batch(),
             row.rounds.iter().map(|round| round.resident_kb).max().unwrap_or_default() as f64 / 1024.0,
-            failed
+            all.failed
         );
+    }
+}
+
+fn print_latencies(rows: &[GatewayResults<'_>], first: &GatewayResults<'_>) {
+    println!("{:<12} {:>8} {:>8} {:>8} {:>22} {:>7}", "", "req/s", "p50 ms", "p99 ms", "p99 ratio", "failed");
+    for row in rows {
+        println!(
+            "{:<12} {:>8.0} {:>8.3} {:>8.3} {:>22} {:>7}",
+            row.name,
+            row.median(|round| alone(round).rps),
+            row.median(|round| alone(round).p50_us / 1e3),
+            row.median(|round| alone(round).p99_us / 1e3),
+            row.ratio_to(first, |round| alone(round).p99_us),
+            row.rounds.iter().map(|round| alone(round).failed).sum::<usize>()
+        );
+    }
+}
+
+impl GatewayResults<'_> {
+    fn median(&self, pick: fn(&RoundResult) -> f64) -> f64 {
+        ValueSummary::of(self.rounds.iter().map(pick)).median
+    }
+
+    fn ratio_to(&self, other: &GatewayResults<'_>, pick: fn(&RoundResult) -> f64) -> String {
+        ValueSummary::of(self.rounds.iter().zip(&other.rounds).map(|(own, others)| pick(own) / pick(others))).text()
     }
 }
 
 /// Returns the reference gateway: the one of [`REFERENCE_GATEWAYS`] with the lower median CPU time. `None` if none was
 /// measured.
 fn reference<'r>(rows: &'r [GatewayResults<'r>]) -> Option<&'r GatewayResults<'r>> {
-    let median = |row: &GatewayResults<'_>| Summary::of(row.rounds.iter().map(|round| round.cpu_us).collect()).median;
     let references = rows.iter().filter(|row| REFERENCE_GATEWAYS.contains(&row.name) && !row.rounds.is_empty());
-    references.min_by(|one, other| median(one).total_cmp(&median(other)))
+    references.min_by(|one, other| one.median(cpu_us_of).total_cmp(&other.median(cpu_us_of)))
 }
 
-impl Summary {
-    fn of(mut values: Vec<f64>) -> Summary {
-        values.sort_by(f64::total_cmp);
-        let (Some(minimum), Some(maximum)) = (values.first(), values.last()) else { return Summary::default() };
-        Summary { median: values[values.len() / 2], minimum: *minimum, maximum: *maximum }
-    }
+fn cpu_us_of(round: &RoundResult) -> f64 {
+    round.cost.cpu_us()
+}
 
-    fn text(self) -> String {
-        format!("{:.2} ({:.2} to {:.2})", self.median, self.minimum, self.maximum)
-    }
+fn alone(round: &RoundResult) -> LatencyResult {
+    round.alone.unwrap_or_default()
 }
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use tidegate_bench::cpu::CpuUsage;
+
     use super::*;
 
     fn row(name: &'static str, cpu_us: &[f64]) -> GatewayResults<'static> {
-        let measured = |cpu_us: &f64| RoundResult {
-            cpu_us: *cpu_us,
-            rps: 0.0,
-            load_us: 0.0,
-            p50_us: 0.0,
-            p99_us: 0.0,
-            fixed_rate_cpu_us: 0.0,
-            resident_kb: 0,
-            succeeded: 0,
-            failed: 0,
+        let measured = |cpu_us: &f64| {
+            let usage = CpuUsage { total_us: *cpu_us, ..CpuUsage::default() };
+            RoundResult { cost: LoadCost { usage, succeeded: 1, failed: 0 }, ..RoundResult::default() }
         };
         GatewayResults { name, rounds: cpu_us.iter().map(measured).collect() }
     }

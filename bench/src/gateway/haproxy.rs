@@ -5,7 +5,7 @@ use std::process::Command;
 
 use crate::BenchResult;
 use crate::gateway::{GatewayOptions, GatewayProgram, on_path, version};
-use crate::workload::{RULES, WorkloadKind, prefix, tenant};
+use crate::workload::{KEY, RULES, WorkloadKind, prefix, tenant};
 
 pub fn find() -> Option<GatewayProgram> {
     let program = on_path("haproxy")?;
@@ -26,6 +26,7 @@ fn configuration(setup: &GatewayOptions<'_>) -> String {
         format!("  bind {} ssl crt {} alpn h2,http/1.1 backlog 16384\n", tls.address, tls.certificate_and_key.display())
     });
     let rules = if setup.workload.kind == WorkloadKind::Routes { rules() } else { String::new() };
+    let limit = if setup.workload.is_limited() { limit() } else { String::new() };
     format!(
         "global
   nbthread 1
@@ -40,9 +41,20 @@ defaults
 frontend f
   bind {address} backlog 16384
 {tls}  http-request set-header X-Forwarded-Proto http
-{rules}  default_backend b
+{limit}{rules}  default_backend b
 backend b
   server s {backend} pool-max-conn 128
+"
+    )
+}
+
+/// Returns the rules that check the key, and count its requests in a stick table.
+fn limit() -> String {
+    format!(
+        "  stick-table type string size 1k expire 1m store http_req_rate(1m)
+  http-request deny deny_status 401 unless {{ req.hdr(apikey) -m str {KEY} }}
+  http-request track-sc0 req.hdr(apikey)
+  http-request deny deny_status 429 if {{ sc_http_req_rate(0) gt 1000000000 }}
 "
     )
 }

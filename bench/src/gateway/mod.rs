@@ -1,6 +1,6 @@
 //! The compared gateways: finding the installed programs, and running them on the first core.
 //!
-//! All gateways have one worker, keep-alive connections to the backend, no access log, and the usual forwarding headers
+//! All gateways have one worker, keep-alive connections to the backend, and the usual forwarding headers
 //! if one line of configuration adds them. Defaults that would cost further CPU time, such as temporary files for
 //! bodies or a limit of requests per connection, are disabled.
 
@@ -11,16 +11,19 @@ pub mod nginx;
 pub mod pingora;
 pub mod tidegate;
 
-use std::net::{SocketAddr, TcpListener};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
 use crate::BenchResult;
+use crate::client;
 use crate::cpu;
-use crate::event_loop::{EventLoop, Load};
+use crate::event_loop::EventLoop;
+use crate::load::{Load, LoadDestination, LoadPace};
 use crate::workload::{Workload, WorkloadKind};
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -69,21 +72,39 @@ pub struct RunningGateway {
     folder: TempDir,
 }
 
-/// Maximum time until a started gateway responds.
-const START_MAX: Duration = Duration::from_secs(30);
+/// The core of the gateways, in the syntax of `taskset`.
+const GATEWAY_CORE: &str = "0";
+/// Name of the file with a gateway's certificate.
+const CERTIFICATE_FILE: &str = "cert.pem";
+/// Maximum time until a started gateway listens; enough for 100,000 entities or valgrind on a busy machine.
+const START_MAX: Duration = Duration::from_secs(120);
+/// Maximum time from the first accepted connection until the first correct response.
+const ANSWER_MAX: Duration = Duration::from_secs(20);
 /// Maximum time until a gateway has ended after SIGTERM. Then it is killed.
 const END_MAX: Duration = Duration::from_secs(3);
 
 impl GatewayProgram {
     /// Starts the gateway for a workload and waits until it responds correctly.
     pub fn start(&self, workload: &Workload, event_loop: &mut EventLoop) -> BenchResult<RunningGateway> {
+        self.start_on(GATEWAY_CORE, &[], workload, event_loop)
+    }
+
+    /// Like [`GatewayProgram::start`], on a list of cores such as `0,2`, and with further environment variables.
+    pub fn start_on(
+        &self,
+        cores: &str,
+        environment: &[(&str, &str)],
+        workload: &Workload,
+        event_loop: &mut EventLoop,
+    ) -> BenchResult<RunningGateway> {
         let folder = tempfile::tempdir()?;
         let address = free_address()?;
         let tls = (workload.kind == WorkloadKind::Http2).then(|| TlsFiles::create(folder.path())).transpose()?;
         let setup =
             GatewayOptions { folder: folder.path(), address, tls: tls.as_ref(), backend: event_loop.backend, workload };
-        let command = (self.prepare)(&self.program, &setup)?;
-        let mut gateway = RunningGateway::launch(&command, folder, address, tls.map(|tls| tls.address))?;
+        let mut command = pinned(&(self.prepare)(&self.program, &setup)?, cores);
+        command.envs(environment.iter().copied());
+        let mut gateway = RunningGateway::spawn(command, folder, address, tls.map(|tls| tls.address))?;
         gateway.wait_until_it_answers(workload, event_loop).map_err(|error| format!("{}: {error}", self.name))?;
         Ok(gateway)
     }
@@ -98,8 +119,12 @@ impl RunningGateway {
         address: SocketAddr,
         tls: Option<SocketAddr>,
     ) -> BenchResult<RunningGateway> {
+        Self::spawn(pinned(command, GATEWAY_CORE), folder, address, tls)
+    }
+
+    fn spawn(mut command: Command, folder: TempDir, address: SocketAddr, tls: Option<SocketAddr>) -> BenchResult<Self> {
         let log = std::fs::File::create(folder.path().join("log"))?;
-        let child = pinned(command).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?;
+        let child = command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?;
         Ok(RunningGateway { address, tls, child, folder })
     }
 
@@ -126,26 +151,37 @@ impl RunningGateway {
         cpu::resident_kb(self.child.id())
     }
 
-    fn wait_until_it_answers(&mut self, workload: &Workload, event_loop: &mut EventLoop) -> BenchResult<()> {
+    /// Returns the listener for a load: that for TLS and HTTP/2, if the gateway has one.
+    pub fn destination(&self) -> BenchResult<LoadDestination> {
+        let Some(address) = self.tls else { return Ok(self.address.into()) };
+        let mut config = client::tls_config(&std::fs::read(self.folder.path().join(CERTIFICATE_FILE))?)?;
+        Arc::make_mut(&mut config).alpn_protocols = vec![b"h2".to_vec()];
+        Ok(LoadDestination { address, http2: Some(config) })
+    }
+
+    /// Waits until the gateway accepts connections.
+    pub fn wait_until_it_listens(&mut self) -> BenchResult<()> {
         let start = Instant::now();
-        let requests = workload.requests();
-        let load = Load {
-            address: self.address,
-            requests: &requests[..1],
-            response_len: workload.response_len,
-            connections: 1,
-            connection_per_request: workload.connection_per_request(),
-            requires_keep_alive_header: workload.requires_keep_alive_header(),
-            rate: Some(100.0),
-            duration: Duration::from_millis(20),
-            stop: None,
-        };
+        while TcpStream::connect(self.tls.unwrap_or(self.address)).is_err() {
+            if start.elapsed() > START_MAX || self.has_ended() {
+                return Err(format!("the gateway does not accept connections; its log:\n{}", self.log()).into());
+            }
+            std::thread::sleep(Duration::from_millis(2));
+        }
+        Ok(())
+    }
+
+    fn wait_until_it_answers(&mut self, workload: &Workload, event_loop: &mut EventLoop) -> BenchResult<()> {
+        self.wait_until_it_listens()?;
+        let (start, requests) = (Instant::now(), workload.requests());
+        let load =
+            Load { connections: 1, ..workload.load(&requests, LoadPace::Rate(100.0), Duration::from_millis(20)) };
         loop {
-            let result = event_loop.send(&load)?;
+            let result = event_loop.send(self.destination()?, &load)?;
             if result.succeeded > 0 && result.failed == 0 {
                 return Ok(());
             }
-            if start.elapsed() > START_MAX || self.has_ended() {
+            if start.elapsed() > ANSWER_MAX || self.has_ended() {
                 return Err(format!("the gateway does not respond correctly; its log:\n{}", self.log()).into());
             }
         }
@@ -175,7 +211,7 @@ impl TlsFiles {
     pub fn create(folder: &Path) -> BenchResult<TlsFiles> {
         let generated = rcgen::generate_simple_self_signed(["bench.test".to_owned()])?;
         let (certificate, key, certificate_and_key) =
-            (folder.join("cert.pem"), folder.join("key.pem"), folder.join("both.pem"));
+            (folder.join(CERTIFICATE_FILE), folder.join("key.pem"), folder.join("both.pem"));
         std::fs::write(&certificate, generated.cert.pem())?;
         std::fs::write(&key, generated.signing_key.serialize_pem())?;
         std::fs::write(
@@ -203,9 +239,10 @@ pub fn version(program: &Path, argument: &str) -> String {
     text.lines().map(str::trim).find(|line| !line.is_empty()).unwrap_or_default().to_owned()
 }
 
-fn pinned(command: &Command) -> Command {
+/// Returns a command that runs `command` on a list of cores.
+pub fn pinned(command: &Command, cores: &str) -> Command {
     let mut pinned = Command::new("taskset");
-    pinned.args(["-c", "0"]).arg(command.get_program()).args(command.get_args());
+    pinned.args(["-c", cores]).arg(command.get_program()).args(command.get_args());
     for (name, value) in command.get_envs() {
         match value {
             Some(value) => pinned.env(name, value),

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use crate::BenchResult;
 use crate::gateway::{GatewayOptions, GatewayProgram, on_path, version};
-use crate::workload::{RULES, WorkloadKind, prefix, tenant};
+use crate::workload::{KEY, RULES, WorkloadKind, prefix, tenant};
 
 pub fn find() -> Option<GatewayProgram> {
     let program = on_path("nginx")?;
@@ -31,6 +31,11 @@ fn configuration(setup: &GatewayOptions<'_>) -> String {
         )
     });
     let (map, locations) = if setup.workload.kind == WorkloadKind::Routes { rules() } else { Default::default() };
+    let (consumers, check) = if setup.workload.is_limited() { limit() } else { Default::default() };
+    let access_log = match setup.workload.kind {
+        WorkloadKind::Typical => format!("{folder}/access.log combined buffer=64k"),
+        _ => "off".to_owned(),
+    };
     // nginx buffers a chunked body with its framing, so the buffer must be larger than the body.
     let body_buffer = match setup.workload.kind {
         WorkloadKind::ChunkedUpload(body_len) => format!("{}k", body_len / 1024 + 64),
@@ -43,7 +48,7 @@ pid {folder}/pid;
 error_log {folder}/error.log;
 events {{ worker_connections 16384; }}
 http {{
-  access_log off;
+  access_log {access_log};
   keepalive_requests 100000000;
   client_body_temp_path {folder}/b; proxy_temp_path {folder}/p; fastcgi_temp_path {folder}/f;
   uwsgi_temp_path {folder}/u; scgi_temp_path {folder}/s;
@@ -57,15 +62,24 @@ http {{
   proxy_set_header X-Forwarded-Proto $scheme;
   upstream backend {{ server {backend}; keepalive 128; keepalive_requests 100000000; }}
   {map}
+  {consumers}
   server {{
     listen {address} backlog=16384;
     {tls}
+    {check}
     {locations}
     location / {{ proxy_pass http://backend; }}
   }}
 }}
 "
     )
+}
+
+/// Returns a `map` block from keys to consumers with the zone of their limits, and the directives that apply both.
+fn limit() -> (String, &'static str) {
+    let map = format!("map $http_apikey $consumer {{ default ''; {KEY} bench; }}");
+    let check = "if ($consumer = '') { return 401; }\n    limit_req zone=consumers burst=1000000 nodelay;";
+    (format!("{map}\n  limit_req_zone $consumer zone=consumers:1m rate=1000000r/s;"), check)
 }
 
 /// Returns a `map` block from header values to upstreams, and the `location` blocks.

@@ -44,9 +44,12 @@ pub fn program(named: Option<PathBuf>) -> BenchResult<PathBuf> {
 
 fn prepare(program: &Path, setup: &GatewayOptions<'_>) -> BenchResult<Command> {
     let mut command = node(program, setup.folder, setup.address, setup.tls, &configuration(setup))?;
-    if setup.workload.in_cluster() {
+    if setup.workload.is_limited() {
         command.env("TIDEGATE_CLUSTER_SECRET", "a secret of thirty-two bytes or more, for the bench alone");
         command.env("TIDEGATE_CLUSTER_LISTEN", free_address()?.to_string());
+    }
+    if setup.workload.kind == WorkloadKind::Typical {
+        command.env("TIDEGATE_PROXY_ACCESS_LOG", setup.folder.join("access.log"));
     }
     if setup.workload.name == "opentelemetry" {
         command.env("TIDEGATE_TRACING_INSTRUMENTATIONS", "all");
@@ -54,7 +57,7 @@ fn prepare(program: &Path, setup: &GatewayOptions<'_>) -> BenchResult<Command> {
     if setup.workload.name == "custom-plugin" {
         install_plugins(&mut command, setup.folder)?;
     }
-    if setup.workload.kind == WorkloadKind::Balanced {
+    if setup.workload.is_balanced() {
         let hosts = setup.folder.join("hosts");
         let lines = (0..TARGETS).map(|number| format!("{} {}\n", setup.backend.ip(), target_host(number)));
         std::fs::write(&hosts, lines.collect::<String>())?;
@@ -120,13 +123,18 @@ fn target_host(number: usize) -> String {
 
 fn configuration(setup: &GatewayOptions<'_>) -> String {
     let plain = json!({"name": "plain", "paths": ["/plain"]});
-    let limits = json!([
-        {"name": "key-auth"},
-        {"name": "rate-limiting", "config": {"minute": 1_000_000_000, "policy": "cluster"}},
-    ]);
+    let limited = json!({"name": "limited", "paths": ["/limited"]});
+    let key_auth = json!({"name": "key-auth"});
+    let limit = json!({"name": "rate-limiting", "config": {"minute": 1_000_000_000, "policy": "cluster"}});
     let (routes, plugins) = match setup.workload.kind {
-        WorkloadKind::Limited => (vec![json!({"name": "limited", "paths": ["/limited"]})], limits),
-        WorkloadKind::Routes => ((0..ROUTES).map(route).collect(), limits),
+        WorkloadKind::Limited | WorkloadKind::Hot => (vec![limited], json!([key_auth, limit])),
+        WorkloadKind::Typical => {
+            let cors = json!({"name": "cors", "config": {"origins": ["https://web.test"]}});
+            let metrics = json!({"status_code_metrics": true, "latency_metrics": true, "bandwidth_metrics": true});
+            let prometheus = json!({"name": "prometheus", "config": metrics});
+            (vec![limited], json!([key_auth, limit, cors, {"name": "correlation-id"}, prometheus]))
+        }
+        WorkloadKind::Routes => ((0..ROUTES).map(route).collect(), json!([key_auth, limit])),
         WorkloadKind::Plugins(setup) => (vec![plain], serde_json::from_str(setup.plugins).unwrap_or_default()),
         WorkloadKind::Prompt(_) => {
             let options = json!({"upstream_url": format!("http://{}", setup.backend)});
@@ -147,13 +155,12 @@ fn configuration(setup: &GatewayOptions<'_>) -> String {
         | WorkloadKind::Http10
         | WorkloadKind::Http10KeepAlive => (vec![plain], json!([])),
     };
-    let (url, upstreams) = match setup.workload.kind {
-        WorkloadKind::Balanced => {
-            let target = |number| json!({"target": format!("{}:{}", target_host(number), setup.backend.port())});
-            let targets: Vec<_> = (0..TARGETS).map(target).collect();
-            ("http://balanced".to_owned(), json!([{"name": "balanced", "targets": targets}]))
-        }
-        _ => (format!("http://{}", setup.backend), json!([])),
+    let (url, upstreams) = if setup.workload.is_balanced() {
+        let target = |number| json!({"target": format!("{}:{}", target_host(number), setup.backend.port())});
+        let targets: Vec<_> = (0..TARGETS).map(target).collect();
+        ("http://balanced".to_owned(), json!([{"name": "balanced", "targets": targets}]))
+    } else {
+        (format!("http://{}", setup.backend), json!([]))
     };
     let document = json!({
         "_format_version": "3.0",

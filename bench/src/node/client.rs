@@ -5,7 +5,7 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tidegate_bench::BenchResult;
 use tidegate_bench::gateway::{RunningGateway, on_path};
@@ -14,9 +14,6 @@ use tidegate_bench::message::MessageReader;
 /// Maximum time between two parts of a response.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 const BUFFER_LEN: usize = 64 * 1024;
-
-/// Maximum time until a node under callgrind accepts connections.
-const START_MAX: Duration = Duration::from_secs(120);
 
 pub enum TestClient {
     Http1 { stream: TcpStream, request: Vec<u8>, buffer: Vec<u8> },
@@ -85,17 +82,6 @@ fn read_response(stream: &mut TcpStream, buffer: &mut [u8]) -> BenchResult<()> {
 fn succeeded(text: &str) -> Option<usize> {
     let line = text.lines().find(|line| line.starts_with("requests:"))?;
     line.split(',').find_map(|part| part.trim().strip_suffix(" succeeded"))?.parse().ok()
-}
-
-pub fn wait_until_it_listens(gateway: &mut RunningGateway) -> BenchResult<()> {
-    let start = Instant::now();
-    while std::net::TcpStream::connect(gateway.tls.unwrap_or(gateway.address)).is_err() {
-        if start.elapsed() > START_MAX || gateway.has_ended() {
-            return Err(format!("the node does not start; its log:\n{}", gateway.log()).into());
-        }
-        std::thread::sleep(Duration::from_millis(50));
-    }
-    Ok(())
 }
 
 #[cfg(test)]

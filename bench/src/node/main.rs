@@ -25,7 +25,7 @@ use tidegate_bench::workload::{Workload, WorkloadKind};
 use tidegate_bench::{BenchResult, cpu};
 
 use crate::callgrind::{Callgrind, InstructionCounts};
-use crate::client::{TestClient, wait_until_it_listens};
+use crate::client::TestClient;
 use crate::options::InstructionOptions;
 use crate::table::{RequestCost, WorkloadCosts};
 use crate::workloads::WORKLOADS;
@@ -118,7 +118,7 @@ fn exchange(
     requests: usize,
     profile: Option<&Path>,
 ) -> BenchResult<RequestCost> {
-    wait_until_it_listens(&mut gateway)?;
+    gateway.wait_until_it_listens()?;
     let request = workload.requests().swap_remove(0);
     let mut client = TestClient::connect(&gateway, request)?;
     let failed = |error| format!("{error}; the node's log:\n{}", gateway.log());

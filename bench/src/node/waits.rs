@@ -13,8 +13,6 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::task::JoinSet;
 
-use crate::client::wait_until_it_listens;
-
 const REQUESTS: usize = 1_000;
 /// Time for which the server delays its response to the plugin.
 const DELAY: Duration = Duration::from_millis(50);
@@ -30,7 +28,7 @@ pub fn measure(program: &Path) -> BenchResult<bool> {
         server.bind(([127, 0, 0, 1], 0).into())?;
         let mut gateway = start(program, server.local_addr()?)?;
         tokio::spawn(serve(server.listen(4_096)?));
-        wait_until_it_listens(&mut gateway)?;
+        gateway.wait_until_it_listens()?;
         let mut is_within_limit = true;
         for _ in 0..ROUNDS {
             let (time, others) = round(gateway.address).await.map_err(|error| format!("{error}\n{}", gateway.log()))?;

@@ -4,9 +4,10 @@
 
 use tidegate_bench::workload::{PluginSetup, Workload, WorkloadKind};
 
-pub const WORKLOADS: [Workload; 27] = [
+pub const WORKLOADS: [Workload; 28] = [
     workload("plain", "plain route", WorkloadKind::Plain),
     workload("limited", "key-auth + rate-limiting", WorkloadKind::Limited),
+    workload("typical", "five plugins and the access log", WorkloadKind::Typical),
     workload("sliding", "key-auth + rate-limiting-advanced", WorkloadKind::Plugins(SLIDING)),
     workload("h2", "TLS + HTTP/2", WorkloadKind::Http2),
     workload("upload", "POST of 4 KiB", WorkloadKind::Upload(4096)),

@@ -7,13 +7,11 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 use tidegate_bench::BenchResult;
-use tidegate_bench::client;
-use tidegate_bench::event_loop::{EventLoop, Load};
+use tidegate_bench::event_loop::EventLoop;
 use tidegate_bench::gateway::{RunningGateway, TlsFiles, free_address, tidegate};
+use tidegate_bench::load::{Load, LoadPace};
 use tidegate_bench::workload::KEY;
 
-/// Maximum time for a start with 100,000 entities on a busy machine.
-const START_MAX: Duration = Duration::from_secs(120);
 const WARM_UP: Duration = Duration::from_secs(1);
 /// Length of the backend's response bodies in bytes.
 pub const RESPONSE_LEN: usize = 1024;
@@ -87,37 +85,31 @@ impl MeasuredNode {
         }
         let start = Instant::now();
         let mut gateway = RunningGateway::launch(&command, folder, address, tls.map(|tls| tls.address))?;
-        while client::connect(address).is_err() {
-            if start.elapsed() > START_MAX || gateway.has_ended() {
-                return Err(format!("the node does not start; its log:\n{}", gateway.log()).into());
-            }
-            std::thread::sleep(Duration::from_millis(2));
-        }
+        gateway.wait_until_it_listens()?;
         Ok((MeasuredNode { gateway, admin, start_time: start.elapsed() }, pem))
     }
 
     /// Sends requests at the maximum rate for [`WARM_UP`], so that buffers and connections exist afterwards.
     pub fn warm_up(&self, event_loop: &mut EventLoop) -> BenchResult<()> {
         let requests = [request("/plain/x")];
-        let result = event_loop.send(&self.load(&requests, None, WARM_UP))?;
+        let result = event_loop.send(self.gateway.address, &load(&requests, LoadPace::Closed, WARM_UP))?;
         if result.failed > 0 || result.succeeded == 0 {
             return Err(format!("{} requests failed, {} succeeded", result.failed, result.succeeded).into());
         }
         Ok(())
     }
+}
 
-    pub fn load<'l>(&self, requests: &'l [Vec<u8>], rate: Option<f64>, duration: Duration) -> Load<'l> {
-        Load {
-            address: self.gateway.address,
-            requests,
-            response_len: RESPONSE_LEN,
-            connections: 64,
-            connection_per_request: false,
-            requires_keep_alive_header: false,
-            rate,
-            duration,
-            stop: None,
-        }
+pub fn load(requests: &[Vec<u8>], pace: LoadPace, duration: Duration) -> Load<'_> {
+    Load {
+        requests,
+        response_len: RESPONSE_LEN,
+        connections: 64,
+        connection_per_request: false,
+        requires_keep_alive_header: false,
+        pace,
+        duration,
+        stop: None,
     }
 }
 

@@ -12,7 +12,8 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 use tidegate_bench::BenchResult;
 use tidegate_bench::client;
-use tidegate_bench::event_loop::{EventLoop, LoadResult};
+use tidegate_bench::event_loop::EventLoop;
+use tidegate_bench::load::{LoadPace, LoadResult};
 
 use crate::node::{self, ConfigurationSize, MeasuredNode, NodeStore};
 use crate::table::ReloadResult;
@@ -69,8 +70,8 @@ fn measure_phases(
 ) -> BenchResult<ReloadResult> {
     node.warm_up(event_loop)?;
     let requests = [node::request("/plain/x")];
-    let quiet = node.load(&requests, Some(RATE), QUIET);
-    let before = event_loop.send(&quiet)?;
+    let quiet = node::load(&requests, LoadPace::Rate(RATE), QUIET);
+    let before = event_loop.send(node.gateway.address, &quiet)?;
     let is_over = AtomicBool::new(false);
     let (during, took) = std::thread::scope(|scope| {
         let changing = scope.spawn(|| {
@@ -79,13 +80,13 @@ fn measure_phases(
             is_over.store(true, Ordering::Relaxed);
             changed.map(|()| start.elapsed())
         });
-        let mut load = node.load(&requests, Some(RATE), CHANGED_MAX);
+        let mut load = node::load(&requests, LoadPace::Rate(RATE), CHANGED_MAX);
         load.stop = Some(&is_over);
-        let during = event_loop.send(&load);
+        let during = event_loop.send(node.gateway.address, &load);
         let took = changing.join().map_err(|_| "the thread that changes the configuration panicked")??;
         Ok::<(LoadResult, Duration), Box<dyn std::error::Error>>((during?, took))
     })?;
-    let after = event_loop.send(&quiet)?;
+    let after = event_loop.send(node.gateway.address, &quiet)?;
     Ok(ReloadResult { before, during, after, took_each: took / u32::try_from(changes)? })
 }
 

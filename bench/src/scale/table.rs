@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tidegate_bench::event_loop::LoadResult;
+use tidegate_bench::load::LoadResult;
 
 use crate::certificates::CertificateCosts;
 use crate::memory_growth::mb;
