@@ -10,10 +10,7 @@ use tempfile::TempDir;
 use tidegate_bench::BenchResult;
 use tidegate_bench::client::{self, Response};
 use tidegate_bench::cpu;
-
-/// Secret of the cluster. It has the form of 32 random bytes; from other secrets, each node would derive its keys with a
-/// password hash that takes 0.2 s.
-const SECRET: &str = "3d1f86c0a97be25448d0f7136cbe92a05f7c3e81d4b60a9927e5c81f46ad70b3";
+use tidegate_bench::gateway::tidegate::CLUSTER_SECRET;
 
 /// Scheduling priority of the nodes, below that of the relay. Otherwise the relay would wait for a core together with
 /// all nodes, and delay packets far longer than the network that it simulates.
@@ -71,7 +68,7 @@ impl FleetNode {
             ("CLUSTER_LISTEN", self.cluster.to_string()),
             ("CLUSTER_ADVERTISE", advertise.to_string()),
             ("CLUSTER_SEEDS", seed.to_string()),
-            ("CLUSTER_SECRET", SECRET.to_owned()),
+            ("CLUSTER_SECRET", CLUSTER_SECRET.to_owned()),
         ];
         let mut command = Command::new("setpriv");
         command.args(["--pdeathsig", "KILL", "--", "nice", "-n", NICENESS]).arg(program).arg("start");

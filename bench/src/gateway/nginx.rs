@@ -13,10 +13,16 @@ pub fn find() -> Option<GatewayProgram> {
 }
 
 fn prepare(program: &Path, setup: &GatewayOptions<'_>) -> BenchResult<Command> {
-    let file = setup.folder.join("nginx.conf");
-    std::fs::write(&file, configuration(setup))?;
+    command(program, setup.folder, &configuration(setup))
+}
+
+/// Writes a configuration to `folder`, and returns the command that starts nginx with it.
+pub fn command(program: &Path, folder: &Path, configuration: &str) -> BenchResult<Command> {
+    let file = folder.join("nginx.conf");
+    std::fs::write(&file, configuration)?;
     let mut command = Command::new(program);
-    command.arg("-c").arg(file).arg("-p").arg(setup.folder);
+    // Some builds have a default group that Debian lacks. nginx ignores the user unless root starts it.
+    command.args(["-e", "stderr", "-g", "user root;", "-c"]).arg(file).arg("-p").arg(folder);
     Ok(command)
 }
 

@@ -11,6 +11,10 @@ use crate::BenchResult;
 use crate::gateway::{GatewayOptions, GatewayProgram, TlsFiles, free_address, version};
 use crate::workload::{KEY, ROUTES, SHARED_PATHS, TARGETS, WorkloadKind, prefix, tenant};
 
+/// Secret of a cluster. It has the form of 32 random bytes; from other secrets, each node would derive its keys with a
+/// password hash that takes 0.2 s and tens of megabytes.
+pub const CLUSTER_SECRET: &str = "3d1f86c0a97be25448d0f7136cbe92a05f7c3e81d4b60a9927e5c81f46ad70b3";
+
 /// Plugins in Lua: the name, the fields of the config, and the code of the phase `access`.
 const CUSTOM_PLUGINS: [(&str, &str, &str); 2] = [
     (
@@ -45,7 +49,7 @@ pub fn program(named: Option<PathBuf>) -> BenchResult<PathBuf> {
 fn prepare(program: &Path, setup: &GatewayOptions<'_>) -> BenchResult<Command> {
     let mut command = node(program, setup.folder, setup.address, setup.tls, &configuration(setup))?;
     if setup.workload.is_limited() {
-        command.env("TIDEGATE_CLUSTER_SECRET", "a secret of thirty-two bytes or more, for the bench alone");
+        command.env("TIDEGATE_CLUSTER_SECRET", CLUSTER_SECRET);
         command.env("TIDEGATE_CLUSTER_LISTEN", free_address()?.to_string());
     }
     if setup.workload.kind == WorkloadKind::Typical {

@@ -5,12 +5,11 @@ mod peers;
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use clap::Parser;
 use serde_json::json;
-use tidegate_bench::gateway::{RunningGateway, free_address, on_path, tidegate};
+use tidegate_bench::gateway::{RunningGateway, free_address, nginx, on_path, tidegate};
 use tidegate_bench::{BenchResult, cpu};
 use tokio::task::{JoinSet, LocalSet};
 
@@ -139,10 +138,8 @@ http {{
 }}
 "
     );
-    let file = folder.path().join("nginx.conf");
-    std::fs::write(&file, configuration)?;
-    let mut command = Command::new(on_path("nginx").ok_or("nginx is not installed: install it, or pass --rounds 0")?);
-    command.arg("-c").arg(file).arg("-p").arg(folder.path());
+    let program = on_path("nginx").ok_or("nginx is not installed: install it, or pass --rounds 0")?;
+    let command = nginx::command(&program, folder.path(), &configuration)?;
     once_it_answers(RunningGateway::launch(&command, folder, address, None)?).await
 }
 
