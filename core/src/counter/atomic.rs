@@ -9,6 +9,10 @@
 //! A count is never incremented first and decremented after a refusal, because a peer may receive the higher number in
 //! between, and it keeps the highest number it receives.
 //!
+//! A hit checks the dirty flag after it has counted, and the task that reports counts clears the flag before it reads
+//! the count. All four operations are sequentially consistent, so the task sees the hit, or the hit queues the counter
+//! again.
+//!
 //! One task writes the counts and forecasts of peers, under a sequence lock: the word `peers` contains a version, which
 //! is odd while the task writes. Entries are assigned and freed under the lock of their table shard.
 
@@ -18,6 +22,7 @@ use std::sync::atomic::Ordering::AcqRel;
 use std::sync::atomic::Ordering::Acquire;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::Ordering::Release;
+use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::fence;
 
 use zerocopy::FromBytes;
@@ -147,10 +152,10 @@ impl Counter {
     /// Counts the request or records its refusal; `None` if the entry belongs to another key.
     #[inline]
     pub(crate) fn hit(&self, hit: &CounterHit<'_>) -> Option<HitOutcome> {
-        match self.hit_fast(hit) {
-            Some(usage) => Some(HitOutcome::new(usage, None)),
-            None => self.hit_slow(hit),
-        }
+        let Some(usage) = self.hit_fast(hit) else { return self.hit_slow(hit) };
+        let was_drained = self.metadata.load(SeqCst) & DIRTY_BIT == 0 && hit.consistency != Consistency::Local;
+        let newly_dirty = was_drained && self.metadata.fetch_or(DIRTY_BIT, SeqCst) & DIRTY_BIT == 0;
+        Some(HitOutcome { newly_dirty, ..HitOutcome::new(usage, None) })
     }
 
     /// Counts a request in the most frequent case: the window has been hit before, no request was refused in it, the
@@ -183,7 +188,7 @@ impl Counter {
             && (metadata.named || own.count + 1 < naming_threshold(hit.limit))
             && usage < hit.limit
             && usage as f64 + PackedRate::unpack(forecast).accumulated(hit.now_ms) < hit.limit as f64;
-        let counted = is_simple && self.own.compare_exchange(word, word + 1, AcqRel, Relaxed).is_ok();
+        let counted = is_simple && self.own.compare_exchange(word, word + 1, SeqCst, Relaxed).is_ok();
         counted.then_some(usage)
     }
 
@@ -201,7 +206,7 @@ impl Counter {
             if is_first && hit.window.period.is_sliding() {
                 self.announce_previous(state.own, state.tag);
             }
-            if counted && self.own.compare_exchange(state.own.pack(), after.pack(), AcqRel, Relaxed).is_err() {
+            if counted && self.own.compare_exchange(state.own.pack(), after.pack(), SeqCst, Relaxed).is_err() {
                 continue;
             }
             if is_first {
@@ -246,7 +251,7 @@ impl Counter {
         if refusal.is_some() {
             self.history.fetch_add(ONE_REFUSAL, Relaxed);
         }
-        let mut word = self.metadata.load(Relaxed);
+        let mut word = self.metadata.load(SeqCst);
         loop {
             let old = CounterMetadata::unpack(word);
             if refusal.is_none() && old.unchanged_by(hit.limit, hit.consistency) {
@@ -318,7 +323,7 @@ impl Counter {
     /// Clears the dirty flag, so that the next hit puts the counter into the queue of changed counters again.
     pub(crate) fn clear_dirty(&self) {
         if self.metadata.load(Relaxed) & DIRTY_BIT != 0 {
-            self.metadata.fetch_and(!DIRTY_BIT, AcqRel);
+            self.metadata.fetch_and(!DIRTY_BIT, SeqCst);
         }
     }
 
@@ -328,7 +333,7 @@ impl Counter {
 
     /// Returns the counter's numbers. The caller holds the shard's lock.
     pub(crate) fn read(&self, period: AnyPeriod, now_ms: u64) -> AnyReading {
-        let (own, metadata) = (TaggedCount::unpack(self.own.load(Acquire)), self.metadata());
+        let (own, metadata) = (TaggedCount::unpack(self.own.load(SeqCst)), self.metadata());
         let history = CounterHistory::unpack(self.history.load(Acquire));
         let running = Window::at(period, now_ms / 1000);
         let number = own.tag.number_near(running.number);

@@ -357,6 +357,29 @@ fn the_own_count_never_decreases() {
     assert!(total.load(Relaxed) > 200);
 }
 
+/// A counter is read only after it was drained, so peers would never receive a hit that leaves it out of the queue.
+#[test]
+fn a_hit_during_a_drain_queues_its_counter_again() {
+    const SUBJECTS: u64 = 20_000;
+    const HITS: u64 = 4;
+    let (counters, limits) = (small(1 << 16), [limit(Period::Day, 1_000.0)]);
+    let mut seen = HashMap::new();
+    let mut drain = || {
+        let mut changed = Vec::new();
+        assert!(!counters.drain(&mut changed, usize::MAX).overflowed);
+        seen.extend(changed.into_iter().filter_map(|handle| counters.read(handle, NOW_MS)).map(|it| (it.key, it.own)));
+    };
+    std::thread::scope(|scope| {
+        let hit = |subject| assert!(counters.hit(subject, Consistency::Cluster, &limits, NOW_MS).admitted);
+        let worker = scope.spawn(move || (0..SUBJECTS * HITS).for_each(|number| hit(1 + number / HITS)));
+        while !worker.is_finished() {
+            drain();
+        }
+    });
+    drain();
+    assert_eq!(seen.values().sum::<u64>(), SUBJECTS * HITS);
+}
+
 /// A counter of each period counts for the length of its window and is kept for its grace period. This also detects
 /// seconds that are taken for milliseconds.
 #[test]
