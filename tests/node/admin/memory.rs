@@ -17,6 +17,10 @@ const REQUEST_MB_MAX: f64 = 64.0;
 /// Upper bound in MB of the resident memory of an idle release build.
 const IDLE_MB: f64 = 30.0;
 
+/// Time limit for a response. A debug build needs up to 20 s of CPU time for a configuration, on a thread of low priority.
+/// Beside one busy thread that takes ten times as long, and `scaled` sees neither the priority nor later load.
+const RESPONSE_LIMIT: Duration = Duration::from_secs(600);
+
 const JSON: &str = "application/json";
 const YAML: &str = "text/yaml";
 const FORM: &str = "application/x-www-form-urlencoded";
@@ -136,7 +140,7 @@ fn check(node: &Node, line: &str, bodies: &[(&'static str, String)]) {
         let headers = [("Content-Type".to_owned(), (*media).to_owned())];
         let mut client = Client::new(node.admin, false);
         let response =
-            client.request(method, path, &headers, body.as_bytes(), scaled(Duration::from_secs(120))).unwrap();
+            client.request(method, path, &headers, body.as_bytes(), scaled(RESPONSE_LIMIT)).unwrap();
         let taken = memory_mb(node, "VmHWM") - before;
         let name = format!("{line} with {media} {}", body[..60].escape_debug());
         println!("{taken:5.1} MB, status {}: {name}", response.status);
@@ -163,7 +167,7 @@ fn a_refused_configuration_of_the_largest_size_fits_a_small_machine() {
         let node = start("off");
         let before = memory_mb(&node, "VmHWM");
         let headers = [("Content-Type".to_owned(), media.to_owned())];
-        let limit = scaled(Duration::from_secs(120));
+        let limit = scaled(RESPONSE_LIMIT);
         let response =
             Client::new(node.admin, false).request("POST", "/config", &headers, body.as_bytes(), limit).unwrap();
         // The code of a debug build is larger than all that an idle release build holds.
