@@ -97,7 +97,9 @@ impl Decorator {
         };
         // Only OpenAI has system messages among the others.
         let is_message = |prompt: &Prompt| format == ClientFormat::OpenAi || prompt.role != "system";
-        let name = ["messages", "contents", "input"].into_iter().find(|name| body.has(name))?;
+        // Of several conversations, the provider might read one that was not decorated.
+        let mut names = ["messages", "contents", "input"].into_iter().filter(|name| body.has(name));
+        let name = names.next().filter(|_| names.next().is_none())?;
         let own = match body.text("input").filter(|_| name == "input") {
             Some(text) => vec![json!({"role": "user", "content": text}).to_string().into()],
             None => elements(body.raw(name)?).filter(|all| all.iter().all(|it| it.starts_with(b"{")))?,

@@ -3,12 +3,17 @@
 //! Departures from Kong: there is no balancing by latency, usage or meaning, and a request tries each target once.
 
 use serde::Deserialize;
-use tidegate_core::entity::declare::{Check, DocumentRule, Field, Literal, RecordSchema, Violation, format};
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
+use serde_json::Value;
+use tidegate_core::balancer::xxhash32::xxhash32;
+use tidegate_core::entity::declare::{
+    Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema, Violation, format,
+};
+use tidegate_core::entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
 use tidegate_core::plugin::{BuildContext, BuildResult, PluginDefinition};
 
-use crate::ai::call::balancer::{Balancer, BalancerConfig};
+use crate::ai::call::balancer::{BalancedTarget, Balancer, BalancerConfig};
 use crate::ai::call::proxy;
+use crate::ai::chat::items;
 use crate::ai::llm;
 use crate::ai::model::options::null_as_default;
 use crate::ai::model::target::TargetConfig;
@@ -39,6 +44,11 @@ static DECLARATION: PluginDeclaration = PluginDeclaration {
             let format = config["llm_format"].as_str().unwrap_or("openai");
             targets.filter_map(|target| llm::format_conflict(format, target)).take(1).map(Violation::Entity).collect()
         },
+    }],
+    notices: &[ConfigNotice {
+        field: "balancer.failover_criteria",
+        when: FieldMatch::Is(Check::Custom(|criteria| has_idle_status(criteria).then_some(()).ok_or_else(String::new))),
+        text: "ai-proxy-advanced: a status in failover_criteria causes a failover only if non_idempotent is listed too",
     }],
     ..PluginDeclaration::EMPTY
 };
@@ -94,6 +104,12 @@ static BALANCER: RecordSchema = RecordSchema::of(&[
     Field::string("tokens_count_strategy").default(Literal::Str("total-tokens")),
 ]);
 
+/// Whether `failover_criteria` has a status after which no other target is tried.
+fn has_idle_status(criteria: &Value) -> bool {
+    let lists = |start: &str| items(criteria).iter().filter_map(Value::as_str).any(|name| name.starts_with(start));
+    lists("http_") && !lists("non_idempotent")
+}
+
 const fn duration(name: &'static str, default_ms: i64) -> Field {
     Field::integer(name).default(Literal::Int(default_ms)).checks(&[Check::Between(1, 2_147_483_646)])
 }
@@ -114,7 +130,15 @@ struct WeightedTarget {
 
 fn build(build: BuildContext<'_>) -> BuildResult {
     let config = Config::deserialize(build.config).map_err(|error| error.to_string())?;
-    let (weights, targets): (Vec<_>, Vec<_>) =
-        config.targets.into_iter().map(|it| (it.weight.unwrap_or(100), it.target)).unzip();
-    proxy::build(&build, targets, Some(Balancer::new(config.balancer, &weights)?))
+    let (mut balanced, mut targets) = (Vec::<BalancedTarget>::new(), Vec::new());
+    for WeightedTarget { weight, target } in config.targets {
+        let mut identity = xxhash32(target.identity().as_bytes());
+        // Such as one model with several keys.
+        while balanced.iter().any(|other| other.identity == identity) {
+            identity = identity.wrapping_add(1);
+        }
+        balanced.push(BalancedTarget { weight: weight.unwrap_or(100), identity });
+        targets.push(target);
+    }
+    proxy::build(&build, targets, Some(Balancer::new(config.balancer, &balanced)?))
 }

@@ -90,7 +90,7 @@ impl ExchangeBudgets {
             return Ok(BudgetAdmission::Unlimited);
         }
         let claims = Claims { call, applied: &applied, is_strict: rules.consistency == Consistency::Strict };
-        claims.check_bounded()?;
+        claims.check_countable()?;
         let balances: SmallVec<[_; 2]> = applied.iter().map(|it| counters.balance(&it.budget, now_ms)).collect();
         let wanted = self.wanted_output(call.request, claims.is_strict);
         let least = wanted.min(MAX_TOKENS_MIN);
@@ -192,17 +192,18 @@ impl Claims<'_> {
             && self.applied.iter().any(|it| it.limit.measure != Measure::Prompt)
     }
 
-    /// Refuses a call that a strict budget could not count.
-    fn check_bounded(&self) -> Result<(), Refusal> {
+    /// Refuses a call that a budget could not count.
+    fn check_countable(&self) -> Result<(), Refusal> {
         let PlannedCall { request, names, prices, .. } = self.call;
         if self.is_strict && !request.is_measurable() {
             return Err(Refusal::bad_request(
                 "a strict budget applies, and the usage of this request cannot be counted",
             ));
         }
-        if self.is_strict && !prices.are_known() && self.applied.iter().any(|it| it.limit.measure == Measure::Cost) {
+        let has_prices = prices.are_known(request.api.has_output());
+        if !has_prices && self.applied.iter().any(|it| it.limit.measure == Measure::Cost) {
             let reason =
-                format!("a strict limit of cost needs input_cost and output_cost of the model {}", names.model);
+                format!("a limit of cost applies: set input_cost and output_cost of the model {}", names.model);
             return Err(Refusal::internal(&reason));
         }
         Ok(())

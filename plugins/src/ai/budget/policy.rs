@@ -92,6 +92,8 @@ pub(crate) enum Property {
 pub(crate) struct CallNames<'a> {
     pub provider: &'a str,
     pub model: &'a str,
+    /// The model's own name, if `model` is its alias. Clients can ask for either, so policies match both.
+    pub aliased: Option<&'a str>,
 }
 
 /// The values that select the counters of a policy, each with its condition.
@@ -198,7 +200,10 @@ impl Condition {
                 return is_listed.then(|| address.to_string().into());
             }
             Property::Path => exchange.path,
-            Property::Model => names.model.as_bytes(),
+            Property::Model => {
+                let mut names = [names.model].into_iter().chain(names.aliased).map(str::as_bytes);
+                return names.find(|name| is_listed(name)).map(<[u8]>::to_vec);
+            }
             Property::Provider => names.provider.as_bytes(),
         };
         is_listed(value).then(|| value.to_vec())

@@ -122,7 +122,7 @@ impl BudgetRules {
         };
         let (models, mut meters) = (listed(Property::Model), Vec::new());
         for provider in listed(Property::Provider) {
-            for names in models.iter().map(|model| CallNames { provider, model }) {
+            for names in models.iter().map(|model| CallNames { provider, model, aliased: None }) {
                 // The counters of names that no policy lists cannot be enumerated.
                 let is_named = |applied: &AppliedLimit<'_>| {
                     applied

@@ -24,6 +24,8 @@ use crate::decode::content_coding::ContentCoding;
 pub(super) const ANSWER_BYTES_MAX: usize = 16 << 20;
 /// Maximum number of bytes that are kept of an error, and of the end of an answer that passes unchanged.
 const KEPT_BYTES_MAX: usize = 1 << 20;
+/// Number of bytes that are also kept of the start of that answer, where some servers put the usage.
+const START_BYTES: usize = 4 << 10;
 
 /// How the response to a call is read.
 pub(super) struct AnswerPlan {
@@ -51,7 +53,7 @@ pub(super) struct AnswerFilter {
 enum Reading {
     /// A stream, frame by frame.
     Frames(FrameReader),
-    /// A body that is read at its end, with its coding. Of one that passes unchanged, the beginning may be missing.
+    /// A body that is read at its end, with its coding. Of one that passes unchanged, the middle may be missing.
     Whole(Vec<u8>, Option<ContentCoding>),
 }
 
@@ -168,7 +170,8 @@ impl AnswerFilter {
         let error = serde_json::from_slice(&body).ok().and_then(|document| ModelError::read(&document));
         let error = error
             .unwrap_or_else(|| ModelError::new(format!("the provider responded with status {}", self.status.as_u16())));
-        let _ = serde_json::to_writer(out, &self.plan.format.error(self.status, &error));
+        // Again, because the provider may have escaped characters of a secret.
+        out.extend(masked(&self.plan.secrets, self.plan.format.error(self.status, &error).to_string().into()));
     }
 }
 
@@ -186,7 +189,9 @@ impl BodyFilter for AnswerFilter {
             Reading::Whole(body, coding) => {
                 if is_passed {
                     out.extend_from_slice(chunk);
-                    body.drain(..if body.len() > KEPT_BYTES_MAX { body.len() - KEPT_BYTES_MAX / 2 } else { 0 });
+                    if body.len() > KEPT_BYTES_MAX {
+                        body.drain(START_BYTES..body.len() - KEPT_BYTES_MAX / 2);
+                    }
                 }
                 let bytes_max = if self.status.is_success() { ANSWER_BYTES_MAX } else { KEPT_BYTES_MAX };
                 body.extend_from_slice(&chunk[..chunk.len().min(bytes_max.saturating_sub(body.len()))]);
@@ -226,11 +231,12 @@ fn masked(secrets: &Secrets, mut text: Vec<u8>) -> Vec<u8> {
     text
 }
 
-/// Reads the usage of a whole answer without decoding its text. Of a long one, such as embeddings, `body` is the end.
+/// Reads the usage of a whole answer without decoding its text. Of a long one, such as embeddings, `body` lacks the
+/// middle.
 fn summary(body: &[u8]) -> Option<AnswerSummary> {
     let found = serde_json::from_slice(body).ok().or_else(|| {
-        const NAME: &[u8] = b"\"usage\":";
-        let value = &body[memmem::rfind(body, NAME).filter(|_| body.len() >= KEPT_BYTES_MAX / 2)? + NAME.len()..];
+        let names = [r#""usage":"#, r#""usageMetadata":"#].into_iter().filter(|_| body.len() >= KEPT_BYTES_MAX / 2);
+        let value = &body[names.filter_map(|name| Some(memmem::rfind(body, name.as_bytes())? + name.len())).max()?..];
         let usage = ReportedUsage::deserialize(&mut serde_json::Deserializer::from_slice(value)).ok()?;
         Some(AnswerSummary { usage, model: Value::Null })
     });

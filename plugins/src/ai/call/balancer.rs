@@ -27,12 +27,20 @@ pub(crate) struct BalancerConfig {
     read_timeout: Option<u64>,
 }
 
+#[derive(Clone, Copy)]
+pub(crate) struct BalancedTarget {
+    pub weight: u32,
+    /// A number that the target keeps when others are added or removed.
+    pub identity: u32,
+}
+
 pub(crate) struct Balancer {
+    targets: Box<[BalancedTarget]>,
     /// The groups of targets, the preferred one first. Each has its targets in the order of their turns.
     groups: Vec<Box<[u32]>>,
     /// Number of calls so far, for each first candidate, so that the calls for one model do not skip turns of another.
     turns: Box<[AtomicUsize]>,
-    /// The header whose value selects the turn.
+    /// The header whose value selects the target.
     hash_on: Option<HeaderName>,
     /// For each target, its failures and the Unix time in ms of the last one.
     failures: Box<[(AtomicU64, AtomicU64)]>,
@@ -44,17 +52,26 @@ pub(crate) struct Balancer {
     pub timeouts_ms: [u64; 3],
 }
 
+impl BalancedTarget {
+    /// Weighted rendezvous hashing: a key goes to the nearest target, so it moves only when that one comes or goes.
+    fn distance(self, key: u32) -> f64 {
+        let hash = xxhash32([key, self.identity].map(u32::to_le_bytes).as_flattened());
+        -((f64::from(hash) + 0.5) / 2_f64.powi(32)).ln() / f64::from(self.weight)
+    }
+}
+
 impl Balancer {
-    pub(crate) fn new(config: BalancerConfig, weights: &[u32]) -> Result<Self, String> {
+    pub(crate) fn new(config: BalancerConfig, targets: &[BalancedTarget]) -> Result<Self, String> {
         let algorithm = config.algorithm.as_deref().unwrap_or_default();
-        let mut members: Vec<(u32, u32)> = (0..).zip(weights.iter().copied()).collect();
+        let mut members: Vec<(u32, u32)> = (0..).zip(targets.iter().map(|it| it.weight)).collect();
         members.sort_by_key(|(_, weight)| Reverse(*weight));
         let hash_on = config.hash_on_header.filter(|_| algorithm == "consistent-hashing");
         Ok(Self {
+            targets: targets.into(),
             groups: members.chunk_by(|a, b| algorithm != "priority" || a.1 == b.1).map(wheel::turns).collect(),
-            turns: weights.iter().map(|_| AtomicUsize::default()).collect(),
+            turns: targets.iter().map(|_| AtomicUsize::default()).collect(),
             hash_on: hash_on.as_deref().map(header_name).transpose()?,
-            failures: weights.iter().map(|_| Default::default()).collect(),
+            failures: targets.iter().map(|_| Default::default()).collect(),
             failover_criteria: config.failover_criteria.unwrap_or_else(|| vec!["error".into(), "timeout".into()]),
             max_fails: config.max_fails.unwrap_or(0),
             fail_timeout_ms: config.fail_timeout.unwrap_or(10_000),
@@ -64,12 +81,15 @@ impl Balancer {
         })
     }
 
-    /// Sorts the positions of targets into the order in which they are tried. Those that have failed too often come last.
+    /// Sorts the positions of targets into the order in which they are tried.
     pub(crate) fn sort(&self, candidates: &mut [u32], exchange: &Exchange<'_>) {
         let [first, _, ..] = *candidates else { return };
-        let hashed = self.hash_on.as_ref().and_then(|name| exchange.header_values(name).next());
-        let turn = hashed
-            .map_or_else(|| self.turns[first as usize].fetch_add(1, Relaxed), |it| xxhash32(it.as_bytes()) as usize);
+        if let Some(value) = self.hash_on.as_ref().and_then(|name| exchange.header_values(name).next()) {
+            let key = xxhash32(value.as_bytes());
+            // The bits of positive numbers have the order of the numbers.
+            return candidates.sort_by_cached_key(|target| self.targets[*target as usize].distance(key).to_bits());
+        }
+        let turn = self.turns[first as usize].fetch_add(1, Relaxed);
         let mut ranks: SmallVec<[usize; 8]> = smallvec::smallvec![usize::MAX; self.failures.len()];
         let mut next_rank = 0;
         for group in &self.groups {
@@ -85,7 +105,8 @@ impl Balancer {
         candidates.sort_by_key(|target| ranks[*target as usize]);
     }
 
-    fn is_paused(&self, target: u32, now_ms: u64) -> bool {
+    /// Whether a target has failed too often, so that it is tried last.
+    pub(crate) fn is_paused(&self, target: u32, now_ms: u64) -> bool {
         let (count, last_ms) = &self.failures[target as usize];
         self.max_fails > 0
             && count.load(Relaxed) >= self.max_fails

@@ -181,7 +181,8 @@ impl Composition<'_> {
             body.remove("top_k");
         }
         if let Some(name) = model.max_tokens_name(self.name).filter(|_| request.api != Api::Completions) {
-            let (newer, older) = (body.remove("max_completion_tokens"), body.remove("max_tokens"));
+            let [newer, older] =
+                ["max_completion_tokens", "max_tokens"].map(|name| body.remove(name).filter(|it| &it[..] != b"null"));
             newer.or(older).into_iter().for_each(|tokens| body.set_raw(name, tokens));
         }
         if request.is_stream && model.has_stream_options() {

@@ -120,9 +120,11 @@ impl Draft {
         };
         let now = Instant::now();
         let may_wait = now < *self.waits_until.get_or_insert(now + budgets.rules.strict_wait);
+        let alias = self.target.alias.as_deref();
         let names = CallNames {
             provider: self.model.provider.name(),
-            model: self.request.model.as_deref().unwrap_or(&self.name),
+            model: alias.or(self.request.model.as_deref()).unwrap_or(&self.name),
+            aliased: alias.map(|_| &*self.name),
         };
         let call =
             PlannedCall { request: &self.request, names, prompt: self.prompt, prices: self.model.options.prices };
@@ -164,8 +166,9 @@ impl Draft {
             model,
             name,
             is_stream: request.is_stream,
-            prompt_tokens: self.prompt.estimate,
-            output_max: if request.api.has_output() { output_max } else { 0 },
+            prompt: self.prompt,
+            calibration: Arc::clone(&target.calibration),
+            output_max: if matches!(request.api, Api::Embeddings | Api::Free) { 0 } else { output_max },
             payload: request.text.filter(|_| logging.log_payloads && exchange.is_logged),
         };
         let record = Rc::new(CallRecord::new(facts, hold));

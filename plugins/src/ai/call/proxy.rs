@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HOST, RETRY_AFTER};
-use http::{HeaderValue, Method, StatusCode};
+use http::{HeaderName, HeaderValue, Method, StatusCode};
 use serde::Deserialize;
 use smallvec::SmallVec;
 use tidegate_core::http1::header_name::{StaticHeaderName, header_name};
@@ -57,6 +57,8 @@ struct ProxyPlugin(Arc<ModelProxy>);
 struct Tries {
     proxy: Arc<ModelProxy>,
     received: ReceivedBody,
+    /// The path that earlier plugins have set, which each try replaces.
+    edited_path: Option<Vec<u8>>,
     format: ClientFormat,
     /// The positions of the targets that were not tried, the next one last.
     untried: SmallVec<[u32; 8]>,
@@ -102,11 +104,14 @@ impl Plugin for ProxyPlugin {
             Err(refusal) => return refusal.respond(format),
         };
         let is_read = matches!(*exchange.method(), Method::GET | Method::HEAD | Method::OPTIONS | Method::DELETE);
-        let path = exchange.request_edits.path.as_deref().unwrap_or(exchange.path);
+        let edited_path = exchange.request_edits.path.clone();
+        let path = edited_path.as_deref().unwrap_or(exchange.path);
         let is_read = is_read && text.as_ref().is_some_and(Bytes::is_empty);
         let received = ReceivedBody::new(text, &String::from_utf8_lossy(path), is_read);
         match proxy.candidates(received.model.as_deref(), exchange) {
-            Ok(untried) => Tries { proxy, received, format, untried, sent: 0, refusal: None }.next(exchange),
+            Ok(untried) => {
+                Tries { proxy, received, edited_path, format, untried, sent: 0, refusal: None }.next(exchange)
+            }
             Err(refusal) => refusal.respond(format),
         }
     }
@@ -179,13 +184,23 @@ impl ModelProxy {
                 positions.extend(those(&|target| target.alias.is_none() && !has_name(target)));
             }
         }
+        if let Some(balancer) = &self.balancer {
+            positions.sort_by_key(|position| balancer.is_paused(*position, exchange.now_ms));
+        }
         positions.reverse();
         Ok(positions)
     }
 
     fn draft(&self, position: u32, tries: &Tries, exchange: &Exchange<'_>) -> Result<Draft, Refusal> {
         let target = &self.targets[position as usize];
-        let mut request = ModelRequest::new(tries.received.clone(), target.route_type, self.options.llm_format)?;
+        let mut received = tries.received.clone();
+        // A budget must count the operation that the provider runs, whichever the client's path names.
+        if target.route_type == RouteType::Preserve
+            && let Some(path) = target.model(exchange)?.fixed_path()
+        {
+            received = received.sent_to(path);
+        }
+        let mut request = ModelRequest::new(received, target.route_type, tries.format)?;
         match self.options.response_streaming.as_deref() {
             Some("deny") if request.is_stream => {
                 return Err(Refusal::bad_request("response streaming is not enabled for this LLM"));
@@ -233,6 +248,7 @@ impl Tries {
         while let Some(position) = self.untried.pop() {
             match self.proxy.draft(position, &self, exchange) {
                 Ok(draft) => {
+                    exchange.request_edits.path.clone_from(&self.edited_path);
                     let then = move |exchange: &mut Exchange<'_>, prepared| match prepared {
                         Ok(prepared) => self.divert(position, prepared, exchange),
                         Err(refusal) => self.refused(refusal).next(exchange),
@@ -266,9 +282,9 @@ impl Tries {
         let has_secret_body = auth.parameter.as_ref().is_some_and(|parameter| parameter.is_in_body);
         let body = self.received.text.as_ref().map(|_| call.body);
         edits.body = if has_secret_body { self.received.text.clone() } else { body.clone() };
-        let received = &exchange.request.headers;
-        let hidden =
-            CLIENT_CREDENTIALS.iter().filter(|name| auth.hides_client_credentials() && received.contains_key(*name));
+        // With the edits, because `openid-connect` puts the token of the user into `Authorization`.
+        let is_sent = |name: &&HeaderName| exchange.header_values(name).next().is_some();
+        let hidden = CLIENT_CREDENTIALS.iter().filter(|name| auth.hides_client_credentials() && is_sent(name));
         let own = call.headers.iter().filter(|(name, _)| ![HOST, CONTENT_LENGTH].contains(name));
         let headers =
             hidden.map(|name| (name.clone(), None)).chain(own.map(|(name, value)| (name.clone(), Some(value.clone()))));

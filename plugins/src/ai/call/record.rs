@@ -16,6 +16,8 @@ use crate::ai::chat::event::AnswerEvent;
 use crate::ai::chat::present;
 use crate::ai::chat::usage::{ReportedUsage, quarter_tokens};
 use crate::ai::client::openai;
+use crate::ai::client::prompt::PromptSize;
+use crate::ai::model::calibration::PromptCalibration;
 use crate::ai::model::endpoint::Model;
 use crate::ai::model::options::Provider;
 use crate::ai::model::target::Logging;
@@ -42,8 +44,9 @@ pub(super) struct CallFacts {
     pub model: Arc<Model>,
     pub name: Arc<str>,
     pub is_stream: bool,
-    /// The estimate of the prompt, and the most tokens of all answers.
-    pub prompt_tokens: u64,
+    pub prompt: PromptSize,
+    pub calibration: Arc<PromptCalibration>,
+    /// The most tokens of all answers.
     pub output_max: u64,
     /// The request, if it is logged.
     pub payload: Option<Bytes>,
@@ -149,7 +152,9 @@ impl CallRecord {
     pub(super) fn end(&self, end: CallEnd) -> TokenCounts {
         let state = &mut *self.state.borrow_mut();
         let outcome = state.outcome.unwrap_or_else(|| self.outcome(state, end));
-        state.outcome = Some(outcome);
+        if let (None, Some(reported)) = (state.outcome.replace(outcome), state.usage.prompt()) {
+            self.facts.calibration.record(self.facts.prompt, reported);
+        }
         if let Some((hold, tokens)) = state.hold.take().zip(outcome.tokens) {
             hold.settle(tokens, end == CallEnd::Complete);
         }
@@ -168,7 +173,8 @@ impl CallRecord {
         let estimate = (state.quarters.div_ceil(4).max(state.pieces) + unseen).min(self.facts.output_max);
         let reported = usage.completion().or((self.facts.output_max == 0).then_some(0));
         let completion = reported.filter(|_| is_final).unwrap_or(estimate.max(reported.unwrap_or(0)));
-        let tokens = usage.with(usage.prompt().unwrap_or(self.facts.prompt_tokens), completion);
+        let prompt = usage.prompt().unwrap_or_else(|| self.facts.calibration.tokens(self.facts.prompt));
+        let tokens = usage.with(prompt, completion);
         let is_estimate = !is_final || reported.is_none() || usage.prompt().is_none();
         let is_served = end != CallEnd::NotServed;
         Outcome { tokens: is_served.then_some(tokens), is_estimate: is_estimate && is_served, latency }

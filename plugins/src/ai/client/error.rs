@@ -32,9 +32,11 @@ pub(crate) struct Refusal {
 }
 
 impl ClientFormat {
-    /// Returns this format, or Anthropic's if the request comes from one of its libraries.
+    /// Returns this format, or Anthropic's if the request has the path and the header that its libraries send. All plugins
+    /// must agree on the result: otherwise the decorator's system prompt would be in a member that the model never gets.
     pub(crate) fn or_detected(self, exchange: &Exchange<'_>) -> Self {
-        if self == Self::OpenAi && exchange.request.headers.contains_key(&ANTHROPIC_VERSION) {
+        let has_path = || exchange.path.strip_suffix(b"/count_tokens").unwrap_or(exchange.path).ends_with(b"/messages");
+        if self == Self::OpenAi && exchange.request.headers.contains_key(&ANTHROPIC_VERSION) && has_path() {
             Self::Anthropic
         } else {
             self

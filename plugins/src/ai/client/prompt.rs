@@ -124,7 +124,7 @@ fn collect(value: &Bytes, (is_from_tool, levels): (bool, u8), texts: &mut [Vec<S
             let is_from_tool =
                 is_from_tool || (kind == "tool_result" || kind == "function_call_output") && !part.has("role");
             // The `source` of Anthropic's documents can be plain text in `data`.
-            let names = ["content", "parts", "text", "output", "source", "guardContent"].into_iter();
+            let names = ["content", "parts", "text", "refusal", "output", "source", "guardContent"].into_iter();
             let mut members = names.chain((kind == "text").then_some("data")).filter_map(|name| part.raw(name));
             members.try_for_each(|member| collect(member, (is_from_tool, levels), texts))?;
             let variables = part.object("variables").unwrap_or_default();

@@ -63,6 +63,8 @@ pub(crate) struct ReceivedBody {
     addressed: Api,
     /// Whether the path asks for a stream.
     is_stream_path: bool,
+    /// Whether the method changes nothing.
+    is_read: bool,
 }
 
 /// A request that fits the route type of a target.
@@ -124,8 +126,14 @@ impl Api {
 }
 
 impl ReceivedBody {
-    /// `path` is empty for a request that the gateway makes itself. `is_read`: whether the method changes nothing.
+    /// `path` is empty for a request that the gateway makes itself.
     pub(crate) fn new(text: Option<Bytes>, path: &str, is_read: bool) -> Self {
+        let object = text.as_ref().and_then(RawObject::parse);
+        Self { text, object, model: None, addressed: Api::Unknown, is_stream_path: false, is_read }.sent_to(path)
+    }
+
+    /// Returns the same body as a request to this path.
+    pub(crate) fn sent_to(self, path: &str) -> Self {
         const ENDINGS: [(&str, Api); 12] = [
             ("/chat/completions", Api::Chat),
             ("/completions", Api::Completions),
@@ -142,16 +150,15 @@ impl ReceivedBody {
         ];
         let found = ENDINGS.iter().find_map(|(ending, api)| Some((path.strip_suffix(ending)?, *ending, *api)));
         let (start, ending, api) = found.unwrap_or((path, "", Api::Unknown));
-        let object = text.as_ref().and_then(RawObject::parse);
         let model = match api {
             Api::Gemini | Api::Bedrock => start
                 .split_once("/models/")
                 .or(start.split_once("/model/"))
                 .map(|(_, name)| percent_encoding::percent_decode_str(name).decode_utf8_lossy().into_owned()),
-            _ => object.as_ref().and_then(|object| object.text("model")),
+            _ => self.object.as_ref().and_then(|object| object.text("model")),
         };
-        let (model, addressed) = (model.filter(|name| !name.is_empty()), if is_read { Api::Free } else { api });
-        Self { text, object, model, addressed, is_stream_path: ending.contains("stream") }
+        let (model, addressed) = (model.filter(|name| !name.is_empty()), if self.is_read { Api::Free } else { api });
+        Self { model, addressed, is_stream_path: ending.contains("stream"), ..self }
     }
 
     /// Whether the request asks for the number of tokens in its prompt.
@@ -161,11 +168,27 @@ impl ReceivedBody {
 
     /// Returns the API of the request on a route of this type. The errors are Kong's.
     fn api(&self, route_type: RouteType, format: ClientFormat) -> Result<Api, String> {
+        let incompatible = |found: &str| {
+            Err(format!("[{found}] message format is not compatible with [{}] route type", route_type.name()))
+        };
+        let takes_messages = match route_type {
+            RouteType::Preserve => self.addressed.format().is_none_or(|own| own == ClientFormat::Anthropic),
+            other => other == RouteType::Chat,
+        };
+        if format == ClientFormat::Anthropic && !takes_messages {
+            return incompatible("anthropic");
+        }
         let body = match (route_type, &self.object) {
             (RouteType::Preserve, None) if self.addressed != Api::Free => return Ok(Api::Unknown),
             (RouteType::Preserve, _) => return Ok(self.addressed),
             (_, body) => body.as_ref().ok_or(NO_PROMPTS)?,
         };
+        // Both have their prompt in `input`, so only the path distinguishes them.
+        for (api, found) in [(Api::Responses, RouteType::Responses), (Api::Embeddings, RouteType::Embeddings)] {
+            if self.addressed == api && route_type != found && body.has("input") {
+                return incompatible(found.name());
+            }
+        }
         let has_list = |name| {
             body.raw(name).is_some_and(|text| text.starts_with(b"[") && !text[1..].trim_ascii().starts_with(b"]"))
         };
@@ -185,8 +208,7 @@ impl ReceivedBody {
                     (false, false) => return Err(NO_PROMPTS.to_owned()),
                 };
                 if found != route_type {
-                    let (found, expected) = (found.name(), route_type.name());
-                    return Err(format!("[{found}] message format is not compatible with [{expected}] route type"));
+                    return incompatible(found.name());
                 }
                 (api, true)
             }
@@ -228,9 +250,11 @@ impl ModelRequest {
     /// Limits each answer to this many tokens, under the name that the client has used.
     pub(crate) fn set_max_tokens(&mut self, tokens: u64) {
         self.max_tokens = Some(tokens);
-        // With llama.cpp, this would take precedence.
+        let has_newer_name = self.api == Api::Chat && self.body.has("max_completion_tokens");
+        // With llama.cpp, these would take precedence in every API.
         self.body.remove("n_predict");
-        if self.api == Api::Chat && self.body.remove("max_completion_tokens").is_some() {
+        self.body.remove("max_completion_tokens");
+        if has_newer_name {
             self.body.remove("max_tokens");
             self.body.set("max_completion_tokens", tokens);
         } else {

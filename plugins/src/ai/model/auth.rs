@@ -83,11 +83,12 @@ pub(crate) enum CloudCredential {
 pub(crate) struct Secrets(SmallVec<[Bytes; 2]>);
 
 impl Auth {
-    /// `region`: that of the model, if it is known without a request.
+    /// `region`: that of the model, if it is known without a request. `variable` reads the environment.
     pub(crate) fn new(
         config: AuthConfig,
         (provider, region): (Provider, Option<&str>),
         outbound: &Arc<dyn Outbound>,
+        variable: &dyn Fn(&str) -> Option<String>,
     ) -> Result<Self, String> {
         let mut secrets = Secrets::default();
         config.header_value.iter().for_each(|value| secrets.add(value.as_bytes()));
@@ -101,9 +102,11 @@ impl Auth {
         let keys = config.aws_access_key_id.zip(config.aws_secret_access_key);
         let cloud = match provider {
             // With a header, Bedrock takes an API key.
-            Provider::Bedrock if header.is_none() => Some(CloudSource::Aws(aws_credentials(keys, region, outbound))),
+            Provider::Bedrock if header.is_none() => {
+                Some(CloudSource::Aws(aws_credentials(keys, region, outbound, &AwsEnvironment { variable })))
+            }
             Provider::Gemini if config.gcp_use_service_account == Some(true) => {
-                let tokens = GoogleTokens::new(config.gcp_service_account_json, Arc::clone(outbound))?;
+                let tokens = GoogleTokens::new(config.gcp_service_account_json, Arc::clone(outbound), variable)?;
                 Some(CloudSource::Google(Box::new(tokens)))
             }
             _ => None,
@@ -147,8 +150,8 @@ fn aws_credentials(
     keys: Option<(String, String)>,
     region: Option<&str>,
     outbound: &Arc<dyn Outbound>,
+    environment: &AwsEnvironment<'_>,
 ) -> CredentialCache {
-    let environment = AwsEnvironment { variable: &|name| std::env::var(name).ok() };
     let sources = keys.map_or_else(
         || environment.sources(),
         |(access_key_id, secret_access_key)| {

@@ -87,11 +87,17 @@ impl Model {
         // These servers answer at their root.
         let has_path = self.url.path != "/" || dialect == Dialect::LlamaRaw;
         let has_path = has_path || (dialect == Dialect::HuggingFace && self.options.upstream_url.is_some());
+        // Servers name such a URL as the `base_url` for OpenAI's library.
+        let base = self.url.path.trim_end_matches('/').strip_suffix("/v1");
         let path = match &self.options.upstream_path {
             Some(path) => format!("/{}", path::escape(path.trim_start_matches('/').as_bytes())),
-            None if has_path => self.url.path.clone(),
+            None if has_path && (base.is_none() || request.is_preserved) => self.url.path.clone(),
             None if request.is_preserved => return Ok(path::escape(received).into_owned()),
-            None => self.default_path(dialect, request.api, name)?,
+            None => match (base, self.default_path(dialect, request.api, name)?) {
+                (None, usual) => usual,
+                (Some(base), usual) if usual.starts_with("/v1/") => [base, &usual].concat(),
+                (Some(_), _) => self.url.path.clone(),
+            },
         };
         let operations = [[":generateContent", ":streamGenerateContent"], ["/converse", "/converse-stream"]];
         let with_operation = operations.iter().filter(|_| !request.is_preserved).find_map(|names| {
@@ -100,6 +106,12 @@ impl Model {
         });
         let counts_tokens = request.api == Api::Free && !request.is_preserved;
         Ok(with_operation.unwrap_or(path) + if counts_tokens { "/count_tokens" } else { "" })
+    }
+
+    /// Returns the path that requests under `preserve` get in place of their own.
+    pub(crate) fn fixed_path(&self) -> Option<&str> {
+        let is_raw = self.provider == Provider::Llama2 && self.options.llama2_format.as_deref() == Some("raw");
+        self.options.upstream_path.as_deref().or((is_raw || self.url.path != "/").then_some(self.url.path.as_str()))
     }
 
     fn default_path(&self, dialect: Dialect, api: Api, name: &str) -> Result<String, String> {
@@ -150,7 +162,8 @@ impl Model {
 
     /// Whether the server accepts `stream_options`. Mistral refuses it, and reports the usage anyway.
     pub(crate) fn has_stream_options(&self) -> bool {
-        self.provider != Provider::Mistral && !self.is_old_azure()
+        let is_dropped = self.options.drop_fields.iter().flatten().any(|name| name == "stream_options");
+        self.provider != Provider::Mistral && !self.is_old_azure() && !is_dropped
     }
 
     /// Returns the name that the server needs for the limit of a chat's answer; `None` if it takes both names.

@@ -12,7 +12,7 @@ use futures_util::future::{BoxFuture, Shared};
 use http::HeaderValue;
 use http::header::CONTENT_TYPE;
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 use tidegate_core::lock::Lock;
 use tidegate_core::plugin::tools::http_url::HttpUrl;
 use tidegate_core::plugin::tools::outbound::{HttpCall, Outbound, secret_header_value};
@@ -50,13 +50,17 @@ struct TokenReply {
 
 impl GoogleTokens {
     /// `key_file`: the text of the account's key file. Errors do not quote it.
-    pub(super) fn new(key_file: Option<String>, outbound: Arc<dyn Outbound>) -> Result<Self, String> {
-        let key = key_file.or_else(|| std::env::var("GCP_SERVICE_ACCOUNT").ok()).map(|text| {
+    pub(super) fn new(
+        key_file: Option<String>,
+        outbound: Arc<dyn Outbound>,
+        variable: &dyn Fn(&str) -> Option<String>,
+    ) -> Result<Self, String> {
+        let key = key_file.or_else(|| variable("GCP_SERVICE_ACCOUNT")).map(|text| {
             read_key(&text).ok_or("gcp_service_account_json needs client_email, token_uri and an RSA private_key")
         });
         let key = key.transpose()?;
         let url = key.as_ref().map(|(file, _)| file.token_uri.clone()).unwrap_or_else(|| {
-            let host = std::env::var("GCE_METADATA_HOST").unwrap_or_else(|_| "metadata.google.internal".to_owned());
+            let host = variable("GCE_METADATA_HOST").unwrap_or_else(|| "metadata.google.internal".to_owned());
             format!("http://{host}/computeMetadata/v1/instance/service-accounts/default/token")
         });
         Ok(Self { outbound, url: HttpUrl::parse(&url, true)?, key, last: Mutex::default() })
@@ -71,8 +75,11 @@ impl GoogleTokens {
             let (call, outbound) = (self.call(now_s), Arc::clone(&self.outbound));
             let request = async move {
                 let reply = outbound.http(call?).await.map_err(|error| format!("no token from Google: {error}"))?;
-                let token: TokenReply = serde_json::from_slice(&reply.body)
-                    .map_err(|_| format!("no token from Google: status code {}", reply.status.as_u16()))?;
+                let token: TokenReply = serde_json::from_slice(&reply.body).map_err(|_| {
+                    let error: Value = serde_json::from_slice(&reply.body).unwrap_or_default();
+                    let reason = error["error_description"].as_str().unwrap_or("the response has no token");
+                    format!("no token from Google: status code {}: {reason:.200}", reply.status.as_u16())
+                })?;
                 let value = secret_header_value("the token", &format!("Bearer {}", token.access_token))?;
                 Ok((value, now_s.saturating_add(token.expires_in.saturating_sub(EXPIRY_MARGIN_S))))
             };

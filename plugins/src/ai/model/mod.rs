@@ -1,6 +1,7 @@
 //! A model as a config describes it: where it is, what it costs, and how the gateway logs in.
 
 pub(super) mod auth;
+pub(super) mod calibration;
 pub(super) mod endpoint;
 mod google;
 pub(super) mod options;

@@ -94,8 +94,9 @@ impl Provider {
 }
 
 impl Prices {
-    pub(crate) fn are_known(&self) -> bool {
-        *self != Self::default()
+    /// Whether a call has a price. `has_output`: whether it generates tokens.
+    pub(crate) fn are_known(&self, has_output: bool) -> bool {
+        self.input_cost.is_some() && (self.output_cost.is_some() || !has_output)
     }
 
     /// Returns the cost of a call in millionths. Input of the cache without a price of its own costs as much as other

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::tools::Tools;
 
 use crate::ai::client::request::RouteType;
 use crate::ai::model::auth::{Auth, AuthConfig};
+use crate::ai::model::calibration::PromptCalibration;
 use crate::ai::model::endpoint::Model;
 use crate::ai::model::options::{ModelConfig, null_as_default};
 
@@ -35,6 +36,7 @@ pub(crate) struct ModelTarget {
     pub logging: Logging,
     /// The name under which clients ask for the model, in place of its own.
     pub alias: Option<String>,
+    pub calibration: Arc<PromptCalibration>,
     model: ModelSource,
 }
 
@@ -44,17 +46,26 @@ enum ModelSource {
     Templated(Value),
 }
 
+impl TargetConfig {
+    /// Returns a text that names the model and its server, without prices and keys, which change.
+    pub(crate) fn identity(&self) -> String {
+        let (model, options) = (&self.model, &self.model["options"]);
+        json!([model["provider"], model["name"], options["upstream_url"], options["azure_instance"]]).to_string()
+    }
+}
+
 impl ModelTarget {
     pub(crate) fn new(config: TargetConfig, tools: &Tools) -> Result<Self, String> {
         let model = ModelConfig::deserialize(&config.model).map_err(|error| error.to_string())?;
         let region = model.options.bedrock.aws_region.as_deref().filter(|region| !region.contains("$("));
-        let auth = Auth::new(config.auth, (model.provider, region), &tools.outbound)?;
+        let auth = Auth::new(config.auth, (model.provider, region), &tools.outbound, &|name| std::env::var(name).ok())?;
         let alias = config.model["model_alias"].as_str().map(str::to_owned);
         let model = match config.model.to_string().contains("$(") {
             true => ModelSource::Templated(config.model),
             false => ModelSource::Fixed(Arc::new(Model::new(model)?)),
         };
-        Ok(Self { route_type: config.route_type, auth, logging: config.logging, alias, model })
+        let (route_type, logging) = (config.route_type, config.logging);
+        Ok(Self { route_type, auth, logging, alias, calibration: Arc::default(), model })
     }
 
     /// Returns the model for a request. The error is for the client.
