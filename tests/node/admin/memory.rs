@@ -139,8 +139,7 @@ fn check(node: &Node, line: &str, bodies: &[(&'static str, String)]) {
         let before = memory_mb(node, "VmRSS");
         let headers = [("Content-Type".to_owned(), (*media).to_owned())];
         let mut client = Client::new(node.admin, false);
-        let response =
-            client.request(method, path, &headers, body.as_bytes(), scaled(RESPONSE_LIMIT)).unwrap();
+        let response = client.request(method, path, &headers, body.as_bytes(), scaled(RESPONSE_LIMIT)).unwrap();
         let taken = memory_mb(node, "VmHWM") - before;
         let name = format!("{line} with {media} {}", body[..60].escape_debug());
         println!("{taken:5.1} MB, status {}: {name}", response.status);

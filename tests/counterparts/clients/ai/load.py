@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
+import requests
 from provider import Call, add_route, frame, metric, serve, target
 
 ADMINS, PROXIES = sys.argv[2::2], sys.argv[3::2]
@@ -68,7 +69,7 @@ async def spend_budget(url: str) -> dict[str, int]:
     """Each client asks until no call of any client was admitted or has ended for five seconds."""
     strict = limiter(BUDGET, strategy="cluster", guarantee="strict")
     add_route(ADMINS[0], "load", {"ai-proxy": target({"provider": "openai"}, url), "ai-rate-limiting-advanced": strict})
-    counts, latest = {"admitted": 0, "refused": 0}, time.monotonic()
+    counts, latest = {"admitted": 0, "refused": 0, "hung_up": 0}, time.monotonic()
 
     async def client(number: int) -> None:
         nonlocal latest
@@ -77,6 +78,7 @@ async def spend_budget(url: str) -> dict[str, int]:
             assert status in (200, 429), status
             counts["admitted" if status == 200 else "refused"] += 1
             if status == 200:
+                counts["hung_up"] += number % 3 == 0
                 await (asyncio.sleep(random.uniform(0, 0.3)) if number % 3 == 0 else reader.read())
                 latest = time.monotonic()
             writer.close()
@@ -84,7 +86,8 @@ async def spend_budget(url: str) -> dict[str, int]:
 
     await asyncio.gather(*map(client, range(PARALLEL)))
     wait_until_nothing_is_reserved()
-    return {**counts, "billed": sum(BILLED)}
+    total = requests.get(f"{ADMINS[0]}/cluster/models", timeout=30).json()["total"]
+    return {**counts, "counted": total["prompt_tokens"] + total["completion_tokens"], "billed": sum(BILLED)}
 
 
 async def hold_streams(url: str, pid: str) -> dict[str, int]:

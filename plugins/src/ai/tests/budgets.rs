@@ -1,0 +1,68 @@
+//! Which calls a budget counts, and with how many tokens.
+
+use serde_json::{Value, json};
+use tidegate_core::plugin::Plugin;
+
+use crate::ai::tests::{CHAT, access, access_at, answer, counted, proxy, request, respond, target};
+use crate::testing::build_validated;
+
+/// Returns the result of a call through `proxy` under this policy.
+fn call(policy: Value, proxy: &dyn Plugin, path: &'static str, body: &str) -> String {
+    let limiter = build_validated("ai-rate-limiting-advanced", json!({"policies": [policy]})).unwrap();
+    let mut fixture = request(body);
+    assert_eq!(access(&*limiter, &mut fixture), "continue");
+    access_at(path, proxy, &mut fixture)
+}
+
+#[test]
+fn a_limit_of_cost_refuses_a_model_without_prices() {
+    let policy = json!({"limits": [{"limit": 1, "window_size": 60, "tokens_count_strategy": "cost"}]});
+    let failed = "500 LLM request failed before proxying";
+    for (route_type, body, prices, expected) in [
+        ("llm/v1/chat", CHAT, json!({}), failed),
+        ("llm/v1/chat", CHAT, json!({"input_cost": 1}), failed),
+        ("llm/v1/chat", CHAT, json!({"input_cost": 1, "output_cost": 1}), "continue"),
+        ("llm/v1/embeddings", r#"{"input":"Hi"}"#, json!({"input_cost": 1}), "continue"),
+    ] {
+        let plugin = proxy(json!({"route_type": route_type, "model": {"options": prices}}));
+        assert_eq!(call(policy.clone(), &*plugin, "/", body), expected, "{route_type} {prices}");
+    }
+}
+
+#[test]
+fn a_policy_for_a_model_applies_under_its_name_and_under_its_alias() {
+    let targets = [target(json!({"model": {"name": "large", "model_alias": "smart"}}))];
+    let plugin = build_validated("ai-proxy-advanced", json!({"targets": targets})).unwrap();
+    for (listed, expected) in [("large", "429"), ("smart", "429"), ("other", "continue")] {
+        let policy =
+            json!({"match": [{"type": "model", "values": [listed]}], "limits": [{"limit": 0, "window_size": 60}]});
+        for asked in [Some("large"), Some("smart"), None] {
+            let result = call(policy.clone(), &*plugin, "/", &json!({"model": asked, "messages": [{}]}).to_string());
+            assert!(result.starts_with(expected), "{listed} {asked:?}: {result}");
+        }
+    }
+}
+
+#[test]
+fn only_the_path_that_the_provider_gets_makes_a_call_free() {
+    let policy = json!({"limits": [{"limit": 0, "window_size": 60}]});
+    for (url, expected) in [("http://127.0.0.1:9", "continue"), ("http://127.0.0.1:9/v1/chat/completions", "429")] {
+        let plugin = proxy(json!({"route_type": "preserve", "model": {"options": {"upstream_url": url}}}));
+        let result = call(policy.clone(), &*plugin, "/v1/messages/count_tokens", CHAT);
+        assert!(result.starts_with(expected), "{url}: {result}");
+    }
+}
+
+#[test]
+fn a_stream_that_breaks_off_counts_its_prompt_as_the_model_has_counted_others() {
+    for route_type in ["llm/v1/chat", "preserve"] {
+        let (plugin, mut complete, mut broken) =
+            (proxy(json!({"route_type": route_type})), request(CHAT), request(CHAT));
+        assert_eq!([&mut complete, &mut broken].map(|fixture| access(&*plugin, fixture)), ["continue"; 2]);
+        answer(&*plugin, &mut complete, r#"{"usage":{"prompt_tokens":31,"completion_tokens":3}}"#);
+        let event = b"data: {\"choices\":[{\"delta\":{\"content\":\"two word\"}}]}\n\n";
+        respond(&*plugin, &mut broken, "text/event-stream").filter(event, false, &mut Vec::new());
+        // Two tokens of text, and four that may be under way.
+        assert_eq!(counted(&mut broken), (31, 6), "{route_type}");
+    }
+}
