@@ -13,6 +13,7 @@ use crate::ai::{
     ai_prompt_decorator, ai_prompt_guard, ai_prompt_template, ai_proxy, ai_proxy_advanced, ai_rate_limiting_advanced,
     ai_request_transformer, ai_response_transformer,
 };
+use crate::auth::openid_connect::review::OpenidReview;
 use crate::auth::{basic_auth, hmac_auth, jwt, key_auth, ldap_auth, mtls_auth, oauth2, openid_connect, session};
 use crate::logging::{file_log, http_log, loggly, syslog, tcp_log, udp_log};
 use crate::monitoring::{datadog, opentelemetry, prometheus, statsd, zipkin};
@@ -115,4 +116,5 @@ pub fn declarations() -> Plugins {
         .with_unsupported(unsupported.map(|definition| definition.declaration.name))
         .with_review(Arc::new(ProtoReview))
         .with_review(Arc::new(AcmeReview))
+        .with_review(Arc::new(OpenidReview))
 }

@@ -260,10 +260,16 @@ fn accept(
     client: usize,
 ) -> AuthResult<Step> {
     engine.policy.identify(exchange, &admission.identity)?;
+    let repeated;
     let (method, returned, place) = match arrival {
         Arrival::Presented(place) => (admission.method, None, Some(place)),
         Arrival::Returned(returned) => (admission.method, Some(returned), None),
-        Arrival::Session(_) => (AuthMethod::Session, None, None),
+        Arrival::Session(_) => {
+            let request = RequestParameters::of(exchange);
+            repeated = engine.login.as_ref().and_then(|login| login.repeated_return(&request));
+            let method = if repeated.is_some() { AuthMethod::AuthorizationCode } else { AuthMethod::Session };
+            (method, repeated.as_ref(), None)
+        }
     };
     let started;
     let session = match (arrival, &engine.sessions) {

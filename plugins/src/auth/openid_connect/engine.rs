@@ -28,8 +28,6 @@ pub(crate) struct OpenidEngine {
     token_methods: Vec<AuthMethod>,
     /// The methods after which a session begins.
     pub(crate) session_methods: Vec<AuthMethod>,
-    /// Whether only the gateway can have written a cookie, so that sessions of other routes with other methods count.
-    has_cookie_secret: bool,
     pub(crate) search: CredentialSearch,
     pub(crate) verifier: TokenVerifier,
     pub(crate) policy: ClaimPolicy,
@@ -73,7 +71,6 @@ impl OpenidEngine {
             number: INSTANCES.fetch_add(1, Ordering::Relaxed),
             token_methods: AuthMethod::WITH_TOKEN.into_iter().filter(|method| methods.contains(method)).collect(),
             session_methods,
-            has_cookie_secret: config.cookie_secret().is_some(),
             search: CredentialSearch::new(config, &methods)?,
             verifier: TokenVerifier::new(config, endpoints)?,
             policy: ClaimPolicy::new(config)?,
@@ -142,7 +139,8 @@ impl OpenidEngine {
     }
 
     pub(crate) async fn admit_session(&self, session: &SessionContent, context: &CallContext) -> Admitted {
-        let is_of_known_method = self.has_cookie_secret || self.session_methods.contains(&session.method);
+        // Other routes, with other methods, may have begun the session.
+        let is_of_known_method = self.verifier.has_cookie_secret || self.session_methods.contains(&session.method);
         ensure(is_of_known_method, "another method has begun the session: set session_secret")?;
         let evidence = if AuthMethod::WITH_TOKEN.contains(&session.method) {
             self.verifier.presented(session.tokens.access.clone(), &[session.method], context).await?

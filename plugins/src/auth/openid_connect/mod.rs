@@ -20,6 +20,7 @@ mod policy;
 mod provider;
 mod request;
 mod responses;
+pub(crate) mod review;
 mod schema;
 mod token_rules;
 mod tokens;

@@ -30,7 +30,9 @@ pub(crate) struct TokenVerifier {
     trusts_introspected_issuer: bool,
     searches_userinfo: bool,
     verifies_nonce: bool,
-    checks_expiry_of_stored_id_tokens: bool,
+    reverifies: bool,
+    /// Whether only the gateway can have written a cookie. Otherwise no option skips a check of the tokens in it.
+    pub(crate) has_cookie_secret: bool,
 }
 
 /// Tokens with the claims that the provider has confirmed.
@@ -53,7 +55,8 @@ pub(crate) enum TokenOrigin<'a> {
 
 impl TokenVerifier {
     pub(crate) fn new(config: &EngineConfig, endpoints: ProviderEndpoints) -> Result<Self, String> {
-        let requirements = ["scopes_required", "audience_required", "roles_required", "groups_required"];
+        let requirements =
+            ["scopes_required", "audience_required", "roles_required", "groups_required", "claims_forbidden"];
         Ok(Self {
             rules: TokenRules::new(config),
             endpoints,
@@ -68,7 +71,8 @@ impl TokenVerifier {
             trusts_introspected_issuer: config.flag("trust_introspected_issuer"),
             searches_userinfo: config.flag("search_user_info"),
             verifies_nonce: config.flag("verify_nonce"),
-            checks_expiry_of_stored_id_tokens: config.flag("reverify") || config.cookie_secret().is_none(),
+            reverifies: config.flag("reverify"),
+            has_cookie_secret: config.cookie_secret().is_some(),
         })
     }
 
@@ -122,13 +126,15 @@ impl TokenVerifier {
     ) -> AuthResult<Evidence> {
         let is_stored = matches!(origin, TokenOrigin::Session { .. });
         let is_unsigned = |method| self.unsigned_methods.contains(&method);
-        let signature = !(is_unsigned(evidence.method) || (is_stored && is_unsigned(AuthMethod::Session)));
+        let may_be_forged = is_stored && !self.has_cookie_secret;
+        let signature =
+            may_be_forged || !(is_unsigned(evidence.method) || (is_stored && is_unsigned(AuthMethod::Session)));
         if evidence.method == AuthMethod::ClientCredentials {
             // An ID token would be one for the caller, not for the gateway.
             evidence.tokens.id = None;
         }
         if let Some(id_token) = &evidence.tokens.id {
-            let checks = TokenChecks { signature, expiry: !is_stored || self.checks_expiry_of_stored_id_tokens };
+            let checks = TokenChecks { signature, expiry: !is_stored || may_be_forged || self.reverifies };
             let (claims, valid_until_s) = self.id_token(id_token, checks, origin, context).await?;
             evidence.claims.id_token = Some(claims);
             evidence.limit(valid_until_s);

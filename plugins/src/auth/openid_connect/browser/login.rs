@@ -15,6 +15,7 @@ use tidegate_core::plugin::values::parameter::cookie_value;
 use tidegate_core::plugin::{Exchange, Step};
 
 use crate::auth::openid_connect::browser::cookies::{CookieAttributes, remove_request_cookies, sealer};
+use crate::auth::openid_connect::browser::login_action::ReturnedBrowser;
 use crate::auth::openid_connect::config::{EngineConfig, of_client};
 use crate::auth::openid_connect::digest::digest_text;
 use crate::auth::openid_connect::failure::{AuthFailure, AuthResult, error_code};
@@ -171,6 +172,12 @@ impl BrowserLogin {
         };
         let (nonce, issuer) = (derived("nonce", &state.seed, key), request.text(part, "iss"));
         Some(LoginReturn { part, client: state.client, grant, nonce, issuer, target: state.target })
+    }
+
+    /// Returns the return of a browser that has a session already: that of a second tab, or a reload of the redirect URI.
+    pub(crate) fn repeated_return(&self, request: &RequestParameters<'_, '_>) -> Option<ReturnedBrowser> {
+        let (part, text) = self.returned_state(request)?;
+        Some(ReturnedBrowser { part, target: self.open(&text)?.target })
     }
 
     /// Whether a request that `find_return` does not accept is a return from the provider. A new login would then repeat

@@ -26,6 +26,9 @@ use crate::auth::openid_connect::provider::transport::ProviderTransport;
 
 /// Age at which a request starts a fetch without waiting for it, so that withdrawn keys end.
 const AGE_MAX: Duration = Duration::from_secs(600);
+/// Age from which a request waits for that fetch, as after an idle time, and the longest wait.
+const STALE_AGE: Duration = Duration::from_secs(900);
+const STALE_WAIT: Duration = Duration::from_secs(2);
 /// Time between two fetches during an outage.
 const OUTAGE_PAUSE: Duration = Duration::from_secs(1);
 /// Number of times that a node without keys repeats the first fetch by itself. The pause doubles each time.
@@ -137,8 +140,10 @@ impl IdentityProvider {
         for round in 0..2 {
             let state = Arc::clone(&fetches.borrow_and_update());
             if is_enough(&state) {
-                if state.attempted_at.elapsed() > AGE_MAX {
-                    self.request_fetch();
+                let age = state.attempted_at.elapsed();
+                if age > AGE_MAX && self.request_fetch() && age > STALE_AGE {
+                    let _ = timeout(STALE_WAIT, fetches.changed()).await;
+                    break;
                 }
                 return state;
             }

@@ -118,7 +118,10 @@ impl DocumentSources {
         member: &str,
         has_type: fn(&Value) -> bool,
     ) -> Result<Doc, FetchProblem> {
-        let name = if member == "keys" { "key set" } else { "discovery document" };
+        let (name, advice) = match member {
+            "keys" => ("key set", ""),
+            _ => ("discovery document", "; check that the config has the provider's whole URL, with its path"),
+        };
         let problem = |reason: String, is_unreached: bool| FetchProblem {
             text: format!("the provider's {name} was not fetched: {reason}"),
             is_unreached,
@@ -128,10 +131,10 @@ impl DocumentSources {
         let remote = call.remote.to_string();
         let reply = outbound.http(call).await.map_err(|error| problem(error.to_string(), is_unreached(&error)))?;
         if reply.status != StatusCode::OK {
-            return Err(problem(format!("{remote} responded with status {}", reply.status.as_u16()), false));
+            return Err(problem(format!("{remote} responded with status {}{advice}", reply.status.as_u16()), false));
         }
         let doc = serde_json::from_slice::<Doc>(&reply.body).ok().filter(|doc| doc.get(member).is_some_and(has_type));
-        doc.ok_or_else(|| problem(format!("the response of {remote} is no JSON object with '{member}'"), false))
+        doc.ok_or_else(|| problem(format!("the response of {remote} is no JSON object with '{member}'{advice}"), false))
     }
 }
 

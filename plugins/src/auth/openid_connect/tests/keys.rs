@@ -40,10 +40,15 @@ async fn an_idle_node_fetches_nothing_and_a_request_renews_old_keys() {
     sleep(Duration::from_secs(86_400)).await;
     assert_eq!(provider.count("keys"), 1);
     provider.state().keys = vec![MockKey::new("second")];
-    gateway.bearer(&token).await;
-    sleep(Duration::from_secs(1)).await;
     gateway.bearer(&token).await.assert_refused(401, "Unauthorized");
     assert_eq!(provider.count("keys"), 2);
+
+    sleep(Duration::from_secs(601)).await;
+    gateway.bearer(&provider.token(&Value::Null)).await.assert_forwarded();
+    sleep(Duration::from_secs(86_400)).await;
+    provider.state().is_away = true;
+    gateway.bearer(&provider.token(&Value::Null)).await.assert_forwarded();
+    assert_eq!(provider.count("keys"), 3);
 }
 
 #[tokio::test(start_paused = true)]

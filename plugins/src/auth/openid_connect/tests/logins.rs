@@ -129,6 +129,43 @@ async fn a_late_return_begins_a_new_login_for_the_same_page() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_second_tab_and_a_reload_end_like_the_first_return() {
+    let provider = MockProvider::new();
+    let (redirecting, _, mut browser) = cluster(&provider, json!({"login_action": "redirect"}));
+    let tabs = [browser.begin(&redirecting, "/one").await, browser.begin(&redirecting, "/two").await];
+    for (tab, page) in [(0, "/one"), (1, "/two"), (0, "/one")] {
+        assert_eq!(browser.open(&redirecting, &format!("/back?{}", tabs[tab])).await.location(), page);
+    }
+    let forwarding = TestGateway::new(&provider, json!({}));
+    for (query, forwarded) in [(&*tabs[1], ""), ("code=1&state=own", "code=1&state=own")] {
+        assert_eq!(browser.open(&forwarding, &format!("/back?{query}")).await.assert_forwarded().query, forwarded);
+    }
+    assert_eq!(provider.count("token"), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn signatures_in_a_cookie_are_ignored_only_if_its_key_is_a_secret() {
+    let provider = MockProvider::new();
+    let (gateway, _, mut browser) = cluster(&provider, json!({"session_secret": "key"}));
+    browser.log_in(&gateway, "/").await.assert_forwarded();
+    provider.state().keys = vec![MockKey::new("second")];
+    for (option, status) in [("session_secret", 0), ("cache_tokens_salt", 302)] {
+        let config = json!({option: "key", "client_secret": [], "ignore_signature": ["session"]});
+        assert_eq!(browser.clone().open(&TestGateway::new(&provider, config), "/").await.status, status, "{option}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn forbidden_claims_are_also_searched_behind_the_opaque_token_of_a_login() {
+    let provider = MockProvider::new();
+    let claims = provider.claims(&json!({"active": true, "act": "root"}));
+    provider.state().opaque.insert("opaque".to_owned(), claims);
+    provider.state().token_members = json!({"access_token": "opaque"});
+    let (gateway, _, mut browser) = cluster(&provider, json!({"claims_forbidden": ["act"]}));
+    browser.log_in(&gateway, "/").await.assert_refused(403, "Forbidden");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_posted_return_and_the_other_actions_work() {
     let provider = MockProvider::new();
     let (gateway, _, mut browser) =

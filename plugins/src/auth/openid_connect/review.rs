@@ -1,0 +1,83 @@
+//! Warns about valid configs of `openid-connect` that cannot work as their author expects.
+
+use tidegate_core::entity::Doc;
+use tidegate_core::entity::kind::plugin_declaration::ConfigReview;
+
+use crate::auth::openid_connect::config::EngineConfig;
+
+const ENDLESS_LOGIN: &str = "login_action is redirect and a login begins no session, so each login leads to the next: \
+                             add session to auth_methods, and remove authorization_code from disable_session";
+
+#[derive(Debug)]
+pub(crate) struct OpenidReview;
+
+impl ConfigReview for OpenidReview {
+    fn warnings(&self, plugin: &str, config: &Doc) -> Vec<String> {
+        if plugin != "openid-connect" {
+            return Vec::new();
+        }
+        let config = EngineConfig::new(config.clone());
+        let headers = ["upstream_headers", "downstream_headers"].map(|option| unpaired_headers(&config, option));
+        [missing_client(&config), endless_login(&config)].into_iter().chain(headers).flatten().collect()
+    }
+}
+
+fn missing_client(config: &EngineConfig) -> Option<String> {
+    // Only the default can have `kong_oauth2`, and it means the methods that can run.
+    if !config.texts("client_id").is_empty() || lists(config, "auth_methods", "kong_oauth2") {
+        return None;
+    }
+    let needs_client = |method: &String| match method.as_str() {
+        "authorization_code" | "password" | "refresh_token" => true,
+        "introspection" => config.text("introspection_endpoint").is_none(),
+        _ => false,
+    };
+    let method = config.texts("auth_methods").into_iter().find(needs_client)?;
+    Some(format!("the method {method} admits nobody without a client: set client_id and client_secret"))
+}
+
+fn endless_login(config: &EngineConfig) -> Option<String> {
+    let is_in = |option| lists(config, option, "authorization_code");
+    let returns_to_page = config.value("login_action") == "redirect" && config.texts("login_redirect_uri").is_empty();
+    let has_session = lists(config, "auth_methods", "session") && !is_in("disable_session");
+    (is_in("auth_methods") && is_in("login_methods") && returns_to_page && !has_session)
+        .then(|| ENDLESS_LOGIN.to_owned())
+}
+
+fn unpaired_headers(config: &EngineConfig, option: &str) -> Option<String> {
+    let [names, claims] = ["names", "claims"].map(|list| config.texts(&format!("{option}_{list}")).len());
+    (names != claims).then(|| {
+        format!("{option}_names and {option}_claims have {names} and {claims} elements: give each header one claim")
+    })
+}
+
+fn lists(config: &EngineConfig, option: &str, method: &str) -> bool {
+    config.texts(option).iter().any(|listed| listed == method)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn configs_that_cannot_work_get_a_warning() {
+        let login = |methods: &[&str]| json!({"client_id": ["a"], "login_action": "redirect", "auth_methods": methods});
+        for (config, expected) in [
+            (json!({}), None),
+            (json!({"auth_methods": ["bearer", "client_credentials"]}), None),
+            (json!({"auth_methods": ["bearer", "introspection"]}), Some("the method introspection admits nobody")),
+            (json!({"auth_methods": ["introspection"], "introspection_endpoint": "https://id.test/i"}), None),
+            (json!({"auth_methods": ["session", "authorization_code"]}), Some("the method authorization_code")),
+            (login(&["authorization_code", "session"]), None),
+            (login(&["authorization_code"]), Some("each login leads to the next")),
+            (json!({"upstream_headers_names": ["a"], "upstream_headers_claims": ["a", "b"]}), Some("have 1 and 2")),
+        ] {
+            let warnings = OpenidReview.warnings("openid-connect", config.as_object().unwrap());
+            assert_eq!(warnings.len(), usize::from(expected.is_some()), "{config}: {warnings:?}");
+            assert!(expected.is_none_or(|part| warnings[0].contains(part)), "{warnings:?}");
+        }
+    }
+}
