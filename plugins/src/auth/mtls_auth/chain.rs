@@ -92,6 +92,9 @@ fn path(
     allows_partial_chain: bool,
     now_s: i64,
 ) -> Result<Vec<CertificateDer<'static>>, &'static str> {
+    if authorities.is_empty() {
+        return Err("none of the ids in ca_certificates belongs to a stored authority");
+    }
     let is_trusted = |der: &&CertificateDer<'_>| {
         parsed(der).is_ok_and(|authority| {
             is_valid_at(&authority, now_s) && (allows_partial_chain || authority.subject() == authority.issuer())
@@ -134,7 +137,7 @@ fn issuer_of_version_1<'a>(
             && is_signed_by(&authority, leaf.tbs_certificate.as_ref(), &leaf.signature_value.data)
     };
     let issuer = trusted.iter().copied().find(|der| parsed(der).is_ok_and(has_signed));
-    issuer.ok_or("a certificate of X.509 version 1 must be signed by a trusted authority without name constraints")
+    issuer.ok_or("no trusted authority without name constraints has itself signed this certificate of version 1")
 }
 
 fn describe(

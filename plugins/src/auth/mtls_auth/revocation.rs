@@ -112,7 +112,8 @@ impl RevocationCheck {
         };
         let client = ListClient {
             outbound: Arc::clone(&tools.outbound),
-            timeout: Duration::from_millis(ms(config.http_timeout, TIMEOUT_MS)),
+            // A limit of 0 would fail each download, so that revoked certificates pass.
+            timeout: Duration::from_millis(ms(config.http_timeout.filter(|ms| *ms >= 1.0), TIMEOUT_MS)),
             verifies_tls: config.ssl_verify != Some(false),
             http_proxy: proxy(&config.http_proxy_host, config.http_proxy_port),
             https_proxy: proxy(&config.https_proxy_host, config.https_proxy_port),

@@ -11,7 +11,7 @@ use tidegate_core::plugin::exchange::client_certificate::ClientCertificate;
 use tidegate_core::plugin::tools::outbound::{HttpReply, OutboundError};
 
 use super::*;
-use crate::testing::tools::{FakeTools, ToolScript, build_with, reply};
+use crate::testing::tools::{FakeTools, ToolCall, ToolScript, build_with, reply};
 use crate::testing::{ExchangeFixture, describe, directory_of, principal};
 
 type TestAuthority = CertifiedIssuer<'static, KeyPair>;
@@ -220,6 +220,15 @@ async fn the_mode_decides_about_certificates_whose_status_is_unknown() {
     }
     check(json!({"revocation_check_mode": "STRICT"}), &[issue(&params("ann", &[]), &trusted)], &[&trusted], FAILED)
         .await;
+}
+
+#[tokio::test]
+async fn a_timeout_of_zero_does_not_turn_the_lists_off() {
+    let (trusted, config) = (root("root"), json!({"http_timeout": 0}));
+    let (plugin, tools) = instance(config, vec![list(&trusted, 7, (2025, 2030), LIST_URL)]);
+    let chain = [issue(&with_list(params("ann", &[])), &trusted)];
+    assert_eq!(outcome(&*plugin, &mut request(&chain, &[&trusted]), 0).await, FAILED);
+    assert!(matches!(&tools.calls()[..], [ToolCall::Http(call)] if call.timeout.as_secs() == 30));
 }
 
 #[tokio::test]
