@@ -24,12 +24,14 @@ pub(super) async fn names(visit: &Visit) -> Markup {
                     td { @if let Some(time) = time(&name[member]) { (time) } @else { "–" } }
                 }
                 td { (parts::name(string(&name["node"]))) }
-                td { (parts::text(string(&name["last_error"]))) }
+            }
+            @if let Some(error) = name["last_error"].as_str() {
+                tr.continued { td.hint colspan="5" { "Last error: " (parts::text(error)) } }
             }
         }
     };
     let table = html! {
-        (parts::table("Names of ACME", &["Name", "State", "Expires", "Next order", "Node", "Last error"], rows))
+        (parts::table("Names of ACME", &["Name", "State", "Expires", "Next order", "Node"], rows))
         @if names.len() > NAMES_MAX {
             p.hint { "These are " (NAMES_MAX) " of " (names.len()) " names. " code { "GET /acme/names" } " lists all." }
         }
