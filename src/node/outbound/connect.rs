@@ -98,7 +98,7 @@ impl OutboundConnector {
         let failed = |reason: String| OutboundError::Handshake { remote: remote.to_string(), reason };
         let tls = self.tls().await.map_err(failed)?;
         let tls = if *verify { &tls.verified } else { &tls.unverified };
-        Ok(Box::new(tls.connect(name, stream).await.map_err(|error| failed(error.to_string()))?))
+        Ok(Box::new(tls.connect(name, stream).await.map_err(|error| failed(with_advice(error.to_string())))?))
     }
 
     /// Returns the TLS configurations. The first call reads files, on a thread for blocking work. After a failure the
@@ -161,4 +161,13 @@ fn tls(provider: &Arc<CryptoProvider>, verifier: Arc<dyn ServerCertVerifier>) ->
         .with_no_client_auth();
     config.resumption = Resumption::in_memory_sessions(SESSIONS_MAX);
     Ok(TlsConnector::from(Arc::new(config)))
+}
+
+/// Adds the way out to the reason of a failed handshake.
+fn with_advice(reason: String) -> String {
+    if reason.contains("UnknownIssuer") {
+        reason + "; add its authority to lua_ssl_trusted_certificate"
+    } else {
+        reason
+    }
 }
