@@ -130,7 +130,10 @@ fn type_name(field: &Field) -> String {
         FieldType::Boolean => "boolean".to_owned(),
         FieldType::Record(_) => "record".to_owned(),
         FieldType::Foreign { .. } => "reference".to_owned(),
-        FieldType::Array(element) => format!("list of {}s", type_name(element)),
+        FieldType::Array(element) => match type_name(element).strip_prefix("list of ") {
+            Some(inner) => format!("list of lists of {inner}"),
+            None => format!("list of {}s", type_name(element)),
+        },
         FieldType::Set(element) => format!("set of {}s", type_name(element)),
         FieldType::Map { values, .. } => format!("map of {}s", type_name(values)),
     }
