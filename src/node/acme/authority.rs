@@ -54,9 +54,10 @@ impl AuthorityClient {
 
     /// Fetches the directory at `api_uri`, or else below it, where Kong expects it.
     pub(super) async fn directory(&self, api_uri: &str) -> Result<AcmeDirectory, String> {
+        let usual = format!("{}/directory", api_uri.trim_end_matches('/').trim_end_matches("/directory"));
         match self.directory_at(api_uri.to_owned()).await {
-            Err(reason) if !api_uri.ends_with("/directory") && self.pause_s() == 0 => {
-                self.directory_at(format!("{}/directory", api_uri.trim_end_matches('/'))).await.map_err(|_| reason)
+            Err(reason) if api_uri != usual && self.pause_s() == 0 => {
+                self.directory_at(usual).await.map_err(|_| reason)
             }
             result => result,
         }
@@ -86,9 +87,10 @@ impl AuthorityClient {
 
     async fn directory_at(&self, url: String) -> Result<AcmeDirectory, String> {
         let reply = self.get(&url).await?;
-        let missing =
-            |_| format!("api_uri gave no ACME directory: the response has the status {}", reply.status.as_u16());
-        Ok(AcmeDirectory { url, ..serde_json::from_slice(&reply.body).map_err(missing)? })
+        let status = reply.status.as_u16();
+        let missing = |_| format!("the response with status {status} is no ACME directory: check the path of api_uri");
+        let directory: AcmeDirectory = serde_json::from_slice(&reply.body).map_err(missing)?;
+        Ok(AcmeDirectory { url, ..directory })
     }
 
     async fn send(&self, request: Request<Bytes>) -> Result<HttpReply, String> {

@@ -11,7 +11,7 @@ use tidegate_plugins::security::issuance::config::AcmeConfig;
 use tidegate_plugins::security::issuance::records::{AcmeEntry, NameRecord, challenge_key, name_key};
 use uuid::Uuid;
 
-use crate::cluster::core::view::{Cluster, MemberState};
+use crate::cluster::core::view::Cluster;
 use crate::entity::catalog::draft::Draft;
 use crate::entity::kind::plugin_declaration::Plugins;
 use crate::entity::kinds::sni::Sni;
@@ -104,11 +104,8 @@ impl AcmeStore {
     /// Stores the answer to a challenge, and waits until all nodes give it.
     pub(super) async fn put_challenge(&self, token: &str, answer: &str) -> Result<(), NotStored> {
         self.write(&challenge_key(token), Some(CHALLENGE_TTL_S), None, &|_| Some(answer.to_owned())).await?;
-        // Nodes that are not connected to this one find the write when they poll the database.
-        let nodes = self.cluster.view().nodes;
-        let count = |state| nodes.iter().filter(|node| node.state == state).count();
-        let may_miss_nodes = count(MemberState::Alive) <= 1 || count(MemberState::Suspect) > 0;
-        if let Some(interval) = self.poll_interval.filter(|_| may_miss_nodes) {
+        // Nodes that this one has lost or not yet discovered find the write when they poll the database.
+        if let Some(interval) = self.poll_interval {
             tokio::time::sleep(interval.min(SPREAD_TIMEOUT) + Duration::from_secs(1)).await;
         }
         Ok(())

@@ -193,9 +193,8 @@ fn five_nodes_make_one_order(pebble: &Pebble, settings: &[(String, String)], con
     pebble.port_80.lead_to(fleet.nodes.iter().map(|node| node.proxy));
     // The order for a second name shows that the restarted nodes would act.
     let second = format!("www.{NAME}");
-    fleet.until("the nodes do not form one cluster", |fleet| fleet.is_converged(5));
-    let (status, text) = order(&fleet.nodes[killed], &second);
-    assert_eq!(status, 201, "{text}");
+    let response = fleet.admin(killed, "POST", "/acme", json!({"host": second}));
+    assert_eq!(response.status, 201, "{}", response.text());
     for name in [NAME, &second] {
         fleet.until("a node lacks a certificate", |fleet| fleet.nodes.iter().all(|node| pebble.is_trusted(node, name)));
     }
