@@ -10,7 +10,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use tidegate_proto::Stamp;
 use uuid::Uuid;
 
 use crate::entity::catalog::journal::JournalPosition;
@@ -165,9 +164,7 @@ impl KindTable {
     /// Assigns a contested key to the entity with the greatest (stamp, id).
     fn assign_owner(&mut self, key: &str) {
         let Some(entities) = self.contested.get(key) else { return };
-        let oldest = Stamp::default();
-        let stamp = |id: &Uuid| self.stamps.get(id).unwrap_or(&oldest);
-        let winner = entities.iter().max_by_key(|id| (stamp(id), **id)).copied();
+        let winner = entities.iter().max_by_key(|id| (self.stamps.of(**id), **id)).copied();
         if entities.len() < 2 {
             self.contested.remove(key);
         }

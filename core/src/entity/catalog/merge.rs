@@ -36,7 +36,7 @@ impl Catalog {
         let stamped = |table: &'_ KindTable| -> Vec<_> {
             let stamped = table.entities.iter().map(|(id, entity)| StampedChange {
                 change: Change { kind: table.kind, id: *id, entity: Some(entity.clone()) },
-                stamp: table.stamps.get(id).cloned().unwrap_or_default(),
+                stamp: table.stamps.of(*id),
             });
             stamped.collect()
         };

@@ -13,16 +13,18 @@ pub mod draft;
 pub mod journal;
 pub mod lookup;
 mod merge;
+mod stamps;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Bound;
 use std::sync::Arc;
 
 use serde_json::Value;
-use tidegate_proto::{Revision, Stamp};
+use tidegate_proto::Revision;
 use uuid::Uuid;
 
 use crate::entity::catalog::journal::Journal;
+use crate::entity::catalog::stamps::EntityStamps;
 use crate::entity::declare::FieldType;
 use crate::entity::doc::Doc;
 use crate::entity::kind::Kind;
@@ -46,8 +48,7 @@ pub struct Catalog {
 struct KindTable {
     kind: Kind,
     entities: BTreeMap<Uuid, Arc<Entity>>,
-    /// Stamp (epoch, time and node) of the last write of each entity, for stores where several nodes write.
-    stamps: BTreeMap<Uuid, Stamp>,
+    stamps: EntityStamps,
     /// Text of each unique key (`key_text`), with the entity that owns the key.
     keys: HashMap<Box<str>, Uuid>,
     /// Unique keys that several entities have, with all of these entities. They occur if several nodes write at the
@@ -212,7 +213,7 @@ impl Catalog {
     pub fn release(self) {
         for table in self.tables.into_values() {
             pace::drop_all(table.entities);
-            pace::drop_all(table.stamps);
+            table.stamps.release();
             pace::drop_all(table.keys);
             pace::drop_all(table.children);
         }
@@ -250,7 +251,7 @@ impl Catalog {
         let Some(table) = self.tables.get_mut(kind.name) else { return };
         let Some(entity) = table.entities.remove(&id) else { return };
         table.digest = table.digest.wrapping_sub(entity.digest());
-        table.stamps.remove(&id);
+        table.stamps.remove(id);
         self.journal.record(kind, id);
         let doc = entity.indexed_members();
         for (key, _) in unique_keys(kind, &doc) {
@@ -313,7 +314,7 @@ impl KindTable {
         Self {
             kind,
             entities: BTreeMap::new(),
-            stamps: BTreeMap::new(),
+            stamps: EntityStamps::default(),
             keys: HashMap::new(),
             contested: BTreeMap::new(),
             children: BTreeSet::new(),

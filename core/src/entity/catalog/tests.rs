@@ -463,7 +463,7 @@ fn the_stamp_of_a_deleted_entity_is_removed() {
     let put = Change { kind: OWNERS, id: id(1), entity: Some(entity) };
     let stamp = tidegate_proto::Stamp { epoch: 1, time: 1, origin: "o".to_owned() };
     let changes = [crate::entity::StampedChange { change: put.clone(), stamp }];
-    let stamps = |catalog: &Catalog| catalog.tables.values().map(|table| table.stamps.len()).sum::<usize>();
+    let stamps = |catalog: &Catalog| catalog.tables.values().map(|table| table.stamps.count()).sum::<usize>();
     let mut catalog = Catalog::from_stamped(changes, Revision::new(1, 1));
     assert_eq!(stamps(&catalog), 1);
     catalog.apply(&[Change { entity: None, ..put }], Revision::new(1, 2));
