@@ -165,13 +165,14 @@ fn check_each(
     now_s: i64,
     errors: &mut ConfigErrors,
 ) -> Vec<Option<Checked>> {
-    let index = ReferenceIndex::of(entities);
+    // Most large documents nest their entities or refer to them by `{"id": …}`, and need no index.
+    let index = LazyCell::new(|| ReferenceIndex::of(entities));
     let mut check = |(at, entity): (usize, &ConfigEntity)| {
         pace::yield_point();
         if errors.is_full() {
             return None;
         }
-        let (doc, reference_errors) = index.resolve(entities, entity);
+        let (doc, reference_errors) = resolve(entities, entity, |kind, name| index.find(kind, name));
         let has_valid_references = reference_errors.is_empty();
         reference_errors.into_iter().for_each(|error| errors.add(entities, at, error));
         let checked = prepare_standalone(entity.kind, doc, intent.clone(), plugins, now_s);
@@ -222,39 +223,43 @@ impl<'a> ReferenceIndex<'a> {
         Self { ids, keys }
     }
 
-    /// Returns an entity's document with all references as `{"id": …}`, and the errors of its references. A reference
-    /// to a missing entity is replaced by the nil UUID, so that the other fields can still be validated.
-    fn resolve(&self, entities: &[ConfigEntity], entity: &ConfigEntity) -> (Doc, Vec<EntityError>) {
-        let mut doc = entity.input();
-        let mut reference_errors = Vec::new();
-        for field in entity.kind.fields {
-            let FieldType::Foreign { kind, .. } = field.field_type else { continue };
-            let Some(Value::String(name)) = doc.get(field.name) else { continue };
-            let id = Kind::named(kind).and_then(|kind| self.find(kind, name)).unwrap_or_else(|| {
-                reference_errors.push(EntityError::ListUnderName(errors::dangling_reference(field.name, name, kind)));
-                Uuid::nil()
-            });
-            doc.insert(field.name.to_owned(), reference(id));
-        }
-        if let Some((field, parent)) = entity.parent.and_then(|(field, at)| Some((field, entities.get(at)?))) {
-            let enclosing = reference(parent.id);
-            // Kong ignores a reference to another entity than the enclosing one. Here it is an error.
-            if doc.get(field).is_some_and(|named| !named.is_null() && *named != enclosing) {
-                reference_errors.push(EntityError::Fields(json!({ field: "value must be null" })));
-            }
-            doc.insert(field.to_owned(), enclosing);
-        }
-        if !doc.contains_key("id") {
-            doc.insert("id".to_owned(), entity.id.to_string().into());
-        }
-        (doc, reference_errors)
-    }
-
     /// Returns the id of the entity that `name`, an id or the value of the endpoint key, refers to.
     fn find(&self, kind: Kind, name: &str) -> Option<Uuid> {
         let by_id = Uuid::try_parse(name).ok().filter(|id| self.ids.contains(&(kind, *id)));
         by_id.or_else(|| self.keys.get(&(kind, name)).copied())
     }
+}
+
+/// Returns an entity's document with all references as `{"id": …}`, and the errors of its references. A reference
+/// to a missing entity is replaced by the nil UUID, so that the other fields can still be validated.
+fn resolve(
+    entities: &[ConfigEntity],
+    entity: &ConfigEntity,
+    find: impl Fn(Kind, &str) -> Option<Uuid>,
+) -> (Doc, Vec<EntityError>) {
+    let mut doc = entity.input();
+    let mut reference_errors = Vec::new();
+    for field in entity.kind.fields {
+        let FieldType::Foreign { kind, .. } = field.field_type else { continue };
+        let Some(Value::String(name)) = doc.get(field.name) else { continue };
+        let id = Kind::named(kind).and_then(|kind| find(kind, name)).unwrap_or_else(|| {
+            reference_errors.push(EntityError::ListUnderName(errors::dangling_reference(field.name, name, kind)));
+            Uuid::nil()
+        });
+        doc.insert(field.name.to_owned(), reference(id));
+    }
+    if let Some((field, parent)) = entity.parent.and_then(|(field, at)| Some((field, entities.get(at)?))) {
+        let enclosing = reference(parent.id);
+        // Kong ignores a reference to another entity than the enclosing one. Here it is an error.
+        if doc.get(field).is_some_and(|named| !named.is_null() && *named != enclosing) {
+            reference_errors.push(EntityError::Fields(json!({ field: "value must be null" })));
+        }
+        doc.insert(field.to_owned(), enclosing);
+    }
+    if !doc.contains_key("id") {
+        doc.insert("id".to_owned(), entity.id.to_string().into());
+    }
+    (doc, reference_errors)
 }
 
 fn reference(id: Uuid) -> Value {
