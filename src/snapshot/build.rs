@@ -43,6 +43,7 @@ use crate::snapshot::compile_cache::compile_output;
 use crate::snapshot::compiled::{BuildError, EntityList, Snapshot};
 use crate::snapshot::compiled_kind::{AnyCompiledKind, CompiledKind, UpdatesByKind};
 use crate::snapshot::consumer_groups::GroupLinks;
+use crate::snapshot::deletions;
 use crate::snapshot::directory_links::{self, ByConsumer};
 use crate::snapshot::group_scopes;
 use crate::snapshot::plan::{RoutePlan, ServiceBackend};
@@ -215,6 +216,7 @@ impl SnapshotBuilder {
         let tools = self.tools.clone();
         self.kinds().for_each(|kind| kind.refresh(&mut updates, &tools));
         self.update_directory();
+        deletions::report(&self.routes, &self.consumers, &tools.exchange_metrics);
         let plugins_changed = self.plugins.changed() || self.group_members_changed();
         if plugins_changed {
             self.update_instances();

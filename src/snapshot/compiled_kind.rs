@@ -60,6 +60,12 @@ impl<T> CompiledKind<T> {
         &self.recompiled
     }
 
+    /// Returns the entities that had a compiled form before the last `refresh`, and have none now.
+    pub(crate) fn removed(&self) -> impl Iterator<Item = Uuid> {
+        let had_one = self.recompiled.iter().inspect(|_| pace::yield_point()).filter(|item| item.previous.is_some());
+        had_one.map(|item| item.id).filter(|id| self.get(*id).is_none())
+    }
+
     /// Returns the compiled form of an entity.
     pub(crate) fn get(&self, id: Uuid) -> Option<&T> {
         self.cache.get(id)?.compiled.as_ref()

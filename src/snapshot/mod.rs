@@ -15,6 +15,7 @@ pub mod compile_cache;
 pub mod compiled;
 mod compiled_kind;
 mod consumer_groups;
+mod deletions;
 mod directory_links;
 mod group_scopes;
 pub mod live;

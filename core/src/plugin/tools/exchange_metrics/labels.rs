@@ -1,6 +1,6 @@
 //! Label values of metrics, and the bound on their number.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use foldhash::fast::RandomState;
@@ -39,10 +39,19 @@ impl Default for Labels {
     }
 }
 
+/// Labels of routes and of consumers.
+#[derive(Default)]
+pub(super) struct LabelSets {
+    pub routes: HashSet<LabelId, RandomState>,
+    pub consumers: HashSet<LabelId, RandomState>,
+}
+
 /// Distinct label texts with their ids. When the table is full, all further texts get the id `OVERFLOW`.
 pub(super) struct LabelTable {
     texts: Vec<Arc<str>>,
     ids: HashMap<Arc<str>, LabelId, RandomState>,
+    /// Positions in `texts` whose labels were removed.
+    free: Vec<LabelId>,
     len_max: usize,
 }
 
@@ -50,7 +59,8 @@ impl LabelTable {
     /// Creates a table for `len_max` texts. `overflow` is the text that is shown for further ones.
     pub(super) fn new(overflow: &str, len_max: usize) -> Self {
         let overflow: Arc<str> = overflow.into();
-        Self { ids: HashMap::from_iter([(overflow.clone(), LabelId::OVERFLOW)]), texts: vec![overflow], len_max }
+        let ids = HashMap::from_iter([(overflow.clone(), LabelId::OVERFLOW)]);
+        Self { ids, texts: vec![overflow], free: Vec::new(), len_max }
     }
 
     /// Returns the id of a text. A new text is added if there is room, otherwise its id is `OVERFLOW`.
@@ -61,15 +71,24 @@ impl LabelTable {
         if self.is_full() {
             return LabelId::OVERFLOW;
         }
-        let (id, text): (_, Arc<str>) = (LabelId(self.texts.len() as u32), text.into());
-        self.texts.push(text.clone());
+        let (id, text): (_, Arc<str>) = (self.free.pop().unwrap_or(LabelId(self.texts.len() as u32)), text.into());
+        match self.texts.get_mut(id.0 as usize) {
+            Some(removed) => *removed = text.clone(),
+            None => self.texts.push(text.clone()),
+        }
         self.ids.insert(text, id);
         id
     }
 
+    /// Removes a label that no shard uses. Another text may then get its id.
+    pub(super) fn remove(&mut self, id: LabelId) {
+        self.ids.remove(&self.texts[id.0 as usize]);
+        self.free.push(id);
+    }
+
     /// Whether there is no room for further texts.
     pub(super) fn is_full(&self) -> bool {
-        self.texts.len() > self.len_max
+        self.ids.len() > self.len_max
     }
 
     pub(super) fn text(&self, id: LabelId) -> &Arc<str> {
@@ -101,4 +120,7 @@ fn texts_beyond_the_bound_share_one_entry() {
     let mut table = LabelTable::new("other", 2);
     let ids = ["a", "b", "c", "a", "d"].map(|text| table.id(text));
     assert_eq!(ids.map(|id| table.text(id).to_string()), ["a", "b", "other", "a", "other"]);
+    table.remove(ids[0]);
+    let ids = ["c", "b", "a"].map(|text| table.id(text));
+    assert_eq!(ids.map(|id| table.text(id).to_string()), ["c", "b", "other"]);
 }

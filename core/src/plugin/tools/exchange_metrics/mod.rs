@@ -2,8 +2,9 @@
 //! them.
 //!
 //! Each worker thread counts in a shard of its own, and `GET /metrics` adds the shards up. So the lock of a shard is
-//! normally contended only while the metrics are read. As in Kong, the counts of deleted routes and consumers are kept.
-//! Upper bounds limit the number of series; further routes and consumers share one series.
+//! normally contended only while the metrics are read. Upper bounds limit the number of series; further routes and
+//! consumers share one series. Kong keeps the series of all deleted routes and consumers. Here only those of the latest
+//! remain, so that deleted ones fill neither the memory nor the bounds.
 
 pub mod families;
 mod histogram;
@@ -13,13 +14,16 @@ pub mod selection;
 mod shard;
 
 use std::cell::Cell;
+use std::collections::HashSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
+
+use uuid::Uuid;
 
 use crate::lock::Lock;
 use crate::plugin::exchange::summary::ExchangeSummary;
 use crate::plugin::tools::exchange_metrics::families::{MetricFamily, families};
-use crate::plugin::tools::exchange_metrics::labels::Labels;
+use crate::plugin::tools::exchange_metrics::labels::{LabelId, LabelSets, Labels};
 use crate::plugin::tools::exchange_metrics::models::ModelCounts;
 use crate::plugin::tools::exchange_metrics::selection::MetricSelection;
 use crate::plugin::tools::exchange_metrics::shard::{Counted, Shard, Totals};
@@ -27,11 +31,17 @@ use crate::traffic::models::ModelCall;
 
 /// Number of shards. If there are more threads, some share a shard.
 const SHARDS: usize = 64;
+/// Number of the last deleted routes and consumers whose series are kept, so that a scrape gets their final counts.
+/// Series are removed when there are twice as many, because a removal visits all series.
+const DELETED_KEPT: usize = 1_000;
 
 /// The metrics of all exchanges of this node.
 pub struct ExchangeMetrics {
     shards: Box<[Mutex<Shard>]>,
     labels: Mutex<Labels>,
+    /// Deleted routes and consumers that may have series, the oldest first. Labels change their ids only under this lock,
+    /// which is taken before that of any shard.
+    deleted: Mutex<Vec<Uuid>>,
     /// Not by thread, because calls to language models are rare compared with other exchanges.
     models: Mutex<ModelCounts>,
     /// Cloned by each instance of the plugin, so that its reference count shows whether instances exist.
@@ -52,6 +62,7 @@ impl Default for ExchangeMetrics {
         Self {
             shards: (0..SHARDS).map(|_| Mutex::default()).collect(),
             labels: Mutex::default(),
+            deleted: Mutex::default(),
             models: Mutex::default(),
             instance: Arc::default(),
             health_instance: Arc::default(),
@@ -106,9 +117,41 @@ impl ExchangeMetrics {
         }
     }
 
+    /// Records that routes or consumers were deleted, and removes the series of those that were deleted long before,
+    /// unless `exists` shows that their id is in use again.
+    pub fn record_deletions(&self, ids: &[Uuid], exists: impl Fn(Uuid) -> bool) {
+        if ids.is_empty() {
+            return;
+        }
+        let mut deleted = self.deleted.locked();
+        deleted.extend(ids);
+        if deleted.len() >= 2 * DELETED_KEPT {
+            let first_kept = deleted.len() - DELETED_KEPT;
+            let kept = deleted.split_off(first_kept);
+            let mut old: HashSet<Uuid> = deleted.iter().copied().filter(|id| !exists(*id)).collect();
+            kept.iter().for_each(|id| _ = old.remove(id));
+            self.remove_series(&old);
+            *deleted = kept;
+        }
+    }
+
+    /// Removes series from all shards at once, because a sum over only some of them would look like a reset.
+    fn remove_series(&self, deleted: &HashSet<Uuid>) {
+        let mut shards: Vec<_> = self.shards.iter().map(|shard| shard.locked()).collect();
+        let mut unused = LabelSets::default();
+        shards.iter_mut().for_each(|shard| shard.forget(deleted, &mut unused));
+        shards.iter().for_each(|shard| shard.keep_used(&mut unused));
+        unused.routes.remove(&LabelId::OVERFLOW);
+        unused.consumers.remove(&LabelId::OVERFLOW);
+        shards.iter_mut().for_each(|shard| shard.remove_series(&unused));
+        let mut labels = self.labels.locked();
+        unused.routes.into_iter().for_each(|label| labels.routes.remove(label));
+        unused.consumers.into_iter().for_each(|label| labels.consumers.remove(label));
+    }
+
     /// Returns the counters and histograms of all threads, without metrics that have no series.
     pub fn families(&self) -> Vec<MetricFamily> {
-        let mut totals = Totals::default();
+        let (mut totals, _stable_labels) = (Totals::default(), self.deleted.locked());
         self.shards.iter().for_each(|shard| totals.add(&shard.locked()));
         let (mut all, models) = (families(totals, &self.labels.locked()), self.models.locked().clone());
         all.extend(models.families());

@@ -1,6 +1,6 @@
 //! The counts of one thread, and their sum over all threads.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex};
 
 use foldhash::fast::RandomState;
@@ -12,7 +12,7 @@ use crate::plugin::entry::{HttpLatencies, LogSource};
 use crate::plugin::exchange::summary::ExchangeSummary;
 use crate::plugin::tools::exchange_metrics::histogram::{Exemplar, Histogram};
 use crate::plugin::tools::exchange_metrics::labels::{
-    CONSUMERS_MAX, LabelId, Labels, ROUTES_MAX, consumer_label, route_labels,
+    CONSUMERS_MAX, LabelId, LabelSets, Labels, ROUTES_MAX, consumer_label, route_labels,
 };
 use crate::plugin::tools::exchange_metrics::selection::MetricSelection;
 
@@ -156,6 +156,38 @@ impl Shard {
                 None => self.consumers.entry(OVERFLOW).or_default().add_status(one),
             }
         }
+    }
+
+    /// Removes deleted entities from the cache, and adds their labels to `unused`.
+    pub(super) fn forget(&mut self, deleted: &HashSet<Uuid>, unused: &mut LabelSets) {
+        let routes = self.known_routes.extract_if(|id, _| deleted.contains(id));
+        unused.routes.extend(routes.map(|(_, known)| self.routes[known.position].label));
+        let consumers = self.known_consumers.extract_if(|id, _| deleted.contains(id));
+        unused.consumers.extend(consumers.filter_map(|(_, known)| known.label));
+    }
+
+    /// Removes the labels of cached entities from `unused`: a new entity may have the name of a deleted one.
+    pub(super) fn keep_used(&self, unused: &mut LabelSets) {
+        for known in self.known_routes.values() {
+            unused.routes.remove(&self.routes[known.position].label);
+        }
+        for label in self.known_consumers.values().filter_map(|known| known.label) {
+            unused.consumers.remove(&label);
+        }
+    }
+
+    /// Removes the series with one of these labels, which no cached entity has.
+    pub(super) fn remove_series(&mut self, unused: &LabelSets) {
+        let labels: Vec<LabelId> = self.routes.iter().map(|route| route.label).collect();
+        self.routes.retain(|route| !unused.routes.contains(&route.label));
+        self.positions = self.routes.iter().zip(0..).map(|(route, position)| (route.label, position)).collect();
+        for known in self.known_routes.values_mut() {
+            known.position = self.positions[&labels[known.position]];
+        }
+        self.consumers
+            .retain(|(route, consumer), _| !unused.routes.contains(route) && !unused.consumers.contains(consumer));
+        let traffic = self.routes.iter().map(|route| &route.traffic).chain(self.consumers.values());
+        self.statuses = traffic.map(|traffic| traffic.statuses.len()).sum();
     }
 
     /// Returns the position of a route in `routes`.

@@ -114,6 +114,40 @@ fn consumers_beyond_the_bound_share_one_series() {
 }
 
 #[test]
+fn only_the_series_of_the_last_deleted_entities_remain() {
+    let metrics = ExchangeMetrics::default();
+    let route = |id: u128, name: &str| logged_entity(Kind::ROUTES, json!({"id": Uuid::from_u128(id), "name": name}));
+    let count = |route: &Arc<Entity>, consumer: &Option<Arc<Entity>>| {
+        let entry = LogEntry { route: Some(route.clone()), consumer: consumer.clone(), ..proxied_entry() };
+        metrics.count(&summary(&entry), ALL);
+    };
+    let series = || {
+        let short = |line: &String| {
+            let parts: Vec<&str> = line.split('"').collect();
+            format!("{} {}{}", parts[3], parts[11], parts[12])
+        };
+        let mut lines: Vec<_> = samples(&metrics, "kong_http_requests_total").iter().map(short).collect();
+        lines.sort();
+        lines
+    };
+    let (ann, bob, stays) = (consumer(1, Some("ann")), consumer(2, Some("bob")), route(6, "stays"));
+    for (id, name) in [(1, "gone"), (2, "same-name"), (3, "same-name"), (4, "same-id"), (5, "recent")] {
+        count(&route(id, name), &bob);
+    }
+    count(&stays, &ann);
+    count(&stays, &bob);
+    let delete = |ids: &[Uuid]| metrics.record_deletions(ids, |id| id.as_u128() == 4);
+    delete(&[1, 2, 4].map(Uuid::from_u128));
+    delete(&[ann.unwrap().id()]);
+    assert_eq!(series().len(), 6);
+    let later: Vec<Uuid> = (100..).take(2 * DELETED_KEPT).chain([5]).map(Uuid::from_u128).collect();
+    delete(&later);
+    count(&stays, &bob);
+    count(&route(7, "new"), &consumer(3, Some("eve")));
+    assert_eq!(series(), ["new eve} 1", "recent bob} 1", "same-id bob} 1", "same-name bob} 2", "stays bob} 2"]);
+}
+
+#[test]
 fn counts_of_all_threads_are_summed() {
     let metrics = ExchangeMetrics::default();
     std::thread::scope(|scope| {
