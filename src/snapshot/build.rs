@@ -60,7 +60,7 @@ pub struct SnapshotBuilder {
     services: CompiledKind<CompiledService>,
     consumers: CompiledKind<Arc<Principal>>,
     /// The credentials of each kind, also by consumer.
-    credentials: Vec<(CompiledKind<CompiledCredential>, ByConsumer)>,
+    credentials: Vec<(CompiledKind<Box<CompiledCredential>>, ByConsumer)>,
     plugins: CompiledKind<CompiledPlugin>,
     group_links: GroupLinks,
     upstreams: CompiledKind<CompiledUpstream>,

@@ -210,13 +210,14 @@ pub(crate) fn consumer(entity: &Arc<Entity>, _: Option<&Arc<Principal>>, _: &Too
     }
 }
 
-/// Compiles a credential. `read` extracts the data of this kind of credential.
+/// Compiles a credential. `read` extracts the data of this kind of credential. The result is boxed, because a build
+/// has several lists with room for each compiled form.
 pub(crate) fn credential(
     entity: &Arc<Entity>,
     read: fn(&Entity) -> Result<CredentialData, Box<str>>,
-) -> CompileOutput<CompiledCredential> {
+) -> CompileOutput<Box<CompiledCredential>> {
     match read(entity) {
-        Ok(data) => (Some(CompiledCredential { id: entity.id(), data }), None),
+        Ok(data) => (Some(Box::new(CompiledCredential { id: entity.id(), data })), None),
         Err(reason) => (None, Some(reason)),
     }
 }

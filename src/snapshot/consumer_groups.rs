@@ -47,8 +47,12 @@ impl GroupLinks {
     /// members of groups.
     pub(crate) fn update(&mut self, directory: &mut GroupDirectory) {
         let mut affected = BTreeSet::new();
-        self.acls_by_consumer.update(&self.acls, |acl| acl.consumer.id, &mut affected);
-        self.memberships_by_consumer.update(&self.memberships, |member| member.consumer.id, &mut affected);
+        self.acls_by_consumer.update(&self.acls, |acl| acl.consumer.id, |consumer| _ = affected.insert(consumer));
+        self.memberships_by_consumer.update(
+            &self.memberships,
+            |member| member.consumer.id,
+            |consumer| _ = affected.insert(consumer),
+        );
         if self.groups.changed() {
             affected.extend(self.memberships.compiled().map(|membership| membership.consumer.id));
         }

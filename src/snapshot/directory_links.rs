@@ -17,21 +17,21 @@ use crate::snapshot::compiled_kind::CompiledKind;
 pub(crate) struct ByConsumer(BTreeSet<(Uuid, Uuid)>);
 
 impl ByConsumer {
-    /// Updates the pairs after a refresh of the kind. Adds the consumers of all changed entities to `affected`.
+    /// Updates the pairs after a refresh of the kind. Calls `affected` with the consumers of all changed entities.
     pub(crate) fn update<T>(
         &mut self,
         kind: &CompiledKind<T>,
         consumer: fn(&T) -> Uuid,
-        affected: &mut BTreeSet<Uuid>,
+        mut affected: impl FnMut(Uuid),
     ) {
         for item in kind.recompiled() {
             pace::yield_point();
             if let Some(previous) = &item.previous {
-                affected.insert(consumer(previous));
+                affected(consumer(previous));
                 self.0.remove(&(consumer(previous), item.id));
             }
             if let Some(compiled) = kind.get(item.id) {
-                affected.insert(consumer(compiled));
+                affected(consumer(compiled));
                 self.0.insert((consumer(compiled), item.id));
             }
         }
@@ -74,11 +74,11 @@ pub(crate) fn update_consumers(directory: &mut Directory, consumers: &CompiledKi
 /// credential whose consumer does not exist is left out.
 pub(crate) fn update_credentials(
     directory: &mut Directory,
-    credentials: &CompiledKind<CompiledCredential>,
+    credentials: &CompiledKind<Box<CompiledCredential>>,
     by_consumer: &mut ByConsumer,
     changed_consumers: &BTreeSet<Uuid>,
 ) {
-    by_consumer.update(credentials, |credential| credential.data.consumer, &mut BTreeSet::new());
+    by_consumer.update(credentials, |credential| credential.data.consumer, drop);
     let of_consumers = changed_consumers.iter().flat_map(|consumer| by_consumer.of(*consumer));
     let changed: BTreeSet<Uuid> = credentials.recompiled().iter().map(|item| item.id).chain(of_consumers).collect();
     if changed.is_empty() {

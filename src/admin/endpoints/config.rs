@@ -36,6 +36,9 @@ const EMPTY_HASH: &str = "00000000000000000000000000000000";
 /// Value of `Retry-After` in seconds when another configuration is being loaded.
 const RETRY_AFTER_S: HeaderValue = HeaderValue::from_static("2");
 
+/// Bytes that an entity usually takes in a response in addition to its stored text: its id as a name, and its `ttl`.
+const PRESENTED_EXTRA_LEN: usize = 64;
+
 /// Loads declarative configurations, and caches the hash of the current one.
 #[derive(Default)]
 pub(crate) struct ConfigLoader {
@@ -243,7 +246,10 @@ fn take_flag(doc: &mut Doc, name: &str) -> bool {
 /// `Value` with all entities would take about a hundred times the memory of the configuration. `entities` must be
 /// grouped by kind.
 fn entities_by_id(entities: &[Arc<Entity>], plugins: &Plugins) -> String {
-    let mut json = String::from("{");
+    // A text that grows by doubling leaves as much memory behind as it takes.
+    let stored_len = |entity: &Arc<Entity>| entity.text().len() + PRESENTED_EXTRA_LEN;
+    let mut json = String::with_capacity(entities.iter().inspect(|_| pace::yield_point()).map(stored_len).sum());
+    json.push('{');
     for of_kind in entities.chunk_by(|a, b| a.kind() == b.kind()) {
         let mut separator = if json.len() > 1 { ",\"" } else { "\"" };
         for (index, entity) in of_kind.iter().enumerate() {

@@ -215,7 +215,8 @@ impl Ledger {
         self.state.apply_if_newer(PreparedUpdates::new(updates));
     }
 
-    /// Replaces all entities with a declarative configuration.
+    /// Replaces all entities with a declarative configuration. Indexes them on the calling thread, which should be the
+    /// background thread that parsed them: the allocator reuses freed memory only within a thread.
     pub async fn replace_all(&self, entities: Vec<Arc<Entity>>) -> Result<Revision, StoreError> {
         if self.store.writable() {
             let replaced = self.transact(|catalog| Ok(((), difference(catalog, &entities)))).await;
@@ -228,7 +229,7 @@ impl Ledger {
         let position = self.state.position();
         let revision = self.track_reachability(self.store.replace(pace::clone_all(&entities)).await)?;
         let everything = StoreContents { revision, entities, ..StoreContents::default() };
-        self.state.apply_store_updates(position, PreparedUpdates::prepare(StoreUpdates::Full(everything)).await?);
+        self.state.apply_store_updates(position, PreparedUpdates::new(StoreUpdates::Full(everything)));
         Ok(revision)
     }
 
