@@ -221,8 +221,9 @@ fn initialize_history(writing: &WriteTransaction, origin: &str) -> Result<(), re
 
 fn contents(reading: &ReadTransaction) -> Result<StoreContents, redb::Error> {
     let entities = reading.open_table(ENTITIES)?;
-    let mut changes = Vec::new();
-    for entry in reading.open_table(STAMPS)?.iter()? {
+    let stamps = reading.open_table(STAMPS)?;
+    let mut changes = Vec::with_capacity(usize::try_from(stamps.len()?).unwrap_or_default());
+    for entry in stamps.iter()? {
         let (key, stamp) = entry?;
         let ((kind, id), (epoch, time, origin)) = (key.value(), stamp.value());
         let value = entities.get((kind, id))?;

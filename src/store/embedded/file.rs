@@ -13,7 +13,7 @@ use redb::{Builder, Database};
 use crate::store::StoreError;
 
 /// Size of the page cache; redb's default is 1 GiB. Entities are read once and then kept in memory, so only writes use it.
-const CACHE_BYTES: usize = 16 << 20;
+const CACHE_BYTES: usize = 4 << 20;
 
 /// Creates the file at `path`, unless it exists.
 pub fn create_if_missing(path: &Path) -> Result<(), StoreError> {

@@ -38,19 +38,19 @@ pub struct DecodedSpan {
 /// Encodes the changes of a shared database between the revision number `after` and `revision`.
 pub fn from_database(changes: &[Change], after: u64, revision: Revision) -> Span {
     let changed = changes.iter().map(|change| encode_change(change, revision.number));
-    span(revision.epoch, String::new(), after, revision.number, changed.collect())
+    span(revision.epoch, String::new(), after, revision.number, changed)
 }
 
 /// Encodes a transaction that this node wrote. `origin` is the name under which this process numbers its transactions,
 /// and `number` is the number of this one.
 pub fn of_own_transaction(changes: &[StampedChange], epoch: u64, origin: &str, number: u64) -> Span {
     let changed = changes.iter().map(|stamped| encode_change(&stamped.change, stamped.stamp.time));
-    span(epoch, origin.to_owned(), number - 1, number, changed.collect())
+    span(epoch, origin.to_owned(), number - 1, number, changed)
 }
 
 /// Returns a span without changes, which announces only the revision of a database.
 pub fn position(revision: Revision) -> Span {
-    span(revision.epoch, String::new(), revision.number, revision.number, Vec::new())
+    span(revision.epoch, String::new(), revision.number, revision.number, [])
 }
 
 /// Decodes a span. Parses every document, and validates it if `plugins` are given. If the span has many changes, call
@@ -102,8 +102,16 @@ pub fn encode_register(entry: &RegisterEntry<'_>, entity: Option<&Arc<Entity>>) 
 
 /// Creates a span. Only its position is kept if it is longer than `SPAN_LEN_MAX`, or if it has more transactions than
 /// changes, which peers reject: a transaction of the database may contain nothing that this version can decode.
-fn span(epoch: u64, origin: String, after: u64, upto: u64, changes: Vec<EntityChange>) -> Span {
-    let span = Span { epoch, origin, after, upto, changes };
+fn span(epoch: u64, origin: String, after: u64, upto: u64, changes: impl IntoIterator<Item = EntityChange>) -> Span {
+    let (mut span, mut least_len) = (Span { epoch, origin, after, upto, changes: Vec::new() }, 0);
+    for change in changes {
+        least_len += change.id.len() + change.text.as_ref().map_or(0, String::len);
+        span.changes.push(change);
+        // The rest of a large import would be encoded only to be dropped.
+        if least_len > SPAN_LEN_MAX {
+            break;
+        }
+    }
     if span.size() > SPAN_LEN_MAX || span_violation(&span).is_some() {
         return Span { after: upto, changes: Vec::new(), ..span };
     }

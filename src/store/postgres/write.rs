@@ -38,6 +38,13 @@ const EDITED_IN_SQL_MAX: i64 = 200;
 /// Time limit for the statements of a write, in addition to 1 ms per change and two round trips.
 const STATEMENTS_LIMIT: Duration = Duration::from_millis(1_500);
 
+/// Maximum number of changes in one statement.
+const STATEMENT_CHANGES_MAX: usize = 1_000;
+
+/// Number of statements from which on a write waits for their results before it prepares further ones. Limits the memory
+/// of an import; a write of up to `STATEMENT_CHANGES_MAX` changes has fewer, and takes one round trip.
+const PIPELINED_MAX: usize = 16;
+
 /// Maximum length in bytes of a stored unique key. Longer ones are stored as their SHA-256, because an index entry
 /// cannot exceed a third of a page.
 const KEY_LEN_MAX: usize = 1_000;
@@ -149,16 +156,10 @@ impl Transaction for PostgresTransaction {
                 self.leased.take().ok_or_else(|| StoreError::Broken("the transaction was already committed".into()))?;
             let next = self.revision.next();
             let number = i64::try_from(next.number).unwrap_or(i64::MAX);
-            let statements = statements(&self.edited_in_sql, &changes, number);
             let limit = STATEMENTS_LIMIT + leased.round_trip() * 2 + Duration::from_millis(changes.len() as u64);
-            // All statements are sent at once and run in order. The first error is returned, and the connection is
-            // closed.
-            let client = &leased.connection.client;
-            let writing = try_join_all(statements.iter().map(|statement| statement.run(client)));
-            let recording = outcome::record(client, &self.ids, number);
-            let (_, are_new, fingerprint) = within(limit, try_join3(writing, recording, fingerprint(client, number)))
-                .await
-                .map_err(|error| leased.connector.with_server(error))?;
+            let writing = write(&leased.connection.client, &self.edited_in_sql, &changes, &self.ids, number);
+            let (are_new, fingerprint) =
+                within(limit, writing).await.map_err(|error| leased.connector.with_server(error))?;
             if !are_new {
                 return Err(StoreError::Unavailable("a node has given up on a write of the same transaction".into()));
             }
@@ -256,9 +257,65 @@ impl Statement {
     }
 }
 
-/// Returns the statements that write the changes, and the keys and references of entities that were edited in SQL. The
-/// number of statements does not depend on the number of changes.
-fn statements(edited_in_sql: &[IndexEntries], changes: &[Change], number: i64) -> Vec<Statement> {
+/// Writes the changes as the revision `number`, and records the `ids` of their writes. Returns whether no id was recorded
+/// before, and the fingerprint of the revision.
+///
+/// Statements that are sent at once run in order. The first error is returned, and the caller closes the connection.
+async fn write(
+    client: &Client,
+    edited_in_sql: &[IndexEntries],
+    changes: &[Change],
+    ids: &[Uuid],
+    number: i64,
+) -> Result<(bool, Option<Uuid>), tokio_postgres::Error> {
+    let mut statements = update_edited(edited_in_sql);
+    for phase in [WritePhase::DeleteIndexEntries, WritePhase::Entities, WritePhase::InsertIndexEntries, WritePhase::Log]
+    {
+        for part in changes.chunks(STATEMENT_CHANGES_MAX) {
+            if statements.len() >= PIPELINED_MAX {
+                try_join_all(statements.iter().map(|statement| statement.run(client))).await?;
+                statements.clear();
+            }
+            statements.extend(phase.statements(part, number));
+        }
+    }
+    statements.extend(advance_revision(number));
+    let writing = try_join_all(statements.iter().map(|statement| statement.run(client)));
+    let (_, are_new, fingerprint) =
+        try_join3(writing, outcome::record(client, ids, number), fingerprint(client, number)).await?;
+    Ok((are_new, fingerprint))
+}
+
+/// A step of a write. Each is complete for all changes before the next one begins, because a key or a reference can move
+/// from one entity to another.
+#[derive(Clone, Copy)]
+enum WritePhase {
+    DeleteIndexEntries,
+    Entities,
+    InsertIndexEntries,
+    Log,
+}
+
+impl WritePhase {
+    fn statements(self, changes: &[Change], number: i64) -> Vec<Statement> {
+        match self {
+            Self::DeleteIndexEntries => {
+                delete_index_entries(changes.iter().map(|change| (change.kind.name.to_owned(), change.id))).into()
+            }
+            Self::Entities => write_entities(changes).into(),
+            Self::InsertIndexEntries => {
+                let entities = changes.iter().filter_map(|change| change.entity.as_ref());
+                let entries =
+                    entities.map(|entity| IndexEntries::of(entity.kind(), entity.id(), &entity.indexed_members()));
+                insert_index_entries(&entries.collect::<Vec<_>>(), OnViolation::Fail).into()
+            }
+            Self::Log => vec![append_to_log(changes, number)],
+        }
+    }
+}
+
+/// Returns the statements that write the keys and references of entities that were edited in SQL.
+fn update_edited(edited_in_sql: &[IndexEntries]) -> Vec<Statement> {
     let mut statements = Vec::new();
     if !edited_in_sql.is_empty() {
         let keys_of_entities = || edited_in_sql.iter().map(|index| (index.kind.clone(), index.id));
@@ -268,12 +325,6 @@ fn statements(edited_in_sql: &[IndexEntries], changes: &[Change], number: i64) -
                     WHERE entities.kind = done.kind AND entities.id = done.id";
         statements.push(for_entities(mark_done, keys_of_entities()));
     }
-    statements.extend(delete_index_entries(changes.iter().map(|change| (change.kind.name.to_owned(), change.id))));
-    statements.extend(write_entities(changes));
-    let entities = changes.iter().filter_map(|change| change.entity.as_ref());
-    let entries: Vec<_> = entities.map(|entity| IndexEntries::of(entity.kind(), entity.id(), &entity.doc())).collect();
-    statements.extend(insert_index_entries(&entries, OnViolation::Fail));
-    statements.extend(append_to_log(changes, number));
     statements
 }
 
@@ -355,18 +406,22 @@ fn insert_index_entries(entries: &[IndexEntries], on_violation: OnViolation) -> 
     ]
 }
 
-/// Returns the statements that append the changes to the log, set the revision, and trim the log.
-fn append_to_log(changes: &[Change], number: i64) -> [Statement; 3] {
+/// Returns the statement that appends the changes to the log.
+fn append_to_log(changes: &[Change], number: i64) -> Statement {
     let texts = changes.iter().map(|change| change.entity.as_ref().map(|entity| entity.text()));
     let log = Statement::new(
         "INSERT INTO changes (number, kind, id, doc) SELECT $1, kind, id, doc::jsonb \
          FROM unnest($2, $3, $4) WITH ORDINALITY AS new (kind, id, doc, place) ORDER BY place",
     );
+    log.with(number, Type::INT8)
+        .with(changes.iter().map(|change| change.kind.name).collect::<Vec<_>>(), Type::TEXT_ARRAY)
+        .with(changes.iter().map(|change| change.id).collect::<Vec<_>>(), Type::UUID_ARRAY)
+        .with(texts.collect::<Vec<_>>(), Type::TEXT_ARRAY)
+}
+
+/// Returns the statements that set the revision, and trim the log.
+fn advance_revision(number: i64) -> [Statement; 2] {
     [
-        log.with(number, Type::INT8)
-            .with(changes.iter().map(|change| change.kind.name).collect::<Vec<_>>(), Type::TEXT_ARRAY)
-            .with(changes.iter().map(|change| change.id).collect::<Vec<_>>(), Type::UUID_ARRAY)
-            .with(texts.collect::<Vec<_>>(), Type::TEXT_ARRAY),
         Statement::new("UPDATE revision SET number = $1").with(number, Type::INT8),
         Statement::new("DELETE FROM changes WHERE ordinal <= (SELECT max(ordinal) FROM changes) - $1")
             .with(LOG_MAX, Type::INT8),
