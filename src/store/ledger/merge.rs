@@ -8,7 +8,7 @@ use tidegate_proto::{Stamp, VersionVector};
 use uuid::Uuid;
 
 use crate::cluster::core::hybrid_clock::HybridClock;
-use crate::cluster::core::registers::{AdoptionPlan, Presence, Registers};
+use crate::cluster::core::registers::{AdoptionPlan, Presence, Registers, TOMBSTONES_MAX};
 use crate::cluster::core::retired_origins::{self, RetiredOrigins};
 use crate::cluster::core::writer::{Writer, WriterComparison};
 use crate::entity::catalog::Catalog;
@@ -18,6 +18,8 @@ use crate::store::{MergeCommit, ReplicatedContents};
 
 /// Interval in ms at which expired tombstones are purged.
 const PURGE_INTERVAL_MS: u64 = 3_600_000;
+/// Time in ms until the next purge when there are too many tombstones. Meanwhile, peers receive the latest deletions.
+const EARLY_PURGE_MS: u64 = 60_000;
 
 /// The state of conflict resolution, in addition to the catalog.
 pub struct MergeState {
@@ -200,6 +202,9 @@ impl MergeState {
         if *unix_ms >= self.purge_at_ms {
             self.purge_at_ms = unix_ms + PURGE_INTERVAL_MS;
             self.purged = self.registers.purge_tombstones(*unix_ms);
+        }
+        if self.registers.tombstones() > TOMBSTONES_MAX {
+            self.purge_at_ms = self.purge_at_ms.min(unix_ms + EARLY_PURGE_MS);
         }
     }
 

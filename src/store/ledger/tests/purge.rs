@@ -4,7 +4,7 @@ use tidegate_proto::{Stamp, VersionVector};
 
 use super::*;
 use crate::cluster::core::hybrid_clock::timestamp_at;
-use crate::cluster::core::registers::TOMBSTONE_AGE_MS;
+use crate::cluster::core::registers::{Presence, TOMBSTONE_AGE_MS, TOMBSTONES_MAX};
 use crate::entity::StampedChange;
 use crate::store::ReplicatedContents;
 use crate::store::embedded::EmbeddedStore;
@@ -15,6 +15,28 @@ const NOW_MS: u64 = 1_764_000_000_000;
 fn put(number: u128) -> Change {
     let entity = consumer(number).into_entity();
     Change { kind: entity.kind(), id: entity.id(), entity: Some(entity) }
+}
+
+#[test]
+fn tombstones_beyond_their_maximum_are_purged_after_a_minute() {
+    let (mut merge, _) = MergeState::new(ReplicatedContents {
+        origin: "n.1".to_owned(),
+        next_origin: "n.2".to_owned(),
+        vector: VersionVector { epoch: 1, counts: [("n.1".to_owned(), 1)].into() },
+        changes: Vec::new(),
+    });
+    let tombstones_after_write = |merge: &mut MergeState, unix_ms| {
+        let step = merge.local_write(vec![put(0)], unix_ms, 0);
+        merge.apply(&step);
+        merge.registers.tombstones()
+    };
+    assert_eq!(tombstones_after_write(&mut merge, NOW_MS), 0);
+    for number in 1..=TOMBSTONES_MAX as u64 + 10 {
+        let stamp = (1, timestamp_at(NOW_MS) + number, "n.1");
+        merge.registers.set("routes", &u128::from(number).to_be_bytes(), stamp, Presence::Deleted);
+    }
+    let counts = [5_000, 64_000, 65_000].map(|later_ms| tombstones_after_write(&mut merge, NOW_MS + later_ms));
+    assert_eq!(counts, [TOMBSTONES_MAX + 10, TOMBSTONES_MAX + 10, TOMBSTONES_MAX]);
 }
 
 #[tokio::test]
