@@ -93,8 +93,9 @@ struct ResponseHead {
 fn parse_head(received: &[u8]) -> BenchResult<Option<ResponseHead>> {
     let Some(len) = memchr::memmem::find(received, b"\r\n\r\n").map(|at| at + 4) else { return Ok(None) };
     let head = std::str::from_utf8(received.get(..len).unwrap_or_default())?.to_ascii_lowercase();
-    let status = head.split(' ').nth(1).unwrap_or_default().parse()?;
-    let body_len = head.lines().find_map(|line| line.strip_prefix("content-length:"));
+    let status: u16 = head.split(' ').nth(1).unwrap_or_default().parse()?;
+    let body_len =
+        head.lines().find_map(|line| line.strip_prefix("content-length:")).or((status == 204).then_some("0"));
     let body_len = body_len.ok_or("a response has no Content-Length")?.trim().parse()?;
     Ok(Some(ResponseHead { status, len, body_len }))
 }

@@ -6,6 +6,7 @@
 //! nodes.
 #![allow(clippy::print_stdout)]
 
+mod churn;
 mod cpu_limit;
 mod fleet;
 mod interrupt;
@@ -36,6 +37,9 @@ fn main() -> BenchResult<ExitCode> {
     }
     if options.includes("writes") {
         measurements::writes(&fleet)?;
+    }
+    if let Some(churn_s) = options.churn_s {
+        churn::measure(&fleet, Duration::from_secs(churn_s))?;
     }
     if options.includes("cut") {
         measurements::cut(&fleet, Duration::from_secs(options.cut_s))?;

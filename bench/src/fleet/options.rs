@@ -24,6 +24,9 @@ pub struct FleetOptions {
     /// Time for which all links are cut
     #[arg(long = "cut", value_name = "S", default_value = "30")]
     pub cut_s: u64,
+    /// Also create and delete routes and consumers for this time, and print the memory of the nodes
+    #[arg(long = "churn", value_name = "S")]
+    pub churn_s: Option<u64>,
     /// Maximum share of a core that each node may use while the cluster forms
     #[arg(long = "cpu", value_name = "PERCENT")]
     pub cpu_percent: Option<f64>,

@@ -243,13 +243,18 @@ pub fn version(program: &Path, argument: &str) -> String {
 pub fn pinned(command: &Command, cores: &str) -> Command {
     let mut pinned = Command::new("taskset");
     pinned.args(["-c", cores]).arg(command.get_program()).args(command.get_args());
-    for (name, value) in command.get_envs() {
+    copy_environment(command, &mut pinned);
+    pinned
+}
+
+/// Sets and removes the environment variables that `from` sets and removes.
+pub fn copy_environment(from: &Command, to: &mut Command) {
+    for (name, value) in from.get_envs() {
         match value {
-            Some(value) => pinned.env(name, value),
-            None => pinned.env_remove(name),
+            Some(value) => to.env(name, value),
+            None => to.env_remove(name),
         };
     }
-    pinned
 }
 
 /// Returns a loopback address with a free port.

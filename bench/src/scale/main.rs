@@ -1,5 +1,5 @@
-//! `tidegate-bench-scale`: measures memory per connection, route, consumer and certificate, the start with a large
-//! configuration, and latencies while it changes.
+//! `tidegate-bench-scale`: measures memory per connection, route, consumer and certificate, the import of and the start
+//! with a large configuration, and latencies while it changes.
 //!
 //! The node has one worker, and all its threads run on the first core. Load and backend run on the second. So a
 //! configuration change that takes CPU time from the worker increases the latencies, as on a machine with one core.
@@ -8,7 +8,9 @@
 #![allow(clippy::print_stdout)]
 
 mod certificates;
+mod command;
 mod idle;
+mod import;
 mod memory_growth;
 mod node;
 mod reload;
@@ -50,9 +52,9 @@ const WRITES: usize = 2_000;
 /// Maximum CPU time of a single write in microseconds.
 const WRITE_CPU_MAX_US: f64 = 2_000.0;
 
-const MEASUREMENTS: [&str; 5] = ["idle", "entities", "certificates", "reload", "writes"];
+const MEASUREMENTS: [&str; 6] = ["idle", "entities", "import", "certificates", "reload", "writes"];
 
-/// Measures memory, the start with a large configuration, and latencies while it changes
+/// Measures memory, the import of and the start with a large configuration, and latencies while it changes
 #[derive(Parser)]
 #[command(name = "tidegate-bench-scale", after_help = "The exit code is 1 if a limit is exceeded.")]
 struct ScaleOptions {
@@ -65,6 +67,9 @@ struct ScaleOptions {
     /// Number of configuration changes of each kind; the result is their median
     #[arg(long, value_name = "N", default_value = "5")]
     rounds: usize,
+    /// Also import into the database that the variables TIDEGATE_PG_* name; leaves schemas tidegate_bench_* in it
+    #[arg(long)]
+    postgres: bool,
     /// The program to measure [default: tidegate in the folder of this program]
     #[arg(long, value_name = "PROGRAM")]
     tidegate: Option<PathBuf>,
@@ -89,6 +94,9 @@ fn main() -> BenchResult<ExitCode> {
     }
     if is_selected("entities") {
         is_within_limit &= entities(&program, divisor)?;
+    }
+    if is_selected("import") {
+        is_within_limit &= import::measure(&program, 100_000 / divisor, options.postgres)?;
     }
     if is_selected("certificates") {
         let costs = certificates::measure(&program, 10_000 / divisor)?;

@@ -12,6 +12,8 @@ use tidegate_bench::gateway::{RunningGateway, TlsFiles, free_address, tidegate};
 use tidegate_bench::load::{Load, LoadPace};
 use tidegate_bench::workload::KEY;
 
+use crate::command::{self, ProcessCost};
+
 const WARM_UP: Duration = Duration::from_secs(1);
 /// Length of the backend's response bodies in bytes.
 pub const RESPONSE_LEN: usize = 1024;
@@ -81,7 +83,7 @@ impl MeasuredNode {
         command.env("TIDEGATE_ADMIN_LISTEN", admin.to_string()).env("TIDEGATE_STATUS_LISTEN", status.to_string());
         if store == NodeStore::Embedded {
             command.env("TIDEGATE_DATABASE", "embedded").env_remove("TIDEGATE_DECLARATIVE_CONFIG");
-            import(&command, &folder.path().join("tidegate.json"))?;
+            import(&command, folder.path())?;
         }
         let start = Instant::now();
         let mut gateway = RunningGateway::launch(&command, folder, address, tls.map(|tls| tls.address))?;
@@ -117,18 +119,7 @@ pub fn request(path: &str) -> Vec<u8> {
     format!("GET {path} HTTP/1.1\r\nHost: bench.test\r\napikey: {KEY}\r\n\r\n").into_bytes()
 }
 
-/// Runs `tidegate config db_import` with the settings of the node.
-fn import(start: &Command, file: &Path) -> BenchResult<()> {
-    let mut command = Command::new(start.get_program());
-    for (name, value) in start.get_envs() {
-        match value {
-            Some(value) => command.env(name, value),
-            None => command.env_remove(name),
-        };
-    }
-    let result = command.args(["config", "db_import"]).arg(file).output()?;
-    if result.status.success() {
-        return Ok(());
-    }
-    Err(format!("config db_import: {}", String::from_utf8_lossy(&result.stderr)).into())
+/// Runs `tidegate config db_import` with the settings of a node, and the configuration in its folder.
+pub fn import(node: &Command, folder: &Path) -> BenchResult<ProcessCost> {
+    command::run(node, &["config".as_ref(), "db_import".as_ref(), folder.join("tidegate.json").as_os_str()])
 }
