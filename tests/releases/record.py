@@ -29,7 +29,7 @@ LISTS = [
     *("/services", "/routes", "/consumers", "/plugins", "/key-auths", "/strict_weights", "/certificates", "/snis"),
     *("/ca_certificates", "/upstreams", "/upstreams/pool/targets/all", "/vaults", "/key-sets", "/keys", "/acls"),
     *("/consumer_groups", "/consumers/ann/consumer_groups", "/basic-auths", "/hmac-auths", "/jwts", "/oauth2"),
-    *("/oauth2_tokens", "/sessions", "/acme_storage"),
+    *("/oauth2_tokens", "/sessions", "/acme_storage", "/mtls-auths"),
 ]
 
 
@@ -126,6 +126,13 @@ def create_entities(node):
     create("/key-sets/set/keys", name="key", kid="k1", pem={"private_key": pem("exact.key")})
     create("/sessions", session_id="session", data=ODD, expires=4_000_000_000, ttl=TTL_MAX_S)
     create("/acme_storage", key="account", value=ODD)
+    if authority:
+        create("/consumers/ann/mtls-auth", subject_name="ann@a.test", ca_certificate={"id": authority["id"]})
+        create("/consumers/ann/mtls-auth", subject_name="zoë")
+        trust = {"ca_certificates": [authority["id"]], "revocation_check_mode": "SKIP"}
+        create("/routes/orders/plugins", name="mtls-auth", config=trust)
+    provider = {"issuer": "http://127.0.0.1:9", "client_id": ["a"], "consumer_claims": [["a", "b"], ["sub"]]}
+    create("/routes/orders/plugins", name="openid-connect", config=provider, enabled=False)
     create("/consumers/ann/plugins", name="rate-limiting", config={"hour": 1000, "error_message": ODD})
     for name, config in {
         "rate-limiting": {"second": 2.5, "policy": "cluster", "limit_by": "header", "header_name": "x-user"},

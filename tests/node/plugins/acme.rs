@@ -12,12 +12,15 @@ use std::time::Instant;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use tidegate_plugins::security::issuance::config::AcmeConfig;
+use tidegate_plugins::security::issuance::records::{NameRecord, account_key, challenge_token, name_key};
 
 use crate::harness::backend::{Backend, read_head};
-use crate::harness::fleet::{Fleet, node_name};
+use crate::harness::fleet::{Fleet, PortForwarder, node_name};
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, START_LIMIT, free_address, settings_of};
 use crate::harness::{curl, skip};
+use crate::scenario::client::Client;
 
 const NAME: &str = "shop.test";
 
@@ -228,6 +231,29 @@ fn five_nodes_that_start_with_a_file_make_one_order() {
 }
 
 #[test]
+fn a_request_for_an_order_outlasts_a_brief_outage_of_the_database() {
+    let Some(pebble) = Pebble::started(DAYS_90_S) else { return };
+    let database = Server::shared().create_database();
+    let forwarder = PortForwarder::to(database.port);
+    let own = [("pg_port".to_owned(), forwarder.port.to_string()), pebble.trust()];
+    let mut node = Node::started([settings_of(&database), own.into()].concat());
+    pebble.port_80.lead_to([node.proxy]);
+    let mut plugin = pebble.plugin();
+    plugin["config"]["domains"] = json!(["*.test"]);
+    node.wait_for("the plugin is not stored", START_LIMIT, |node| {
+        node.admin("PUT", "/plugins/acme", &plugin).is_ok_and(|response| response.status == 200)
+    });
+    forwarder.close();
+    let (admin, target) = (node.admin, format!("/acme?host={NAME}"));
+    let ordering =
+        std::thread::spawn(move || Client::new(admin, false).request("POST", &target, &[], b"", START_LIMIT).ok());
+    node.wait_for_log("cannot store the request for an order");
+    forwarder.open();
+    let response = ordering.join().unwrap().unwrap();
+    assert_eq!(response.status, 201, "{}", response.text());
+}
+
+#[test]
 fn a_failure_is_reported_and_its_pause_survives_a_restart() {
     let Some(pebble) = Pebble::started(DAYS_90_S) else { return };
     let (mut node, stranger) = (Node::started([pebble.trust()]), Backend::responding_ok());
@@ -269,6 +295,38 @@ fn a_failure_is_reported_and_its_pause_survives_a_restart() {
     );
     assert_eq!(get(&node, "/acme/certificates?invalid_only=true").json().unwrap(), json!({"data": []}));
     assert_eq!(get(&node, &format!("/snis/{NAME}")).json().unwrap()["tags"], json!(["managed-by-acme"]));
+}
+
+/// Nothing in the sample is due, so the node does not call the authority that it names.
+#[test]
+fn accounts_orders_and_certificates_of_the_first_format_are_read() {
+    let text = include_str!("../../releases/acme-1.json");
+    let sample: serde_json::Map<String, Value> = serde_json::from_str(text).unwrap();
+    let value = |key: &str| sample[key]["value"].as_str().unwrap();
+    let names = [("failing.test", "failing"), ("ordering.test", "ordering"), ("valid.test", "valid")];
+    let config = json!({
+        "api_uri": "https://127.0.0.1:23140/dir", "account_email": "ops@example.test",
+        "domains": names.map(|(name, _)| name),
+    });
+    let read = AcmeConfig::read(config.as_object().unwrap()).unwrap();
+    assert!(serde_json::from_str::<instant_acme::AccountCredentials>(value(&account_key(&read))).is_ok());
+    for (name, _) in names {
+        let stored = value(&name_key(name));
+        let record = json!(NameRecord::read(Some(stored), &read));
+        let stored: serde_json::Map<String, Value> = serde_json::from_str(stored).unwrap();
+        assert!(stored.iter().all(|(member, value)| record[member] == *value), "{record}");
+    }
+
+    let file = json!({"_format_version": "3.0", "plugins": [{"name": "acme", "config": config}]}).to_string();
+    let mut node = Node::new([("database", "off"), ("declarative_config_string", &file)]);
+    fs::write(node.prefix().join("acme.json"), text).unwrap();
+    node.start();
+    node.wait_ready(START_LIMIT);
+    assert_eq!(names.map(|(name, _)| state(&node, name)["state"].take()), names.map(|(_, state)| json!(state)));
+    let shown = node.admin_ok("GET", "/acme/certificates/valid.test", &Value::Null);
+    assert!(shown["data"]["issuer_cn"].as_str().unwrap().starts_with("Pebble"), "{shown}");
+    let (key, token) = sample.keys().find_map(|key| Some((key, challenge_token(key)?))).unwrap();
+    assert_eq!(node.get(node.proxy, &format!("/.well-known/acme-challenge/{token}")).unwrap().text(), value(key));
 }
 
 #[test]

@@ -454,6 +454,7 @@ async fn views_have_columns_for_members() {
     assert_eq!(database.sql("SELECT host FROM tidegate_services"), "example.test");
     assert_eq!(database.sql("SELECT count(*) FROM routes, consumers, plugins, keyauth_credentials"), "0");
     assert_eq!(database.sql("SELECT count(upstream_id) FROM targets, certificates, acls, consumer_groups"), "0");
+    assert_eq!(database.sql("SELECT count(subject_name) + count(ca_certificate_id) FROM mtls_auth_credentials"), "0");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
