@@ -1,7 +1,9 @@
 //! Reads the prompt of a request in any format, without translating it: its size for budgets, its texts for guards.
 
+use std::sync::LazyLock;
+
 use bytes::Bytes;
-use memchr::memmem;
+use memchr::memmem::Finder;
 
 use crate::ai::chat::usage::quarter_tokens;
 use crate::ai::wire::raw_object::{RawObject, elements};
@@ -60,7 +62,9 @@ impl PromptSize {
 
 /// Whether messages may contain media, so that they are worth taking apart.
 fn may_have_media(messages: &[u8]) -> bool {
-    ["image", "base64", "inline", "input_audio"].iter().any(|word| memmem::find(messages, word.as_bytes()).is_some())
+    static WORDS: LazyLock<[Finder<'static>; 4]> =
+        LazyLock::new(|| ["image", "base64", "inline", "input_audio"].map(Finder::new));
+    WORDS.iter().any(|word| word.find(messages).is_some())
 }
 
 /// Calls `visit` with the media in a list of messages or parts, down to `levels` of such lists.
