@@ -3,7 +3,6 @@
 //! Only one configuration is loaded at a time; requests that arrive meanwhile get status 429. An invalid configuration
 //! changes nothing.
 
-use std::fmt::Write;
 use std::io;
 use std::sync::{Arc, Mutex};
 
@@ -17,15 +16,14 @@ use tidegate_core::hex::hex;
 use tidegate_core::lock::Lock;
 use tidegate_proto::Revision;
 
+use crate::admin::endpoints::config_reply;
 use crate::admin::entities::AdminRequest;
 use crate::admin::handles::AdminHandles;
 use crate::admin::message::body::{BodyError, MediaType, ParsedBody};
 use crate::admin::message::query::{QueryArguments, is_on};
 use crate::admin::message::reply::{self, Reply};
+use crate::entity::Doc;
 use crate::entity::declarative::{self, JsonProblem, LoadedConfig, Outline};
-use crate::entity::kind::plugin_declaration::Plugins;
-use crate::entity::write::present_for_export;
-use crate::entity::{Doc, Entity};
 use crate::pace;
 use crate::store::StoreError;
 use crate::store::ledger::Ledger;
@@ -35,9 +33,6 @@ const EMPTY_HASH: &str = "00000000000000000000000000000000";
 
 /// Value of `Retry-After` in seconds when another configuration is being loaded.
 const RETRY_AFTER_S: HeaderValue = HeaderValue::from_static("2");
-
-/// Bytes that an entity usually takes in a response in addition to its stored text: its id as a name, and its `ttl`.
-const PRESENTED_EXTRA_LEN: usize = 64;
 
 /// Loads declarative configurations, and caches the hash of the current one.
 #[derive(Default)]
@@ -151,7 +146,7 @@ impl ConfigLoader {
                 warnings.iter().for_each(|warning| tracing::warn!("declarative configuration: {warning}"));
                 warnings.extend(loaded.warnings(&handles.plugins));
                 if query.is_on("dry_run") {
-                    let reply = reply::created(entities_by_id(&loaded.entities(), &handles.plugins));
+                    let reply = config_reply::created(loaded.entities(), &handles.plugins);
                     return reply::with_notices(reply::with_dry_run(reply), &warnings);
                 }
                 let replaced = self.replace(handles, &loaded, hash).await;
@@ -181,8 +176,8 @@ impl ConfigLoader {
         let hash = if loaded.checked.is_empty() { EMPTY_HASH.to_owned() } else { hash };
         let revision = handles.ledger.replace_all(loaded.entities()).await?;
         *self.cached_hash.locked() = Some((revision, hash));
-        // The response is written while another thread builds the snapshot.
-        let response = reply::created(entities_by_id(&loaded.entities(), &handles.plugins));
+        // The response is prepared while another thread builds the snapshot.
+        let response = config_reply::created(loaded.entities(), &handles.plugins);
         Ok((response, revision))
     }
 }
@@ -240,32 +235,6 @@ fn take_flag(doc: &mut Doc, name: &str) -> bool {
         Some(Value::Number(number)) => number.as_i64() == Some(1),
         _ => false,
     }
-}
-
-/// Returns all entities as JSON: `{"KIND":{"ID":{…},…},…}`. The text is written entity by entity, because a single
-/// `Value` with all entities would take about a hundred times the memory of the configuration. `entities` must be
-/// grouped by kind.
-fn entities_by_id(entities: &[Arc<Entity>], plugins: &Plugins) -> String {
-    // A text that grows by doubling leaves as much memory behind as it takes.
-    let stored_len = |entity: &Arc<Entity>| entity.text().len() + PRESENTED_EXTRA_LEN;
-    let mut json = String::with_capacity(entities.iter().inspect(|_| pace::yield_point()).map(stored_len).sum());
-    json.push('{');
-    for of_kind in entities.chunk_by(|a, b| a.kind() == b.kind()) {
-        let mut separator = if json.len() > 1 { ",\"" } else { "\"" };
-        for (index, entity) in of_kind.iter().enumerate() {
-            pace::yield_point();
-            let doc = present_for_export(entity.kind(), entity.doc(), plugins);
-            if index == 0 {
-                let _ = write!(json, "{separator}{}\":{{", entity.kind());
-                separator = "\"";
-            }
-            let _ = write!(json, "{separator}{}\":{}", entity.id(), Value::Object(doc));
-            separator = ",\"";
-        }
-        json.push('}');
-    }
-    json.push('}');
-    json
 }
 
 fn busy() -> Reply {

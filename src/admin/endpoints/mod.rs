@@ -5,6 +5,7 @@ pub(super) mod audit;
 pub(super) mod batch;
 pub(super) mod cluster;
 pub(super) mod config;
+mod config_reply;
 pub(super) mod consumer_groups;
 pub(super) mod explain;
 pub(crate) mod info;

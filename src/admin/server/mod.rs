@@ -302,9 +302,10 @@ async fn exchange<S: AdminService>(
         }
     };
     line.status = reply.status().as_u16();
-    line.body_bytes = reply.body().len() as u64;
-    context.access_log.write_with(line, user);
     let stream = reply.extensions().get::<ReplyStream>().and_then(ReplyStream::take);
+    let stream_len = stream.as_ref().and_then(|_| reply.headers().get(CONTENT_LENGTH)?.to_str().ok());
+    line.body_bytes = stream_len.and_then(|len| len.parse().ok()).unwrap_or(reply.body().len() as u64);
+    context.access_log.write_with(line, user);
     Ok(reply.map(|body| match stream {
         Some(parts) => {
             // Some streams have no end, so all of them end when the listener stops.
