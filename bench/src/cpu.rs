@@ -6,6 +6,8 @@ use std::process::Command;
 
 /// Clock ticks per second in `/proc/PID/stat` on Linux.
 const TICKS_PER_S: f64 = 100.0;
+/// Beginning of the names of tidegate's worker threads.
+const WORKER_NAME: &str = "proxy-";
 
 /// What processes have used of the CPU.
 #[derive(Clone, Copy, Default)]
@@ -16,7 +18,7 @@ pub struct CpuUsage {
     pub user_us: f64,
     /// System time in microseconds, estimated in the same way.
     pub system_us: f64,
-    /// Number of times that a thread got a core.
+    /// Number of times that a worker got a core. In a process whose workers have no name, all threads count.
     pub runs: f64,
 }
 
@@ -107,17 +109,20 @@ fn process_and_children(pid: u32) -> Vec<u32> {
     all
 }
 
-/// Returns the CPU time of all threads in microseconds and the number of their runs, or `None` if the kernel does not
+/// Returns the CPU time of all threads in microseconds and the runs of the workers, or `None` if the kernel does not
 /// provide them.
 fn scheduler_statistics(pid: u32) -> Option<(f64, f64)> {
-    let (mut total_us, mut runs) = (0.0, 0.0);
+    let (mut total_us, mut runs, mut worker_runs) = (0.0, 0.0, None);
     for task in std::fs::read_dir(format!("/proc/{pid}/task")).ok()?.flatten() {
         let text = std::fs::read_to_string(task.path().join("schedstat")).ok()?;
         let number = |place: usize| text.split_whitespace().nth(place)?.parse::<f64>().ok();
         total_us += number(0)? / 1_000.0;
         runs += number(2)?;
+        if std::fs::read_to_string(task.path().join("comm")).ok()?.starts_with(WORKER_NAME) {
+            *worker_runs.get_or_insert(0.0) += number(2)?;
+        }
     }
-    Some((total_us, runs))
+    Some((total_us, worker_runs.unwrap_or(runs)))
 }
 
 fn user_and_system_us(pid: u32) -> [f64; 2] {

@@ -53,7 +53,7 @@ impl LoadCost {
         self.usage.total_us / self.succeeded as f64
     }
 
-    /// Returns the number of requests per time that a thread of the gateway got a core.
+    /// Returns the number of requests per time that a worker of the gateway got a core.
     pub fn batch(&self) -> f64 {
         self.succeeded as f64 / self.usage.runs
     }
