@@ -209,7 +209,8 @@ fn a_quota_is_whole_after_restarts_and_departures() {
 }
 
 /// Raises and lowers a limit under load, while frames are lost and overtake each other. No request may pass beyond the
-/// greatest limit that a node has at that moment, and in the end the latest limit is used up.
+/// greatest limit that a node has at that moment, and in the end the latest limit is used up, and no
+/// node is left with another limit or with rights that a debt needs.
 fn check_changes(seed: u64) {
     let mut random = Random(seed);
     let (mut limit, loss) = ([16.0, 48.0, 640.0][random.below(3)], [0.0, 0.1][random.below(2)]);
@@ -230,13 +231,19 @@ fn check_changes(seed: u64) {
     world.run_until(world.now_ms + 40_000);
     let (sum, expected) = (admitted(&world, 0), before.max(limit.ceil() as u64));
     assert!(sum == expected || loss > 0.0 && sum < expected, "seed {seed}: {sum} admitted, not {expected}");
+    if loss == 0.0 && before as f64 <= limit {
+        for node in &world.nodes {
+            let usage = &node.process.as_ref().unwrap().rights.most_used(1, node.now(world.now_ms))[0];
+            assert_eq!((usage.limit, usage.remaining), (expected, 0), "seed {seed}: {}", node.name);
+        }
+    }
 }
 
 #[test]
 fn a_changed_limit_holds_once_all_nodes_have_it_and_can_be_used_up() {
     seeds(4, check_changes);
-    // In this run, reports under a lower limit arrive after the last raise.
-    check_changes(1_160);
+    // In these runs, frames with a lower limit arrive after the last raise.
+    [1_160, 2_714].into_iter().for_each(check_changes);
 }
 
 #[test]

@@ -12,14 +12,19 @@ const GREATEST_MAX: usize = 65_536;
 pub(super) struct LimitHistory {
     /// `None`: the limits are unknown, and may have any family and period.
     pub limits: Option<BTreeSet<ConfiguredLimit>>,
-    /// The families of `limits` by period.
-    pub families: BTreeMap<AnyPeriod, BTreeSet<CounterFamily>>,
+    /// The families of `limits` by period, each with its highest limit.
+    pub families: BTreeMap<AnyPeriod, BTreeMap<CounterFamily, u64>>,
     /// The greatest limit of each family in earlier configurations, by current window.
     greatest: BTreeMap<(CounterFamily, AnyWindow), u64>,
     pub lowerings: Lowerings,
 }
 
 impl LimitHistory {
+    /// Returns the highest limit that the counters of a family have in the current configuration.
+    pub fn highest(&self, family: CounterFamily, period: AnyPeriod) -> Option<u64> {
+        self.families.get(&period)?.get(&family).copied()
+    }
+
     /// Replaces the limits. Returns whether they have changed. A new or changed limit counts as lowered if its family
     /// has had a higher one in the current window, because it may apply to the same counters.
     pub fn replace(&mut self, limits: BTreeSet<ConfiguredLimit>, now_ms: u64) -> bool {
@@ -43,7 +48,8 @@ impl LimitHistory {
         }
         self.families.clear();
         for limit in &limits {
-            self.families.entry(limit.period).or_default().insert(limit.family);
+            let highest = self.families.entry(limit.period).or_default().entry(limit.family).or_default();
+            *highest = limit.limit.max(*highest);
         }
         self.limits = Some(limits);
         true

@@ -1,6 +1,6 @@
 //! What peers and operators see of the rights of this process.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use crate::cluster::core::rights::Rights;
 use crate::cluster::core::rights::assignment::ShareAssignment;
@@ -16,9 +16,9 @@ impl Rights {
     pub fn facts(&self, now: Now) -> StrictFacts {
         let (lost, inherited) = (self.counters.strict().lost(), self.counters.strict().inherited());
         let recorded = &self.shares.persisted().history.families;
-        let held = |(period, families): (&AnyPeriod, &BTreeSet<CounterFamily>)| {
+        let held = |(period, families): (&AnyPeriod, &BTreeMap<CounterFamily, u64>)| {
             let window = Window::at(*period, now.cluster_ms / 1000);
-            let is_lost = lost.contains(window) || families.iter().any(|family| recorded.is_lost(*family, window));
+            let is_lost = lost.contains(window) || families.keys().any(|family| recorded.is_lost(*family, window));
             let own = Some(self.shares.share(window.start_s())).filter(|_| !is_lost);
             let shares = inherited.iter().map(|share| share.in_window(window)).chain(own);
             (period.code(), shares.map(|share| share.bounds().1 - share.bounds().0).fold(0, u32::saturating_add))

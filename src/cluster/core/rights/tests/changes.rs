@@ -104,6 +104,67 @@ fn a_lowered_limit_does_not_wait_for_a_peer_that_ignores_all_extensions() {
     assert!((20..=35).contains(&admitted_by_b(&mut a, &mut b, 70, 1_000, Vec::clear)));
 }
 
+/// Lets "b" refuse a request under this limit, and returns the request for rights that follows.
+fn request_of_b(b: &mut Node, limit: u64, ms: u64) -> RightsRequest {
+    assert!(b.spend(daily(1, limit), ms, 200) < 200);
+    let mut frames = b.poll(ms).into_iter();
+    let request = frames.find_map(|(_, frame)| if let Frame::RightsRequest(it) = frame { Some(it) } else { None });
+    request.expect("a request for rights")
+}
+
+/// Returns the grant with which "a" answers a request of "b".
+fn answer_of_a(a: &mut Node, request: RightsRequest, ms: u64) -> RightsGrant {
+    match a.receive_request("b", request, ms).pop() {
+        Some(RightsOutput::Send { frame: Frame::RightsGrant(grant), .. }) => grant,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn a_request_lowers_the_limit_of_a_peer_only_as_far_as_its_configuration_does() {
+    for (configured, requested, expected) in [(100, 60, 100), (80, 60, 80), (40, 60, 60), (100, 160, 160)] {
+        let (mut a, mut b) = half_spent();
+        a.configure(&[daily(1, configured)], 1_000);
+        answer_of_a(&mut a, request_of_b(&mut b, requested, 1_000), 1_000);
+        assert_eq!(a.rights.most_used(1, at(1_000))[0].limit, expected, "{configured}, {requested}");
+    }
+}
+
+#[test]
+fn a_peer_is_asked_again_if_its_answer_arrives_after_a_raise() {
+    let (mut a, mut b) = half_spent();
+    let grant = answer_of_a(&mut a, request_of_b(&mut b, 100, 1_000), 1_000);
+    [&mut a, &mut b].into_iter().for_each(|node| node.configure(&[daily(1, 160)], 1_010));
+    assert_eq!((grant.spare, b.spend(daily(1, 160), 1_010, 40), b.poll(1_010).len()), (0, 30, 0));
+    b.receive_grant("a", grant, 1_020);
+    assert_eq!(admitted_by_b(&mut a, &mut b, 160, 1_100, |_| ()), 30);
+}
+
+#[test]
+fn a_peer_whose_limit_falls_below_that_of_its_denial_invites_another_request() {
+    let (mut a, mut b) = half_spent();
+    assert_eq!(answer_of_a(&mut a, request_of_b(&mut b, 100, 1_000), 1_000).spare, 0);
+    let offers = |a: &mut Node, ms| a.poll(ms).iter().filter(|(_, it)| matches!(it, Frame::RightsGrant(_))).count();
+    assert_eq!(offers(&mut a, 2_000), 0);
+    assert_eq!(a.spend(daily(1, 60), 3_000, 1), 0);
+    assert_eq!((3..20).map(|second| offers(&mut a, second * 1_000)).sum::<usize>(), 5);
+}
+
+#[test]
+fn a_node_that_waits_for_the_debts_of_peers_does_not_keep_its_last_right() {
+    for (limit, expected) in [(100, 0), (99, 2)] {
+        let (mut a, mut b) = half_spent();
+        assert_eq!((a.spend(daily(1, 100), 0, 1), b.spend(daily(1, 100), 0, 30)), (0, 30));
+        let Some((_, Frame::RightsRequest(request))) = a.poll(0).pop() else { panic!("no request") };
+        b.poll(0);
+        assert_eq!(b.spend(daily(1, 100), 100, 18), 18);
+        b.configure(&[daily(1, limit)], 100);
+        b.spend(daily(1, limit), 100, 1);
+        b.receive_request("a", RightsRequest { wanted_total: 9, ..request }, 100);
+        assert_eq!(b.rights.stats().given, expected, "{limit}");
+    }
+}
+
 #[test]
 fn a_crash_closes_only_the_families_and_periods_that_the_disk_has_had() {
     let yearly = ConfiguredLimit { period: Period::Year.into(), ..daily(1, 9) };

@@ -2,8 +2,8 @@
 //! limit.
 //!
 //! The rights of a counter go to a peer whose request for more was denied, else to one that has received some before,
-//! else to any; among several, to the nearest. It is a normal transfer, with the limit added, because the receiver may
-//! not have the counter yet. Without a handover, nobody could use these rights until the node is back.
+//! else to any; among several, to the nearest. It is a normal transfer, but the receiver may not have the counter yet.
+//! Without a handover, nobody could use these rights until the node is back.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -68,7 +68,7 @@ impl RightsTransfers {
                 && receivers.get(*peer).is_none_or(|count| *count < HANDOVERS_PER_PEER_MAX)
         };
         let has_received = |peer: &String| account.given.keys().any(|(receiver, _)| receiver == peer);
-        let rank = |peer: &String| (!account.denied.contains(peer), !has_received(peer));
+        let rank = |peer: &String| (!account.denied.contains_key(peer), !has_received(peer));
         let order = |(a, a_peer): &(&String, &Peer), (b, b_peer): &(&String, &Peer)| {
             rank(a).cmp(&rank(b)).then(a_peer.rtt_ms.total_cmp(&b_peer.rtt_ms))
         };
@@ -85,7 +85,7 @@ impl RightsTransfers {
         let total = *total;
         self.stats.given += given;
         *receivers.entry(receiver.clone()).or_default() += 1;
-        Some(self.grant(id, &receiver, incarnation, total, 0, Some(limit)))
+        Some(self.grant(id, &receiver, incarnation, total, 0, limit))
     }
 
     /// Opens the window of a grant that contains the limit, if this node does not have the counter yet.

@@ -1,11 +1,11 @@
-//! The optional limit in a `RightsGrant` frame.
+//! The limit in a `RightsGrant` frame.
 
 use tidegate_proto::frame::{RightsGrant, extension};
 
 use crate::counter::strict::STRICT_LIMIT_MAX;
 
-/// Extension number in `RightsGrant::extensions` of the counter's limit, 8 bytes little-endian. A node that shuts down
-/// sends it, because the receiver may not have the counter yet.
+/// Extension number in `RightsGrant::extensions` of the limit of the sender's window, 8 bytes little-endian. The release
+/// 0.1.0 sends it only when it shuts down.
 const LIMIT: u16 = 0;
 
 /// Returns the extension that contains the limit.

@@ -8,8 +8,8 @@
 //!    offers them. So a used-up limit costs one request per pair of nodes and window, and rights do not stay with a
 //!    node that has no traffic.
 //! 4. For hits that wait, several peers are asked at once (`waiting`).
-//! 5. A request contains the limit, which the peer applies to its window. So a raised limit also adds rights on nodes
-//!    without traffic. `settlement` handles lowered limits.
+//! 5. Both frames contain the limit, so a raised limit also adds rights on nodes without traffic (`limit_change`).
+//!    `settlement` handles lowered limits.
 //! 6. A reservation is a hit that needs many rights on one node (`waiting`). The frames are the same.
 //!
 //! `RightsRequest::wanted_total` and `RightsGrant::total` are totals between two processes in one window. A repeated
@@ -19,6 +19,7 @@ mod demand;
 pub(super) mod family_field;
 mod handover;
 mod inquiry;
+mod limit_change;
 mod limit_field;
 mod period_field;
 mod request;
@@ -35,10 +36,9 @@ use uuid::Uuid;
 use crate::cluster::core::rights::configured::LimitHistory;
 use crate::cluster::core::rights::events::{Now, RightsOutput};
 use crate::cluster::core::rights::transfer::demand::{Demand, available};
-use crate::cluster::core::rights::transfer::family_field::family_in;
 use crate::cluster::core::rights::transfer::inquiry::{Inquiries, answer_in, inquiry_in};
-use crate::counter::strict::{ConfiguredLimit, STRICT_LIMIT_MAX};
-use crate::counter::{AnyWindow, Counters, Window};
+use crate::counter::strict::{ConfiguredLimit, STRICT_LIMIT_MAX, WindowRights};
+use crate::counter::{AnyPeriod, AnyWindow, Counters, Window};
 
 /// Maximum number of accounts. An account contains the transfers of one counter in one window. Without one, the counter
 /// has only its base rights.
@@ -129,16 +129,14 @@ struct Account {
     skipped: BTreeMap<String, u64>,
     /// Peers that were last asked for the sake of waiting hits, so that their spare rights include the last one.
     urged: BTreeSet<String>,
-    /// Peers to which this node has reported that it has no rights to spare.
-    denied: BTreeSet<String>,
+    /// Peers to which this node has reported that it has no rights to spare, and the limit of the window at that time.
+    denied: BTreeMap<String, u64>,
     /// The next offer to the `denied` peers is due `OFFER_MS` after this time; 0 before the first offer.
     offer_after_ms: u64,
     /// Number of offers since the last denial.
     offers: u8,
     /// The limit of the window when it was last looked at.
     limit: u64,
-    /// Time of the last raise of the limit, while it is recent.
-    raised_ms: Option<u64>,
     inquiries: Inquiries,
     /// The highest limit that the window may get, and the time until which that holds.
     ceiling: Option<(u64, u64)>,
@@ -155,6 +153,11 @@ impl Account {
     /// Whether a request is unanswered, or will be repeated.
     fn expects_answers(&self) -> bool {
         !self.requests.is_empty() || !self.skipped.is_empty()
+    }
+
+    /// Whether this node may have rights for a peer whose request it has denied.
+    fn may_offer(&self, rights: &WindowRights<AnyPeriod>) -> bool {
+        self.denied.values().any(|limit| rights.spare() > 0 || rights.limit < *limit)
     }
 
     /// Whether a peer has no unanswered request, and has not missed one recently.
@@ -248,12 +251,7 @@ impl RightsTransfers {
             return self.answer_inquiry(id, (peer, request), lowering, now);
         }
         // Without an answer, the peer repeats the request later.
-        let is_too_high =
-            self.accounts.get(&id).and_then(|account| account.ceiling).is_some_and(|it| request.limit > it.0);
-        if is_too_high || self.counters.strict().set_limit(id.0, window, family_in(request), request.limit).is_none() {
-            return Vec::new();
-        }
-        self.notice_raise(id, now);
+        let Some(limit) = self.apply_limit(id, request) else { return Vec::new() };
         // A hit that waits at the peer goes before one that is only expected here.
         let is_urgent = extension(&request.extensions, WAITING).is_some();
         let has_last = self.counters.strict().rights(id.0, window).is_none_or(|rights| rights.spare() <= 1);
@@ -274,7 +272,7 @@ impl RightsTransfers {
         }
         let given_before = account.given.get(&process).copied().unwrap_or(0);
         let wanted = request.wanted_total.saturating_sub(given_before).min(surplus);
-        let Some(donation) = self.counters.strict().give(request.key, window, request.limit, wanted, need) else {
+        let Some(donation) = self.counters.strict().give(request.key, window, limit, wanted, need) else {
             return Vec::new();
         };
         let total = given_before + donation.given;
@@ -283,14 +281,14 @@ impl RightsTransfers {
         let spare = if is_urgent && donation.given > 0 { donation.spare } else { available(donation.spare, need) };
         let spare = spare.min(surplus - donation.given);
         if spare == 0 {
-            account.denied.insert(peer.to_owned());
+            account.denied.insert(peer.to_owned(), limit);
             account.offers = 0;
             self.watched.insert(id);
         } else {
             account.denied.remove(peer);
         }
         self.stats.given += donation.given;
-        vec![self.grant(id, peer, request.incarnation, total, spare, None)]
+        vec![self.grant(id, peer, request.incarnation, total, spare, limit)]
     }
 
     /// Adds the rights of a grant that this process has not received yet, and records the peer's spare rights.
@@ -309,6 +307,7 @@ impl RightsTransfers {
             return self.requests(id, now);
         }
         self.open_for_grant(peer, grant, id);
+        self.notice_raise(id);
         let Some(account) = self.accounts.get_mut(&id).filter(|_| grant.incarnation == self.incarnation) else {
             return Vec::new();
         };
@@ -326,8 +325,10 @@ impl RightsTransfers {
         }
         if self.peers.get(peer).is_some_and(|peer| peer.incarnation == grant.donor_incarnation) {
             account.requests.retain(|(other, _)| other != peer);
-            account.spare.insert(peer.to_owned(), grant.spare);
             account.skipped.remove(peer);
+            if !account.is_outdated(grant) {
+                account.spare.insert(peer.to_owned(), grant.spare);
+            }
         }
         if grant.spare > 0 {
             self.counters.strict().set_exhausted(grant.key, window, false);
@@ -385,27 +386,21 @@ impl RightsTransfers {
         })
     }
 
-    /// Returns the number of rights that this node will use itself until the window ends; 0 if it admits no hits.
+    /// Returns the number of rights that this node will use itself until the window ends; 0 if it admits no hits, or
+    /// waits for peers to pay their debts. They may need its last right for that.
     fn own_need(&mut self, id: AccountId, now: Now) -> u64 {
-        let Some(rights) = self.counters.strict().rights(id.0, id.1).filter(|_| !self.idle) else { return 0 };
+        let may_spend = !self.idle && self.counters.strict().unsettled(id.0, id.1).is_none();
+        let Some(rights) = self.counters.strict().rights(id.0, id.1).filter(|_| may_spend) else { return 0 };
         let Some(account) = self.account_mut(id) else { return u64::MAX };
         let demand = account.demand.update(&rights, now);
         let left_ms = (id.1.end_s() * 1000).saturating_sub(now.cluster_ms);
         (demand * left_ms as f64) as u64
     }
 
-    /// Returns a grant frame. `limit` is included if the receiver may not have the counter yet.
-    fn grant(
-        &self,
-        id: AccountId,
-        peer: &str,
-        incarnation: u64,
-        total: u64,
-        spare: u64,
-        limit: Option<u64>,
-    ) -> RightsOutput {
+    /// Returns a grant frame that reports `spare` rights under this `limit`.
+    fn grant(&self, id: AccountId, peer: &str, incarnation: u64, total: u64, spare: u64, limit: u64) -> RightsOutput {
         let mut grant = RightsGrant { total, spare, ..self.empty_grant(id, incarnation) };
-        grant.extensions.splice(..0, limit.map(limit_field::to_extension));
+        grant.extensions.insert(0, limit_field::to_extension(limit));
         RightsOutput::Send { peer: peer.to_owned(), frame: Frame::RightsGrant(grant) }
     }
 

@@ -23,7 +23,7 @@ impl RightsTransfers {
         for rights in reading.windows {
             let id = (key, rights.window);
             // A request may have returned rights, which are then offered.
-            if rights.spare() > 0 && self.accounts.get(&id).is_some_and(|account| !account.denied.is_empty()) {
+            if self.accounts.get(&id).is_some_and(|account| account.may_offer(&rights)) {
                 self.watched.insert(id);
             }
             let is_low = rights.refused > 0 || rights.spare() * 2 < rights.base + rights.received;
@@ -39,7 +39,7 @@ impl RightsTransfers {
 
     /// Returns the inquiries after a lowering, and the requests for a debt, for hits that wait, and for expected ones.
     pub(super) fn requests(&mut self, id: AccountId, now: Now) -> Vec<RightsOutput> {
-        self.notice_raise(id, now);
+        self.notice_raise(id);
         if let Some(mut inquiries) = self.inquire(id, now) {
             if self.has_debt(id) {
                 inquiries.extend(self.request_for_waiting(id, now));

@@ -125,7 +125,7 @@ impl RightsTransfers {
         if rights.is_none_or(|rights| rights.debt() == 0) {
             return (DebtAnswer::NoDebt, Vec::new());
         }
-        self.notice_raise(id, now);
+        self.notice_raise(id);
         let requests = self.request_for_waiting(id, now);
         let is_collecting = self.accounts.get(&id).is_some_and(|account| account.expects_answers());
         (if is_collecting { DebtAnswer::Collecting } else { DebtAnswer::Insolvent }, requests)

@@ -3,12 +3,9 @@
 use crate::cluster::core::rights::events::{Now, RightsOutput};
 use crate::cluster::core::rights::transfer::demand::available;
 use crate::cluster::core::rights::transfer::{AccountId, OFFER_MS, Peer, RightsTransfers, SKIP_MS};
-use crate::counter::strict::Lowering;
 
 /// Number of times that spare rights are offered to a peer that does not request them.
 const OFFERS_MAX: u8 = 5;
-/// Time in ms after a raise within which peers may still report their rights under the lower limit.
-const RAISE_MS: u64 = 2 * Lowering::SPREAD_MS;
 
 impl RightsTransfers {
     /// Handles requests that have timed out, and offers spare rights to peers that lack some.
@@ -34,44 +31,29 @@ impl RightsTransfers {
             account.skipped.insert(peer, now.mono_ms + SKIP_MS);
         }
         let spare = available(rights.spare(), need);
-        let mut receivers = Vec::new();
-        if spare > 0 && !account.denied.is_empty() && now.mono_ms >= account.offer_after_ms + OFFER_MS {
+        let is_due = now.mono_ms >= account.offer_after_ms + OFFER_MS;
+        let gets_offer = |denied_under: u64| is_due && (spare > 0 || rights.limit < denied_under);
+        let receivers: Vec<String> =
+            account.denied.iter().filter(|(_, limit)| gets_offer(**limit)).map(|(peer, _)| peer.clone()).collect();
+        if !receivers.is_empty() {
             // An offer may be lost, so it is repeated every second.
             account.offer_after_ms = now.mono_ms + OFFER_MS * 4;
-            receivers = account.denied.iter().filter(|peer| peers.contains_key(*peer)).cloned().collect();
-            account.offers += 1;
-            if account.offers >= OFFERS_MAX {
-                account.denied.clear();
+            account.offers = (account.offers + 1) % OFFERS_MAX;
+            if account.offers == 0 {
+                account.denied.retain(|_, limit| !gets_offer(*limit));
             }
         }
-        let may_offer = !account.denied.is_empty() && rights.spare() > 0;
-        if !account.expects_answers() && !may_offer {
+        if !account.expects_answers() && !account.may_offer(&rights) {
             self.watched.remove(&id);
         }
         for peer in receivers {
             let Some(incarnation) = self.peers.get(&peer).map(|peer| peer.incarnation) else { continue };
             let given = self.accounts.get(&id).and_then(|account| account.given.get(&(peer.clone(), incarnation)));
             let total = given.copied().unwrap_or(0);
-            outputs.push(self.grant(id, &peer, incarnation, total, spare, None));
+            outputs.push(self.grant(id, &peer, incarnation, total, spare.max(1), rights.limit));
             self.stats.offers_sent += 1;
         }
         // After a failed request, another peer may be asked.
         outputs.extend(self.requests(id, now));
-    }
-
-    /// If the limit of a window was raised, drops what is known about the rights of peers, and offers this node's. Does so
-    /// again `RAISE_MS` later.
-    pub(super) fn notice_raise(&mut self, id: AccountId, now: Now) {
-        let Some(account) = self.accounts.get_mut(&id) else { return };
-        let limit = self.counters.strict().rights(id.0, id.1).map_or(0, |rights| rights.limit);
-        if std::mem::replace(&mut account.limit, limit) < limit {
-            account.raised_ms = Some(now.mono_ms);
-        } else if account.raised_ms.take_if(|raised_ms| *raised_ms + RAISE_MS <= now.mono_ms).is_none() {
-            return;
-        }
-        account.urged.clear();
-        account.spare.clear();
-        self.counters.strict().set_exhausted(id.0, id.1, false);
-        self.watched.insert(id);
     }
 }
