@@ -161,20 +161,27 @@ fn state(node: &Node, name: &str) -> Value {
     names["data"].as_array().unwrap().iter().find(|shown| shown["host"] == name).cloned().unwrap_or_default()
 }
 
+/// The first write to PostgreSQL may time out on a busy machine.
+fn store_plugin(node: &mut Node, plugin: &Value) {
+    node.wait_for("the plugin is not stored", START_LIMIT, |node| {
+        node.admin("PUT", "/plugins/0ac3e000-0000-4000-8000-000000000000", plugin).is_ok_and(|it| it.status == 200)
+    });
+}
+
 fn order(node: &Node, name: &str) -> (u16, String) {
     let response = node.admin("POST", "/acme", &json!({"host": name})).unwrap();
     (response.status, response.text())
 }
 
 /// Five nodes with `settings` get a new name. The node that orders is killed before the validation, and then all restart.
-fn five_nodes_make_one_order(pebble: &Pebble, settings: &[(String, String)], configure: impl FnOnce(&Node)) {
+fn five_nodes_make_one_order(pebble: &Pebble, settings: &[(String, String)], configure: impl FnOnce(&mut Node)) {
     let mut fleet = Fleet::new(5, |_| [settings, &[pebble.trust()]].concat());
     let start_all = |fleet: &mut Fleet| {
         fleet.nodes.iter_mut().for_each(Node::start);
         fleet.nodes.iter_mut().for_each(|node| _ = node.wait_ready(START_LIMIT));
     };
     start_all(&mut fleet);
-    configure(&fleet.nodes[0]);
+    configure(&mut fleet.nodes[0]);
     fleet.until("there is no validation", |_| pebble.port_80.arrived.load(Ordering::SeqCst) > 0);
     let first = state(&fleet.nodes[0], NAME);
     let killed = (0..5).find(|node| first["node"] == node_name(*node)).unwrap_or_else(|| panic!("{first}"));
@@ -210,7 +217,7 @@ const DAYS_90_S: u64 = 90 * 86_400;
 #[ignore = "waits until the nodes have lost the killed one"]
 fn five_nodes_without_a_shared_store_make_one_order() {
     let Some(pebble) = Pebble::started(DAYS_90_S) else { return };
-    five_nodes_make_one_order(&pebble, &[], |node| _ = node.admin_ok("POST", "/plugins", &pebble.plugin()));
+    five_nodes_make_one_order(&pebble, &[], |node| store_plugin(node, &pebble.plugin()));
 }
 
 #[test]
@@ -218,7 +225,7 @@ fn five_nodes_without_a_shared_store_make_one_order() {
 fn five_nodes_with_postgres_make_one_order() {
     let Some(pebble) = Pebble::started(DAYS_90_S) else { return };
     let settings = settings_of(&Server::shared().create_database());
-    five_nodes_make_one_order(&pebble, &settings, |node| _ = node.admin_ok("POST", "/plugins", &pebble.plugin()));
+    five_nodes_make_one_order(&pebble, &settings, |node| store_plugin(node, &pebble.plugin()));
 }
 
 #[test]
@@ -240,9 +247,7 @@ fn a_request_for_an_order_outlasts_a_brief_outage_of_the_database() {
     pebble.port_80.lead_to([node.proxy]);
     let mut plugin = pebble.plugin();
     plugin["config"]["domains"] = json!(["*.test"]);
-    node.wait_for("the plugin is not stored", START_LIMIT, |node| {
-        node.admin("PUT", "/plugins/acme", &plugin).is_ok_and(|response| response.status == 200)
-    });
+    store_plugin(&mut node, &plugin);
     forwarder.close();
     let (admin, target) = (node.admin, format!("/acme?host={NAME}"));
     let ordering =
