@@ -39,7 +39,7 @@ pub struct OpenedStore {
 pub async fn open(settings: &Settings, plugins: &Plugins) -> Result<OpenedStore, String> {
     let prefix = &settings.node.prefix;
     match &settings.database {
-        Database::Embedded => open_embedded(prefix, settings.node.id.clone()).await,
+        Database::Embedded => open_embedded(prefix, settings.node.id.clone()),
         Database::Postgres(postgres) => open_postgres(prefix, postgres, postgres_access(settings, postgres)?),
         Database::Off(declarative) => open_declarative(prefix, declarative, plugins).await,
     }
@@ -70,12 +70,11 @@ pub fn postgres_options(settings: &PostgresSettings) -> Result<PostgresOptions, 
     })
 }
 
-async fn open_embedded(prefix: &Path, node_id: Option<String>) -> Result<OpenedStore, String> {
+fn open_embedded(prefix: &Path, node_id: Option<String>) -> Result<OpenedStore, String> {
     let node_id = node_id.map_or_else(|| identity::node_id(prefix), Ok);
     let node_id =
         node_id.map_err(|error| format!("cannot write the file 'node_id' in {}: {error}", prefix.display()))?;
-    let store = EmbeddedStore::open(prefix, &node_id).map_err(|error| error.to_string())?;
-    let contents = store.load().await.map_err(|error| error.to_string())?;
+    let (store, contents) = EmbeddedStore::open_and_load(prefix, &node_id).map_err(|error| error.to_string())?;
     let description = format!("embedded in {}", prefix.display());
     Ok(OpenedStore { ledger: ledger(store, contents), loaded: true, local: None, poll_interval: None, description })
 }

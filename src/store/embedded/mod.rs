@@ -41,6 +41,9 @@ pub struct EmbeddedStore {
 /// Revision of the file after the last commit. `None` before the first commit and after a failed one.
 type LastCommit = Option<Revision>;
 
+/// A job that runs on the thread that opens the file.
+type FirstJob<T> = fn(&Database) -> Result<T, redb::Error>;
+
 /// A job for the thread, with the channel for its result. The job is executed even if the caller does not wait any
 /// more.
 enum Job {
@@ -69,32 +72,43 @@ impl EmbeddedStore {
     /// Opens the file `tidegate.redb` in `directory`. Creates the directory and the file if they do not exist. A new
     /// file gets an origin that contains `node_id`. Blocking.
     pub fn open(directory: &Path, node_id: &str) -> Result<Self, StoreError> {
+        Self::open_with(directory, node_id, |_| Ok(())).map(|(store, ())| store)
+    }
+
+    /// Like `open`, and reads the contents on the calling thread. That thread can then reuse the memory that only reading
+    /// needed; the allocator keeps free memory per thread.
+    pub(crate) fn open_and_load(directory: &Path, node_id: &str) -> Result<(Self, StoreContents), StoreError> {
+        Self::open_with(directory, node_id, disk::load)
+    }
+
+    fn open_with<T>(directory: &Path, node_id: &str, first_job: FirstJob<T>) -> Result<(Self, T), StoreError> {
         let path = directory.join(STORE_FILE);
         std::fs::create_dir_all(directory).map_err(|error| broken(&error))?;
         file::create_if_missing(&path)?;
         let file = path.clone();
-        Self::start(path, node_id, move || file::open(&file))
+        Self::start(path, node_id, move || file::open(&file), first_job)
     }
 
     /// Creates a store in memory, for tests.
     #[cfg(test)]
     pub fn in_memory(node_id: &str) -> Result<Self, StoreError> {
         let open = || Ok(Database::builder().create_with_backend(redb::backends::InMemoryBackend::new())?);
-        Self::start(PathBuf::new(), node_id, open)
+        Self::start(PathBuf::new(), node_id, open, |_| Ok(())).map(|(store, ())| store)
     }
 
     /// Starts the thread for the file that `open` opens.
-    fn start(
+    fn start<T>(
         path: PathBuf,
         node_id: &str,
         open: impl Fn() -> Result<Database, redb::Error> + Send + 'static,
-    ) -> Result<Self, StoreError> {
+        first_job: FirstJob<T>,
+    ) -> Result<(Self, T), StoreError> {
         let mut file = DatabaseFile { database: None, open, node_id: node_id.to_owned(), path };
-        file.run(|_| Ok(()))?;
+        let result = file.run(first_job)?;
         let (jobs, queue) = mpsc::channel(JOBS_MAX);
         let run = move || run_jobs(file, queue);
         thread::Builder::new().name("store".into()).spawn(run).map_err(|error| broken(&error))?;
-        Ok(Self { jobs, write_lock: Arc::default() })
+        Ok((Self { jobs, write_lock: Arc::default() }, result))
     }
 }
 
@@ -242,7 +256,7 @@ mod tests {
             let file = std::fs::File::options().read(true).write(true).create(true).truncate(false).open(&file)?;
             Ok(Database::builder().create_with_backend(FullDisk(FileBackend::new(file)?, switch.clone()))?)
         };
-        let store = EmbeddedStore::start(path, "node", open).unwrap();
+        let (store, ()) = EmbeddedStore::start(path, "node", open, |_| Ok(())).unwrap();
         let service = |number: u128| {
             let text = format!(r#"{{"id":"{}"}}"#, Uuid::from_u128(number));
             let entity = Entity::from_text(Kind::SERVICES, &text).map(Arc::new);
