@@ -60,6 +60,11 @@ def wait_until_nothing_is_reserved() -> None:
         time.sleep(0.1)
 
 
+def counted_tokens() -> int:
+    total = requests.get(f"{ADMINS[0]}/cluster/models", timeout=30).json()["total"]
+    return int(total["prompt_tokens"] + total["completion_tokens"])
+
+
 def limiter(limit: int, **members: str) -> dict[str, Any]:
     limits = [{"name": "openai", "limit": [limit], "window_size": [31_536_000]}]
     return {"llm_providers": limits, "window_type": "fixed", **members}
@@ -86,8 +91,7 @@ async def spend_budget(url: str) -> dict[str, int]:
 
     await asyncio.gather(*map(client, range(PARALLEL)))
     wait_until_nothing_is_reserved()
-    total = requests.get(f"{ADMINS[0]}/cluster/models", timeout=30).json()["total"]
-    return {**counts, "counted": total["prompt_tokens"] + total["completion_tokens"], "billed": sum(BILLED)}
+    return {**counts, "counted": counted_tokens(), "billed": sum(BILLED)}
 
 
 async def hold_streams(url: str, pid: str) -> dict[str, int]:
