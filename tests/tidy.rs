@@ -398,6 +398,20 @@ fn production_code_does_not_panic() {
     assert_none("code that may panic outside of tests", &violations);
 }
 
+/// The field `headers` of a head is empty unless a plugin has asked for the map. Code that read it would miss fields.
+#[test]
+fn the_maps_of_heads_are_read_through_their_methods() {
+    let rules = [("plugins/src/", "exchange.request.headers"), ("src/proxy/exchange/", "head.headers")];
+    let mut violations = Vec::new();
+    for source in &rust_files() {
+        for (_, field) in rules.iter().filter(|(folder, _)| source.path.starts_with(folder)) {
+            let named = source.code().filter(|(_, line)| line.contains(field));
+            violations.extend(named.map(|(number, _)| format!("{}:{number}", source.path)));
+        }
+    }
+    assert_none("use `fields()` or `header_map()` in place of `headers`", &violations);
+}
+
 #[test]
 fn the_data_plane_uses_json_only_in_plugins() {
     let plane = ["router", "balancer", "counter", "listen", "proxy"];

@@ -4,7 +4,7 @@
 use http::header::AUTHORIZATION;
 use http::{HeaderName, HeaderValue};
 use tidegate_core::http1::edits::HeaderEdits;
-use tidegate_core::plugin::{Exchange, may_hide_fields};
+use tidegate_core::plugin::{Exchange, may_hide_any};
 
 pub(crate) static CONSUMER_ID: HeaderName = HeaderName::from_static("x-consumer-id");
 pub(crate) static CONSUMER_CUSTOM_ID: HeaderName = HeaderName::from_static("x-consumer-custom-id");
@@ -47,7 +47,7 @@ pub(crate) struct VerifiedJwt(pub(crate) Box<[u8]>);
 pub(crate) fn verified_jwt<'e>(exchange: &'e Exchange<'_>) -> Option<&'e [u8]> {
     match exchange.extensions.find::<JwtInAuthorization>() {
         Some(JwtInAuthorization) => {
-            Some(exchange.request.headers.get(AUTHORIZATION)?.as_bytes().get("Bearer".len()..)?.trim_ascii())
+            Some(exchange.request.header_map().get(AUTHORIZATION)?.as_bytes().get("Bearer".len()..)?.trim_ascii())
         }
         None => exchange.extensions.find::<VerifiedJwt>().map(|token| &*token.0),
     }
@@ -64,22 +64,21 @@ pub(crate) fn accept_token(exchange: &mut Exchange<'_>, token: Box<[u8]>) {
 /// Removes the identity headers that the client sent, also those with `_` in place of `-`. Values that plugins have set
 /// remain. Every path on which an authentication plugin lets a request pass must call this function.
 pub(crate) fn remove_forged_headers(exchange: &mut Exchange<'_>) {
-    let (received, edits) = (&exchange.request.headers, &mut exchange.request_edits.headers);
-    for name in received.keys() {
-        if name.as_str().starts_with('x') && is_identity_header(name) {
+    let (received, edits) = (exchange.request.fields(), &mut exchange.request_edits.headers);
+    for line in received.lines().filter(|line| line.begins_with("x")) {
+        if let Some(name) = identity_header(line.name) {
             remove_received(edits, name);
         }
     }
-    if may_hide_fields(received) {
+    if may_hide_any(received) {
         IDENTITY_HEADERS.iter().for_each(|name| remove_received(edits, name));
     }
 }
 
-fn is_identity_header(received: &HeaderName) -> bool {
-    let dashed = || received.as_str().bytes().map(|byte| if byte == b'_' { b'-' } else { byte });
-    IDENTITY_HEADERS
-        .iter()
-        .any(|name| name.as_str().len() == received.as_str().len() && name.as_str().bytes().eq(dashed()))
+/// Returns the identity header of which a received name is a spelling.
+fn identity_header(received: &[u8]) -> Option<&'static HeaderName> {
+    let plain = || received.iter().map(|byte| if *byte == b'_' { b'-' } else { byte.to_ascii_lowercase() });
+    IDENTITY_HEADERS.into_iter().find(|name| name.as_str().len() == received.len() && name.as_str().bytes().eq(plain()))
 }
 
 /// Removes the values of a header that the client sent, in all spellings. Values that plugins have set remain.

@@ -102,7 +102,7 @@ impl Plugin for Rewrites {
     }
 
     fn header_filter(&self, exchange: &mut Exchange<'_>, head: &mut ResponseHead) {
-        let seen = exchange.request.headers.get("x-original").cloned();
+        let seen = exchange.request.header_map().get("x-original").cloned();
         head.headers.insert("x-seen", seen.unwrap_or(HeaderValue::from_static("nothing")));
         let stored = exchange.extensions.find::<StoredData>().map_or("", |stored| stored.0);
         head.headers.insert("x-noted", HeaderValue::from_static(stored));

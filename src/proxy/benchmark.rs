@@ -11,21 +11,18 @@ use http::Version;
 use http::header::HeaderValue;
 
 use crate::entity::syntax::path;
-use crate::http1::added::AddedHeaders;
 use crate::http1::edits::HeaderEdits;
 use crate::http1::fields::{HopByHop, RequestFields};
 use crate::http1::request::{HeadScan, RequestHead};
-use crate::http1::write::{OutgoingRequestHeaders, write_request};
+use crate::http1::write::write_request_line;
 use crate::http1::{HeadLimits, ParsedHead};
 use crate::proxy::exchange::request::admission::admit;
-use crate::proxy::exchange::request::forwarded::{ForwardedFacts, add_forwarded};
+use crate::proxy::exchange::request::forwarded::{ForwardedFacts, ForwardedHeaders, passed_fields};
 use crate::proxy::exchange::request::request_id::RequestId;
 use crate::snapshot::upstream_path::{self, RequestPath, UpstreamPath};
 
 /// Rewrites client request heads into upstream request heads. Reuses its buffers between heads, as a connection does.
 pub struct HeadRewriter {
-    /// The client's IP address.
-    peer: HeaderValue,
     /// The port of the listener.
     port: HeaderValue,
     via: HeaderValue,
@@ -40,7 +37,6 @@ pub struct HeadRewriter {
 impl Default for HeadRewriter {
     fn default() -> Self {
         Self {
-            peer: HeaderValue::from_static("127.0.0.1"),
             port: HeaderValue::from_static("8000"),
             via: HeaderValue::from_static(concat!("1.1 tidegate/", env!("CARGO_PKG_VERSION"))),
             request_id: RequestId(*b"0123456789abcdef0123456789abcdef"),
@@ -55,11 +51,12 @@ impl HeadRewriter {
     /// Returns the upstream request head for the client request head in `bytes`, with the first `stripped_len` bytes of
     /// the path removed. `None`: the request is invalid.
     pub fn rewrite(&mut self, bytes: &[u8], stripped_len: usize) -> Option<&[u8]> {
-        let ParsedHead::Complete(_) = self.head.parse(bytes, &HeadLimits::default(), &mut HeadScan::default()) else {
+        let ParsedHead::Complete(_) = self.head.parse_lazily(bytes, &HeadLimits::default(), &mut HeadScan::default())
+        else {
             return None;
         };
         let head = &self.head;
-        let fields = RequestFields::read(&head.headers, head.version).ok()?;
+        let fields = RequestFields::of(head.fields(), head.version).ok()?;
         let host = admit(head, fields.host_count).ok().filter(|_| head.version == Version::HTTP_11)?;
         let path = path::normalise(head.target.path());
         let request_path = RequestPath {
@@ -71,19 +68,17 @@ impl HeadRewriter {
         };
         let target = UpstreamPath::new(None, true, request_path)?;
         let localhost = IpAddr::V4(Ipv4Addr::LOCALHOST);
-        let hop_by_hop = HopByHop::new(&head.headers, &fields);
-        let mut added = AddedHeaders::default();
-        add_forwarded(
-            &mut added,
-            &head.headers,
+        let hop_by_hop = HopByHop::of(head.fields(), &fields);
+        let added = ForwardedHeaders::new(
+            head.fields(),
             &ForwardedFacts {
                 is_peer_trusted: false,
-                peer_value: &self.peer,
+                peer_text: b"127.0.0.1",
                 peer_ip: localhost,
                 client_ip: localhost,
                 is_tls: false,
                 port: &self.port,
-                host: host.value(),
+                host: host.0,
                 path: head.target.path(),
                 prefix: upstream_path::stripped_prefix(true, &path, stripped_len),
                 via: &self.via,
@@ -94,14 +89,9 @@ impl HeadRewriter {
         );
         self.out.clear();
         let edits = HeaderEdits::default();
-        let headers = OutgoingRequestHeaders {
-            map: &head.headers,
-            spelling: &head.spelling,
-            hop_by_hop: &hop_by_hop,
-            edits: &edits,
-            added: &added,
-        };
-        write_request(&mut self.out, &head.method, |out| target.write(out), &self.upstream_host, headers);
+        write_request_line(&mut self.out, &head.method, |out| target.write(out), &self.upstream_host);
+        passed_fields(&hop_by_hop, &edits, &|line| added.replaces(line)).write(&mut self.out, head);
+        added.write(&mut self.out);
         self.out.extend_from_slice(b"\r\n");
         Some(&self.out)
     }

@@ -65,7 +65,7 @@ impl GzipOptions {
 
     /// Whether the client of a request gets a response with these headers compressed.
     pub fn is_accepted(&self, request: &RequestHead, response: &HeaderMap, now: SystemTime) -> bool {
-        let headers = &request.headers;
+        let headers = request.header_map();
         request.version >= self.http_version
             && accepts_gzip(headers)
             && (!headers.contains_key(VIA) || self.allows_proxied(headers, response, now))

@@ -46,6 +46,11 @@ impl<'a> AffinityRequest<'a> {
     }
 }
 
+/// Whether `target_key` depends on the request.
+pub(crate) fn has_affinity(group: &UpstreamGroup) -> bool {
+    matches!(group.settings.pool.algorithm, Algorithm::StickySessions | Algorithm::ConsistentHashing)
+}
+
 /// Returns the key that determines the target of a request, and a `Set-Cookie` value if the client must store a new
 /// key. As in Kong, a request without the value that `hash_on` names has the hash of an empty text.
 pub fn target_key(request: &AffinityRequest<'_>, group: &UpstreamGroup) -> (TargetKey, Option<Box<HeaderValue>>) {

@@ -4,8 +4,6 @@
 //! Only `path_handling = v0` is implemented. Kong's default router accepts `v1` as well but treats it as `v0`. The
 //! query is forwarded unchanged; an empty one keeps its `?`.
 
-use std::borrow::Cow;
-
 use crate::entity::syntax::path;
 
 /// A request's path and query.
@@ -53,9 +51,9 @@ impl<'a> UpstreamPath<'a> {
             Some(path) => out.extend_from_slice(path),
             None => join(out, base, request.path, request.matched_len, strip),
         }
-        if let Cow::Owned(escaped) = path::escape(&out[start..]) {
-            out.truncate(start);
-            out.extend_from_slice(escaped.as_bytes());
+        if path::needs_escapes(&out[start..]) {
+            let unescaped = out.split_off(start);
+            path::escape_into(&unescaped, out);
         }
         if let Some(query) = request.query.filter(|query| !request.is_query_replaced || !query.is_empty()) {
             out.push(b'?');

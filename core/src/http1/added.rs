@@ -7,7 +7,7 @@
 use http::header::{HeaderMap, HeaderName, HeaderValue};
 use smallvec::SmallVec;
 
-use crate::http1::header_name::StaticHeaderName;
+use crate::http1::header_name::{StaticHeaderName, is_spelling_of};
 
 /// Number of headers stored without an allocation: the most that the gateway adds to a request. An ordinary request
 /// gets 10.
@@ -38,6 +38,7 @@ pub struct HeaderText<'a>(&'a [u8]);
 
 impl<'a> AddedValue<'a> {
     /// Returns the bytes as a value; `None` if they contain control characters other than tab.
+    #[inline]
     pub fn text(bytes: &'a [u8]) -> Option<Self> {
         // No early exit: the compiler can then vectorise the loop.
         let visible = bytes.iter().fold(true, |all, &byte| all & ((byte >= b' ') & (byte != 0x7f) | (byte == b'\t')));
@@ -45,6 +46,7 @@ impl<'a> AddedValue<'a> {
     }
 
     /// Returns the value to write; `None` if the header is removed.
+    #[inline]
     fn as_bytes(&self) -> Option<&[u8]> {
         match self {
             Self::Borrowed(value) => Some(value.as_bytes()),
@@ -69,12 +71,14 @@ impl<'a> AddedValue<'a> {
 
 impl<'a> AddedHeaders<'a> {
     /// Adds a header. Its name must not have been added before.
+    #[inline]
     pub fn push(&mut self, name: &'static StaticHeaderName, value: AddedValue<'a>) {
         self.bloom_filter |= name.bloom_bit;
         self.lines.push((name, value));
     }
 
     /// Adds a header. Replaces the value if the name was added before.
+    #[inline]
     pub fn set(&mut self, name: &'static StaticHeaderName, value: AddedValue<'a>) {
         if self.bloom_filter & name.bloom_bit != 0
             && let Some((_, old)) = self.lines.iter_mut().find(|(added, _)| added.header == name.header)
@@ -86,16 +90,25 @@ impl<'a> AddedHeaders<'a> {
     }
 
     /// Returns the Bloom filter of the added names; see `header_name::bloom_bit`.
+    #[inline]
     pub fn bloom_filter(&self) -> u64 {
         self.bloom_filter
     }
 
     /// Whether received headers of this name are replaced. `bloom_bit` is that of `name`.
     pub fn replaces(&self, name: &HeaderName, bloom_bit: u64) -> bool {
-        self.bloom_filter & bloom_bit != 0 && self.lines.iter().any(|(added, _)| added.header == *name)
+        self.replaces_spelled(name.as_str().as_bytes(), bloom_bit)
+    }
+
+    /// As `replaces`, for a name in any letter case.
+    #[inline]
+    pub fn replaces_spelled(&self, name: &[u8], bloom_bit: u64) -> bool {
+        let is_same = |added: &StaticHeaderName| is_spelling_of(name, added.lower.as_bytes());
+        self.bloom_filter & bloom_bit != 0 && self.lines.iter().any(|(added, _)| is_same(added))
     }
 
     /// Returns the headers to write.
+    #[inline]
     pub fn lines(&self) -> impl Iterator<Item = (&'static StaticHeaderName, &[u8])> {
         self.lines.iter().filter_map(|(name, value)| Some((*name, value.as_bytes()?)))
     }
@@ -122,14 +135,24 @@ pub fn append_to_list<'a, 'v>(
     existing: impl Iterator<Item = &'v HeaderValue>,
     value: &'a HeaderValue,
 ) -> AddedValue<'a> {
-    let mut line = Vec::new();
-    for before in existing {
-        line.extend_from_slice(before.as_bytes());
+    append_to_values(existing.map(HeaderValue::as_bytes), value)
+}
+
+/// As `append_to_list`, for the bytes of values.
+#[inline]
+pub fn append_to_values<'a, 'v>(
+    mut existing: impl Iterator<Item = &'v [u8]>,
+    value: &'a HeaderValue,
+) -> AddedValue<'a> {
+    let Some(first) = existing.next() else { return AddedValue::Borrowed(value) };
+    // `Bytes` takes over a full vector without another allocation.
+    let mut line = Vec::with_capacity(first.len() + ", ".len() + value.len());
+    line.extend_from_slice(first);
+    for later in existing {
         line.extend_from_slice(b", ");
+        line.extend_from_slice(later);
     }
-    if line.is_empty() {
-        return AddedValue::Borrowed(value);
-    }
+    line.extend_from_slice(b", ");
     line.extend_from_slice(value.as_bytes());
     let line = HeaderValue::from_maybe_shared(bytes::Bytes::from(line));
     line.map_or(AddedValue::Borrowed(value), AddedValue::Owned)

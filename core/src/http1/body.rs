@@ -6,10 +6,10 @@
 use http::HeaderMap;
 use smallvec::SmallVec;
 
+use crate::http1::FIELDS_MAX;
 use crate::http1::chunked::{Chunk, ChunkReader};
+use crate::http1::field_list::FieldList;
 use crate::http1::framing::Framing;
-use crate::http1::spelling::Spelling;
-use crate::http1::{FIELDS_MAX, field_lines};
 
 /// Maximum number of segments that are decoded before the caller consumes them. Further bytes stay undecoded in the
 /// buffer.
@@ -22,8 +22,11 @@ pub type Slices<'a> = SmallVec<[&'a [u8]; SEGMENTS_MAX]>;
 pub type Segments = SmallVec<[(u32, u32); SEGMENTS_MAX]>;
 
 /// Appends the slices of `buffer` at the positions `segments`.
+#[inline]
 pub fn slices_at<'a>(segments: &Segments, buffer: &'a [u8], into: &mut Slices<'a>) {
-    into.extend(segments.iter().filter_map(|(start, length)| buffer.get(*start as usize..(*start + *length) as usize)));
+    for (start, length) in segments {
+        into.push(buffer.get(*start as usize..(*start + *length) as usize).unwrap_or_default());
+    }
 }
 
 /// Decoder of one message body. The caller's buffer always starts with the first byte that was not consumed.
@@ -51,6 +54,7 @@ enum Remaining {
 }
 
 impl BodyDecoder {
+    #[inline]
     pub fn new(framing: Framing) -> Self {
         let rest = match framing {
             Framing::None | Framing::Length(0) => Remaining::Nothing,
@@ -105,11 +109,13 @@ impl BodyDecoder {
     }
 
     /// Number of bytes of decoded data that were not consumed.
+    #[inline]
     pub fn ready(&self) -> usize {
         self.ready
     }
 
     /// Appends the decoded data to `into`.
+    #[inline]
     pub fn slices<'a>(&self, buffer: &'a [u8], into: &mut Slices<'a>) {
         slices_at(&self.segments, buffer, into);
     }
@@ -117,11 +123,19 @@ impl BodyDecoder {
     /// Consumes `length` bytes of data. Returns the number of bytes that the caller must remove from the start of the
     /// buffer.
     #[must_use]
+    #[inline]
     pub fn consume(&mut self, length: usize) -> usize {
-        if self.decoded == 0 {
-            return 0;
+        if length >= self.ready {
+            self.segments.clear();
+            self.ready = 0;
+            return std::mem::take(&mut self.decoded);
         }
-        let mut left = length.min(self.ready) as u32;
+        self.consume_part(length)
+    }
+
+    /// As `consume`, for less than all data that is ready.
+    fn consume_part(&mut self, length: usize) -> usize {
+        let mut left = length as u32;
         self.ready -= left as usize;
         let mut used = 0;
         for (start, length) in &mut self.segments {
@@ -141,6 +155,7 @@ impl BodyDecoder {
     }
 
     /// Returns the number of bytes of the buffer that were decoded, including framing.
+    #[inline]
     pub fn decoded(&self) -> usize {
         self.decoded
     }
@@ -153,16 +168,19 @@ impl BodyDecoder {
     }
 
     /// Whether the whole body was decoded. `ready` bytes of it may not have been consumed yet.
+    #[inline]
     pub fn is_decoded(&self) -> bool {
         matches!(self.rest, Remaining::Nothing | Remaining::Trailers(_))
     }
 
     /// Whether neither data nor trailers follow the data that is ready.
+    #[inline]
     pub fn is_last(&self) -> bool {
         matches!(self.rest, Remaining::Nothing)
     }
 
     /// Whether the whole body was decoded and consumed.
+    #[inline]
     pub fn is_ended(&self) -> bool {
         self.ready == 0 && self.is_decoded()
     }
@@ -187,6 +205,7 @@ impl BodyDecoder {
 
     /// Returns the number of bytes that were not consumed, including those not yet received. `None` if the length is
     /// unknown.
+    #[inline]
     pub fn remaining(&self) -> Option<u64> {
         match self.rest {
             Remaining::Nothing | Remaining::Trailers(_) => Some(self.ready as u64),
@@ -197,20 +216,27 @@ impl BodyDecoder {
 
     /// Returns the trailer fields after the end of the body; a second call returns `None`. Leaves out fields that are
     /// not allowed in trailers. If one line is invalid, all trailers are dropped.
+    #[inline]
     pub fn take_trailers(&mut self) -> Option<HeaderMap> {
-        let Remaining::Trailers(lines) = std::mem::replace(&mut self.rest, Remaining::Nothing) else { return None };
-        let mut parsed = vec![httparse::EMPTY_HEADER; FIELDS_MAX];
-        let Ok(httparse::Status::Complete((_, parsed))) = httparse::parse_headers(&lines, &mut parsed) else {
-            return None;
-        };
-        let (mut map, mut spelling) = (HeaderMap::new(), Spelling::default());
-        let text = bytes::Bytes::copy_from_slice(&lines);
-        field_lines::read_fields(&lines, text, parsed, &mut map, &mut spelling)?;
-        for name in FORBIDDEN_TRAILERS {
-            map.remove(name);
+        match std::mem::replace(&mut self.rest, Remaining::Nothing) {
+            Remaining::Trailers(lines) => parse_trailers(&lines),
+            _ => None,
         }
-        (!map.is_empty()).then_some(map)
     }
+}
+
+fn parse_trailers(lines: &[u8]) -> Option<HeaderMap> {
+    let mut parsed = vec![httparse::EMPTY_HEADER; FIELDS_MAX];
+    let Ok(httparse::Status::Complete((_, parsed))) = httparse::parse_headers(lines, &mut parsed) else {
+        return None;
+    };
+    let mut list = FieldList::default();
+    list.read(lines, parsed)?;
+    let mut map = list.to_map();
+    for name in FORBIDDEN_TRAILERS {
+        map.remove(name);
+    }
+    (!map.is_empty()).then_some(map)
 }
 
 /// Fields that are not allowed in trailers, because a recipient needs them before the body: framing, routing,

@@ -5,7 +5,8 @@
 use http::header::{HeaderMap, HeaderName, HeaderValue};
 use smallvec::SmallVec;
 
-use crate::http1::header_name::bloom_bit;
+use crate::http1::head_fields::HeadFields;
+use crate::http1::header_name::{bloom_bit, is_spelling_of};
 
 /// Number of changes stored without an allocation; an authentication plugin makes this many.
 const INLINE_EDITS: usize = 6;
@@ -37,12 +38,14 @@ enum Replaces {
 }
 
 impl HeaderEdits {
+    #[inline]
     pub fn clear(&mut self) {
         self.edits.clear();
         self.bloom_filter = 0;
     }
 
     /// Returns the Bloom filter of all changed names; see `header_name::bloom_bit`.
+    #[inline]
     pub fn bloom_filter(&self) -> u64 {
         self.bloom_filter
     }
@@ -85,11 +88,18 @@ impl HeaderEdits {
 
     /// Whether received headers of this name are replaced or removed. `bloom_bit` is that of `name`.
     pub fn replaces(&self, name: &HeaderName, bloom_bit: u64) -> bool {
+        self.replaces_spelled(name.as_str().as_bytes(), bloom_bit)
+    }
+
+    /// As `replaces`, for a name in any letter case.
+    #[inline]
+    pub fn replaces_spelled(&self, name: &[u8], bloom_bit: u64) -> bool {
         // The bit depends on the length and the first letter, so it is the same for all spellings.
         self.bloom_filter & bloom_bit != 0 && self.edits.iter().any(|edit| edit.replaces(name))
     }
 
     /// Returns the headers that are added or replace others.
+    #[inline]
     pub fn lines(&self) -> impl Iterator<Item = (&HeaderName, &HeaderValue)> {
         self.edits.iter().filter_map(|edit| Some((&edit.name, edit.value.as_ref()?)))
     }
@@ -116,24 +126,38 @@ impl HeaderEdits {
         let own = (!is_replaced).then(|| original.get_all(name).iter());
         own.into_iter().flatten().chain(self.lines().filter(move |(other, _)| *other == name).map(|(_, value)| value))
     }
+
+    /// As `values`, for fields in any form.
+    #[inline]
+    pub fn field_values<'a>(
+        &'a self,
+        original: HeadFields<'a>,
+        name: &'a HeaderName,
+    ) -> impl Iterator<Item = &'a [u8]> {
+        let bloom_bit = bloom_bit(name.as_str().as_bytes());
+        let edits = if self.bloom_filter & bloom_bit == 0 { &[] } else { &self.edits[..] };
+        let is_replaced = edits.iter().any(|edit| edit.replaces(name.as_str().as_bytes()));
+        let set = edits.iter().filter(move |edit| edit.name == *name).filter_map(|edit| edit.value.as_ref());
+        original.values(name).filter(move |_| !is_replaced).chain(set.map(HeaderValue::as_bytes))
+    }
 }
 
 impl HeaderEdit {
-    fn replaces(&self, received: &HeaderName) -> bool {
+    /// `received`: a name in any letter case.
+    fn replaces(&self, received: &[u8]) -> bool {
+        let name = self.name.as_str().as_bytes();
         match self.replaces {
             Replaces::None => false,
-            Replaces::Name => self.name == *received,
-            Replaces::AllSpellings => {
-                self.name == *received || is_other_spelling(received.as_str(), self.name.as_str())
-            }
+            Replaces::Name => is_spelling_of(received, name),
+            Replaces::AllSpellings => is_any_spelling(received, name),
         }
     }
 }
 
-/// Whether `received` differs from `name` only by underscores in place of hyphens.
-fn is_other_spelling(received: &str, name: &str) -> bool {
-    let is_same = |(one, other): (u8, u8)| one == other || (one == b'_' && other == b'-');
-    received.len() == name.len() && received.bytes().zip(name.bytes()).all(is_same)
+/// Whether `received` differs from `name` at most by its letter case, and by underscores in place of hyphens.
+fn is_any_spelling(received: &[u8], name: &[u8]) -> bool {
+    let is_same = |(one, other): (&u8, &u8)| one.to_ascii_lowercase() == *other || (*one == b'_' && *other == b'-');
+    received.len() == name.len() && received.iter().zip(name).all(is_same)
 }
 
 #[cfg(test)]

@@ -1,13 +1,12 @@
 //! Reads the request header fields that control the body's framing and the connection.
 
 use http::Version;
-use http::header::{
-    CONNECTION, CONTENT_LENGTH, EXPECT, HOST, HeaderMap, HeaderName, HeaderValue, TE, TRANSFER_ENCODING, UPGRADE,
-};
+use http::header::{CONNECTION, HeaderMap, HeaderName, HeaderValue};
 use smallvec::SmallVec;
 
 use crate::http1::framing::Framing;
-use crate::http1::header_name::{StaticHeaderName, bloom_bit};
+use crate::http1::head_fields::HeadFields;
+use crate::http1::header_name::{NameSet, StaticHeaderName, bloom_bit, is_spelling_of};
 use crate::http1::{InvalidHead, parse_decimal};
 
 /// Values of the framing and connection fields of one request. All fields are read in one pass.
@@ -41,33 +40,39 @@ impl RequestFields {
     /// Reads the fields of a request. Rejects framing that two servers could read differently (RFC 9112 §6.1 and §6.3).
     /// nginx, too, rejects `Content-Length` together with `Transfer-Encoding`.
     pub fn read(headers: &HeaderMap, version: Version) -> Result<Self, InvalidHead> {
+        Self::of(HeadFields::Mapped(headers), version)
+    }
+
+    /// As `read`, for fields in any form.
+    pub fn of(headers: HeadFields<'_>, version: Version) -> Result<Self, InvalidHead> {
         let (mut fields, mut upgrades, mut lists_upgrade) = (Self::default(), 0, false);
-        for (name, value) in headers {
-            fields.bloom_filter |= bloom_bit(name.as_str().as_bytes());
-            match *name {
-                HOST => fields.host_count += 1,
-                CONTENT_LENGTH => {
-                    let length =
-                        parse_decimal(value.as_bytes()).ok_or(InvalidHead::Malformed("invalid Content-Length"))?;
-                    if fields.content_length.replace(length).is_some() {
-                        return Err(InvalidHead::Malformed("more than one Content-Length"));
-                    }
+        for line in headers.lines() {
+            fields.bloom_filter |= line.bloom_bit;
+            if HOP_BY_HOP.bloom_filter() & line.bloom_bit == 0 {
+                continue;
+            }
+            let value = line.value;
+            if line.is("host") {
+                fields.host_count += 1;
+            } else if line.is("content-length") {
+                let length = parse_decimal(value).ok_or(InvalidHead::Malformed("invalid Content-Length"))?;
+                if fields.content_length.replace(length).is_some() {
+                    return Err(InvalidHead::Malformed("more than one Content-Length"));
                 }
-                TRANSFER_ENCODING => {
-                    let is_known = value.as_bytes().eq_ignore_ascii_case(b"chunked") && version == Version::HTTP_11;
-                    if !is_known || std::mem::replace(&mut fields.chunked, true) {
-                        return Err(InvalidHead::Malformed("unsupported Transfer-Encoding"));
-                    }
+            } else if line.is("transfer-encoding") {
+                let is_known = value.eq_ignore_ascii_case(b"chunked") && version == Version::HTTP_11;
+                if !is_known || std::mem::replace(&mut fields.chunked, true) {
+                    return Err(InvalidHead::Malformed("unsupported Transfer-Encoding"));
                 }
-                CONNECTION => lists_upgrade |= fields.read_connection(value),
-                UPGRADE => {
-                    fields.upgrades_to_websocket |=
-                        upgrades == 0 && value.as_bytes().eq_ignore_ascii_case(b"websocket");
-                    upgrades += 1;
-                }
-                TE => fields.accepts_trailers |= list_contains(value, b"trailers"),
-                EXPECT => fields.expects_continue |= value.as_bytes().eq_ignore_ascii_case(b"100-continue"),
-                _ => {}
+            } else if line.is("connection") {
+                lists_upgrade |= fields.read_connection(value);
+            } else if line.is("upgrade") {
+                fields.upgrades_to_websocket |= upgrades == 0 && value.eq_ignore_ascii_case(b"websocket");
+                upgrades += 1;
+            } else if line.is("te") {
+                fields.accepts_trailers |= has_member(value, b"trailers");
+            } else if line.is("expect") {
+                fields.expects_continue |= value.eq_ignore_ascii_case(b"100-continue");
             }
         }
         if fields.chunked && fields.content_length.is_some() {
@@ -78,9 +83,9 @@ impl RequestFields {
     }
 
     /// Reads a `Connection` field. Returns whether it lists `upgrade`.
-    fn read_connection(&mut self, value: &HeaderValue) -> bool {
+    fn read_connection(&mut self, value: &[u8]) -> bool {
         let mut lists_upgrade = false;
-        for token in list_members(value) {
+        for token in members(value) {
             if token.eq_ignore_ascii_case(b"close") {
                 self.close = true;
             } else if token.eq_ignore_ascii_case(b"keep-alive") {
@@ -95,11 +100,13 @@ impl RequestFields {
     }
 
     /// Whether the request may have a field of this name. `false` is certain; `true` must be confirmed by a search.
+    #[inline]
     pub fn may_have(&self, name: &StaticHeaderName) -> bool {
         self.bloom_filter & name.bloom_bit != 0
     }
 
     /// Returns the framing of the body. A request without a length has no body (RFC 9112 §6.3).
+    #[inline]
     pub fn framing(&self) -> Framing {
         match self.content_length {
             _ if self.chunked => Framing::Chunked,
@@ -109,11 +116,13 @@ impl RequestFields {
     }
 
     /// Whether the request declares a body, possibly an empty one.
+    #[inline]
     pub fn announces_body(&self) -> bool {
         self.chunked || self.content_length.is_some()
     }
 
     /// Whether the client asks to close the connection after the response.
+    #[inline]
     pub fn wants_close(&self, version: Version) -> bool {
         self.close || (version < Version::HTTP_11 && !self.keep_alive)
     }
@@ -132,8 +141,9 @@ pub struct HopByHop {
     bloom_filter: u64,
 }
 
-/// Request fields that are never forwarded as received. The gateway writes some of them itself.
-const HOP_BY_HOP: [&str; 10] = [
+/// Request fields that are never forwarded as received. The gateway writes some of them itself. They include all that
+/// `RequestFields` reads.
+const HOP_BY_HOP: NameSet = NameSet::new(&[
     "connection",
     "content-length",
     "expect",
@@ -144,24 +154,21 @@ const HOP_BY_HOP: [&str; 10] = [
     "te",
     "transfer-encoding",
     "upgrade",
-];
-
-/// Bloom filter of `HOP_BY_HOP`.
-const HOP_BY_HOP_FILTER: u64 = {
-    let (mut bloom_filter, mut index) = (0, 0);
-    while index < HOP_BY_HOP.len() {
-        bloom_filter |= bloom_bit(HOP_BY_HOP[index].as_bytes());
-        index += 1;
-    }
-    bloom_filter
-};
+]);
 
 impl HopByHop {
     /// Returns the names for a request with these headers.
     pub fn new(headers: &HeaderMap, fields: &RequestFields) -> Self {
-        let mut hop = Self { listed: SmallVec::new(), bloom_filter: HOP_BY_HOP_FILTER };
+        Self::of(HeadFields::Mapped(headers), fields)
+    }
+
+    /// As `new`, for fields in any form.
+    #[inline]
+    pub fn of(headers: HeadFields<'_>, fields: &RequestFields) -> Self {
+        let mut hop = Self { listed: SmallVec::new(), bloom_filter: HOP_BY_HOP.bloom_filter() };
         if fields.lists_field_names {
-            let names = headers.get_all(CONNECTION).iter().flat_map(list_members);
+            let connection = CONNECTION;
+            let names = headers.values(&connection).flat_map(members);
             for name in names.filter_map(|token| HeaderName::from_bytes(token).ok()) {
                 hop.bloom_filter |= bloom_bit(name.as_str().as_bytes());
                 hop.listed.push(name);
@@ -177,13 +184,25 @@ impl HopByHop {
 
     /// Whether the field is not forwarded. `bloom_bit` is that of `name`.
     pub fn contains(&self, name: &HeaderName, bloom_bit: u64) -> bool {
-        self.bloom_filter & bloom_bit != 0 && (HOP_BY_HOP.contains(&name.as_str()) || self.listed.contains(name))
+        self.contains_spelled(name.as_str().as_bytes(), bloom_bit)
+    }
+
+    /// As `contains`, for a name in any letter case.
+    #[inline]
+    pub(super) fn contains_spelled(&self, name: &[u8], bloom_bit: u64) -> bool {
+        let is_listed = || self.listed.iter().any(|listed| is_spelling_of(name, listed.as_str().as_bytes()));
+        self.bloom_filter & bloom_bit != 0 && (HOP_BY_HOP.contains(name, bloom_bit) || is_listed())
     }
 }
 
 /// Whether a comma-separated list contains a token. Ignores case and parameters (`;q=0.5`).
 pub fn list_contains(value: &HeaderValue, token: &[u8]) -> bool {
-    list_members(value).any(|found| {
+    has_member(value.as_bytes(), token)
+}
+
+/// As `list_contains`, for the bytes of a value.
+pub fn has_member(value: &[u8], token: &[u8]) -> bool {
+    members(value).any(|found| {
         let bare = found.split(|&byte| byte == b';').next().unwrap_or_default();
         bare.trim_ascii().eq_ignore_ascii_case(token)
     })
@@ -191,5 +210,10 @@ pub fn list_contains(value: &HeaderValue, token: &[u8]) -> bool {
 
 /// Returns the members of a comma-separated list.
 pub fn list_members(value: &HeaderValue) -> impl Iterator<Item = &[u8]> {
-    value.as_bytes().split(|&byte| byte == b',').map(<[u8]>::trim_ascii).filter(|token| !token.is_empty())
+    members(value.as_bytes())
+}
+
+/// As `list_members`, for the bytes of a value.
+pub fn members(value: &[u8]) -> impl Iterator<Item = &[u8]> {
+    value.split(|&byte| byte == b',').map(<[u8]>::trim_ascii).filter(|token| !token.is_empty())
 }

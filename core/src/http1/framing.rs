@@ -3,9 +3,10 @@
 //! Contradictory framing in a response is rejected. Otherwise bytes of one response could be taken for the next
 //! response on the same connection.
 
-use http::header::{CONTENT_LENGTH, HeaderMap, HeaderValue, TRANSFER_ENCODING};
+use http::header::{CONTENT_LENGTH, HeaderMap, HeaderValue};
 use http::{StatusCode, Version};
 
+use crate::http1::head_fields::HeadFieldsMut;
 use crate::http1::parse_decimal;
 use crate::http1::response::ResponseHead;
 
@@ -29,16 +30,15 @@ impl Framing {
         if to_head || is_bodiless(head.status) {
             return Ok(Self::None);
         }
-        // A single pass over all fields is faster than two lookups.
         let (mut coding, mut length) = (None, Ok(None));
-        for (name, value) in &head.headers {
-            if *name == TRANSFER_ENCODING {
-                let is_known = value.as_bytes().eq_ignore_ascii_case(b"chunked") && head.version > Version::HTTP_10;
-                if !is_known || coding.replace(value).is_some() {
+        for line in head.fields().lines() {
+            if line.is("transfer-encoding") {
+                let is_known = line.value.eq_ignore_ascii_case(b"chunked") && head.version > Version::HTTP_10;
+                if !is_known || coding.replace(line.value).is_some() {
                     return Err("unsupported Transfer-Encoding");
                 }
-            } else if *name == CONTENT_LENGTH {
-                length = match (length, parse_decimal(value.as_bytes())) {
+            } else if line.is("content-length") {
+                length = match (length, parse_decimal(line.value)) {
                     (Ok(before), Some(stated)) if before.is_none_or(|before| before == stated) => Ok(Some(stated)),
                     (Ok(_), Some(_)) => Err("conflicting Content-Length"),
                     (before, _) => before.and(Err("invalid Content-Length")),
@@ -54,11 +54,16 @@ impl Framing {
     /// Makes `Content-Length` agree with this framing: removes the field if the length is not known in advance or the
     /// status forbids it, and replaces repeated fields by one.
     pub fn correct_content_length(self, status: StatusCode, headers: &mut HeaderMap) {
+        self.correct_length_field(status, HeadFieldsMut::Mapped(headers));
+    }
+
+    /// As `correct_content_length`, for fields in any form.
+    pub fn correct_length_field(self, status: StatusCode, mut fields: HeadFieldsMut<'_>) {
         match self {
-            Self::Chunked | Self::UntilClose => drop(headers.remove(CONTENT_LENGTH)),
-            Self::None if status == StatusCode::NO_CONTENT => drop(headers.remove(CONTENT_LENGTH)),
-            Self::Length(length) if repeats_length(headers) => {
-                headers.insert(CONTENT_LENGTH, HeaderValue::from(length));
+            Self::Chunked | Self::UntilClose => fields.remove(&CONTENT_LENGTH),
+            Self::None if status == StatusCode::NO_CONTENT => fields.remove(&CONTENT_LENGTH),
+            Self::Length(length) if fields.get().is_repeated(&CONTENT_LENGTH) => {
+                fields.set(&CONTENT_LENGTH, &HeaderValue::from(length));
             }
             Self::Length(_) | Self::None => {}
         }
@@ -66,13 +71,9 @@ impl Framing {
 }
 
 /// Whether responses with this status never have a body (RFC 9110 §6.4.1).
+#[inline]
 pub fn is_bodiless(status: StatusCode) -> bool {
     matches!(status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED)
-}
-
-fn repeats_length(headers: &HeaderMap) -> bool {
-    let repeats_any = headers.len() > headers.keys_len();
-    repeats_any && headers.get_all(CONTENT_LENGTH).iter().nth(1).is_some()
 }
 
 #[cfg(test)]

@@ -1,13 +1,13 @@
 //! The memory of message heads: a reusable buffer for their text, and the size of their parsed fields.
 
-use std::ops::Range;
-
 use bytes::{Bytes, BytesMut};
 use http::HeaderMap;
 
 /// Maximum length in bytes of a head that is copied into the reusable buffer. A longer head gets its own allocation, so
 /// that one large message does not enlarge the buffer for good.
-const REUSED_BYTES_MAX: usize = 2 * 1024;
+pub(super) const REUSED_BYTES_MAX: usize = 2 * 1024;
+/// Maximum number of fields of a head whose memory is kept for the next message.
+pub(super) const REUSED_FIELDS_MAX: usize = 64;
 /// Memory in bytes of one entry of a header map, including its slot in the hash table. `http::HeaderMap` reserves more
 /// entries than it has fields.
 const FIELD_BYTES: usize = 110;
@@ -36,10 +36,22 @@ impl HeadMemory {
     }
 }
 
-/// Returns the position of `part` in `whole`. `part` must be a subslice of `whole`.
-pub(crate) fn range_in(whole: &[u8], part: &[u8]) -> Range<usize> {
-    let start = part.as_ptr().addr().saturating_sub(whole.as_ptr().addr()).min(whole.len());
-    start..(start + part.len()).min(whole.len())
+/// Whether the map needs so little memory that it can be kept for the next message.
+#[inline]
+pub(super) fn is_small(map: &HeaderMap) -> bool {
+    // The capacity does not include the values of repeated fields.
+    map.capacity() <= REUSED_FIELDS_MAX && map.len() <= REUSED_FIELDS_MAX
+}
+
+/// Removes all fields. Frees the memory of a large map.
+#[inline]
+pub(super) fn clear_map(map: &mut HeaderMap) {
+    if !is_small(map) {
+        *map = HeaderMap::new();
+    } else if !map.is_empty() {
+        // Resets the whole hash index, also that of an empty map.
+        map.clear();
+    }
 }
 
 /// Returns the estimated memory in bytes of a decoded header list.
@@ -47,6 +59,12 @@ pub fn header_list_bytes(headers: &HeaderMap) -> usize {
     let text: usize = headers.iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
     let repeated = headers.len() - headers.keys_len();
     text + headers.capacity() * FIELD_BYTES + repeated * REPEATED_FIELD_BYTES
+}
+
+/// Returns the estimated memory in bytes of a head of `length` bytes with a number of fields, if a map is filled from it.
+pub fn mapped_head_bytes(length: usize, fields: usize) -> usize {
+    // The list and the map each have the text. A map that has grown is at least half full.
+    2 * length + fields * (size_of::<[u64; 3]>() + 2 * FIELD_BYTES)
 }
 
 #[cfg(test)]

@@ -44,32 +44,71 @@ pub use header_name;
 ///
 /// A set of names stores the bitwise OR of its members' bits. If a name's bit is missing there, the name is not in the
 /// set, and the search is skipped.
+#[inline]
 pub const fn bloom_bit(name: &[u8]) -> u64 {
     let first = if name.is_empty() { 0 } else { name[0] | 0x20 };
     1 << ((name.len() + 29 * first as usize) % 64)
 }
 
-/// Whether `text` is the name `lower` in any letter case. Compares eight bytes at a time, because this function runs
-/// for every forwarded header.
-pub(crate) fn is_spelling_of(text: &[u8], lower: &[u8]) -> bool {
-    if text.len() != lower.len() {
-        return false;
-    }
-    let (Some(text_start), Some(text_end)) = (text.first_chunk(), text.last_chunk()) else {
-        return text.eq_ignore_ascii_case(lower);
-    };
-    let (Some(lower_start), Some(lower_end)) = (lower.first_chunk(), lower.last_chunk()) else { return false };
-    let is_equal = |text: &[u8; 8], lower: &[u8; 8]| to_lowercase(*text) == u64::from_ne_bytes(*lower);
-    let between = || 8..text.len() - 8;
-    is_equal(text_start, lower_start)
-        && is_equal(text_end, lower_end)
-        && (text.len() <= 16 || text[between()].eq_ignore_ascii_case(&lower[between()]))
+/// A few names in lower case that are known at compile time.
+#[derive(Debug)]
+pub struct NameSet {
+    names: &'static [&'static str],
+    bloom_filter: u64,
 }
 
-/// Returns the bytes as one integer, with the ASCII letters in lower case.
-const fn to_lowercase(text: [u8; 8]) -> u64 {
+impl NameSet {
+    pub const fn new(names: &'static [&'static str]) -> Self {
+        let (mut bloom_filter, mut index) = (0, 0);
+        while index < names.len() {
+            bloom_filter |= bloom_bit(names[index].as_bytes());
+            index += 1;
+        }
+        Self { names, bloom_filter }
+    }
+
+    #[inline]
+    pub const fn bloom_filter(&self) -> u64 {
+        self.bloom_filter
+    }
+
+    /// Whether the set has `name`, in any letter case. `bloom_bit` is that of `name`.
+    #[inline]
+    pub fn contains(&self, name: &[u8], bloom_bit: u64) -> bool {
+        self.bloom_filter & bloom_bit != 0 && self.names.iter().any(|lower| is_spelling_of(name, lower.as_bytes()))
+    }
+}
+
+/// Whether `text` is the name `lower` in any letter case. Compares eight bytes at a time, because this function runs
+/// for every forwarded header.
+///
+/// Always inlined: with a constant name, a few instructions remain.
+#[inline(always)]
+pub fn is_spelling_of(text: &[u8], lower: &[u8]) -> bool {
+    let is_equal =
+        |text: &[u8; 8], lower: &[u8; 8]| to_lowercase(u64::from_ne_bytes(*text)) == u64::from_ne_bytes(*lower);
+    if text.len() != lower.len() {
+        false
+    } else if let Some((text_end, lower_end)) = text.last_chunk().zip(lower.last_chunk()) {
+        let mut words = text.as_chunks().0.iter().zip(lower.as_chunks().0);
+        is_equal(text_end, lower_end) && words.all(|(text, lower)| is_equal(text, lower))
+    } else if let Some((text, lower)) = both_ends(text).zip(both_ends(lower)) {
+        to_lowercase(text) == lower
+    } else {
+        text.eq_ignore_ascii_case(lower)
+    }
+}
+
+/// Returns the first and the last four bytes, which cover a name of four to seven.
+#[inline]
+fn both_ends(name: &[u8]) -> Option<u64> {
+    Some(u64::from(u32::from_ne_bytes(*name.first_chunk()?)) << 32 | u64::from(u32::from_ne_bytes(*name.last_chunk()?)))
+}
+
+/// Converts the ASCII letters among eight bytes to lower case.
+#[inline]
+const fn to_lowercase(word: u64) -> u64 {
     const EACH_BYTE: u64 = 0x0101_0101_0101_0101;
-    let word = u64::from_ne_bytes(text);
     let seven_bits = word & (0x7f * EACH_BYTE);
     // These sums have the high bit set in each byte that is at least `A`, and in each that is greater than `Z`.
     let from_a = seven_bits + (0x80 - b'A' as u64) * EACH_BYTE;
@@ -110,7 +149,7 @@ mod tests {
 
     #[test]
     fn only_letters_are_compared_without_their_case() {
-        for lower in ["te", "x-real-ip", "accept-encoding", "x-forwarded-for-client"] {
+        for lower in ["te", "host", "upgrade", "x-real-ip", "accept-encoding", "x-forwarded-for-client"] {
             assert!(is_spelling_of(lower.to_uppercase().as_bytes(), lower.as_bytes()), "{lower}");
             for position in 0..lower.len() {
                 for byte in 0..=255_u8 {

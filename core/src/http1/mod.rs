@@ -10,9 +10,10 @@ pub mod added;
 pub mod body;
 pub mod chunked;
 pub mod edits;
-mod field_lines;
+pub mod field_list;
 pub mod fields;
 pub mod framing;
+pub mod head_fields;
 pub mod head_memory;
 pub mod header_name;
 pub mod request;
@@ -60,6 +61,18 @@ pub enum InvalidHead {
 }
 
 impl InvalidHead {
+    fn of(error: httparse::Error) -> Self {
+        Self::Malformed(match error {
+            httparse::Error::HeaderName => "invalid field name",
+            httparse::Error::HeaderValue => "invalid field value",
+            httparse::Error::NewLine => "invalid line end",
+            httparse::Error::Status => "invalid status",
+            httparse::Error::Token => "invalid token",
+            httparse::Error::TooManyHeaders => "too many fields",
+            httparse::Error::Version => "invalid HTTP version",
+        })
+    }
+
     /// Returns the reason for logs.
     pub fn reason(self) -> &'static str {
         match self {
@@ -82,6 +95,7 @@ pub enum ParsedHead {
 }
 
 /// Parses a decimal number that consists of digits only, without a sign or blanks. Returns `None` on overflow.
+#[inline]
 pub fn parse_decimal(text: &[u8]) -> Option<u64> {
     let digit = |byte: &u8| byte.is_ascii_digit().then(|| u64::from(byte - b'0'));
     let append = |number: u64, byte| number.checked_mul(10)?.checked_add(digit(byte)?);

@@ -1,13 +1,16 @@
 //! Parses request heads.
 
+use std::sync::OnceLock;
+
 use bytes::Bytes;
 use http::header::HeaderMap;
 use http::{Method, Version};
 use httparse::Status;
 use memchr::{memchr, memchr_iter};
 
-use crate::http1::field_lines::{clear_fields, invalid_head, is_small, read_fields};
-use crate::http1::head_memory::{HeadMemory, range_in};
+use crate::http1::field_list::FieldList;
+use crate::http1::head_fields::{HeadFields, HeadFieldsMut};
+use crate::http1::head_memory::{HeadMemory, clear_map, is_small};
 use crate::http1::spelling::Spelling;
 use crate::http1::target::RequestTarget;
 use crate::http1::{FIELDS_MAX, HeadLimits, InvalidHead, ParsedHead, is_token};
@@ -23,8 +26,14 @@ pub struct RequestHead {
     pub method: Method,
     pub target: RequestTarget,
     pub version: Version,
+    /// After `parse_lazily`, this map is empty until `fill_map` is called. `fields` and `header_map` always have all.
     pub headers: HeaderMap,
+    /// Set by `parse`.
     pub spelling: Spelling,
+    /// The fields after `parse_lazily`.
+    list: FieldList,
+    /// The result of `header_map` while `headers` is not filled.
+    requested_map: OnceLock<HeaderMap>,
     memory: HeadMemory,
 }
 
@@ -40,29 +49,85 @@ pub struct HeadScan {
 
 impl RequestHead {
     /// Whether the head needs so little memory that it can be kept for another request.
+    #[inline]
     pub fn is_small(&self) -> bool {
-        is_small(&self.headers)
+        self.list.is_small() && is_small(&self.headers)
     }
 
     /// Clears the head for the next request. Frees memory that an unusually large head needed.
     pub fn clear(&mut self) {
-        clear_fields(&mut self.headers);
-        self.target = RequestTarget::default();
-        self.spelling.clear();
+        self.clear_maps();
+        self.list.clear();
+        self.target.clear();
+        if self.spelling.0.has_head() {
+            self.spelling.0.clear();
+        }
+    }
+
+    #[inline]
+    fn clear_maps(&mut self) {
+        clear_map(&mut self.headers);
+        self.requested_map.take();
     }
 
     /// Returns a copy of this head with `headers` in place of its own.
     #[must_use]
     pub fn with_headers(&self, headers: HeaderMap) -> Self {
-        let mut head = self.clone();
-        head.headers = headers;
-        head
+        let (method, target, spelling) = (self.method.clone(), self.target.clone(), self.spelling.clone());
+        Self { method, target, version: self.version, headers, spelling, ..Self::default() }
+    }
+
+    /// Returns the header fields, without building a map.
+    #[inline]
+    pub fn fields(&self) -> HeadFields<'_> {
+        if self.list.has_head() { HeadFields::Listed(&self.list) } else { HeadFields::Mapped(&self.headers) }
+    }
+
+    /// Returns the header fields for changes. After `parse_lazily`, this undoes `fill_map`.
+    pub fn fields_mut(&mut self) -> HeadFieldsMut<'_> {
+        if !self.list.has_head() {
+            return HeadFieldsMut::Mapped(&mut self.headers);
+        }
+        self.clear_maps();
+        HeadFieldsMut::Listed(&mut self.list)
+    }
+
+    /// Returns the header fields as a map. Builds one if `headers` is not filled.
+    pub fn header_map(&self) -> &HeaderMap {
+        if self.lacks_map() { self.requested_map.get_or_init(|| self.list.to_map()) } else { &self.headers }
+    }
+
+    /// Fills `headers`, if `parse_lazily` has left it empty.
+    pub fn fill_map(&mut self) {
+        if !self.lacks_map() {
+            return;
+        }
+        match self.requested_map.take() {
+            Some(map) => self.headers = map,
+            None => self.list.append_to(&mut self.headers, &self.memory.copy(self.list.text())),
+        }
+    }
+
+    fn lacks_map(&self) -> bool {
+        self.list.has_head() && self.headers.is_empty()
     }
 
     /// Parses the head at the start of `bytes`. The caller has to remove empty lines before the head first, with
     /// `skip_empty_lines`.
     /// `self` is valid only after `ParsedHead::Complete`. Pass the same `scan` on each call for the same head.
     pub fn parse(&mut self, bytes: &[u8], limits: &HeadLimits, scan: &mut HeadScan) -> ParsedHead {
+        let parsed = self.parse_lazily(bytes, limits, scan);
+        if let ParsedHead::Complete(_) = parsed {
+            self.fill_map();
+            // The caller may change the map, so the list stands only for the spelling.
+            std::mem::swap(&mut self.list, &mut self.spelling.0);
+            self.list.clear();
+        }
+        parsed
+    }
+
+    /// As `parse`, but leaves `headers` empty, which saves most of the cost of each field.
+    pub fn parse_lazily(&mut self, bytes: &[u8], limits: &HeadLimits, scan: &mut HeadScan) -> ParsedHead {
         if scan.scanned > 0 && !scan.scan_for_end(bytes) {
             return scan.check_limits(bytes, limits);
         }
@@ -91,6 +156,7 @@ impl RequestHead {
 
     /// Parses every head that httparse's request parser did not accept: incomplete and invalid heads, heads with many
     /// fields, and targets that are not UTF-8.
+    #[cold]
     fn parse_slow(&mut self, bytes: &[u8], limits: &HeadLimits) -> ParsedHead {
         let line = match RequestLine::parse(bytes, limits) {
             Ok(Some(line)) => line,
@@ -102,7 +168,7 @@ impl RequestHead {
             Ok(Status::Complete((length, fields))) => self.fill(bytes, &line, line.length + length, fields, limits),
             Ok(Status::Partial) => ParsedHead::Partial,
             Err(httparse::Error::TooManyHeaders) => ParsedHead::Invalid(InvalidHead::TooLarge),
-            Err(error) => ParsedHead::Invalid(invalid_head(error)),
+            Err(error) => ParsedHead::Invalid(InvalidHead::of(error)),
         }
     }
 
@@ -118,17 +184,17 @@ impl RequestHead {
         if let Some(invalid) = exceeded_limit(bytes, line, length, limits) {
             return ParsedHead::Invalid(invalid);
         }
-        let text = self.memory.copy(&bytes[..length]);
         let Ok(method) = Method::from_bytes(line.method) else {
             return ParsedHead::Invalid(InvalidHead::Malformed("invalid method"));
         };
-        let Some(target) = RequestTarget::parse(text.slice(range_in(bytes, line.target))) else {
+        if self.target.read(line.target).is_none() {
             return ParsedHead::Invalid(InvalidHead::Malformed("request target without a host"));
-        };
-        if read_fields(bytes, text, fields, &mut self.headers, &mut self.spelling).is_none() {
+        }
+        self.clear_maps();
+        if self.list.read(&bytes[..length], fields).is_none() {
             return ParsedHead::Invalid(InvalidHead::Malformed("invalid header field"));
         }
-        (self.method, self.target, self.version) = (method, target, line.version);
+        (self.method, self.version) = (method, line.version);
         ParsedHead::Complete(length)
     }
 
@@ -161,6 +227,7 @@ impl RequestHead {
 const SALVAGED_LINE_BYTES_MAX: usize = 1024;
 
 /// Returns the number of bytes of empty lines at the start, which may precede a request line (RFC 9112 §2.2).
+#[inline]
 pub fn skip_empty_lines(bytes: &[u8]) -> usize {
     let mut skipped = 0;
     loop {

@@ -5,8 +5,9 @@ use http::header::HeaderMap;
 use http::{StatusCode, Version};
 use httparse::Status;
 
-use crate::http1::field_lines::{clear_fields, invalid_head, read_fields};
-use crate::http1::head_memory::{HeadMemory, range_in};
+use crate::http1::field_list::FieldList;
+use crate::http1::head_fields::{HeadFields, HeadFieldsMut};
+use crate::http1::head_memory::{HeadMemory, clear_map};
 use crate::http1::spelling::Spelling;
 use crate::http1::{FIELDS_MAX, InvalidHead, ParsedHead};
 
@@ -24,22 +25,66 @@ pub struct ResponseHead {
     pub version: Version,
     /// Reason phrase from the upstream. Empty: the standard phrase of the status is written.
     pub reason: Bytes,
+    /// After `parse_lazily`, this map is empty and unused until `header_map` is called. `fields` always has all.
     pub headers: HeaderMap,
     pub spelling: Spelling,
+    /// The fields from `parse_lazily` until `header_map`.
+    list: FieldList,
     memory: HeadMemory,
 }
 
 impl ResponseHead {
     /// Clears the head for the next response. Frees memory that an unusually large head needed.
     pub fn clear(&mut self) {
-        clear_fields(&mut self.headers);
         self.reason = Bytes::new();
-        self.spelling.clear();
+        self.clear_fields();
+    }
+
+    #[inline]
+    fn clear_fields(&mut self) {
+        if self.spelling.0.has_head() {
+            std::mem::swap(&mut self.list, &mut self.spelling.0);
+        }
+        self.list.clear();
+        clear_map(&mut self.headers);
+    }
+
+    /// Returns the header fields, without building a map.
+    #[inline]
+    pub fn fields(&self) -> HeadFields<'_> {
+        if self.list.has_head() { HeadFields::Listed(&self.list) } else { HeadFields::Mapped(&self.headers) }
+    }
+
+    /// Returns the header fields for changes, without building a map.
+    #[inline]
+    pub fn fields_mut(&mut self) -> HeadFieldsMut<'_> {
+        if self.list.has_head() {
+            HeadFieldsMut::Listed(&mut self.list)
+        } else {
+            HeadFieldsMut::Mapped(&mut self.headers)
+        }
+    }
+
+    /// Returns `headers`. Moves the fields there first, if `parse_lazily` has left it empty.
+    pub fn header_map(&mut self) -> &mut HeaderMap {
+        if self.list.has_head() {
+            self.headers.reserve(self.list.len() + SPARE_FIELDS);
+            self.list.append_to(&mut self.headers, &self.memory.copy(self.list.text()));
+            self.spelling.0 = std::mem::take(&mut self.list);
+        }
+        &mut self.headers
     }
 
     /// Parses the head at the start of `bytes`. `self` is valid only after `ParsedHead::Complete`. The caller limits
     /// the length.
     pub fn parse(&mut self, bytes: &[u8]) -> ParsedHead {
+        let parsed = self.parse_lazily(bytes);
+        self.header_map();
+        parsed
+    }
+
+    /// As `parse`, but leaves `headers` empty, which saves most of the cost of each field.
+    pub fn parse_lazily(&mut self, bytes: &[u8]) -> ParsedHead {
         let mut lines = [const { std::mem::MaybeUninit::uninit() }; FIRST_PARSE_FIELDS];
         let mut parsed = httparse::Response::new(&mut []);
         let config = httparse::ParserConfig::default();
@@ -47,10 +92,11 @@ impl ResponseHead {
             Ok(Status::Complete(length)) => self.fill(bytes, &parsed, length),
             Ok(Status::Partial) => ParsedHead::Partial,
             Err(httparse::Error::TooManyHeaders) => self.parse_many_fields(bytes),
-            Err(error) => ParsedHead::Invalid(invalid_head(error)),
+            Err(error) => ParsedHead::Invalid(InvalidHead::of(error)),
         }
     }
 
+    #[cold]
     fn parse_many_fields(&mut self, bytes: &[u8]) -> ParsedHead {
         let mut lines = vec![httparse::EMPTY_HEADER; FIELDS_MAX];
         let mut parsed = httparse::Response::new(&mut lines);
@@ -58,19 +104,21 @@ impl ResponseHead {
             Ok(Status::Complete(length)) => self.fill(bytes, &parsed, length),
             Ok(Status::Partial) => ParsedHead::Partial,
             Err(httparse::Error::TooManyHeaders) => ParsedHead::Invalid(InvalidHead::TooLarge),
-            Err(error) => ParsedHead::Invalid(invalid_head(error)),
+            Err(error) => ParsedHead::Invalid(InvalidHead::of(error)),
         }
     }
 
     /// Stores the parsed head in `self`.
     fn fill(&mut self, bytes: &[u8], parsed: &httparse::Response<'_, '_>, length: usize) -> ParsedHead {
-        let text = self.memory.copy(&bytes[..length]);
         let Ok(status) = StatusCode::from_u16(parsed.code.unwrap_or_default()) else {
             return ParsedHead::Invalid(InvalidHead::Malformed("invalid status"));
         };
-        self.reason = parsed.reason.map(|reason| text.slice(range_in(bytes, reason.as_bytes()))).unwrap_or_default();
-        self.headers.reserve(parsed.headers.len() + SPARE_FIELDS);
-        if read_fields(bytes, text, parsed.headers, &mut self.headers, &mut self.spelling).is_none() {
+        self.reason = match (parsed.reason.unwrap_or_default(), status.canonical_reason()) {
+            (reason, Some(standard)) if reason == standard => Bytes::from_static(standard.as_bytes()),
+            (reason, _) => Bytes::copy_from_slice(reason.as_bytes()),
+        };
+        self.clear_fields();
+        if self.list.read(&bytes[..length], parsed.headers).is_none() {
             return ParsedHead::Invalid(InvalidHead::Malformed("invalid header field"));
         }
         self.status = status;

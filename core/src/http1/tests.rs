@@ -5,13 +5,16 @@ use http::{HeaderMap, StatusCode, Version};
 
 use crate::http1::added::{AddedHeaders, AddedValue};
 use crate::http1::edits::HeaderEdits;
+use crate::http1::field_list::FieldLine;
 use crate::http1::fields::{HopByHop, RequestFields};
 use crate::http1::framing::Framing;
 use crate::http1::header_name::{StaticHeaderName, header_name};
 use crate::http1::request::{HeadScan, RequestHead, skip_empty_lines};
 use crate::http1::response::ResponseHead;
 use crate::http1::spelling::Spelling;
-use crate::http1::write::{OutgoingRequestHeaders, OutgoingResponseHeaders, write_request, write_response};
+use crate::http1::write::{
+    OutgoingRequestHeaders, OutgoingResponseHeaders, PassedFields, write_request, write_response, write_response_head,
+};
 use crate::http1::{FIELDS_MAX, HeadLimits, InvalidHead, ParsedHead};
 
 static VIA: StaticHeaderName = header_name!("via");
@@ -63,6 +66,42 @@ fn a_forwarded_head_keeps_the_spelling_of_its_names() {
     let mut lines: Vec<_> = out.strip_prefix("GET /up HTTP/1.1\r\nhost: b\r\n").unwrap().lines().collect();
     lines.sort_unstable();
     assert_eq!(lines, ["X-MiXed: 1", "X-TWICE: 3", "x-ours: 4", "x-real-ip: ::1", "x-twice: 2"]);
+}
+
+#[test]
+fn a_lazily_parsed_request_is_forwarded_in_its_order_whether_or_not_a_map_was_built() {
+    let text = b"GET / HTTP/1.1\r\nHOST: a\r\nX-B: 1\r\nX-A: 2\r\nx-b: 3\r\nConnection: X-gone\r\nX-Gone: 5\r\n\
+        X-Real-IP: 9\r\nX_KEY: 7\r\n\r\n";
+    let mut edits = HeaderEdits::default();
+    edits.set_trusted(&"x-key".parse().unwrap(), None);
+    let steps: [fn(&mut RequestHead); 3] = [|_| (), |head| _ = head.header_map(), RequestHead::fill_map];
+    let mut head = RequestHead::default();
+    for step in steps {
+        head.parse_lazily(text, &HeadLimits::default(), &mut HeadScan::default());
+        assert!(head.headers.is_empty());
+        step(&mut head);
+        let hop_by_hop = HopByHop::of(head.fields(), &RequestFields::of(head.fields(), head.version).unwrap());
+        let (is_added, mut out) = (|line: FieldLine<'_>| line.is(X_REAL_IP.lower), Vec::new());
+        PassedFields { hop_by_hop: &hop_by_hop, edits: &edits, added_filter: X_REAL_IP.bloom_bit, is_added: &is_added }
+            .write(&mut out, &head);
+        assert_eq!(out, b"X-B: 1\r\nX-A: 2\r\nx-b: 3\r\n");
+        assert_eq!(*head.header_map(), parse(text).0.headers);
+    }
+    head.fields_mut().remove(&X_REAL_IP.header);
+    assert!(!head.header_map().contains_key(&X_REAL_IP.header) && head.header_map().contains_key("x-a"));
+}
+
+#[test]
+fn a_lazily_parsed_response_keeps_its_changes_and_its_spelling_in_a_map() {
+    let mut head = ResponseHead::default();
+    for _ in 0..2 {
+        head.parse_lazily(b"HTTP/1.1 200 OK\r\nVIA: 1\r\nETag: x\r\n\r\n");
+        head.fields_mut().remove(&VIA.header);
+        head.header_map().insert("x-of-a-plugin", HeaderValue::from_static("1"));
+        let mut out = Vec::new();
+        write_response_head(&mut out, &head, &AddedHeaders::default());
+        assert_eq!(out, b"HTTP/1.1 200 OK\r\nETag: x\r\nX-Of-A-Plugin: 1\r\n");
+    }
 }
 
 #[test]

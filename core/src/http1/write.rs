@@ -8,8 +8,12 @@ use http::{Method, StatusCode};
 
 use crate::http1::added::AddedHeaders;
 use crate::http1::edits::HeaderEdits;
+use crate::http1::field_list::FieldLine;
 use crate::http1::fields::HopByHop;
-use crate::http1::header_name::{bloom_bit, capitalise};
+use crate::http1::head_fields::HeadFields;
+use crate::http1::header_name::capitalise;
+use crate::http1::request::RequestHead;
+use crate::http1::response::ResponseHead;
 use crate::http1::spelling::Spelling;
 
 /// Parts from which the header lines of a request to an upstream are written.
@@ -34,6 +38,53 @@ pub struct OutgoingResponseHeaders<'a, 'v> {
     pub added: &'a AddedHeaders<'v>,
 }
 
+/// The header fields of a request that reach its upstream, without those that the gateway adds.
+#[derive(Clone, Copy)]
+pub struct PassedFields<'a> {
+    /// Received fields that are not forwarded.
+    pub hop_by_hop: &'a HopByHop,
+    /// Changes made by plugins.
+    pub edits: &'a HeaderEdits,
+    /// Bloom filter of the names of the fields that the gateway adds.
+    pub added_filter: u64,
+    /// Whether the gateway adds a field, which replaces all others of its name.
+    pub is_added: &'a dyn Fn(FieldLine<'_>) -> bool,
+}
+
+impl<'a> PassedFields<'a> {
+    /// Whether a received field is left out.
+    #[inline]
+    pub fn leaves_out(&self, line: FieldLine<'_>) -> bool {
+        self.hop_by_hop.contains_spelled(line.name, line.bloom_bit)
+            || self.is_replaced(line)
+            || self.edits.replaces_spelled(line.name, line.bloom_bit)
+    }
+
+    /// Returns the fields that plugins have set.
+    #[inline]
+    pub fn edited(&self) -> impl Iterator<Item = (&'a HeaderName, &'a HeaderValue)> {
+        self.edits.lines().filter(|(name, value)| !self.is_replaced(FieldLine::of(name, value)))
+    }
+
+    #[inline]
+    fn is_replaced(&self, line: FieldLine<'_>) -> bool {
+        self.added_filter & line.bloom_bit != 0 && (self.is_added)(line)
+    }
+
+    /// Writes the fields of a request, and those that plugins have set.
+    pub fn write(&self, out: &mut Vec<u8>, request: &RequestHead) {
+        self.write_from(out, (request.fields(), &request.spelling));
+    }
+
+    fn write_from(&self, out: &mut Vec<u8>, received: (HeadFields<'_>, &Spelling)) {
+        let filter = self.hop_by_hop.bloom_filter() | self.edits.bloom_filter() | self.added_filter;
+        write_received(out, received, NameCase::Lower, |line| filter & line.bloom_bit != 0 && self.leaves_out(line));
+        for (name, value) in self.edited() {
+            write_line(out, name.as_str().as_bytes(), value.as_bytes());
+        }
+    }
+}
+
 /// Letter case of a field name whose original spelling is unknown.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum NameCase {
@@ -50,49 +101,52 @@ pub fn write_request(
     host: &HeaderValue,
     headers: OutgoingRequestHeaders<'_, '_>,
 ) {
-    out.extend_from_slice(method.as_str().as_bytes());
-    out.push(b' ');
-    target(out);
-    out.extend_from_slice(b" HTTP/1.1\r\n");
-    write_line(out, b"host", host.as_bytes());
     let OutgoingRequestHeaders { map, spelling, hop_by_hop, edits, added } = headers;
-    let (mut next, bloom_filter) = (0, hop_by_hop.bloom_filter() | edits.bloom_filter() | added.bloom_filter());
-    for (name, value) in map {
-        let bloom_bit = bloom_bit(name.as_str().as_bytes());
-        let is_left_out = || {
-            added.replaces(name, bloom_bit) || hop_by_hop.contains(name, bloom_bit) || edits.replaces(name, bloom_bit)
-        };
-        if bloom_filter & bloom_bit == 0 || !is_left_out() {
-            write_field(out, (name, bloom_bit), value, (spelling, &mut next), NameCase::Lower);
-        }
-    }
-    for (name, value) in edits.lines() {
-        if !added.replaces(name, bloom_bit(name.as_str().as_bytes())) {
-            write_line(out, name.as_str().as_bytes(), value.as_bytes());
-        }
-    }
+    write_request_line(out, method, target, host);
+    let is_added = |line: FieldLine<'_>| added.replaces_spelled(line.name, line.bloom_bit);
+    let passed = PassedFields { hop_by_hop, edits, added_filter: added.bloom_filter(), is_added: &is_added };
+    passed.write_from(out, (HeadFields::Mapped(map), spelling));
     for (name, value) in added.lines() {
         write_line(out, name.lower.as_bytes(), value);
     }
 }
 
+/// Writes the request line and `Host`.
+pub fn write_request_line(out: &mut Vec<u8>, method: &Method, target: impl FnOnce(&mut Vec<u8>), host: &HeaderValue) {
+    out.extend_from_slice(method.as_str().as_bytes());
+    out.push(b' ');
+    target(out);
+    out.extend_from_slice(b" HTTP/1.1\r\nhost: ");
+    out.extend_from_slice(host.as_bytes());
+    out.extend_from_slice(b"\r\n");
+}
+
 /// Writes the status line and the headers, without the empty line at the end. If `reason` is empty, the standard phrase
 /// of the status is written.
 pub fn write_response(out: &mut Vec<u8>, status: StatusCode, reason: &[u8], headers: OutgoingResponseHeaders<'_, '_>) {
-    out.extend_from_slice(b"HTTP/1.1 ");
-    out.extend_from_slice(status.as_str().as_bytes());
-    out.push(b' ');
+    let OutgoingResponseHeaders { map, spelling, added } = headers;
+    write_status_line(out, status, reason);
+    write_response_fields(out, (HeadFields::Mapped(map), spelling), added);
+}
+
+/// As `write_response`, for a head whose fields have any form.
+pub fn write_response_head(out: &mut Vec<u8>, head: &ResponseHead, added: &AddedHeaders<'_>) {
+    write_status_line(out, head.status, &head.reason);
+    write_response_fields(out, (head.fields(), &head.spelling), added);
+}
+
+#[inline]
+fn write_status_line(out: &mut Vec<u8>, status: StatusCode, reason: &[u8]) {
+    let mut start = *b"HTTP/1.1 000 ";
+    start[9..12].copy_from_slice(status.as_str().as_bytes());
+    out.extend_from_slice(&start);
     let standard = || status.canonical_reason().unwrap_or("<none>").as_bytes();
     out.extend_from_slice(if reason.is_empty() { standard() } else { reason });
     out.extend_from_slice(b"\r\n");
-    let OutgoingResponseHeaders { map, spelling, added } = headers;
-    let mut next = 0;
-    for (name, value) in map {
-        let bloom_bit = bloom_bit(name.as_str().as_bytes());
-        if !added.replaces(name, bloom_bit) {
-            write_field(out, (name, bloom_bit), value, (spelling, &mut next), NameCase::Capitalised);
-        }
-    }
+}
+
+fn write_response_fields(out: &mut Vec<u8>, received: (HeadFields<'_>, &Spelling), added: &AddedHeaders<'_>) {
+    write_received(out, received, NameCase::Capitalised, |line| added.replaces_spelled(line.name, line.bloom_bit));
     for (name, value) in added.lines() {
         write_line(out, name.capitalised.as_bytes(), value);
     }
@@ -115,24 +169,23 @@ pub fn write_line(out: &mut Vec<u8>, name: &[u8], value: &[u8]) {
     out.extend_from_slice(b"\r\n");
 }
 
-/// Writes a field with the original spelling of its name, or else in the given letter case. `next`: see
-/// `Spelling::original`.
-fn write_field(
+/// Writes the fields of a head with the original spelling of their names, or else in the given letter case.
+#[inline]
+fn write_received(
     out: &mut Vec<u8>,
-    (name, bloom_bit): (&HeaderName, u64),
-    value: &HeaderValue,
-    (spelling, next): (&Spelling, &mut usize),
+    (fields, spelling): (HeadFields<'_>, &Spelling),
     name_case: NameCase,
+    is_left_out: impl Fn(FieldLine<'_>) -> bool,
 ) {
-    let lower = name.as_str().as_bytes();
-    match spelling.original(lower, bloom_bit, next) {
-        Some(spelled) => write_line(out, spelled, value.as_bytes()),
-        None => {
-            let start = out.len();
-            write_line(out, lower, value.as_bytes());
-            if name_case == NameCase::Capitalised {
-                capitalise(&mut out[start..start + lower.len()]);
-            }
+    if let HeadFields::Listed(list) = fields {
+        return list.write(out, is_left_out);
+    }
+    let mut next = 0;
+    for line in fields.lines().filter(|line| !is_left_out(*line)) {
+        let (start, original) = (out.len(), spelling.original(line.name, line.bloom_bit, &mut next));
+        write_line(out, original.unwrap_or(line.name), line.value);
+        if original.is_none() && name_case == NameCase::Capitalised {
+            capitalise(&mut out[start..start + line.name.len()]);
         }
     }
 }

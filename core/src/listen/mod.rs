@@ -4,6 +4,7 @@
 //! They are in a module of their own, because `proxy` and `admin` must not import each other.
 
 pub mod access_log;
+pub mod address_text;
 pub mod bind;
 pub mod certificate_verifier;
 pub mod directive;

@@ -42,6 +42,7 @@ use crate::counter::Counters;
 use crate::counter::usage::Meter;
 use crate::entity::Doc;
 use crate::entity::kind::plugin_declaration::PluginDeclaration;
+use crate::http1::head_fields::HeadFields;
 use crate::http1::header_name::StaticHeaderName;
 use crate::http1::request::RequestHead;
 use crate::http1::response::ResponseHead;
@@ -75,6 +76,19 @@ pub trait Plugin: Send + Sync {
     /// `ExchangeDetails::variables`. The proxy records their values only then.
     fn reads_response_variables(&self) -> bool {
         false
+    }
+
+    /// Whether the instance reads `RequestHead::headers`. The proxy fills that map only if an instance does, which
+    /// costs about 500 instructions for each field. Others use `Exchange::header_bytes`, `RequestHead::fields` or
+    /// `RequestHead::header_map`.
+    fn reads_request_map(&self) -> bool {
+        true
+    }
+
+    /// Whether `header_filter` uses `ResponseHead::headers`. Otherwise it uses `ResponseHead::fields` or
+    /// `Exchange::response_map`, and what earlier plugins have requested may still be in `Exchange::response_headers`.
+    fn reads_response_map(&self) -> bool {
+        true
     }
 
     /// Receives the consumer group that the instance is scoped to, if it has one, before any phase runs.
@@ -369,7 +383,13 @@ const VISIBLE_FIELDS_MAX: usize = 100;
 
 /// Whether a message may have further header fields than these, which plugins do not see.
 pub fn may_hide_fields(headers: &HeaderMap) -> bool {
-    headers.len() >= VISIBLE_FIELDS_MAX
+    may_hide_any(HeadFields::Mapped(headers))
+}
+
+/// As `may_hide_fields`, for fields in any form.
+#[inline]
+pub fn may_hide_any(fields: HeadFields<'_>) -> bool {
+    fields.count() >= VISIBLE_FIELDS_MAX
 }
 
 impl Exchange<'_> {
@@ -394,7 +414,29 @@ impl Exchange<'_> {
 
     /// Returns the values of a request header, with the edits of earlier plugins.
     pub fn header_values<'e>(&'e self, name: &'e HeaderName) -> impl Iterator<Item = &'e HeaderValue> {
-        self.request_edits.headers.values(&self.request.headers, name)
+        self.request_edits.headers.values(self.request.header_map(), name)
+    }
+
+    /// As `header_values`, without a map of the headers.
+    #[inline]
+    pub fn header_bytes<'e>(&'e self, name: &'e HeaderName) -> impl Iterator<Item = &'e [u8]> {
+        self.request_edits.headers.field_values(self.request.fields(), name)
+    }
+
+    /// Whether a response has a header, or gets it from `response_headers`.
+    #[inline]
+    pub fn has_response_header(&self, head: &ResponseHead, name: &StaticHeaderName) -> bool {
+        let is_same = |other: &StaticHeaderName| other.bloom_bit == name.bloom_bit && other.lower == name.lower;
+        head.fields().has(&name.header) || self.response_headers.iter().any(|(other, _)| is_same(other))
+    }
+
+    /// Returns the headers of a response as a map, into which it moves `response_headers`.
+    pub fn response_map<'h>(&mut self, head: &'h mut ResponseHead) -> &'h mut HeaderMap {
+        let map = head.header_map();
+        for (name, value) in self.response_headers.drain(..) {
+            map.insert(&name.header, value);
+        }
+        map
     }
 }
 

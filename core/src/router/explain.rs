@@ -60,7 +60,7 @@ fn mismatches(rule: &CompiledRule, group: &PathGroup, request: EvaluatedRequest<
         ("methods", rule.methods.contain(MethodSet::bit(query.method), query.method)),
         ("hosts", hosts),
         ("paths", rule.first_path(group, query.path, budget).is_some()),
-        ("headers", rule.headers.iter().all(|condition| condition.matches(query.headers, budget))),
+        ("headers", rule.headers.iter().all(|condition| condition.matches(query.header_map(), budget))),
         ("snis", rule.snis_match(query.sni)),
         ("sources or destinations", condition),
     ];

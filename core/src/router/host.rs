@@ -70,7 +70,8 @@ impl NamePattern {
 /// Splits a host at the first colon if a number follows. A number above 32 bits becomes the largest 32-bit number,
 /// which is no valid port. As in Kong, an IPv6 literal therefore never has a port.
 pub(crate) fn split_port(host: &str) -> (&str, Option<u32>) {
-    match host.split_once(':') {
+    let colon = host.bytes().position(|byte| byte == b':');
+    match colon.and_then(|colon| host.get(..colon).zip(host.get(colon + 1..))) {
         Some((name, port)) if !port.is_empty() && port.bytes().all(|byte| byte.is_ascii_digit()) => {
             (name, Some(port.parse().unwrap_or(u32::MAX)))
         }

@@ -125,7 +125,7 @@ impl MatcherList {
         let Some(index) = &self.index else { return visit(&self.matchers) };
         visit(&index.unindexed);
         if !index.headers.is_empty() {
-            header::each_line(query.headers, |name, line| {
+            header::each_line(query.header_map(), |name, line| {
                 let Some(values) = index.headers.get(name) else { return };
                 let entry = |line: &[u8]| values.find(hash(line), |entry| *entry.value == *line);
                 if let Some(entry) = header::in_lower_case(line, entry) {

@@ -277,7 +277,7 @@ impl Search<'_, '_> {
         let fields = !checks.has(PendingChecks::FIELDS)
             || compiled.methods.contain(self.method, self.query.method)
                 && compiled.snis_match(self.query.sni)
-                && compiled.headers.iter().all(|condition| condition.matches(self.query.headers, &self.budget));
+                && compiled.headers.iter().all(|condition| condition.matches(self.query.header_map(), &self.budget));
         let hosts = || {
             !checks.has(PendingChecks::HOSTS) || compiled.hosts.iter().any(|host| host.matches(self.host, self.port))
         };

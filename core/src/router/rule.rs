@@ -30,6 +30,7 @@ pub struct RouteQuery<'a> {
     pub host: &'a str,
     /// Normalised by `entity::syntax::path::normalise`.
     pub path: &'a [u8],
+    /// Ignored if `RequestOrigin::headers` returns a map.
     pub headers: &'a HeaderMap,
     /// TLS server name. `None`: the connection has no TLS, and `snis` are not compared. `Some("")`: TLS without a
     /// server name.
@@ -40,8 +41,18 @@ pub struct RouteQuery<'a> {
     pub origin: Option<&'a dyn RequestOrigin>,
 }
 
-/// Properties of a request that only expressions compare. Each is determined when an expression needs it.
+impl<'a> RouteQuery<'a> {
+    pub(crate) fn header_map(&self) -> &'a HeaderMap {
+        self.origin.and_then(RequestOrigin::headers).unwrap_or(self.headers)
+    }
+}
+
+/// Properties of a request that few routes compare. Each is determined when a route needs it.
 pub trait RequestOrigin {
+    /// Returns the headers of a request whose map is built on demand.
+    fn headers(&self) -> Option<&HeaderMap> {
+        None
+    }
     /// Whether the client uses HTTPS.
     fn is_https(&self) -> bool;
     /// Returns the value of `net.protocol`.

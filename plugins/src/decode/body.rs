@@ -118,7 +118,7 @@ pub(crate) fn multipart_boundary(parameters: &str) -> Option<Cow<'_, str>> {
 /// Removes a field from the body for the upstream. The other members of a JSON object keep their text.
 pub(crate) fn remove_field(exchange: &mut Exchange<'_>, name: &str) {
     let body = exchange.request_edits.body.as_ref().or(exchange.body.as_ref());
-    let Some((body, content_type)) = body.zip(exchange.request.headers.get(CONTENT_TYPE)) else { return };
+    let Some((body, content_type)) = body.zip(exchange.request.header_map().get(CONTENT_TYPE)) else { return };
     let media_type = content_type.as_bytes().split(|byte| *byte == b';').next().unwrap_or_default();
     let rest = if media_type.trim_ascii().eq_ignore_ascii_case(b"application/json") {
         JsonObject::parse(body).filter(|object| object.has(name)).map(|mut object| {

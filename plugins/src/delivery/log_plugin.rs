@@ -53,6 +53,10 @@ impl LogPlugin {
 }
 
 impl Plugin for LogPlugin {
+    fn reads_request_map(&self) -> bool {
+        false
+    }
+
     fn phases(&self) -> Phases {
         Phases { skips_access: true, log: true, ..Phases::default() }
     }

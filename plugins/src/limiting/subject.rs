@@ -43,7 +43,7 @@ impl LimitBy {
             LimitBy::Credential => id(credential()),
             LimitBy::Address => None,
             LimitBy::Service => id(exchange.service_id),
-            LimitBy::Header(name) => exchange.header_values(name).next().map(|value| tagged(b't', value.as_bytes())),
+            LimitBy::Header(name) => exchange.header_bytes(name).next().map(|value| tagged(b't', value)),
             LimitBy::Path(path) => (path.as_bytes() == exchange.path).then(|| tagged(b't', path.as_bytes())),
         };
         found.unwrap_or_else(|| match exchange.client_ip.to_canonical() {
@@ -70,7 +70,7 @@ impl LimitBy {
             LimitBy::Address => None,
             LimitBy::Service => exchange.service_id.map(|id| ("service", id.to_string())),
             LimitBy::Header(name) => {
-                exchange.header_values(name).next().map(|value| ("header", masked_header_value(name, value.as_bytes())))
+                exchange.header_bytes(name).next().map(|value| ("header", masked_header_value(name, value)))
             }
             LimitBy::Path(path) => (path.as_bytes() == exchange.path).then(|| ("path", printable(path))),
         };

@@ -70,6 +70,10 @@ struct Prometheus {
 }
 
 impl Plugin for Prometheus {
+    fn reads_request_map(&self) -> bool {
+        false
+    }
+
     fn phases(&self) -> Phases {
         let MetricSelection { status_codes, latencies, bandwidth, .. } = self.selection;
         Phases { skips_access: true, measure: status_codes || latencies || bandwidth, ..Phases::default() }

@@ -63,7 +63,7 @@ fn build(build: BuildContext<'_>) -> BuildResult {
 
 impl Plugin for RequestSizeLimiting {
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
-        let headers = &exchange.request.headers;
+        let headers = exchange.request.header_map();
         match headers.get(CONTENT_LENGTH).and_then(|length| parse_decimal(length.as_bytes())) {
             Some(length) if length > self.bytes_max => error(status_of_excess(headers), BODY_LIMIT_EXCEEDED),
             Some(_) => Step::Continue,

@@ -92,6 +92,10 @@ fn build(build: BuildContext<'_>) -> BuildResult {
 }
 
 impl Plugin for CorrelationId {
+    fn reads_request_map(&self) -> bool {
+        false
+    }
+
     fn phases(&self) -> Phases {
         Phases { header_filter: self.response_name.is_some(), ..Phases::default() }
     }
@@ -99,9 +103,9 @@ impl Plugin for CorrelationId {
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
         // A copy of the id costs an allocation, so it is made only if a later phase reads it.
         let is_read_later = exchange.is_logged || self.response_name.is_some();
-        let sent = exchange.header_values(&self.name).next().filter(|id| !id.is_empty());
+        let sent = exchange.header_bytes(&self.name).next().filter(|id| !id.is_empty());
         let id = match sent {
-            Some(id) => is_read_later.then(|| id.clone()),
+            Some(id) => is_read_later.then(|| HeaderValue::from_bytes(id).ok()).flatten(),
             None => {
                 let id = self.generator.generate(exchange);
                 let copy = is_read_later.then(|| id.clone());
@@ -124,7 +128,7 @@ impl Plugin for CorrelationId {
         let Some(name) = &self.response_name else { return };
         let assigned = exchange.extensions.find().map(|AssignedId(id)| id.clone());
         // A request that ended before `access`, for example without a matching route, has no id yet.
-        let sent = || exchange.request.headers.get(&self.name).filter(|id| !id.is_empty()).cloned();
+        let sent = || exchange.request.header_map().get(&self.name).filter(|id| !id.is_empty()).cloned();
         let id = assigned.or_else(sent).unwrap_or_else(|| self.generator.generate(exchange));
         head.headers.insert(name, id);
     }

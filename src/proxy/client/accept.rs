@@ -29,6 +29,7 @@ use crate::proxy::exchange::connection::open_connections::OpenConnection;
 use crate::proxy::exchange::connection::{ClientAddress, ClientConnection, TlsSession};
 use crate::proxy::exchange::request::admission::InvalidRequest;
 use crate::proxy::exchange::request::client_address::canonical;
+use crate::proxy::io::socket::DirectSocket;
 use crate::traffic::Traffic;
 
 /// First bytes of an HTTP/2 connection (RFC 9113 §3.4). No HTTP/1 method begins with them.
@@ -75,7 +76,7 @@ pub async fn serve(
         }
     }
     match listener.tls.clone() {
-        None => serve_plain(worker, listener, stream, (from, open)).await,
+        None => serve_plain(worker, listener, DirectSocket(stream), (from, open)).await,
         Some(acceptor) => serve_tls(worker, listener, stream, (from, open), (acceptor, handshakes)).await,
     }
 }
@@ -83,7 +84,7 @@ pub async fn serve(
 async fn serve_plain(
     worker: Rc<WorkerContext>,
     listener: Rc<Listener>,
-    mut stream: TcpStream,
+    mut stream: DirectSocket,
     (from, open): (ClientAddress, OpenConnection),
 ) {
     // In Kong, the flag of any address applies to all, and gRPC clients rely on that. Other nodes save the detection.
@@ -127,7 +128,7 @@ async fn serve_tls(
         Ok(Ok(TlsPortStream::PlainHttp(stream))) => {
             let connection = ClientConnection::open(worker, listener, from, None, open);
             let rejection = Some(InvalidRequest::PlainHttpOnTlsPort);
-            return Box::pin(http1::serve(connection, stream, Bytes::new(), rejection)).await;
+            return Box::pin(http1::serve(connection, DirectSocket(stream), Bytes::new(), rejection)).await;
         }
         Ok(Err(error)) => return tracing::debug!(%error, peer = %from.peer_ip, "TLS handshake with the client failed"),
         Err(_) => return tracing::debug!(peer = %from.peer_ip, "timeout of the TLS handshake with the client"),

@@ -12,12 +12,12 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
 use tokio::time::Instant;
 use tokio_rustls::server::TlsStream;
 
 use crate::proxy::client::tls_socket::{TLS_STATE_BYTES, TlsSocket};
 use crate::proxy::io::deadline::IdleTimeout;
+use crate::proxy::io::socket::DirectSocket;
 
 /// Maximum time for which a closing connection reads and discards input; nginx's `lingering_time`. The number of bytes
 /// has no limit, because many clients read the response only after they have sent the whole body.
@@ -40,7 +40,7 @@ pub trait Transport: AsyncRead + AsyncWrite + Unpin {
     }
 }
 
-impl Transport for TcpStream {
+impl Transport for DirectSocket {
     const CLOSES_ON_DROP: bool = true;
 }
 

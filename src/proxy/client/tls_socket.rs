@@ -8,12 +8,14 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
+use crate::proxy::io::socket::DirectSocket;
+
 /// Estimated memory in bytes of a TLS connection that receives data: its state, and one record before and after decryption.
 pub const TLS_STATE_BYTES: usize = 44 * 1024;
 
 /// A TCP connection that carries TLS.
 pub struct TlsSocket {
-    stream: TcpStream,
+    stream: DirectSocket,
     received_bytes: usize,
     position: RecordPosition,
 }
@@ -31,14 +33,14 @@ struct RecordPosition {
 
 impl TlsSocket {
     pub fn new(stream: TcpStream) -> Self {
-        Self { stream, received_bytes: 0, position: RecordPosition::default() }
+        Self { stream: DirectSocket(stream), received_bytes: 0, position: RecordPosition::default() }
     }
 
     /// As `new`, for a connection from which `received` was already read.
     pub fn after(received: &[u8], stream: TcpStream) -> Self {
         let mut position = RecordPosition::default();
         position.advance(received);
-        Self { stream, received_bytes: received.len(), position }
+        Self { stream: DirectSocket(stream), received_bytes: received.len(), position }
     }
 
     /// Returns the number of bytes that were read.

@@ -10,6 +10,7 @@ use http::header::{CONTENT_LENGTH, HeaderMap, SET_COOKIE};
 
 use crate::http1::body::Slices;
 use crate::http1::framing::Framing;
+use crate::http1::head_fields::HeadFieldsMut;
 use crate::plugin::exchange::response_control::{
     BUFFERED_RESPONSE_BYTES_MAX, BufferedResponse, ResponseBuffering, ResponseInPhase,
 };
@@ -63,14 +64,16 @@ pub(super) async fn buffer<C: ClientExchange>(
     }
     // `respond` reports an invalid framing.
     let Ok(framing) = Framing::of_response(&response.head, record.facts.is_head_request) else { return Ok(()) };
+    // The plugins read the map.
+    response.head.header_map();
     response.download.begin(framing, READ_BYTES);
     let bytes = Bytes::from(receive(client, record, response).await?);
     let _memory = HeldMemory::new(&record.facts.connection, bytes.len());
     record.plugins.keep(ReceivedPart { framing, bytes: bytes.clone() });
     let is_whole = response.download.is_ended();
     if is_whole {
-        let head = &response.head;
-        record.plugins.keep(BufferedResponse { status: head.status, headers: head.headers.clone(), body: bytes });
+        let head = &mut response.head;
+        record.plugins.keep(BufferedResponse { status: head.status, headers: head.header_map().clone(), body: bytes });
     }
     match buffering {
         ResponseBuffering::IfPossible => Ok(()),
@@ -155,7 +158,7 @@ async fn run_phase<C: ClientExchange>(
         response.head = head;
     }
     if let Framing::Length(length) = framing {
-        response.head.headers.insert(CONTENT_LENGTH, length.into());
+        response.head.header_map().insert(CONTENT_LENGTH, length.into());
     }
     match step? {
         Step::Respond(exit @ PluginResponse::Exit { .. }) => Err(replacement(exit.into(), response, record).into()),
@@ -166,10 +169,10 @@ async fn run_phase<C: ClientExchange>(
 /// Completes the response with which a plugin replaces that of the upstream. As in Kong, the headers of the upstream
 /// remain unless the plugin sets others.
 fn replacement(mut local: LocalResponse, response: &mut UpstreamResponse, record: &ExchangeRecord) -> LocalResponse {
-    let mut inherited: HeaderMap = std::mem::take(&mut response.head.headers);
-    response_headers::remove_hop_by_hop(&mut inherited, false, false);
+    let mut inherited: HeaderMap = std::mem::take(response.head.header_map());
+    response_headers::remove_hop_by_hop(HeadFieldsMut::Mapped(&mut inherited), false, false);
     let allow_fly_replay = record.facts.connection.worker.options.allow_fly_replay;
-    let _ = response_headers::remove_proxy_instructions(&mut inherited, allow_fly_replay);
+    let _ = response_headers::remove_proxy_instructions(HeadFieldsMut::Mapped(&mut inherited), allow_fly_replay);
     for (name, _) in &local.headers {
         inherited.remove(name);
     }

@@ -8,13 +8,14 @@ use http::header::{HeaderMap, HeaderValue, TRANSFER_ENCODING};
 
 use crate::http1::added::AddedHeaders;
 use crate::http1::framing::Framing;
-use crate::http1::header_name::bloom_bit;
+use crate::http1::head_fields::HeadFields;
 use crate::listen::access_log::AccessLog;
 use crate::plugin::BodyFilter;
 use crate::plugin::chain::BodyFilters;
 use crate::plugin::entry::LogSource;
 use crate::plugin::trace::report::TryRecord;
 use crate::plugin::values::header_lines::HeaderLines;
+use crate::proxy::exchange::request::forwarded::ForwardedHeaders;
 
 /// Captured data of one exchange.
 #[derive(Default)]
@@ -92,7 +93,7 @@ const LOGGED_BODY_BYTES_MAX: usize = 8 * 1024;
 
 impl LogCapture {
     /// Captures a request that is about to be forwarded.
-    pub fn capture_request(&mut self, access_log: &AccessLog, is_tls: bool, added: &AddedHeaders<'_>) {
+    pub fn capture_request(&mut self, access_log: &AccessLog, is_tls: bool, added: &ForwardedHeaders<'_>) {
         self.is_upstream_tls = is_tls;
         if access_log.format().needs.added_headers {
             self.added_headers = added.lines().map(|(name, value)| (name.lower, value.to_vec())).collect();
@@ -133,11 +134,12 @@ impl ResponseCapture {
     }
 
     /// Captures the head of a response that is being started.
+    #[inline]
     pub fn capture_head(
         &mut self,
         needs: CaptureNeeds,
         source: LogSource,
-        headers: &HeaderMap,
+        headers: HeadFields<'_>,
         added: &AddedHeaders<'_>,
         framing: Framing,
     ) {
@@ -151,33 +153,28 @@ impl ResponseCapture {
     }
 }
 
-fn sent_headers(headers: &HeaderMap, added: &AddedHeaders<'_>, framing: Framing) -> HeaderLines {
-    let mut lines = HeaderLines::with_capacity(headers.len() + 8);
-    for (name, value) in headers {
-        if !added.replaces(name, bloom_bit(name.as_str().as_bytes())) {
-            lines.push_redacted(name, value);
-        }
-    }
-    added.lines().for_each(|(name, value)| lines.push(&name.header, value));
+fn sent_headers(headers: HeadFields<'_>, added: &AddedHeaders<'_>, framing: Framing) -> HeaderLines {
+    let mut lines = HeaderLines::with_capacity(headers.count() + 8);
+    let received = headers.lines().filter(|line| !added.replaces_spelled(line.name, line.bloom_bit));
+    received.for_each(|line| lines.push_line(line));
+    added.lines().for_each(|(name, value)| lines.push_spelled(name.lower.as_bytes(), value));
     if framing == Framing::Chunked {
         lines.push(&TRANSFER_ENCODING, b"chunked");
     }
     lines
 }
 
-fn sent_head_bytes(headers: &HeaderMap, added: &AddedHeaders<'_>, framing: Framing) -> u64 {
-    let received = headers
-        .iter()
-        .filter(|(name, _)| !added.replaces(name, bloom_bit(name.as_str().as_bytes())))
-        .map(|(name, value)| field_bytes(name.as_str(), value.as_bytes()));
+fn sent_head_bytes(headers: HeadFields<'_>, added: &AddedHeaders<'_>, framing: Framing) -> u64 {
+    let received = headers.lines().filter(|line| !added.replaces_spelled(line.name, line.bloom_bit));
+    let received = received.map(|line| field_bytes(line.name, line.value));
     let added = added.lines().map(|(name, value)| field_bytes(name.lower, value));
     let framing = if framing == Framing::Chunked { field_bytes("transfer-encoding", b"chunked") } else { 0 };
     (STATUS_LINE_BYTES + received.chain(added).sum::<usize>() + framing + "\r\n".len()) as u64
 }
 
 /// Returns the size of a header line in bytes.
-pub fn field_bytes(name: &str, value: &[u8]) -> usize {
-    name.len() + value.len() + ": \r\n".len()
+pub fn field_bytes(name: impl AsRef<[u8]>, value: &[u8]) -> usize {
+    name.as_ref().len() + value.len() + ": \r\n".len()
 }
 
 #[cfg(test)]
@@ -199,7 +196,7 @@ mod tests {
         let mut added = AddedHeaders::default();
         added.push(&VIA, AddedValue::Static("1.1 b"));
         let text = "HTTP/1.1 200 \r\nx-a: 1\r\nvia: 1.1 b\r\ntransfer-encoding: chunked\r\n\r\n";
-        assert_eq!(sent_head_bytes(&headers, &added, Framing::Chunked), text.len() as u64);
-        assert_eq!(sent_headers(&headers, &added, Framing::Chunked).to_map().len(), 3);
+        assert_eq!(sent_head_bytes(HeadFields::Mapped(&headers), &added, Framing::Chunked), text.len() as u64);
+        assert_eq!(sent_headers(HeadFields::Mapped(&headers), &added, Framing::Chunked).to_map().len(), 3);
     }
 }

@@ -23,7 +23,7 @@ use crate::plugin::trace::report::TraceReport;
 use crate::plugin::{Exchange, Phases, Resume, Step};
 use crate::proxy::exchange::phase_state::{PhaseState, PhaseStateCell};
 use crate::proxy::exchange::request_view::{RequestDetails, RequestView};
-use crate::proxy::exchange::visible_fields::{restore_hidden, take_hidden};
+use crate::proxy::exchange::visible_fields::with_visible_fields;
 use crate::router::RouteMatch;
 use crate::snapshot::compiled::{MatchedRoute, Snapshot};
 use crate::snapshot::live::SnapshotHandle;
@@ -226,16 +226,16 @@ impl PluginRun {
         }
         let phases = chain.phases();
         if phases.header_filter {
-            let hidden = take_hidden(&mut head.headers);
             state.trace.begin(ExchangePart::Phase(TracedPhase::HeaderFilter));
-            phase(state, &scope, request, |exchange, run| chain.header_filter(run, exchange, head));
+            with_visible_fields(head, |head| {
+                phase(state, &scope, request, |exchange, run| chain.header_filter(run, exchange, head));
+            });
             state.trace.end();
-            restore_hidden(&mut head.headers, hidden);
         }
-        let is_head_read = phases.body_filter || phases.log;
         for (name, value) in state.response_headers.drain(..) {
-            if is_head_read {
-                head.headers.insert(&name.header, value);
+            // Only the map tells logs that a value is a secret.
+            if phases.body_filter || (phases.log && value.is_sensitive()) {
+                head.header_map().insert(&name.header, value);
             } else {
                 added.set(name, AddedValue::Owned(value));
             }
@@ -243,10 +243,10 @@ impl PluginRun {
         if !phases.body_filter {
             return BodyFilters::new();
         }
-        let hidden = take_hidden(&mut head.headers);
-        let filters = phase(state, &scope, request, |exchange, run| chain.body_filters(run, exchange, head));
-        restore_hidden(&mut head.headers, hidden);
-        filters
+        head.header_map();
+        with_visible_fields(head, |head| {
+            phase(state, &scope, request, |exchange, run| chain.body_filters(run, exchange, head))
+        })
     }
 
     /// Returns the state's memory, so that it can be reused for another exchange.

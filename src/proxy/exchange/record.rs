@@ -4,10 +4,10 @@
 //! connection. Its `Drop` implementation in `finish` runs the log plugins and writes the access-log line. The status is
 //! 499 until a response is started.
 
+use std::borrow::Cow;
 use std::rc::Rc;
 
-use bytes::Bytes;
-use http::{HeaderValue, StatusCode};
+use http::StatusCode;
 
 use crate::balancer::selector::TargetLease;
 use crate::entity::syntax::path;
@@ -20,13 +20,15 @@ use crate::proxy::exchange::facts::ExchangeFacts;
 use crate::proxy::exchange::log_capture::{CaptureNeeds, ResponseCapture};
 use crate::proxy::exchange::phase_state::PhaseStateCell;
 use crate::proxy::exchange::plugin_run::PluginRun;
+use crate::proxy::exchange::request::admission::RequestHost;
 use crate::proxy::exchange::request::fly_proxy;
 use crate::proxy::exchange::request::forwarded::ForwardedFacts;
 use crate::proxy::exchange::request_view::RequestView;
-use crate::proxy::exchange::visible_fields::visible_fields;
+use crate::proxy::exchange::visible_fields::{VISIBLE_MAX, visible_fields};
 use crate::proxy::grpc::GrpcStatus;
 use crate::proxy::upstream::failure::UpstreamTiming;
 use crate::snapshot::affinity::AffinityRequest;
+use crate::snapshot::compiled::MatchedRoute;
 use crate::snapshot::live::SnapshotHandle;
 use crate::snapshot::plan::{Destination, RoutePlan};
 use crate::snapshot::upstream_path::{RequestPath, UpstreamPath, stripped_prefix};
@@ -41,8 +43,8 @@ pub struct ExchangeRecord {
     pub head: Rc<RequestHead>,
     /// A copy of `head` without the fields that are hidden from plugins and the router; `None` if none is hidden.
     visible_head: Option<Box<RequestHead>>,
-    /// The normalised path.
-    pub path: Bytes,
+    /// The normalised path, if it differs from the one that the client sent.
+    changed_path: Option<Box<[u8]>>,
     pub plugins: PluginRun,
     status: u16,
     /// The status with which a gRPC server has ended the call.
@@ -68,19 +70,24 @@ impl ExchangeRecord {
         snapshot: SnapshotHandle,
     ) -> Self {
         connection.begin_exchange();
+        // Copies nothing, because this is the only reference.
+        let own = Rc::make_mut(&mut head);
         if connection.worker.is_behind_fly && connection.worker.real_ip.trusts(connection.peer_ip) {
-            // Copies nothing, because this is the only reference.
-            fly_proxy::correct_headers(&mut Rc::make_mut(&mut head).headers, &mut fields);
+            fly_proxy::correct_headers(&mut own.fields_mut(), &mut fields);
         }
-        let path = match path::normalise(head.target.path()) {
-            std::borrow::Cow::Borrowed(path) => head.target.path_and_query().slice(..path.len()),
-            std::borrow::Cow::Owned(path) => Bytes::from(path),
-        };
+        let has_hidden_fields = own.fields().count() > VISIBLE_MAX;
+        if has_hidden_fields || snapshot.unmatched.reads_request_map() {
+            own.fill_map();
+        }
+        let visible = has_hidden_fields.then(|| visible_fields(head.header_map())).flatten();
         Self {
             facts: ExchangeFacts::new(Rc::clone(connection), &head, fields),
-            visible_head: visible_fields(&head.headers).map(|headers| Box::new(head.with_headers(headers))),
+            visible_head: visible.map(|headers| Box::new(head.with_headers(headers))),
+            changed_path: match path::normalise(head.target.path()) {
+                Cow::Borrowed(_) => None,
+                Cow::Owned(path) => Some(path.into()),
+            },
             head,
-            path,
             plugins: PluginRun::new(snapshot, connection.worker.phase_states.take(PhaseStateCell::clear)),
             status: CLIENT_CLOSED_REQUEST,
             grpc_status: None,
@@ -93,6 +100,19 @@ impl ExchangeRecord {
         }
     }
 
+    /// Returns the normalised path.
+    pub fn path(&self) -> &[u8] {
+        self.changed_path.as_deref().unwrap_or_else(|| self.head.target.path())
+    }
+
+    /// Sets the matched route, whose plugins run in the following phases.
+    pub fn set_route(&mut self, found: &MatchedRoute<'_>) {
+        if found.plan.chain.reads_request_map() {
+            Rc::make_mut(&mut self.head).fill_map();
+        }
+        self.plugins.set_route(found);
+    }
+
     /// Returns the plugin run and the view of the request that its methods take.
     pub fn plugins_and_request(&self) -> (&PluginRun, RequestView<'_>) {
         (&self.plugins, self.request_view())
@@ -100,7 +120,7 @@ impl ExchangeRecord {
 
     /// Returns the view of the request for plugins.
     pub fn request_view(&self) -> RequestView<'_> {
-        RequestView { facts: &self.facts, head: self.visible_head(), path: &self.path, variables: self }
+        RequestView { facts: &self.facts, head: self.visible_head(), path: self.path(), variables: self }
     }
 
     /// Returns the request's head without the fields that are hidden from plugins and the router.
@@ -112,8 +132,8 @@ impl ExchangeRecord {
     pub fn affinity_request(&self) -> AffinityRequest<'_> {
         let state = self.plugins.state();
         AffinityRequest {
-            headers: &self.visible_head().headers,
-            path: &self.path,
+            headers: self.visible_head().header_map(),
+            path: self.path(),
             query: self.head.target.query(),
             client_ip: self.facts.client_ip,
             identity: state.consumer.or(state.credential.map(|credential| credential.id)),
@@ -130,9 +150,10 @@ impl ExchangeRecord {
 
     /// Returns the data that plugins and the access log need of this exchange. Call it after the route is determined.
     pub fn capture_needs(&mut self) -> CaptureNeeds {
-        if let Some(needs) = self.capture.needs {
-            return needs;
-        }
+        self.capture.needs.unwrap_or_else(|| self.determine_needs())
+    }
+
+    fn determine_needs(&mut self) -> CaptureNeeds {
         let (phases, is_traced) = (self.plugins.phases(), self.plugins.is_traced());
         let worker = &self.facts.connection.worker;
         let access_log = &worker.options.access_log;
@@ -174,23 +195,18 @@ impl ExchangeRecord {
 
     /// Returns the data from which the headers `X-Forwarded-*` are built.
     #[inline(always)]
-    pub fn forwarded_facts<'a>(
-        &'a self,
-        plan: &RoutePlan,
-        host: &'a HeaderValue,
-        hop_by_hop: &'a HopByHop,
-    ) -> ForwardedFacts<'a> {
+    pub fn forwarded_facts<'a>(&'a self, plan: &RoutePlan, hop_by_hop: &'a HopByHop) -> ForwardedFacts<'a> {
         let (facts, connection) = (&self.facts, &self.facts.connection);
         ForwardedFacts {
             is_peer_trusted: facts.is_peer_trusted,
-            peer_value: &connection.peer_value,
+            peer_text: &connection.peer_text,
             peer_ip: connection.peer_ip,
             client_ip: facts.client_ip,
             is_tls: connection.is_tls(),
             port: &connection.listener.port_value,
-            host,
+            host: RequestHost::of(&self.head).0,
             path: self.head.target.path(),
-            prefix: stripped_prefix(plan.strips_path(), &self.path, self.plugins.matched_len()),
+            prefix: stripped_prefix(plan.strips_path(), self.path(), self.plugins.matched_len()),
             via: connection.worker.identity_headers.via(facts.version),
             request_id: connection.worker.options.request_id_upstream.then_some(&facts.id),
             fields: facts.fields,
@@ -207,7 +223,7 @@ impl ExchangeRecord {
         request_edits: &'a RequestEdits,
     ) -> Option<UpstreamPath<'a>> {
         let request_path = RequestPath {
-            path: &self.path,
+            path: self.path(),
             matched_len: self.plugins.matched_len(),
             replaced: request_edits.path.as_deref(),
             query: request_edits.query.as_deref().map(str::as_bytes).or(self.head.target.query()),

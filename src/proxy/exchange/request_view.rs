@@ -5,7 +5,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use http::Version;
-use http::header::{HOST, HeaderValue};
 use rustls::pki_types::CertificateDer;
 use uuid::Uuid;
 
@@ -16,6 +15,7 @@ use crate::plugin::exchange::details::{ExchangeDetails, ResponseSource};
 use crate::plugin::exchange::external_consumers::ExternalConsumers;
 use crate::plugin::exchange::variables::VariableSource;
 use crate::proxy::exchange::facts::ExchangeFacts;
+use crate::proxy::exchange::request::admission::RequestHost;
 use crate::router::RouteMatch;
 use crate::router::compiled::PathCaptures;
 use crate::snapshot::compiled::Snapshot;
@@ -147,12 +147,11 @@ impl ExchangeDetails for RequestDetails<'_> {
 
 /// Returns the requested host in lower case, without the port.
 pub fn host_name(head: &RequestHead) -> String {
-    let field = || head.headers.get(HOST).map(HeaderValue::as_bytes);
-    let host = head.target.authority().map(|authority| &authority[..]).or_else(field).unwrap_or_default();
-    let host = String::from_utf8_lossy(host).to_lowercase();
-    let is_port = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
-    match host.rsplit_once(':') {
-        Some((name, port)) if is_port(port) => name.to_owned(),
+    let host = RequestHost::of(head).0;
+    let name = match host.iter().rposition(|byte| !byte.is_ascii_digit()) {
+        Some(colon) if host[colon] == b':' => &host[..colon],
         _ => host,
-    }
+    };
+    let ascii = name.is_ascii().then(|| String::from_utf8(name.to_ascii_lowercase()).ok()).flatten();
+    ascii.unwrap_or_else(|| String::from_utf8_lossy(name).to_lowercase())
 }

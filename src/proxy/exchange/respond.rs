@@ -72,13 +72,13 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
         && (record.capture.needs.is_some_and(|needs| needs.variables)
             || record.facts.connection.worker.options.access_log.format().needs.upstream_headers)
     {
-        capture.upstream_headers = Some(head.headers.clone());
+        capture.upstream_headers = Some(head.header_map().clone());
     }
     let version = std::mem::replace(&mut head.version, Version::HTTP_11);
     let mut added = AddedHeaders::default();
-    response_headers::remove_hop_by_hop(&mut head.headers, is_upgrade, record.facts.fields.accepts_trailers);
+    response_headers::remove_hop_by_hop(head.fields_mut(), is_upgrade, record.facts.fields.accepts_trailers);
     let allow_fly_replay = record.facts.connection.worker.options.allow_fly_replay;
-    let body_action = response_headers::remove_proxy_instructions(&mut head.headers, allow_fly_replay);
+    let body_action = response_headers::remove_proxy_instructions(head.fields_mut(), allow_fly_replay);
     let (plugins, request) = record.plugins_and_request();
     let mut filters = plugins.filter_head(request, ResponseSource::Service, &mut head, &mut added);
     let mut replacement = None;
@@ -86,16 +86,16 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
         None => {}
         Some(ResponseOverride::Abort) => return abort(record),
         Some(ResponseOverride::Body(body)) => {
-            head.headers.insert(CONTENT_LENGTH, body.len().into());
+            head.header_map().insert(CONTENT_LENGTH, body.len().into());
             (framing, is_upgrade) = (Framing::Length(body.len() as u64), false);
             replacement = Some(body);
         }
     }
     let has_source = framing != Framing::None;
-    drop_filters_of_ended_call(&record.facts, &head, &mut filters);
-    response_headers::add_charset(head.status, &mut head.headers);
+    drop_filters_of_ended_call(&record.facts, &mut head, &mut filters);
+    response_headers::add_charset(head.status, head.fields_mut());
     if let Some(cookie) = target.cookie {
-        head.headers.append(SET_COOKIE, *cookie);
+        head.header_map().append(SET_COOKIE, *cookie);
     }
     record.set_status(head.status);
     let has_body = body_action == BodyAction::Forward || replacement.is_some();
@@ -108,7 +108,7 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
     let (facts, worker) = (&record.facts, &record.facts.connection.worker);
     let proxied = ProxiedResponse { version, started: facts.started, timing: &timing, status: Some(head.status) };
     let enabled = &worker.options.response_headers;
-    response_headers::add_proxied_headers(&mut added, &head.headers, enabled, &worker.identity_headers, &proxied);
+    response_headers::add_proxied_headers(&mut added, head.fields(), enabled, &worker.identity_headers, &proxied);
     add_common_headers(facts, record.plugins.plan(), &mut added);
     if !is_upgrade && received.is_none() {
         let read_bytes = match framing {
@@ -123,7 +123,7 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
     if needs.body_sizes {
         record.capture.count_body(&mut filters, compressor.is_some());
     }
-    framing.correct_content_length(head.status, &mut head.headers);
+    framing.correct_length_field(head.status, head.fields_mut());
     let closes = facts.is_last() && !is_upgrade;
     let mut body = if has_source && framing == Framing::None {
         // For example, a plugin has set a status that forbids a body.
@@ -142,7 +142,7 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
         ResponseBody::empty()
     };
     let is_uploading = !body.is_upload_finished();
-    record.capture.capture_head(needs, LogSource::Upstream, &head.headers, &added, framing);
+    record.capture.capture_head(needs, LogSource::Upstream, head.fields(), &added, framing);
     let params = ResponseParams { added: &mut added, framing, closes, is_local: false, is_uploading };
     client.send_head(record, &mut head, params);
     if is_upgrade {
@@ -162,10 +162,15 @@ pub(super) fn start_local_response<C: ClientExchange>(
     let (origin, source, closes_connection) = (local.origin, local.source(), local.closes());
     head.status = local.status;
     let (facts, options) = (&record.facts, &record.facts.connection.worker.options);
-    let mut body =
-        local.render(&record.head.headers, &options.error_default_type, facts.is_grpc, &facts.id, &mut head.headers);
+    let mut body = local.render(
+        record.head.header_map(),
+        &options.error_default_type,
+        facts.is_grpc,
+        &facts.id,
+        head.header_map(),
+    );
     if let LocalOrigin::Function(_) = origin
-        && response_headers::remove_proxy_instructions(&mut head.headers, options.allow_fly_replay)
+        && response_headers::remove_proxy_instructions(head.fields_mut(), options.allow_fly_replay)
             == BodyAction::Discard
     {
         body = LocalBody::Bytes(Bytes::new());
@@ -177,12 +182,12 @@ pub(super) fn start_local_response<C: ClientExchange>(
         None => {}
         Some(ResponseOverride::Abort) => return abort(record),
         Some(ResponseOverride::Body(replacement)) => {
-            head.headers.insert(CONTENT_LENGTH, replacement.len().into());
+            head.header_map().insert(CONTENT_LENGTH, replacement.len().into());
             body = LocalBody::Bytes(replacement);
         }
     }
-    drop_filters_of_ended_call(&record.facts, &head, &mut filters);
-    response_headers::add_charset(head.status, &mut head.headers);
+    drop_filters_of_ended_call(&record.facts, &mut head, &mut filters);
+    response_headers::add_charset(head.status, head.fields_mut());
     record.set_status(head.status);
     record.timing = origin.timing();
     let (body, framing) = match body {
@@ -202,13 +207,13 @@ pub(super) fn start_local_response<C: ClientExchange>(
     match &origin {
         LocalOrigin::Upstream(timing) => {
             let proxied = ProxiedResponse { version: Version::HTTP_11, started: facts.started, timing, status: None };
-            response_headers::add_proxied_headers(&mut added, &head.headers, enabled, identity, &proxied);
+            response_headers::add_proxied_headers(&mut added, head.fields(), enabled, identity, &proxied);
         }
         LocalOrigin::Gateway => {
             response_headers::add_local_headers(&mut added, enabled, identity, facts.started.elapsed());
         }
         LocalOrigin::Function(timing) => {
-            response_headers::add_function_via(&mut added, &head.headers, enabled, identity);
+            response_headers::add_function_via(&mut added, head.fields(), enabled, identity);
             let latency = facts.started.elapsed().saturating_sub(timing.responded_at - timing.target_chosen_at);
             response_headers::add_local_headers(&mut added, enabled, identity, latency);
         }
@@ -219,21 +224,20 @@ pub(super) fn start_local_response<C: ClientExchange>(
     if needs.body_sizes {
         record.capture.count_body(&mut filters, compressor.is_some());
     }
-    framing.correct_content_length(head.status, &mut head.headers);
-    let closes =
-        closes_connection || facts.is_last() || head.headers.get(CONNECTION).is_some_and(|value| value == "close");
+    framing.correct_length_field(head.status, head.fields_mut());
+    let closes = closes_connection || facts.is_last() || head.fields().first(&CONNECTION) == Some(b"close");
     let body = match framing {
         Framing::None => ResponseBody::empty(),
         _ => ResponseBody::new(body, filters, compressor),
     };
-    record.capture.capture_head(needs, LogSource::Kong, &head.headers, &added, framing);
+    record.capture.capture_head(needs, LogSource::Kong, head.fields(), &added, framing);
     let params = ResponseParams { added: &mut added, framing, closes, is_local: true, is_uploading: false };
     client.send_head(record, &mut head, params);
     StartedResponse::Body(body)
 }
 
 fn is_event_stream(head: &ResponseHead) -> bool {
-    let media_type = head.headers.get(CONTENT_TYPE).map_or(&[][..], HeaderValue::as_bytes);
+    let media_type = head.fields().first(&CONTENT_TYPE).unwrap_or_default();
     media_type.starts_with(b"text/event-stream") || media_type == b"application/vnd.amazon.eventstream"
 }
 
@@ -244,8 +248,8 @@ fn abort(record: &mut ExchangeRecord) -> StartedResponse {
 }
 
 /// Removes the body filters if the head has the status of a gRPC call. The head must then end the stream.
-fn drop_filters_of_ended_call(facts: &ExchangeFacts, head: &ResponseHead, filters: &mut BodyFilters) {
-    if facts.is_grpc && !filters.is_empty() && grpc::is_trailers_only(&head.headers) {
+fn drop_filters_of_ended_call(facts: &ExchangeFacts, head: &mut ResponseHead, filters: &mut BodyFilters) {
+    if facts.is_grpc && !filters.is_empty() && grpc::is_trailers_only(head.header_map()) {
         filters.clear();
     }
 }
@@ -260,7 +264,7 @@ fn start_compression(
     added: &mut AddedHeaders<'_>,
     (framing, filters): (Framing, &BodyFilters),
 ) -> Option<Box<Compressor>> {
-    let (facts, headers) = (&record.facts, &mut head.headers);
+    let (facts, status, headers) = (&record.facts, head.status, head.header_map());
     // The decision depends on headers that plugins can have set, and `Vary` is added to theirs.
     added.drain_into(headers);
     let length = match framing {
@@ -269,7 +273,7 @@ fn start_compression(
         Framing::None => headers.get(CONTENT_LENGTH).and_then(|length| parse_decimal(length.as_bytes())),
         Framing::Chunked | Framing::UntilClose => None,
     };
-    if facts.is_grpc || !options.applies_to(head.status, headers, length) {
+    if facts.is_grpc || !options.applies_to(status, headers, length) {
         return None;
     }
     options.add_vary(headers);

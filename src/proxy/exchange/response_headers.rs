@@ -6,19 +6,24 @@
 
 use std::time::{Duration, Instant};
 
-use http::header::{
-    CONNECTION, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, TRAILER,
-    TRANSFER_ENCODING, UPGRADE,
-};
+use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue};
 use http::{StatusCode, Version};
-use smallvec::SmallVec;
 
-use crate::http1::added::{AddedHeaders, AddedValue, append_to_list};
-use crate::http1::fields::list_members;
+use crate::http1::added::{AddedHeaders, AddedValue, append_to_values};
+use crate::http1::field_list::FieldLine;
+use crate::http1::fields::members;
+use crate::http1::head_fields::{HeadFields, HeadFieldsMut};
+use crate::http1::header_name::{NameSet, is_spelling_of};
 use crate::proxy::exchange::request::identity_headers::IdentityHeaders;
-use crate::proxy::header_names::{PROXY_LATENCY, RESPONSE_LATENCY, SERVER, UPSTREAM_LATENCY, UPSTREAM_STATUS, VIA};
+use crate::proxy::header_names::{
+    CONNECTION, PROXY_LATENCY, RESPONSE_LATENCY, SERVER, UPSTREAM_LATENCY, UPSTREAM_STATUS, VIA,
+};
 use crate::proxy::options::EnabledHeaders;
 use crate::proxy::upstream::failure::UpstreamTiming;
+
+/// The fields of a response that concern only one connection.
+const HOP_BY_HOP: NameSet =
+    NameSet::new(&["connection", "keep-alive", "proxy-connection", "trailer", "transfer-encoding", "upgrade"]);
 
 /// Whether the body of an upstream's response is sent to the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,77 +34,64 @@ pub enum BodyAction {
 }
 
 /// Removes hop-by-hop headers. `is_upgrade`: the response is a protocol upgrade, so `Upgrade` is kept.
-pub fn remove_hop_by_hop(headers: &mut HeaderMap, is_upgrade: bool, client_takes_trailers: bool) {
-    let mut removed = SmallVec::<[HeaderName; 6]>::new();
-    for (name, value) in &*headers {
-        match *name {
-            CONNECTION => {
-                // `Connection` must not remove these two headers.
-                let is_other = |name: &&[u8]| !matches!(&name.to_ascii_lowercase()[..], b"upgrade" | b"content-length");
-                let options: [&[u8]; 3] = [b"keep-alive", b"close", b"upgrade"];
-                if !options.iter().any(|option| value.as_bytes().eq_ignore_ascii_case(option)) {
-                    let names = list_members(value).filter(is_other);
-                    removed.extend(names.filter_map(|name| HeaderName::from_bytes(name).ok()));
-                }
-            }
-            UPGRADE if !is_upgrade => {}
-            TRAILER if !client_takes_trailers => {}
-            TRANSFER_ENCODING => {}
-            _ if matches!(name.as_str(), "keep-alive" | "proxy-connection") => {}
-            _ => continue,
-        }
-        removed.push(name.clone());
+pub fn remove_hop_by_hop(mut headers: HeadFieldsMut<'_>, is_upgrade: bool, client_takes_trailers: bool) {
+    if !headers.get().may_have_any(&HOP_BY_HOP) {
+        return;
     }
-    for name in &removed {
-        headers.remove(name);
-    }
+    // `Connection` must not remove `Content-Length`. The others are the usual options.
+    let options: [&[u8]; 4] = [b"keep-alive", b"close", b"upgrade", b"content-length"];
+    let listed = headers.get().values(&CONNECTION.header).flat_map(members);
+    let listed = listed.filter(|name| !options.iter().any(|option| name.eq_ignore_ascii_case(option)));
+    let mut listed: Vec<_> = listed.filter_map(|name| HeaderName::from_bytes(name).ok()).collect();
+    listed.sort_unstable_by(|one, other| one.as_str().cmp(other.as_str()));
+    headers.remove_if(|line| {
+        let lower = || line.name.iter().map(u8::to_ascii_lowercase);
+        let is_kept = (is_upgrade && line.is("upgrade")) || (client_takes_trailers && line.is("trailer"));
+        (HOP_BY_HOP.contains(line.name, line.bloom_bit) && !is_kept)
+            || listed.binary_search_by(|name| name.as_str().bytes().cmp(lower())).is_ok()
+    });
 }
 
 /// Removes instructions to proxies in front of the gateway: `X-Accel-*` headers, which nginx obeys, and, unless
 /// allowed, `fly-replay` headers and bodies. With `fly-replay`, an upstream could make Fly.io's proxy repeat a client's
 /// request to another app of the organization.
-pub fn remove_proxy_instructions(headers: &mut HeaderMap, allow_fly_replay: bool) -> BodyAction {
-    let is_instruction = |name: &str| {
-        name.starts_with("x-accel-")
-            || (!allow_fly_replay && (name == "fly-replay" || name.starts_with("fly-replay-cache")))
+pub fn remove_proxy_instructions(mut headers: HeadFieldsMut<'_>, allow_fly_replay: bool) -> BodyAction {
+    let is_instruction = |line: FieldLine<'_>| {
+        line.begins_with("x-accel-")
+            || (!allow_fly_replay && (line.is("fly-replay") || line.begins_with("fly-replay-cache")))
     };
-    let (mut removed, mut body_action) = (SmallVec::<[HeaderName; 2]>::new(), BodyAction::Forward);
-    for (name, value) in &*headers {
-        if *name == CONTENT_TYPE {
-            if !allow_fly_replay && is_fly_replay(value) {
-                body_action = BodyAction::Discard;
-            }
-        } else if is_instruction(name.as_str()) {
-            removed.push(name.clone());
-        }
+    let (mut has_instruction, mut is_body_instruction) = (false, false);
+    headers.get().lines().for_each(|line| match line.name.first() {
+        Some(b'x' | b'X' | b'f' | b'F') => has_instruction |= is_instruction(line),
+        _ => is_body_instruction |= line.is("content-type") && is_fly_replay(line.value),
+    });
+    if has_instruction {
+        headers.remove_if(is_instruction);
     }
-    for name in &removed {
-        headers.remove(name);
+    if allow_fly_replay || !is_body_instruction {
+        return BodyAction::Forward;
     }
-    if body_action == BodyAction::Forward {
-        return body_action;
-    }
-    headers.remove(CONTENT_TYPE);
-    headers.insert(CONTENT_LENGTH, HeaderValue::from_static("0"));
+    headers.remove(&CONTENT_TYPE);
+    headers.set(&CONTENT_LENGTH, &HeaderValue::from_static("0"));
     BodyAction::Discard
 }
 
 /// Adds `charset=UTF-8` to the content type of text responses without a charset, as nginx does with `charset UTF-8`.
 /// Redirects with status 301 and 302 and compressed bodies are not changed.
-pub fn add_charset(status: StatusCode, headers: &mut HeaderMap) {
-    static TEXTS: [(&[u8], HeaderValue); 5] = [
-        (b"text/html", HeaderValue::from_static("text/html; charset=UTF-8")),
-        (b"text/xml", HeaderValue::from_static("text/xml; charset=UTF-8")),
-        (b"text/plain", HeaderValue::from_static("text/plain; charset=UTF-8")),
-        (b"application/javascript", HeaderValue::from_static("application/javascript; charset=UTF-8")),
-        (b"application/rss+xml", HeaderValue::from_static("application/rss+xml; charset=UTF-8")),
+pub fn add_charset(status: StatusCode, mut headers: HeadFieldsMut<'_>) {
+    static TEXTS: [(&str, HeaderValue); 5] = [
+        ("text/html", HeaderValue::from_static("text/html; charset=UTF-8")),
+        ("text/xml", HeaderValue::from_static("text/xml; charset=UTF-8")),
+        ("text/plain", HeaderValue::from_static("text/plain; charset=UTF-8")),
+        ("application/javascript", HeaderValue::from_static("application/javascript; charset=UTF-8")),
+        ("application/rss+xml", HeaderValue::from_static("application/rss+xml; charset=UTF-8")),
     ];
-    if matches!(status, StatusCode::MOVED_PERMANENTLY | StatusCode::FOUND) || headers.contains_key(CONTENT_ENCODING) {
-        return;
-    }
-    let Some(value) = headers.get_mut(CONTENT_TYPE) else { return };
-    if let Some((_, with_charset)) = TEXTS.iter().find(|(text, _)| value.as_bytes().eq_ignore_ascii_case(text)) {
-        *value = with_charset.clone();
+    let Some(stated) = headers.get().first(&CONTENT_TYPE) else { return };
+    if let Some((_, with_charset)) = TEXTS.iter().find(|(text, _)| is_spelling_of(stated, text.as_bytes()))
+        && !matches!(status, StatusCode::MOVED_PERMANENTLY | StatusCode::FOUND)
+        && !headers.get().has(&CONTENT_ENCODING)
+    {
+        headers.set_first(&CONTENT_TYPE, with_charset);
     }
 }
 
@@ -118,16 +110,16 @@ pub struct ProxiedResponse<'a> {
 /// failed tries.
 pub fn add_proxied_headers<'a>(
     added: &mut AddedHeaders<'a>,
-    headers: &HeaderMap,
+    headers: HeadFields<'_>,
     enabled: &EnabledHeaders,
     identity: &'a IdentityHeaders,
     response: &ProxiedResponse<'_>,
 ) {
     let ProxiedResponse { version, started, timing, status } = response;
     if enabled.via {
-        added.push(&VIA, append_to_list(headers.get_all(&VIA.header).iter(), identity.via(*version)));
+        added.push(&VIA, append_to_values(headers.values(&VIA.header), identity.via(*version)));
     }
-    if enabled.server && !headers.contains_key(&SERVER.header) {
+    if enabled.server && !headers.has(&SERVER.header) {
         added.push(&SERVER, AddedValue::Borrowed(&identity.server));
     }
     if enabled.upstream_latency {
@@ -145,12 +137,12 @@ pub fn add_proxied_headers<'a>(
 /// in Kong, the HTTP version there is always 2.
 pub fn add_function_via<'a>(
     added: &mut AddedHeaders<'a>,
-    headers: &HeaderMap,
+    headers: HeadFields<'_>,
     enabled: &EnabledHeaders,
     identity: &'a IdentityHeaders,
 ) {
     if enabled.via {
-        added.push(&VIA, append_to_list(headers.get_all(&VIA.header).iter(), identity.via(Version::HTTP_2)));
+        added.push(&VIA, append_to_values(headers.values(&VIA.header), identity.via(Version::HTTP_2)));
     }
 }
 
@@ -169,16 +161,16 @@ pub fn add_local_headers<'a>(
 }
 
 /// Whether the content type marks a body as an instruction to Fly.io's proxy.
-fn is_fly_replay(content_type: &HeaderValue) -> bool {
+fn is_fly_replay(content_type: &[u8]) -> bool {
     const REPLAY: &[u8] = b"application/vnd.fly.replay+json";
-    let bare = content_type.as_bytes().split(|&byte| byte == b';').next().unwrap_or_default();
-    bare.trim_ascii().eq_ignore_ascii_case(REPLAY)
+    let bare = || content_type.split(|&byte| byte == b';').next().unwrap_or_default();
+    content_type.len() >= REPLAY.len() && bare().trim_ascii().eq_ignore_ascii_case(REPLAY)
 }
 
 /// Returns a duration in whole milliseconds as a header value. Values below 16 are static, which saves an allocation.
 fn milliseconds(duration: Duration) -> AddedValue<'static> {
     const SMALL: [&str; 16] = ["0", "1", "2", "3", "4", "5", "6", "7", "8", "9", "10", "11", "12", "13", "14", "15"];
-    let whole = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+    let whole = duration.as_secs().saturating_mul(1_000).saturating_add(duration.subsec_millis().into());
     match usize::try_from(whole).ok().and_then(|whole| SMALL.get(whole)) {
         Some(text) => AddedValue::Static(text),
         None => AddedValue::Owned(HeaderValue::from(whole)),
@@ -188,6 +180,8 @@ fn milliseconds(duration: Duration) -> AddedValue<'static> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use http::HeaderMap;
+
     use super::*;
 
     fn map(lines: &[(&str, &str)]) -> HeaderMap {
@@ -219,7 +213,7 @@ mod tests {
         let timing = timing(started);
         let status = Some(StatusCode::OK);
         let response = ProxiedResponse { version: Version::HTTP_11, started, timing: &timing, status };
-        add_proxied_headers(&mut added, headers, enabled, &identity, &response);
+        add_proxied_headers(&mut added, HeadFields::Mapped(headers), enabled, &identity, &response);
         added.drain_into(headers);
     }
 
@@ -272,7 +266,7 @@ mod tests {
     fn charset_is_added_to_text_types_without_one() {
         let check = |status, lines: &[(&str, &str)], expected: &str| {
             let mut headers = map(lines);
-            add_charset(status, &mut headers);
+            add_charset(status, HeadFieldsMut::Mapped(&mut headers));
             assert_eq!(headers["content-type"], expected);
         };
         let ok = StatusCode::OK;
@@ -296,16 +290,16 @@ mod tests {
             ("x-b", "1"),
         ];
         let mut headers = map(&lines);
-        assert_eq!(remove_proxy_instructions(&mut headers, false), BodyAction::Forward);
+        assert_eq!(remove_proxy_instructions(HeadFieldsMut::Mapped(&mut headers), false), BodyAction::Forward);
         assert_eq!(headers.len(), 1);
         let mut headers = map(&lines);
-        assert_eq!(remove_proxy_instructions(&mut headers, true), BodyAction::Forward);
+        assert_eq!(remove_proxy_instructions(HeadFieldsMut::Mapped(&mut headers), true), BodyAction::Forward);
         assert_eq!(headers.len(), 4);
         let replay = [("content-type", "Application/vnd.fly.replay+json; v=1"), ("content-length", "12")];
         let mut headers = map(&replay);
-        assert_eq!(remove_proxy_instructions(&mut headers, false), BodyAction::Discard);
+        assert_eq!(remove_proxy_instructions(HeadFieldsMut::Mapped(&mut headers), false), BodyAction::Discard);
         assert_eq!(headers["content-length"], "0");
         assert!(!headers.contains_key("content-type"));
-        assert_eq!(remove_proxy_instructions(&mut map(&replay), true), BodyAction::Forward);
+        assert_eq!(remove_proxy_instructions(HeadFieldsMut::Mapped(&mut map(&replay)), true), BodyAction::Forward);
     }
 }

@@ -1,16 +1,17 @@
 //! The steps of an exchange, from the checks of the request's head to the head of the upstream's response.
 
 use std::net::IpAddr;
+use std::sync::LazyLock;
 
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
-use http::{HeaderValue, StatusCode, Version};
+use http::{HeaderMap, HeaderValue, StatusCode, Version};
 
-use crate::http1::added::AddedHeaders;
 use crate::http1::body::Slices;
+use crate::http1::field_list::FieldLine;
 use crate::http1::fields::HopByHop;
 use crate::http1::framing::Framing;
-use crate::http1::write::{OutgoingRequestHeaders, write_line, write_request};
+use crate::http1::write::{write_line, write_request_line};
 use crate::plugin::diversion::Diversion;
 use crate::plugin::exchange::body_demand::BodyDemand;
 use crate::plugin::exchange::variables::VariableEdits;
@@ -25,7 +26,7 @@ use crate::proxy::exchange::local_response::{LocalResponse, grpc_tls_required, h
 use crate::proxy::exchange::log_capture::{LogCapture, SentRequest};
 use crate::proxy::exchange::record::ExchangeRecord;
 use crate::proxy::exchange::request::admission::{RequestHost, admit};
-use crate::proxy::exchange::request::forwarded::{self, add_forwarded};
+use crate::proxy::exchange::request::forwarded::{self, ForwardedHeaders, passed_fields};
 use crate::proxy::exchange::spooling::spool_body;
 use crate::proxy::grpc;
 use crate::proxy::io::scratch::Scratch;
@@ -33,7 +34,7 @@ use crate::proxy::upstream::failure::UpstreamFailure;
 use crate::proxy::upstream::http2::request::{GrpcCall, Http2Head, Http2Request};
 use crate::proxy::upstream::tries::{self, RequestBody, UpstreamRequest, UpstreamResponse};
 use crate::router::{RequestOrigin, RouteQuery};
-use crate::snapshot::affinity::{TargetKey, sticky_cookie, target_key};
+use crate::snapshot::affinity::{TargetKey, has_affinity, sticky_cookie, target_key};
 use crate::snapshot::plan::{RoutePlan, ServiceBackend};
 
 /// Runs the steps in order.
@@ -41,7 +42,7 @@ pub(super) async fn run<C: ClientExchange>(
     client: &mut C,
     record: &mut ExchangeRecord,
 ) -> Result<UpstreamResponse, EarlyEnd> {
-    let host = admit(&record.head, record.facts.fields.host_count)?;
+    admit(&record.head, record.facts.fields.host_count)?;
     check_body_length(record)?;
     if record.plugins.snapshot().unmatched.phases().rewrite {
         record.plugins.begin(ExchangePart::Phase(TracedPhase::Rewrite));
@@ -49,10 +50,10 @@ pub(super) async fn run<C: ClientExchange>(
         record.plugins.end();
     }
     record.plugins.begin(ExchangePart::Router);
-    let routed = route(record, &host);
+    let routed = route(record);
     record.plugins.end();
     routed?;
-    check_protocol(record, &host)?;
+    check_protocol(record)?;
     read_body_for_plugins(client, record).await?;
     record.plugins.begin(ExchangePart::Phase(TracedPhase::Access));
     access(client, record).await?;
@@ -62,11 +63,11 @@ pub(super) async fn run<C: ClientExchange>(
     }
     if let Some(diversion) = record.plugins.take() {
         // Boxed, because this future is rarely needed and would enlarge that of every exchange.
-        return Box::pin(divert(client, record, &host, diversion)).await;
+        return Box::pin(divert(client, record, diversion)).await;
     }
     let body = buffer_body(client, record).await?;
     let mut log_capture = record.capture_needs().tries.then(Box::<LogCapture>::default);
-    let outcome = forward(client, record, (&host, None), body, log_capture.as_deref_mut()).await;
+    let outcome = forward(client, record, None, body, log_capture.as_deref_mut()).await;
     record.capture.log = log_capture;
     outcome
 }
@@ -75,7 +76,6 @@ pub(super) async fn run<C: ClientExchange>(
 async fn divert<C: ClientExchange>(
     client: &mut C,
     record: &mut ExchangeRecord,
-    host: &RequestHost,
     mut diversion: Diversion,
 ) -> Result<UpstreamResponse, EarlyEnd> {
     let (mut capture, is_captured) = (Box::<LogCapture>::default(), record.capture_needs().tries);
@@ -84,7 +84,7 @@ async fn divert<C: ClientExchange>(
         let body = diversion.body.take().map(BufferedBody::Bytes).or(body);
         let (request, earlier) =
             (DivertedRequest::new(&record.plugins.request_edits(), &mut diversion), capture.tries.len());
-        let outcome = forward(client, record, (host, Some(&request)), body, Some(&mut capture)).await;
+        let outcome = forward(client, record, Some(&request), body, Some(&mut capture)).await;
         let Some(tried) = diverted::try_outcome(&outcome, &capture.tries[earlier..]) else { break outcome };
         let after_try = diversion.after_try;
         let mut step = record.plugins.call(record.request_view(), |exchange| after_try(exchange, tried));
@@ -100,7 +100,7 @@ async fn divert<C: ClientExchange>(
     record.capture.log = is_captured.then_some(capture);
     record.plugins.drop_body();
     let mut response = outcome?;
-    response.head.headers.remove(http::header::SET_COOKIE);
+    response.head.fields_mut().remove(&http::header::SET_COOKIE);
     Ok(response)
 }
 
@@ -116,8 +116,12 @@ fn check_body_length(record: &ExchangeRecord) -> Result<(), EarlyEnd> {
 }
 
 impl RequestOrigin for ExchangeRecord {
+    fn headers(&self) -> Option<&HeaderMap> {
+        Some(self.visible_head().header_map())
+    }
+
     fn is_https(&self) -> bool {
-        forwarded::is_https(&self.head.headers, self.facts.is_peer_trusted, self.facts.connection.is_tls())
+        forwarded::is_https(self.head.fields(), self.facts.is_peer_trusted, self.facts.connection.is_tls())
     }
 
     fn source_address(&self) -> IpAddr {
@@ -138,13 +142,15 @@ impl RequestOrigin for ExchangeRecord {
 }
 
 /// Finds the route that matches the request.
-fn route(record: &mut ExchangeRecord, host: &RequestHost) -> Result<(), EarlyEnd> {
+fn route(record: &mut ExchangeRecord) -> Result<(), EarlyEnd> {
+    // The router asks `origin` for the headers.
+    static NO_HEADERS: LazyLock<HeaderMap> = LazyLock::new(HeaderMap::new);
     let connection = &record.facts.connection;
     let query = RouteQuery {
         method: record.head.method.as_str(),
-        host: host.as_str(),
-        path: &record.path,
-        headers: &record.visible_head().headers,
+        host: RequestHost::of(&record.head).as_str(),
+        path: record.path(),
+        headers: &NO_HEADERS,
         sni: connection.tls_session.as_ref().map(|session| &*session.server_name),
         port: connection.listener.port,
         origin: Some(&*record),
@@ -158,7 +164,7 @@ fn route(record: &mut ExchangeRecord, host: &RequestHost) -> Result<(), EarlyEnd
         tracing::error!(%route, reason = &**reason, "cannot serve route: invalid configuration");
         return Err(LocalResponse::unexpected().into());
     }
-    record.plugins.set_route(&found);
+    record.set_route(&found);
     Ok(())
 }
 
@@ -167,18 +173,18 @@ fn plan(record: &ExchangeRecord) -> Result<&RoutePlan, EarlyEnd> {
 }
 
 /// Checks that the request uses one of the route's protocols. Runs before the route's plugins.
-fn check_protocol(record: &ExchangeRecord, host: &RequestHost) -> Result<(), EarlyEnd> {
+fn check_protocol(record: &ExchangeRecord) -> Result<(), EarlyEnd> {
     let (plan, facts, head) = (plan(record)?, &record.facts, &record.head);
-    let https = forwarded::is_https(&head.headers, facts.is_peer_trusted, facts.connection.is_tls());
+    let https = forwarded::is_https(head.fields(), facts.is_peer_trusted, facts.connection.is_tls());
     if plan.protocols.https_only() && !https {
-        let host = forwarded::host(&head.headers, facts.is_peer_trusted, host.as_str());
-        let location = [b"https://", host.as_bytes(), head.target.path_and_query()].concat();
+        let host = forwarded::host(head.fields(), facts.is_peer_trusted, RequestHost::of(head).as_str());
+        let location = [b"https://", host.as_bytes(), head.target.as_bytes()].concat();
         return Err(https_required(plan.https_redirect_status_code, &location).into());
     }
     if !plan.protocols.any_grpc() {
         return Ok(());
     }
-    if !error_body::is_grpc(&head.headers) {
+    if !error_body::is_grpc(head.header_map()) {
         let message = "Non-gRPC request matched gRPC route";
         return Err(LocalResponse::error(StatusCode::UNSUPPORTED_MEDIA_TYPE, message).into());
     }
@@ -206,7 +212,7 @@ async fn rewrite<C: ClientExchange>(client: &mut C, record: &mut ExchangeRecord)
 async fn read_body_for_plugins<C: ClientExchange>(client: &mut C, record: &mut ExchangeRecord) -> Result<(), EarlyEnd> {
     let chain = &plan(record)?.chain;
     let bytes_max = chain.phases().request_body_max;
-    if bytes_max > 0 && (!grpc::is_native(&record.head.headers) || chain.reads_raw_body()) {
+    if bytes_max > 0 && (!grpc::is_native(record.head.header_map()) || chain.reads_raw_body()) {
         read_body(client, record, bytes_max).await?;
     }
     Ok(())
@@ -306,7 +312,7 @@ async fn buffer_body<C: ClientExchange>(
 async fn forward<C: ClientExchange>(
     client: &mut C,
     record: &ExchangeRecord,
-    (host, diverted): (&RequestHost, Option<&DivertedRequest>),
+    diverted: Option<&DivertedRequest>,
     buffered_body: Option<BufferedBody>,
     log_capture: Option<&mut LogCapture>,
 ) -> Result<UpstreamResponse, EarlyEnd> {
@@ -327,11 +333,10 @@ async fn forward<C: ClientExchange>(
 
     let connection = &facts.connection;
     let worker = &connection.worker;
-    let hop_by_hop = HopByHop::new(&head.headers, &facts.fields);
-    let mut added = AddedHeaders::default();
-    add_forwarded(&mut added, &head.headers, &record.forwarded_facts(plan, host.value(), &hop_by_hop));
+    let hop_by_hop = HopByHop::of(head.fields(), &facts.fields);
+    let mut added = ForwardedHeaders::new(head.fields(), &record.forwarded_facts(plan, &hop_by_hop));
     if let Some(edits) = record.plugins.state().extensions.find::<VariableEdits>() {
-        forwarded::apply_edits(&mut added, edits);
+        added.apply_edits(edits);
     }
     let method = request_edits.method.as_ref().unwrap_or(&head.method);
     let framing = client.framing();
@@ -364,17 +369,14 @@ async fn forward<C: ClientExchange>(
         }
         None => (None, None),
     };
-    let headers = OutgoingRequestHeaders {
-        map: &head.headers,
-        spelling: &head.spelling,
-        hop_by_hop: &hop_by_hop,
-        edits: &request_edits.headers,
-        added: &added,
-    };
+    let replaces = |line: FieldLine<'_>| added.replaces(line);
+    let passed = passed_fields(&hop_by_hop, &request_edits.headers, &replaces);
     let write_head = |out: &mut Vec<u8>, host: &HeaderValue| {
-        write_request(out, method, |out| path.write(out), host, headers);
+        write_request_line(out, method, |out| path.write(out), host);
+        passed.write(out, head);
+        added.write(out);
         match (length, body) {
-            (Some(length), _) => write_content_length(out, length),
+            (Some(length), _) => write_line(out, b"content-length", itoa::Buffer::new().format(length).as_bytes()),
             (None, RequestBody::Chunked) => write_line(out, b"transfer-encoding", b"chunked"),
             (None, RequestBody::Buffered(_) | RequestBody::Length) => {}
         }
@@ -384,13 +386,14 @@ async fn forward<C: ClientExchange>(
         }
     };
     let (key, cookie) = match &destination.backend {
-        ServiceBackend::Host { .. } => (TargetKey::default(), None),
-        ServiceBackend::Group(group) => target_key(&record.affinity_request(), group),
+        ServiceBackend::Group(group) if has_affinity(group) => target_key(&record.affinity_request(), group),
+        ServiceBackend::Group(_) | ServiceBackend::Host { .. } => (TargetKey::default(), None),
     };
+    let preserved_host = if plan.preserve_host && !has_own_host { RequestHost::of(head).to_value() } else { None };
     let request = UpstreamRequest {
         method,
         write_head,
-        host: request_edits.host.as_ref().or(if plan.preserve_host && !has_own_host { host.non_empty() } else { None }),
+        host: request_edits.host.as_ref().or(preserved_host.as_ref()),
         body,
         wants_upgrade: facts.fields.upgrades_to_websocket,
         key,
@@ -406,8 +409,18 @@ async fn forward<C: ClientExchange>(
     let origin = worker.origins.origin_of(destination).map_err(into_early_end)?;
     // HTTP/2 has no protocol upgrade.
     let http2 = (origin.uses_http2 && (destination.grpc || !request.wants_upgrade)).then(|| {
-        let call = (destination.grpc || facts.is_grpc).then(|| GrpcCall::new(headers, facts.started));
-        let head = Http2Head { method, is_tls: destination.tls, path: &path, headers, length, call };
+        let received = head.header_map();
+        let call = (destination.grpc || facts.is_grpc).then(|| GrpcCall::new(received, passed.edits, facts.started));
+        let head = Http2Head {
+            method,
+            is_tls: destination.tls,
+            path: &path,
+            received,
+            passed,
+            added: added.lines().collect(),
+            length,
+            call,
+        };
         // Logs state the size of a head in the format of HTTP/1.1.
         let measure = sent_request.map(|_| &request.write_head);
         Http2Request::new(head, move |host| measure.into_iter().for_each(|write| write(&mut Vec::new(), host)))
@@ -435,15 +448,4 @@ async fn forward<C: ClientExchange>(
         response.target.cookie = cookie.or_else(|| sticky_cookie(group, response.target.new_token?));
     }
     Ok(response)
-}
-
-/// Writes the `Content-Length` header line, without the allocation of `format!`.
-fn write_content_length(out: &mut Vec<u8>, length: u64) {
-    let (mut digits, mut start, mut left) = ([b'0'; 20], 20, length);
-    while left > 0 || start == 20 {
-        start -= 1;
-        digits[start] += (left % 10) as u8;
-        left /= 10;
-    }
-    write_line(out, b"content-length", &digits[start..]);
 }

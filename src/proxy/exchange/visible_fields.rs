@@ -3,6 +3,8 @@
 
 use http::header::{HeaderMap, HeaderName, HeaderValue};
 
+use crate::http1::response::ResponseHead;
+
 /// Maximum number of visible fields. Repeated fields count one by one, in the position of the first.
 pub const VISIBLE_MAX: usize = 100;
 
@@ -18,15 +20,25 @@ pub fn visible_fields(headers: &HeaderMap) -> Option<HeaderMap> {
 }
 
 /// A field that is hidden from plugins.
-pub struct HiddenField {
+struct HiddenField {
     name: HeaderName,
     value: HeaderValue,
     /// Whether an earlier field with the same name is visible.
     has_visible_field: bool,
 }
 
+/// Calls `run` while the hidden fields are missing from a head.
+pub fn with_visible_fields<T>(head: &mut ResponseHead, run: impl FnOnce(&mut ResponseHead) -> T) -> T {
+    let hidden = (head.fields().count() > VISIBLE_MAX).then(|| take_hidden(head.header_map()));
+    let result = run(head);
+    if let Some(hidden) = hidden {
+        restore_hidden(head.header_map(), hidden);
+    }
+    result
+}
+
 /// Removes the hidden fields from the map and returns them.
-pub fn take_hidden(headers: &mut HeaderMap) -> Vec<HiddenField> {
+fn take_hidden(headers: &mut HeaderMap) -> Vec<HiddenField> {
     let Some(visible) = visible_fields(headers) else { return Vec::new() };
     let all = std::mem::replace(headers, visible);
     let hidden = all.iter().skip(VISIBLE_MAX);
@@ -39,10 +51,7 @@ pub fn take_hidden(headers: &mut HeaderMap) -> Vec<HiddenField> {
 }
 
 /// Restores the hidden fields, except those whose name was added or removed by a plugin meanwhile.
-pub fn restore_hidden(headers: &mut HeaderMap, hidden: Vec<HiddenField>) {
-    if hidden.is_empty() {
-        return;
-    }
+fn restore_hidden(headers: &mut HeaderMap, hidden: Vec<HiddenField>) {
     let is_unchanged = |field: &HiddenField| headers.contains_key(&field.name) == field.has_visible_field;
     let unchanged: Vec<_> = hidden.into_iter().filter(is_unchanged).collect();
     for field in unchanged {

@@ -47,7 +47,9 @@ impl BufferPool {
         if size > buffer.bytes.len() {
             let pooled = if size > SMALL_BYTES_MAX { &self.large } else { &self.small };
             let pooled = pooled.borrow_mut().pop();
-            if let Some(bytes) = pooled.filter(|bytes| bytes.len() > buffer.bytes.len()) {
+            if buffer.bytes.is_empty() {
+                buffer.bytes = pooled.unwrap_or_default();
+            } else if let Some(bytes) = pooled.filter(|bytes| bytes.len() > buffer.bytes.len()) {
                 let mut larger = Buffer { bytes, start: 0, end: 0 };
                 larger.push(buffer.filled());
                 self.put(std::mem::replace(buffer, larger));

@@ -6,5 +6,6 @@ pub mod inbox;
 pub mod receive_window;
 pub mod scratch;
 pub mod slow_lane;
+pub mod socket;
 pub mod spool;
 pub mod write_buffer;

@@ -92,7 +92,9 @@ impl WriteBuffer {
             write_size(&mut self.bytes, data.iter().map(|part| part.len()).sum());
         }
         data.iter().for_each(|part| self.bytes.extend_from_slice(part));
-        self.bytes.extend_from_slice(framing.chunk_end());
+        if framing != DataFraming::Plain {
+            self.bytes.extend_from_slice(framing.chunk_end());
+        }
     }
 
     /// Adds the last chunk and the trailers. Requires `accepts_data`.
@@ -162,9 +164,11 @@ impl WriteBuffer {
 
     /// Removes all content. An allocation over `CAPACITY_MAX` is freed.
     pub fn clear(&mut self) {
-        let mut bytes = std::mem::take(&mut self.bytes);
-        bytes.clear();
-        *self = Self { bytes: if bytes.capacity() > CAPACITY_MAX { Vec::new() } else { bytes }, ..Self::default() };
+        if self.bytes.capacity() > CAPACITY_MAX {
+            self.bytes = Vec::new();
+        }
+        self.bytes.clear();
+        (self.bytes_sent, self.data_left, self.chunk_end) = (0, 0, &[]);
     }
 }
 

@@ -3,15 +3,14 @@
 use std::borrow::Cow;
 use std::io;
 use std::pin::Pin;
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll};
 
 use http::{StatusCode, Version};
-use tokio::io::{AsyncRead, ReadBuf};
 use tokio::time::Instant;
 
 use crate::http1::ParsedHead;
 use crate::http1::body::{BodyDecoder, Slices};
-use crate::http1::fields::list_contains;
+use crate::http1::fields::has_member;
 use crate::http1::response::ResponseHead;
 use crate::proxy::header_names::{CONNECTION, UPGRADE};
 use crate::proxy::io::buffer::{Buffer, BufferPool};
@@ -199,7 +198,7 @@ impl Http1Connection {
         limits: &TryLimits<'_>,
     ) -> Result<Option<Box<ResponseHead>>, &'static str> {
         while !self.input.is_empty() {
-            match self.spare_head.get_or_insert_default().parse(self.input.filled()) {
+            match self.spare_head.get_or_insert_default().parse_lazily(self.input.filled()) {
                 ParsedHead::Complete(length) if length > limits.head_bytes => return Err("response head too large"),
                 ParsedHead::Complete(length) => {
                     self.input.consume(length);
@@ -298,9 +297,7 @@ impl Http1Connection {
     /// unusable. The task that used the connection last stays registered with the socket and may be woken once without
     /// need.
     pub(super) fn is_open(&mut self) -> bool {
-        let mut byte = [0];
-        let mut cx = Context::from_waker(Waker::noop());
-        Pin::new(&mut self.stream).poll_read(&mut cx, &mut ReadBuf::new(&mut byte)).is_pending()
+        self.stream.is_silent()
     }
 
     /// Returns the stream after a protocol switch, the bytes that were already read from it, and the permission to keep
@@ -313,13 +310,12 @@ impl Http1Connection {
 
 /// Whether a 101 response names a protocol other than WebSocket, the only one that the gateway asks for.
 fn switches_to_other_protocol(head: &ResponseHead) -> bool {
-    let mut protocols = head.headers.get_all(&UPGRADE.header).iter();
-    protocols.any(|protocol| !protocol.as_bytes().eq_ignore_ascii_case(b"websocket"))
+    let mut protocols = head.fields().values(&UPGRADE.header);
+    protocols.any(|protocol| !protocol.eq_ignore_ascii_case(b"websocket"))
 }
 
 /// Whether the upstream keeps the connection open after this response.
 fn keeps_alive(head: &ResponseHead) -> bool {
-    let values = || head.headers.get_all(&CONNECTION.header).iter();
-    let has_option = |option| head.spelling.may_have(&CONNECTION) && values().any(|value| list_contains(value, option));
+    let has_option = |option| head.fields().values(&CONNECTION.header).any(|value| has_member(value, option));
     if head.version > Version::HTTP_10 { !has_option(b"close") } else { has_option(b"keep-alive") }
 }

@@ -92,10 +92,13 @@ where
     W: Fn(&mut Vec<u8>, &HeaderValue),
     B: BodySource,
 {
-    send_from(connector, origin, (request, None), (source, None), scratch, log).await
+    let mut response = send_from(connector, origin, (request, None), (source, None), scratch, log).await?;
+    response.head.header_map();
+    Ok(response)
 }
 
-/// As `send`, but by HTTP/2 if `http2` is set. If `spooled` is set, a `RequestBody::Length` is read from that file instead of the client.
+/// As `send`, but leaves the map of an HTTP/1 response empty, and sends by HTTP/2 if `http2` is set.
+/// If `spooled` is set, a `RequestBody::Length` is read from that file instead of the client.
 pub(crate) async fn send_from<W, B>(
     connector: &UpstreamConnector,
     origin: &Origin,

@@ -53,7 +53,11 @@ pub fn is_rejected(path: &[u8]) -> bool {
 /// Returns the normalised path: unreserved characters are percent-decoded, dot segments resolved and repeated slashes
 /// merged. `path` is the path without the query. The result is borrowed when the path is already normalised.
 pub fn normalise(path: &[u8]) -> Cow<'_, [u8]> {
-    if is_normal(path) {
+    let mut before = 0;
+    let is_ordinary = |&byte: &u8| {
+        !matches!((std::mem::replace(&mut before, byte), byte), (_, b'%') | (0 | b'/', b'.') | (b'/', b'/'))
+    };
+    if path.iter().all(is_ordinary) || is_normal(path) {
         return Cow::Borrowed(path);
     }
     Cow::Owned(resolve(&decode_unreserved(path)))
@@ -63,13 +67,27 @@ pub fn normalise(path: &[u8]) -> Cow<'_, [u8]> {
 /// because the encodings that are left in a normalised path must be forwarded unchanged.
 pub fn escape(path: &[u8]) -> Cow<'_, str> {
     match std::str::from_utf8(path) {
-        Ok(text) if path.iter().all(|&byte| is_sendable(byte)) => Cow::Borrowed(text),
+        Ok(text) if !needs_escapes(path) => Cow::Borrowed(text),
         _ => {
             let mut escaped = Vec::with_capacity(path.len() + 16);
             escape_into(path, &mut escaped);
             Cow::Owned(String::from_utf8_lossy(&escaped).into_owned())
         }
     }
+}
+
+/// Whether [`escape`] changes a path.
+#[inline]
+pub fn needs_escapes(path: &[u8]) -> bool {
+    static IS_SENDABLE: [bool; 256] = {
+        let (mut table, mut byte) = ([false; 256], 0);
+        while byte < table.len() {
+            table[byte] = is_sendable(byte as u8);
+            byte += 1;
+        }
+        table
+    };
+    !path.iter().all(|&byte| IS_SENDABLE[usize::from(byte)])
 }
 
 /// As [`escape`], but appends the result, which is ASCII, to `out`.
@@ -208,7 +226,7 @@ fn push_encoded(byte: u8, out: &mut Vec<u8>) {
 }
 
 /// Whether a character keeps its percent-encoding in a normalised path: the reserved characters of RFC 3986, and `%`.
-fn is_reserved(byte: u8) -> bool {
+const fn is_reserved(byte: u8) -> bool {
     matches!(
         byte,
         b'!' | b'*'
@@ -233,7 +251,7 @@ fn is_reserved(byte: u8) -> bool {
 }
 
 /// Whether a byte can be part of the path in a request line.
-fn is_sendable(byte: u8) -> bool {
+const fn is_sendable(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || is_reserved(byte) || matches!(byte, b'-' | b'_' | b'.' | b'~')
 }
 

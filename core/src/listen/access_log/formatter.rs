@@ -2,8 +2,8 @@
 //!
 //! Text from clients is escaped as in nginx, so that no request can forge a log line.
 
-use std::fmt::Display;
 use std::io::Write;
+use std::ops::Range;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use http::Version;
@@ -11,28 +11,32 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
 use crate::listen::access_log::format::{Escaping, LogFormat, Part};
-use crate::listen::access_log::line::{AccessDetails, AccessLine, UpstreamTry};
+use crate::listen::access_log::line::{AccessDetails, BorrowedLine, UpstreamTry};
 use crate::listen::access_log::values::LineValues;
 use crate::listen::access_log::variable::LineVariable;
+use crate::listen::address_text::write_address;
 
 /// Formatter of log lines. Caches the formatted time, because most lines fall into the same second as the line before.
+#[derive(Debug)]
 pub(super) struct Formatter {
     format: LogFormat,
     zone: TimeZone,
-    /// Unix time in seconds for which the stamps were formatted.
-    second: Option<i64>,
+    /// The second for which the stamps were formatted.
+    second: Range<SystemTime>,
     /// The time as `$time_local` and `$time_iso8601`.
     stamps: [String; 2],
 }
 
 impl Formatter {
     pub(super) fn new(format: LogFormat, zone: TimeZone) -> Self {
-        Self { format, zone, second: None, stamps: Default::default() }
+        Self { format, zone, second: UNIX_EPOCH..UNIX_EPOCH, stamps: Default::default() }
     }
 
     /// Appends a line and a newline.
-    pub(super) fn append(&mut self, out: &mut Vec<u8>, line: &AccessLine, more: Option<&LineValues>) {
-        self.update_stamps(line.time);
+    pub(super) fn append(&mut self, out: &mut Vec<u8>, line: &BorrowedLine<'_>, more: Option<&LineValues>) {
+        if !self.second.contains(&line.time) {
+            self.update_stamps(line.time);
+        }
         let escaping = self.format.escaping;
         for part in &*self.format.parts {
             let mut values = ValueWriter { out: &mut *out, escaping };
@@ -41,7 +45,7 @@ impl Formatter {
                 Part::Variable(variable) => self.append_variable(*variable, line, more, &mut values),
                 Part::Value(position) => values.text(more.and_then(|more| more.values.get(*position)?.as_deref())),
                 Part::Header(position) => {
-                    let value = line.details.as_ref().and_then(|details| details.headers.get(*position)?.as_ref());
+                    let value = line.details.and_then(|details| details.headers.get(*position)?.as_ref());
                     values.text(value.map(|value| value.as_bytes()));
                 }
             }
@@ -52,35 +56,35 @@ impl Formatter {
     fn append_variable(
         &self,
         variable: LineVariable,
-        line: &AccessLine,
+        line: &BorrowedLine<'_>,
         more: Option<&LineValues>,
         values: &mut ValueWriter<'_>,
     ) {
-        let details = line.details.as_deref();
-        let path_len = line.target.iter().position(|&byte| byte == b'?');
+        let details = line.details;
+        let path_len = || line.target.iter().position(|&byte| byte == b'?');
         match variable {
-            LineVariable::RemoteAddr => values.plain(line.client_ip),
+            LineVariable::RemoteAddr => write_address(values.out, line.client_ip),
             LineVariable::RemoteUser => values.text(more.and_then(|more| more.remote_user.as_deref())),
             LineVariable::TimeLocal => values.plain(&self.stamps[0]),
             LineVariable::TimeIso8601 => values.plain(&self.stamps[1]),
             LineVariable::Msec => values.seconds(line.time.duration_since(UNIX_EPOCH).unwrap_or_default()),
             LineVariable::Request => {
                 values.text(Some(line.method.as_str().as_bytes()));
-                values.plain(' ');
-                values.text(Some(&line.target));
-                values.plain(' ');
+                values.plain(" ");
+                values.text(Some(line.target));
+                values.plain(" ");
                 values.plain(version(line.version));
             }
             LineVariable::RequestMethod => values.text(Some(line.method.as_str().as_bytes())),
-            LineVariable::RequestUri => values.text(Some(&line.target)),
-            LineVariable::Uri => values.text(Some(&line.target[..path_len.unwrap_or(line.target.len())])),
-            LineVariable::Args => values.text(path_len.map(|length| &line.target[length + 1..])),
+            LineVariable::RequestUri => values.text(Some(line.target)),
+            LineVariable::Uri => values.text(Some(&line.target[..path_len().unwrap_or(line.target.len())])),
+            LineVariable::Args => values.text(path_len().map(|length| &line.target[length + 1..])),
             LineVariable::ServerProtocol => values.plain(version(line.version)),
-            LineVariable::Status => values.plain(line.status),
-            LineVariable::BodyBytesSent => values.plain(line.body_bytes),
-            LineVariable::Referer => values.text(line.referer.as_ref().map(|value| value.as_bytes())),
-            LineVariable::UserAgent => values.text(line.user_agent.as_ref().map(|value| value.as_bytes())),
-            LineVariable::RequestId => values.text(Some(&line.request_id)),
+            LineVariable::Status => values.number(Some(line.status)),
+            LineVariable::BodyBytesSent => values.number(Some(line.body_bytes)),
+            LineVariable::Referer => values.text(line.referer),
+            LineVariable::UserAgent => values.text(line.user_agent),
+            LineVariable::RequestId => values.text(Some(line.request_id)),
             LineVariable::RemotePort => values.number(details.map(|details| details.remote_port)),
             LineVariable::ServerPort => values.number(details.map(|details| details.server_port)),
             LineVariable::Scheme => values.text(details.map(|details| details.scheme.as_bytes())),
@@ -101,15 +105,9 @@ impl Formatter {
     }
 
     fn update_stamps(&mut self, at: SystemTime) {
-        let second = match at.duration_since(UNIX_EPOCH) {
-            Ok(since) => i64::try_from(since.as_secs()).unwrap_or(i64::MAX),
-            Err(_) => 0,
-        };
-        if self.second == Some(second) {
-            return;
-        }
-        let time = Timestamp::from_second(second).unwrap_or(Timestamp::UNIX_EPOCH).to_zoned(self.zone.clone());
-        self.second = Some(second);
+        let second = Duration::from_secs(at.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs());
+        self.second = UNIX_EPOCH + second..UNIX_EPOCH + second + Duration::from_secs(1);
+        let time = Timestamp::try_from(self.second.start).unwrap_or(Timestamp::UNIX_EPOCH).to_zoned(self.zone.clone());
         self.stamps = ["%d/%b/%Y:%H:%M:%S %z", "%Y-%m-%dT%H:%M:%S%:z"].map(|format| time.strftime(format).to_string());
     }
 }
@@ -122,15 +120,12 @@ struct ValueWriter<'a> {
 
 impl ValueWriter<'_> {
     /// Appends a value that needs no escaping.
-    fn plain(&mut self, value: impl Display) {
-        let _ = write!(self.out, "{value}");
+    fn plain(&mut self, value: &str) {
+        self.out.extend_from_slice(value.as_bytes());
     }
 
-    fn number(&mut self, value: Option<impl Display>) {
-        match value {
-            Some(value) => self.plain(value),
-            None => self.plain(0),
-        }
+    fn number(&mut self, value: Option<impl Into<u64>>) {
+        self.plain(itoa::Buffer::new().format(value.map_or(0, Into::into)));
     }
 
     /// Appends a duration in seconds with milliseconds.
@@ -171,22 +166,36 @@ fn version(version: Version) -> &'static str {
     }
 }
 
+/// Whether a byte is a quote, a backslash, a control character, or not ASCII.
+fn is_escaped(byte: u8) -> bool {
+    !(0x20..0x7f).contains(&byte) | (byte == b'"') | (byte == b'\\')
+}
+
+fn is_plain(text: &[u8]) -> bool {
+    // No early exit: the compiler can then vectorise the loop.
+    !text.iter().fold(false, |any, &byte| any | is_escaped(byte))
+}
+
 /// Appends `text`, with quotes, backslashes, control characters and non-ASCII bytes written as `\xXX`.
 fn escape(out: &mut Vec<u8>, text: &[u8]) {
     const DIGITS: &[u8; 16] = b"0123456789ABCDEF";
+    if is_plain(text) {
+        return out.extend_from_slice(text);
+    }
     for &byte in text {
-        match byte {
-            b'"' | b'\\' | 0..0x20 | 0x7f.. => {
-                let digit = |nibble: u8| DIGITS[usize::from(nibble)];
-                out.extend_from_slice(&[b'\\', b'x', digit(byte >> 4), digit(byte & 0x0f)]);
-            }
-            plain => out.push(plain),
+        let digit = |nibble: u8| DIGITS[usize::from(nibble)];
+        match is_escaped(byte) {
+            true => out.extend_from_slice(&[b'\\', b'x', digit(byte >> 4), digit(byte & 0x0f)]),
+            false => out.push(byte),
         }
     }
 }
 
 /// Appends `text` as the content of a JSON string. Invalid UTF-8 is replaced by U+FFFD.
 fn escape_json(out: &mut Vec<u8>, text: &[u8]) {
+    if is_plain(text) {
+        return out.extend_from_slice(text);
+    }
     for character in String::from_utf8_lossy(text).chars() {
         let _ = match character {
             '"' | '\\' => write!(out, "\\{character}"),
@@ -203,6 +212,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::listen::access_log::line::AccessLine;
 
     fn line() -> AccessLine {
         AccessLine {
@@ -247,7 +257,7 @@ mod tests {
 
     fn text_in(format: &str, line: &AccessLine) -> String {
         let mut out = Vec::new();
-        Formatter::new(LogFormat::parse(format).unwrap(), TimeZone::UTC).append(&mut out, line, None);
+        Formatter::new(LogFormat::parse(format).unwrap(), TimeZone::UTC).append(&mut out, &line.borrowed(), None);
         String::from_utf8(out).unwrap()
     }
 
@@ -296,8 +306,12 @@ mod tests {
         let zone = TimeZone::fixed(jiff::tz::offset(-5));
         let mut formatter = Formatter::new(LogFormat::default(), zone);
         let mut out = Vec::new();
-        formatter.append(&mut out, &line(), None);
-        formatter.append(&mut out, &AccessLine { time: line().time + Duration::from_secs(1), ..line() }, None);
+        formatter.append(&mut out, &line().borrowed(), None);
+        formatter.append(
+            &mut out,
+            &AccessLine { time: line().time + Duration::from_secs(1), ..line() }.borrowed(),
+            None,
+        );
         let out = String::from_utf8(out).unwrap();
         assert!(out.contains("[24/Nov/2026:06:00:00 -0500]") && out.contains("[24/Nov/2026:06:00:01 -0500]"), "{out}");
     }

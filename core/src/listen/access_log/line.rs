@@ -6,8 +6,7 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use http::{HeaderValue, Method, Version};
 
-/// Data of one request and its response for the access log. Cheap to create: the parts are reference-counted, and the
-/// writer thread formats them.
+/// Data of one request and its response for the access log.
 #[derive(Debug)]
 pub struct AccessLine {
     /// Address of the client.
@@ -27,6 +26,40 @@ pub struct AccessLine {
     pub request_id: [u8; 32],
     /// Set if `LogFormat::has_details` is true.
     pub details: Option<Box<AccessDetails>>,
+}
+
+/// As `AccessLine`, with borrowed parts.
+#[derive(Clone, Copy, Debug)]
+pub struct BorrowedLine<'a> {
+    pub client_ip: IpAddr,
+    pub time: SystemTime,
+    pub method: &'a Method,
+    pub target: &'a [u8],
+    pub version: Version,
+    pub status: u16,
+    pub body_bytes: u64,
+    pub referer: Option<&'a [u8]>,
+    pub user_agent: Option<&'a [u8]>,
+    pub request_id: &'a [u8; 32],
+    pub details: Option<&'a AccessDetails>,
+}
+
+impl AccessLine {
+    pub(super) fn borrowed(&self) -> BorrowedLine<'_> {
+        BorrowedLine {
+            client_ip: self.client_ip,
+            time: self.time,
+            method: &self.method,
+            target: &self.target,
+            version: self.version,
+            status: self.status,
+            body_bytes: self.body_bytes,
+            referer: self.referer.as_ref().map(HeaderValue::as_bytes),
+            user_agent: self.user_agent.as_ref().map(HeaderValue::as_bytes),
+            request_id: &self.request_id,
+            details: self.details.as_deref(),
+        }
+    }
 }
 
 /// The data that only some log formats need.

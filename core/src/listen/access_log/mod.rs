@@ -1,9 +1,9 @@
 //! Access logs, written by a background thread so that requests never wait for the disk.
 //!
-//! The worker threads put reference-counted parts of a line into a bounded queue. The log thread formats the lines and
-//! writes them in batches. When the queue is full or a write fails, lines are dropped and counted. Workers never wait
-//! for a full queue, so a slow disk does not slow the proxy.
+//! Each worker formats its lines into a bounded batch of its own. The log thread takes the batches and writes them. When
+//! a batch is full or a write fails, lines are dropped and counted, so a slow disk does not slow the proxy.
 
+mod batch;
 mod format;
 mod formatter;
 mod line;
@@ -14,24 +14,26 @@ pub mod variable;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, TrySendError, sync_channel};
+use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
+use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use crate::listen::access_log::batch::{Batch, FormattedLines};
 use crate::listen::access_log::formatter::Formatter;
 use crate::listen::access_log::values::LineValues;
+use crate::lock::Lock;
 
 pub use crate::listen::access_log::format::LogFormat;
-pub use crate::listen::access_log::line::{AccessDetails, AccessLine, UpstreamTry};
+pub use crate::listen::access_log::line::{AccessDetails, AccessLine, BorrowedLine, UpstreamTry};
 
-/// Queue capacity, in lines, of the proxy's access log. The queue's memory, 2.3 MB, is allocated at the start.
+/// Maximum number of lines of each worker that wait for the proxy's access log.
 pub const PROXY_QUEUE_LINES: usize = 8_192;
-/// Queue capacity, in lines, of the access logs of the Admin API and the status listener, which have little traffic.
+/// Maximum number of waiting lines of the Admin API and of the status listener, which have little traffic.
 pub const ADMIN_QUEUE_LINES: usize = 256;
-/// Size in bytes at which a batch is written. A smaller batch is written when the queue is empty.
-const BATCH_BYTES: usize = 64 * 1024;
+/// Maximum number of messages that wait for the log thread.
+const MESSAGES_MAX: usize = 16;
 /// Pause of the log thread after each batch. It lets lines accumulate, so that a busy node wakes the thread once per
 /// batch instead of once per line.
 const BATCH_PAUSE: Duration = Duration::from_millis(20);
@@ -51,18 +53,17 @@ pub enum LogTarget {
 pub struct AccessLog {
     /// `None` if the log is switched off.
     queue: Option<SyncSender<LogMessage>>,
+    batch: Arc<Mutex<Batch>>,
     shared: Arc<LogState>,
     format: LogFormat,
+    lines_max: usize,
 }
 
-// Lines are not boxed: an allocation per request costs more than the larger queue entries.
-#[allow(clippy::large_enum_variant)]
 #[derive(Debug)]
 enum LogMessage {
-    AccessLine(AccessLine, Option<Box<LineValues>>),
     /// Asks for a reply once all earlier lines are written.
     Flush(SyncSender<()>),
-    /// Wakes the log thread, which then checks `LogState::reopen`.
+    /// Wakes the log thread, which then checks `LogState::reopen` and writes the batches.
     Wake,
 }
 
@@ -73,27 +74,55 @@ struct LogState {
     dropped: AtomicU64,
     /// Whether the log file must be reopened before the next write.
     reopen: AtomicBool,
+    batches: Mutex<Vec<Arc<Mutex<Batch>>>>,
+}
+
+impl LogState {
+    fn add_batch(&self, format: &LogFormat, lines_max: usize) -> Arc<Mutex<Batch>> {
+        let formatter = Formatter::new(format.clone(), jiff::tz::TimeZone::system());
+        let batch = Arc::new(Mutex::new(Batch::new(formatter, lines_max)));
+        self.batches.locked().push(Arc::clone(&batch));
+        batch
+    }
+
+    /// Removes the lines of all batches, and the batches that have no handle any more.
+    fn take_lines(&self) -> FormattedLines {
+        let mut batches = self.batches.locked();
+        let all = batches.clone();
+        // Besides its handles, a batch now has a reference in each of the two lists.
+        batches.retain(|batch| Arc::strong_count(batch) > 2);
+        // All are locked at once, so that no line gets ahead of an earlier one of another worker.
+        let locked: Vec<_> = all.iter().map(|batch| batch.locked()).collect();
+        FormattedLines::merge(locked.into_iter().map(|mut batch| batch.take()).collect())
+    }
 }
 
 impl AccessLog {
-    /// Opens the target and starts the log thread; for `Off`, no thread is started. `lines_max` is the capacity of the
-    /// queue.
+    /// Opens the target and starts the log thread; for `Off`, no thread is started. `lines_max` is the number of lines
+    /// that can wait.
     pub fn open(target: LogTarget, format: LogFormat, lines_max: usize) -> io::Result<Self> {
+        let mut log = Self::without_thread(format, lines_max);
+        if let Some(output) = LogOutput::open(&target)? {
+            let (queue, messages) = sync_channel(MESSAGES_MAX);
+            let mut writer = Writer { target, output, shared: log.shared.clone() };
+            thread::Builder::new().name("access-log".to_owned()).spawn(move || writer.run(&messages))?;
+            log.queue = Some(queue);
+        }
+        Ok(log)
+    }
+
+    fn without_thread(format: LogFormat, lines_max: usize) -> Self {
         let shared = Arc::new(LogState::default());
-        let Some(output) = LogOutput::open(&target)? else {
-            return Ok(Self { queue: None, shared, format });
-        };
-        let (queue, lines) = sync_channel(lines_max);
-        let mut writer = Writer {
-            target,
-            output,
-            shared: shared.clone(),
-            formatter: Formatter::new(format.clone(), jiff::tz::TimeZone::system()),
-            batch: Vec::with_capacity(BATCH_BYTES),
-            batch_lines: 0,
-        };
-        thread::Builder::new().name("access-log".to_owned()).spawn(move || writer.run(&lines))?;
-        Ok(Self { queue: Some(queue), shared, format })
+        Self { queue: None, batch: shared.add_batch(&format, lines_max), shared, format, lines_max }
+    }
+
+    /// Returns a handle with a batch of its own, so that its thread does not wait for others that write lines.
+    #[must_use]
+    pub fn for_worker(&self) -> Self {
+        match self.queue {
+            Some(_) => Self { batch: self.shared.add_batch(&self.format, self.lines_max), ..self.clone() },
+            None => self.clone(),
+        }
     }
 
     /// Whether the log is switched off. Callers then need not create lines.
@@ -115,30 +144,43 @@ impl AccessLog {
         &self.format
     }
 
-    /// Queues a line. If the queue is full, the line is dropped and counted.
+    /// Adds a line. If too many are waiting, the line is dropped and counted.
     pub fn write(&self, line: AccessLine) {
         self.write_with(line, None);
     }
 
     /// As `write`, with the values of further variables.
     pub fn write_with(&self, line: AccessLine, values: Option<Box<LineValues>>) {
-        if let Some(queue) = &self.queue
-            && queue.try_send(LogMessage::AccessLine(line, values)).is_err()
-        {
-            self.shared.dropped.fetch_add(1, Ordering::Relaxed);
+        self.write_borrowed(&line.borrowed(), values.as_deref(), Instant::now());
+    }
+
+    /// As `write_with`. `now` orders the lines of different workers.
+    pub fn write_borrowed(&self, line: &BorrowedLine<'_>, values: Option<&LineValues>, now: Instant) {
+        if self.is_off() {
+            return;
+        }
+        let lines = self.batch.locked().push(line, values, now);
+        match lines {
+            None => _ = self.shared.dropped.fetch_add(1, Ordering::Relaxed),
+            Some(1) => self.wake(),
+            Some(_) => {}
+        }
+    }
+
+    fn wake(&self) {
+        if let Some(queue) = &self.queue {
+            // If the queue is full, the log thread has other messages that wake it.
+            let _ = queue.try_send(LogMessage::Wake);
         }
     }
 
     /// Reopens the log file before the next write. Called on SIGHUP, after log rotation.
     pub fn reopen(&self) {
         self.shared.reopen.store(true, Ordering::Release);
-        if let Some(queue) = &self.queue {
-            // If the queue is full, the log thread is running and checks the flag anyway.
-            let _ = queue.try_send(LogMessage::Wake);
-        }
+        self.wake();
     }
 
-    /// Returns the number of lines dropped since the start, because the queue was full or a write failed.
+    /// Returns the number of lines dropped since the start, because too many were waiting or a write failed.
     pub fn dropped(&self) -> u64 {
         self.shared.dropped.load(Ordering::Relaxed)
     }
@@ -165,53 +207,31 @@ struct Writer {
     target: LogTarget,
     output: LogOutput,
     shared: Arc<LogState>,
-    formatter: Formatter,
-    batch: Vec<u8>,
-    batch_lines: u64,
 }
 
 impl Writer {
     fn run(&mut self, messages: &Receiver<LogMessage>) {
         while let Ok(first) = messages.recv() {
-            self.handle(first);
-            loop {
-                match messages.try_recv() {
-                    Ok(message) => self.handle(message),
-                    Err(TryRecvError::Empty) => break,
-                    Err(TryRecvError::Disconnected) => return self.write_batch(),
+            let others = messages.try_iter().take(MESSAGES_MAX);
+            let received: Vec<_> = std::iter::once(first).chain(others).collect();
+            self.write_lines();
+            for message in received {
+                if let LogMessage::Flush(done) = message {
+                    let _ = done.try_send(());
                 }
             }
-            self.write_batch();
             thread::sleep(BATCH_PAUSE);
         }
     }
 
-    fn handle(&mut self, message: LogMessage) {
-        match message {
-            LogMessage::AccessLine(line, values) => {
-                self.formatter.append(&mut self.batch, &line, values.as_deref());
-                self.batch_lines += 1;
-                if self.batch.len() >= BATCH_BYTES {
-                    self.write_batch();
-                }
-            }
-            LogMessage::Flush(done) => {
-                self.write_batch();
-                let _ = done.try_send(());
-            }
-            LogMessage::Wake => self.write_batch(),
-        }
-    }
-
-    fn write_batch(&mut self) {
+    fn write_lines(&mut self) {
+        let lines = self.shared.take_lines();
         if self.shared.reopen.swap(false, Ordering::AcqRel) {
             self.reopen();
         }
-        if !self.batch.is_empty() && self.output.write(&self.batch).is_err() {
-            self.shared.dropped.fetch_add(self.batch_lines, Ordering::Relaxed);
+        if lines.count() > 0 && self.output.write(&lines.text).is_err() {
+            self.shared.dropped.fetch_add(lines.count() as u64, Ordering::Relaxed);
         }
-        self.batch.clear();
-        self.batch_lines = 0;
     }
 
     /// Reopens the target. If that fails, the old file stays in use.
@@ -312,6 +332,23 @@ mod tests {
     }
 
     #[test]
+    fn the_lines_of_workers_are_in_the_order_of_their_times_and_outlive_their_handles() {
+        let log = AccessLog { queue: Some(sync_channel(1).0), ..AccessLog::without_thread(LogFormat::default(), 9) };
+        let (workers, start) = ([log.for_worker(), log.for_worker()], Instant::now());
+        for (number, worker) in [1, 0, 0, 1].into_iter().enumerate() {
+            let at = start + Duration::from_millis(number as u64);
+            workers[worker].write_borrowed(&line(&format!("/{number}")).borrowed(), None, at);
+        }
+        drop(workers);
+        let text = String::from_utf8(log.shared.take_lines().text).unwrap();
+        assert_eq!(
+            text.lines().map(|line| line.split(' ').nth(6).unwrap()).collect::<Vec<_>>(),
+            ["/0", "/1", "/2", "/3"]
+        );
+        assert_eq!(log.shared.batches.locked().len(), 1);
+    }
+
+    #[test]
     fn failed_writes_are_counted_and_the_thread_survives() {
         let log =
             AccessLog::open(LogTarget::File("/dev/full".into()), LogFormat::default(), PROXY_QUEUE_LINES).unwrap();
@@ -325,7 +362,7 @@ mod tests {
     #[test]
     fn lines_are_dropped_and_counted_if_the_queue_is_full() {
         let (queue, lines) = sync_channel(2);
-        let log = AccessLog { queue: Some(queue), shared: Arc::default(), format: LogFormat::default() };
+        let log = AccessLog { queue: Some(queue), ..AccessLog::without_thread(LogFormat::default(), 2) };
         (0..5).for_each(|_| log.write(line("/")));
         assert_eq!(log.dropped(), 3);
         log.flush(Duration::ZERO);

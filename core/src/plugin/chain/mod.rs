@@ -33,6 +33,7 @@ pub struct PluginChain {
     /// The phases that at least one instance implements.
     phases: Phases,
     reads_response_variables: bool,
+    reads_request_map: bool,
 }
 
 /// A plugin instance that is ready to run.
@@ -101,11 +102,11 @@ impl PluginChain {
 
     /// Creates a chain from candidates that are already in execution order.
     pub(crate) fn new(plugins: Vec<Candidates>) -> Self {
-        let instances = plugins.iter().flat_map(Candidates::instances).map(|instance| instance.plugin.phases());
-        let phases = instances.reduce(Phases::union).unwrap_or_default();
-        let reads_response_variables =
-            plugins.iter().flat_map(Candidates::instances).any(|instance| instance.plugin.reads_response_variables());
-        Self { plugins: plugins.into_boxed_slice(), phases, reads_response_variables }
+        let instances = || plugins.iter().flat_map(Candidates::instances).map(|instance| &instance.plugin);
+        let phases = instances().map(|plugin| plugin.phases()).reduce(Phases::union).unwrap_or_default();
+        let reads_response_variables = instances().any(|plugin| plugin.reads_response_variables());
+        let reads_request_map = instances().any(|plugin| plugin.reads_request_map());
+        Self { plugins: plugins.into_boxed_slice(), phases, reads_response_variables, reads_request_map }
     }
 
     /// Whether the chain has no plugins.
@@ -122,6 +123,11 @@ impl PluginChain {
     /// Whether an instance reads variables of the response.
     pub fn reads_response_variables(&self) -> bool {
         self.reads_response_variables
+    }
+
+    /// Whether `RequestHead::headers` must be filled before a phase runs.
+    pub fn reads_request_map(&self) -> bool {
+        self.reads_request_map
     }
 
     /// Returns the union of the phases of all instances in the chain.
@@ -215,8 +221,8 @@ impl PluginChain {
             else {
                 continue;
             };
-            for (name, value) in exchange.response_headers.drain(..) {
-                head.headers.insert(&name.header, value);
+            if instance.plugin.reads_response_map() {
+                exchange.response_map(head);
             }
             exchange.trace.begin(ExchangePart::Plugin(TracedPhase::HeaderFilter, selected.plugin));
             instance.plugin.header_filter(exchange, head);

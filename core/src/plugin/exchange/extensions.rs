@@ -15,11 +15,13 @@ impl Extensions {
     }
 
     /// Removes and returns the value of this type.
+    #[inline]
     pub fn remove<T: 'static>(&mut self) -> Option<T> {
         let at = self.0.iter().position(|value| value.is::<T>())?;
         self.0.swap_remove(at).downcast().ok().map(|value| *value)
     }
 
+    #[inline]
     pub fn clear(&mut self) {
         self.0.clear();
     }

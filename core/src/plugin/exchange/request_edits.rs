@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use http::header::HOST;
-use http::{HeaderMap, HeaderName, HeaderValue, Method};
+use http::{HeaderMap, HeaderValue, Method};
 
 use crate::entity::syntax::path;
 use crate::http1::edits::HeaderEdits;
@@ -75,7 +75,7 @@ impl RequestEdits {
 
     /// Returns all headers of a request, with these edits. A request by HTTP/2 has its `:authority` as `Host`.
     pub fn headers_of(&self, request: &RequestHead) -> HeaderMap {
-        let mut headers = request.headers.clone();
+        let mut headers = request.header_map().clone();
         let authority = request.target.authority().and_then(|host| HeaderValue::from_bytes(host).ok());
         headers.extend(authority.map(|host| (HOST, host)));
         self.headers.apply(&mut headers);
@@ -84,22 +84,22 @@ impl RequestEdits {
 
     /// Returns the same headers as `headers_of`, as a list for logs: without the secrets that plugins have set.
     pub fn header_lines_of(&self, request: &RequestHead) -> HeaderLines {
-        let mut lines = HeaderLines::with_capacity(request.headers.len() + 2);
-        let mut keep = |name: &HeaderName, value: &[u8]| {
-            let has_edits = self.headers.bloom_filter() != 0;
-            if !has_edits || !self.headers.replaces(name, bloom_bit(name.as_str().as_bytes())) {
-                lines.push(name, value);
+        let mut lines = HeaderLines::with_capacity(request.fields().count() + 2);
+        let mut keep = |name: &[u8], bloom_bit, value: &[u8]| {
+            if !self.headers.replaces_spelled(name, bloom_bit) {
+                lines.push_spelled(name, value);
             }
         };
-        request.headers.iter().for_each(|(name, value)| keep(name, value.as_bytes()));
+        request.fields().lines().for_each(|line| keep(line.name, line.bloom_bit, line.value));
         if let Some(host) = request.target.authority() {
-            keep(&HOST, host);
+            keep(b"host", bloom_bit(b"host"), host);
         }
         self.headers.lines().for_each(|(name, value)| lines.push_redacted(name, value));
         lines
     }
 
     /// Discards all edits.
+    #[inline]
     pub fn clear(&mut self) {
         self.headers.clear();
         (self.method, self.path, self.query, self.host) = (None, None, None, None);

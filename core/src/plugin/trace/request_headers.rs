@@ -4,6 +4,8 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use percent_encoding::{percent_decode, utf8_percent_encode};
 
 use crate::http1::edits::HeaderEdits;
+use crate::http1::header_name::is_spelling_of;
+use crate::http1::request::RequestHead;
 use crate::plugin::values::parameter::ENCODED_ARGUMENT;
 
 /// The headers of a request, with the edits of earlier plugins.
@@ -14,11 +16,18 @@ pub struct RequestHeaders<'a> {
 }
 
 impl<'a> RequestHeaders<'a> {
+    /// Returns the map for `received`. Builds none for a request without a trace context, so it may lack other headers.
+    pub fn received_with<'r>(request: &'r RequestHead, edits: &HeaderEdits) -> &'r HeaderMap {
+        let has_context = request.fields().lines().any(|line| is_context(line.name))
+            || edits.lines().any(|(name, _)| is_context(name.as_ref()));
+        if has_context { request.header_map() } else { &request.headers }
+    }
+
     /// Whether any header may belong to one of the formats. Most requests have none, and then it would be expensive to
     /// look up each name.
     pub fn have_context(self) -> bool {
         let names = self.received.keys().chain(self.edits.lines().map(|(name, _)| name));
-        names.map(HeaderName::as_str).any(is_context)
+        names.map(HeaderName::as_ref).any(is_context)
     }
 
     /// Returns the header if it is text and occurs once.
@@ -50,14 +59,16 @@ impl<'a> RequestHeaders<'a> {
     }
 }
 
-/// Whether a header with this name may belong to one of the formats.
-fn is_context(name: &str) -> bool {
-    match name.as_bytes().first() {
-        Some(b'b') => name == "b3",
-        Some(b'o') => name.starts_with("ot-tracer-"),
-        Some(b't') => name.starts_with("trace"),
-        Some(b'u') => name.starts_with("uber"),
-        Some(b'x') => ["x-b3-", "x-datadog-", "x-amzn-", "x-cloud-"].iter().any(|prefix| name.starts_with(prefix)),
+/// Whether a header with this name, in any letter case, may belong to one of the formats.
+fn is_context(name: &[u8]) -> bool {
+    let begins_with =
+        |prefix: &str| name.get(..prefix.len()).is_some_and(|start| is_spelling_of(start, prefix.as_bytes()));
+    match name.first().map(u8::to_ascii_lowercase) {
+        Some(b'b') => name.eq_ignore_ascii_case(b"b3"),
+        Some(b'o') => begins_with("ot-tracer-"),
+        Some(b't') => begins_with("trace"),
+        Some(b'u') => begins_with("uber"),
+        Some(b'x') => ["x-b3-", "x-datadog-", "x-amzn-", "x-cloud-"].into_iter().any(begins_with),
         _ => false,
     }
 }

@@ -5,53 +5,67 @@
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 
-/// Initial capacity of the text in bytes, enough for most requests.
-const TEXT_LEN: usize = 512;
+use crate::http1::field_list::FieldLine;
+
+/// Initial capacity in bytes for each header, enough for most.
+const LINE_BYTES: usize = 48;
 /// What logs show in place of a secret.
 pub(crate) const REDACTED: &str = "REDACTED";
 
 /// The headers of a request or a response, in their order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HeaderLines {
-    /// The names and values of all headers without separators: name, value, name, value.
+    /// For each header: the lengths of its name and of its value in four bytes each, the name, and the value.
     text: Vec<u8>,
-    /// For each header, the lengths of its name and of its value in bytes.
-    lengths: Vec<(u32, u32)>,
 }
 
 impl HeaderLines {
     /// Returns an empty list. Further memory is allocated only if it gets more than `lines` headers or long ones.
     pub fn with_capacity(lines: usize) -> Self {
-        Self { text: Vec::with_capacity(TEXT_LEN), lengths: Vec::with_capacity(lines) }
+        Self { text: Vec::with_capacity(lines * LINE_BYTES) }
     }
 
     pub fn push(&mut self, name: &HeaderName, value: &[u8]) {
-        self.text.extend_from_slice(name.as_str().as_bytes());
+        self.push_spelled(name.as_str().as_bytes(), value);
+    }
+
+    /// As `push`, for a name in any letter case.
+    #[inline]
+    pub fn push_spelled(&mut self, name: &[u8], value: &[u8]) {
+        let lengths = [name.len(), value.len()].map(|length| (length as u32).to_ne_bytes());
+        self.text.extend_from_slice(lengths.as_flattened());
+        self.text.extend_from_slice(name);
         self.text.extend_from_slice(value);
-        self.lengths.push((name.as_str().len() as u32, value.len() as u32));
     }
 
     /// As `push`, but a value that is marked as sensitive, such as a token, is replaced by `REDACTED`.
     pub fn push_redacted(&mut self, name: &HeaderName, value: &HeaderValue) {
-        self.push(name, if value.is_sensitive() { REDACTED.as_bytes() } else { value.as_bytes() });
+        self.push_line(FieldLine::of(name, value));
+    }
+
+    /// As `push_redacted`, for a field in any form.
+    #[inline]
+    pub fn push_line(&mut self, line: FieldLine<'_>) {
+        self.push_spelled(line.name, if line.is_sensitive { REDACTED.as_bytes() } else { line.value });
     }
 
     pub fn to_map(&self) -> HeaderMap {
-        let (mut headers, mut text) = (HeaderMap::with_capacity(self.lengths.len()), &self.text[..]);
-        for (name_len, value_len) in &self.lengths {
-            let (name, rest) = text.split_at(*name_len as usize);
-            let (value, rest) = rest.split_at(*value_len as usize);
-            text = rest;
-            if let (Ok(name), Ok(value)) = (HeaderName::from_bytes(name), HeaderValue::from_bytes(value)) {
-                headers.append(name, value);
-            }
-        }
-        headers
+        let field = |(name, value)| HeaderName::from_bytes(name).ok().zip(HeaderValue::from_bytes(value).ok());
+        self.lines().filter_map(field).collect()
+    }
+
+    fn lines(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
+        let mut rest = &self.text[..];
+        std::iter::from_fn(move || {
+            let mut length = || Some(u32::from_ne_bytes(rest.split_off(..4)?.try_into().ok()?) as usize);
+            let (name_len, value_len) = (length()?, length()?);
+            rest.split_off(..name_len).zip(rest.split_off(..value_len))
+        })
     }
 
     /// Returns the memory of the list in bytes.
     pub fn memory_bytes(&self) -> usize {
-        self.text.capacity() + self.lengths.capacity() * size_of::<(u32, u32)>()
+        self.text.capacity()
     }
 }
 

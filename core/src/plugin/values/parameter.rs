@@ -51,7 +51,12 @@ impl<'a> ParameterValue<'a> {
 
 /// Returns the value of a header, given the values of all its lines.
 pub fn header_value<'a>(values: impl Iterator<Item = &'a HeaderValue>) -> ParameterValue<'a> {
-    ParameterValue::from_occurrences(values.map(|value| ParameterValue::Text(Cow::Borrowed(value.as_bytes()))))
+    text_value(values.map(HeaderValue::as_bytes))
+}
+
+/// As `header_value`, for the bytes of the values.
+pub fn text_value<'a>(values: impl Iterator<Item = &'a [u8]>) -> ParameterValue<'a> {
+    ParameterValue::from_occurrences(values.map(|value| ParameterValue::Text(Cow::Borrowed(value))))
 }
 
 /// Returns the value of the first cookie with this name. As in nginx, case does not matter in the name.

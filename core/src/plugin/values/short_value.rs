@@ -30,9 +30,6 @@ static DIGITS: LazyLock<&'static str> = LazyLock::new(|| {
 /// is in use any more.
 const BUFFER_LEN: usize = 512;
 
-/// Number of digits of `u64::MAX`.
-const DIGITS_MAX: usize = 20;
-
 thread_local! {
     static BUFFER: RefCell<BytesMut> = RefCell::default();
 }
@@ -49,13 +46,7 @@ pub fn number(number: u64) -> HeaderValue {
 /// Returns a header value that consists of `text` and the decimal digits of `number`. It is stored in the thread's
 /// buffer. `text` must be valid in a header.
 pub fn after_text(text: &[u8], number: u64) -> HeaderValue {
-    let (mut digits, mut start, mut remaining) = ([b'0'; DIGITS_MAX], DIGITS_MAX, number);
-    while remaining > 0 || start == DIGITS_MAX {
-        start -= 1;
-        digits[start] += (remaining % 10) as u8;
-        remaining /= 10;
-    }
-    let value = text_of(&[text, &digits[start..]]);
+    let value = text_of(&[text, itoa::Buffer::new().format(number).as_bytes()]);
     value.unwrap_or_else(|| HeaderValue::from(number))
 }
 

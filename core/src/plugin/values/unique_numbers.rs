@@ -15,6 +15,7 @@ impl UniqueNumbers {
         Self(Cell::new(RandomState::new().hash_one(0)))
     }
 
+    #[inline]
     pub fn next(&self) -> u64 {
         let next = self.0.get().wrapping_add(0x9e37_79b9_7f4a_7c15);
         self.0.set(next);
@@ -31,9 +32,18 @@ impl Default for UniqueNumbers {
 }
 
 /// Returns a number as 16 hexadecimal digits in lower case.
+#[inline]
 pub fn hex(number: u64) -> [u8; 16] {
-    const DIGITS: &[u8; 16] = b"0123456789abcdef";
-    std::array::from_fn(|position| DIGITS[(number >> (60 - 4 * position) & 15) as usize])
+    const EACH_BYTE: u64 = 0x0101_0101_0101_0101;
+    let digits = |half: u64| {
+        // Moves each group of four bits into a byte of its own.
+        let pairs = (half | half << 16) & 0x0000_ffff_0000_ffff;
+        let bytes = (pairs | pairs << 8) & 0x00ff_00ff_00ff_00ff;
+        let values = (bytes | bytes << 4) & (0x0f * EACH_BYTE);
+        let letters = ((values + 6 * EACH_BYTE) >> 4) & EACH_BYTE;
+        u128::from(values + u64::from(b'0') * EACH_BYTE + letters * u64::from(b'a' - b'0' - 10))
+    };
+    (digits(number >> 32) << 64 | digits(number & 0xffff_ffff)).to_be_bytes()
 }
 
 #[cfg(test)]

@@ -36,7 +36,7 @@ impl ClientFormat {
     /// must agree on the result: otherwise the decorator's system prompt would be in a member that the model never gets.
     pub(crate) fn or_detected(self, exchange: &Exchange<'_>) -> Self {
         let has_path = || exchange.path.strip_suffix(b"/count_tokens").unwrap_or(exchange.path).ends_with(b"/messages");
-        if self == Self::OpenAi && exchange.request.headers.contains_key(&ANTHROPIC_VERSION) && has_path() {
+        if self == Self::OpenAi && exchange.request.header_map().contains_key(&ANTHROPIC_VERSION) && has_path() {
             Self::Anthropic
         } else {
             self

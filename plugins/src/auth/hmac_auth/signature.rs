@@ -98,7 +98,7 @@ fn parameter<'h>(text: &'h str, start: &str) -> Option<(&'h str, &'h str)> {
 fn sign_part(signed: &mut hmac::Context, name: &str, request: &RequestHead) {
     let mut add = |parts: &[&[u8]]| parts.iter().for_each(|part| signed.update(part));
     let (method, target) = (request.method.as_str(), request.target.path_and_query());
-    match (request.headers.get(name), name) {
+    match (request.header_map().get(name), name) {
         (Some(value), _) => add(&[name.as_bytes(), b": ", value.as_bytes()]),
         (None, "request-line") => add(&[method.as_bytes(), b" ", target, version(request.version)]),
         (None, "@request-target") => {

@@ -12,7 +12,7 @@ use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::entity::kinds::credentials::keyauth_credential::KeyauthCredential;
 use tidegate_core::entity::{Entity, Kind};
 use tidegate_core::plugin::directory::{Credential, CredentialData, CredentialKind, uuid_header};
-use tidegate_core::plugin::values::parameter::{ParameterValue, form_value, form_without, header_value};
+use tidegate_core::plugin::values::parameter::{ParameterValue, form_value, form_without, text_value};
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
 
 use crate::auth::authentication::{self, challenge, set_consumer, unauthorized};
@@ -129,6 +129,10 @@ fn build(build: BuildContext<'_>) -> BuildResult {
 }
 
 impl Plugin for KeyAuth {
+    fn reads_request_map(&self) -> bool {
+        false
+    }
+
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
         if !self.run_on_preflight && exchange.request.method == Method::OPTIONS {
             remove_forged_headers(exchange);
@@ -176,7 +180,7 @@ impl KeyAuth {
     /// Returns the fields of the request's body, if the plugin reads keys from bodies.
     fn fields(&self, exchange: &Exchange<'_>) -> Option<BodyFields> {
         let body = exchange.body.as_ref().filter(|_| self.in_body)?;
-        BodyFields::parse(exchange.request.headers.get(header::CONTENT_TYPE)?.as_bytes(), body)
+        BodyFields::parse(exchange.request.header_map().get(header::CONTENT_TYPE)?.as_bytes(), body)
     }
 
     /// Returns the value of the parameter `name`: from the header, otherwise from the query string, otherwise from the
@@ -213,7 +217,7 @@ impl KeyName {
 
     /// Returns the value of the header with this name, or of the one with `-` in place of `_`.
     fn header_value<'e>(&'e self, exchange: &'e Exchange<'_>) -> ParameterValue<'e> {
-        let parameter = |name| header_value(exchange.header_values(name));
+        let parameter = |name| text_value(exchange.header_bytes(name));
         parameter(&self.header).or_else(|| self.dashed.as_ref().map_or(ParameterValue::Missing, parameter))
     }
 }

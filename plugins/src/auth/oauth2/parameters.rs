@@ -17,7 +17,7 @@ pub(super) struct Parameters {
 impl Parameters {
     pub(super) fn of(exchange: &Exchange<'_>) -> Self {
         let has_body = [Method::POST, Method::PUT, Method::PATCH].contains(&exchange.request.method);
-        let content_type = exchange.request.headers.get(header::CONTENT_TYPE).filter(|_| has_body);
+        let content_type = exchange.request.header_map().get(header::CONTENT_TYPE).filter(|_| has_body);
         let body = exchange.body.as_ref().zip(content_type);
         let body = body.and_then(|(body, content_type)| BodyFields::parse(content_type.as_bytes(), body));
         Self { query: exchange.query().into(), body }

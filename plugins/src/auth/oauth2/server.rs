@@ -81,7 +81,7 @@ impl AuthorizationServer {
             return Ok(());
         }
         let proxy = self.config.accept_http_if_already_terminated && exchange.details.is_peer_trusted();
-        let mut protocols = exchange.request.headers.get_all("x-forwarded-proto").iter().filter(|_| proxy);
+        let mut protocols = exchange.request.header_map().get_all("x-forwarded-proto").iter().filter(|_| proxy);
         let protocol = protocols.next().map_or(&b""[..], HeaderValue::as_bytes);
         if protocols.next().is_some() || protocol.contains(&b',') {
             return denied("Only one X-Forwarded-Proto header allowed");

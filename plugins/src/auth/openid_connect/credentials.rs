@@ -88,7 +88,7 @@ impl CredentialSearch {
             let found = match (part, &self.token_cookie) {
                 (RequestPart::Header, _) => self.token_in_header(request.exchange)?,
                 (RequestPart::Cookie, Some(name)) => {
-                    let value = cookie_value(&request.exchange.request.headers, name);
+                    let value = cookie_value(request.exchange.request.header_map(), name);
                     parameter(
                         part,
                         value.map_or(ParameterValue::Missing, |value| ParameterValue::Text(value.into())),

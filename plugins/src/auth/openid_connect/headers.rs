@@ -143,7 +143,7 @@ impl MappedHeaders {
     /// Removes the client's headers of the configured names from a request that the plugin has not authenticated.
     /// `Authorization` stays if it has another scheme than the configured one, because other plugins may need it.
     pub(crate) fn remove(&self, exchange: &mut Exchange<'_>) {
-        let received = &exchange.request.headers;
+        let received = exchange.request.header_map();
         for header in &self.0 {
             let has_scheme = |value: &HeaderValue| strip_scheme(value.as_bytes(), header.prefix.trim_end()).is_some();
             if header.name != AUTHORIZATION

@@ -70,7 +70,7 @@ pub(crate) fn header_spellings(name: &str) -> impl Iterator<Item = HeaderName> {
 /// Returns the fields of the body, with the edits of plugins.
 pub(crate) fn body_fields(exchange: &Exchange<'_>) -> Option<BodyFields> {
     let body = exchange.request_edits.body.as_ref().or(exchange.body.as_ref())?;
-    BodyFields::parse(exchange.request.headers.get(CONTENT_TYPE)?.as_bytes(), body)
+    BodyFields::parse(exchange.request.header_map().get(CONTENT_TYPE)?.as_bytes(), body)
 }
 
 /// Whether the client uses HTTPS, to the gateway or to a trusted proxy before it.
@@ -83,7 +83,8 @@ pub(crate) fn is_https(exchange: &Exchange<'_>) -> bool {
 pub(crate) fn origin(exchange: &Exchange<'_>) -> String {
     let (scheme, default_port) = if is_https(exchange) { ("https", "443") } else { ("http", "80") };
     let request = exchange.request;
-    let own = request.target.authority().map(|host| &host[..]).or_else(|| Some(request.headers.get(HOST)?.as_bytes()));
+    let own =
+        request.target.authority().map(|host| &host[..]).or_else(|| Some(request.header_map().get(HOST)?.as_bytes()));
     let own = own.map_or_else(|| Cow::Owned(exchange.details.host()), String::from_utf8_lossy);
     let Some(host) = forwarded(exchange, "x-forwarded-host") else { return format!("{scheme}://{own}") };
     let has_port = host.rsplit_once(':').is_some_and(|(_, port)| !port.ends_with(']'));
@@ -95,7 +96,7 @@ pub(crate) fn origin(exchange: &Exchange<'_>) -> String {
 
 /// Returns the first element of a header that a trusted proxy has sent.
 fn forwarded<'e>(exchange: &'e Exchange<'_>, name: &'static str) -> Option<&'e str> {
-    let value = exchange.request.headers.get(name).filter(|_| exchange.details.is_peer_trusted())?;
+    let value = exchange.request.header_map().get(name).filter(|_| exchange.details.is_peer_trusted())?;
     value.to_str().ok()?.split(',').next().map(str::trim)
 }
 

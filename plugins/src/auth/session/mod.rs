@@ -301,7 +301,7 @@ impl Session {
     /// Returns the session of the request's cookie, or else that of the cookie `remember`, which has to be renewed.
     fn open(&self, exchange: &Exchange<'_>) -> Option<(SessionTicket, SessionUse)> {
         let open = |purpose, cookie: &CookieTemplate, timeouts: &Timeouts| {
-            let text = cookie_value(&exchange.request.headers, &cookie.name)?;
+            let text = cookie_value(exchange.request.header_map(), &cookie.name)?;
             let ticket = SessionTicket::decode(&self.sealer.open(purpose, text)?)?;
             let session_use = timeouts.check(&ticket, exchange.now_s)?;
             self.is_known(&ticket, exchange).then_some((ticket, session_use))
@@ -324,7 +324,7 @@ impl Session {
         let is_sent = |value: ParameterValue<'_>| value != ParameterValue::Missing;
         let in_query = |name: &str| is_sent(form_value(exchange.query(), name));
         let in_body = |name: &str| {
-            let content_type = exchange.request.headers.get(header::CONTENT_TYPE);
+            let content_type = exchange.request.header_map().get(header::CONTENT_TYPE);
             let body = exchange.body.as_ref().zip(content_type);
             let fields = body.and_then(|(body, content_type)| BodyFields::parse(content_type.as_bytes(), body));
             fields.is_some_and(|fields| is_sent(fields.value(name)))

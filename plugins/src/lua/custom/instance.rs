@@ -41,6 +41,10 @@ pub(super) fn build(config: InstanceConfig, tools: &Tools) -> BuildResult {
 }
 
 impl Plugin for CustomInstance {
+    fn reads_request_map(&self) -> bool {
+        false
+    }
+
     fn phases(&self) -> Phases {
         use HandlerMethod::{Access, BodyFilter, HeaderFilter, Log, Response, Rewrite};
         let has = |method| self.0.has(method);

@@ -166,13 +166,13 @@ fn header(lua: &Lua, arguments: &LuaArguments) -> LuaResult {
         };
         if name != HOST
             && name != CONTENT_LENGTH
-            && let Some(value) = exchange.header_values(&name).next()
+            && let Some(value) = exchange.header_bytes(&name).next()
         {
-            return bytes(lua, value.as_bytes());
+            return bytes(lua, value);
         }
         let name = dashed(name);
         let changed = changed_apart(exchange, &name);
-        let found = changed.as_ref().or_else(|| exchange.header_values(&name).next()).map(HeaderValue::as_bytes);
+        let found = changed.as_ref().map(HeaderValue::as_bytes).or_else(|| exchange.header_bytes(&name).next());
         // HTTP/2 clients send the host in `:authority`.
         let authority = || exchange.request.target.authority().filter(|_| name == HOST).map(|host| &host[..]);
         optional_bytes(lua, found.or_else(authority))
@@ -190,7 +190,7 @@ fn changed_apart(exchange: &Exchange<'_>, name: &HeaderName) -> Option<HeaderVal
 /// Returns the head of the request as HTTP/1 writes it, with the names in lower case.
 fn head_text(exchange: &Exchange<'_>, omits_request_line: bool) -> Vec<u8> {
     let mut text = if omits_request_line { Vec::new() } else { [&request_line(exchange)[..], b"\r\n"].concat() };
-    for (name, value) in &exchange.request.headers {
+    for (name, value) in exchange.request.header_map() {
         text.extend([name.as_str().as_bytes(), b": ", value.as_bytes(), b"\r\n"].concat());
     }
     text.extend_from_slice(b"\r\n");

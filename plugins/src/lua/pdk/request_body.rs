@@ -71,7 +71,7 @@ pub(super) const FUNCTIONS: &[HostFunction] = &[
 /// Returns the body with the changes of plugins; `None` if it is too long or was not received.
 pub(super) fn body(exchange: &Exchange<'_>) -> Option<Bytes> {
     let forwarded = || exchange.details.variables()?.value(&ExchangeValue::RequestBody).map(Bytes::from);
-    let headers = &exchange.request.headers;
+    let headers = exchange.request.header_map();
     let is_announced =
         headers.get(CONTENT_LENGTH).is_some_and(|length| length != "0") || headers.contains_key(TRANSFER_ENCODING);
     let is_empty = !exchange.details.may_have_body() || !(is_announced || REWRITE_ACCESS.is_current());
@@ -112,7 +112,7 @@ fn receive(_: &Lua, arguments: &LuaArguments) -> LuaResult<Wait> {
 /// Returns the body if `max_allowed_file_size` permits its length, and otherwise Kong's reason.
 fn limited_body(exchange: &Exchange<'_>, allowed: &Value) -> Result<Bytes, String> {
     let (found, bytes_max) = (body(exchange), bytes_max(allowed));
-    let announced = || exchange.request.headers.get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok();
+    let announced = || exchange.request.header_map().get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok();
     match (found.as_ref().map(Bytes::len).or_else(announced), found) {
         (Some(length), _) if length > bytes_max && !allowed.is_nil() => {
             Err(format!("request body file too big: {length} > {bytes_max}"))

@@ -189,7 +189,7 @@ fn set_one_header(lua: &Lua, arguments: &LuaArguments) -> LuaResult {
                 if !call
                     .exchange
                     .request
-                    .headers
+                    .header_map()
                     .get("content-type")
                     .is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"))
                 {

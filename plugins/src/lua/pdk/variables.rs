@@ -144,7 +144,7 @@ fn headers_with_edits<'e>(exchange: &'e Exchange<'_>) -> Cow<'e, http::HeaderMap
     let edits = &*exchange.request_edits;
     let has_edits = edits.headers.bloom_filter() != 0 || edits.host.is_some() || edits.body.is_some();
     let is_complete = !has_edits && exchange.request.target.authority().is_none();
-    if is_complete { Cow::Borrowed(&exchange.request.headers) } else { Cow::Owned(headers(exchange)) }
+    if is_complete { Cow::Borrowed(exchange.request.header_map()) } else { Cow::Owned(headers(exchange)) }
 }
 
 fn request_header(exchange: &Exchange<'_>, name: &HeaderName) -> Option<Vec<u8>> {

@@ -229,6 +229,10 @@ impl Config {
 }
 
 impl Plugin for OpenTelemetry {
+    fn reads_request_map(&self) -> bool {
+        false
+    }
+
     fn phases(&self) -> Phases {
         let traces = self.traces.as_ref();
         Phases {
@@ -271,7 +275,8 @@ impl Plugin for OpenTelemetry {
 impl Traces {
     /// Decides whether the trace is reported, and sets the trace headers for the upstream.
     fn forward_context(&self, exchange: &mut Exchange<'_>) {
-        let headers = RequestHeaders { received: &exchange.request.headers, edits: &exchange.request_edits.headers };
+        let map = RequestHeaders::received_with(exchange.request, &exchange.request_edits.headers);
+        let headers = RequestHeaders { received: map, edits: &exchange.request_edits.headers };
         let (format, received) = match self.propagation.extract(headers) {
             Some((format, context)) => (Some(format), context),
             None => (None, ReceivedContext::default()),
@@ -295,7 +300,7 @@ impl Traces {
             baggage: received.baggage,
         };
         let log_members = exchange.is_logged.then_some(&mut *exchange.log_members);
-        self.propagation.forward(format, &sent, &exchange.request.headers, exchange.request_edits, log_members);
+        self.propagation.forward(format, &sent, map, exchange.request_edits, log_members);
         exchange.trace.trace_id = Some(trace);
         if is_sampled {
             exchange.trace.keep();

@@ -177,7 +177,7 @@ impl Plugin for Zipkin {
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
         let (format, sent) = self.begin(exchange);
         let log_members = exchange.is_logged.then_some(&mut *exchange.log_members);
-        self.propagation.forward(format, &sent, &exchange.request.headers, exchange.request_edits, log_members);
+        self.propagation.forward(format, &sent, exchange.request.header_map(), exchange.request_edits, log_members);
         Step::Continue
     }
 
@@ -214,7 +214,8 @@ impl Zipkin {
     /// Decides whether the trace of an exchange is reported, and assigns its ids. Returns the context for the upstream,
     /// and the format of the client's context.
     fn begin(&self, exchange: &mut Exchange<'_>) -> (Option<HeaderFormat>, SentContext) {
-        let headers = RequestHeaders { received: &exchange.request.headers, edits: &exchange.request_edits.headers };
+        let headers =
+            RequestHeaders { received: exchange.request.header_map(), edits: &exchange.request_edits.headers };
         let (format, received) = match self.propagation.extract(headers) {
             Some((format, context)) => (Some(format), context),
             None => (None, ReceivedContext::default()),

@@ -85,7 +85,7 @@ impl SpanWriter<'_, '_> {
         for tag in config.static_tags.iter().flatten() {
             set(&mut tags, &tag.name, tag.value.as_str());
         }
-        for value in exchange.request.headers.get_all(&config.tags_header) {
+        for value in exchange.request.header_map().get_all(&config.tags_header) {
             request_tags(&String::from_utf8_lossy(value.as_bytes()), &mut tags);
         }
         set(&mut tags, "http.status_code", self.report.summary.status.to_string());

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use http::header::{
     ACCESS_CONTROL_ALLOW_CREDENTIALS, ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS,
     ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_MAX_AGE, ACCESS_CONTROL_REQUEST_HEADERS, ACCESS_CONTROL_REQUEST_METHOD,
-    Entry, HeaderMap, HeaderName, HeaderValue, ORIGIN, VARY,
+    HeaderMap, HeaderName, HeaderValue, ORIGIN, VARY,
 };
 use http::{Method, StatusCode};
 use serde::Deserialize;
@@ -18,8 +18,10 @@ use serde_json::Value;
 use tidegate_core::entity::declare::{Check, Field, Literal, RecordSchema};
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::entity::syntax::bounded_regex::pcre::PcrePattern;
+use tidegate_core::http1::head_fields::HeadFields;
 use tidegate_core::http1::header_name::{StaticHeaderName, header_name};
 use tidegate_core::http1::response::ResponseHead;
+use tidegate_core::plugin::values::short_value::text_of;
 use tidegate_core::plugin::{
     BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginResponse, Step,
 };
@@ -67,6 +69,7 @@ static ALLOW_ORIGIN: StaticHeaderName = header_name!("access-control-allow-origi
 static ALLOW_CREDENTIALS: StaticHeaderName = header_name!("access-control-allow-credentials");
 static EXPOSE_HEADERS: StaticHeaderName = header_name!("access-control-expose-headers");
 static VARY_BY: StaticHeaderName = header_name!("vary");
+const BY_ORIGIN: HeaderValue = HeaderValue::from_static("Origin");
 const TRUE: HeaderValue = HeaderValue::from_static("true");
 
 #[derive(Deserialize)]
@@ -120,15 +123,23 @@ fn build(build: BuildContext<'_>) -> BuildResult {
 }
 
 impl Plugin for Cors {
+    fn reads_request_map(&self) -> bool {
+        false
+    }
+
+    fn reads_response_map(&self) -> bool {
+        false
+    }
+
     fn phases(&self) -> Phases {
         Phases { header_filter: true, ..Phases::default() }
     }
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
-        let request = &exchange.request.headers;
+        let request = exchange.request.fields();
         let is_preflight = exchange.request.method == Method::OPTIONS
             && origin(request).is_some()
-            && request.contains_key(ACCESS_CONTROL_REQUEST_METHOD);
+            && request.has(&ACCESS_CONTROL_REQUEST_METHOD);
         if !is_preflight {
             return Step::Continue;
         }
@@ -136,7 +147,7 @@ impl Plugin for Cors {
         if self.preflight_continue {
             return Step::Continue;
         }
-        let headers = self.preflight_headers(request);
+        let headers = self.preflight_headers(exchange.request.header_map());
         Step::Respond(PluginResponse::Exit { status: StatusCode::OK, headers, body: Bytes::new() })
     }
 
@@ -144,19 +155,17 @@ impl Plugin for Cors {
         if exchange.extensions.find::<PreflightHandled>().is_some() {
             return;
         }
-        let grant = self.grant(origin(&exchange.request.headers));
+        let grant = self.grant(origin(exchange.request.fields()));
+        if grant.origin.is_none() && exchange.has_response_header(head, &ALLOW_ORIGIN) {
+            exchange.response_map(head).remove(ACCESS_CONTROL_ALLOW_ORIGIN);
+        }
+        exchange.response_headers.extend(grant.origin.map(|origin| (&ALLOW_ORIGIN, origin)));
+        if grant.varies && exchange.has_response_header(head, &VARY_BY) {
+            exchange.response_map(head).append(VARY, BY_ORIGIN);
+        } else if grant.varies {
+            exchange.response_headers.push((&VARY_BY, BY_ORIGIN));
+        }
         let headers = &mut *exchange.response_headers;
-        match grant.origin {
-            Some(origin) => headers.push((&ALLOW_ORIGIN, origin)),
-            None => drop(head.headers.remove(ACCESS_CONTROL_ALLOW_ORIGIN)),
-        }
-        if grant.varies {
-            let value = HeaderValue::from_static("Origin");
-            match head.headers.entry(VARY) {
-                Entry::Occupied(mut vary) => vary.append(value),
-                Entry::Vacant(_) => headers.push((&VARY_BY, value)),
-            }
-        }
         if grant.credentials {
             headers.push((&ALLOW_CREDENTIALS, TRUE));
         }
@@ -178,12 +187,12 @@ struct OriginGrant {
 
 impl Cors {
     /// `origin`: the header `Origin` of the request.
-    fn grant(&self, origin: Option<&HeaderValue>) -> OriginGrant {
+    fn grant(&self, origin: Option<&[u8]>) -> OriginGrant {
         let (varies, credentials) = (self.origins.varies(), self.credentials);
         match (self.origins.find(origin), origin) {
             // Browsers refuse `*` together with credentials.
             (AllowedOrigin::All, Some(origin)) if credentials => {
-                OriginGrant { origin: Some(origin.clone()), varies: true, credentials }
+                OriginGrant { origin: text_of(&[origin]), varies: true, credentials }
             }
             (AllowedOrigin::All, _) => {
                 OriginGrant { origin: Some(HeaderValue::from_static("*")), varies, credentials: false }
@@ -195,13 +204,13 @@ impl Cors {
 
     /// Returns the headers of the response to a preflight request.
     fn preflight_headers(&self, request: &HeaderMap) -> Vec<(HeaderName, HeaderValue)> {
-        let grant = self.grant(origin(request));
+        let grant = self.grant(origin(HeadFields::Mapped(request)));
         let requested = || request.get(ACCESS_CONTROL_REQUEST_HEADERS).cloned();
         let private =
             self.private_network && request.get(&REQUEST_PRIVATE_NETWORK).is_some_and(|value| value == "true");
         let headers = [
             (ACCESS_CONTROL_ALLOW_ORIGIN, grant.origin),
-            (VARY, grant.varies.then_some(HeaderValue::from_static("Origin"))),
+            (VARY, grant.varies.then_some(BY_ORIGIN)),
             (ACCESS_CONTROL_ALLOW_CREDENTIALS, grant.credentials.then_some(TRUE)),
             (ACCESS_CONTROL_ALLOW_HEADERS, self.allowed_headers.clone().or_else(requested)),
             (ACCESS_CONTROL_ALLOW_METHODS, Some(self.methods.clone())),
@@ -213,8 +222,8 @@ impl Cors {
 }
 
 /// Returns the header `Origin`, unless it is empty.
-fn origin(request: &HeaderMap) -> Option<&HeaderValue> {
-    request.get(ORIGIN).filter(|origin| !origin.is_empty())
+fn origin(request: HeadFields<'_>) -> Option<&[u8]> {
+    request.first(&ORIGIN).filter(|origin| !origin.is_empty())
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use http::HeaderValue;
 use tidegate_core::entity::syntax::bounded_regex::SearchBudget;
 use tidegate_core::entity::syntax::bounded_regex::pcre::{PatternError, PcrePattern};
+use tidegate_core::plugin::values::short_value::text_of;
 
 use crate::decode::header_config::header_value;
 
@@ -53,13 +54,14 @@ impl AllowedOrigins {
     }
 
     /// Returns the result for a request with this `Origin` header.
-    pub(super) fn find(&self, origin: Option<&HeaderValue>) -> AllowedOrigin {
+    pub(super) fn find(&self, origin: Option<&[u8]>) -> AllowedOrigin {
         let patterns = match self {
             Self::All => return AllowedOrigin::All,
             Self::One(only) => return AllowedOrigin::One(only.clone()),
             Self::Listed(patterns) => patterns,
         };
-        let Some((value, text)) = origin.and_then(|value| Some((value, value.to_str().ok()?))) else {
+        let Some(text) = origin.filter(|origin| origin.is_ascii()).and_then(|origin| str::from_utf8(origin).ok())
+        else {
             return AllowedOrigin::None;
         };
         if patterns.iter().any(|pattern| matches!(pattern, OriginPattern::Any)) {
@@ -69,10 +71,7 @@ impl AllowedOrigins {
         if !patterns.iter().any(|pattern| pattern.matches(&origin, &budget)) {
             return AllowedOrigin::None;
         }
-        match origin.text.len() == text.len() {
-            true => AllowedOrigin::One(value.clone()),
-            false => HeaderValue::from_str(origin.text).map_or(AllowedOrigin::None, AllowedOrigin::One),
-        }
+        text_of(&[origin.text.as_bytes()]).map_or(AllowedOrigin::None, AllowedOrigin::One)
     }
 
     /// Whether responses depend on the header `Origin`, so that caches must distinguish them.
@@ -149,8 +148,7 @@ mod tests {
     /// `origin` means no header. `expected`: `*`, an origin, or an empty text if the response has no such header.
     fn check(configured: &[&str], origin: &str, expected: &str) {
         let configured: Vec<String> = configured.iter().map(|text| (*text).to_owned()).collect();
-        let value = HeaderValue::from_str(origin).unwrap();
-        let found = AllowedOrigins::new(&configured).unwrap().find((!origin.is_empty()).then_some(&value));
+        let found = AllowedOrigins::new(&configured).unwrap().find((!origin.is_empty()).then_some(origin.as_bytes()));
         let expected = match expected {
             "*" => AllowedOrigin::All,
             "" => AllowedOrigin::None,

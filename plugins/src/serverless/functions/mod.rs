@@ -60,6 +60,10 @@ pub fn build(build: BuildContext<'_>) -> BuildResult {
 }
 
 impl Plugin for FunctionPlugin {
+    fn reads_request_map(&self) -> bool {
+        false
+    }
+
     fn phases(&self) -> Phases {
         let functions = &self.0;
         // Functions can set response headers before there is a response. The phase `header_filter` adds them to it.

@@ -144,6 +144,10 @@ impl ConcurrencyLimiting {
 }
 
 impl Plugin for ConcurrencyLimiting {
+    fn reads_request_map(&self) -> bool {
+        false
+    }
+
     fn meters(&self, exchange: &Exchange<'_>) -> Vec<Meter> {
         let name = match &self.limit_by {
             Some(limit_by) => limit_by.display_name(exchange),

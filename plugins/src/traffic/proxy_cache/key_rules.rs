@@ -60,12 +60,12 @@ impl KeyRules {
         self.headers.iter().for_each(|name| add_headers(&mut key, exchange, name));
         self.add_arguments(&mut key, exchange.query());
         let public = key.finish();
-        if !exchange.request.headers.contains_key(COOKIE) && set_values(exchange, &COOKIE).next().is_none() {
+        if !exchange.request.header_map().contains_key(COOKIE) && set_values(exchange, &COOKIE).next().is_none() {
             return RequestKeys { own: public, public };
         }
         let mut own = KeyHasher::default();
         own.add(public.as_bytes());
-        add_list(&mut own, exchange.request.headers.get_all(COOKIE).iter());
+        add_list(&mut own, exchange.request.header_map().get_all(COOKIE).iter());
         add_list(&mut own, set_values(exchange, &COOKIE));
         RequestKeys { own: own.finish(), public }
     }
@@ -104,7 +104,7 @@ fn add_user(key: &mut KeyHasher, exchange: &Exchange<'_>) {
     add_list(key, exchange.extensions.find::<AcceptedTokens>().into_iter().flat_map(|tokens| &tokens.0));
     let signed_in = exchange.extensions.find::<SignedIn>().map(|signed_in| signed_in.0);
     for name in &CREDENTIAL_HEADERS {
-        let received = exchange.request.headers.get_all(name).iter().skip(usize::from(signed_in == Some(name)));
+        let received = exchange.request.header_map().get_all(name).iter().skip(usize::from(signed_in == Some(name)));
         add_list(key, received);
         add_list(key, set_values(exchange, name));
     }

@@ -249,7 +249,7 @@ impl CacheRules {
 
     fn request_directives(&self, exchange: &Exchange<'_>) -> CacheDirectives {
         match self.obeys_directives {
-            true => CacheDirectives::read(&exchange.request.headers),
+            true => CacheDirectives::read(exchange.request.header_map()),
             false => CacheDirectives::default(),
         }
     }
@@ -375,7 +375,7 @@ impl CacheRules {
 
     /// Whether the client gets a header of the plugin. `shown`: the option for this header.
     fn shows(&self, exchange: &Exchange<'_>, shown: Option<bool>) -> bool {
-        shown == Some(true) || exchange.request.headers.contains_key(&DEBUG)
+        shown == Some(true) || exchange.request.header_map().contains_key(&DEBUG)
     }
 
     fn show_status(&self, exchange: &mut Exchange<'_>, status: HeaderValue) {
@@ -387,7 +387,7 @@ impl CacheRules {
 
 /// Whether plugins see all headers and the body of a request, so that its key can contain them.
 fn is_fully_known(exchange: &Exchange<'_>) -> bool {
-    let (method, headers) = (&exchange.request.method, &exchange.request.headers);
+    let (method, headers) = (&exchange.request.method, exchange.request.header_map());
     let may_have_body = || {
         !method.is_safe()
             || headers.contains_key(TRANSFER_ENCODING)

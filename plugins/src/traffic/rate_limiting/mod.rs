@@ -117,6 +117,10 @@ fn build(build: BuildContext<'_>) -> BuildResult {
 }
 
 impl Plugin for RateLimiting {
+    fn reads_request_map(&self) -> bool {
+        false
+    }
+
     fn meters(&self, exchange: &Exchange<'_>) -> Vec<Meter> {
         let subject = exchange.counters.subject(self.route, self.service, &self.limit_by.identifier(exchange));
         Meter::new(subject, self.limit_by.display_name(exchange), self.consistency, 0).for_limits(&self.limits)
@@ -130,6 +134,10 @@ impl Plugin for RateLimiting {
 }
 
 impl Plugin for StrictLimiting {
+    fn reads_request_map(&self) -> bool {
+        false
+    }
+
     fn meters(&self, exchange: &Exchange<'_>) -> Vec<Meter> {
         self.instance.meters(exchange).into_iter().map(|meter| Meter { family: self.family, ..meter }).collect()
     }

@@ -133,6 +133,10 @@ fn build(build: BuildContext<'_>, policy_prefix: &str) -> BuildResult {
 }
 
 impl Plugin for AdvancedLimit {
+    fn reads_request_map(&self) -> bool {
+        false
+    }
+
     fn phases(&self) -> Phases {
         Phases { header_filter: self.0.count_statuses.is_some() || self.0.ietf_policy.is_some(), ..Phases::default() }
     }

@@ -52,7 +52,7 @@ fn request(exchange: &Exchange<'_>) -> Value {
 
 /// Returns the members of a form or JSON body; `None` if the body has another type.
 fn fields(request: &RequestHead, body: &bytes::Bytes) -> Option<Value> {
-    let content_type = request.headers.get(http::header::CONTENT_TYPE)?;
+    let content_type = request.header_map().get(http::header::CONTENT_TYPE)?;
     Some(BodyFields::parse(content_type.as_bytes(), body)?.into_json())
 }
 

@@ -111,7 +111,7 @@ pub(super) fn form(exchange: &Exchange<'_>) -> Option<ArgumentList> {
 fn check_headers(exchange: &Exchange<'_>) -> Result<(), BodyRefusal> {
     let mut types = exchange.header_values(&CONTENT_TYPE);
     let first = types.next();
-    if types.any(|other| Some(other) != first) || may_hide_fields(&exchange.request.headers) {
+    if types.any(|other| Some(other) != first) || may_hide_fields(exchange.request.header_map()) {
         return Err(BodyRefusal::AmbiguousHeaders);
     }
     let content_type = content_type(exchange).to_ascii_lowercase();

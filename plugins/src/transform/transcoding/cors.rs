@@ -26,7 +26,8 @@ pub(crate) struct Preflight {
 impl Preflight {
     pub(crate) fn respond(&self, exchange: &Exchange<'_>) -> Step {
         let requested = |name: HeaderName| {
-            let values = exchange.request.headers.get_all(name).into_iter().filter_map(|value| value.to_str().ok());
+            let values =
+                exchange.request.header_map().get_all(name).into_iter().filter_map(|value| value.to_str().ok());
             values.flat_map(|value| value.split(',')).map(str::trim)
         };
         let methods =
@@ -44,7 +45,7 @@ impl Preflight {
 /// Lets the page read the status of the call and the metadata in `headers`. If the plugin `cors` or the service has
 /// listed the readable headers, only the status is added.
 pub(crate) fn expose_headers(exchange: &Exchange<'_>, headers: &mut HeaderMap) {
-    if !exchange.request.headers.contains_key(ORIGIN) {
+    if !exchange.request.header_map().contains_key(ORIGIN) {
         return;
     }
     let is_listed = headers.contains_key(ACCESS_CONTROL_EXPOSE_HEADERS);

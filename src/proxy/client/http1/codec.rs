@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use crate::http1::body::{BodyDecoder, Slices};
 use crate::http1::fields::RequestFields;
 use crate::http1::framing::Framing;
-use crate::http1::head_memory::header_list_bytes;
+use crate::http1::head_memory::mapped_head_bytes;
 use crate::http1::request::{HeadScan, RequestHead, skip_empty_lines};
 use crate::http1::{InvalidHead, ParsedHead};
 use crate::proxy::client::client_stream::{ClientStream, Transport};
@@ -201,13 +201,14 @@ impl<S: Transport> Http1Client<S> {
         let limits = &worker.options.head;
         // This is the only reference to the head, so `make_mut` does not clone it.
         let head = Rc::make_mut(self.head.get_or_insert_with(|| worker.request_heads.take(RequestHead::clear)));
-        let invalid = match head.parse(self.input.filled(), limits, &mut self.scan) {
+        let invalid = match head.parse_lazily(self.input.filled(), limits, &mut self.scan) {
             ParsedHead::Partial => return None,
             ParsedHead::Complete(length) => {
                 self.input.consume(length);
-                if length > READ_BYTES_MIN || head.headers.len() > USUAL_FIELDS_MAX {
-                    // The text is held twice: as it was received, and in the request to the upstream.
-                    self.head_bytes = 2 * length + header_list_bytes(&head.headers);
+                let fields = head.fields().count();
+                if length > READ_BYTES_MIN || fields > USUAL_FIELDS_MAX {
+                    // The request to the upstream has the text once more.
+                    self.head_bytes = mapped_head_bytes(length, fields) + length;
                     worker.buffers.reclaim_large(&mut self.input);
                     self.report_memory(0);
                 }
@@ -220,7 +221,7 @@ impl<S: Transport> Http1Client<S> {
             }
         };
         let head = self.head.take()?;
-        let fields = invalid.map_or_else(|| RequestFields::read(&head.headers, head.version), Err);
+        let fields = invalid.map_or_else(|| RequestFields::of(head.fields(), head.version), Err);
         if let Err(invalid) = fields {
             let peer = self.connection.peer_ip;
             tracing::info!(reason = invalid.reason(), %peer, "invalid request head from client");

@@ -9,7 +9,7 @@ use tokio::io::AsyncWriteExt;
 use crate::http1::body::Segments;
 use crate::http1::framing::Framing;
 use crate::http1::response::ResponseHead;
-use crate::http1::write::{OutgoingResponseHeaders, write_line, write_response};
+use crate::http1::write::{write_line, write_response_head};
 use crate::proxy::client::client_stream::Transport;
 use crate::proxy::client::date::write_date;
 use crate::proxy::client::http1::codec::{AfterResponse, Http1Client, READ_BYTES_MIN};
@@ -87,22 +87,21 @@ impl<S: Transport> ClientExchange for Http1Client<S> {
         let closes = params.closes || until_close || has_unread_body;
         self.after_response = if closes { AfterResponse::Close } else { AfterResponse::KeepAlive };
         let out = &mut self.output.bytes;
-        let headers = OutgoingResponseHeaders { map: &head.headers, spelling: &head.spelling, added: params.added };
-        write_response(out, head.status, &head.reason, headers);
+        write_response_head(out, head, params.added);
         if self.is_chunked {
             write_line(out, b"Transfer-Encoding", b"chunked");
         }
         if head.status == StatusCode::SWITCHING_PROTOCOLS {
             // Without this header, a WebSocket client must fail the connection (RFC 6455 §4.1).
             write_line(out, b"Connection", b"upgrade");
-        } else if !params.is_local || head.headers.get(CONNECTION).is_none() {
+        } else if !params.is_local || !head.fields().has(&CONNECTION) {
             if closes {
                 write_line(out, b"Connection", b"close");
             } else if version < Version::HTTP_11 {
                 write_line(out, b"Connection", b"keep-alive");
             }
         }
-        if !head.headers.contains_key(DATE) {
+        if !head.fields().has(&DATE) {
             write_date(out, record.facts.now_ms / 1_000);
         }
         out.extend_from_slice(b"\r\n");

@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 
 use h2::server::SendResponse;
 use h2::{Reason, RecvStream};
-use http::header::{CONNECTION, COOKIE, DATE, HeaderMap, HeaderName, HeaderValue, TE, TRANSFER_ENCODING, UPGRADE};
+use http::header::{COOKIE, DATE, HeaderMap, HeaderValue};
 use http::{Request, Response, Version};
 use tokio::time::Instant;
 
@@ -15,9 +15,9 @@ use crate::http1::HeadLimits;
 use crate::http1::body::Slices;
 use crate::http1::fields::RequestFields;
 use crate::http1::framing::Framing;
+use crate::http1::header_name::NameSet;
 use crate::http1::request::RequestHead;
 use crate::http1::response::ResponseHead;
-use crate::http1::target::RequestTarget;
 use crate::proxy::client::date::date_value;
 use crate::proxy::client::http2::activity::BusyGuard;
 use crate::proxy::client::http2::connection::Http2Connection;
@@ -35,17 +35,9 @@ use crate::proxy::header_names::REQUEST_ID;
 use crate::proxy::io::scratch::Scratch;
 use crate::proxy::upstream::body_source::{BodySource, ClientFault};
 
-/// Initial capacity, in fields, of the header map of a response. Most responses have fewer fields.
-const RESPONSE_HEADERS: usize = 12;
 /// Fields that make an HTTP/2 response malformed (RFC 9113 §8.2.2).
-static CONNECTION_FIELDS: [HeaderName; 6] = [
-    CONNECTION,
-    HeaderName::from_static("keep-alive"),
-    HeaderName::from_static("proxy-connection"),
-    TE,
-    TRANSFER_ENCODING,
-    UPGRADE,
-];
+const CONNECTION_FIELDS: NameSet =
+    NameSet::new(&["connection", "keep-alive", "proxy-connection", "te", "transfer-encoding", "upgrade"]);
 
 /// Runs the exchange of one stream and sends its response. `memory`: the memory of the request's header list.
 pub(super) async fn serve_stream(
@@ -94,9 +86,9 @@ async fn run_exchange(
     let options = &connection.worker.options;
     let mut shared_head = connection.worker.request_heads.take(RequestHead::clear);
     let head = Rc::make_mut(&mut shared_head);
-    (head.target, head.version) = (RequestTarget::from_uri(&parts.uri), Version::HTTP_2);
-    (head.method, head.headers) = (parts.method, parts.headers);
-    let check = |limits| check_head_size(head.target.path_and_query().len(), &head.headers, &limits);
+    head.target.read_uri(&parts.uri);
+    (head.method, head.version, head.headers) = (parts.method, Version::HTTP_2, parts.headers);
+    let check = |limits| check_head_size(head.target.as_bytes().len(), &head.headers, &limits);
     let checked = match check(options.head) {
         // The limit of a line is one of HTTP/1. gRPC limits only the whole metadata.
         Err(InvalidRequest::HeadTooLarge) if grpc::is_native(&head.headers) => {
@@ -228,17 +220,19 @@ impl ClientExchange for Http2Client<'_> {
     fn send_head(&mut self, record: &ExchangeRecord, head: &mut ResponseHead, params: ResponseParams<'_, '_>) {
         let mut response = Response::new(());
         *response.status_mut() = head.status;
+        let added = &*params.added;
+        let is_left_out = |name: &[u8], bit| CONNECTION_FIELDS.contains(name, bit) || added.replaces_spelled(name, bit);
+        head.fields_mut().remove_if(|line| is_left_out(line.name, line.bloom_bit));
         let headers = response.headers_mut();
-        *headers = std::mem::replace(&mut head.headers, HeaderMap::with_capacity(RESPONSE_HEADERS));
-        params.added.drain_into(headers);
-        if let Some(id) = headers.get_mut(&REQUEST_ID.header) {
+        *headers = std::mem::take(head.header_map());
+        for (name, mut value) in added.fields() {
             // Keeps a value that never repeats out of the table for header compression.
-            id.set_sensitive(true);
+            value.set_sensitive(value.is_sensitive() || std::ptr::eq(name, &REQUEST_ID));
+            if !CONNECTION_FIELDS.contains(name.lower.as_bytes(), name.bloom_bit) {
+                headers.insert(&name.header, value);
+            }
         }
-        CONNECTION_FIELDS.iter().for_each(|name| drop(headers.remove(name)));
-        if !headers.contains_key(DATE) {
-            headers.insert(DATE, date_value(record.facts.now_ms / 1_000));
-        }
+        headers.entry(DATE).or_insert_with(|| date_value(record.facts.now_ms / 1_000));
         self.response = Some((response, None));
     }
 

@@ -17,6 +17,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::counter::Counters;
 use crate::http1::request::RequestHead;
+use crate::listen::access_log::AccessLog;
 use crate::proxy::exchange::connection::client_memory::ClientMemory;
 use crate::proxy::exchange::connection::open_connections::OpenConnections;
 use crate::proxy::exchange::phase_state::PhaseStateCell;
@@ -47,6 +48,8 @@ const POOLED_MAX: usize = 64;
 /// Shared state of the exchanges of one worker.
 pub struct WorkerContext {
     pub options: Arc<ProxyOptions>,
+    /// The log of `options`, with a batch for this worker.
+    pub access_log: AccessLog,
     pub real_ip: RealIp,
     /// Whether the trusted peers are the proxy of Fly.io.
     pub is_behind_fly: bool,
@@ -146,6 +149,7 @@ impl WorkerContext {
         let connector = UpstreamConnector::new(&options.upstream, names, buffers.clone())?
             .widening_from(Arc::clone(&client_memory.response_windows));
         Ok(Self {
+            access_log: options.access_log.for_worker(),
             real_ip: RealIp {
                 trusted: options.trusted_ips.clone(),
                 header: options.real_ip_header.clone(),

@@ -10,14 +10,13 @@ use std::rc::Rc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
-use bytes::Bytes;
-use http::HeaderValue;
 use rustls::{CipherSuite, ProtocolVersion};
 
 use crate::plugin::entry::tls::LoggedTls;
 use crate::plugin::exchange::client_certificate::ClientCertificate;
 use crate::proxy::exchange::connection::context::{Listener, WorkerContext};
 use crate::proxy::exchange::connection::open_connections::OpenConnection;
+use crate::proxy::exchange::request::client_address::address_text;
 
 /// Number of connections that were opened in this process.
 static OPENED: AtomicU64 = AtomicU64::new(0);
@@ -30,8 +29,8 @@ pub struct ClientConnection {
     pub peer_port: u16,
     /// The address of this node that the client connected to; `None` if it could not be read.
     pub local_ip: Option<IpAddr>,
-    /// `peer_ip` as a header value.
-    pub peer_value: HeaderValue,
+    /// `peer_ip` as text.
+    pub peer_text: Vec<u8>,
     /// The client's address according to the PROXY protocol header.
     pub proxied_ip: Option<IpAddr>,
     /// `None` for a connection without TLS.
@@ -92,14 +91,13 @@ impl ClientConnection {
         let traffic = &worker.traffic;
         traffic.active.fetch_add(1, Relaxed);
         traffic.waiting.fetch_add(1, Relaxed);
-        let peer_value = address_value(from.peer_ip);
         Rc::new(Self {
             worker,
             listener,
             peer_ip: from.peer_ip,
             peer_port: from.peer_port,
             local_ip: from.local_ip,
-            peer_value,
+            peer_text: address_text(from.peer_ip),
             proxied_ip: from.proxied_ip,
             tls_session: session,
             open,
@@ -162,42 +160,5 @@ impl Drop for ClientConnection {
     fn drop(&mut self) {
         self.worker.traffic.active.fetch_sub(1, Relaxed);
         self.worker.traffic.waiting.fetch_sub(1, Relaxed);
-    }
-}
-
-/// Returns an address as a header value. IPv4 addresses are formatted by hand, because `format!` takes up to a tenth of
-/// the time that a connection costs.
-fn address_value(address: IpAddr) -> HeaderValue {
-    let mut text = Vec::with_capacity("255.255.255.255".len());
-    match address {
-        IpAddr::V4(address) => {
-            for (at, octet) in address.octets().into_iter().enumerate() {
-                if at > 0 {
-                    text.push(b'.');
-                }
-                let digits = [octet / 100, octet / 10 % 10, octet % 10];
-                let first = if octet >= 100 { 0 } else { 1 + usize::from(octet < 10) };
-                text.extend(digits[first..].iter().map(|digit| b'0' + digit));
-            }
-        }
-        IpAddr::V6(address) => text.extend_from_slice(address.to_string().as_bytes()),
-    }
-    HeaderValue::from_maybe_shared(Bytes::from(text)).unwrap_or(HeaderValue::from_static("unknown"))
-}
-
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn addresses_are_written_as_the_standard_library_writes_them() {
-        let octets = [0, 1, 9, 10, 11, 99, 100, 101, 127, 199, 200, 254, 255];
-        for (a, b) in octets.into_iter().flat_map(|a| octets.map(|b| (a, b))) {
-            let address = IpAddr::from([a, b, b, a]);
-            assert_eq!(address_value(address).to_str().unwrap(), address.to_string());
-        }
-        let address: IpAddr = "fd00::1".parse().unwrap();
-        assert_eq!(address_value(address), "fd00::1");
     }
 }

@@ -6,36 +6,39 @@ use http::header::{HeaderValue, REFERER, USER_AGENT};
 use uuid::Uuid;
 
 use crate::listen::access_log::values::joined_header;
-use crate::listen::access_log::{AccessDetails, AccessLine, LogFormat, UpstreamTry};
+use crate::listen::access_log::{AccessDetails, AccessLog, BorrowedLine, LogFormat, UpstreamTry};
 use crate::plugin::entry::LogSource;
+use crate::proxy::exchange::finish::access_values::line_values;
 use crate::proxy::exchange::finish::log_entry::summary;
 use crate::proxy::exchange::record::ExchangeRecord;
 use crate::proxy::exchange::request_view::host_name;
 
-/// Returns the data for the access-log line of an exchange that ended at `ended_at`. Details that are slow to collect are
-/// included only if `format` shows them.
-pub fn access_line(record: &ExchangeRecord, ended_at: Instant, format: &LogFormat) -> AccessLine {
-    let field = |name| record.head.headers.get(name).cloned();
-    AccessLine {
+/// Writes the access-log line of an exchange that ended at `ended_at`. Details that are slow to collect are included only
+/// if the format shows them.
+pub fn write_access_line(record: &ExchangeRecord, ended_at: Instant, log: &AccessLog) {
+    let (format, fields) = (log.format(), record.head.fields());
+    let details = format.has_details.then(|| details(record, ended_at, format));
+    let line = BorrowedLine {
         client_ip: record.facts.client_ip,
         time: record.facts.started_at,
-        method: record.head.method.clone(),
-        target: record.head.target.path_and_query().clone(),
+        method: &record.head.method,
+        target: record.head.target.as_bytes(),
         version: record.facts.version,
         status: record.status(),
         body_bytes: record.response_body_bytes(),
-        referer: field(REFERER),
-        user_agent: field(USER_AGENT),
-        request_id: record.facts.id.0,
-        details: format.has_details.then(|| Box::new(details(record, ended_at, format))),
-    }
+        referer: fields.first(&REFERER),
+        user_agent: fields.first(&USER_AGENT),
+        request_id: &record.facts.id.0,
+        details: details.as_ref(),
+    };
+    log.write_borrowed(&line, line_values(record, format).as_deref(), ended_at);
 }
 
 fn details(record: &ExchangeRecord, ended_at: Instant, format: &LogFormat) -> AccessDetails {
     let (connection, summary, plan) = (&record.facts.connection, summary(record, ended_at), record.plugins.plan());
     let name = |name: Option<&str>, id: Uuid| name.map_or_else(|| id.to_string(), str::to_owned);
     let service = plan.and_then(|plan| plan.service.as_ref());
-    let header = |name: &str| HeaderValue::from_bytes(&joined_header(&record.head.headers, name)?).ok();
+    let header = |name: &str| HeaderValue::from_bytes(&joined_header(record.head.header_map(), name)?).ok();
     AccessDetails {
         remote_port: connection.peer_port,
         server_port: connection.listener.port,

@@ -21,13 +21,18 @@ use crate::proxy::header_names::AUTHORIZATION;
 
 /// Returns the values that `format` needs of an exchange that has ended; `None` if there are none.
 pub fn line_values(record: &ExchangeRecord, format: &LogFormat) -> Option<Box<LineValues>> {
-    let may_have_user = format.has_remote_user && record.facts.fields.may_have(&AUTHORIZATION);
-    let mut line = if may_have_user { LineValues::of_user(&record.head.headers) } else { None };
+    let may_have_user = format.has_remote_user && has_basic_credentials(record);
+    let mut line = if may_have_user { LineValues::of_user(record.head.header_map()) } else { None };
     if !format.values.is_empty() {
         line.get_or_insert_default().values =
             format.values.iter().map(|variable| final_value(record, variable)).collect();
     }
     line
+}
+
+fn has_basic_credentials(record: &ExchangeRecord) -> bool {
+    let scheme = record.head.fields().first(&AUTHORIZATION.header).and_then(|value| value.get(.."Basic".len()));
+    scheme.is_some_and(|scheme| scheme.eq_ignore_ascii_case(b"Basic"))
 }
 
 /// Returns the value of a variable with the edits of plugins.
@@ -50,7 +55,7 @@ pub fn value(record: &ExchangeRecord, variable: &ExchangeValue) -> Option<Vec<u8
     let tried = || capture.filter(|capture| !capture.tries.is_empty());
     match variable {
         ExchangeValue::Arg(name) => query_argument(head.target.query()?, name),
-        ExchangeValue::Cookie(name) => request_cookie(&head.headers, name),
+        ExchangeValue::Cookie(name) => request_cookie(head.header_map(), name),
         ExchangeValue::IsArgs => text(if head.target.query().is_none_or(<[u8]>::is_empty) { "" } else { "?" }),
         ExchangeValue::RequestBody => capture?.request_body.clone(),
         ExchangeValue::RequestCompletion => text(if record.is_complete { "OK" } else { "" }),
@@ -70,7 +75,8 @@ pub fn value(record: &ExchangeRecord, variable: &ExchangeValue) -> Option<Vec<u8
         ExchangeValue::RealipRemotePort => text(connection.peer_port),
         ExchangeValue::ProxyProtocolAddr => text(connection.proxied_ip?),
         ExchangeValue::ProxyAddXForwardedFor => {
-            let list = joined_header(&head.headers, "x-forwarded-for").into_iter().chain(text(record.facts.client_ip));
+            let list =
+                joined_header(head.header_map(), "x-forwarded-for").into_iter().chain(text(record.facts.client_ip));
             Some(list.collect::<Vec<_>>().join(&b", "[..]))
         }
         ExchangeValue::SslProtocol => text(tls()?.version),

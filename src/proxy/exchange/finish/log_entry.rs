@@ -13,8 +13,9 @@ use crate::plugin::entry::{
 use crate::plugin::exchange::request_edits::RequestEdits;
 use crate::plugin::exchange::summary::ExchangeSummary;
 use crate::plugin::trace::report::{ExchangeClock, TryRecord, nanoseconds};
+use crate::plugin::values::header_lines::HeaderLines;
 use crate::proxy::exchange::connection::TlsSession;
-use crate::proxy::exchange::log_capture::{LogCapture, field_bytes};
+use crate::proxy::exchange::log_capture::field_bytes;
 use crate::proxy::exchange::record::ExchangeRecord;
 use crate::proxy::exchange::request_view::host_name;
 
@@ -36,20 +37,15 @@ pub fn summary(record: &ExchangeRecord, ended_at: Instant) -> ExchangeSummary<'_
     }
 }
 
-/// Returns the log document of an exchange that ended at this time.
-pub fn entry(record: &ExchangeRecord, ended_at: Instant) -> LogEntry {
+/// Returns the log document of an exchange that ended at this time, and whose response had these headers.
+pub fn entry(record: &ExchangeRecord, ended_at: Instant, headers: HeaderLines) -> LogEntry {
     let (facts, summary, state) = (&record.facts, summary(record, ended_at), record.plugins.state());
-    let empty = LogCapture::default();
-    let capture = record.capture.log.as_deref().unwrap_or(&empty);
+    let tries = record.capture.log.as_ref().map_or(&[][..], |capture| &capture.tries);
     let http = LoggedHttp {
         request: request(record, &state.request_edits, summary.request_bytes),
-        response: LoggedResponse {
-            status: summary.status,
-            size: summary.response_bytes,
-            headers: capture.headers.clone(),
-        },
+        response: LoggedResponse { status: summary.status, size: summary.response_bytes, headers },
         upstream_uri: upstream_uri(record).unwrap_or_default().into(),
-        upstream_status: capture.tries.iter().map(|record| record.status).collect(),
+        upstream_status: tries.iter().map(|record| record.status).collect(),
         source: summary.source,
         latencies: summary.latencies,
     };
@@ -58,7 +54,7 @@ pub fn entry(record: &ExchangeRecord, ended_at: Instant) -> LogEntry {
         started_at_ms: facts.now_ms,
         client_ip: facts.client_ip,
         traffic: LoggedTraffic::Http(Box::new(http)),
-        tries: capture.tries.iter().map(|record| logged_try(record, facts.clock())).collect(),
+        tries: tries.iter().map(|record| logged_try(record, facts.clock())).collect(),
         route: summary.route.cloned(),
         service: summary.service.cloned(),
         consumer: summary.consumer.cloned(),
@@ -73,7 +69,8 @@ pub fn entry(record: &ExchangeRecord, ended_at: Instant) -> LogEntry {
 
 /// Returns the path and query for the upstream; `None` if the request has no route with a service.
 pub fn upstream_uri(record: &ExchangeRecord) -> Option<Vec<u8>> {
-    let (plan, request_edits, mut uri) = (record.plugins.plan()?, record.plugins.request_edits(), Vec::new());
+    let (plan, request_edits) = (record.plugins.plan()?, record.plugins.request_edits());
+    let mut uri = Vec::with_capacity(record.head.target.as_bytes().len());
     record.upstream_path(plan, plan.service.as_ref()?, &request_edits)?.write(&mut uri);
     Some(uri)
 }
@@ -97,8 +94,7 @@ fn request(record: &ExchangeRecord, request_edits: &RequestEdits, size: u64) -> 
         scheme: if connection.is_tls() { "https" } else { "http" },
         host: host_name(head),
         port: connection.listener.port,
-        // A clone would keep the whole buffer of the connection in memory.
-        uri: Bytes::copy_from_slice(head.target.path_and_query()),
+        uri: Bytes::copy_from_slice(head.target.as_bytes()),
         query: Bytes::copy_from_slice(query),
         size,
         headers: request_edits.header_lines_of(head),
@@ -132,7 +128,7 @@ pub fn milliseconds(duration: Duration) -> u64 {
 /// Returns the size of a request's head in bytes in the format of HTTP/1.1, also for HTTP/2 clients.
 pub fn request_head_bytes(head: &RequestHead) -> u64 {
     // `GET /path HTTP/1.1` and CR LF.
-    let line = head.method.as_str().len() + head.target.path_and_query().len() + " HTTP/1.1\r\n ".len();
-    let fields = head.headers.iter().map(|(name, value)| field_bytes(name.as_str(), value.as_bytes()));
+    let line = head.method.as_str().len() + head.target.as_bytes().len() + " HTTP/1.1\r\n ".len();
+    let fields = head.fields().lines().map(|line| field_bytes(line.name, line.value));
     (line + fields.sum::<usize>() + "\r\n".len()) as u64
 }

@@ -12,8 +12,7 @@ use std::time::Instant;
 
 use crate::plugin::exchange::model_calls::ModelCalls;
 use crate::plugin::trace::report::TraceReport;
-use crate::proxy::exchange::finish::access_line::access_line;
-use crate::proxy::exchange::finish::access_values::line_values;
+use crate::proxy::exchange::finish::access_line::write_access_line;
 use crate::proxy::exchange::finish::log_entry::{entry, milliseconds, summary};
 use crate::proxy::exchange::record::ExchangeRecord;
 use crate::proxy::exchange::request_view::host_name;
@@ -32,10 +31,8 @@ impl Drop for ExchangeRecord {
         }
         record_traffic(self, ended_at);
         let worker = &self.facts.connection.worker;
-        let access_log = &worker.options.access_log;
-        if !access_log.is_off() {
-            let format = access_log.format();
-            access_log.write_with(access_line(self, ended_at, format), line_values(self, format));
+        if !worker.access_log.is_off() {
+            write_access_line(self, ended_at, &worker.access_log);
         }
         self.plugins.drop_extensions();
         if self.head.is_small() {
@@ -55,7 +52,7 @@ fn finish_model_calls(record: &ExchangeRecord, ModelCalls(calls): ModelCalls, en
     }
 }
 
-fn run_plugins(record: &ExchangeRecord, ended_at: Instant) {
+fn run_plugins(record: &mut ExchangeRecord, ended_at: Instant) {
     let phases = record.plugins.phases();
     if record.plugins.is_traced() {
         report_trace(record, ended_at);
@@ -64,7 +61,11 @@ fn run_plugins(record: &ExchangeRecord, ended_at: Instant) {
         record.plugins.measure(&summary(record, ended_at));
     }
     if phases.log {
-        let mut entry = Arc::new(entry(record, ended_at));
+        let format = record.facts.connection.worker.access_log.format();
+        let is_read_later = format.needs.sent_headers || record.plugins.reads_response_variables();
+        let headers = record.capture.log.as_mut().map(|capture| &mut capture.headers);
+        let headers = headers.map(|headers| if is_read_later { headers.clone() } else { std::mem::take(headers) });
+        let mut entry = Arc::new(entry(record, ended_at, headers.unwrap_or_default()));
         let (plugins, request) = record.plugins_and_request();
         plugins.log(request, &mut entry);
     }
@@ -88,7 +89,7 @@ fn show_request(record: &ExchangeRecord, ended_at: Instant) {
         time_ms: facts.now_ms,
         method: record.head.method.as_str(),
         host: &host_name(&record.head),
-        target: record.head.target.path_and_query(),
+        target: record.head.target.as_bytes(),
         status: record.outcome(),
         duration: ended_at.saturating_duration_since(facts.started),
         client_ip: facts.client_ip,

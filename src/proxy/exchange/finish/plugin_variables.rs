@@ -6,7 +6,6 @@ use std::time::Instant;
 
 use http::HeaderMap;
 
-use crate::http1::added::AddedHeaders;
 use crate::http1::fields::HopByHop;
 use crate::listen::access_log::values::ExchangeValue;
 use crate::listen::access_log::variable::DeclaredVariables;
@@ -15,8 +14,7 @@ use crate::proxy::exchange::finish::access_line::upstream_tries;
 use crate::proxy::exchange::finish::access_values::value;
 use crate::proxy::exchange::finish::log_entry::{latencies, request_head_bytes};
 use crate::proxy::exchange::record::ExchangeRecord;
-use crate::proxy::exchange::request::admission::admit;
-use crate::proxy::exchange::request::forwarded::add_forwarded;
+use crate::proxy::exchange::request::forwarded::ForwardedHeaders;
 
 impl VariableSource for ExchangeRecord {
     fn value(&self, variable: &ExchangeValue) -> Option<Vec<u8>> {
@@ -47,12 +45,7 @@ impl VariableSource for ExchangeRecord {
 /// Returns a header that the gateway adds to the request for the upstream; `None` before a route has matched.
 fn added_header(record: &ExchangeRecord, name: &str) -> Option<Vec<u8>> {
     let (head, fields) = (&record.head, &record.facts.fields);
-    let (host, hop_by_hop) = (admit(head, fields.host_count).ok()?, HopByHop::new(&head.headers, fields));
-    let mut added = AddedHeaders::default();
-    add_forwarded(
-        &mut added,
-        &head.headers,
-        &record.forwarded_facts(record.plugins.plan()?, host.value(), &hop_by_hop),
-    );
+    let hop_by_hop = HopByHop::of(head.fields(), fields);
+    let added = ForwardedHeaders::new(head.fields(), &record.forwarded_facts(record.plugins.plan()?, &hop_by_hop));
     added.lines().find(|(added, _)| added.lower == name).map(|(_, value)| value.to_vec())
 }

@@ -35,28 +35,30 @@ impl From<InvalidHead> for InvalidRequest {
 }
 
 /// The requested host as the client sent it, including the port. Empty if an HTTP/1.0 client sent none.
-#[derive(Clone, Debug)]
-pub struct RequestHost(HeaderValue);
+#[derive(Clone, Copy, Debug)]
+pub struct RequestHost<'a>(pub &'a [u8]);
 
-impl RequestHost {
-    pub fn as_str(&self) -> &str {
-        // Much cheaper for the usual ASCII text than the check for UTF-8.
-        self.0.to_str().or_else(|_| str::from_utf8(self.0.as_bytes())).unwrap_or_default()
+impl<'a> RequestHost<'a> {
+    /// A host in the request target takes precedence over the `Host` field (RFC 9112 §3.2.2).
+    #[inline]
+    pub fn of(head: &'a RequestHead) -> Self {
+        let authority = head.target.authority().map(|authority| &authority[..]);
+        Self(authority.or_else(|| head.fields().first(&HOST)).unwrap_or_default())
     }
 
-    /// Returns the host as a header value, which may be empty.
-    pub fn value(&self) -> &HeaderValue {
-        &self.0
+    /// Returns the host of a request that was admitted.
+    pub fn as_str(self) -> &'a str {
+        str::from_utf8(self.0).unwrap_or_default()
     }
 
     /// Returns the host as a header value, or `None` if it is empty.
-    pub fn non_empty(&self) -> Option<&HeaderValue> {
-        (!self.0.is_empty()).then_some(&self.0)
+    pub fn to_value(self) -> Option<HeaderValue> {
+        HeaderValue::from_bytes(self.0).ok().filter(|value| !value.is_empty())
     }
 }
 
 /// Checks a request's head and returns the requested host. `hosts`: number of `Host` fields in the head.
-pub fn admit(head: &RequestHead, hosts: usize) -> Result<RequestHost, InvalidRequest> {
+pub fn admit(head: &RequestHead, hosts: usize) -> Result<RequestHost<'_>, InvalidRequest> {
     if matches!(head.method, Method::TRACE | Method::CONNECT) {
         return Err(InvalidRequest::MethodNotAllowed);
     }
@@ -95,41 +97,40 @@ pub fn check_head_size(target_len: usize, headers: &HeaderMap, limits: &HeadLimi
     if headers.len() > FIELDS_MAX { Err(InvalidRequest::HeadTooLarge) } else { Ok(()) }
 }
 
-/// Returns the requested host. A host in the request target takes precedence over the `Host` field (RFC 9112 §3.2.2).
-/// In HTTP/2 both must be equal (RFC 9113 §8.3.1).
-fn host(head: &RequestHead, hosts: usize) -> Result<RequestHost, InvalidRequest> {
+/// Checks and returns the requested host. In HTTP/2, `Host` and `:authority` must be equal (RFC 9113 §8.3.1).
+fn host(head: &RequestHead, hosts: usize) -> Result<RequestHost<'_>, InvalidRequest> {
     if hosts > 1 {
         return Err(InvalidRequest::BadRequest("more than one Host header"));
     }
-    let invalid = InvalidRequest::BadRequest("invalid Host header");
-    let field = head.headers.get(HOST);
-    let stated = match (head.target.authority(), field) {
-        (Some(authority), Some(field))
-            if head.version == Version::HTTP_2 && !field.as_bytes().eq_ignore_ascii_case(authority) =>
-        {
-            return Err(InvalidRequest::BadRequest("Host header differs from :authority"));
+    let host = RequestHost::of(head);
+    let is_other = |field: &[u8]| !field.eq_ignore_ascii_case(host.0);
+    match (head.target.authority(), hosts) {
+        (None, 0) if head.version < Version::HTTP_11 => Ok(host),
+        (None, 0) => Err(InvalidRequest::BadRequest("missing Host header")),
+        (Some(_), 1) if head.version == Version::HTTP_2 && head.fields().first(&HOST).is_some_and(is_other) => {
+            Err(InvalidRequest::BadRequest("Host header differs from :authority"))
         }
-        (Some(authority), _) => HeaderValue::from_maybe_shared(authority.clone()).map_err(|_| invalid)?,
-        (None, Some(field)) => field.clone(),
-        (None, None) if head.version < Version::HTTP_11 => return Ok(RequestHost(HeaderValue::from_static(""))),
-        (None, None) => return Err(InvalidRequest::BadRequest("missing Host header")),
-    };
-    if is_host(stated.as_bytes()) { Ok(RequestHost(stated)) } else { Err(invalid) }
+        _ if is_host(host.0) => Ok(host),
+        _ => Err(InvalidRequest::BadRequest("invalid Host header")),
+    }
 }
 
 /// Whether nginx accepts the value as a host: no slash, blank or control character, no empty label, and a numeric port.
 fn is_host(stated: &[u8]) -> bool {
-    let is_invalid = |byte: &u8| *byte <= b' ' || matches!(byte, b'/' | b'\\' | b'@' | b',' | 0x7f);
-    if stated.is_empty() || stated.iter().any(is_invalid) || !(stated.is_ascii() || str::from_utf8(stated).is_ok()) {
-        return false;
-    }
     let name_len = match stated.first() {
         Some(b'[') => stated.iter().position(|byte| *byte == b']').map_or(0, |end| end + 1),
         _ => stated.iter().position(|byte| *byte == b':').unwrap_or(stated.len()),
     };
-    let (name, port) = stated.split_at(name_len);
-    let is_doubled = name.windows(2).any(|pair| pair == b"..");
-    !name.is_empty() && name != b"." && !is_doubled && is_port(port)
+    let ((name, port), mut before, mut is_ascii) = (stated.split_at(name_len), 0, true);
+    let is_valid = name.iter().all(|&byte| match (std::mem::replace(&mut before, byte), byte) {
+        (_, b'a'..=b'z') => true,
+        (b'.', b'.') | (_, ..=b' ' | b'/' | b'\\' | b'@' | b',' | 0x7f) => false,
+        _ => {
+            is_ascii &= byte.is_ascii();
+            true
+        }
+    });
+    is_valid && !matches!(name, b"" | b".") && is_port(port) && (is_ascii || str::from_utf8(name).is_ok())
 }
 
 /// Whether `text` is empty or a colon with an optional port number (RFC 3986 §3.2.3).
@@ -159,7 +160,7 @@ mod tests {
         }
         let hosts = head.headers.get_all(HOST).iter().count();
         let admitted = admit(&head, hosts);
-        assert_eq!(admitted.as_ref().ok().map(RequestHost::as_str), expected, "{method} {head:?}");
+        assert_eq!(admitted.ok().map(RequestHost::as_str), expected, "{method} {head:?}");
     }
 
     fn get(target: &str, headers: &[(&'static str, &str)], expected: Option<&str>) {

@@ -6,8 +6,12 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use http::{HeaderMap, HeaderName};
+use http::HeaderName;
 use ipnet::IpNet;
+use smallvec::SmallVec;
+
+use crate::http1::head_fields::HeadFields;
+use crate::listen::address_text::write_address;
 
 /// Rules for determining the client's address.
 pub struct RealIp {
@@ -29,7 +33,7 @@ impl RealIp {
 
     /// Returns the client's address. `peer`: the canonical address of the TCP peer; `proxied`: the address from the
     /// PROXY protocol header.
-    pub fn resolve(&self, peer: IpAddr, proxied: Option<IpAddr>, headers: &HeaderMap) -> IpAddr {
+    pub fn resolve(&self, peer: IpAddr, proxied: Option<IpAddr>, headers: HeadFields<'_>) -> IpAddr {
         if self.trusted.is_empty() {
             return peer;
         }
@@ -37,8 +41,8 @@ impl RealIp {
             return proxied.filter(|_| self.trusts(peer)).unwrap_or(peer);
         }
         let mut current = peer;
-        for value in headers.get_all(&self.header).iter().rev() {
-            for entry in value.as_bytes().rsplit(|byte| matches!(byte, b',' | b' ')).filter(|entry| !entry.is_empty()) {
+        for value in headers.values(&self.header).collect::<SmallVec<[&[u8]; 4]>>().into_iter().rev() {
+            for entry in value.rsplit(|byte| matches!(byte, b',' | b' ')).filter(|entry| !entry.is_empty()) {
                 if !self.trusts(current) {
                     return current;
                 }
@@ -58,6 +62,13 @@ pub fn canonical(address: IpAddr) -> IpAddr {
     address.to_canonical()
 }
 
+/// Returns an address as text.
+pub fn address_text(address: IpAddr) -> Vec<u8> {
+    let mut text = Vec::with_capacity("255.255.255.255".len());
+    write_address(&mut text, address);
+    text
+}
+
 /// Parses `ADDRESS`, `[ADDRESS]`, `ADDRESS:PORT` or `[ADDRESS]:PORT`.
 fn parse(entry: &[u8]) -> Option<IpAddr> {
     let text = str::from_utf8(entry).ok()?;
@@ -69,6 +80,8 @@ fn parse(entry: &[u8]) -> Option<IpAddr> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use http::HeaderMap;
+
     use super::*;
 
     fn check(recursive: bool, peer: &str, lines: &[&str], expected: &str) {
@@ -82,7 +95,7 @@ mod tests {
         for line in lines {
             headers.append("x-forwarded-for", line.parse().unwrap());
         }
-        let found = real_ip.resolve(canonical(peer.parse().unwrap()), None, &headers);
+        let found = real_ip.resolve(canonical(peer.parse().unwrap()), None, HeadFields::Mapped(&headers));
         assert_eq!(found, expected.parse::<IpAddr>().unwrap(), "{peer} {lines:?} recursive: {recursive}");
     }
 
@@ -113,7 +126,7 @@ mod tests {
         headers.insert("x-real-ip", "7.7.7.7".parse().unwrap());
         let resolve = |peer: &str, proxied: Option<&str>| {
             let proxied = proxied.map(|address| address.parse().unwrap());
-            real_ip.resolve(peer.parse().unwrap(), proxied, &headers).to_string()
+            real_ip.resolve(peer.parse().unwrap(), proxied, HeadFields::Mapped(&headers)).to_string()
         };
         assert_eq!(resolve("10.0.0.1", Some("1.1.1.1")), "1.1.1.1");
         assert_eq!(resolve("192.0.2.1", Some("1.1.1.1")), "192.0.2.1");

@@ -4,9 +4,10 @@
 //! headers, such as `Fly-Forwarded-Port`, are reliable. The head is corrected before the exchange starts, so the router,
 //! plugins, logs and services all get the same values.
 
-use http::{HeaderMap, HeaderName};
+use http::{HeaderName, HeaderValue};
 
 use crate::http1::fields::RequestFields;
+use crate::http1::head_fields::HeadFieldsMut;
 use crate::http1::header_name::StaticHeaderName;
 use crate::proxy::header_names::{
     FLY_CLIENT_IP, FLY_FORWARDED_PORT, FLY_FORWARDED_PROTO, FLY_FORWARDED_SSL, X_FORWARDED_HOST, X_FORWARDED_PATH,
@@ -21,7 +22,7 @@ pub fn is_selected_by(real_ip_header: &HeaderName) -> bool {
 
 /// Removes or replaces the headers that a client of Fly's proxy can choose. `fields`: the parsed fields of `headers`.
 #[inline(never)]
-pub fn correct_headers(headers: &mut HeaderMap, fields: &mut RequestFields) {
+pub fn correct_headers(headers: &mut HeadFieldsMut<'_>, fields: &mut RequestFields) {
     for name in [&X_FORWARDED_HOST, &X_FORWARDED_PATH, &X_FORWARDED_PREFIX] {
         if fields.may_have(name) {
             headers.remove(&name.header);
@@ -36,11 +37,16 @@ pub fn correct_headers(headers: &mut HeaderMap, fields: &mut RequestFields) {
 }
 
 /// Makes the value of `from` the only value of `to`. Returns whether the request has `from`.
-fn copy(headers: &mut HeaderMap, fields: &mut RequestFields, from: &StaticHeaderName, to: &StaticHeaderName) -> bool {
-    let Some(value) = headers.get(&from.header) else { return false };
-    if !headers.get_all(&to.header).iter().eq([value]) {
-        let value = value.clone();
-        headers.insert(to.header.clone(), value);
+fn copy(
+    headers: &mut HeadFieldsMut<'_>,
+    fields: &mut RequestFields,
+    from: &StaticHeaderName,
+    to: &StaticHeaderName,
+) -> bool {
+    let Some(value) = headers.get().first(&from.header) else { return false };
+    if !headers.get().values(&to.header).eq([value]) {
+        let Ok(value) = HeaderValue::from_bytes(value) else { return false };
+        headers.set(&to.header, &value);
         fields.bloom_filter |= to.bloom_bit;
     }
     true

@@ -9,8 +9,10 @@ use http::{HeaderMap, Method, Request, Uri, Version};
 use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
 use tokio::time::Instant;
 
-use crate::http1::header_name::bloom_bit;
-use crate::http1::write::OutgoingRequestHeaders;
+use crate::http1::edits::HeaderEdits;
+use crate::http1::field_list::FieldLine;
+use crate::http1::header_name::StaticHeaderName;
+use crate::http1::write::PassedFields;
 use crate::proxy::grpc;
 use crate::proxy::header_names::{GRPC_TIMEOUT, REQUEST_ID};
 use crate::proxy::upstream::http2::upload::OutgoingBody;
@@ -18,8 +20,6 @@ use crate::snapshot::upstream_path::UpstreamPath;
 
 /// Characters to percent-encode for HTTP/2: HTTP/1 clients may send them in a query, but `http::Uri` rejects them.
 const NOT_IN_URI: &AsciiSet = &CONTROLS.add(b'"').add(b'<').add(b'>');
-/// Number of fields that the gateway adds to most requests.
-const ADDED_FIELDS: usize = 10;
 
 /// Returns the head of a request with this `:authority`; `None` if that or the path is invalid.
 type BuildHead<'a> = dyn Fn(&HeaderValue) -> Option<Request<()>> + 'a;
@@ -41,12 +41,15 @@ pub(crate) struct GrpcCall {
 }
 
 /// The parts of a request's head.
-#[derive(Clone, Copy)]
-pub(crate) struct Http2Head<'a, 'v> {
+pub(crate) struct Http2Head<'a> {
     pub(crate) method: &'a Method,
     pub(crate) is_tls: bool,
     pub(crate) path: &'a UpstreamPath<'a>,
-    pub(crate) headers: OutgoingRequestHeaders<'a, 'v>,
+    /// The headers of the client's request.
+    pub(crate) received: &'a HeaderMap,
+    pub(crate) passed: PassedFields<'a>,
+    /// The fields that the gateway adds.
+    pub(crate) added: Vec<(&'static StaticHeaderName, &'a [u8])>,
     /// Length of the body in bytes, if it is announced.
     pub(crate) length: Option<u64>,
     pub(crate) call: Option<GrpcCall>,
@@ -54,8 +57,8 @@ pub(crate) struct Http2Head<'a, 'v> {
 
 impl GrpcCall {
     /// `started`: time at which the request with these headers was received.
-    pub(crate) fn new(headers: OutgoingRequestHeaders<'_, '_>, started: std::time::Instant) -> Self {
-        let timeout = headers.edits.values(headers.map, &GRPC_TIMEOUT.header).next().and_then(grpc::parse_timeout);
+    pub(crate) fn new(received: &HeaderMap, edits: &HeaderEdits, started: std::time::Instant) -> Self {
+        let timeout = edits.values(received, &GRPC_TIMEOUT.header).next().and_then(grpc::parse_timeout);
         Self { deadline: timeout.and_then(|timeout| started.checked_add(timeout)).map(Instant::from_std) }
     }
 
@@ -66,12 +69,13 @@ impl GrpcCall {
 
 impl<'a> Http2Request<'a> {
     /// `on_head` is called with the `:authority` of each try.
-    pub(crate) fn new<'v>(head: Http2Head<'a, 'v>, on_head: impl Fn(&HeaderValue) + 'a) -> Box<Self> {
+    pub(crate) fn new(head: Http2Head<'a>, on_head: impl Fn(&HeaderValue) + 'a) -> Box<Self> {
+        let call = head.call;
         let build = move |host: &HeaderValue| {
             on_head(host);
             head.build(host)
         };
-        Box::new(Self { head: Box::new(build), call: head.call, streamed: Cell::new(Some(OutgoingBody::streamed())) })
+        Box::new(Self { head: Box::new(build), call, streamed: Cell::new(Some(OutgoingBody::streamed())) })
     }
 
     /// Returns the time at which the client stops waiting.
@@ -80,7 +84,7 @@ impl<'a> Http2Request<'a> {
     }
 }
 
-impl Http2Head<'_, '_> {
+impl Http2Head<'_> {
     fn build(&self, host: &HeaderValue) -> Option<Request<()>> {
         let mut request = Request::new(());
         (*request.method_mut(), *request.version_mut()) = (self.method.clone(), Version::HTTP_2);
@@ -101,22 +105,15 @@ impl Http2Head<'_, '_> {
         Uri::from_parts(parts).ok()
     }
 
-    /// Returns the fields that `write_request` writes for HTTP/1, without those of the connection.
+    /// Returns the fields that a request by HTTP/1 has, without those of the connection.
     fn fields(&self) -> HeaderMap {
-        let OutgoingRequestHeaders { map, hop_by_hop, edits, added, .. } = self.headers;
-        let mut fields = HeaderMap::with_capacity(map.keys_len() + ADDED_FIELDS);
-        for (name, value) in map {
-            let bit = bloom_bit(name.as_str().as_bytes());
-            if !(added.replaces(name, bit) || hop_by_hop.contains(name, bit) || edits.replaces(name, bit)) {
-                fields.append(name, value.clone());
-            }
+        let mut fields = HeaderMap::with_capacity(self.received.keys_len() + self.added.len());
+        let received = self.received.iter().filter(|(name, value)| !self.passed.leaves_out(FieldLine::of(name, value)));
+        for (name, value) in received.chain(self.passed.edited().filter(|(name, _)| !is_set_by_protocol(name))) {
+            fields.append(name, value.clone());
         }
-        for (name, value) in edits.lines() {
-            if !added.replaces(name, bloom_bit(name.as_str().as_bytes())) && !is_set_by_protocol(name) {
-                fields.append(name, value.clone());
-            }
-        }
-        for (name, mut value) in added.fields().filter(|(name, _)| name.header != CONNECTION) {
+        for &(name, value) in self.added.iter().filter(|(name, _)| name.header != CONNECTION) {
+            let Ok(mut value) = HeaderValue::from_bytes(value) else { continue };
             // Keeps a value that never repeats out of the table for header compression.
             value.set_sensitive(std::ptr::eq(name, &REQUEST_ID));
             fields.append(&name.header, value);

@@ -27,8 +27,9 @@ pub(super) const TOTAL_BUCKETS: [u64; 13] =
 /// `other`.
 const SERIES_MAX: usize = 500_000;
 
-/// The counts of one thread, and a cache of labels.
+/// The counts of one thread, and a cache of labels. Aligned, so that two threads share no cache line.
 #[derive(Default)]
+#[repr(align(128))]
 pub(super) struct Shard {
     /// Cached labels by route id.
     known_routes: HashMap<Uuid, KnownRoute, RandomState>,

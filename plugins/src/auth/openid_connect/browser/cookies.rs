@@ -74,7 +74,7 @@ pub(crate) fn sealer(config: &EngineConfig) -> Sealer {
 
 /// Removes the cookies whose names are selected from the request for the upstream.
 pub(crate) fn remove_request_cookies(exchange: &mut Exchange<'_>, is_removed: impl Fn(&[u8]) -> bool) {
-    if !exchange.request.headers.contains_key(COOKIE) {
+    if !exchange.request.header_map().contains_key(COOKIE) {
         return;
     }
     let name = COOKIE;

@@ -195,7 +195,7 @@ impl BrowserLogin {
     }
 
     fn browser_key<'e>(&self, exchange: &Exchange<'e>) -> Option<&'e str> {
-        let key = cookie_value(&exchange.request.headers, &self.cookie.name)?;
+        let key = cookie_value(exchange.request.header_map(), &self.cookie.name)?;
         str::from_utf8(key)
             .ok()
             .filter(|key| key.len() == KEY_LEN && key.bytes().all(|byte| byte.is_ascii_alphanumeric()))

@@ -229,7 +229,7 @@ impl SessionCookies {
     }
 
     fn delete_from(&self, exchange: &mut Exchange<'_>, first: usize) {
-        let headers = &exchange.request.headers;
+        let headers = exchange.request.header_map();
         for name in self.names.iter().skip(first).filter(|name| cookie_value(headers, name).is_some()) {
             self.attributes.delete(exchange, name);
         }
@@ -250,7 +250,7 @@ impl SessionCookies {
             SessionBinding::Ip => exchange.client_ip.to_canonical().to_string().into_bytes(),
             SessionBinding::Scheme => vec![u8::from(is_https(exchange))],
             SessionBinding::UserAgent => {
-                exchange.request.headers.get(USER_AGENT).map_or(Vec::new(), |it| it.as_bytes().into())
+                exchange.request.header_map().get(USER_AGENT).map_or(Vec::new(), |it| it.as_bytes().into())
             }
         };
         if self.bindings.is_empty() { String::new() } else { digest_text(self.bindings.iter().map(value)) }
@@ -264,7 +264,7 @@ impl SessionCookies {
     }
 
     fn decode(&self, exchange: &Exchange<'_>) -> Option<BrowserSession> {
-        let part = |name: &String| cookie_value(&exchange.request.headers, name);
+        let part = |name: &String| cookie_value(exchange.request.header_map(), name);
         let [count @ b'1'..=b'9', b'.', first @ ..] = part(self.names.first()?)? else { return None };
         let mut text = first.to_vec();
         for name in self.names.get(1..usize::from(count - b'0'))? {
