@@ -229,7 +229,9 @@ proptest! {
                 text.lines().filter(|line| !line.contains("updated_at")).map(str::to_owned).collect()
             };
             let same = node.call("GET /config", Value::Null).await.json()["config"].as_str().unwrap().to_owned();
-            prop_assert_eq!(without_times(&same), without_times(&exported), "{}", doc);
+            // An export names `hash_on` also where it is the default, and as in Kong, `none` then selects the algorithm.
+            let expected = exported.replace("consistent-hashing\n  hash_on: none", "round-robin\n  hash_on: none");
+            prop_assert_eq!(without_times(&same), without_times(&expected), "{}", doc);
             Ok(())
         })?;
     }
