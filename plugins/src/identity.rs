@@ -65,20 +65,18 @@ pub(crate) fn accept_token(exchange: &mut Exchange<'_>, token: Box<[u8]>) {
 /// remain. Every path on which an authentication plugin lets a request pass must call this function.
 pub(crate) fn remove_forged_headers(exchange: &mut Exchange<'_>) {
     let (received, edits) = (exchange.request.fields(), &mut exchange.request_edits.headers);
-    for line in received.lines().filter(|line| line.begins_with("x")) {
-        if let Some(name) = identity_header(line.name) {
-            remove_received(edits, name);
-        }
+    let forged = received.lines().filter(|line| line.begins_with("x") && is_identity_header(line.name));
+    for name in forged.filter_map(|line| HeaderName::from_bytes(line.name).ok()) {
+        remove_received(edits, &name);
     }
     if may_hide_any(received) {
         IDENTITY_HEADERS.iter().for_each(|name| remove_received(edits, name));
     }
 }
 
-/// Returns the identity header of which a received name is a spelling.
-fn identity_header(received: &[u8]) -> Option<&'static HeaderName> {
+fn is_identity_header(received: &[u8]) -> bool {
     let plain = || received.iter().map(|byte| if *byte == b'_' { b'-' } else { byte.to_ascii_lowercase() });
-    IDENTITY_HEADERS.into_iter().find(|name| name.as_str().len() == received.len() && name.as_str().bytes().eq(plain()))
+    IDENTITY_HEADERS.iter().any(|name| name.as_str().len() == received.len() && name.as_str().bytes().eq(plain()))
 }
 
 /// Removes the values of a header that the client sent, in all spellings. Values that plugins have set remain.
