@@ -217,7 +217,7 @@ impl Workload {
         }
     }
 
-    /// Whether the gateways check a key and a rate limit. Tidegate is then a cluster of one node.
+    /// Whether the gateways check an API key and a rate limit. Tidegate then opens its cluster listener, without peers.
     pub fn is_limited(&self) -> bool {
         match self.kind {
             WorkloadKind::Limited | WorkloadKind::Typical | WorkloadKind::Hot | WorkloadKind::Routes => true,

@@ -38,11 +38,11 @@ pub struct LatencyResult {
     pub rps: f64,
     /// CPU time of load and backend per request. A high value shows that they limit the rate, and not the gateway.
     pub load_us: f64,
-    /// Requests per second for the remaining fields.
+    /// The requests per second at which the following fields were measured.
     pub rate: f64,
     pub p50_us: f64,
     pub p99_us: f64,
-    /// CPU time of the gateway per request.
+    /// CPU time of the gateway per request, in microseconds.
     pub cpu_us: f64,
     pub failed: usize,
 }
@@ -53,7 +53,7 @@ impl LoadCost {
         self.usage.total_us / self.succeeded as f64
     }
 
-    /// Returns the number of requests per time that a worker of the gateway got a core.
+    /// Returns how many requests a worker of the gateway served, on average, each time the kernel scheduled it.
     pub fn batch(&self) -> f64 {
         self.succeeded as f64 / self.usage.runs
     }

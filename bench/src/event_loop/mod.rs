@@ -31,7 +31,7 @@ use crate::event_loop::http2::Http2LoadClient;
 use crate::load::{Load, LoadDestination, LoadPace, LoadResult, volley_order};
 use crate::message;
 
-/// The event loop with all connections of load and backend.
+/// One thread that plays both the clients of the gateways and the backend behind them.
 pub struct EventLoop {
     poll: Poll,
     events: Events,

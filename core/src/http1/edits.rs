@@ -127,7 +127,7 @@ impl HeaderEdits {
         own.into_iter().flatten().chain(self.lines().filter(move |(other, _)| *other == name).map(|(_, value)| value))
     }
 
-    /// As `values`, for fields in any form.
+    /// Returns the values of a header after the changes, like `values`, but needs no `HeaderMap`.
     #[inline]
     pub fn field_values<'a>(
         &'a self,

@@ -43,7 +43,7 @@ impl RequestFields {
         Self::of(HeadFields::Mapped(headers), version)
     }
 
-    /// As `read`, for fields in any form.
+    /// Reads and checks the fields like `read`, but needs no `HeaderMap`.
     pub fn of(headers: HeadFields<'_>, version: Version) -> Result<Self, InvalidHead> {
         let (mut fields, mut upgrades, mut lists_upgrade) = (Self::default(), 0, false);
         for line in headers.lines() {
@@ -162,7 +162,7 @@ impl HopByHop {
         Self::of(HeadFields::Mapped(headers), fields)
     }
 
-    /// As `new`, for fields in any form.
+    /// Returns the names for a request like `new`, but needs no `HeaderMap`.
     #[inline]
     pub fn of(headers: HeadFields<'_>, fields: &RequestFields) -> Self {
         let mut hop = Self { listed: SmallVec::new(), bloom_filter: HOP_BY_HOP.bloom_filter() };

@@ -57,7 +57,7 @@ impl Framing {
         self.correct_length_field(status, HeadFieldsMut::Mapped(headers));
     }
 
-    /// As `correct_content_length`, for fields in any form.
+    /// Makes `Content-Length` agree with this framing, like `correct_content_length`, but needs no `HeaderMap`.
     pub fn correct_length_field(self, status: StatusCode, mut fields: HeadFieldsMut<'_>) {
         match self {
             Self::Chunked | Self::UntilClose => fields.remove(&CONTENT_LENGTH),

@@ -39,7 +39,7 @@ impl HeadMemory {
 /// Whether the map needs so little memory that it can be kept for the next message.
 #[inline]
 pub(super) fn is_small(map: &HeaderMap) -> bool {
-    // The capacity does not include the values of repeated fields.
+    // The capacity counts only distinct names, so many fields of one name show only in the length.
     map.capacity() <= REUSED_FIELDS_MAX && map.len() <= REUSED_FIELDS_MAX
 }
 

@@ -129,7 +129,7 @@ pub fn write_response(out: &mut Vec<u8>, status: StatusCode, reason: &[u8], head
     write_response_fields(out, (HeadFields::Mapped(map), spelling), added);
 }
 
-/// As `write_response`, for a head whose fields have any form.
+/// Writes the status line and the headers like `write_response`, but needs no `HeaderMap`.
 pub fn write_response_head(out: &mut Vec<u8>, head: &ResponseHead, added: &AddedHeaders<'_>) {
     write_status_line(out, head.status, &head.reason);
     write_response_fields(out, (head.fields(), &head.spelling), added);

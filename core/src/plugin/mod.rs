@@ -386,7 +386,7 @@ pub fn may_hide_fields(headers: &HeaderMap) -> bool {
     may_hide_any(HeadFields::Mapped(headers))
 }
 
-/// As `may_hide_fields`, for fields in any form.
+/// Whether plugins may not see all fields of a message, like `may_hide_fields`, but needs no `HeaderMap`.
 #[inline]
 pub fn may_hide_any(fields: HeadFields<'_>) -> bool {
     fields.count() >= VISIBLE_FIELDS_MAX

@@ -38,11 +38,13 @@ pub fn remove_hop_by_hop(mut headers: HeadFieldsMut<'_>, is_upgrade: bool, clien
     if !headers.get().may_have_any(&HOP_BY_HOP) {
         return;
     }
-    // `Connection` must not remove `Content-Length`. The others are the usual options.
+    // `Connection` lists further fields to remove. The first three of these words name none, and `Content-Length` must
+    // stay, because it frames the body.
     let options: [&[u8]; 4] = [b"keep-alive", b"close", b"upgrade", b"content-length"];
     let listed = headers.get().values(&CONNECTION.header).flat_map(members);
     let listed = listed.filter(|name| !options.iter().any(|option| name.eq_ignore_ascii_case(option)));
     let mut listed: Vec<_> = listed.filter_map(|name| HeaderName::from_bytes(name).ok()).collect();
+    // Sorted, so that a long list and many fields do not take quadratic time.
     listed.sort_unstable_by(|one, other| one.as_str().cmp(other.as_str()));
     headers.remove_if(|line| {
         let lower = || line.name.iter().map(u8::to_ascii_lowercase);

@@ -9,7 +9,7 @@ use crate::listen::access_log::values::LineValues;
 /// Size in bytes from which a batch takes no further lines.
 const BATCH_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// The lines of one writer, such as a worker.
+/// The access log lines that one worker or listener has formatted, and that the log thread has not taken yet.
 #[derive(Debug)]
 pub(super) struct Batch {
     formatter: Formatter,
@@ -17,10 +17,11 @@ pub(super) struct Batch {
     lines: FormattedLines,
 }
 
+/// Log lines as text.
 #[derive(Debug, Default)]
 pub(super) struct FormattedLines {
     pub(super) text: Vec<u8>,
-    /// For each line: when it was written, and its length in bytes.
+    /// For each line of `text`: when it was added, and its length in bytes. `merge` sorts the lines by that time.
     lengths: Vec<(Instant, usize)>,
 }
 

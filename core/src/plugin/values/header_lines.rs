@@ -43,7 +43,7 @@ impl HeaderLines {
         self.push_line(FieldLine::of(name, value));
     }
 
-    /// As `push_redacted`, for a field in any form.
+    /// Adds a field. A value that is marked as sensitive is replaced by `REDACTED`.
     #[inline]
     pub fn push_line(&mut self, line: FieldLine<'_>) {
         self.push_spelled(line.name, if line.is_sensitive { REDACTED.as_bytes() } else { line.value });

@@ -14,8 +14,8 @@ const RATIO_MAX: u64 = ONE * 4;
 /// Number of calls over which the mean is taken, roughly.
 const MEAN_CALLS: u64 = 8;
 
-/// The running mean of reported to estimated tokens; 0 before the first call. Each power of two of the estimate has its
-/// own, because a template triples a short prompt and hardly changes a long one.
+/// Running means of the ratio of reported to estimated prompt tokens; 0 before the first call. There is one mean for each
+/// size of prompt, in powers of two: the fixed text that a model adds can triple a short prompt, but not a long one.
 #[derive(Default)]
 pub(crate) struct PromptCalibration([AtomicU64; 24]);
 
