@@ -10,6 +10,10 @@ use http::header::{HeaderMap, HeaderName, HeaderValue};
 
 use crate::http1::head_memory::{REUSED_BYTES_MAX, REUSED_FIELDS_MAX};
 use crate::http1::header_name::{bloom_bit, is_spelling_of};
+use crate::http1::usual_head;
+
+/// Maximum length in bytes of a `HeaderName`.
+const NAME_BYTES_MAX: usize = u16::MAX as usize;
 
 /// The fields of one head, in the order and the spelling in which they were received.
 #[derive(Clone, Debug, Default)]
@@ -19,6 +23,8 @@ pub struct FieldList {
     positions: Vec<Position>,
     /// Bloom filter of all names; see `header_name::bloom_bit`.
     bloom_filter: u64,
+    /// Length of the head if it has the usual form, so that its lines can be forwarded as they are; otherwise 0.
+    usual_bytes: u32,
 }
 
 /// Where a field is in the text.
@@ -71,7 +77,6 @@ impl FieldList {
     /// Replaces the contents by the `lines` that were parsed from `head`. Returns `None` if the head is too long for
     /// the positions, or a name for a `HeaderName`.
     pub(super) fn read(&mut self, head: &[u8], lines: &[httparse::Header<'_>]) -> Option<()> {
-        const NAME_BYTES_MAX: usize = u16::MAX as usize;
         self.clear();
         // Half of the range is left for what is set later.
         i32::try_from(head.len()).ok()?;
@@ -91,6 +96,24 @@ impl FieldList {
         Some(())
     }
 
+    /// Replaces the contents by the head at the start of `bytes`, whose first field begins at `start`, and returns its
+    /// length. Returns `None` unless the head is complete, has the usual form, and is not unusually large.
+    #[inline]
+    pub(super) fn read_usual(&mut self, bytes: &[u8], mut start: usize) -> Option<usize> {
+        self.clear();
+        let bytes = &bytes[..bytes.len().min(NAME_BYTES_MAX)];
+        while !bytes.get(start..)?.starts_with(b"\r\n") {
+            let (name, value) = usual_head::field_line(bytes, start).filter(|_| self.len() < REUSED_FIELDS_MAX)?;
+            let bloom_bit = bloom_bit(bytes.get(name.clone())?);
+            start = value.end + "\r\n".len();
+            self.positions.push(Position { name: name.into(), value: value.into(), bloom_bit });
+            self.bloom_filter |= bloom_bit;
+        }
+        let head = bytes.get(..start + "\r\n".len())?;
+        self.usual_bytes = self.append_text(head).end;
+        Some(head.len())
+    }
+
     /// Forgets the head. Frees memory that an unusually large one needed.
     #[inline]
     pub(super) fn clear(&mut self) {
@@ -99,7 +122,7 @@ impl FieldList {
         }
         self.text.clear();
         self.positions.clear();
-        self.bloom_filter = 0;
+        (self.bloom_filter, self.usual_bytes) = (0, 0);
     }
 
     /// Whether the list needs so little memory that it can be kept for another head.
@@ -139,18 +162,24 @@ impl FieldList {
     pub(super) fn values<'a>(&'a self, lower: &str) -> impl Iterator<Item = &'a [u8]> {
         let bit = bloom_bit(lower.as_bytes());
         let candidates = if self.bloom_filter & bit == 0 { &[] } else { &self.positions[..] };
-        let lines = candidates.iter().filter(move |position| position.bloom_bit == bit);
-        let lines = lines.map(|position| position.line(&self.text));
-        lines.filter(move |line| is_spelling_of(line.name, lower.as_bytes())).map(|line| line.value)
+        let found = candidates.iter().filter(move |position| position.is(&self.text, lower, bit));
+        found.map(|position| position.value.of(&self.text))
     }
 
     /// Returns the number of the first field with a name, which is given in lower case.
     #[inline(always)]
     fn find(&self, lower: &str) -> Option<usize> {
-        if self.bloom_filter & bloom_bit(lower.as_bytes()) == 0 {
+        let bit = bloom_bit(lower.as_bytes());
+        if self.bloom_filter & bit == 0 {
             return None;
         }
-        self.positions.iter().position(|position| position.line(&self.text).is(lower))
+        // A loop, because `position` would be compiled once for all names instead of for each constant.
+        for (number, position) in self.positions.iter().enumerate() {
+            if position.is(&self.text, lower, bit) {
+                return Some(number);
+            }
+        }
+        None
     }
 
     /// Returns the value of the first field with a name, which is given in lower case.
@@ -206,16 +235,29 @@ impl FieldList {
     /// Writes the fields for which `is_left_out` returns false, each as `name: value` and CR LF.
     #[inline]
     pub(super) fn write(&self, out: &mut Vec<u8>, is_left_out: impl Fn(FieldLine<'_>) -> bool) {
+        // Adjacent lines of a usual head are copied at once.
+        let mut run = Span { start: 0, end: 0 };
         for position in self.positions.iter().filter(|position| !is_left_out(position.line(&self.text))) {
             let Position { name, value, .. } = *position;
-            if (Span { start: name.end, end: value.start }).of(&self.text) == b": " {
-                out.extend_from_slice(Span { start: name.start, end: value.end }.of(&self.text));
-            } else {
-                out.extend_from_slice(name.of(&self.text));
-                out.extend_from_slice(b": ");
-                out.extend_from_slice(value.of(&self.text));
+            if value.end >= self.usual_bytes {
+                self.write_span(out, run);
+                run.start = run.end;
+                write_line(out, name.of(&self.text), value.of(&self.text));
+                continue;
             }
-            out.extend_from_slice(b"\r\n");
+            if name.start != run.end {
+                self.write_span(out, run);
+                run.start = name.start;
+            }
+            run.end = value.end + 2;
+        }
+        self.write_span(out, run);
+    }
+
+    #[inline(always)]
+    fn write_span(&self, out: &mut Vec<u8>, span: Span) {
+        if span.start < span.end {
+            out.extend_from_slice(span.of(&self.text));
         }
     }
 
@@ -240,6 +282,12 @@ impl FieldList {
 }
 
 impl Position {
+    /// Whether the field has a name, which is given in lower case and with its bit.
+    #[inline(always)]
+    fn is(&self, text: &[u8], lower: &str, bloom_bit: u64) -> bool {
+        self.bloom_bit == bloom_bit && is_spelling_of(self.name.of(text), lower.as_bytes())
+    }
+
     #[inline]
     fn line<'a>(&self, text: &'a [u8]) -> FieldLine<'a> {
         FieldLine {
@@ -259,9 +307,18 @@ impl Span {
 }
 
 impl From<Range<usize>> for Span {
-    /// The casts are lossless, because `FieldList::read` limits the text.
+    /// The casts are lossless, because `FieldList` limits the text.
     #[inline]
     fn from(range: Range<usize>) -> Self {
         Self { start: range.start as u32, end: range.end as u32 }
     }
+}
+
+/// Writes one header line.
+#[inline(always)]
+pub fn write_line(out: &mut Vec<u8>, name: &[u8], value: &[u8]) {
+    out.extend_from_slice(name);
+    out.extend_from_slice(b": ");
+    out.extend_from_slice(value);
+    out.extend_from_slice(b"\r\n");
 }

@@ -1,7 +1,7 @@
 //! HTTP/1.1 and HTTP/1.0 codec without IO, used for connections from clients and to upstreams.
 //!
-//! The codec parses and writes message heads, determines how a body is framed, and decodes bodies. httparse parses the
-//! field lines. The request line is parsed here, because request targets may contain bytes that are not UTF-8.
+//! The codec parses and writes message heads, determines how a body is framed, and decodes bodies. Heads of the usual
+//! form are scanned here, all others by httparse. Only request targets that are not UTF-8 need a parser of our own.
 //! Ambiguous messages are rejected, since two servers could read them differently (request smuggling): several
 //! `Content-Length` fields, `Content-Length` together with `Transfer-Encoding`, transfer codings other than `chunked`,
 //! and field names that are not tokens (RFC 9112 §6, RFC 9110 §5.1).
@@ -23,6 +23,7 @@ pub mod target;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests;
+mod usual_head;
 pub mod write;
 
 /// Size limits of a message head.

@@ -13,6 +13,7 @@ use crate::http1::head_fields::{HeadFields, HeadFieldsMut};
 use crate::http1::head_memory::{HeadMemory, clear_map, is_small};
 use crate::http1::spelling::Spelling;
 use crate::http1::target::RequestTarget;
+use crate::http1::usual_head::{self, RequestLine};
 use crate::http1::{FIELDS_MAX, HeadLimits, InvalidHead, ParsedHead, is_token};
 
 /// Number of field lines for which the first parse has room, on the stack. A head with more lines is parsed a second
@@ -131,7 +132,12 @@ impl RequestHead {
         if scan.scanned > 0 && !scan.scan_for_end(bytes) {
             return scan.check_limits(bytes, limits);
         }
-        match self.parse_fast(bytes, limits) {
+        if let Some(line) = usual_head::request_line(bytes)
+            && let Some(length) = self.list.read_usual(bytes, line.length)
+        {
+            return self.set_line(bytes, &line, length, limits);
+        }
+        match self.parse_unusual(bytes, limits) {
             ParsedHead::Partial => {
                 scan.scan_for_end(bytes);
                 scan.check_limits(bytes, limits)
@@ -141,7 +147,8 @@ impl RequestHead {
     }
 
     /// Parses the head with httparse's request parser, which accepts nearly all valid heads.
-    fn parse_fast(&mut self, bytes: &[u8], limits: &HeadLimits) -> ParsedHead {
+    #[inline(never)]
+    fn parse_unusual(&mut self, bytes: &[u8], limits: &HeadLimits) -> ParsedHead {
         let mut fields = [const { std::mem::MaybeUninit::uninit() }; FIRST_PARSE_FIELDS];
         let mut parsed = httparse::Request::new(&mut []);
         if let Ok(Status::Complete(length)) = parsed.parse_with_uninit_headers(bytes, &mut fields)
@@ -181,6 +188,16 @@ impl RequestHead {
         fields: &[httparse::Header<'_>],
         limits: &HeadLimits,
     ) -> ParsedHead {
+        let parsed = self.set_line(bytes, line, length, limits);
+        if parsed == ParsedHead::Complete(length) && self.list.read(&bytes[..length], fields).is_none() {
+            return ParsedHead::Invalid(InvalidHead::Malformed("invalid header field"));
+        }
+        parsed
+    }
+
+    /// Checks the limits of a head of `length` bytes, and stores its request line in `self`.
+    #[inline]
+    fn set_line(&mut self, bytes: &[u8], line: &RequestLine<'_>, length: usize, limits: &HeadLimits) -> ParsedHead {
         if let Some(invalid) = exceeded_limit(bytes, line, length, limits) {
             return ParsedHead::Invalid(invalid);
         }
@@ -191,9 +208,6 @@ impl RequestHead {
             return ParsedHead::Invalid(InvalidHead::Malformed("request target without a host"));
         }
         self.clear_maps();
-        if self.list.read(&bytes[..length], fields).is_none() {
-            return ParsedHead::Invalid(InvalidHead::Malformed("invalid header field"));
-        }
         (self.method, self.version) = (method, line.version);
         ParsedHead::Complete(length)
     }
@@ -265,15 +279,6 @@ impl HeadScan {
             _ => ParsedHead::Partial,
         }
     }
-}
-
-/// `METHOD TARGET HTTP/1.1`.
-struct RequestLine<'a> {
-    method: &'a [u8],
-    target: &'a [u8],
-    version: Version,
-    /// Length in bytes, including the line end.
-    length: usize,
 }
 
 impl<'a> RequestLine<'a> {

@@ -9,7 +9,7 @@ use crate::http1::field_list::FieldList;
 use crate::http1::head_fields::{HeadFields, HeadFieldsMut};
 use crate::http1::head_memory::{HeadMemory, clear_map};
 use crate::http1::spelling::Spelling;
-use crate::http1::{FIELDS_MAX, InvalidHead, ParsedHead};
+use crate::http1::{FIELDS_MAX, InvalidHead, ParsedHead, usual_head};
 
 /// Number of field lines for which the first parse has room, on the stack. A head with more lines is parsed a second
 /// time, with room for `FIELDS_MAX`.
@@ -85,6 +85,27 @@ impl ResponseHead {
 
     /// As `parse`, but leaves `headers` empty, which saves most of the cost of each field.
     pub fn parse_lazily(&mut self, bytes: &[u8]) -> ParsedHead {
+        self.clear_fields();
+        if let Some(line) = usual_head::status_line(bytes)
+            && let Some(length) = self.list.read_usual(bytes, line.length)
+        {
+            self.set_line(line.version, line.status, line.reason);
+            return ParsedHead::Complete(length);
+        }
+        self.parse_unusual(bytes)
+    }
+
+    #[inline]
+    fn set_line(&mut self, version: Version, status: StatusCode, reason: &[u8]) {
+        self.reason = match status.canonical_reason().map(str::as_bytes) {
+            Some(standard) if reason == standard => Bytes::from_static(standard),
+            _ => Bytes::copy_from_slice(reason),
+        };
+        (self.version, self.status) = (version, status);
+    }
+
+    #[inline(never)]
+    fn parse_unusual(&mut self, bytes: &[u8]) -> ParsedHead {
         let mut lines = [const { std::mem::MaybeUninit::uninit() }; FIRST_PARSE_FIELDS];
         let mut parsed = httparse::Response::new(&mut []);
         let config = httparse::ParserConfig::default();
@@ -113,16 +134,11 @@ impl ResponseHead {
         let Ok(status) = StatusCode::from_u16(parsed.code.unwrap_or_default()) else {
             return ParsedHead::Invalid(InvalidHead::Malformed("invalid status"));
         };
-        self.reason = match (parsed.reason.unwrap_or_default(), status.canonical_reason()) {
-            (reason, Some(standard)) if reason == standard => Bytes::from_static(standard.as_bytes()),
-            (reason, _) => Bytes::copy_from_slice(reason.as_bytes()),
-        };
-        self.clear_fields();
         if self.list.read(&bytes[..length], parsed.headers).is_none() {
             return ParsedHead::Invalid(InvalidHead::Malformed("invalid header field"));
         }
-        self.status = status;
-        self.version = if parsed.version == Some(0) { Version::HTTP_10 } else { Version::HTTP_11 };
+        let version = if parsed.version == Some(0) { Version::HTTP_10 } else { Version::HTTP_11 };
+        self.set_line(version, status, parsed.reason.unwrap_or_default().as_bytes());
         ParsedHead::Complete(length)
     }
 }

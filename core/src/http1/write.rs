@@ -9,6 +9,7 @@ use http::{Method, StatusCode};
 use crate::http1::added::AddedHeaders;
 use crate::http1::edits::HeaderEdits;
 use crate::http1::field_list::FieldLine;
+pub use crate::http1::field_list::write_line;
 use crate::http1::fields::HopByHop;
 use crate::http1::head_fields::HeadFields;
 use crate::http1::header_name::capitalise;
@@ -157,15 +158,6 @@ pub fn write_trailers(out: &mut Vec<u8>, trailers: &HeaderMap) {
     for (name, value) in trailers {
         write_line(out, name.as_str().as_bytes(), value.as_bytes());
     }
-    out.extend_from_slice(b"\r\n");
-}
-
-/// Writes one header line.
-#[inline(always)]
-pub fn write_line(out: &mut Vec<u8>, name: &[u8], value: &[u8]) {
-    out.extend_from_slice(name);
-    out.extend_from_slice(b": ");
-    out.extend_from_slice(value);
     out.extend_from_slice(b"\r\n");
 }
 
