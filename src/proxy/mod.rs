@@ -270,6 +270,7 @@ async fn run_worker(
 fn listeners(sockets: Vec<(TcpListener, ListenerConfig)>) -> Vec<(TcpListener, Rc<Listener>)> {
     let make = |(socket, config): (TcpListener, ListenerConfig)| {
         let listener = Listener {
+            ip: socket.local_addr().ok().map(|local| local.ip()).filter(|ip| !ip.to_canonical().is_unspecified()),
             port: config.port,
             port_value: HeaderValue::from(config.port),
             tls: config.tls.map(TlsAcceptor::from),

@@ -153,21 +153,15 @@ impl Worker {
         let (connections, tasks) = (&self.context.open_connections, &self.context.tasks);
         let open = connections.open();
         let slot = open.slot();
-        // Boxed because the runtime moves a spawned future several times.
+        let memory = &self.context.task_memory;
         let task = match listener {
             Carried::Requests(listener) => {
-                let (context, handshakes) = (Rc::clone(&self.context), self.handshakes.clone());
-                tasks.spawn_local(Box::pin(accept::serve(
-                    context,
-                    Rc::clone(listener),
-                    handshakes,
-                    stream,
-                    (peer, open),
-                )))
+                let (context, listener, handshakes) =
+                    (Rc::clone(&self.context), Rc::clone(listener), self.handshakes.clone());
+                tasks.spawn_local(memory.task(|| accept::serve(context, listener, handshakes, stream, (peer, open))))
             }
-            Carried::Streams(context, listener) => {
-                tasks.spawn_local(Box::pin(tcp::serve(Rc::clone(context), listener.clone(), stream, (peer, open))))
-            }
+            Carried::Streams(context, listener) => tasks
+                .spawn_local(memory.task(|| tcp::serve(Rc::clone(context), listener.clone(), stream, (peer, open)))),
         };
         connections.set_task(slot, task.abort_handle());
     }

@@ -64,7 +64,7 @@ pub async fn serve(
     let mut from = ClientAddress {
         peer_ip: canonical(peer.ip()),
         peer_port: peer.port(),
-        local_ip: stream.local_addr().ok().map(|local| canonical(local.ip())),
+        local_ip: listener.ip.or_else(|| Some(stream.local_addr().ok()?.ip())).map(canonical),
         proxied_ip: None,
     };
     if listener.proxy_protocol {

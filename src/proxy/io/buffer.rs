@@ -12,8 +12,10 @@ use tokio::io::{AsyncRead, ReadBuf};
 
 /// Maximum size in bytes of a small buffer. Idle connections may keep small buffers; large ones go back to the pool.
 const SMALL_BYTES_MAX: usize = 8 * 1024;
-/// Maximum number of pooled small buffers, and of pooled large ones. Further ones are freed.
-const POOLED_MAX: usize = 16;
+/// Maximum number of pooled small buffers; further ones are freed. Each exchange in progress has one.
+const SMALL_POOLED_MAX: usize = 64;
+/// The same for large buffers.
+const LARGE_POOLED_MAX: usize = 16;
 
 /// A first-in, first-out byte buffer. An empty one has no memory; `make_room` allocates.
 #[derive(Default)]
@@ -60,9 +62,11 @@ impl BufferPool {
 
     /// Returns the memory of a buffer to the pool. The buffer's content is discarded.
     pub fn put(&self, buffer: Buffer) {
-        let pooled = if buffer.bytes.len() > SMALL_BYTES_MAX { &self.large } else { &self.small };
+        let is_large = buffer.bytes.len() > SMALL_BYTES_MAX;
+        let (pooled, pooled_max) =
+            if is_large { (&self.large, LARGE_POOLED_MAX) } else { (&self.small, SMALL_POOLED_MAX) };
         let mut pooled = pooled.borrow_mut();
-        if !buffer.bytes.is_empty() && pooled.len() < POOLED_MAX {
+        if !buffer.bytes.is_empty() && pooled.len() < pooled_max {
             pooled.push(buffer.bytes);
         }
     }
@@ -191,8 +195,8 @@ mod tests {
         pool.reclaim(&mut again);
         assert_eq!((again.capacity(), pool.large.borrow().len()), (0, 1));
         for size in [1, 2 * SMALL_BYTES_MAX] {
-            (0..2 * POOLED_MAX).for_each(|_| pool.put(Buffer { bytes: vec![0; size], start: 0, end: 0 }));
+            (0..2 * SMALL_POOLED_MAX).for_each(|_| pool.put(Buffer { bytes: vec![0; size], start: 0, end: 0 }));
         }
-        assert_eq!((pool.small.borrow().len(), pool.large.borrow().len()), (POOLED_MAX, POOLED_MAX));
+        assert_eq!((pool.small.borrow().len(), pool.large.borrow().len()), (SMALL_POOLED_MAX, LARGE_POOLED_MAX));
     }
 }

@@ -8,4 +8,5 @@ pub mod scratch;
 pub mod slow_lane;
 pub mod socket;
 pub mod spool;
+pub mod task_memory;
 pub mod write_buffer;

@@ -39,6 +39,8 @@ pub(super) struct ConnectionMemory {
     unsent_bytes: Cell<usize>,
     /// The part of `held_bytes` that is received body data in h2's buffers.
     unread_bytes: Cell<usize>,
+    /// Memory in bytes of frames that h2 has written and the client has not taken.
+    batch_bytes: Cell<usize>,
     /// The request bodies that are still being received.
     bodies: RefCell<Vec<Rc<RefCell<Inbox>>>>,
     /// Streams that wait until `unsent_bytes` is below its maximum. Each stream has at most one entry.
@@ -67,6 +69,7 @@ impl ConnectionMemory {
             held_bytes: Cell::new(0),
             unsent_bytes: Cell::new(0),
             unread_bytes: Cell::new(0),
+            batch_bytes: Cell::new(0),
             bodies: RefCell::default(),
             waiting: RefCell::default(),
         })
@@ -127,6 +130,11 @@ impl ConnectionMemory {
             let bytes = bodies.iter().map(|body| body.borrow_mut().unread_bytes()).sum();
             self.change(self.unread_bytes.replace(bytes), bytes);
         }
+    }
+
+    /// Reports the memory of the connection's batch of frames. It counts towards the node's limit only.
+    pub(super) fn count_batch(&self, bytes: usize) {
+        self.connection.open.change_held(self.batch_bytes.replace(bytes), bytes);
     }
 
     /// Ready when further response data may be passed to h2.

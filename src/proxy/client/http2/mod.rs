@@ -8,11 +8,14 @@ mod send_body;
 mod stream;
 mod trailer_fields;
 mod trailer_watch;
+mod write_batch;
 
+use std::future::poll_fn;
+use std::io;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::Poll;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -26,6 +29,7 @@ use crate::proxy::client::http2::connection::Http2Connection;
 use crate::proxy::client::http2::memory::{ConnectionMemory, STREAM_WINDOW_BYTES, STREAMS_PER_LIMIT, UnsentData};
 use crate::proxy::client::http2::stream::serve_stream;
 use crate::proxy::client::http2::trailer_watch::{TrailerCounts, TrailerWatch};
+use crate::proxy::client::http2::write_batch::BatchedStream;
 use crate::proxy::exchange::connection::ClientConnection;
 use crate::proxy::io::receive_window::WindowTuner;
 
@@ -59,9 +63,9 @@ where
     let timeouts = worker.options.client_timeouts;
     let trailer_counts = Rc::<TrailerCounts>::default();
     let stream = ClientStream::new(stream, prefix, timeouts.send);
-    let stream = TrailerWatch::new(stream, Rc::clone(&trailer_counts), Rc::clone(&worker));
+    let stream = BatchedStream::new(TrailerWatch::new(stream, Rc::clone(&trailer_counts), Rc::clone(&worker)));
     let factor = if worker.serves_grpc() { GRPC_STREAMS_FACTOR } else { 1 };
-    let handshake = builder(worker.options.head.head_bytes, factor).handshake::<_, UnsentData>(stream);
+    let handshake = builder(worker.options.head.head_bytes, factor).handshake::<_, UnsentData>(stream.clone());
     let mut protocol = tokio::select! {
         biased;
         opened = tokio::time::timeout(timeouts.head, handshake) => match opened {
@@ -77,14 +81,14 @@ where
     let served = Rc::new(Http2Connection { connection, activity, memory, trailer_counts });
     let mut ended = tokio::select! {
         biased;
-        ended = accept_streams(&mut protocol, &served, &mut tuner) => Some(ended),
+        ended = accept_streams(&mut protocol, &stream, &served, &mut tuner) => Some(ended),
         () = shutdown_required(&served.connection, &served.activity) => None,
     };
     if ended.is_none() {
         protocol.graceful_shutdown();
         ended = tokio::select! {
             biased;
-            ended = accept_streams(&mut protocol, &served, &mut tuner) => Some(ended),
+            ended = accept_streams(&mut protocol, &stream, &served, &mut tuner) => Some(ended),
             () = served.activity.idle_for(SHUTDOWN_IDLE_MAX.min(timeouts.head)) => None,
         };
     }
@@ -110,12 +114,13 @@ fn builder(head_bytes: usize, factor: u32) -> Builder {
 
 /// Transfers frames and starts a task for each stream, until the connection has ended.
 async fn accept_streams<S: Transport>(
-    protocol: &mut Connection<TrailerWatch<S>, UnsentData>,
+    protocol: &mut Connection<BatchedStream<TrailerWatch<S>>, UnsentData>,
+    stream: &BatchedStream<TrailerWatch<S>>,
     served: &Rc<Http2Connection>,
     tuner: &mut WindowTuner,
-) -> Result<(), h2::Error> {
+) -> io::Result<()> {
     let mut refused = 0;
-    let accept = std::future::poll_fn(|cx| {
+    let mut accept = |cx: &mut Context<'_>| {
         // The window of the connection limits all streams together, so they count as one.
         if let Poll::Ready(bytes) = tuner.poll(cx, 1, || protocol.ping_pong()) {
             protocol.set_target_window_size(CONNECTION_WINDOW_BYTES + bytes);
@@ -127,7 +132,7 @@ async fn accept_streams<S: Transport>(
             let accepted = pin!(protocol.accept()).poll(cx);
             match accepted {
                 Poll::Ready(None) => return Poll::Ready(Ok(())),
-                Poll::Ready(Some(Err(error))) => return Poll::Ready(Err(error)),
+                Poll::Ready(Some(Err(error))) => return Poll::Ready(Err(io::Error::other(error))),
                 Poll::Ready(Some(Ok((request, response)))) => {
                     if !start_stream(served, request, response) {
                         refused += 1;
@@ -144,8 +149,13 @@ async fn accept_streams<S: Transport>(
                 }
             }
         }
+    };
+    let ended = poll_fn(|cx| {
+        let polled = stream.collect(cx, &mut accept);
+        served.memory.count_batch(stream.held_bytes());
+        polled
     });
-    accept.await
+    ended.await?
 }
 
 /// Starts the exchange of a stream. Over the connection's memory limit, refuses the stream and returns false; the
@@ -161,8 +171,8 @@ fn start_stream(
         response.send_reset(Reason::REFUSED_STREAM);
         return false;
     };
-    // Boxed because the runtime moves a spawned future several times.
-    tokio::task::spawn_local(Box::pin(serve_stream(Rc::clone(served), request, response, memory)));
+    let (task_memory, served) = (&served.connection.worker.task_memory, Rc::clone(served));
+    tokio::task::spawn_local(task_memory.task(|| serve_stream(served, request, response, memory)));
     true
 }
 

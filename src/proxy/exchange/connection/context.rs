@@ -5,6 +5,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::io;
+use std::net::IpAddr;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -31,6 +32,7 @@ use crate::proxy::io::receive_window::WindowBudget;
 use crate::proxy::io::scratch::ScratchPool;
 use crate::proxy::io::slow_lane::SlowLane;
 use crate::proxy::io::spool::Spool;
+use crate::proxy::io::task_memory::TaskMemory;
 use crate::proxy::options::ProxyOptions;
 use crate::proxy::upstream::SharedNameCache;
 use crate::proxy::upstream::connector::UpstreamConnector;
@@ -68,6 +70,7 @@ pub struct WorkerContext {
     pub window_budget: Arc<WindowBudget>,
     /// The tasks of all client connections.
     pub tasks: TaskTracker,
+    pub task_memory: Rc<TaskMemory>,
     pub shutdown: WorkerShutdown,
     /// Cancelled when the time for the shutdown is over. Exchanges that wait for a plugin are refused then.
     pub drain_end: CancellationToken,
@@ -91,6 +94,8 @@ pub struct SharedResources {
 
 /// Properties of one listening address that its connections use.
 pub struct Listener {
+    /// `None` if the listener accepts connections to all addresses of the node.
+    pub ip: Option<IpAddr>,
     /// The external port, after `port_maps` is applied.
     pub port: u16,
     /// `port` as the value of `X-Forwarded-Port`.
@@ -170,6 +175,7 @@ impl WorkerContext {
             request_ids: RequestIdGenerator::default(),
             identity_headers: IdentityHeaders::new(),
             tasks: TaskTracker::new(),
+            task_memory: Rc::default(),
             shutdown: WorkerShutdown::default(),
             drain_end: CancellationToken::new(),
             request_heads: ObjectPool::default(),
