@@ -75,7 +75,7 @@ struct ByteCounter(Rc<Cell<u64>>);
 pub struct CaptureNeeds {
     /// Start and size of the response's head.
     pub head: bool,
-    /// The headers of the response.
+    /// The headers of the response; only together with `head`.
     pub headers: bool,
     /// The sizes of the response's body before filters and compression.
     pub body_sizes: bool,
@@ -143,18 +143,19 @@ impl ResponseCapture {
         added: &AddedHeaders<'_>,
         framing: Framing,
     ) {
-        if needs.head {
-            let bytes = sent_head_bytes(headers, added, framing);
-            self.sent_head = Some(SentHead { started_at: Instant::now(), source, bytes });
+        if !needs.head {
+            return;
         }
+        let bytes = sent_head_bytes(headers, added, framing);
+        self.sent_head = Some(SentHead { started_at: Instant::now(), source, bytes: bytes as u64 });
         if needs.headers {
-            self.log.get_or_insert_default().headers = sent_headers(headers, added, framing);
+            self.log.get_or_insert_default().headers = sent_headers(headers, added, framing, bytes);
         }
     }
 }
 
-fn sent_headers(headers: HeadFields<'_>, added: &AddedHeaders<'_>, framing: Framing) -> HeaderLines {
-    let mut lines = HeaderLines::with_capacity(headers.count() + 8);
+fn sent_headers(headers: HeadFields<'_>, added: &AddedHeaders<'_>, framing: Framing, bytes: usize) -> HeaderLines {
+    let mut lines = HeaderLines::for_head(bytes, headers.count() + added.lines().count());
     let received = headers.lines().filter(|line| !added.replaces_spelled(line.name, line.bloom_bit));
     received.for_each(|line| lines.push_line(line));
     added.lines().for_each(|(name, value)| lines.push_spelled(name.lower.as_bytes(), value));
@@ -164,12 +165,12 @@ fn sent_headers(headers: HeadFields<'_>, added: &AddedHeaders<'_>, framing: Fram
     lines
 }
 
-fn sent_head_bytes(headers: HeadFields<'_>, added: &AddedHeaders<'_>, framing: Framing) -> u64 {
+fn sent_head_bytes(headers: HeadFields<'_>, added: &AddedHeaders<'_>, framing: Framing) -> usize {
     let received = headers.lines().filter(|line| !added.replaces_spelled(line.name, line.bloom_bit));
     let received = received.map(|line| field_bytes(line.name, line.value));
     let added = added.lines().map(|(name, value)| field_bytes(name.lower, value));
     let framing = if framing == Framing::Chunked { field_bytes("transfer-encoding", b"chunked") } else { 0 };
-    (STATUS_LINE_BYTES + received.chain(added).sum::<usize>() + framing + "\r\n".len()) as u64
+    STATUS_LINE_BYTES + received.chain(added).sum::<usize>() + framing + "\r\n".len()
 }
 
 /// Returns the size of a header line in bytes.
@@ -196,7 +197,8 @@ mod tests {
         let mut added = AddedHeaders::default();
         added.push(&VIA, AddedValue::Static("1.1 b"));
         let text = "HTTP/1.1 200 \r\nx-a: 1\r\nvia: 1.1 b\r\ntransfer-encoding: chunked\r\n\r\n";
-        assert_eq!(sent_head_bytes(HeadFields::Mapped(&headers), &added, Framing::Chunked), text.len() as u64);
-        assert_eq!(sent_headers(HeadFields::Mapped(&headers), &added, Framing::Chunked).to_map().len(), 3);
+        assert_eq!(sent_head_bytes(HeadFields::Mapped(&headers), &added, Framing::Chunked), text.len());
+        let lines = sent_headers(HeadFields::Mapped(&headers), &added, Framing::Chunked, text.len());
+        assert_eq!(lines.to_map().len(), 3);
     }
 }

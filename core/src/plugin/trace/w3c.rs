@@ -22,7 +22,9 @@ pub fn extract(headers: RequestHeaders<'_>) -> Option<ReceivedContext> {
 /// Whether the request has a `tracestate` that does not belong to `trace`, because its `traceparent` is missing, is
 /// invalid or names another trace.
 pub(super) fn has_foreign_state(headers: RequestHeaders<'_>, trace: TraceId) -> bool {
-    headers.has(&TRACESTATE) && extract(headers).and_then(|context| context.trace_id) != Some(trace)
+    headers.have_context()
+        && headers.has(&TRACESTATE)
+        && extract(headers).and_then(|context| context.trace_id) != Some(trace)
 }
 
 fn parse(traceparent: &str) -> Option<ReceivedContext> {
@@ -42,9 +44,11 @@ fn parse(traceparent: &str) -> Option<ReceivedContext> {
 
 /// Sets the header.
 pub fn inject(context: &SentContext, edits: &mut HeaderEdits) {
-    let flags: &[u8] = if context.sampled { b"-01" } else { b"-00" };
-    let parts = [b"00-", &context.trace_id.hex()[..], b"-", &context.span_id.hex(), flags];
-    if let Some(value) = short_value::text_of(&parts) {
+    let mut text = *b"00-00000000000000000000000000000000-0000000000000000-00";
+    text[3..35].copy_from_slice(&context.trace_id.hex());
+    text[36..52].copy_from_slice(&context.span_id.hex());
+    text[54] += u8::from(context.sampled);
+    if let Some(value) = short_value::text_of(&[&text]) {
         edits.set(&TRACEPARENT, value);
     }
 }

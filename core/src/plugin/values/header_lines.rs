@@ -25,6 +25,12 @@ impl HeaderLines {
         Self { text: Vec::with_capacity(lines * LINE_BYTES) }
     }
 
+    /// Returns an empty list with the memory for a head that has `lines` headers and `head_bytes` in the format of
+    /// HTTP/1.1.
+    pub fn for_head(head_bytes: usize, lines: usize) -> Self {
+        Self { text: Vec::with_capacity(head_bytes + lines * (2 * size_of::<u32>() - ": \r\n".len())) }
+    }
+
     pub fn push(&mut self, name: &HeaderName, value: &[u8]) {
         self.push_spelled(name.as_str().as_bytes(), value);
     }

@@ -52,6 +52,7 @@ pub fn after_text(text: &[u8], number: u64) -> HeaderValue {
 
 /// Returns a header value that consists of `parts`. It is stored in the thread's buffer. `None`: a part has a character
 /// that is not allowed in headers.
+#[inline]
 pub fn text_of(parts: &[&[u8]]) -> Option<HeaderValue> {
     let value = BUFFER.with_borrow_mut(|buffer| {
         let len = parts.iter().map(|part| part.len()).sum();
