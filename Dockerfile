@@ -8,10 +8,23 @@ WORKDIR /src
 COPY . .
 # Optional: the commit that `tidegate version` shows.
 ARG TIDEGATE_COMMIT
+# "yes": profile-guided optimization, as in released images. The build takes twice as long.
+ARG GUIDED=no
+RUN if [ "$GUIDED" = yes ]; then \
+        rustup component add llvm-tools \
+        && apt-get update \
+        && apt-get install -y --no-install-recommends curl nghttp2-client nginx-light; \
+    elif [ "$GUIDED" != no ]; then \
+        echo "GUIDED is '$GUIDED': use yes or no" >&2 && exit 1; \
+    fi
 # With these caches a repeated build compiles only what has changed.
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
-    cargo build --profile dist --locked --bin tidegate && cp target/dist/tidegate /tidegate
+    if [ "$GUIDED" = yes ]; then \
+        packaging/guided/build.sh && cp target/guided/tidegate /tidegate; \
+    else \
+        cargo build --profile dist --locked --bin tidegate && cp target/dist/tidegate /tidegate; \
+    fi
 
 FROM debian:bookworm-slim
 # One user with two names. 1000 is the id with which Kong's Helm chart runs its containers.

@@ -82,7 +82,7 @@ install_missing_packages() {
     compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || missing+=(postgresql)
     python3 -c 'import ensurepip, venv' 2>/dev/null || missing+=(python3-venv)
     type -P go >/dev/null || missing+=(golang-go)
-    for program in luacheck:lua-check dig:bind9-dnsutils dnsmasq:dnsmasq-base ${long:+ip:iproute2}; do
+    for program in luacheck:lua-check dig:bind9-dnsutils dnsmasq:dnsmasq-base h2load:nghttp2-client ${long:+ip:iproute2}; do
         PATH=$PATH:/usr/sbin type -P "${program%:*}" >/dev/null || missing+=("${program#*:}")
     done
     if [ ${#missing[@]} = 0 ]; then
@@ -409,6 +409,7 @@ finish_ring unit
 lint_rust
 await_rings
 check "scripts of the image" tests/packages/image.sh "$target/debug/tidegate"
+check "training of the guided build" packaging/guided/train.sh "$target/debug/tidegate" 8
 check "documentation tests" cargo test --workspace --locked --doc
 
 if [ -n "$long" ]; then

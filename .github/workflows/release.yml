@@ -43,7 +43,7 @@ jobs:
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 90
+    timeout-minutes: 150
     # The package needs at least the C library of the system that builds it.
     container:
       image: rust:1-bookworm
@@ -54,8 +54,10 @@ jobs:
           persist-credentials: false
       - run: git config --global --add safe.directory "$PWD"
       - run: cargo install --locked --version 3.8.0 cargo-deb
-      - run: cargo build --profile dist --locked --bin tidegate
-      - run: packaging/deb/build.sh target/dist/tidegate target/debian
+      - run: rustup component add llvm-tools
+      - run: apt-get update && apt-get install -y --no-install-recommends curl nghttp2-client nginx-light
+      - run: packaging/guided/build.sh
+      - run: packaging/deb/build.sh target/guided/tidegate target/debian
       - name: Install the package
         run: |
           apt-get update
@@ -75,7 +77,7 @@ jobs:
           - { runner: ubuntu-24.04, architecture: amd64 }
           - { runner: ubuntu-24.04-arm, architecture: arm64 }
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 90
+    timeout-minutes: 150
     permissions:
       contents: read
       packages: write
@@ -83,7 +85,7 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - run: docker build --tag tidegate --build-arg "TIDEGATE_COMMIT=$(git rev-parse --short HEAD)" .
+      - run: docker build --tag tidegate --build-arg GUIDED=yes --build-arg "TIDEGATE_COMMIT=$(git rev-parse --short HEAD)" .
       - name: Run the cluster of the compose file
         run: |
           printf '%s=%s\n' POSTGRES_PASSWORD "$(openssl rand -hex 32)" TIDEGATE_CLUSTER_SECRET "$(openssl rand -hex 32)" >.env
