@@ -17,6 +17,9 @@ use crate::harness::process::{Node, free_address, program, settings_of};
 const NOT_EXECUTED: &[(&str, &str)] = &[
     ("cargo ", "Cargo has built the program, and other tests start it"),
     ("./target/release/tidegate start", "the same program as a release build"),
+    ("rustup ", "changes the toolchain"),
+    ("packaging/guided/build.sh", "takes two optimized builds; `tests/run.sh` tests its training"),
+    ("./target/guided/tidegate start", "the same program as a guided build"),
     ("./tests/run.sh", "runs this test"),
     ("docker ", "needs Docker"),
     ("AWS_LC_SYS_NO_JITTER_ENTROPY=1 cargo ", "`tests/packages/install.sh` tests it"),
