@@ -23,7 +23,8 @@ pub struct FieldList {
     positions: Vec<Position>,
     /// Bloom filter of all names; see `header_name::bloom_bit`.
     bloom_filter: u64,
-    /// Length of the head if it has the usual form, so that its lines can be forwarded as they are; otherwise 0.
+    /// Length of the head in bytes if `read_usual` parsed it, otherwise 0. Lines that end before this offset have the
+    /// form `name: value` with CR LF, so `write` copies them verbatim.
     usual_bytes: u32,
 }
 
@@ -96,8 +97,8 @@ impl FieldList {
         Some(())
     }
 
-    /// Replaces the contents by the head at the start of `bytes`, whose first field begins at `start`, and returns its
-    /// length. Returns `None` unless the head is complete, has the usual form, and is not unusually large.
+    /// Parses the fields of the head at the start of `bytes`, and returns the length of the head. `start` is the offset of
+    /// the first field line. Returns `None` if the head is incomplete, very large, or not usual (see `usual_head`).
     #[inline]
     pub(super) fn read_usual(&mut self, bytes: &[u8], mut start: usize) -> Option<usize> {
         self.clear();
@@ -173,7 +174,8 @@ impl FieldList {
         if self.bloom_filter & bit == 0 {
             return None;
         }
-        // A loop, because `position` would be compiled once for all names instead of for each constant.
+        // Not `Iterator::position`: the compiler does not inline that call, and then cannot optimize the comparison
+        // for a constant name.
         for (number, position) in self.positions.iter().enumerate() {
             if position.is(&self.text, lower, bit) {
                 return Some(number);
@@ -235,7 +237,7 @@ impl FieldList {
     /// Writes the fields for which `is_left_out` returns false, each as `name: value` and CR LF.
     #[inline]
     pub(super) fn write(&self, out: &mut Vec<u8>, is_left_out: impl Fn(FieldLine<'_>) -> bool) {
-        // Adjacent lines of a usual head are copied at once.
+        // `run` spans adjacent lines that are still to be written, so that one copy writes all of them.
         let mut run = Span { start: 0, end: 0 };
         for position in self.positions.iter().filter(|position| !is_left_out(position.line(&self.text))) {
             let Position { name, value, .. } = *position;
@@ -282,7 +284,7 @@ impl FieldList {
 }
 
 impl Position {
-    /// Whether the field has a name, which is given in lower case and with its bit.
+    /// Whether the field is named `lower`, in any letter case. `bloom_bit` is the Bloom filter bit of `lower`.
     #[inline(always)]
     fn is(&self, text: &[u8], lower: &str, bloom_bit: u64) -> bool {
         self.bloom_bit == bloom_bit && is_spelling_of(self.name.of(text), lower.as_bytes())

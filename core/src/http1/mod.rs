@@ -1,7 +1,8 @@
 //! HTTP/1.1 and HTTP/1.0 codec without IO, used for connections from clients and to upstreams.
 //!
-//! The codec parses and writes message heads, determines how a body is framed, and decodes bodies. Heads of the usual
-//! form are scanned here, all others by httparse. Only request targets that are not UTF-8 need a parser of our own.
+//! The codec parses and writes message heads, determines how a body is framed, and decodes bodies. `usual_head` parses
+//! most heads. For the others, httparse parses the field lines; the request line has a fallback here, because request
+//! targets may contain bytes that are not UTF-8.
 //! Ambiguous messages are rejected, since two servers could read them differently (request smuggling): several
 //! `Content-Length` fields, `Content-Length` together with `Transfer-Encoding`, transfer codings other than `chunked`,
 //! and field names that are not tokens (RFC 9112 §6, RFC 9110 §5.1).

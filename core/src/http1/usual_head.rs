@@ -1,8 +1,8 @@
-//! Scans the lines of heads that have the usual form, with a third of the instructions that httparse takes.
+//! Fast path of the head parser, for heads in the form that nearly all senders write.
 //!
-//! Usual lines end with CR LF, have one space between their parts, and contain no tabs. Nearly all senders write them.
-//! These functions reject nothing: `None` means that httparse decides about the whole head. A test shows that it reads
-//! every usual head in the same way.
+//! A head is "usual" if each line ends with CR LF, has exactly one space between its parts, and contains no tab. These
+//! functions never reject a head: after `None`, the caller parses the whole head with httparse. The tests below check
+//! that both parsers return the same result for a usual head.
 
 use std::ops::Range;
 
@@ -41,7 +41,7 @@ pub(super) struct StatusLine<'a> {
     pub(super) length: usize,
 }
 
-/// Returns the request line at the start of `bytes`.
+/// Parses the request line at the start of `bytes`. Returns `None` if the line is incomplete or not usual.
 #[inline]
 pub(super) fn request_line(bytes: &[u8]) -> Option<RequestLine<'_>> {
     let (method, rest) = split_token(bytes)?;
@@ -52,7 +52,7 @@ pub(super) fn request_line(bytes: &[u8]) -> Option<RequestLine<'_>> {
     (!target.is_empty()).then_some(RequestLine { method, target, version, length })
 }
 
-/// Returns the status line at the start of `bytes`.
+/// Parses the status line at the start of `bytes`. Returns `None` if the line is incomplete or not usual.
 #[inline]
 pub(super) fn status_line(bytes: &[u8]) -> Option<StatusLine<'_>> {
     let (version, rest) = split_version(bytes)?;
@@ -62,8 +62,8 @@ pub(super) fn status_line(bytes: &[u8]) -> Option<StatusLine<'_>> {
     reason.is_ascii().then_some(StatusLine { version, status: StatusCode::from_bytes(digits).ok()?, reason, length })
 }
 
-/// Returns the positions of name and value of the field line that begins at `start`. The line ends two bytes after the
-/// value.
+/// Parses the field line that begins at offset `start`, and returns the ranges of its name and its value in `bytes`.
+/// CR LF follows the value directly. Returns `None` if the line is incomplete or not usual.
 #[inline]
 pub(super) fn field_line(bytes: &[u8], start: usize) -> Option<(Range<usize>, Range<usize>)> {
     let (name, rest) = split_token(bytes.get(start..)?)?;
@@ -84,14 +84,14 @@ fn split_version(bytes: &[u8]) -> Option<(Version, &[u8])> {
     }
 }
 
-/// Splits after a token of at least one byte.
+/// Splits `bytes` into the leading token and the rest. Returns `None` if the token is empty or reaches the end of `bytes`.
 #[inline(always)]
 fn split_token(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let length = bytes.iter().position(|&byte| !TOKENS[usize::from(byte)]).filter(|&length| length > 0)?;
     Some(bytes.split_at(length))
 }
 
-/// Splits before the first byte that is below `LOWEST`, or is `DELETE`.
+/// Splits `bytes` before the first byte that is below `LOWEST` or is `DELETE`. Returns `None` if there is no such byte.
 #[inline(always)]
 fn split_text<const LOWEST: u8>(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     const WORDS_FIRST: usize = 4;
@@ -105,7 +105,8 @@ fn split_text<const LOWEST: u8>(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
         }
         rest = after;
         if bytes.len() - rest.len() == 8 * WORDS_FIRST {
-            // A long text, such as a cookie. Without an early exit, the compiler vectorises the test of a block.
+            // The text is long, such as a cookie, so skip blocks of 32 bytes. Not `any`, whose early exit prevents
+            // vectorisation.
             let is_inside = |block: &&[u8; 32]| !block.iter().fold(false, |any, &byte| any | is_end(byte));
             rest = &rest[32 * rest.as_chunks().0.iter().take_while(is_inside).count()..];
         }
@@ -127,7 +128,7 @@ mod tests {
     use super::*;
     use crate::http1::field_list::FieldList;
 
-    /// Returns the head, its beginnings, and all texts that differ from it by one replaced, added or missing byte.
+    /// Returns a sample head, its prefixes, and all texts that differ from it by one replaced, added or missing byte.
     fn neighbours(first_line: &str) -> impl Iterator<Item = Vec<u8>> {
         let head = format!("{first_line}\r\nHost: a b\r\nEmpty: \r\nlong: {}\r\nZ: 1\r\n\r\n", "v".repeat(105));
         (0..=head.len()).flat_map(move |at| {

@@ -75,7 +75,7 @@ struct ByteCounter(Rc<Cell<u64>>);
 pub struct CaptureNeeds {
     /// Start and size of the response's head.
     pub head: bool,
-    /// The headers of the response; only together with `head`.
+    /// The headers of the response. They are captured only if `head` is true as well.
     pub headers: bool,
     /// The sizes of the response's body before filters and compression.
     pub body_sizes: bool,

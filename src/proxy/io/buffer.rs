@@ -14,7 +14,7 @@ use tokio::io::{AsyncRead, ReadBuf};
 const SMALL_BYTES_MAX: usize = 8 * 1024;
 /// Maximum number of pooled small buffers; further ones are freed. Each exchange in progress has one.
 const SMALL_POOLED_MAX: usize = 64;
-/// The same for large buffers.
+/// Maximum number of pooled large buffers; further ones are freed.
 const LARGE_POOLED_MAX: usize = 16;
 
 /// A first-in, first-out byte buffer. An empty one has no memory; `make_room` allocates.

@@ -19,14 +19,15 @@ type Block<F> = Pin<Box<Option<F>>>;
 #[derive(Default)]
 pub struct TaskMemory(RefCell<Extensions>);
 
-/// A future in a block that returns to the pool when the future ends. That of an aborted task is freed.
+/// A future in a block that returns to the pool when the future ends. The block of an aborted task is freed.
 pub struct PooledTask<F> {
     block: Option<Block<F>>,
     pool: Rc<TaskMemory>,
 }
 
 impl TaskMemory {
-    /// Calls `start`, whose future the compiler can then build in place.
+    /// Returns the future that `start` creates, stored in a pooled block. The argument is a closure so that the compiler
+    /// can construct the future in the block instead of copying it there.
     #[inline]
     pub fn task<F: 'static>(self: &Rc<Self>, start: impl FnOnce() -> F) -> PooledTask<F> {
         let unused = self.0.borrow_mut().find_mut::<Vec<Block<F>>>().and_then(Vec::pop);

@@ -39,7 +39,7 @@ pub(super) struct ConnectionMemory {
     unsent_bytes: Cell<usize>,
     /// The part of `held_bytes` that is received body data in h2's buffers.
     unread_bytes: Cell<usize>,
-    /// Memory in bytes of frames that h2 has written and the client has not taken.
+    /// Memory in bytes of frames that h2 has written and that wait for room in the socket.
     batch_bytes: Cell<usize>,
     /// The request bodies that are still being received.
     bodies: RefCell<Vec<Rc<RefCell<Inbox>>>>,

@@ -1,7 +1,8 @@
-//! Sends the short frames that one poll of an HTTP/2 connection produces with one write.
+//! Coalesces the short writes of an HTTP/2 connection.
 //!
-//! h2 writes and flushes after each DATA frame of more than 256 bytes. So each response would cost a TLS record, a system
-//! call and a packet, also when several are ready at once. No frame waits longer than the poll takes.
+//! h2 writes and flushes each DATA frame of more than 256 bytes separately. Without coalescing, each response costs a TLS
+//! record, a system call and a packet, even if several responses are ready together. A batch is sent at the end of each
+//! poll of the connection; no timer delays it.
 
 use std::cell::RefCell;
 use std::io::{self, IoSlice};
@@ -11,9 +12,9 @@ use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// Maximum size in bytes of a batch; that of a TLS record.
+/// Maximum size of a batch in bytes; the largest payload of one TLS record.
 const BATCH_BYTES_MAX: usize = 16 * 1024;
-/// Maximum length in bytes of a write that is copied into a batch.
+/// Maximum length in bytes of a write that joins a batch. Two longer writes would not fit, so those are sent uncopied.
 const COPIED_BYTES_MAX: usize = BATCH_BYTES_MAX / 2;
 
 /// A byte stream whose writes can be collected. Clones use the same stream: h2 owns one, and its caller another.
@@ -21,9 +22,9 @@ pub(super) struct BatchedStream<S>(Rc<RefCell<Batch<S>>>);
 
 struct Batch<S> {
     stream: S,
-    /// Has no memory while nothing is to be sent.
+    /// The collected bytes. The vector is freed once they are sent.
     bytes: Vec<u8>,
-    /// Number of `bytes` that `stream` has taken.
+    /// Number of `bytes` that were written to `stream`.
     sent: usize,
     is_collecting: bool,
 }
@@ -39,7 +40,8 @@ impl<S: AsyncWrite + Unpin> BatchedStream<S> {
         Self(Rc::new(RefCell::new(Batch { stream, bytes: Vec::new(), sent: 0, is_collecting: false })))
     }
 
-    /// Calls `poll` and then sends what it has written. If the peer does not take all, the task is woken to call again.
+    /// Calls `poll`, collects its short writes, and then sends them. If the socket is full, the task is woken when it has
+    /// room, and must call `collect` again.
     pub(super) fn collect<T>(
         &self,
         cx: &mut Context<'_>,
@@ -55,7 +57,7 @@ impl<S: AsyncWrite + Unpin> BatchedStream<S> {
         }
     }
 
-    /// Returns the memory in bytes of a batch that waits for the peer.
+    /// Returns the memory in bytes of the unsent batch; 0 if there is none.
     pub(super) fn held_bytes(&self) -> usize {
         self.0.borrow().bytes.capacity()
     }

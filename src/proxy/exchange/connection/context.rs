@@ -94,7 +94,7 @@ pub struct SharedResources {
 
 /// Properties of one listening address that its connections use.
 pub struct Listener {
-    /// `None` if the listener accepts connections to all addresses of the node.
+    /// The address to which the listener is bound; `None` for a wildcard address such as `0.0.0.0`.
     pub ip: Option<IpAddr>,
     /// The external port, after `port_maps` is applied.
     pub port: u16,
