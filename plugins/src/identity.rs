@@ -4,7 +4,7 @@
 use http::header::AUTHORIZATION;
 use http::{HeaderName, HeaderValue};
 use tidegate_core::http1::edits::HeaderEdits;
-use tidegate_core::plugin::{Exchange, may_hide_any};
+use tidegate_core::plugin::Exchange;
 
 pub(crate) static CONSUMER_ID: HeaderName = HeaderName::from_static("x-consumer-id");
 pub(crate) static CONSUMER_CUSTOM_ID: HeaderName = HeaderName::from_static("x-consumer-custom-id");
@@ -68,9 +68,6 @@ pub(crate) fn remove_forged_headers(exchange: &mut Exchange<'_>) {
     let forged = received.lines().filter(|line| line.begins_with("x") && is_identity_header(line.name));
     for name in forged.filter_map(|line| HeaderName::from_bytes(line.name).ok()) {
         remove_received(edits, &name);
-    }
-    if may_hide_any(received) {
-        IDENTITY_HEADERS.iter().for_each(|name| remove_received(edits, name));
     }
 }
 

@@ -378,18 +378,16 @@ pub struct Exchange<'a> {
     pub details: &'a dyn ExchangeDetails,
 }
 
-/// Number of header fields of a message that plugins see. The proxy forwards further ones, too.
-const VISIBLE_FIELDS_MAX: usize = 100;
-
-/// Whether a message may have further header fields than these, which plugins do not see.
-pub fn may_hide_fields(headers: &HeaderMap) -> bool {
-    may_hide_any(HeadFields::Mapped(headers))
+/// A released name. Plugins see all header fields of a message.
+#[doc(hidden)]
+pub fn may_hide_fields(_: &HeaderMap) -> bool {
+    false
 }
 
-/// Whether plugins may not see all fields of a message, like `may_hide_fields`, but needs no `HeaderMap`.
-#[inline]
-pub fn may_hide_any(fields: HeadFields<'_>) -> bool {
-    fields.count() >= VISIBLE_FIELDS_MAX
+/// A released name; see `may_hide_fields`.
+#[doc(hidden)]
+pub fn may_hide_any(_: HeadFields<'_>) -> bool {
+    false
 }
 
 impl Exchange<'_> {

@@ -27,7 +27,6 @@ pub mod response_body;
 mod response_headers;
 mod spooling;
 mod steps;
-mod visible_fields;
 
 use std::rc::Rc;
 

@@ -23,7 +23,6 @@ use crate::plugin::trace::report::TraceReport;
 use crate::plugin::{Exchange, Phases, Resume, Step};
 use crate::proxy::exchange::phase_state::{PhaseState, PhaseStateCell};
 use crate::proxy::exchange::request_view::{RequestDetails, RequestView};
-use crate::proxy::exchange::visible_fields::with_visible_fields;
 use crate::router::RouteMatch;
 use crate::snapshot::compiled::{MatchedRoute, Snapshot};
 use crate::snapshot::live::SnapshotHandle;
@@ -227,9 +226,7 @@ impl PluginRun {
         let phases = chain.phases();
         if phases.header_filter {
             state.trace.begin(ExchangePart::Phase(TracedPhase::HeaderFilter));
-            with_visible_fields(head, |head| {
-                phase(state, &scope, request, |exchange, run| chain.header_filter(run, exchange, head));
-            });
+            phase(state, &scope, request, |exchange, run| chain.header_filter(run, exchange, head));
             state.trace.end();
         }
         for (name, value) in state.response_headers.drain(..) {
@@ -244,9 +241,7 @@ impl PluginRun {
             return BodyFilters::new();
         }
         head.header_map();
-        with_visible_fields(head, |head| {
-            phase(state, &scope, request, |exchange, run| chain.body_filters(run, exchange, head))
-        })
+        phase(state, &scope, request, |exchange, run| chain.body_filters(run, exchange, head))
     }
 
     /// Returns the state's memory, so that it can be reused for another exchange.

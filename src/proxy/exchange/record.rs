@@ -24,7 +24,6 @@ use crate::proxy::exchange::request::admission::RequestHost;
 use crate::proxy::exchange::request::fly_proxy;
 use crate::proxy::exchange::request::forwarded::ForwardedFacts;
 use crate::proxy::exchange::request_view::RequestView;
-use crate::proxy::exchange::visible_fields::{VISIBLE_MAX, visible_fields};
 use crate::proxy::grpc::GrpcStatus;
 use crate::proxy::upstream::failure::UpstreamTiming;
 use crate::snapshot::affinity::AffinityRequest;
@@ -41,8 +40,6 @@ pub struct ExchangeRecord {
     pub facts: ExchangeFacts,
     /// The request's head as the client sent it.
     pub head: Rc<RequestHead>,
-    /// A copy of `head` without the fields that are hidden from plugins and the router; `None` if none is hidden.
-    visible_head: Option<Box<RequestHead>>,
     /// The normalised path, if it differs from the one that the client sent.
     changed_path: Option<Box<[u8]>>,
     pub plugins: PluginRun,
@@ -75,14 +72,11 @@ impl ExchangeRecord {
         if connection.worker.is_behind_fly && connection.worker.real_ip.trusts(connection.peer_ip) {
             fly_proxy::correct_headers(&mut own.fields_mut(), &mut fields);
         }
-        let has_hidden_fields = own.fields().count() > VISIBLE_MAX;
-        if has_hidden_fields || snapshot.unmatched.reads_request_map() {
+        if snapshot.unmatched.reads_request_map() {
             own.fill_map();
         }
-        let visible = has_hidden_fields.then(|| visible_fields(head.header_map())).flatten();
         Self {
             facts: ExchangeFacts::new(Rc::clone(connection), &head, fields),
-            visible_head: visible.map(|headers| Box::new(head.with_headers(headers))),
             changed_path: match path::normalise(head.target.path()) {
                 Cow::Borrowed(_) => None,
                 Cow::Owned(path) => Some(path.into()),
@@ -120,19 +114,14 @@ impl ExchangeRecord {
 
     /// Returns the view of the request for plugins.
     pub fn request_view(&self) -> RequestView<'_> {
-        RequestView { facts: &self.facts, head: self.visible_head(), path: self.path(), variables: self }
-    }
-
-    /// Returns the request's head without the fields that are hidden from plugins and the router.
-    pub fn visible_head(&self) -> &RequestHead {
-        self.visible_head.as_deref().unwrap_or(&self.head)
+        RequestView { facts: &self.facts, head: &self.head, path: self.path(), variables: self }
     }
 
     /// Returns the parts of the request that can determine its target.
     pub fn affinity_request(&self) -> AffinityRequest<'_> {
         let state = self.plugins.state();
         AffinityRequest {
-            headers: self.visible_head().header_map(),
+            headers: self.head.header_map(),
             path: self.path(),
             query: self.head.target.query(),
             client_ip: self.facts.client_ip,

@@ -117,7 +117,7 @@ fn check_body_length(record: &ExchangeRecord) -> Result<(), EarlyEnd> {
 
 impl RequestOrigin for ExchangeRecord {
     fn headers(&self) -> Option<&HeaderMap> {
-        Some(self.visible_head().header_map())
+        Some(self.head.header_map())
     }
 
     fn is_https(&self) -> bool {

@@ -114,16 +114,15 @@ fn later_phases_read_the_original_request_head() {
 }
 
 #[test]
-fn plugins_see_the_first_hundred_fields_and_all_are_forwarded() {
+fn plugins_see_all_fields_that_are_forwarded() {
     let many = |count: usize| (0..count).map(|number| format!("X-{number}: {number}\r\n")).collect::<String>();
     let backend =
-        TestBackend::responding(format!("HTTP/1.1 200 OK\r\n{}X-Seen: mine\r\nContent-Length: 0\r\n\r\n", many(200)));
+        TestBackend::responding(format!("HTTP/1.1 200 OK\r\n{}X-Seen: theirs\r\nContent-Length: 0\r\n\r\n", many(200)));
     let gateway = gateway(&backend, &["probe-rewrites"]);
-    for (before, expected) in [(90, "mine"), (200, "nothing")] {
+    for before in [90, 200] {
         let response = gateway.fetch(&format!("GET / HTTP/1.1\r\nHost: a\r\n{}X-Original: mine\r\n\r\n", many(before)));
-        // The plugin sets `X-Seen`. The upstream's own `X-Seen` comes after more than 100 other fields, so the plugin
-        // does not see it.
-        assert_eq!((response.header("x-seen"), response.header("x-199")), (Some(expected), Some("199")));
+        // The plugin sets `X-Seen` to the request's `X-Original`.
+        assert_eq!((response.header("x-seen"), response.header("x-199")), (Some("mine"), Some("199")));
         assert_eq!(backend.last_request().header("x-89"), Some("89"));
     }
     assert_eq!(backend.last_request().header("x-199"), Some("199"));

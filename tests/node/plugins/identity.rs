@@ -138,7 +138,6 @@ fn identity_headers_of_clients_do_not_reach_the_service() {
     let forged: Headers = spellings.map(|name| (name, "forged".to_owned())).collect();
     for (number, (method, plugins, credentials)) in cases.iter().enumerate() {
         gateway.route(&format!("case{number}-"), plugins);
-        // Plugins see only the first 100 headers.
         for padding in [0, 100] {
             let padding = (0..padding).flat_map(|number| header(&format!("P{number}"), "1")).collect();
             let headers = [credentials.clone(), padding, forged.clone()].concat();

@@ -7,7 +7,7 @@ use http::{HeaderName, HeaderValue};
 use serde::Deserialize;
 use serde_json::Value;
 use tidegate_core::entity::Doc;
-use tidegate_core::plugin::{Exchange, may_hide_fields};
+use tidegate_core::plugin::Exchange;
 
 use crate::auth::login::strip_scheme;
 use crate::auth::openid_connect::config::{EngineConfig, header_name};
@@ -146,10 +146,7 @@ impl MappedHeaders {
         let received = exchange.request.header_map();
         for header in &self.0 {
             let has_scheme = |value: &HeaderValue| strip_scheme(value.as_bytes(), header.prefix.trim_end()).is_some();
-            if header.name != AUTHORIZATION
-                || may_hide_fields(received)
-                || received.get_all(AUTHORIZATION).iter().any(has_scheme)
-            {
+            if header.name != AUTHORIZATION || received.get_all(AUTHORIZATION).iter().any(has_scheme) {
                 remove_received(&mut exchange.request_edits.headers, &header.dashed);
             }
         }

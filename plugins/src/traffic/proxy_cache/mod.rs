@@ -31,7 +31,6 @@ use tidegate_core::plugin::tools::response_cache::key::CacheKey;
 use tidegate_core::plugin::tools::response_cache::{CacheContent, FetchDecision, ResponseCache, StoredResponse};
 use tidegate_core::plugin::{
     BodyFilter, BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginResponse, Resume, Step,
-    may_hide_fields,
 };
 use tokio::time::Instant;
 
@@ -366,8 +365,7 @@ impl CacheRules {
         let directives = CacheDirectives::read(&head.headers);
         let is_allowed = !(directives.private || directives.no_store || directives.no_cache);
         let is_fresh = || lifetime_s(&directives, &head.headers, now_s) > received_age_s(&head.headers);
-        let is_storable = !may_hide_fields(&head.headers)
-            && self.statuses.contains(&head.status.as_u16())
+        let is_storable = self.statuses.contains(&head.status.as_u16())
             && self.media_types.iter().any(|pattern| pattern.matches(&media_type))
             && (!self.obeys_directives || (is_allowed && is_fresh()));
         if is_storable { vary(&head.headers) } else { None }
@@ -385,7 +383,7 @@ impl CacheRules {
     }
 }
 
-/// Whether plugins see all headers and the body of a request, so that its key can contain them.
+/// Whether plugins see the body of a request, so that its key can contain it.
 fn is_fully_known(exchange: &Exchange<'_>) -> bool {
     let (method, headers) = (&exchange.request.method, exchange.request.header_map());
     let may_have_body = || {
@@ -393,7 +391,7 @@ fn is_fully_known(exchange: &Exchange<'_>) -> bool {
             || headers.contains_key(TRANSFER_ENCODING)
             || headers.get(CONTENT_LENGTH).is_some_and(|length| length != "0")
     };
-    !may_hide_fields(headers) && (exchange.body.is_some() || !may_have_body())
+    exchange.body.is_some() || !may_have_body()
 }
 
 /// Whether a request with the directives `request` gets a stored response.

@@ -206,8 +206,6 @@ fn bodies_and_the_edits_of_plugins_separate_responses() {
         assert_eq!(statuses, ["Miss", "Miss", "Hit"], "{number}");
     }
     assert_eq!(fetch(&*plugin, &mut get("/").with_header("content-length", "9999999"), PLAIN), "Bypass");
-    let mut crowded = (0..100).fold(get("/"), |fixture, _| fixture.with_header("x-a", "1"));
-    assert_eq!(fetch(&*plugin, &mut crowded, PLAIN), "Bypass");
 }
 
 #[test]

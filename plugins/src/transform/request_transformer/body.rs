@@ -7,7 +7,7 @@ use bytes::Bytes;
 use http::StatusCode;
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use serde_json::Value;
-use tidegate_core::plugin::{Exchange, PluginResponse, may_hide_fields};
+use tidegate_core::plugin::{Exchange, PluginResponse};
 
 use crate::decode::content_coding::{ContentCoding, DecodingError};
 use crate::decode::json_object::{JsonObject, has_json_suffix, may_have_member};
@@ -56,9 +56,7 @@ impl BodyRefusal {
             Self::UnknownCharset => {
                 (StatusCode::UNSUPPORTED_MEDIA_TYPE, "The charset of the request body must be UTF-8")
             }
-            Self::AmbiguousHeaders => {
-                (StatusCode::BAD_REQUEST, "A request with a body must have one Content-Type and less than 100 headers")
-            }
+            Self::AmbiguousHeaders => (StatusCode::BAD_REQUEST, "A request with a body must have one Content-Type"),
         };
         PluginResponse::Error { status, message: message.into(), headers: Vec::new() }
     }
@@ -111,7 +109,7 @@ pub(super) fn form(exchange: &Exchange<'_>) -> Option<ArgumentList> {
 fn check_headers(exchange: &Exchange<'_>) -> Result<(), BodyRefusal> {
     let mut types = exchange.header_values(&CONTENT_TYPE);
     let first = types.next();
-    if types.any(|other| Some(other) != first) || may_hide_fields(exchange.request.header_map()) {
+    if types.any(|other| Some(other) != first) {
         return Err(BodyRefusal::AmbiguousHeaders);
     }
     let content_type = content_type(exchange).to_ascii_lowercase();

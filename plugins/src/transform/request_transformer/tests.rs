@@ -138,7 +138,6 @@ fn a_body_with_a_restricted_member_is_edited_or_refused() {
     refuses(&[("content-type", "application/json; charset=utf-7")], Some(br#"{"+AGE-dmin":true}"#), "415");
     refuses(&[JSON], Some(br#"{"admin":true,}"#), "400");
     refuses(&[("content-type", "text/plain"), JSON], Some(admin), "400");
-    refuses(&[("x-a", "1"); 100], Some(admin), "400");
     let multipart = [("content-type", "multipart/form-data; boundary=b")];
     for (names, end) in [("name=admin", ""), ("name=a; name=admin", "--b--"), ("name=a; name*=utf-8''admin", "--b--")] {
         let body = format!("--b\r\nContent-Disposition: form-data; {names}\r\n\r\n1\r\n{end}");

@@ -3,7 +3,7 @@
 use http::StatusCode;
 use http::header::{ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_RANGE, CONTENT_TYPE, ETAG, HeaderValue};
 use tidegate_core::http1::response::ResponseHead;
-use tidegate_core::plugin::{BodyFilter, Exchange, may_hide_fields};
+use tidegate_core::plugin::{BodyFilter, Exchange};
 
 use crate::decode::content_coding::ContentCoding;
 use crate::decode::json_object::has_json_suffix;
@@ -37,9 +37,6 @@ impl BodyTreatment {
             && (has_members || has_type(|name| name.eq_ignore_ascii_case(b"multipart/byteranges")))
         {
             return Some(Self::Refuse("it is a range of a body"));
-        }
-        if !head.headers.contains_key(CONTENT_TYPE) && may_hide_fields(&head.headers) {
-            return Some(Self::Refuse("its Content-Type is not among its first 100 headers"));
         }
         let unknown = Self::Refuse("its Content-Encoding is neither gzip nor deflate");
         has_members.then(|| coding.map_or(unknown, |coding| Self::Edit(JsonPlan { coding, adds: is_json })))
