@@ -17,6 +17,7 @@ mod compiled_kind;
 mod consumer_groups;
 mod deletions;
 mod directory_links;
+pub(crate) mod evaded_route;
 mod group_scopes;
 pub mod live;
 mod notices;

@@ -5,6 +5,7 @@
 //! query is forwarded unchanged; an empty one keeps its `?`.
 
 use crate::entity::syntax::path;
+use crate::entity::syntax::path_readings::without_dot_segment;
 
 /// A request's path and query.
 #[derive(Clone, Copy, Debug)]
@@ -99,15 +100,6 @@ fn join(into: &mut Vec<u8>, base: &[u8], path: &[u8], matched_len: usize, strip:
     }
 }
 
-/// Removes a leading `.` or `..` segment. One appears when the removed prefix ends within a segment: `/api../x` without
-/// `/api` is `../x`.
-fn without_dot_segment(rest: &[u8]) -> &[u8] {
-    match rest {
-        b"." | b".." => b"",
-        _ => rest.strip_prefix(b"./").or_else(|| rest.strip_prefix(b"../")).unwrap_or(rest),
-    }
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
@@ -171,6 +163,7 @@ mod tests {
         ("/up/", "/api/", "/api/", "/up/", "/up/api/"),
         ("/up/", "/api/", "/api/x", "/up/x", "/up/api/x"),
         ("/up", "/api", "/api../x", "/up/x", "/up/api../x"),
+        ("/up", "/api", "/api..%2fx", "/up/x", "/up/api..%2Fx"),
         ("/up", "/api", "/api./x", "/up/x", "/up/api./x"),
         ("/up", "/api", "/api%2e%2e/x", "/up/x", "/up/api../x"),
         ("/up", "/api", "/api..", "/up", "/up/api.."),

@@ -9,6 +9,7 @@ mod console;
 mod grpc;
 mod ldap;
 mod lua_clients;
+mod open_paths;
 mod openapi;
 mod openid;
 mod otlp;

@@ -11,6 +11,9 @@ mod lua;
 mod mesh;
 mod plugins;
 mod proxy;
+#[allow(dead_code, reason = "shared with the simulations")]
+#[path = "../sim/random.rs"]
+mod random;
 mod rate_limits;
 mod scenario;
 mod scenarios;

@@ -10,7 +10,7 @@ use std::rc::Rc;
 use http::StatusCode;
 
 use crate::balancer::selector::TargetLease;
-use crate::entity::syntax::path;
+use crate::entity::syntax::path_readings::request_path;
 use crate::http1::fields::{HopByHop, RequestFields};
 use crate::http1::request::RequestHead;
 use crate::plugin::directory::Principal;
@@ -77,7 +77,7 @@ impl ExchangeRecord {
         }
         Self {
             facts: ExchangeFacts::new(Rc::clone(connection), &head, fields),
-            changed_path: match path::normalise(head.target.path()) {
+            changed_path: match request_path(head.target.path()) {
                 Cow::Borrowed(_) => None,
                 Cow::Owned(path) => Some(path.into()),
             },

@@ -35,6 +35,7 @@ use crate::proxy::upstream::http2::request::{GrpcCall, Http2Head, Http2Request};
 use crate::proxy::upstream::tries::{self, RequestBody, UpstreamRequest, UpstreamResponse};
 use crate::router::{RequestOrigin, RouteQuery};
 use crate::snapshot::affinity::{TargetKey, has_affinity, sticky_cookie, target_key};
+use crate::snapshot::evaded_route;
 use crate::snapshot::plan::{RoutePlan, ServiceBackend};
 
 /// Runs the steps in order.
@@ -163,6 +164,11 @@ fn route(record: &mut ExchangeRecord) -> Result<(), EarlyEnd> {
         let route = found.plan.route_id;
         tracing::error!(%route, reason = &**reason, "cannot serve route: invalid configuration");
         return Err(LocalResponse::unexpected().into());
+    }
+    if let Some(other) = snapshot.evaded_route(&query, &found) {
+        let (route, request_id) = (other.route_id, record.facts.id.as_str());
+        tracing::info!(%route, request_id, "request refused: its decoded path belongs to a route with other plugins");
+        return Err(LocalResponse::error(StatusCode::BAD_REQUEST, evaded_route::REFUSAL).into());
     }
     record.set_route(&found);
     Ok(())

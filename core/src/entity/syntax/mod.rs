@@ -8,6 +8,7 @@ pub mod lua_table;
 pub mod misspelling;
 pub(super) mod older_path;
 pub mod path;
+pub mod path_readings;
 pub mod pem;
 pub mod saved_text;
 pub mod url;

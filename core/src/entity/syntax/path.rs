@@ -183,7 +183,7 @@ pub fn decode_unreserved(path: &[u8]) -> Vec<u8> {
 }
 
 /// Resolves dot segments and merges repeated slashes. `..` at the root has no effect.
-fn resolve(path: &[u8]) -> Vec<u8> {
+pub(super) fn resolve(path: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(path.len());
     let mut segments = without_leading_dots(path).split(|&byte| byte == b'/');
     out.extend_from_slice(segments.next().unwrap_or_default());

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::Method;
+use regex::bytes::RegexSet;
+use tidegate_core::entity::syntax::path_readings::other_readings;
 use tidegate_core::plugin::{Exchange, Resume, Step};
 
 use crate::auth::authentication::continue_as_anonymous;
@@ -36,7 +38,7 @@ enum Arrival {
 pub(crate) fn run(engine: &Arc<OpenidEngine>, exchange: &mut Exchange<'_>) -> Step {
     let is_exempt = (engine.skips_authenticated && exchange.credential.is_some())
         || (!engine.runs_on_preflight && exchange.request.method == Method::OPTIONS)
-        || engine.exempt_paths.as_ref().is_some_and(|paths| paths.is_match(exchange.path));
+        || engine.exempt_paths.as_ref().is_some_and(|paths| matches_all_readings(paths, exchange.path));
     if is_exempt {
         remove_own_headers(engine, exchange);
         return Step::Continue;
@@ -59,6 +61,10 @@ pub(crate) fn run(engine: &Arc<OpenidEngine>, exchange: &mut Exchange<'_>) -> St
         true => log_out(engine, exchange, sessions, session, context),
         false => with_session(engine, exchange, sessions, session, context),
     }
+}
+
+fn matches_all_readings(patterns: &RegexSet, path: &[u8]) -> bool {
+    patterns.is_match(path) && other_readings(path).iter().all(|reading| patterns.is_match(reading))
 }
 
 fn with_return(engine: &Arc<OpenidEngine>, login: LoginReturn, context: CallContext) -> Step {

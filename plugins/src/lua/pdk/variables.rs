@@ -4,9 +4,9 @@ use std::borrow::Cow;
 
 use http::header::{AUTHORIZATION, HOST, HeaderName};
 use mlua::Lua;
-use percent_encoding::percent_decode;
 use tidegate_core::clock::unix_ms;
 use tidegate_core::entity::Entity;
+use tidegate_core::entity::syntax::path_readings::decoded_path;
 use tidegate_core::listen::access_log::UpstreamTry;
 use tidegate_core::listen::access_log::values::{
     ExchangeValue, basic_user, joined_header, query_argument, request_cookie, response_cookie,
@@ -80,7 +80,7 @@ fn line_value(exchange: &Exchange<'_>, variable: LineVariable, status: u16) -> O
         LineVariable::RequestUri => Some(request.target.path_and_query().to_vec()),
         LineVariable::Uri => {
             let set = exchange.extensions.find::<LuaContext>().and_then(|context| context.pdk().uri.clone());
-            set.or_else(|| Some(percent_decode(exchange.path).collect()))
+            set.or_else(|| Some(decoded_path(exchange.path)))
         }
         LineVariable::Args => Some(exchange.query().to_vec()).filter(|query| !query.is_empty()),
         LineVariable::ServerProtocol => text(format!("{:?}", request.version)),

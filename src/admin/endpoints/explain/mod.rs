@@ -74,6 +74,10 @@ fn explanation(snapshot: &Snapshot, ledger: &Ledger, request: &ExplainedRequest)
     let plugins = plugins.map(|instance| plugin((&instance.name, instance.id, instance.priority), ledger));
     let target = found.as_ref().zip(service);
     let upstream = target.map(|(found, service)| upstream(snapshot, found, service, consumer, request));
+    let result = match found.as_ref().and_then(|found| snapshot.evaded_route(&query, found)) {
+        Some(other) => format!("status 400: once it is decoded, the path belongs to the route {}", other.route_id),
+        None => result(plan, request),
+    };
     Ok(json!({
         "request": {
             "method": request.method,
@@ -83,7 +87,7 @@ fn explanation(snapshot: &Snapshot, ledger: &Ledger, request: &ExplainedRequest)
         },
         "route": plan.map(route),
         "service": service.map(|service| json!({ "id": service.id, "name": service.name })),
-        "result": result(plan, request),
+        "result": result,
         "candidates": candidates(snapshot, plan, request),
         "plugins": plugins.collect::<Vec<_>>(),
         "upstream": upstream,

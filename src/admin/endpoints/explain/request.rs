@@ -7,6 +7,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Uri};
 
 use crate::admin::message::query::QueryArguments;
 use crate::entity::syntax::path;
+use crate::entity::syntax::path_readings::request_path;
 use crate::router::{RequestOrigin, RouteQuery};
 
 /// A request that nobody has sent.
@@ -56,7 +57,7 @@ impl ExplainedRequest {
         let server_name = arguments.first("sni").or_else(|| uri.host()).unwrap_or_default().to_owned();
         Ok(Self {
             method: arguments.first("method").unwrap_or("GET").to_ascii_uppercase(),
-            path: path::normalise(path.as_bytes()).into_owned(),
+            path: request_path(path.as_bytes()).into_owned(),
             query: uri.query().map(str::to_owned),
             headers,
             client_ip,

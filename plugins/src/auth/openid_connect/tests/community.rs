@@ -83,5 +83,7 @@ async fn forged_headers_pass_neither_filters_nor_switched_off_headers() {
         let visit = gateway.send(names.iter().fold(request, |request, name| request.with_header(name, "forged"))).await;
         assert!(!format!("{:?}", visit.assert_forwarded().headers).contains("forged"), "{:?}", visit.headers);
     }
-    assert_eq!(gateway.send(ExchangeFixture::get("/a/open?b.css")).await.status, 302);
+    for target in ["/a/open?b.css", "/a;b.css"] {
+        assert_eq!(gateway.send(ExchangeFixture::get(target)).await.status, 302, "{target}");
+    }
 }

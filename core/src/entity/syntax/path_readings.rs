@@ -1,0 +1,136 @@
+//! The ways in which services read one request path, so that checks can judge what a service will serve.
+//!
+//! A normalised path keeps `%2F`, backslashes and `;`. nginx decodes `%2F` to a slash, Windows servers and URL parsers
+//! take a backslash for one, and servlet containers remove `;parameters` from each segment. Dot segments that only such
+//! a reading reveals are resolved before routing, so that routes, plugins and the service get the same path. Other
+//! encoded slashes are data for many APIs and are forwarded; a check that opens access must hold for all their readings.
+
+use std::borrow::Cow;
+
+use percent_encoding::percent_decode;
+
+use crate::entity::syntax::path::{normalise, resolve};
+
+/// An encoded slash in a normalised path.
+const ENCODED_SLASH: &[u8] = b"%2F";
+
+/// Returns the path that is routed, shown to plugins and forwarded: the normalised path, without dot segments in any
+/// reading. `sent` is the path as sent, without the query.
+#[inline]
+pub fn request_path(sent: &[u8]) -> Cow<'_, [u8]> {
+    let path = normalise(sent);
+    if has_one_reading(&path) || !segments(&path).any(|segment| dots(segment).is_some()) {
+        return path;
+    }
+    let segments: Vec<_> = segments(&path).map(|segment| dots(segment).unwrap_or(segment)).collect();
+    Cow::Owned(resolve(&segments.join(&b'/')))
+}
+
+/// Returns a path as nginx reads it: decoded, and then with dot segments resolved and repeated slashes merged.
+pub fn decoded_path(path: &[u8]) -> Vec<u8> {
+    resolve(&Cow::from(percent_decode(path)))
+}
+
+/// Returns the readings of a [`request_path`] that differ from it; none for most paths.
+#[inline]
+pub fn other_readings(path: &[u8]) -> Vec<Vec<u8>> {
+    if has_one_reading(path) { Vec::new() } else { differing_readings(path) }
+}
+
+/// Removes a first segment that is `.` or `..` in any reading. One appears when a route's prefix is removed from
+/// within a segment: `/api../x` without `/api` is `../x`.
+#[inline]
+pub fn without_dot_segment(rest: &[u8]) -> &[u8] {
+    if !rest.starts_with(b".") {
+        return rest;
+    }
+    let (first, after) = split_segment(rest);
+    if dots(first).is_some() { after.unwrap_or_default() } else { rest }
+}
+
+#[inline]
+fn has_one_reading(path: &[u8]) -> bool {
+    memchr::memchr3(b'%', b'\\', b';', path).is_none()
+}
+
+#[cold]
+fn differing_readings(path: &[u8]) -> Vec<Vec<u8>> {
+    let names: Vec<_> = segments(path).map(without_parameters).collect();
+    let mut readings = vec![decoded_path(path), decoded_path(&names.join(&b'/'))];
+    readings.dedup();
+    readings.retain(|reading| reading != path);
+    readings
+}
+
+/// Splits a normalised path at slashes, encoded slashes and backslashes.
+fn segments(path: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let splits = std::iter::successors(Some(split_segment(path)), |(_, after)| after.map(split_segment));
+    splits.map(|(segment, _)| segment)
+}
+
+/// Returns the first segment, and the text after its separator if it has one.
+fn split_segment(path: &[u8]) -> (&[u8], Option<&[u8]>) {
+    let split_at = |at: usize| {
+        let separators: [&[u8]; 3] = [b"/", b"\\", ENCODED_SLASH];
+        let after = separators.into_iter().find_map(|separator| path[at..].strip_prefix(separator))?;
+        Some((&path[..at], Some(after)))
+    };
+    (0..path.len()).find_map(split_at).unwrap_or((path, None))
+}
+
+/// Returns `.` or `..` if the segment is one of them, with or without parameters.
+fn dots(segment: &[u8]) -> Option<&[u8]> {
+    Some(without_parameters(segment)).filter(|name| matches!(*name, b"." | b".."))
+}
+
+fn without_parameters(segment: &[u8]) -> &[u8] {
+    &segment[..memchr::memchr(b';', segment).unwrap_or(segment.len())]
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn dot_segments_of_any_reading_are_resolved() {
+        for (sent, expected) in [
+            ("/pub/..%2fadm", "/adm"),
+            ("/pub%2F%2e%2E%2Fadm", "/adm"),
+            ("/pub/..\\adm", "/adm"),
+            ("/pub/.%2e%5cadm/a%2Fb", "/adm/a/b"),
+            ("/pub/..;a=b/adm;c", "/adm;c"),
+            ("/.%2Fadm", "/adm"),
+            ("/pub/a%2F..", "/pub/"),
+            ("/..\\..\\adm", "/adm"),
+            ("/projects/a%2fb/c\\d;e", "/projects/a%2Fb/c\\d;e"),
+            ("/queues/%2F/a", "/queues/%2F/a"),
+            ("/a/..%252Fb", "/a/..%252Fb"),
+            ("/a/...%2F.b", "/a/...%2F.b"),
+        ] {
+            assert_eq!(request_path(sent.as_bytes()), expected.as_bytes(), "{sent}");
+        }
+    }
+
+    #[test]
+    fn readings_differ_by_encodings_backslashes_and_parameters() {
+        let check = |path: &str, expected: &[&str]| {
+            let expected: Vec<_> = expected.iter().map(|reading| reading.as_bytes()).collect();
+            assert_eq!(other_readings(path.as_bytes()), expected, "{path}");
+        };
+        check("/a/b.c", &[]);
+        check("/a/%2F/b", &["/a/b"]);
+        check("/users%3Adelete", &["/users:delete"]);
+        check("/a\\b;c", &["/a/b"]);
+        check("/a%2Fb;c.css", &["/a/b;c.css", "/a/b"]);
+    }
+
+    #[test]
+    fn the_rest_of_a_split_segment_leads_nowhere() {
+        for (rest, expected) in
+            [("..", ""), ("../a", "a"), ("..%2Fa", "a"), (".\\a", "a"), ("..;b/a", "a"), (".a", ".a")]
+        {
+            assert_eq!(without_dot_segment(rest.as_bytes()), expected.as_bytes(), "{rest}");
+        }
+    }
+}
