@@ -1,5 +1,6 @@
-//! Every public module and item of the last release, by its path in that release. If this file compiles, programs that
-//! use these paths do too. It lists the `pub` items of all modules that `src/lib.rs` reached; never remove one.
+//! Every public module and item of the releases, by its path in that release. If this file compiles, programs that use
+//! these paths do too. The imports are those of bd12468; `releases/record_paths.py` writes the included files. Never
+//! remove a path.
 #![allow(unused_imports)]
 
 use tidegate::admin::audit_log::{self as _, AuditEntry as _, AuditLog as _};
@@ -500,3 +501,26 @@ use tidegate::traffic::requests::{
 };
 use tidegate::traffic::{self as _, Traffic as _};
 use tidegate::{KONG_VERSION as _, VERSION as _};
+
+/// Names the methods of a type.
+macro_rules! methods {
+    ($type:ty: $($method:ident)*) => {
+        const _: () = { $(let _ = <$type>::$method;)* };
+    };
+}
+
+/// Compiles a file of paths with `released` standing for a crate.
+macro_rules! paths_of {
+    ($module:ident, $released:ident, $file:literal) => {
+        mod $module {
+            use $released as released;
+            include!($file);
+        }
+    };
+}
+
+paths_of!(program, tidegate, "releases/6f5f7513/paths/tidegate.rs");
+paths_of!(core_through_the_program, tidegate, "releases/6f5f7513/paths/core.rs");
+paths_of!(core_crate, tidegate_core, "releases/6f5f7513/paths/core.rs");
+paths_of!(plugins_crate, tidegate_plugins, "releases/6f5f7513/paths/plugins.rs");
+paths_of!(proto_crate, tidegate_proto, "releases/6f5f7513/paths/proto.rs");

@@ -25,6 +25,10 @@ ODD = "zoë 日本 🌊 \"double\" 'single' back\\slash: #not a comment {a} [b] 
 # Texts that YAML reads as other types unless they are quoted.
 LOOK_ALIKES = ["null", "true", "no", "~", "007", "1e3", "0x1F", "2001-12-14", "- a", " blank "]
 DATE = "Thu, 01 Jan 2026 00:00:00 GMT"
+# The fifth window of this length since 1970 ends in three years, which is the longest time for which a credit lasts.
+WINDOW_S = (int(time.time()) + TTL_MAX_S) // 5 // 60 * 60
+LIMITS = {"local": {"strategy": "local"}, "cluster": {"strategy": "cluster"}}
+STRICT_LIMIT = {"strict": {"strategy": "cluster", "guarantee": "strict"}}
 LISTS = [
     *("/services", "/routes", "/consumers", "/plugins", "/key-auths", "/strict_weights", "/certificates", "/snis"),
     *("/ca_certificates", "/upstreams", "/upstreams/pool/targets/all", "/vaults", "/key-sets", "/keys", "/acls"),
@@ -270,22 +274,80 @@ def record_postgres(program, work, folder):
         with node.running():
             create_entities(node)
             write_listing(node, create_credentials(node), folder / "postgres.json")
-        dump = [programs / "pg_dump", "-h", PG_HOST, "-p", PG_PORT, "-U", "kong", "--no-owner", "kong"]
-        sql = subprocess.run(dump, check=True, capture_output=True).stdout.splitlines(keepends=True)
+        dump(programs, work, folder)
+    shutil.copyfile(node.prefix / "postgres.snapshot", folder / "postgres.snapshot")
+
+
+def dump(programs, work, folder):
+    command = [programs / "pg_dump", "-h", PG_HOST, "-p", PG_PORT, "-U", "kong", "--no-owner", "kong"]
+    sql = subprocess.run(command, check=True, capture_output=True).stdout.splitlines(keepends=True)
     # Older versions of psql lack these two commands.
     (work / "postgres.sql").write_bytes(b"".join(x for x in sql if not x.startswith((b"\\restrict", b"\\unrestrict"))))
     compress(work / "postgres.sql", folder)
-    shutil.copyfile(node.prefix / "postgres.snapshot", folder / "postgres.snapshot")
+
+
+def limited_routes(limits):
+    """Returns a declarative configuration with a route for each limit, which admits 20 requests of each consumer."""
+    window = {"limit": [20], "window_size": [WINDOW_S], "window_type": "fixed"}
+    plugins = {name: [{"name": "rate-limiting-advanced", "config": window | config}] for name, config in limits.items()}
+    return {
+        "_format_version": "3.0",
+        "routes": [{"name": name, "paths": [f"/{name}"], "plugins": plugins[name]} for name in limits],
+        "consumers": [{"username": name, "keyauth_credentials": [{"key": name}]} for name in ("ann", "bob")],
+        "plugins": [{"name": "key-auth"}],
+    }
+
+
+def use_limits(node, limits, folder):
+    """Uses and corrects the limits in two processes, and writes how many requests remain."""
+    for corrects in (True, False):
+        with node.running():
+            wait_until(lambda: call(node.proxy, "GET", "/")[0] == 404)
+            for route in limits:
+                for consumer in ["ann"] * 7 + ["bob"] * 3:
+                    assert call(node.proxy, "GET", f"/{route}", headers={"apikey": consumer})[0] == 503
+                if corrects and route not in STRICT_LIMIT:
+                    node.create("/consumers/ann/usage/credit", route=route, amount=5)
+                    node.create("/consumers/bob/usage/reset", route=route)
+    remaining = {route: {"ann": 6, "bob": 14} if route in STRICT_LIMIT else {"ann": 11, "bob": 17} for route in limits}
+    folder.mkdir(parents=True)
+    (folder / "remaining.json").write_text(json.dumps({"window_end": 5 * WINDOW_S, "routes": remaining}) + "\n")
+
+
+def record_limits(program, work, folder):
+    """Records the counts, credits and strict rights of each store."""
+    work.mkdir()
+    file = work / "limits.json"
+    file.write_text(json.dumps(limited_routes(LIMITS | STRICT_LIMIT)))
+    for database in ("embedded", "off"):
+        node = Node(program, work / database, database=database)
+        if database == "off":
+            with node.running():
+                node.create("/config", config=file.read_text())
+        else:
+            node.run("config", "db_import", file)
+        use_limits(node, LIMITS | STRICT_LIMIT, folder / database)
+        for stored in node.prefix.iterdir():
+            if stored.is_file():
+                compress(stored, folder / database)
+    file.write_text(json.dumps(limited_routes(LIMITS)))
+    with postgres(work) as programs:
+        node = Node(program, work / "postgres", database="postgres", pg_host=PG_HOST, pg_port=PG_PORT, pg_user="kong")
+        node.run("migrations", "bootstrap")
+        node.run("config", "db_import", file)
+        use_limits(node, LIMITS, folder / "postgres")
+        dump(programs, work, folder / "postgres")
 
 
 def main():
     if len(sys.argv) != 3:
         sys.exit("usage: record.py PROGRAM RELEASE")
     program, folder = Path(sys.argv[1]).resolve(), HERE / sys.argv[2]
-    folder.mkdir()
+    folder.mkdir(exist_ok=True)
     with tempfile.TemporaryDirectory() as work:
         record_files(program, Path(work), folder)
         record_postgres(program, Path(work), folder)
+        record_limits(program, Path(work) / "limits", folder / "limits")
 
 
 if __name__ == "__main__":

@@ -1,6 +1,7 @@
 //! What earlier releases stored must open with the same entities. `tests/releases/README.md` describes the samples.
 
 mod interface;
+mod limits;
 
 use std::io::ErrorKind;
 use std::net::TcpListener;
