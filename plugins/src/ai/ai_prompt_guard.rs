@@ -75,6 +75,13 @@ struct Patterns {
     deny: Vec<PcrePattern>,
 }
 
+/// The texts of a request that are checked.
+struct Examined {
+    messages: Vec<String>,
+    /// The other strings that the model reads, one on each line. They can deny a request, but not allow it.
+    asides: String,
+}
+
 fn build(build: BuildContext<'_>) -> BuildResult {
     let config = Config::deserialize(build.config).map_err(|error| error.to_string())?;
     let all = |patterns: &[String]| patterns.iter().map(|pattern| compile(pattern)).collect::<Result<_, _>>();
@@ -129,20 +136,24 @@ impl Plugin for Guard {
 impl Guard {
     /// Returns the messages that are checked, the newest first and joined by blanks. If one has several parts, there is a
     /// second text without blanks between them, because providers join them in either way.
-    fn examined(&self, texts: &[PromptText]) -> Vec<String> {
-        let count = if self.config.allow_all_conversation_history { 1 } else { usize::MAX };
-        let checked = || texts.iter().rev().filter(|text| text.is_from_user || self.config.match_all_roles).take(count);
+    fn examined(&self, texts: &[PromptText]) -> Examined {
+        let is_checked = |text: &&PromptText| text.is_from_user || self.config.match_all_roles;
+        let last = texts.iter().rposition(|text| is_checked(&text) && !text.parts.is_empty());
+        let texts = &texts[last.filter(|_| self.config.allow_all_conversation_history).unwrap_or(0)..];
+        let asides = texts.iter().filter(is_checked).flat_map(|text| &text.asides).map(String::as_str);
+        let checked = || texts.iter().rev().filter(is_checked).filter(|text| !text.parts.is_empty());
         let separators = if checked().any(|text| text.parts.len() > 1) { &[" ", ""][..] } else { &[" "] };
         let joined = |separator: &&str| checked().map(|text| text.parts.join(separator)).collect::<Vec<_>>().join(" ");
-        separators.iter().map(joined).collect()
+        Examined { messages: separators.iter().map(joined).collect(), asides: asides.collect::<Vec<_>>().join("\n") }
     }
 }
 
 impl Patterns {
     /// Returns the reason if the texts are not allowed.
-    fn judge(&self, texts: &[String], matches: impl Fn(&PcrePattern, &[u8]) -> bool) -> Result<(), &'static str> {
-        let is_found = |pattern| texts.iter().any(|text| matches(pattern, text.as_bytes()));
-        if self.deny.iter().any(is_found) {
+    fn judge(&self, texts: &Examined, matches: impl Fn(&PcrePattern, &[u8]) -> bool) -> Result<(), &'static str> {
+        let is_found = |pattern| texts.messages.iter().any(|text| matches(pattern, text.as_bytes()));
+        let is_in_asides = |pattern| !texts.asides.is_empty() && matches(pattern, texts.asides.as_bytes());
+        if self.deny.iter().any(|pattern| is_found(pattern) || is_in_asides(pattern)) {
             return Err("the prompt matches a denied pattern");
         }
         if self.allow.is_empty() || self.allow.iter().any(is_found) {
@@ -153,7 +164,7 @@ impl Patterns {
     }
 
     /// As `judge`, with a limit only for the patterns whose search is not linear in the text.
-    fn judge_long(&self, texts: &[String]) -> Result<(), &'static str> {
+    fn judge_long(&self, texts: &Examined) -> Result<(), &'static str> {
         let budget = SearchBudget::default();
         let verdict = self.judge(texts, |pattern, text| match pattern {
             PcrePattern::Linear(regex) => regex.regex().is_match(text),

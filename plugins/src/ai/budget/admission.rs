@@ -29,6 +29,9 @@ const FIRST_OUTPUT: u64 = 256;
 /// Number of answers over which the mean is taken, roughly.
 const MEAN_ANSWERS: u64 = 8;
 
+const NOT_COUNTABLE: &str = "a budget applies, and the usage of this request cannot be counted: send plain JSON without \
+                             repeated names, and ask for an answer at once, not in the background or in a batch";
+
 /// In `Exchange::extensions`: the budgets that apply to the calls of an exchange.
 #[derive(Clone)]
 pub(crate) struct ExchangeBudgets {
@@ -41,6 +44,8 @@ pub(crate) struct ExchangeBudgets {
 pub(crate) struct PlannedCall<'a> {
     pub request: &'a ModelRequest,
     pub names: CallNames<'a>,
+    /// Other models that the call may run, if a policy lists models.
+    pub further: &'a [String],
     pub prompt: PromptSize,
     pub prices: Prices,
 }
@@ -60,7 +65,8 @@ pub(crate) struct BudgetHold {
     reservation: Reservation,
     /// In the order of the claims.
     measures: SmallVec<[Measure; 2]>,
-    prices: Prices,
+    /// The least that a call counts if its output cannot be measured.
+    pub unmeasured: TokenCounts,
     /// The limit of each answer that the request must have; `None` unless the budgets are strict.
     pub max_tokens: Option<u64>,
 }
@@ -85,8 +91,19 @@ impl ExchangeBudgets {
         may_wait: bool,
     ) -> Result<BudgetAdmission, Refusal> {
         let (rules, counters, now_ms) = (&*self.rules, exchange.counters, self.now_ms());
-        let applied = rules.applied(exchange, call.names);
-        if applied.is_empty() || call.request.api == Api::Free {
+        if call.request.api == Api::Free {
+            return Ok(BudgetAdmission::Unlimited);
+        }
+        let mut applied = rules.applied(exchange, call.names);
+        for model in call.further {
+            rules.apply_further(exchange, CallNames { model, aliased: None, ..call.names }, &mut applied);
+        }
+        // A batch, or a body that cannot be read, may be for any model.
+        let may_apply = || rules.policies.iter().any(|policy| policy.depends_on_model(exchange, call.names));
+        if !call.request.is_billed_at_once() && (!applied.is_empty() || may_apply()) {
+            return Err(Refusal::bad_request(NOT_COUNTABLE));
+        }
+        if applied.is_empty() {
             return Ok(BudgetAdmission::Unlimited);
         }
         let claims = Claims { call, applied: &applied, is_strict: rules.consistency == Consistency::Strict };
@@ -124,13 +141,18 @@ impl ExchangeBudgets {
             refusal(rules, &exceeded.collect::<Vec<_>>())
         })?;
         for it in applied.iter().filter(|_| reservation.needs_name) {
-            counters.set_name(it.budget.subject, &[it.budget.limit], || rules.name(it, exchange, call.names));
+            counters.set_name(it.budget.subject, &[it.budget.limit], || rules.name(it, exchange));
         }
+        let (prompt, each) = match claims.is_strict {
+            true => (call.prompt.bound, output),
+            false => (0, call.request.max_tokens.unwrap_or(u64::MAX).min(rules.default_max_tokens)),
+        };
+        let completion = each.saturating_mul(call.request.answers);
         Ok(BudgetAdmission::Held(BudgetHold {
             budgets: self.clone(),
             reservation,
             measures: applied.iter().map(|it| it.limit.measure).collect(),
-            prices: call.prices,
+            unmeasured: TokenCounts { prompt, completion, ..TokenCounts::default() },
             max_tokens: claims.limits_output().then_some(output),
         }))
     }
@@ -152,13 +174,13 @@ impl Claims<'_> {
             if self.is_strict { (prompt.bound, prices.highest()) } else { (prompt.estimate, *prices) };
         let input = TokenCounts { prompt, ..TokenCounts::default() };
         let tokens = TokenCounts { completion: output.saturating_mul(request.answers), ..input };
-        let claim = |&AppliedLimit { policy, limit, budget }: &AppliedLimit<'_>| {
-            let amount = limit.measure.of(tokens, &prices).max(1);
+        let claim = |&AppliedLimit { policy, limit, budget, .. }: &AppliedLimit<'_>| {
+            let amount = limit.measure.of(tokens, prices.millionths(tokens)).max(1);
             // As in Kong, the limit of a provider admits a call while anything is left, and a policy if the prompt fits.
             let needed = match (self.is_strict, policy.is_of_provider) {
                 (true, _) => amount,
                 (false, true) => 1,
-                (false, false) => limit.measure.of(input, &prices).max(1),
+                (false, false) => limit.measure.of(input, prices.millionths(input)).max(1),
             };
             BudgetClaim { budget, amount, needed }
         };
@@ -195,7 +217,7 @@ impl Claims<'_> {
     /// Refuses a call that a budget could not count.
     fn check_countable(&self) -> Result<(), Refusal> {
         let PlannedCall { request, names, prices, .. } = self.call;
-        if self.is_strict && !request.is_measurable() {
+        if self.is_strict && request.api == Api::Unknown {
             return Err(Refusal::bad_request(
                 "a strict budget applies, and the usage of this request cannot be counted",
             ));
@@ -220,13 +242,13 @@ fn add_headers(exchange: &mut Exchange<'_>, applied: &[AppliedLimit<'_>], balanc
 }
 
 impl BudgetHold {
-    /// Counts the tokens of the call, and gives the rest back. `is_complete`: whether the model ended the answer.
-    pub(crate) fn settle(self, tokens: TokenCounts, is_complete: bool) {
+    /// Counts the tokens and the cost of the call, and gives the rest back. `is_complete`: whether the model ended the answer.
+    pub(crate) fn settle(self, tokens: TokenCounts, millionths: f64, is_complete: bool) {
         let mean = &self.budgets.rules.mean_output;
         if is_complete && tokens.completion > 0 {
             let before = Some(mean.load(Ordering::Relaxed)).filter(|mean| *mean > 0).unwrap_or(tokens.completion);
             mean.store((before * (MEAN_ANSWERS - 1) + tokens.completion).div_ceil(MEAN_ANSWERS), Ordering::Relaxed);
         }
-        self.reservation.settle(|position| self.measures[position].of(tokens, &self.prices), self.budgets.now_ms());
+        self.reservation.settle(|position| self.measures[position].of(tokens, millionths), self.budgets.now_ms());
     }
 }

@@ -13,7 +13,7 @@ use tidegate_core::plugin::directory::groups::{ClaimedGroups, GroupList};
 use tidegate_core::traffic::models::TokenCounts;
 use uuid::Uuid;
 
-use crate::ai::model::options::Prices;
+use crate::ai::model::name::ModelName;
 use crate::decode::header_config::header_name;
 use crate::limiting::subject::{LimitBy, printable};
 
@@ -70,6 +70,8 @@ pub(crate) struct Condition {
     pub values: Vec<String>,
     /// Whether each value has its own counters.
     pub is_partition: bool,
+    /// For `Property::Model`, the normal form of each value.
+    models: Vec<ModelName>,
 }
 
 #[derive(PartialEq, Eq)]
@@ -109,13 +111,14 @@ impl Measure {
         }
     }
 
-    pub(crate) fn of(self, tokens: TokenCounts, prices: &Prices) -> u64 {
+    /// Returns the amount of a call with these tokens and this cost.
+    pub(crate) fn of(self, tokens: TokenCounts, millionths: f64) -> u64 {
         match self {
             Self::Total => tokens.total(),
             Self::Prompt => tokens.prompt,
             Self::Completion => tokens.completion,
             // The margin keeps a rounding error from adding a whole unit.
-            Self::Cost => (prices.millionths(tokens) - 1e-6).ceil() as u64,
+            Self::Cost => (millionths - 1e-6).ceil() as u64,
         }
     }
 
@@ -134,6 +137,13 @@ impl Policy {
             partition.extend(condition.is_partition.then_some((condition, value)));
         }
         Some(partition)
+    }
+
+    /// Whether the policy would apply to a call if that were for the right model.
+    pub(crate) fn depends_on_model(&self, exchange: &Exchange<'_>, names: CallNames<'_>) -> bool {
+        let is_model = |condition: &Condition| condition.property == Property::Model;
+        self.conditions.iter().any(is_model)
+            && self.conditions.iter().all(|it| is_model(it) || it.value(exchange, names).is_some())
     }
 
     /// Returns the values that the policy lists for the model or the provider.
@@ -170,7 +180,8 @@ impl Condition {
             ("model", _) => Property::Model,
             _ => Property::Provider,
         };
-        Ok(Self { property, values, is_partition: config.partition_by == Some(true) })
+        let models = values.iter().filter(|_| property == Property::Model).map(|it| ModelName::new(it)).collect();
+        Ok(Self { property, values, models, is_partition: config.partition_by == Some(true) })
     }
 
     /// Returns the value of a call; `None` if it has none, or none of the listed ones.
@@ -201,8 +212,16 @@ impl Condition {
             }
             Property::Path => exchange.path,
             Property::Model => {
-                let mut names = [names.model].into_iter().chain(names.aliased).map(str::as_bytes);
-                return names.find(|name| is_listed(name)).map(<[u8]>::to_vec);
+                let mut names = [names.model].into_iter().chain(names.aliased).map(ModelName::new);
+                if self.values.is_empty() {
+                    return names.next().map(ModelName::into_bytes);
+                }
+                // All spellings count under the listed one.
+                let position = names.find_map(|name| {
+                    let listed = || self.models.iter();
+                    listed().position(|it| *it == name).or_else(|| listed().position(|it| it.overlaps(&name)))
+                });
+                self.values.get(position?)?.as_bytes()
             }
             Property::Provider => names.provider.as_bytes(),
         };

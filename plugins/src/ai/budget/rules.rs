@@ -22,7 +22,8 @@ pub(crate) struct BudgetRules {
     pub consistency: Consistency,
     /// Longest wait for rights.
     pub strict_wait: Duration,
-    /// The limit of an answer under a strict budget, if the request has none.
+    /// The limit of an answer under a strict budget, if the request has none. Other budgets count it for
+    /// an answer that they cannot measure.
     pub default_max_tokens: u64,
     pub has_client_headers: bool,
     pub jitter_max_s: u64,
@@ -38,6 +39,8 @@ pub(crate) struct AppliedLimit<'r> {
     pub policy: &'r Policy,
     pub limit: &'r PolicyLimit,
     pub budget: Budget,
+    /// The names that the policy has matched.
+    pub names: CallNames<'r>,
 }
 
 impl BudgetRules {
@@ -46,12 +49,16 @@ impl BudgetRules {
     }
 
     /// Returns the limits of all policies that match a call, or else of those without conditions.
-    pub(crate) fn applied(&self, exchange: &Exchange<'_>, names: CallNames<'_>) -> SmallVec<[AppliedLimit<'_>; 2]> {
+    pub(crate) fn applied<'r>(
+        &'r self,
+        exchange: &Exchange<'_>,
+        names: CallNames<'r>,
+    ) -> SmallVec<[AppliedLimit<'r>; 2]> {
         let mut applied = SmallVec::new();
         for is_fallback in [false, true] {
             for policy in self.policies.iter().filter(|policy| policy.conditions.is_empty() == is_fallback) {
                 if let Some(partition) = policy.partition(exchange, names) {
-                    applied.extend(self.budgets(policy, &partition, exchange));
+                    applied.extend(self.budgets(policy, &partition, exchange, names));
                 }
             }
             if !applied.is_empty() {
@@ -61,11 +68,32 @@ impl BudgetRules {
         applied
     }
 
+    /// Adds the limits of the policies that list a further model of a call.
+    pub(crate) fn apply_further<'r>(
+        &'r self,
+        exchange: &Exchange<'_>,
+        names: CallNames<'r>,
+        applied: &mut SmallVec<[AppliedLimit<'r>; 2]>,
+    ) {
+        for policy in self.policies.iter().filter(|policy| !policy.listed(&Property::Model).is_empty()) {
+            let Some(partition) = policy.partition(exchange, names) else { continue };
+            let mut limits = self.budgets(policy, &partition, exchange, names);
+            limits.retain(|limit| applied.iter().all(|it| it.budget.subject != limit.budget.subject));
+            applied.extend(limits);
+        }
+    }
+
+    /// Whether a policy lists models.
+    pub(crate) fn lists_models(&self) -> bool {
+        self.policies.iter().any(|policy| !policy.listed(&Property::Model).is_empty())
+    }
+
     fn budgets<'r>(
         &'r self,
         policy: &'r Policy,
         partition: &Partition<'_>,
         exchange: &Exchange<'_>,
+        names: CallNames<'r>,
     ) -> SmallVec<[AppliedLimit<'r>; 2]> {
         let mut identifier = SmallVec::<[u8; 128]>::new();
         if policy.is_of_provider || policy.conditions.is_empty() {
@@ -79,7 +107,7 @@ impl BudgetRules {
             let subject = exchange.counters.subject(self.identifier.namespace, limit.id, &identifier);
             let budget =
                 Budget { subject, family: self.family(limit), consistency: self.consistency, limit: limit.limit };
-            AppliedLimit { policy, limit, budget }
+            AppliedLimit { policy, limit, budget, names }
         };
         policy.limits.iter().map(applied).collect()
     }
@@ -98,13 +126,8 @@ impl BudgetRules {
     }
 
     /// Returns the name under which the Admin API shows a counter.
-    pub(crate) fn name(
-        &self,
-        applied: &AppliedLimit<'_>,
-        exchange: &Exchange<'_>,
-        names: CallNames<'_>,
-    ) -> CounterName {
-        let (kinds, name) = self.identity(applied.policy, exchange, names);
+    pub(crate) fn name(&self, applied: &AppliedLimit<'_>, exchange: &Exchange<'_>) -> CounterName {
+        let (kinds, name) = self.identity(applied.policy, exchange, applied.names);
         let identifier = format!("{name} ({})", applied.unit());
         CounterName {
             limit_by: kinds.first().unwrap_or(&"service"),

@@ -26,6 +26,8 @@ pub(super) const ANSWER_BYTES_MAX: usize = 16 << 20;
 const KEPT_BYTES_MAX: usize = 1 << 20;
 /// Number of bytes that are also kept of the start of that answer, where some servers put the usage.
 const START_BYTES: usize = 4 << 10;
+/// Maximum number of members with the name of the usage that are compared in that answer.
+const USAGES_MAX: usize = 16;
 
 /// How the response to a call is read.
 pub(super) struct AnswerPlan {
@@ -121,7 +123,8 @@ impl AnswerFilter {
         self.has_ended = true;
         let tokens = record.end(if result.is_ok() { CallEnd::Complete } else { CallEnd::BrokenOff });
         let Some((translation, name)) = translation else { return };
-        let (Err(mut error), start) = (result, out.len()) else { return translation.end(tokens, out) };
+        let start = out.len();
+        let Err(mut error) = result.and_then(|()| translation.end(*format, tokens, out)) else { return };
         if record.facts.is_stream {
             let event = if *format == ClientFormat::Anthropic { "error" } else { "" };
             write_event(event, format.error(StatusCode::BAD_GATEWAY, &error), out);
@@ -219,6 +222,7 @@ impl BodyFilter for AnswerFilter {
 
     fn buffered_bytes(&self) -> usize {
         self.plan.record.buffered_bytes()
+            + self.plan.translation.as_ref().map_or(0, |(translation, _)| translation.buffered_bytes())
             + match &self.reading {
                 Reading::Frames(frames) => frames.buffered_bytes(),
                 Reading::Whole(body, _) => body.capacity(),
@@ -236,8 +240,10 @@ fn masked(secrets: &Secrets, mut text: Vec<u8>) -> Vec<u8> {
 fn summary(body: &[u8]) -> Option<AnswerSummary> {
     let found = serde_json::from_slice(body).ok().or_else(|| {
         let names = [r#""usage":"#, r#""usageMetadata":"#].into_iter().filter(|_| body.len() >= KEPT_BYTES_MAX / 2);
-        let value = &body[names.filter_map(|name| Some(memmem::rfind(body, name.as_bytes())? + name.len())).max()?..];
-        let usage = ReportedUsage::deserialize(&mut serde_json::Deserializer::from_slice(value)).ok()?;
+        let starts = names.flat_map(|name| memmem::rfind_iter(body, name).take(USAGES_MAX).map(|at| at + name.len()));
+        let read = |at: usize| ReportedUsage::deserialize(&mut serde_json::Deserializer::from_slice(&body[at..])).ok();
+        // The greatest, because an answer may repeat members that the client has named so.
+        let usage = starts.filter_map(read).max_by_key(|it| it.prompt().map(|n| n + it.completion().unwrap_or(0)))?;
         Some(AnswerSummary { usage, model: Value::Null })
     });
     found.filter(|summary| summary.usage.prompt().is_some())

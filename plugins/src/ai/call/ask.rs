@@ -15,6 +15,7 @@ use tidegate_core::plugin::{BodyFilter, BuildContext, Exchange, Resume, Step};
 use crate::ai::call::answer::{ANSWER_BYTES_MAX, AnswerFilter, AnswerPlan};
 use crate::ai::call::prepare::{Draft, PreparedCall};
 use crate::ai::call::record::{CallEnd, Caller};
+use crate::ai::chat::event::Finish;
 use crate::ai::client::error::{ClientFormat, Refusal};
 use crate::ai::client::request::{ModelRequest, ReceivedBody, RouteType};
 use crate::ai::model::target::{ModelTarget, TargetConfig};
@@ -152,11 +153,13 @@ fn read_reply(reply: Result<HttpReply, OutboundError>, plan: AnswerPlan) -> Resu
     let choice =
         serde_json::from_slice::<Value>(&answer).unwrap_or_default().pointer_mut("/choices/0").map(Value::take);
     let choice = choice.ok_or("no 'choices' in upstream AI service response")?;
-    match choice["message"]["content"].as_str() {
-        _ if choice["finish_reason"] == "content_filter" => {
-            Err(failed("the answer breached the content safety of the provider"))
-        }
-        Some(text) => Ok(text.to_owned()),
-        None => Err(failed("the answer has no text")),
+    let (message, reason) = (&choice["message"], &choice["finish_reason"]);
+    let is_refused = message["refusal"].as_str().is_some_and(|text| !text.is_empty());
+    let finish = if is_refused { Some(Finish::Filtered) } else { reason.as_str().and_then(Finish::named) };
+    match (finish, message["content"].as_str()) {
+        (Some(Finish::Filtered), _) => Err(failed("the answer breached the content safety of the provider")),
+        (_, None) => Err(failed("the answer has no text")),
+        (_, Some(text)) if finish == Some(Finish::Stop) || reason.is_null() => Ok(text.to_owned()),
+        _ => Err(failed(&format!("the model did not complete its answer: the reason is {reason}"))),
     }
 }

@@ -46,6 +46,14 @@ pub(super) fn apply_options(request: &mut ModelRequest, options: &ModelOptions) 
     }
 }
 
+/// Whether a parameter of a query makes Google respond without the usage, or in another format than JSON.
+fn hides_usage(pair: &str) -> bool {
+    form_urlencoded::parse(pair.as_bytes()).any(|(name, value)| match name.trim_start_matches('$') {
+        "alt" => value != "sse" && value != "json",
+        name => name == "fields" || name == "callback",
+    })
+}
+
 impl Composition<'_> {
     pub(super) fn is_translated(&self) -> bool {
         Dialect::of(self.request.api).is_some_and(|native| native != self.model.dialect(self.request))
@@ -107,6 +115,7 @@ impl Composition<'_> {
         let is_kept = |pair: &&str| match name_of(pair) {
             name if Some(&name) == key_name.as_ref() => self.takes_client_credentials(),
             name if name == "key" || name == "apikey" => request.is_preserved && !auth.hides_client_credentials(),
+            _ if self.is_budgeted && model.provider == Provider::Gemini && hides_usage(pair) => false,
             name => request.is_preserved || (name == "alt" && request.api == Api::Gemini),
         };
         let received = str::from_utf8(exchange.query()).ok().filter(|_| self.is_proxied).unwrap_or_default();

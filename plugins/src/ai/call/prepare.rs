@@ -19,9 +19,11 @@ use crate::ai::client::answer::{AnswerHead, Translation};
 use crate::ai::client::error::{ClientFormat, Refusal};
 use crate::ai::client::prompt::PromptSize;
 use crate::ai::client::request::{Api, ModelRequest};
-use crate::ai::client::{anthropic, openai};
+use crate::ai::client::{anthropic, billing, openai};
 use crate::ai::model::auth::CloudCredential;
-use crate::ai::model::endpoint::Model;
+use crate::ai::model::endpoint::{Model, is_reasoning};
+use crate::ai::model::name;
+use crate::ai::model::options::{Prices, Provider};
 use crate::ai::model::target::ModelTarget;
 
 /// Maximum length of the name of a model in bytes; an ARN of Bedrock fits.
@@ -126,15 +128,37 @@ impl Draft {
             model: alias.or(self.request.model.as_deref()).unwrap_or(&self.name),
             aliased: alias.map(|_| &*self.name),
         };
-        let call =
-            PlannedCall { request: &self.request, names, prompt: self.prompt, prices: self.model.options.prices };
+        let further = if budgets.rules.lists_models() { self.further_models()? } else { Vec::new() };
+        let call = PlannedCall {
+            request: &self.request,
+            names,
+            further: &further,
+            prompt: self.prompt,
+            prices: self.prices(),
+        };
         budgets.admit(exchange, &call, may_wait)
+    }
+
+    /// Returns the models that the body names besides its `model`, and those that the provider's path selects.
+    fn further_models(&self) -> Result<Vec<String>, String> {
+        let (Self { request, model, .. }, mut models) = (self, billing::further_models(&self.request.body)?);
+        let path = if request.is_preserved { Some(request.path.as_str()) } else { model.fixed_path() };
+        let deployment = model.options.azure_deployment_id.as_deref().filter(|_| model.provider == Provider::Azure);
+        models.extend(path.and_then(name::in_path).or(deployment).map(str::to_owned));
+        Ok(models)
+    }
+
+    /// Returns the prices of the target. Under `preserve`, a client can name the model of another target.
+    fn prices(&self) -> Prices {
+        let is_other = self.request.is_preserved && self.model.name.as_deref() != Some(&*self.name);
+        is_other.then(|| self.target.prices_of(&self.name)).flatten().unwrap_or(self.model.options.prices)
     }
 
     fn compose(mut self, hold: Option<BudgetHold>, exchange: &mut Exchange<'_>) -> Result<PreparedCall, Refusal> {
         if let Some(tokens) = hold.as_ref().and_then(|hold| hold.max_tokens) {
             self.request.set_max_tokens(tokens);
         }
+        let prices = self.prices();
         let Self { caller, target, model, name, request, format, is_proxied, .. } = self;
         let composition = Composition {
             request: &request,
@@ -160,6 +184,11 @@ impl Draft {
         });
         let output_max = request.max_tokens.unwrap_or(u64::MAX).saturating_mul(request.answers);
         let (dialect, logging) = (model.dialect(&request), target.logging);
+        let has_unseen_work = hold.is_some() && (is_reasoning(&name) || billing::has_unseen_work(&request.body));
+        let has_only_input = match request.api {
+            Api::Unknown => billing::has_only_input(&request.path),
+            api => !api.has_output(),
+        };
         let facts = CallFacts {
             caller,
             logging,
@@ -167,8 +196,10 @@ impl Draft {
             name,
             is_stream: request.is_stream,
             prompt: self.prompt,
-            calibration: Arc::clone(&target.calibration),
-            output_max: if matches!(request.api, Api::Embeddings | Api::Free) { 0 } else { output_max },
+            target,
+            prices,
+            has_unseen_work,
+            output_max: if has_only_input { 0 } else { output_max },
             payload: request.text.filter(|_| logging.log_payloads && exchange.is_logged),
         };
         let record = Rc::new(CallRecord::new(facts, hold));

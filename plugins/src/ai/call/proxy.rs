@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HOST, RETRY_AFTER};
+use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HOST, RETRY_AFTER, UPGRADE};
 use http::{HeaderName, HeaderValue, Method, StatusCode};
 use serde::Deserialize;
 use smallvec::SmallVec;
@@ -23,7 +23,7 @@ use crate::ai::call::balancer::Balancer;
 use crate::ai::call::prepare::{Draft, PreparedCall};
 use crate::ai::call::record::{CallEnd, Caller};
 use crate::ai::chat::event::ModelError;
-use crate::ai::client::body::BodyLimit;
+use crate::ai::client::body::{BodyLimit, is_plain};
 use crate::ai::client::error::{ClientFormat, JSON, Refusal};
 use crate::ai::client::request::{Api, ModelRequest, ReceivedBody, RouteType};
 use crate::ai::model::auth::CLIENT_CREDENTIALS;
@@ -31,6 +31,10 @@ use crate::ai::model::options::{Provider, null_as_default};
 use crate::ai::model::target::{ModelTarget, TargetConfig};
 
 static MODEL_HEADER: StaticHeaderName = header_name!("x-kong-llm-model");
+/// The headers with which a `GET` can generate tokens.
+static NO_READ: [HeaderName; 2] = [UPGRADE, HeaderName::from_static("x-http-method-override")];
+/// Selects the members of Google's responses, and so can leave out the usage.
+static FIELD_MASK: HeaderName = HeaderName::from_static("x-goog-fieldmask");
 
 /// The members that the configs of both plugins have.
 #[derive(Deserialize)]
@@ -81,8 +85,15 @@ pub(crate) struct ReadAnswer(pub Bytes);
 /// Builds an instance for these targets.
 pub(crate) fn build(build: &BuildContext<'_>, targets: Vec<TargetConfig>, balancer: Option<Balancer>) -> BuildResult {
     let options = ProxyOptions::deserialize(build.config).map_err(|error| error.to_string())?;
-    let targets = targets.into_iter().map(|config| ModelTarget::new(config, build.tools).map(Arc::new));
-    let (caller, targets) = (Caller { id: build.id, log_name: "ai.proxy" }, targets.collect::<Result<_, _>>()?);
+    let targets = targets.into_iter().map(|config| ModelTarget::new(config, build.tools));
+    let targets = targets.collect::<Result<Vec<_>, _>>()?;
+    let price_list: Arc<[_]> = targets.iter().filter_map(ModelTarget::listed_prices).collect();
+    let with_prices = |mut target: ModelTarget| {
+        target.price_list = Arc::clone(&price_list);
+        Arc::new(target)
+    };
+    let (caller, targets) =
+        (Caller { id: build.id, log_name: "ai.proxy" }, targets.into_iter().map(with_prices).collect());
     Ok(Box::new(ProxyPlugin(Arc::new(ModelProxy { caller, options, targets, balancer }))))
 }
 
@@ -106,8 +117,11 @@ impl Plugin for ProxyPlugin {
         let is_read = matches!(*exchange.method(), Method::GET | Method::HEAD | Method::OPTIONS | Method::DELETE);
         let edited_path = exchange.request_edits.path.clone();
         let path = edited_path.as_deref().unwrap_or(exchange.path);
-        let is_read = is_read && text.as_ref().is_some_and(Bytes::is_empty);
-        let received = ReceivedBody::new(text, &String::from_utf8_lossy(path), is_read);
+        let is_read = is_read
+            && text.as_ref().is_some_and(Bytes::is_empty)
+            && NO_READ.iter().all(|name| exchange.header_values(name).next().is_none());
+        let mut received = ReceivedBody::new(text, &String::from_utf8_lossy(path), is_read);
+        received.object.take_if(|_| !is_plain(exchange));
         match proxy.candidates(received.model.as_deref(), exchange) {
             Ok(untried) => {
                 Tries { proxy, received, edited_path, format, untried, sent: 0, refusal: None }.next(exchange)
@@ -285,6 +299,7 @@ impl Tries {
         // With the edits, because `openid-connect` puts the token of the user into `Authorization`.
         let is_sent = |name: &&HeaderName| exchange.header_values(name).next().is_some();
         let hidden = CLIENT_CREDENTIALS.iter().filter(|name| auth.hides_client_credentials() && is_sent(name));
+        let hidden = hidden.chain(Some(&FIELD_MASK).filter(|name| plan.record.is_budgeted() && is_sent(name)));
         let own = call.headers.iter().filter(|(name, _)| ![HOST, CONTENT_LENGTH].contains(name));
         let headers =
             hidden.map(|name| (name.clone(), None)).chain(own.map(|(name, value)| (name.clone(), Some(value.clone()))));

@@ -16,6 +16,8 @@ pub(crate) enum AnswerEvent<'a> {
     },
     Text(&'a str),
     Reasoning(&'a str),
+    /// Text with which the model declines to answer.
+    Refusal(&'a str),
     /// Begins a tool call. `slot` is the provider's number for it, and `id` may be empty.
     Call {
         slot: u64,
@@ -31,7 +33,9 @@ pub(crate) enum AnswerEvent<'a> {
     /// A member that only this provider has, which a whole answer keeps.
     Extra(&'static str, &'a Value),
     Finish(Finish),
-    /// Running totals. They are final if they follow `Finish`.
+    /// The answer is not usable, for this reason. Unlike after `Error`, the usage may still follow.
+    Failure(String),
+    /// Running totals. They are final if they follow `Finish` or `Failure`.
     Usage(ReportedUsage),
     Error(ModelError),
     /// Nothing follows.
@@ -59,10 +63,14 @@ pub(crate) struct ModelError {
 }
 
 impl Finish {
-    /// Reads the reason of any provider. One that is unknown counts as `Stop`.
-    pub(crate) fn named(reason: &str) -> Self {
-        match reason.to_ascii_lowercase().as_str() {
+    /// Reads the reason of any provider, as their libraries list them. Returns `None` for a reason that stands for a
+    /// failure, such as `error` or `malformed_function_call`, and for an unknown one.
+    pub(crate) fn named(reason: &str) -> Option<Self> {
+        Some(match reason.to_ascii_lowercase().as_str() {
+            "stop" | "end_turn" | "stop_sequence" | "complete" | "eos" | "eos_token" => Self::Stop,
             "length" | "max_tokens" | "model_length" | "model_context_window_exceeded" => Self::Length,
+            // The answer is incomplete, and a further request can continue it.
+            "pause_turn" | "compaction" | "continuation" => Self::Length,
             "tool_calls" | "tool_call" | "tool_use" | "function_call" => Self::ToolCalls,
             "content_filter"
             | "content_filtered"
@@ -71,12 +79,18 @@ impl Finish {
             | "error_toxic"
             | "safety"
             | "recitation"
+            | "language"
             | "blocklist"
             | "prohibited_content"
             | "spii"
-            | "image_safety" => Self::Filtered,
-            _ => Self::Stop,
-        }
+            | "escalation"
+            | "model_armor"
+            | "pup_limited_disabled"
+            | "image_safety"
+            | "image_recitation"
+            | "image_prohibited_content" => Self::Filtered,
+            _ => return None,
+        })
     }
 }
 
@@ -100,9 +114,22 @@ pub(crate) fn emit_text(text: &Value, emit: Emit<'_>) {
     text.as_str().into_iter().for_each(|text| emit(AnswerEvent::Text(text)));
 }
 
-/// Emits `Finish` if the value is a string.
+/// Returns the first string that is not empty. Some servers send one text under several names.
+pub(crate) fn first_text<const N: usize>(alternatives: [&Value; N]) -> Option<&str> {
+    alternatives.into_iter().filter_map(Value::as_str).find(|text| !text.is_empty())
+}
+
+/// Emits `Finish` or `Failure`, unless the value is null or empty, as it is before the last piece of a stream.
 pub(crate) fn emit_finish(reason: &Value, emit: Emit<'_>) {
-    reason.as_str().into_iter().for_each(|reason| emit(AnswerEvent::Finish(Finish::named(reason))));
+    if !reason.is_null() && reason != "" {
+        let failure = || AnswerEvent::Failure(format!("the model did not complete its answer: the reason is {reason}"));
+        emit(reason.as_str().and_then(Finish::named).map_or_else(failure, AnswerEvent::Finish));
+    }
+}
+
+/// As `emit_finish`, for the document that marks the end of an answer in an API whose reasons are optional.
+pub(crate) fn emit_marked_end(reason: &Value, emit: Emit<'_>) {
+    if reason.is_null() || reason == "" { emit(AnswerEvent::Finish(Finish::Stop)) } else { emit_finish(reason, emit) }
 }
 
 /// Emits `Usage` if the value is an object with counts.
@@ -118,9 +145,8 @@ pub(crate) fn emit_call(slot: u64, [id, name, arguments]: [&Value; 3], signature
     match arguments {
         Value::String(text) => emit(AnswerEvent::Arguments { slot, text: text.into() }),
         // Streams announce a call with an empty object, which the pieces replace.
-        Value::Object(members) if !members.is_empty() => {
-            emit(AnswerEvent::Arguments { slot, text: arguments.to_string().into() });
-        }
-        _ => {}
+        Value::Object(members) if members.is_empty() => {}
+        Value::Null => {}
+        _ => emit(AnswerEvent::Arguments { slot, text: arguments.to_string().into() }),
     }
 }

@@ -4,8 +4,10 @@ use serde::Deserialize;
 use serde_json::Value;
 use tidegate_core::traffic::models::TokenCounts;
 
+use crate::ai::chat::items;
+
 /// The counts that a provider has reported so far.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(from = "UsageObject")]
 pub(crate) struct ReportedUsage {
     /// The whole input.
@@ -17,6 +19,17 @@ pub(crate) struct ReportedUsage {
     cache_read: Option<u64>,
     cache_written: Option<u64>,
     reasoning: Option<u64>,
+    iterations: Vec<Iteration>,
+}
+
+/// One run of a model within a call to Anthropic.
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+struct Iteration {
+    #[serde(rename = "type")]
+    kind: Option<String>,
+    model: Option<String>,
+    #[serde(flatten)]
+    usage: ReportedUsage,
 }
 
 /// The members of the usage objects of all providers. Some send whole numbers as `7.0`.
@@ -38,8 +51,13 @@ struct UsageObject {
     cache_creation_input_tokens: Option<f64>,
     #[serde(rename = "thoughtsTokenCount")]
     thoughts: Option<f64>,
-    #[serde(rename = "toolUsePromptTokenCount")]
+    /// Input that tools of the provider have added.
+    #[serde(rename = "toolUsePromptTokenCount", alias = "citation_tokens")]
     tool_prompt: Option<f64>,
+    reasoning_tokens: Option<f64>,
+    /// A `Value`, so that an unexpected form does not hide the other counts.
+    #[serde(default)]
+    iterations: Value,
     prompt_tokens_details: Option<UsageDetails>,
     input_tokens_details: Option<UsageDetails>,
     completion_tokens_details: Option<UsageDetails>,
@@ -69,7 +87,8 @@ impl From<UsageObject> for ReportedUsage {
             total: whole(usage.total_tokens),
             cache_read: whole(input.cached_tokens.or(usage.cache_read_input_tokens)),
             cache_written: whole(input.cache_write_tokens.or(usage.cache_creation_input_tokens)),
-            reasoning: whole(output.reasoning_tokens.or(usage.thoughts)),
+            reasoning: whole(output.reasoning_tokens.or(usage.reasoning_tokens).or(usage.thoughts)),
+            iterations: items(&usage.iterations).iter().filter_map(|it| Iteration::deserialize(it).ok()).collect(),
         }
     }
 }
@@ -90,17 +109,39 @@ impl ReportedUsage {
             cache_read: later.cache_read.or(self.cache_read),
             cache_written: later.cache_written.or(self.cache_written),
             reasoning: later.reasoning.or(self.reasoning),
+            iterations: (if later.iterations.is_empty() { &self.iterations } else { &later.iterations }).clone(),
         };
     }
 
     pub(crate) fn prompt(&self) -> Option<u64> {
         let cache = self.cache_read.unwrap_or(0) + self.cache_written.unwrap_or(0);
-        self.prompt.or(self.uncached.map(|uncached| uncached + cache))
+        // A count that is smaller than the cache does not include it.
+        let whole = self.prompt.map(|prompt| if prompt < cache { prompt + cache } else { prompt });
+        let rest = self.total.map(|total| total.saturating_sub(self.completion.unwrap_or(0)));
+        whole.or(self.uncached.map(|uncached| uncached + cache)).or(rest)
     }
 
-    /// Returns the output. Some servers count reasoning only in the total.
+    /// Returns the output. Some servers count reasoning only in the total, or only beside the other output.
     pub(crate) fn completion(&self) -> Option<u64> {
-        self.completion.max(self.total.zip(self.prompt()).map(|(total, prompt)| total.saturating_sub(prompt)))
+        let reasoning = self.reasoning.unwrap_or(0);
+        let whole = self.completion.map(|shown| if shown < reasoning { shown + reasoning } else { shown });
+        whole.max(self.total.zip(self.prompt()).map(|(total, prompt)| total.saturating_sub(prompt)))
+    }
+
+    /// Returns the counts so far, with 0 for those that are missing.
+    pub(crate) fn counts(&self) -> TokenCounts {
+        self.with(self.prompt().unwrap_or(0), self.completion().unwrap_or(0))
+    }
+
+    /// Returns all that the provider bills, in parts, each with its model if that is named. `top`: the top-level counts.
+    ///
+    /// The top-level counts leave out compactions, advisors, and the attempts before a fallback to another model. They
+    /// repeat the other iterations, so only what exceeds those is added.
+    pub(crate) fn billed(&self, top: TokenCounts) -> impl Iterator<Item = (Option<&str>, TokenCounts)> {
+        let is_repeated = |it: &&Iteration| matches!(it.kind.as_deref(), None | Some("message" | "fallback_message"));
+        let repeated = self.iterations.iter().filter(is_repeated);
+        let rest = repeated.fold(top, |rest, it| combine(rest, it.usage.counts(), u64::saturating_sub));
+        self.iterations.iter().map(|it| (it.model.as_deref(), it.usage.counts())).chain([(None, rest)])
     }
 
     /// Returns the reported details with these two counts.
@@ -108,6 +149,17 @@ impl ReportedUsage {
         let [cached, cache_written, reasoning] =
             [self.cache_read, self.cache_written, self.reasoning].map(Option::unwrap_or_default);
         TokenCounts { prompt, completion, cached, cache_written, reasoning }
+    }
+}
+
+/// Applies an operation to each pair of counts.
+pub(crate) fn combine(a: TokenCounts, b: TokenCounts, operation: fn(u64, u64) -> u64) -> TokenCounts {
+    TokenCounts {
+        prompt: operation(a.prompt, b.prompt),
+        completion: operation(a.completion, b.completion),
+        cached: operation(a.cached, b.cached),
+        cache_written: operation(a.cache_written, b.cache_written),
+        reasoning: operation(a.reasoning, b.reasoning),
     }
 }
 
@@ -160,6 +212,9 @@ mod tests {
             json!({"promptTokenCount": 37, "candidatesTokenCount": 1, "totalTokenCount": 38}),
             json!({"promptTokenCount": 35, "toolUsePromptTokenCount": 2, "cachedContentTokenCount": 30,
                 "candidatesTokenCount": 5, "thoughtsTokenCount": 7, "totalTokenCount": 49}),
+        ]);
+        check(&[
+            json!({"prompt_tokens": 7, "cache_read_input_tokens": 30, "completion_tokens": 2, "reasoning_tokens": 10}),
         ]);
         check(&[json!({"inputTokens": 7.0, "cacheReadInputTokens": 30, "outputTokens": 12, "totalTokens": 49})]);
     }

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use tidegate_core::traffic::models::TokenCounts;
 
 use crate::ai::chat::event::Finish;
-use crate::ai::chat::{Chat, Message, Part, Role, Tool, ToolChoice, items, only_text, required};
+use crate::ai::chat::{Chat, Message, Part, Role, Tool, ToolChoice, call_arguments, items, only_text, required};
 use crate::ai::client::answer::{AnswerHead, AnswerWriter, Piece, WholeAnswer};
 use crate::ai::wire::frames::write_event;
 
@@ -22,7 +22,8 @@ pub(crate) fn read(source: &Value) -> Result<Chat<'_>, String> {
             Some("any") => Some(ToolChoice::Required),
             Some("none") => Some(ToolChoice::None),
             Some("tool") => Some(ToolChoice::Named(required(choice, "name")?)),
-            Some(_) => Some(ToolChoice::Auto),
+            Some("auto") => Some(ToolChoice::Auto),
+            Some(other) => return Err(format!("a 'tool_choice' of the type '{other}' is not supported")),
         },
         is_serial: choice["disable_parallel_tool_use"] == true,
         max_tokens: None,
@@ -68,7 +69,7 @@ fn parts(content: &Value) -> Result<Vec<Part<'_>>, String> {
             ("document", Some("text")) => found.extend(Part::text(required(source, "data")?, &Value::Null)),
             ("tool_use", _) => {
                 let (id, name) = (required(block, "id")?, required(block, "name")?);
-                found.push(Part::Call { id, name, arguments: block["input"].clone(), signature: None });
+                found.push(Part::Call { id, name, arguments: call_arguments(id, &block["input"])?, signature: None });
             }
             ("tool_result", _) => {
                 let (texts, others): (Vec<_>, Vec<_>) =
@@ -91,13 +92,14 @@ pub(crate) fn writer(is_stream: bool) -> Box<dyn AnswerWriter> {
     if is_stream { Box::<EventWriter>::default() } else { Box::new(WholeAnswer::new(whole)) }
 }
 
-fn whole(answer: &WholeAnswer, head: &AnswerHead, finish: Finish, tokens: TokenCounts) -> Value {
+fn whole(answer: &WholeAnswer, head: &AnswerHead, finish: Option<Finish>, tokens: TokenCounts) -> Value {
     let text = (!answer.text.is_empty()).then(|| json!({"type": "text", "text": answer.text}));
     let calls = answer.calls.iter().map(|(call, arguments)| {
-        let input: Value = serde_json::from_str(arguments).unwrap_or_else(|_| json!({}));
+        // `Translation` has checked that this is an object.
+        let input = serde_json::from_str::<Value>(arguments).ok();
         json!({"type": "tool_use", "id": call.id, "name": call.name, "input": input})
     });
-    document(head, text.into_iter().chain(calls).collect(), Some(finish), tokens)
+    document(head, text.into_iter().chain(calls).collect(), finish, tokens)
 }
 
 fn document(head: &AnswerHead, content: Vec<Value>, finish: Option<Finish>, tokens: TokenCounts) -> Value {
@@ -131,6 +133,8 @@ struct EventWriter {
     blocks: usize,
     /// The index of each tool call's block.
     calls: Vec<usize>,
+    /// The indexes of the blocks that end only with the answer. Clients may run a tool when its block ends.
+    suspended: Vec<usize>,
 }
 
 impl AnswerWriter for EventWriter {
@@ -156,9 +160,11 @@ impl AnswerWriter for EventWriter {
                 let delta = json!({"type": "input_json_delta", "partial_json": text});
                 event("content_block_delta", json!({"index": self.calls.get(position), "delta": delta}), out);
             }
+            Piece::Suspension => self.suspended.extend(self.calls.last()),
             Piece::End(finish, tokens) => {
                 self.end_block(out);
-                let delta = json!({"stop_reason": reason(finish), "stop_sequence": null});
+                self.suspended.iter().for_each(|index| event("content_block_stop", json!({"index": index}), out));
+                let delta = json!({"stop_reason": finish.map(reason), "stop_sequence": null});
                 event("message_delta", json!({"delta": delta, "usage": usage(tokens)}), out);
                 event("message_stop", json!({}), out);
             }
@@ -174,7 +180,7 @@ impl EventWriter {
     }
 
     fn end_block(&self, out: &mut Vec<u8>) {
-        if let Some(index) = self.blocks.checked_sub(1) {
+        if let Some(index) = self.blocks.checked_sub(1).filter(|index| self.suspended.last() != Some(index)) {
             event("content_block_stop", json!({"index": index}), out);
         }
     }

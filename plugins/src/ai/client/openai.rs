@@ -4,7 +4,9 @@ use serde_json::{Value, json};
 use tidegate_core::traffic::models::TokenCounts;
 
 use crate::ai::chat::event::Finish;
-use crate::ai::chat::{Chat, Message, Part, Role, Tool, ToolChoice, items, list_or_null, only_text, present, required};
+use crate::ai::chat::{
+    Chat, Message, Part, Role, Tool, ToolChoice, call_arguments, items, list_or_null, only_text, present, required,
+};
 use crate::ai::client::answer::{AnswerHead, AnswerWriter, Piece, ToolCall, WholeAnswer};
 use crate::ai::wire::frames::write_event;
 
@@ -71,9 +73,7 @@ fn message(message: &Value) -> Result<Message<'_>, String> {
     };
     for call in items(&message["tool_calls"]) {
         let (id, name) = (required(call, "id")?, required(&call["function"], "name")?);
-        let text = call["function"]["arguments"].as_str().filter(|text| !text.trim().is_empty()).unwrap_or("{}");
-        let arguments =
-            serde_json::from_str(text).map_err(|_| format!("the arguments of the call '{id}' are no JSON"))?;
+        let arguments = call_arguments(id, &call["function"]["arguments"])?;
         let signature = call["extra_content"]["google"]["thought_signature"].as_str();
         parts.push(Part::Call { id, name, arguments, signature });
     }
@@ -107,19 +107,19 @@ pub(crate) fn writer(is_completion: bool, is_stream: bool, has_usage: bool) -> B
     }
 }
 
-fn chat(answer: &WholeAnswer, head: &AnswerHead, finish: Finish, tokens: TokenCounts) -> Value {
+fn chat(answer: &WholeAnswer, head: &AnswerHead, finish: Option<Finish>, tokens: TokenCounts) -> Value {
     let mut message = present(json!({
         "role": "assistant",
         "reasoning_content": Some(&answer.reasoning).filter(|text| !text.is_empty()),
         "tool_calls": list_or_null(answer.calls.iter().map(|(call, arguments)| tool_call(call, arguments))),
     }));
     message["content"] = json!(Some(&answer.text).filter(|text| !text.is_empty() || answer.calls.is_empty()));
-    let choice = json!({"index": 0, "message": message, "finish_reason": reason(finish)});
+    let choice = json!({"index": 0, "message": message, "finish_reason": finish.map(reason)});
     document(head, "chat.completion", Some(choice), Some(tokens))
 }
 
-fn completion(answer: &WholeAnswer, head: &AnswerHead, finish: Finish, tokens: TokenCounts) -> Value {
-    let choice = json!({"index": 0, "text": answer.text, "finish_reason": reason(finish)});
+fn completion(answer: &WholeAnswer, head: &AnswerHead, finish: Option<Finish>, tokens: TokenCounts) -> Value {
+    let choice = json!({"index": 0, "text": answer.text, "finish_reason": finish.map(reason)});
     document(head, "text_completion", Some(choice), Some(tokens))
 }
 
@@ -169,7 +169,7 @@ impl AnswerWriter for ChunkWriter {
         let object = if self.is_completion { "text_completion" } else { "chat.completion.chunk" };
         let (delta, end) = match piece {
             Piece::Text(text) => (json!({"content": text}), None),
-            Piece::End(finish, tokens) => (json!({}), Some((reason(finish), tokens))),
+            Piece::End(finish, tokens) => (json!({}), Some((finish.map(reason), tokens))),
             _ if self.is_completion => return,
             Piece::Start(_) => (json!({"role": "assistant", "content": ""}), None),
             Piece::Reasoning(text) => (json!({"reasoning_content": text}), None),
@@ -182,9 +182,9 @@ impl AnswerWriter for ChunkWriter {
                 (json!({"tool_calls": [{"index": position, "function": {"arguments": text}}]}), None)
             }
             Piece::NoArguments { position } => return self.write(head, Piece::Arguments { position, text: "{}" }, out),
-            Piece::Extra(..) => return,
+            Piece::Extra(..) | Piece::Suspension => return,
         };
-        let finish = end.map(|(reason, _)| reason);
+        let finish = end.and_then(|(reason, _)| reason);
         let choice = match self.is_completion {
             true => json!({"index": 0, "text": delta["content"].as_str().unwrap_or_default(), "finish_reason": finish}),
             false => json!({"index": 0, "delta": delta, "finish_reason": finish}),

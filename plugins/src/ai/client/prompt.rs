@@ -12,6 +12,64 @@ use crate::ai::wire::raw_object::{RawObject, elements};
 const CONVERSATIONS: [&str; 3] = ["messages", "contents", "input"];
 /// The members of a body that contain a system prompt.
 const INSTRUCTIONS: [&str; 4] = ["system", "instructions", "systemInstruction", "system_instruction"];
+/// The members that contain the prompt in APIs which a guard does not read. Beside one of them, a conversation could be
+/// a decoy.
+const OTHER_PROMPTS: [&str; 6] = ["message", "chat_history", "inputs", "instances", "requests", "batch"];
+/// The members of a body with further text of the user.
+const USER_ASIDES: [&str; 13] = [
+    "suffix",
+    "input_prefix",
+    "input_suffix",
+    "input_extra",
+    "documents",
+    "query",
+    "texts",
+    "prediction",
+    "prefill",
+    "promptVariables",
+    "additionalModelRequestFields",
+    "chat_template",
+    "chat_template_kwargs",
+];
+/// The members of a body with further text of the application, which counts as a system prompt does.
+const SYSTEM_ASIDES: [&str; 12] = [
+    "tools",
+    "functions",
+    "toolConfig",
+    "response_format",
+    "text",
+    "output_config",
+    "outputConfig",
+    "generationConfig",
+    "generation_config",
+    "context_management",
+    "compaction",
+    "preamble",
+];
+/// The members of a message or a part, besides its text, that a model reads.
+const PART_ASIDES: [&str; 21] = [
+    "name",
+    "title",
+    "context",
+    "citations",
+    "tool_calls",
+    "function_call",
+    "functionCall",
+    "toolUse",
+    "arguments",
+    "input",
+    "json",
+    "thinking",
+    "reasoning",
+    "reasoning_content",
+    "reasoningContent",
+    "citationsContent",
+    "summary",
+    "executableCode",
+    "executable_code",
+    "codeExecutionResult",
+    "code_execution_result",
+];
 /// The members of a body that a model does not read, besides all numbers and booleans.
 const NOT_READ: [&str; 5] = ["model", "stream_options", "user", "metadata", "inferenceConfig"];
 /// The members of a part that contain an image, a sound or a file.
@@ -34,9 +92,12 @@ pub(crate) struct PromptSize {
 }
 
 /// The text of one message.
+#[derive(Default)]
 pub(crate) struct PromptText {
     pub is_from_user: bool,
     pub parts: Vec<String>,
+    /// Other strings that the model reads, such as the title of a document or the arguments of a tool call.
+    pub asides: Vec<String>,
 }
 
 impl PromptSize {
@@ -82,45 +143,70 @@ fn visit_media(list: &Bytes, levels: u8, visit: &mut dyn FnMut(&[u8])) {
     }
 }
 
-/// Returns the texts of a request in their order; `None` if it has no prompt, or one that cannot be read.
+/// Returns the texts of a request in their order; `None` if it has no prompt, several, or one that cannot be read.
 pub(crate) fn texts(body: &RawObject) -> Option<Vec<PromptText>> {
     let mut texts = Vec::new();
     for instruction in INSTRUCTIONS.iter().filter_map(|name| body.raw(name)) {
         add_message(instruction, false, &mut texts)?;
     }
-    let mut prompts = CONVERSATIONS.iter().chain(&["prompt"]).filter_map(|name| body.raw(name)).peekable();
-    prompts.peek()?;
-    for prompt in prompts {
-        let messages = elements(prompt).unwrap_or_else(|| vec![prompt.clone()]);
-        // Each string of a list is a prompt of its own, so none of them is history.
-        if messages.iter().all(|message| message.starts_with(b"\"")) {
-            add_message(prompt, true, &mut texts)?;
-            continue;
-        }
+    // Beside the `input` of a response, `prompt` has the variables of a stored prompt.
+    let stored = body.raw("prompt").filter(|prompt| prompt.starts_with(b"{") && body.has("input"));
+    let names = CONVERSATIONS.into_iter().chain(stored.is_none().then_some("prompt"));
+    let mut prompts = names.filter_map(|name| body.raw(name)).filter(|prompt| &prompt[..] != b"[]");
+    let prompt = prompts.next().or(stored)?;
+    if prompts.next().is_some() || OTHER_PROMPTS.iter().any(|name| body.has(name)) {
+        return None;
+    }
+    let messages = elements(prompt).unwrap_or_else(|| vec![prompt.clone()]);
+    // Each string of a list is a prompt of its own, so none of them is history.
+    if messages.iter().all(|message| message.starts_with(b"\"")) {
+        add_message(prompt, true, &mut texts)?;
+    } else {
         for message in messages {
-            let role = RawObject::parse(&message)?.read::<String>("role", "a string").ok()?;
+            let object = RawObject::parse(&message)?;
+            let role = object.read::<String>("role", "a string").ok()?;
+            // A server that minds the case of names finds no role in `Role`, and may take the message for the user's.
+            let role = role.filter(|_| object.members().any(|(name, _)| name == b"role"));
             let others = ["system", "developer", "assistant", "model", "tool", "function"];
             add_message(&message, role.is_none_or(|role| !others.contains(&role.as_str())), &mut texts)?;
         }
+    }
+    for (is_from_user, names) in [(false, &SYSTEM_ASIDES[..]), (true, &USER_ASIDES[..])] {
+        let mut text = PromptText { is_from_user, ..PromptText::default() };
+        let mut values = names.iter().filter_map(|name| body.raw(name)).chain(stored.filter(|_| is_from_user));
+        values.try_for_each(|value| add_strings(value, &mut text.asides))?;
+        texts.push(text);
     }
     Some(texts)
 }
 
 /// Adds the texts of a message. The results of tools in it are not from the user.
 fn add_message(message: &Bytes, is_from_user: bool, texts: &mut Vec<PromptText>) -> Option<()> {
-    let mut parts = [Vec::new(), Vec::new()];
-    collect(message, (false, 8), &mut parts)?;
-    let [own, of_tools] = parts;
-    let found = [(false, of_tools), (is_from_user, own)].into_iter().filter(|(_, parts)| !parts.is_empty());
-    texts.extend(found.map(|(is_from_user, parts)| PromptText { is_from_user, parts }));
+    let mut found = [PromptText { is_from_user, ..PromptText::default() }, PromptText::default()];
+    collect(message, (false, 8), &mut found)?;
+    texts.extend(found.into_iter().rev().filter(|text| !text.parts.is_empty() || !text.asides.is_empty()));
     Some(())
 }
 
-/// Adds the strings in a message, a part or a list of parts to `texts`: to the second list if they come from a tool.
-fn collect(value: &Bytes, (is_from_tool, levels): (bool, u8), texts: &mut [Vec<String>; 2]) -> Option<()> {
+/// Adds all strings in a JSON text, at any depth and with the names of members. `None` if one has an invalid escape.
+fn add_strings(mut json: &[u8], strings: &mut Vec<String>) -> Option<()> {
+    while let Some(start) = memchr::memchr(b'"', json) {
+        let mut reader = serde_json::Deserializer::from_slice(&json[start..]).into_iter::<String>();
+        let string = reader.next()?.ok()?;
+        json = &json[start + reader.byte_offset()..];
+        // The arguments of a tool call are JSON in a string, which servers decode.
+        let decoded =
+            string.starts_with('{').then(|| serde_json::from_str::<serde_json::Value>(&string).ok()).flatten();
+        strings.extend(decoded.map(|value| value.to_string()).into_iter().chain([string]));
+    }
+    Some(())
+}
+
+/// Adds the strings in a message, a part or a list of parts to `texts`: to the second one if they come from a tool.
+fn collect(value: &Bytes, (is_from_tool, levels): (bool, u8), texts: &mut [PromptText; 2]) -> Option<()> {
     let levels = levels.checked_sub(1)?;
     match value.first()? {
-        b'"' => texts[usize::from(is_from_tool)].push(serde_json::from_slice(value).ok()?),
+        b'"' => texts[usize::from(is_from_tool)].parts.push(serde_json::from_slice(value).ok()?),
         b'[' => elements(value)?.iter().try_for_each(|part| collect(part, (is_from_tool, levels), texts))?,
         b'{' => {
             let part = RawObject::parse(value)?;
@@ -128,12 +214,19 @@ fn collect(value: &Bytes, (is_from_tool, levels): (bool, u8), texts: &mut [Vec<S
             let is_from_tool =
                 is_from_tool || (kind == "tool_result" || kind == "function_call_output") && !part.has("role");
             // The `source` of Anthropic's documents can be plain text in `data`.
-            let names = ["content", "parts", "text", "refusal", "output", "source", "guardContent"].into_iter();
+            let names =
+                ["content", "parts", "text", "refusal", "output", "source", "guardContent", "document", "searchResult"]
+                    .into_iter();
             let mut members = names.chain((kind == "text").then_some("data")).filter_map(|name| part.raw(name));
             members.try_for_each(|member| collect(member, (is_from_tool, levels), texts))?;
             let variables = part.object("variables").unwrap_or_default();
             variables.members().try_for_each(|(_, value)| collect(value, (is_from_tool, levels), texts))?;
             part.raw("toolResult").into_iter().try_for_each(|result| collect(result, (true, levels), texts))?;
+            let mut results = ["functionResponse", "function_response"].into_iter().filter_map(|name| part.raw(name));
+            results.try_for_each(|result| add_strings(result, &mut texts[1].asides))?;
+            // A call of a tool in a response has no role, but is the model's.
+            let asides = &mut texts[usize::from(is_from_tool || kind == "function_call" || kind == "reasoning")].asides;
+            PART_ASIDES.iter().filter_map(|name| part.raw(name)).try_for_each(|value| add_strings(value, asides))?;
         }
         // Such as a prompt in tokens.
         _ => return None,

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::ai::client::billing;
 use crate::ai::client::error::ClientFormat;
 use crate::ai::wire::raw_object::{RawObject, elements};
 
@@ -59,6 +60,8 @@ pub(crate) struct ReceivedBody {
     pub object: Option<RawObject>,
     /// The model in the body or in the path.
     pub model: Option<String>,
+    /// The decoded path, without a slash at its end.
+    path: String,
     /// The API that the method and the path name.
     addressed: Api,
     /// Whether the path asks for a stream.
@@ -74,6 +77,8 @@ pub(crate) struct ModelRequest {
     /// As in `ReceivedBody`.
     pub text: Option<Bytes>,
     pub model: Option<String>,
+    /// As in `ReceivedBody`.
+    pub path: String,
     pub is_stream: bool,
     /// The most tokens that the client wants in one answer.
     pub max_tokens: Option<u64>,
@@ -129,7 +134,8 @@ impl ReceivedBody {
     /// `path` is empty for a request that the gateway makes itself.
     pub(crate) fn new(text: Option<Bytes>, path: &str, is_read: bool) -> Self {
         let object = text.as_ref().and_then(RawObject::parse);
-        Self { text, object, model: None, addressed: Api::Unknown, is_stream_path: false, is_read }.sent_to(path)
+        Self { text, object, model: None, path: String::new(), addressed: Api::Unknown, is_stream_path: false, is_read }
+            .sent_to(path)
     }
 
     /// Returns the same body as a request to this path.
@@ -148,17 +154,19 @@ impl ReceivedBody {
             ("/count-tokens", Api::Free),
             (":countTokens", Api::Free),
         ];
+        let decoded = percent_encoding::percent_decode_str(path).decode_utf8_lossy();
+        // Some servers ignore what follows these marks.
+        let path = decoded.split([';', '?', '#']).next().unwrap_or_default().trim_end_matches('/');
         let found = ENDINGS.iter().find_map(|(ending, api)| Some((path.strip_suffix(ending)?, *ending, *api)));
         let (start, ending, api) = found.unwrap_or((path, "", Api::Unknown));
         let model = match api {
-            Api::Gemini | Api::Bedrock => start
-                .split_once("/models/")
-                .or(start.split_once("/model/"))
-                .map(|(_, name)| percent_encoding::percent_decode_str(name).decode_utf8_lossy().into_owned()),
+            Api::Gemini | Api::Bedrock => {
+                start.split_once("/models/").or(start.split_once("/model/")).map(|(_, name)| name.to_owned())
+            }
             _ => self.object.as_ref().and_then(|object| object.text("model")),
         };
         let (model, addressed) = (model.filter(|name| !name.is_empty()), if self.is_read { Api::Free } else { api });
-        Self { model, addressed, is_stream_path: ending.contains("stream"), ..self }
+        Self { model, path: path.to_owned(), addressed, is_stream_path: ending.contains("stream"), ..self }
     }
 
     /// Whether the request asks for the number of tokens in its prompt.
@@ -179,6 +187,7 @@ impl ReceivedBody {
             return incompatible("anthropic");
         }
         let body = match (route_type, &self.object) {
+            (RouteType::Preserve, _) if billing::is_free(&self.path) => return Ok(Api::Free),
             (RouteType::Preserve, None) if self.addressed != Api::Free => return Ok(Api::Unknown),
             (RouteType::Preserve, _) => return Ok(self.addressed),
             (_, body) => body.as_ref().ok_or(NO_PROMPTS)?,
@@ -231,7 +240,7 @@ impl ModelRequest {
         };
         let (max_tokens, answers) = output_size(api, &body)?;
         let (text, model, is_preserved) = (received.text, received.model, route_type == RouteType::Preserve);
-        Ok(Self { api, body, text, model, is_stream, max_tokens, answers, is_preserved })
+        Ok(Self { api, body, text, model, path: received.path, is_stream, max_tokens, answers, is_preserved })
     }
 
     /// Sets a parameter, if the API has it.
@@ -268,11 +277,10 @@ impl ModelRequest {
         options.is_some_and(|options| options.raw("include_usage").is_some_and(|value| &value[..] == b"true"))
     }
 
-    /// Whether the response reports what the request has used.
-    pub(crate) fn is_measurable(&self) -> bool {
-        let is_deferred =
-            self.api == Api::Responses && self.body.raw("background").is_some_and(|it| &it[..] != b"false");
-        self.api != Api::Unknown && !is_deferred
+    /// Whether the provider bills the request by the end of its response.
+    pub(crate) fn is_billed_at_once(&self) -> bool {
+        !billing::is_deferred(&self.body)
+            && (self.api != Api::Unknown || billing::answers_at_once(&self.path, &self.body))
     }
 }
 

@@ -168,9 +168,8 @@ impl Model {
 
     /// Returns the name that the server needs for the limit of a chat's answer; `None` if it takes both names.
     pub(crate) fn max_tokens_name(&self, model: &str) -> Option<&'static str> {
-        let is_reasoning = ["o1", "o3", "o4", "gpt-5"].iter().any(|start| model.starts_with(start));
         match self.provider {
-            Provider::OpenAi if self.options.upstream_url.is_some() && !is_reasoning => None,
+            Provider::OpenAi if self.options.upstream_url.is_some() && !is_reasoning(model) => None,
             Provider::OpenAi | Provider::Azure if !self.is_old_azure() => Some("max_completion_tokens"),
             _ => Some("max_tokens"),
         }
@@ -179,6 +178,11 @@ impl Model {
     fn is_old_azure(&self) -> bool {
         self.provider == Provider::Azure && self.options.azure_api_version.as_deref() < Some(AZURE_CURRENT)
     }
+}
+
+/// Whether a name is that of one of OpenAI's models that reason.
+pub(crate) fn is_reasoning(model: &str) -> bool {
+    ["o1", "o3", "o4", "gpt-5"].iter().any(|start| model.starts_with(start))
 }
 
 fn default_host(provider: Provider, options: &ModelOptions, region: Option<&str>) -> Result<String, String> {

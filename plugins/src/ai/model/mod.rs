@@ -4,5 +4,7 @@ pub(super) mod auth;
 pub(super) mod calibration;
 pub(super) mod endpoint;
 mod google;
+pub(super) mod name;
 pub(super) mod options;
 pub(super) mod target;
+pub(super) mod visibility;

@@ -11,7 +11,9 @@ use crate::ai::client::request::RouteType;
 use crate::ai::model::auth::{Auth, AuthConfig};
 use crate::ai::model::calibration::PromptCalibration;
 use crate::ai::model::endpoint::Model;
-use crate::ai::model::options::{ModelConfig, null_as_default};
+use crate::ai::model::name::ModelName;
+use crate::ai::model::options::{ModelConfig, Prices, null_as_default};
+use crate::ai::model::visibility::VisibilityTable;
 
 /// The members that `ai-proxy`, a target of `ai-proxy-advanced` and `llm` of a transformer have.
 #[derive(Deserialize)]
@@ -36,7 +38,10 @@ pub(crate) struct ModelTarget {
     pub logging: Logging,
     /// The name under which clients ask for the model, in place of its own.
     pub alias: Option<String>,
-    pub calibration: Arc<PromptCalibration>,
+    pub calibration: PromptCalibration,
+    pub visibility: VisibilityTable,
+    /// The prices of the named models of all targets of the plugin.
+    pub price_list: Arc<[(ModelName, Prices)]>,
     model: ModelSource,
 }
 
@@ -65,7 +70,16 @@ impl ModelTarget {
             false => ModelSource::Fixed(Arc::new(Model::new(model)?)),
         };
         let (route_type, logging) = (config.route_type, config.logging);
-        Ok(Self { route_type, auth, logging, alias, calibration: Arc::default(), model })
+        Ok(Self {
+            route_type,
+            auth,
+            logging,
+            alias,
+            calibration: PromptCalibration::default(),
+            visibility: VisibilityTable::default(),
+            price_list: Arc::default(),
+            model,
+        })
     }
 
     /// Returns the model for a request. The error is for the client.
@@ -79,6 +93,20 @@ impl ModelTarget {
                 Model::new(ModelConfig::deserialize(config).map_err(|error| error.to_string())?).map(Arc::new)
             }
         }
+    }
+
+    /// Returns the entry of this target for `price_list`.
+    pub(crate) fn listed_prices(&self) -> Option<(ModelName, Prices)> {
+        let ModelSource::Fixed(model) = &self.model else { return None };
+        let prices = Some(model.options.prices).filter(|prices| prices.are_known(false))?;
+        Some((ModelName::new(model.name.as_deref()?), prices))
+    }
+
+    /// Returns the prices of the model `name`, if a target of the plugin has them.
+    pub(crate) fn prices_of(&self, name: &str) -> Option<Prices> {
+        let (name, list) = (ModelName::new(name), || self.price_list.iter());
+        let found = list().find(|(own, _)| *own == name).or_else(|| list().find(|(own, _)| own.overlaps(&name)));
+        found.map(|(_, prices)| *prices)
     }
 
     /// Returns the name of the model, if it does not depend on the request.

@@ -87,7 +87,9 @@ pub(super) fn read(document: &Value, emit: Emit<'_>) {
 fn read_message(message: &Value, emit: Emit<'_>) {
     emit(AnswerEvent::Start { id: &message["id"], model: &message["model"], created: &Value::Null });
     (0..).zip(items(&message["content"])).for_each(|(slot, block)| read_block(slot, block, emit));
-    emit_text(&message["completion"], emit);
+    if items(&message["content"]).is_empty() {
+        emit_text(&message["completion"], emit);
+    }
     emit_finish(&message["stop_reason"], emit);
     emit_usage(&message["usage"], emit);
 }

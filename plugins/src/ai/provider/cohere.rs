@@ -2,7 +2,9 @@
 
 use serde_json::{Value, json};
 
-use crate::ai::chat::event::{AnswerEvent, Emit, Finish, emit_call, emit_finish, emit_text, emit_usage};
+use crate::ai::chat::event::{
+    AnswerEvent, Emit, emit_call, emit_finish, emit_marked_end, emit_text, emit_usage, first_text,
+};
 use crate::ai::chat::{Chat, Message, Role, ToolChoice, items, list_or_null, only_text, present};
 
 pub(super) fn write(chat: &Chat<'_>, model: &str) -> Result<Value, String> {
@@ -55,17 +57,22 @@ pub(super) fn read(document: &Value, emit: Emit<'_>) {
     let message = &answer["message"];
     let generation = &answer["generations"][0];
     if answer["event_type"].as_str().is_none_or(|kind| kind == "text-generation") {
-        let texts = [answer, generation, &message["content"]].into_iter().chain(items(&message["content"]));
-        texts.for_each(|part| emit_text(&part["text"], emit));
+        match first_text([answer, generation, &message["content"]].map(|part| &part["text"])) {
+            Some(text) => emit(AnswerEvent::Text(text)),
+            None => items(&message["content"]).iter().for_each(|part| emit_text(&part["text"], emit)),
+        }
     }
     message["tool_plan"].as_str().into_iter().for_each(|text| emit(AnswerEvent::Reasoning(text)));
     let piece = document["index"].as_u64().map(|slot| (slot, &message["tool_calls"]));
     for (slot, call) in (0..).zip(items(&message["tool_calls"])).chain(piece) {
         emit_call(slot, [&call["id"], &call["function"]["name"], &call["function"]["arguments"]], None, emit);
     }
-    [answer, generation].into_iter().for_each(|it| emit_finish(&it["finish_reason"], emit));
-    if answer["is_finished"] == true && answer["finish_reason"].is_null() {
-        emit(AnswerEvent::Finish(Finish::Stop));
+    let ends = [answer, generation, &answer["response"], &answer["response"]["generations"][0]];
+    let reason = ends.into_iter().map(|it| &it["finish_reason"]).find(|it| !it.is_null()).unwrap_or(&Value::Null);
+    if answer["is_finished"] == true {
+        emit_marked_end(reason, emit)
+    } else {
+        emit_finish(reason, emit)
     }
     let counts = [&answer["meta"], &answer["usage"], &answer["response"]["meta"]];
     counts.into_iter().for_each(|it| emit_usage(&it["billed_units"], emit));

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::ai::chat::event::{AnswerEvent, Emit, Finish, emit_call, emit_text, emit_usage};
+use crate::ai::chat::event::{AnswerEvent, Emit, emit_call, emit_marked_end, emit_usage, first_text};
 use crate::ai::chat::{Chat, Part, ToolChoice, items, list_or_null, present};
 
 /// `tools`: those of the same request for OpenAI.
@@ -57,12 +57,12 @@ pub(super) fn read(document: &Value, emit: Emit<'_>) {
     let message = &document["message"];
     emit(AnswerEvent::Start { id: &Value::Null, model: &document["model"], created: &document["created_at"] });
     message["thinking"].as_str().into_iter().for_each(|text| emit(AnswerEvent::Reasoning(text)));
-    [&message["content"], &document["response"]].into_iter().for_each(|text| emit_text(text, emit));
+    first_text([&message["content"], &document["response"]]).into_iter().for_each(|text| emit(AnswerEvent::Text(text)));
     for call in items(&message["tool_calls"]) {
         emit_call(0, [&call["id"], &call["function"]["name"], &call["function"]["arguments"]], None, emit);
     }
     if document["done"] == true {
-        emit(AnswerEvent::Finish(Finish::named(document["done_reason"].as_str().unwrap_or_default())));
+        emit_marked_end(&document["done_reason"], emit);
         emit_usage(document, emit);
         emit(AnswerEvent::End);
     }

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::ai::chat::event::{AnswerEvent, Emit, Finish, emit_call, emit_finish, emit_text, emit_usage};
+use crate::ai::chat::event::{AnswerEvent, Emit, Finish, emit_call, emit_finish, emit_text, emit_usage, first_text};
 use crate::ai::chat::{Chat, Message, Part, ToolChoice, items, list_or_null, only_text, present};
 
 pub(super) fn write(chat: &Chat<'_>, model: &str) -> Value {
@@ -76,10 +76,15 @@ pub(super) fn read(document: &Value, emit: Emit<'_>) {
     }
     emit(AnswerEvent::Start { id: &document["id"], model: &document["model"], created: &document["created"] });
     for choice in items(&document["choices"]) {
-        let message = choice.get("delta").unwrap_or(&choice["message"]);
-        let reasoning = message["reasoning_content"].as_str().or(message["reasoning"].as_str());
+        let message = choice.get("delta").filter(|delta| !delta.is_null()).unwrap_or(&choice["message"]);
+        let reasoning = first_text([&message["reasoning_content"], &message["reasoning"]]);
         reasoning.into_iter().for_each(|text| emit(AnswerEvent::Reasoning(text)));
-        [&choice["text"], &message["content"], &message["refusal"]].into_iter().for_each(|text| emit_text(text, emit));
+        // Some servers repeat each piece of a chat in `text`, also those of reasoning and of tool calls.
+        let is_chat = reasoning.is_some() || !message["content"].is_null() || !items(&message["tool_calls"]).is_empty();
+        match first_text([&message["refusal"]]) {
+            Some(refusal) => emit(AnswerEvent::Refusal(first_text([&message["content"]]).unwrap_or(refusal))),
+            None => emit_text(if is_chat { &message["content"] } else { &choice["text"] }, emit),
+        }
         items(&message["content"]).iter().for_each(|part| emit_text(&part["text"], emit));
         for (position, call) in (0..).zip(items(&message["tool_calls"])) {
             let (slot, function) = (call["index"].as_u64().unwrap_or(position), &call["function"]);
@@ -87,7 +92,9 @@ pub(super) fn read(document: &Value, emit: Emit<'_>) {
         }
         emit_finish(&choice["finish_reason"], emit);
     }
-    emit_usage(&document["usage"], emit);
+    // In streams, Moonshot and Groq have places of their own.
+    let places = [&document["choices"][0]["usage"], &document["x_groq"]["usage"], &document["usage"]];
+    places.into_iter().for_each(|usage| emit_usage(usage, emit));
 }
 
 /// Reads an event of the API for responses. These streams are only counted, so all pieces are `Text`.

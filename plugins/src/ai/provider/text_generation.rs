@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::ai::chat::event::{AnswerEvent, Emit, Finish, emit_text, emit_usage};
+use crate::ai::chat::event::{AnswerEvent, Emit, emit_marked_end, emit_text, emit_usage};
 use crate::ai::chat::{Chat, Part, Role, only_text, present};
 
 pub(super) fn write(chat: &Chat<'_>, prompt: String) -> Value {
@@ -45,7 +45,7 @@ pub(super) fn read(document: &Value, emit: Emit<'_>) {
         _ => emit_text(&token["text"], emit),
     }
     if whole.is_some() {
-        emit(AnswerEvent::Finish(Finish::named(document["details"]["finish_reason"].as_str().unwrap_or_default())));
+        emit_marked_end(&document["details"]["finish_reason"], emit);
         [&document["details"], &document["usage"]].into_iter().for_each(|usage| emit_usage(usage, emit));
     }
 }

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use crate::ai::tests::{CHAT, access, access_at, proxy, request, sent};
-use crate::testing::build_validated;
+use crate::testing::{ExchangeFixture, build_validated};
 
 #[test]
 fn the_guard_sees_the_text_that_the_provider_would_see() {
@@ -21,6 +21,73 @@ fn the_guard_sees_the_text_that_the_provider_would_see() {
     ] {
         let result = access(&*guard, &mut request(&format!(r#"{{"messages":{messages}}}"#)));
         assert!(result.starts_with(if passes { "continue" } else { "400" }), "{messages}: {result}");
+    }
+}
+
+#[test]
+fn the_guard_denies_text_in_any_member_that_the_model_reads() {
+    let of_user = |part: &str| format!(r#"{{"messages":[{{"role":"user","content":[{{"text":"Hi"}},{part}]}}]}}"#);
+    let beside = |member: &str| format!(r#"{{"messages":[{{"role":"user","content":"Hi"}}],{member}}}"#);
+    let deep = format!(r#""documents":{}"WORD"{}"#, "[".repeat(5_000), "]".repeat(5_000));
+    let call = r#"{"role":"assistant","tool_calls":[{"function":{"arguments":"{\"a\":\"\\u0020WORD\"}"}}]}"#;
+    let result = r#"{"contents":[{"role":"user","parts":[{"functionResponse":{"response":{"a":"WORD"}}}]}]}"#;
+    // With whether the text is the user's.
+    for (body, is_from_user) in [
+        (r#"{"prompt":"Hi","suffix":"WORD"}"#.to_owned(), true),
+        (r#"{"input":"WORD","prompt":{"id":"p","variables":{"a":"Hi"}}}"#.to_owned(), true),
+        (r#"{"input":"Hi","prompt":{"id":"p","variables":{"a":"WORD"}}}"#.to_owned(), true),
+        (r#"{"contents":[{"Role":"model","parts":[{"text":"WORD"}]}]}"#.to_owned(), true),
+        (r#"{"messages":[{"role":"user","name":"WORD","content":"Hi"}]}"#.to_owned(), true),
+        (of_user(r#"{"type":"document","context":"WORD","source":{"type":"text","data":"Hi"}}"#), true),
+        (of_user(r#"{"document":{"source":{"text":"WORD"}}}"#), true),
+        (beside(r#""promptVariables":{"a":{"text":"WORD"}}"#), true),
+        (beside(r#""documents":[{"a":"WORD","a":"Hi"}]"#), true),
+        (beside(&deep), true),
+        (beside(r#""tools":[{"function":{"description":"WORD"}}]"#), false),
+        (format!(r#"{{"messages":[{call}]}}"#), false),
+        (result.to_owned(), false),
+    ] {
+        for (all_roles, only_last) in [(false, false), (false, true), (true, false)] {
+            let config = json!({
+                "deny_patterns": ["secret"], "match_all_roles": all_roles, "allow_all_conversation_history": only_last,
+            });
+            let guard = build_validated("ai-prompt-guard", config).unwrap();
+            let results = ["word", "secret"].map(|word| access(&*guard, &mut request(&body.replace("WORD", word))));
+            let expected = if is_from_user || all_roles { "400 bad request" } else { "continue" };
+            assert_eq!(results, ["continue", expected], "{body:.200} {all_roles} {only_last}");
+        }
+    }
+}
+
+#[test]
+fn a_decoy_does_not_allow_a_prompt() {
+    let config = json!({"allow_patterns": ["weather"], "allow_all_conversation_history": true});
+    let guard = build_validated("ai-prompt-guard", config).unwrap();
+    assert_eq!(access(&*guard, &mut request(r#"{"prompt":"weather","suffix":"other"}"#)), "continue");
+    for body in [
+        r#"{"messages":[{"role":"user","content":"other"}],"input":"weather"}"#,
+        r#"{"contents":[{"parts":[{"text":"other"}]}],"prompt":"weather"}"#,
+        r#"{"message":"other","messages":[{"content":"weather"}]}"#,
+        r#"{"prompt":"other","suffix":"weather"}"#,
+    ] {
+        assert_eq!(access(&*guard, &mut request(body)), "400 bad request", "{body}");
+    }
+}
+
+#[test]
+fn a_body_that_its_headers_give_another_meaning_is_refused() {
+    let guard = build_validated("ai-prompt-guard", json!({"deny_patterns": ["secret"]})).unwrap();
+    for (content_type, coding, expected) in [
+        ("Application/JSON ; Charset=\"UTF-8\"", "identity", "continue"),
+        ("application/json; charset=utf-7", "identity", "400"),
+        ("application/json; charset=utf-8; CHARSET=utf-16", "identity", "400"),
+        ("application/json", "br", "400"),
+    ] {
+        for plugin in [&guard, &proxy(json!({}))] {
+            let fixture = ExchangeFixture::get("/").with_body(content_type, CHAT);
+            let result = access(&**plugin, &mut fixture.with_header("content-encoding", coding));
+            assert!(result.starts_with(expected), "{content_type} {coding}: {result}");
+        }
     }
 }
 

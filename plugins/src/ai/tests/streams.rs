@@ -36,7 +36,7 @@ fn cases() -> Vec<StreamCase> {
 }
 
 /// Returns the `Content-Type` and the body of a provider's stream.
-fn encode(provider: &Value) -> (&'static str, Vec<u8>) {
+pub(super) fn encode(provider: &Value) -> (&'static str, Vec<u8>) {
     let (content_type, frame): (_, fn(&str, &str) -> Vec<u8>) = match provider["framing"].as_str().unwrap() {
         "aws" => ("application/vnd.amazon.eventstream", aws_frame),
         "lines" => ("application/x-ndjson", |_, data| format!("{data}\n").into()),
@@ -97,7 +97,7 @@ impl StreamCase {
 }
 
 /// Joins the text, the names of tools and their arguments in a stream of either format.
-fn content(stream: &str) -> String {
+pub(super) fn content(stream: &str) -> String {
     let places = [
         "/choices/0/delta/content",
         "/choices/0/delta/tool_calls/0/function/name",
