@@ -32,6 +32,43 @@ openssl ca -config ca.cnf -gencrl -crldays 1 -out list.pem
 const REVOKE: &str =
     "openssl ca -config ca.cnf -revoke ann.pem; openssl ca -config ca.cnf -gencrl -crldays 1 -out list.pem";
 
+/// Defines `issue NAME ISSUER SUBJECT EXTENSIONS`. The issuer of a root is its own name, and spaces separate extensions.
+const ISSUE: &str = r#"
+issue() {
+    printf '%s\n' $4 > $1.ext
+    if [ $1 = $2 ]; then signer="-key $1.key"; else signer="-CA $2.pem -CAkey $2.key"; fi
+    openssl req -newkey ${KEY:-ec -pkeyopt ec_paramgen_curve:P-256} -nodes -subj "$3" -keyout $1.key -out $1.csr
+    openssl x509 -req -in $1.csr $signer -extfile $1.ext -out $1.pem
+}
+ca=basicConstraints=critical,CA:true
+"#;
+/// The extensions of a root and of the authorities below it, the subject and the extensions of the client, and whether
+/// OpenSSL accepts that chain.
+const CHAINS: &[(&[&str], &str, &str, bool)] = &[
+    (&["$ca keyUsage=keyCertSign"], "/CN=a", "keyUsage=digitalSignature", true),
+    (&["$ca"], "/CN=a", "keyUsage=keyAgreement", true),
+    (&["$ca"], "/CN=a", "keyUsage=keyEncipherment", false),
+    (&["$ca"], "/CN=a", "nsCertType=server", false),
+    (&["$ca keyUsage=cRLSign"], "/CN=a", "basicConstraints=CA:false", false),
+    (&["$ca keyUsage=cRLSign"], "/CN=a", "", false),
+    (&["$ca", "$ca keyUsage=digitalSignature"], "/CN=a", "basicConstraints=CA:false", false),
+    (&["$ca extendedKeyUsage=serverAuth"], "/CN=a", "extendedKeyUsage=clientAuth", false),
+    (&["$ca 1.2.3.4=critical,ASN1:NULL"], "/CN=a", "basicConstraints=CA:false", false),
+    (&["$ca,pathlen:0"], "/CN=a", "basicConstraints=CA:false", true),
+    (&["$ca,pathlen:0", "$ca"], "/CN=a", "basicConstraints=CA:false", false),
+    (&["$ca,pathlen:1", "$ca"], "/CN=a", "basicConstraints=CA:false", true),
+    (&["$ca,pathlen:1", "$ca", "$ca"], "/CN=a", "basicConstraints=CA:false", false),
+    (&["$ca", PARTNER], "/CN=a.Partner.test", "basicConstraints=CA:false", true),
+    (&["$ca", PARTNER], "/CN=Ann Smith", "basicConstraints=CA:false", true),
+    (&["$ca", PARTNER], "/CN=billing.corp.test", "subjectAltName=DNS:a.partner.test", true),
+    (&["$ca", PARTNER], "/CN=billing.corp.test", "basicConstraints=CA:false", false),
+    (&["$ca", PARTNER], "/CN=billing.corp.test/CN=a", "subjectAltName=email:a@partner.test", false),
+    (&[PARTNER, "$ca"], "/CN=nopartner.test", "basicConstraints=CA:false", false),
+    (&["$ca nameConstraints=excluded;DNS:.corp.test"], "/CN=a.corp.test", "basicConstraints=CA:false", false),
+    (&["$ca nameConstraints=permitted;email:a.test"], "/emailAddress=a@b.test", "basicConstraints=CA:false", false),
+];
+const PARTNER: &str = "$ca nameConstraints=critical,permitted;DNS:partner.test";
+
 struct TlsClients<'a> {
     node: &'a Node,
     folder: &'a Path,
@@ -144,4 +181,96 @@ fn clients_are_identified_by_their_certificates() {
 
     shell(folder, REVOKE, "");
     assert_refused(&clients.curl("closed.test", "ann", &[]), 401, FAILED);
+}
+
+#[test]
+fn chains_get_the_verdicts_of_openssl() {
+    let (Some(_), Some(_)) = (curl::command(), skip::program("openssl")) else { return };
+    let (temporary, service) = (tempfile::tempdir().unwrap(), Backend::responding_ok());
+    let (folder, node) = (temporary.path(), Node::started([("database", "embedded")]));
+    let mut roots = Vec::new();
+    for (number, (authorities, subject, extensions, _)) in CHAINS.iter().enumerate() {
+        let (mut script, mut issuer, mut sent) = (ISSUE.to_owned(), format!("{number}-0"), String::new());
+        for (depth, extensions) in authorities.iter().enumerate() {
+            let name = format!("{number}-{depth}");
+            script += &format!("issue {name} {issuer} /CN={name} \"{extensions}\"\n");
+            sent = if depth == 0 { sent } else { format!("{name}.pem {sent}") };
+            issuer = name;
+        }
+        script += &format!("issue own {issuer} '{subject}' '{extensions}'\n");
+        shell(folder, &format!("{script}cat own.pem {sent} > {number}.pem; mv own.key {number}.key"), "");
+        roots.push(store_authority(&node, &folder.join(format!("{number}-0.pem"))));
+    }
+    let config = json!({"ca_certificates": roots, "skip_consumer_lookup": true});
+    protect(&node, &service, &config);
+    for (number, case @ (.., is_valid)) in CHAINS.iter().enumerate() {
+        let arguments =
+            format!("verify -purpose sslclient -CAfile {number}-0.pem -untrusted {number}.pem {number}.pem");
+        let verified = Command::new("openssl").args(arguments.split(' ')).current_dir(folder).output().unwrap();
+        let status = TlsClients { node: &node, folder }.curl("a.test", &number.to_string(), &[]).status;
+        assert_eq!((verified.status.success(), status), (*is_valid, if *is_valid { 200 } else { 401 }), "{case:?}");
+    }
+}
+
+#[test]
+fn a_reachable_list_revokes_in_every_form_that_openssl_writes() {
+    /// The names of lists, and the commands that print them.
+    const FORMS: [(&str, &str); 6] = [
+        ("der", "list sha256 | openssl crl -outform DER"),
+        ("text", "list sha256 | openssl crl -text"),
+        ("bundle", "{ printf '\\357\\273\\277'; cat ca.pem; list sha256; } | sed 's/$/\\r/'"),
+        ("sha1", "list sha1"),
+        ("md5", "list md5"),
+        ("delta", "list 'sha256 -crlexts delta'"),
+    ];
+    const AUTHORITY: &str = r#"
+KEY=rsa:2048; issue ca ca /CN=Clients $ca; KEY=
+printf '[ca]\ndefault_ca=own\n[own]\ndatabase=index\ncertificate=ca.pem\nprivate_key=ca.key\ndefault_md=sha256\n' > ca.cnf
+printf '[delta]\n2.5.29.27=critical,ASN1:INTEGER:1\n' >> ca.cnf
+touch index
+list() { openssl ca -config ca.cnf -gencrl -crldays 1 -md $1; }
+"#;
+    let (Some(_), Some(_)) = (curl::command(), skip::program("openssl")) else { return };
+    let (temporary, service) = (tempfile::tempdir().unwrap(), Backend::responding_ok());
+    let (folder, files) = (temporary.path(), temporary.path().to_owned());
+    let lists = Backend::with_handler(move |mut stream| {
+        let head = read_head(&mut BufReader::new(stream.try_clone().unwrap())).unwrap();
+        let path = head.text.split(' ').nth(1).unwrap();
+        let (status, body) = match path.strip_prefix("/moved/") {
+            Some(name) => ("200 OK".to_owned(), std::fs::read(files.join(name)).unwrap()),
+            None => (format!("301 Moved Permanently\r\nLocation: /moved{path}"), Vec::new()),
+        };
+        let head = format!("HTTP/1.1 {status}\r\nContent-Length: {}\r\nConnection: close\r\n\r\n", body.len());
+        let _ = stream.write_all(&[head.into_bytes(), body].concat());
+    });
+    let mut script = [ISSUE, AUTHORITY].concat();
+    for (name, command) in FORMS {
+        for owner in [format!("{name}-valid"), format!("{name}-revoked")] {
+            script += &format!("issue {owner} ca /CN={owner} crlDistributionPoints=URI:$1/{name}\n");
+        }
+        script += &format!("openssl ca -config ca.cnf -revoke {name}-revoked.pem; {command} > {name}\n");
+    }
+    shell(folder, &script, &lists.url());
+    let node = Node::started([("database", "embedded")]);
+    let roots = [store_authority(&node, &folder.join("ca.pem"))];
+    protect(&node, &service, &json!({"ca_certificates": roots, "skip_consumer_lookup": true}));
+    for (name, _) in FORMS {
+        let status = |owner| TlsClients { node: &node, folder }.curl("a.test", &format!("{name}-{owner}"), &[]).status;
+        assert_eq!(["revoked", "valid"].map(status), [401, 200], "{name}: {}", node.log());
+    }
+    let log = node.log();
+    let reports: Vec<_> = log.lines().filter(|line| line.contains("cannot use the CRL")).collect();
+    assert!(reports.iter().all(|line| line.contains("/md5") || line.contains("/delta")) && reports.len() >= 2, "{log}");
+}
+
+/// Returns the id of a new entity of `ca_certificates`.
+fn store_authority(node: &Node, file: &Path) -> Value {
+    node.admin_ok("POST", "/ca_certificates", &json!({"cert": std::fs::read_to_string(file).unwrap()}))["id"].take()
+}
+
+/// Creates a route for all requests, after a global `mtls-auth`.
+fn protect(node: &Node, service: &Backend, config: &Value) {
+    node.admin_ok("POST", "/plugins", &json!({"name": "mtls-auth", "config": config}));
+    node.admin_ok("POST", "/services", &json!({"name": "s", "url": service.url()}));
+    node.admin_ok("POST", "/services/s/routes", &json!({"paths": ["/"]}));
 }

@@ -1,6 +1,7 @@
 //! Verifies a client's certificate against the authorities of an instance. The connection keeps the result, so that its
 //! further requests verify no signature.
 
+use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,11 +10,13 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use tidegate_core::plugin::exchange::client_certificate::ClientCertificate;
 use tidegate_core::plugin::exchange::details::ExchangeDetails;
 use uuid::Uuid;
-use webpki::{ALL_VERIFICATION_ALGS, EndEntityCert, KeyUsage, anchor_from_trusted_cert};
+use webpki::{ALL_VERIFICATION_ALGS, EndEntityCert, KeyUsage, VerifiedPath, anchor_from_trusted_cert};
 use x509_parser::prelude::{FromDer, X509Certificate, X509Version};
 
+use crate::auth::mtls_auth::constraints::{self, FOREIGN_NAME, NO_AUTHORITY, NO_CLIENT_AUTH, UNKNOWN_EXTENSION};
 use crate::auth::mtls_auth::declaration::MtlsConfig;
-use crate::auth::mtls_auth::revocation::{Revocable, is_signed_by};
+use crate::auth::mtls_auth::lists::is_signed_by;
+use crate::auth::mtls_auth::revocation::Revocable;
 use crate::auth::mtls_auth::subject::{CertificateSubject, credential_key};
 
 /// Maximum number of results that a connection keeps, each for other authorities. The oldest is replaced.
@@ -103,18 +106,40 @@ fn path(
     let (trusted, others): (Vec<_>, Vec<_>) = authorities.iter().map(|(_, der)| &**der).partition(is_trusted);
     let leaf = parsed(&certificate.leaf)?;
     if leaf.version() == X509Version::V1 {
-        return Ok(vec![certificate.leaf.clone(), issuer_of_version_1(&leaf, &trusted, now_s)?.clone()]);
+        return constrained(vec![certificate.leaf.clone(), issuer_of_version_1(&leaf, &trusted, now_s)?.clone()]);
     }
     let anchors: Vec<_> = trusted.iter().filter_map(|der| anchor_from_trusted_cert(der).ok()).collect();
     let intermediates: Vec<_> = certificate.intermediates.iter().chain(others).cloned().collect();
     let end_entity = EndEntityCert::try_from(&certificate.leaf).map_err(|error| reason(&error))?;
     let (now, usage) = (UnixTime::since_unix_epoch(Duration::from_secs(now_s.unsigned_abs())), KeyUsage::client_auth());
-    let found = end_entity.verify_for_usage(ALL_VERIFICATION_ALGS, &anchors, &intermediates, now, usage, None, None);
-    let found = found.map_err(|error| reason(&error))?;
-    let anchor = trusted.iter().find(|der| anchor_from_trusted_cert(der).is_ok_and(|anchor| anchor == *found.anchor()));
-    let mut path = vec![certificate.leaf.clone()];
-    path.extend(found.intermediate_certificates().map(|intermediate| intermediate.der().into_owned()));
-    path.push((*anchor.ok_or(UNKNOWN_ISSUER)?).clone());
+    // After a path that breaks a constraint, webpki tries the others, such as those through a renewed authority.
+    let last = Cell::new(None);
+    let check = |found: &VerifiedPath<'_>| {
+        let path = completed(found, &trusted);
+        let result = if path.is_ok() { Ok(()) } else { Err(webpki::Error::UnknownIssuer) };
+        last.set(Some(path));
+        result
+    };
+    let found =
+        end_entity.verify_for_usage(ALL_VERIFICATION_ALGS, &anchors, &intermediates, now, usage, None, Some(&check));
+    last.take().unwrap_or_else(|| Err(found.err().as_ref().map_or(UNKNOWN_ISSUER, reason)))
+}
+
+/// Returns a path with the first trusted certificate for its anchor whose constraints it meets.
+fn completed(
+    found: &VerifiedPath<'_>,
+    trusted: &[&CertificateDer<'static>],
+) -> Result<Vec<CertificateDer<'static>>, &'static str> {
+    let mut below = vec![found.end_entity().der().into_owned()];
+    below.extend(found.intermediate_certificates().map(|intermediate| intermediate.der().into_owned()));
+    let anchors = trusted.iter().filter(|der| anchor_from_trusted_cert(der).is_ok_and(|it| it == *found.anchor()));
+    let paths = anchors.map(|anchor| constrained([&below[..], std::slice::from_ref(*anchor)].concat()));
+    paths.reduce(Result::or).unwrap_or(Err(UNKNOWN_ISSUER))
+}
+
+/// Returns the path if it meets the constraints that webpki does not check.
+fn constrained(path: Vec<CertificateDer<'static>>) -> Result<Vec<CertificateDer<'static>>, &'static str> {
+    constraints::check(&path.iter().map(|der| parsed(der)).collect::<Result<Vec<_>, _>>()?)?;
     Ok(path)
 }
 
@@ -146,7 +171,8 @@ fn describe(
     directory_types: &[String],
 ) -> Result<VerifiedChain, &'static str> {
     let certificates = path.iter().map(|der| parsed(der)).collect::<Result<Vec<_>, _>>()?;
-    let subject = CertificateSubject::of(certificates.first().ok_or(UNREADABLE)?, directory_types);
+    let (client, issuers) = certificates.split_first().ok_or(UNREADABLE)?;
+    let subject = CertificateSubject::of(client, issuers, directory_types);
     let id_of = |der: &CertificateDer<'_>| Some(authorities.iter().find(|(_, known)| **known == *der)?.0);
     let required = path.iter().skip(1).filter_map(id_of).map(Some).chain([None]);
     let keys =
@@ -175,15 +201,15 @@ fn reason(error: &webpki::Error) -> &'static str {
     match error {
         Error::UnknownIssuer => UNKNOWN_ISSUER,
         Error::CertExpired { .. } | Error::CertNotValidYet { .. } => NOT_VALID_NOW,
-        Error::RequiredEkuNotFoundContext(_) => "a certificate lacks the extended key usage clientAuth",
+        Error::RequiredEkuNotFoundContext(_) => NO_CLIENT_AUTH,
         Error::CaUsedAsEndEntity => "the certificate is that of an authority",
-        Error::EndEntityUsedAsCa | Error::PathLenConstraintViolated => "an issuer may not issue certificates",
-        Error::NameConstraintViolation => "an issuer may not issue certificates for this name",
+        Error::EndEntityUsedAsCa | Error::PathLenConstraintViolated => NO_AUTHORITY,
+        Error::NameConstraintViolation => FOREIGN_NAME,
         Error::InvalidSignatureForPublicKey => "a signature is wrong, or its key is too short",
         Error::UnsupportedSignatureAlgorithmContext(_) | Error::UnsupportedSignatureAlgorithmForPublicKeyContext(_) => {
             "a signature has an unsupported algorithm, such as SHA-1"
         }
-        Error::UnsupportedCriticalExtension => "a certificate has an unknown critical extension",
+        Error::UnsupportedCriticalExtension => UNKNOWN_EXTENSION,
         _ => "the chain is not valid",
     }
 }

@@ -3,24 +3,26 @@
 //! Requests wait for the download of a list that is missing or due, and share it. After a failure, downloads run in the
 //! background until one succeeds, so that an unreachable server delays requests only once.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use rustls::pki_types::{CertificateDer, SubjectPublicKeyInfoDer};
+use http::header::LOCATION;
+use rustls::pki_types::CertificateDer;
+use tidegate_core::entity::syntax::path::normalise;
 use tidegate_core::lock::Lock;
 use tidegate_core::plugin::tools::Tools;
 use tidegate_core::plugin::tools::http_url::HttpUrl;
-use tidegate_core::plugin::tools::outbound::{HttpCall, HttpProxy, Outbound};
+use tidegate_core::plugin::tools::outbound::{HttpCall, HttpProxy, HttpReply, Outbound, OutboundError};
 use tidegate_core::plugin::tools::tasks::Tasks;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
-use webpki::{ALL_VERIFICATION_ALGS, RawPublicKeyEntity};
-use x509_parser::extensions::{DistributionPointName, ParsedExtension};
+use x509_parser::extensions::ParsedExtension;
 use x509_parser::num_bigint::BigUint;
-use x509_parser::prelude::{CertificateRevocationList, FromDer, GeneralName, X509Certificate, X509Extension};
+use x509_parser::prelude::X509Certificate;
 
 use crate::auth::mtls_auth::declaration::{LIST_TTL_MS, MtlsConfig, RevocationMode, TIMEOUT_MS};
+use crate::auth::mtls_auth::lists::{ListFailure, ListSource, RevocationList, urls_of};
 
 /// Maximum number of lists of an instance. The one whose download is oldest is evicted.
 const LISTS_MAX: usize = 256;
@@ -28,6 +30,8 @@ const LISTS_MAX: usize = 256;
 const LIST_BYTES_MAX: usize = 16 << 20;
 /// Maximum number of addresses at which one list is tried.
 const ADDRESSES_MAX: usize = 3;
+/// Maximum number of redirects that are followed from one address.
+const REDIRECTS_MAX: usize = 10;
 /// Maximum pause after a failed download.
 const RETRY_PAUSE_MS: u64 = 10_000;
 
@@ -38,15 +42,6 @@ pub(super) struct Revocable {
     source: Option<Arc<ListSource>>,
 }
 
-/// Where a list is, and what it must cover.
-struct ListSource {
-    /// Derived from the other fields.
-    id: Uuid,
-    urls: Vec<String>,
-    issuer: CertificateDer<'static>,
-    is_for_authority: bool,
-}
-
 /// The lists of an instance, by `ListSource::id`.
 #[derive(Default)]
 pub(super) struct RevocationLists(Mutex<HashMap<Uuid, KeptList>>);
@@ -54,18 +49,13 @@ pub(super) struct RevocationLists(Mutex<HashMap<Uuid, KeptList>>);
 #[derive(Default)]
 struct KeptList {
     list: Option<RevocationList>,
+    /// The last list since `list` that was downloaded and cannot replace it.
+    unusable: ListFailure,
     /// Unix time in milliseconds at which the last download began.
     downloaded_ms: u64,
     has_failed: bool,
     /// The running download. The token is cancelled at its end.
     download: Option<CancellationToken>,
-}
-
-struct RevocationList {
-    serials: HashSet<BigUint>,
-    issued_s: i64,
-    /// Until when a certificate that is not listed counts as not revoked.
-    next_update_s: i64,
 }
 
 /// How an instance checks revocation.
@@ -129,7 +119,8 @@ impl RevocationCheck {
         sources.filter_map(|source| self.refresh_list(source, now_ms)).collect()
     }
 
-    /// Returns the reason if a certificate of the chain is revoked, or with `STRICT` may be.
+    /// Returns the reason if a certificate of the chain is revoked, or may be in a list that cannot be read. With `STRICT`,
+    /// each needs a current list.
     pub(super) fn verdict(&self, chain: &[Revocable], now_s: i64) -> Result<(), &'static str> {
         let is_strict = match self.mode {
             RevocationMode::Skip => return Ok(()),
@@ -142,11 +133,17 @@ impl RevocationCheck {
         for Revocable { serial, source } in chain {
             let Some(source) = source else { continue };
             let lists = self.lists.0.locked();
-            let list = lists.get(&source.id).and_then(|kept| kept.list.as_ref());
-            if list.is_some_and(|list| list.serials.contains(serial)) {
+            let kept = lists.get(&source.id);
+            if kept.is_some_and(|kept| kept.contains(serial)) {
                 return Err("certificate revoked");
             }
-            if is_strict && list.is_none_or(|list| list.next_update_s < now_s) {
+            if kept.is_some_and(|kept| kept.is_current(now_s)) {
+                continue;
+            }
+            if kept.is_some_and(|kept| kept.unusable.is_unreadable) {
+                return Err("the CRL is damaged or too long");
+            }
+            if is_strict {
                 return Err("there is no current CRL, which STRICT requires");
             }
         }
@@ -181,95 +178,93 @@ impl RevocationCheck {
 }
 
 impl KeptList {
+    fn contains(&self, serial: &BigUint) -> bool {
+        self.list.as_ref().is_some_and(|list| list.serials.contains(serial)) || self.unusable.serials.contains(serial)
+    }
+
+    fn is_current(&self, now_s: i64) -> bool {
+        self.list.as_ref().is_some_and(|list| list.next_update_s >= now_s)
+    }
+
     fn is_due(&self, ttl_ms: u64, now_ms: u64) -> bool {
-        let is_current = self.list.as_ref().is_some_and(|list| list.next_update_s >= (now_ms / 1000).cast_signed());
+        let is_current = self.is_current((now_ms / 1000).cast_signed());
         let pause_ms = if is_current && !self.has_failed { ttl_ms } else { ttl_ms.min(RETRY_PAUSE_MS) };
         self.downloaded_ms == 0 || now_ms.saturating_sub(self.downloaded_ms) >= pause_ms
     }
 
     /// Keeps the newer list, so that an old one cannot take a revocation back.
-    fn update(&mut self, downloaded: Option<RevocationList>) {
-        (self.download, self.has_failed) = (None, downloaded.is_none());
-        let issued_s = |list: &Option<RevocationList>| list.as_ref().map(|list| list.issued_s);
-        if issued_s(&downloaded) >= issued_s(&self.list) {
-            self.list = downloaded;
+    fn update(&mut self, downloaded: Result<RevocationList, ListFailure>) {
+        (self.download, self.has_failed) = (None, downloaded.is_err());
+        match downloaded {
+            Ok(list) if self.list.as_ref().is_none_or(|kept| list.issued_s >= kept.issued_s) => {
+                (self.list, self.unusable) = (Some(list), ListFailure::default());
+            }
+            Err(failure) if failure.has_list() => self.unusable = failure,
+            Ok(_) | Err(_) => {}
         }
     }
 }
 
 impl ListClient {
-    async fn download(&self, source: &Arc<ListSource>) -> Option<RevocationList> {
+    async fn download(&self, source: &Arc<ListSource>) -> Result<RevocationList, ListFailure> {
+        let mut failures = ListFailure::default();
         for url in &source.urls {
-            match self.download_from(url, Arc::clone(source)).await {
-                Ok(list) => return Some(list),
-                Err(reason) => tracing::warn!(url, reason, "mtls-auth: cannot use the CRL"),
-            }
+            let failure = match self.download_from(url, Arc::clone(source)).await {
+                Ok(list) => return Ok(list),
+                Err(failure) => failure,
+            };
+            tracing::error!(url, reason = failure.reason, "mtls-auth: cannot use the CRL");
+            failures.merge(failure);
         }
-        None
+        Err(failures)
     }
 
-    async fn download_from(&self, url: &str, source: Arc<ListSource>) -> Result<RevocationList, String> {
-        let mut url = HttpUrl::parse(url, self.verifies_tls)?;
-        url.remote.proxy = if url.remote.is_encrypted() { self.https_proxy.clone() } else { self.http_proxy.clone() };
-        let (timeout, get) = (self.timeout, HttpCall::get(url.remote.clone(), url.target()));
-        let call = HttpCall { connect_timeout: timeout, timeout, body_max: LIST_BYTES_MAX, ..get };
-        let reply = self.outbound.http(call).await.map_err(|error| error.to_string())?;
+    async fn download_from(&self, url: &str, source: Arc<ListSource>) -> Result<RevocationList, ListFailure> {
+        // With redirects, a download takes no longer than one call can: a time limit to connect, and one for the reply.
+        let reply = tokio::time::timeout(self.timeout.saturating_mul(2), self.follow(url)).await;
+        let reply = reply.map_err(|_| ListFailure::new("timeout"))??;
         if !reply.status.is_success() {
-            return Err(format!("the server responded with status {}", reply.status.as_u16()));
+            return Err(ListFailure::new(format!("the server responded with status {}", reply.status.as_u16())));
         }
         let read = tokio::task::spawn_blocking(move || source.read(&reply.body)).await;
-        Ok(read.map_err(|error| error.to_string())??)
+        read.map_err(|error| ListFailure::unreadable(error.to_string()))?
     }
-}
 
-impl ListSource {
-    /// Reads a list as DER or PEM, and checks that it is the issuer's list for this source.
-    fn read(&self, body: &[u8]) -> Result<RevocationList, &'static str> {
-        let pem = body.trim_ascii_start().starts_with(b"-----").then(|| x509_parser::pem::parse_x509_pem(body).ok());
-        let der = pem.as_ref().and_then(Option::as_ref).map_or(body, |(_, pem)| &pem.contents);
-        let (_, list) = CertificateRevocationList::from_der(der).map_err(|_| "the response is not a CRL")?;
-        let (_, issuer) = X509Certificate::from_der(&self.issuer).map_err(|_| "the issuer cannot be read")?;
-        if list.issuer().as_raw() != issuer.subject().as_raw()
-            || !is_signed_by(&issuer, list.tbs_cert_list.as_ref(), &list.signature_value.data)
-        {
-            return Err("the issuer of the certificate has not signed it");
+    /// Returns the first reply that is no redirect. Any server may send the list, because its signature is checked.
+    async fn follow(&self, url: &str) -> Result<HttpReply, ListFailure> {
+        let mut url = url.to_owned();
+        for _ in 0..=REDIRECTS_MAX {
+            let mut parts = HttpUrl::parse(&url, self.verifies_tls).map_err(ListFailure::new)?;
+            let proxy = if parts.remote.is_encrypted() { &self.https_proxy } else { &self.http_proxy };
+            parts.remote.proxy.clone_from(proxy);
+            let (timeout, get) = (self.timeout, HttpCall::get(parts.remote.clone(), parts.target()));
+            let call = HttpCall { connect_timeout: timeout, timeout, body_max: LIST_BYTES_MAX, ..get };
+            let reply = self.outbound.http(call).await.map_err(|error| match error {
+                OutboundError::ReplyTooLarge { .. } => ListFailure::unreadable(error.to_string()),
+                _ => ListFailure::new(error.to_string()),
+            })?;
+            match reply.headers.get(LOCATION).filter(|_| reply.status.is_redirection()) {
+                Some(location) => url = resolved(&parts, &String::from_utf8_lossy(location.as_bytes())),
+                None => return Ok(reply),
+            }
         }
-        if !list.extensions().iter().all(|extension| self.is_covered(extension)) {
-            return Err("it is a delta or indirect CRL, or covers other certificates");
+        Err(ListFailure::new(format!("the server redirects more than {REDIRECTS_MAX} times")))
+    }
+}
+
+/// Returns the URL that a `Location` refers to (RFC 3986 §5.2).
+fn resolved(base: &HttpUrl, location: &str) -> String {
+    let scheme = if base.remote.is_encrypted() { "https" } else { "http" };
+    let (reference, query) = location.split_at(location.find(['?', '#']).unwrap_or(location.len()));
+    let path = match reference {
+        _ if reference.split('/').next().is_some_and(|first| first.contains(':')) => return location.to_owned(),
+        _ if reference.starts_with("//") => return format!("{scheme}:{location}"),
+        _ if reference.starts_with('/') => reference.to_owned(),
+        "" => base.path.clone(),
+        _ => {
+            let folder = base.path.rsplit_once('/').map_or("", |(folder, _)| folder);
+            String::from_utf8_lossy(&normalise(format!("{folder}/{reference}").as_bytes())).into_owned()
         }
-        Ok(RevocationList {
-            serials: list.iter_revoked_certificates().map(|revoked| revoked.serial().clone()).collect(),
-            issued_s: list.last_update().timestamp(),
-            next_update_s: list.next_update().map_or(i64::MAX, |time| time.timestamp()),
-        })
-    }
-
-    /// Whether a list with this extension has all revoked certificates of the source.
-    fn is_covered(&self, extension: &X509Extension<'_>) -> bool {
-        let ParsedExtension::IssuingDistributionPoint(scope) = extension.parsed_extension() else {
-            return !extension.critical;
-        };
-        let is_named = |name| urls_of(name).any(|url| self.urls.iter().any(|own| own == url));
-        let is_for_others =
-            if self.is_for_authority { scope.only_contains_user_certs } else { scope.only_contains_ca_certs };
-        scope.distribution_point.as_ref().is_none_or(is_named)
-            && scope.only_some_reasons.is_none()
-            && !(is_for_others || scope.indirect_crl || scope.only_contains_attribute_certs)
-    }
-}
-
-/// Whether `signature` is one of `message` by the key of `issuer`, with any algorithm that webpki accepts.
-pub(super) fn is_signed_by(issuer: &X509Certificate<'_>, message: &[u8], signature: &[u8]) -> bool {
-    let key = SubjectPublicKeyInfoDer::from(issuer.public_key().raw);
-    RawPublicKeyEntity::try_from(&key).is_ok_and(|key| {
-        ALL_VERIFICATION_ALGS.iter().any(|algorithm| key.verify_signature(*algorithm, message, signature).is_ok())
-    })
-}
-
-fn urls_of<'a>(name: &'a DistributionPointName<'a>) -> impl Iterator<Item = &'a str> {
-    let names = match name {
-        DistributionPointName::FullName(names) => names.as_slice(),
-        DistributionPointName::NameRelativeToCRLIssuer(_) => &[],
     };
-    names.iter().filter_map(|name| if let GeneralName::URI(url) = name { Some(*url) } else { None })
+    format!("{scheme}://{}{path}{query}", base.remote.authority())
 }

@@ -8,11 +8,13 @@ use uuid::Uuid;
 use x509_parser::objects::{oid_registry, oid2abbrev, oid2sn};
 use x509_parser::prelude::{AttributeTypeAndValue, GeneralName, X509Certificate};
 
+use crate::auth::mtls_auth::constraints::permits_name;
+
 /// The subject of a verified certificate.
 pub(super) struct CertificateSubject {
     /// Stands for the credential if no entity does. Equal for certificates with the same issuer and names.
     pub id: Uuid,
-    /// The alternative names, and then the common name.
+    /// The alternative names; the common name only if the certificate lacks that extension.
     pub names: Vec<SubjectName>,
     pub common_name: Option<Box<str>>,
     pub distinguished_name: SubjectName,
@@ -28,20 +30,29 @@ pub(super) struct SubjectName {
 
 impl CertificateSubject {
     /// `directory_types`: the types of the attributes that count as names in an alternative name of the type
-    /// `directoryName`.
-    pub(super) fn of(certificate: &X509Certificate<'_>, directory_types: &[String]) -> Self {
+    /// `directoryName`. A name that `issuers` may not issue is left out, whatever type of name it is written as.
+    pub(super) fn of(
+        certificate: &X509Certificate<'_>,
+        issuers: &[X509Certificate<'_>],
+        directory_types: &[String],
+    ) -> Self {
         let extension = certificate.subject_alternative_name().ok().flatten();
         let general_names = extension.iter().flat_map(|extension| &extension.value.general_names);
         let alternatives: Vec<String> = general_names.flat_map(|name| texts(name, directory_types)).collect();
-        let listed: Vec<&str> = alternatives.iter().map(String::as_str).filter(|name| !name.contains(',')).collect();
+        let permitted = || alternatives.iter().map(String::as_str).filter(|name| permits_name(issuers, name));
+        let listed: Vec<&str> = permitted().filter(|name| !name.contains(',') && header(name).is_some()).collect();
         // The last common name is the most specific one.
         let common_name = certificate.subject().iter_common_name().last().and_then(|name| name.as_str().ok());
+        let common_name = common_name.filter(|name| permits_name(issuers, name));
         let (issuer, subject) = (distinguished_name(certificate.issuer()), distinguished_name(certificate.subject()));
         Self {
             id: Uuid::new_v5(&Uuid::NAMESPACE_X500, format!("{issuer}\n{subject}\n{alternatives:?}").as_bytes()),
-            names: alternatives.iter().map(String::as_str).chain(common_name).map(SubjectName::new).collect(),
+            names: permitted().chain(common_name.filter(|_| extension.is_none())).map(SubjectName::new).collect(),
             common_name: common_name.map(Box::from),
-            distinguished_name: SubjectName::new(&subject),
+            distinguished_name: SubjectName {
+                header: HeaderValue::from_bytes(subject.as_bytes()).ok(),
+                text: subject.into(),
+            },
             alternative_names: listed.join(",").try_into().ok().filter(|_| !listed.is_empty()),
         }
     }
@@ -49,13 +60,18 @@ impl CertificateSubject {
 
 impl SubjectName {
     fn new(text: &str) -> Self {
-        Self { text: text.into(), header: HeaderValue::from_bytes(text.as_bytes()).ok() }
+        Self { text: text.into(), header: header(text) }
     }
 }
 
 /// Returns the key of a credential in the directory. `authority`: the one that the credential requires.
 pub(super) fn credential_key(authority: Option<Uuid>, name: &str) -> String {
     authority.map_or_else(|| format!(" {name}"), |authority| format!("{authority} {name}"))
+}
+
+/// Returns `None` for a text with control characters, or with spaces at an end, which a service would not see.
+fn header(text: &str) -> Option<HeaderValue> {
+    HeaderValue::from_bytes(text.as_bytes()).ok().filter(|_| text.trim_ascii() == text)
 }
 
 fn texts(name: &GeneralName<'_>, directory_types: &[String]) -> Vec<String> {

@@ -2,8 +2,8 @@ use std::rc::Rc;
 
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer, CrlDistributionPoint,
-    CrlIssuingDistributionPoint, DnType, ExtendedKeyUsagePurpose, IsCa, KeyIdMethod, KeyPair, RevokedCertParams,
-    date_time_ymd,
+    CrlIssuingDistributionPoint, DnType, ExtendedKeyUsagePurpose, GeneralSubtree, IsCa, KeyIdMethod, KeyPair,
+    NameConstraints, RevokedCertParams, SanType, date_time_ymd,
 };
 use rustls::pki_types::CertificateDer;
 use serde_json::{Value, json};
@@ -126,11 +126,13 @@ async fn credentials_precede_the_names_of_consumers() {
     for (config, common_name, alternative_names, issuer, expected) in [
         (json!({}), "device", &[][..], &first, "ann"),
         (json!({}), "device", &[], &second, "cy"),
-        (json!({}), "device", &["b.test"], &first, "ann"),
+        (json!({}), "device", &["b.test"], &first, "bob"),
+        (json!({}), "device", &["x.test"], &first, "401 Unauthorized"),
+        (json!({}), "ann", &["x.test"], &first, "401 Unauthorized"),
         (json!({}), "device", &["c.test"], &first, "cy"),
         (json!({}), "x", &["c.test"], &second, "401 Unauthorized"),
         (json!({}), "ann", &["x.test", "b.test"], &first, "bob"),
-        (json!({"consumer_by": ["username"]}), "ann", &["b.test"], &first, "ann"),
+        (json!({"consumer_by": ["username"]}), "ann", &["b.test"], &first, "401 Unauthorized"),
         (json!({"consumer_by": []}), "ann", &[], &first, "401 Unauthorized"),
         (json!({}), "00000000-0000-0000-0000-000000000001", &[], &first, "401 Unauthorized"),
         (json!({"default_consumer": "cy", "anonymous": "guest"}), "x", &[], &first, "cy"),
@@ -208,7 +210,12 @@ async fn the_mode_decides_about_certificates_whose_status_is_unknown() {
         (list(&trusted, 7, (2020, 2021), LIST_URL), FAILED, FAILED),
         (list(&trusted, 8, (2020, 2021), LIST_URL), "ann", FAILED),
         (list(&trusted, 8, now, "http://crl.test/b.crl"), "ann", FAILED),
-        (list(&namesake, 8, now, LIST_URL), "ann", FAILED),
+        (list(&trusted, 7, now, "http://crl.test/b.crl"), FAILED, FAILED),
+        (list(&namesake, 7, now, LIST_URL), "ann", FAILED),
+        (list(&trusted, 8, now, LIST_URL).map(|it| HttpReply { body: it.body.slice(..99), ..it }), FAILED, FAILED),
+        (Ok(reply(200, "-----BEGIN X509 CRL-----\nMIIB")), FAILED, FAILED),
+        (Err(OutboundError::ReplyTooLarge { remote: String::new(), body_max: 1 }), FAILED, FAILED),
+        (Ok(reply(404, "")), "ann", FAILED),
         (Ok(reply(200, "<html>")), "ann", FAILED),
         (Err(OutboundError::Busy), "ann", FAILED),
     ] {
@@ -220,6 +227,81 @@ async fn the_mode_decides_about_certificates_whose_status_is_unknown() {
     }
     check(json!({"revocation_check_mode": "STRICT"}), &[issue(&params("ann", &[]), &trusted)], &[&trusted], FAILED)
         .await;
+}
+
+#[tokio::test]
+async fn redirects_to_a_list_are_followed_within_bounds() {
+    let trusted = root("root");
+    let chain = [issue(&with_list(params("ann", &[])), &trusted)];
+    let steps = [
+        (301, "https://cdn.test/a/b/c.crl", "https cdn.test:443/a/b/c.crl"),
+        (302, "../d.crl?at=1:2", "https cdn.test:443/a/d.crl?at=1:2"),
+        (303, "?b", "https cdn.test:443/a/d.crl?b"),
+        (307, "//other.test:8443/e", "https other.test:8443/e"),
+        (308, "/f#g", "https other.test:8443/f"),
+    ];
+    for (redirects, expected, calls) in [
+        (steps.to_vec(), FAILED, 6),
+        (vec![(302, "/a.crl", "http crl.test:80/a.crl"); 11], "ann", 11),
+        (vec![(302, "ftp://crl.test/a.crl", "")], "ann", 1),
+        (vec![(302, "file:a.crl", "")], "ann", 1),
+    ] {
+        let redirect = |(status, location, _): &(u16, &str, &str)| {
+            let mut redirect = reply(*status, "");
+            redirect.headers.insert("location", location.parse().unwrap());
+            Ok(redirect)
+        };
+        let replies = redirects.iter().map(redirect).chain([list(&trusted, 7, (2025, 2030), LIST_URL)]);
+        let (plugin, tools) = instance(json!({}), replies.collect());
+        assert_eq!(outcome(&*plugin, &mut request(&chain, &[&trusted]), 0).await, expected);
+        assert_eq!(tools.calls().len(), calls);
+        for (call, (_, _, address)) in tools.calls().iter().skip(1).zip(redirects) {
+            let ToolCall::Http(call) = call else { panic!("the call is not one of HTTP") };
+            let scheme = if call.remote.is_encrypted() { "https" } else { "http" };
+            assert_eq!(format!("{scheme} {}{}", call.remote, call.target), address);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_current_list_outlasts_a_damaged_one() {
+    let (trusted, damaged) = (root("root"), Ok(reply(200, "-----BEGIN X509 CRL-----\nMIIB")));
+    let chain = [issue(&with_list(params("ann", &[])), &trusted)];
+    for (end, expected) in [(2030, "ann"), (2021, FAILED)] {
+        let (plugin, tools) = instance(json!({}), vec![list(&trusted, 8, (2020, end), LIST_URL), damaged.clone()]);
+        let mut fixture = request(&chain, &[&trusted]);
+        assert_eq!(outcome(&*plugin, &mut fixture, 0).await, "ann");
+        assert_eq!((&*outcome(&*plugin, &mut fixture, 60).await, tools.calls().len()), (expected, 2));
+    }
+}
+
+#[tokio::test]
+async fn a_host_name_outside_of_the_issuers_constraints_is_no_identity_in_any_place() {
+    let mut partner = authority_params("partner");
+    let permitted_subtrees = vec![GeneralSubtree::DnsName("partner.test".to_owned())];
+    partner.name_constraints = Some(NameConstraints { permitted_subtrees, excluded_subtrees: Vec::new() });
+    let partner = CertifiedIssuer::self_signed(partner, KeyPair::generate().unwrap()).unwrap();
+    let mut subject = params("b.test", &["a.partner.test"]);
+    let disguised = [SanType::URI, SanType::Rfc822Name].map(|kind| kind("b.test".try_into().unwrap()));
+    subject.subject_alt_names.extend(disguised);
+    let chain = [issue(&subject, &partner)];
+    check(json!({}), &chain, &[&partner], "401 Unauthorized").await;
+    let mut fixture = request(&chain, &[&partner]);
+    assert_eq!(outcome(&*instance(json!({"skip_consumer_lookup": true}), Vec::new()).0, &mut fixture, 0).await, "");
+    assert_eq!(fixture.header_values("x-client-cert-san"), ["a.partner.test"]);
+    assert_eq!(fixture.exchange().extensions.find::<AuthenticatedGroups>().unwrap().0.names().count(), 0);
+}
+
+#[tokio::test]
+async fn a_renewed_authority_with_the_same_key_passes_beside_its_stricter_predecessor() {
+    let (key, mut strict) = (KeyPair::generate().unwrap().serialize_pem(), authority_params("root"));
+    strict.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    let [strict, renewed] = [strict, authority_params("root")]
+        .map(|params| CertifiedIssuer::self_signed(params, KeyPair::from_pem(&key).unwrap()).unwrap());
+    let middle = CertifiedIssuer::signed_by(authority_params("middle"), KeyPair::generate().unwrap(), &strict).unwrap();
+    let chain = [issue(&params("ann", &[]), &middle), middle.der().clone()];
+    check(json!({}), &chain, &[&strict], FAILED).await;
+    check(json!({}), &chain, &[&strict, &renewed], "ann").await;
 }
 
 #[tokio::test]

@@ -1,0 +1,173 @@
+//! Reads a downloaded revocation list (CRL), and decides how far it is believed.
+
+use std::collections::HashSet;
+
+use aws_lc_rs::signature::{
+    ECDSA_P256_SHA1_ASN1, RSA_PKCS1_2048_8192_SHA1_FOR_LEGACY_USE_ONLY, UnparsedPublicKey, VerificationAlgorithm,
+};
+use memchr::memmem;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, SubjectPublicKeyInfoDer};
+use uuid::Uuid;
+use webpki::{ALL_VERIFICATION_ALGS, RawPublicKeyEntity};
+use x509_parser::extensions::{DistributionPointName, ParsedExtension};
+use x509_parser::num_bigint::BigUint;
+use x509_parser::oid_registry::{
+    OID_PKCS1_SHA1WITHRSA, OID_PKCS1_SHA256WITHRSA, OID_PKCS1_SHA384WITHRSA, OID_PKCS1_SHA512WITHRSA,
+    OID_SIG_ECDSA_WITH_SHA256, OID_SIG_ECDSA_WITH_SHA384, OID_SIG_ECDSA_WITH_SHA512, OID_SIG_ED25519,
+};
+use x509_parser::prelude::{CertificateRevocationList, FromDer, GeneralName, X509Certificate, X509Extension};
+
+/// Maximum number of lists that are read from one file of PEM.
+const BLOCKS_MAX: usize = 16;
+
+/// Where a list is, and what it must cover.
+pub(super) struct ListSource {
+    /// Derived from the other fields.
+    pub id: Uuid,
+    pub urls: Vec<String>,
+    pub issuer: CertificateDer<'static>,
+    pub is_for_authority: bool,
+}
+
+/// The issuer's list of all revoked certificates of a source.
+pub(super) struct RevocationList {
+    pub serials: HashSet<BigUint>,
+    pub issued_s: i64,
+    /// Until when a certificate that is not listed counts as not revoked.
+    pub next_update_s: i64,
+}
+
+/// Why a download gave no `RevocationList`, and what it shows nevertheless.
+#[derive(Default)]
+pub(super) struct ListFailure {
+    pub reason: String,
+    /// The certificates in a list that is incomplete, or whose signature cannot be checked. They count as revoked.
+    pub serials: HashSet<BigUint>,
+    /// Whether the server has a list that cannot be read, so that any certificate may be in it.
+    pub is_unreadable: bool,
+}
+
+impl ListSource {
+    /// Reads a list as DER, or as PEM with any text and other blocks around it (RFC 7468 §2).
+    pub(super) fn read(&self, body: &[u8]) -> Result<RevocationList, ListFailure> {
+        let is_der = matches!(body, [0x30, 0x81..=0x84, ..]);
+        let Some(start) = memmem::find(body, b"-----BEGIN X509 CRL-----").filter(|_| !is_der) else {
+            return match CertificateRevocationList::from_der(body) {
+                Err(_) if !is_der => Err(ListFailure::new("the response is not a CRL")),
+                _ => self.read_der(body),
+            };
+        };
+        let (mut lists, mut failure) = (Vec::new(), ListFailure::default());
+        for block in CertificateRevocationListDer::pem_slice_iter(&body[start..]).take(BLOCKS_MAX) {
+            match block.map_err(|_| ListFailure::unreadable("its PEM is damaged")).and_then(|der| self.read_der(&der)) {
+                Ok(list) => lists.push(list),
+                Err(other) => failure.merge(other),
+            }
+        }
+        lists.into_iter().max_by_key(|list| list.issued_s).ok_or(failure)
+    }
+
+    fn read_der(&self, der: &[u8]) -> Result<RevocationList, ListFailure> {
+        let (_, list) =
+            CertificateRevocationList::from_der(der).map_err(|_| ListFailure::unreadable("it is damaged"))?;
+        let (_, issuer) = X509Certificate::from_der(&self.issuer)
+            .map_err(|_| ListFailure::unreadable("the issuer cannot be read"))?;
+        let (is_signed, has_name) = (has_signed(&issuer, &list), list.issuer().as_raw() == issuer.subject().as_raw());
+        if !is_signed && (!has_name || has_known_algorithm(&list)) {
+            return Err(ListFailure::new("the issuer of the certificate has not signed it"));
+        }
+        let serials = list.iter_revoked_certificates().map(|revoked| revoked.serial().clone()).collect();
+        let reason = if !is_signed {
+            "its signature cannot be checked: sign it with SHA-256"
+        } else if !issuer.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.crl_sign())) {
+            "its issuer lacks the key usage cRLSign"
+        } else if !has_name || !list.extensions().iter().all(|extension| self.is_covered(extension)) {
+            "it is a delta or indirect CRL, or covers other certificates"
+        } else {
+            let next_update_s = list.next_update().map_or(i64::MAX, |time| time.timestamp());
+            return Ok(RevocationList { serials, issued_s: list.last_update().timestamp(), next_update_s });
+        };
+        Err(ListFailure { serials, ..ListFailure::new(reason) })
+    }
+
+    /// Whether a list with this extension has all revoked certificates of the source.
+    fn is_covered(&self, extension: &X509Extension<'_>) -> bool {
+        let ParsedExtension::IssuingDistributionPoint(scope) = extension.parsed_extension() else {
+            return !extension.critical;
+        };
+        let is_named = |name| urls_of(name).any(|url| self.urls.iter().any(|own| own == url));
+        let is_for_others =
+            if self.is_for_authority { scope.only_contains_user_certs } else { scope.only_contains_ca_certs };
+        scope.distribution_point.as_ref().is_none_or(is_named)
+            && scope.only_some_reasons.is_none()
+            && !(is_for_others || scope.indirect_crl || scope.only_contains_attribute_certs)
+    }
+}
+
+impl ListFailure {
+    pub(super) fn new(reason: impl Into<String>) -> Self {
+        Self { reason: reason.into(), ..Self::default() }
+    }
+
+    pub(super) fn unreadable(reason: impl Into<String>) -> Self {
+        Self { is_unreadable: true, ..Self::new(reason) }
+    }
+
+    /// Whether the server has sent a list that may be the issuer's.
+    pub(super) fn has_list(&self) -> bool {
+        self.is_unreadable || !self.serials.is_empty()
+    }
+
+    /// Adds the failure of another list for the same source.
+    pub(super) fn merge(&mut self, other: Self) {
+        if !self.has_list() {
+            self.reason = other.reason;
+        }
+        self.serials.extend(other.serials);
+        self.is_unreadable |= other.is_unreadable;
+    }
+}
+
+/// Whether `signature` is one of `message` by the key of `issuer`, with any algorithm that webpki accepts.
+pub(super) fn is_signed_by(issuer: &X509Certificate<'_>, message: &[u8], signature: &[u8]) -> bool {
+    let key = SubjectPublicKeyInfoDer::from(issuer.public_key().raw);
+    RawPublicKeyEntity::try_from(&key).is_ok_and(|key| {
+        ALL_VERIFICATION_ALGS.iter().any(|algorithm| key.verify_signature(*algorithm, message, signature).is_ok())
+    })
+}
+
+pub(super) fn urls_of<'a>(name: &'a DistributionPointName<'a>) -> impl Iterator<Item = &'a str> {
+    let names = match name {
+        DistributionPointName::FullName(names) => names.as_slice(),
+        DistributionPointName::NameRelativeToCRLIssuer(_) => &[],
+    };
+    names.iter().filter_map(|name| if let GeneralName::URI(url) = name { Some(*url) } else { None })
+}
+
+/// Unlike a certificate, a list may be signed with SHA-1: to ignore it would admit all certificates in it.
+fn has_signed(issuer: &X509Certificate<'_>, list: &CertificateRevocationList<'_>) -> bool {
+    let (message, signature) = (list.tbs_cert_list.as_ref(), &*list.signature_value.data);
+    let key = &*issuer.public_key().subject_public_key.data;
+    let with_sha1: [&'static dyn VerificationAlgorithm; 2] =
+        [&RSA_PKCS1_2048_8192_SHA1_FOR_LEGACY_USE_ONLY, &ECDSA_P256_SHA1_ASN1];
+    is_signed_by(issuer, message, signature)
+        || with_sha1
+            .into_iter()
+            .any(|algorithm| UnparsedPublicKey::new(algorithm, key).verify(message, signature).is_ok())
+}
+
+/// Whether `has_signed` verifies the algorithm of a list with every key, so that a failure proves another signer.
+fn has_known_algorithm(list: &CertificateRevocationList<'_>) -> bool {
+    let known = [
+        OID_PKCS1_SHA1WITHRSA,
+        OID_PKCS1_SHA256WITHRSA,
+        OID_PKCS1_SHA384WITHRSA,
+        OID_PKCS1_SHA512WITHRSA,
+        OID_SIG_ECDSA_WITH_SHA256,
+        OID_SIG_ECDSA_WITH_SHA384,
+        OID_SIG_ECDSA_WITH_SHA512,
+        OID_SIG_ED25519,
+    ];
+    known.contains(&list.signature_algorithm.algorithm)
+}
