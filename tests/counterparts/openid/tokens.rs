@@ -58,6 +58,17 @@ fn tokens_of_a_real_provider_pass_through_its_outages_and_a_new_key() {
     assert!(!head.contains("forged") && !head.contains("authorization"), "{head}");
     assert_eq!([&provider.token(Some("urn:other")), &opaque].map(|token| status(&node, "/api", token)), [403, 401]);
 
+    // The node reads a form that is longer than those in which it searches credentials.
+    let headers =
+        [("Authorization", &*format!("Bearer {signed}")), ("Content-Type", "application/x-www-form-urlencoded")]
+            .map(|(name, value)| (name.to_owned(), value.to_owned()));
+    for (last, expected) in [("b", 200), ("access_token", 400)] {
+        let form = format!("a={}&{last}=other", "1".repeat(100_000));
+        let response = Client::new(node.proxy, false).request("POST", "/api", &headers, form.as_bytes(), WAIT_MAX);
+        assert_eq!(response.unwrap().status, expected);
+    }
+    assert_eq!(status(&node, "/api?access_token=other", &signed), 400);
+
     assert_eq!([&*opaque, "invented"].map(|token| status(&node, "/opaque", token)), [200, 401]);
     provider.post("/token/revocation", &format!("token={opaque}"));
     assert_eq!(status(&node, "/opaque", &opaque), 401);

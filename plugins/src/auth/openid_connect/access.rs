@@ -8,6 +8,7 @@ use std::time::Duration;
 use http::Method;
 use regex::bytes::RegexSet;
 use tidegate_core::entity::syntax::path_readings::other_readings;
+use tidegate_core::plugin::exchange::body_demand::BodyDemand;
 use tidegate_core::plugin::{Exchange, Resume, Step};
 
 use crate::auth::authentication::continue_as_anonymous;
@@ -23,6 +24,7 @@ use crate::auth::openid_connect::failure::{AuthFailure, AuthResult};
 use crate::auth::openid_connect::provider::endpoints::{CallContext, TokenGrant};
 use crate::auth::openid_connect::request::RequestParameters;
 use crate::auth::openid_connect::responses::{add_response_header, redirect};
+use crate::auth::openid_connect::second_tokens::{self, FORM_BYTES_MAX};
 use crate::identity::{accept_token, remove_forged_headers};
 
 /// Longest wait for a refresh while the old token is valid. A later request gets the result.
@@ -232,8 +234,26 @@ fn without_credentials(engine: &Arc<OpenidEngine>, exchange: &mut Exchange<'_>, 
     )
 }
 
-/// Ends the phase after the credentials were checked.
+/// Ends the phase after the credentials were checked. Only an admitted client makes the node read a long form.
 fn finish(
+    engine: &Arc<OpenidEngine>,
+    exchange: &mut Exchange<'_>,
+    admitted: Admitted,
+    arrival: Arrival,
+    client: usize,
+) -> Step {
+    if admitted.is_err() || !second_tokens::lacks_form(&engine.search, exchange) {
+        return conclude(engine, exchange, admitted, arrival, client);
+    }
+    let received = BodyDemand::make(exchange.extensions, FORM_BYTES_MAX);
+    wait(
+        engine,
+        async move |_| received.await,
+        move |engine, exchange, ()| conclude(engine, exchange, admitted, arrival, client),
+    )
+}
+
+fn conclude(
     engine: &OpenidEngine,
     exchange: &mut Exchange<'_>,
     admitted: Admitted,
@@ -265,7 +285,6 @@ fn accept(
     arrival: &Arrival,
     client: usize,
 ) -> AuthResult<Step> {
-    engine.policy.identify(exchange, &admission.identity)?;
     let repeated;
     let (method, returned, place) = match arrival {
         Arrival::Presented(place) => (admission.method, None, Some(place)),
@@ -277,6 +296,8 @@ fn accept(
             (method, repeated.as_ref(), None)
         }
     };
+    let second_tokens = second_tokens::find(&engine.search, exchange, admission, place, engine.hides_tokens)?;
+    engine.policy.identify(exchange, &admission.identity)?;
     let started;
     let session = match (arrival, &engine.sessions) {
         (Arrival::Session(session), Some(sessions)) => Some((sessions, &**session)),
@@ -289,6 +310,7 @@ fn accept(
     if let Some((sessions, session)) = session {
         sessions.save(exchange, session)?;
     }
+    second_tokens.iter().for_each(|place| place.hide(exchange));
     hide_credentials(engine, exchange, place);
     if !place.is_some_and(CredentialPlace::is_authorization) {
         accept_token(exchange, admission.tokens.access.as_bytes().into());
@@ -319,7 +341,7 @@ fn refuse(
     place: Option<&CredentialPlace>,
     client: usize,
 ) -> Step {
-    let is_decided = !matches!(failure, AuthFailure::Provider(_) | AuthFailure::Busy);
+    let is_decided = !matches!(failure, AuthFailure::Ambiguous(_) | AuthFailure::Provider(_) | AuthFailure::Busy);
     if let Some(anonymous) = engine.anonymous.as_ref().filter(|_| is_decided) {
         remove_own_headers(engine, exchange);
         return continue_as_anonymous(exchange, anonymous);

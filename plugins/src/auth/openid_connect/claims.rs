@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use http::HeaderValue;
 use serde_json::Value;
 use tidegate_core::entity::Doc;
 
@@ -53,6 +54,16 @@ impl VerifiedClaims {
             _ => None,
         }
     }
+}
+
+/// Returns the text of a claim as the value of the header `name`; `None` if it has control characters, or spaces at an
+/// end. A service would read ` admin` as `admin`, and HTTP/2 forbids such a value.
+pub(crate) fn claim_header(name: &str, text: &str) -> Option<HeaderValue> {
+    let value = HeaderValue::from_bytes(text.as_bytes()).ok().filter(|_| text.trim_ascii() == text);
+    if value.is_none() {
+        tracing::warn!("openid-connect: a claim is left out of {name}: it has control characters, or spaces at an end");
+    }
+    value
 }
 
 /// Whether the claim `aud` is or contains one of `audiences`.

@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 
-use http::HeaderName;
 use http::header::AUTHORIZATION;
+use http::{HeaderName, HeaderValue};
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::values::parameter::{ParameterValue, cookie_value, form_without};
 
@@ -16,15 +16,18 @@ use crate::auth::openid_connect::provider::endpoints::TokenGrant;
 use crate::auth::openid_connect::request::{RequestParameters, RequestPart, body_fields, header_spellings};
 
 /// Name of the query argument and of the body field with an access token (RFC 6750 §2).
-const TOKEN_PARAMETER: &str = "access_token";
+pub(crate) const TOKEN_PARAMETER: &str = "access_token";
 /// Maximum length of a token in bytes.
 const TOKEN_LEN_MAX: usize = 16 << 10;
 
+pub(crate) const SEVERAL_TOKENS: AuthFailure =
+    AuthFailure::Ambiguous("the request has several tokens: send one, in one place");
+
 /// Where credentials are searched. The list of a method that is not enabled is empty.
 pub(crate) struct CredentialSearch {
-    token_parts: Vec<RequestPart>,
-    token_headers: Vec<HeaderName>,
-    token_cookie: Option<String>,
+    pub(crate) token_parts: Vec<RequestPart>,
+    pub(crate) token_headers: Vec<HeaderName>,
+    pub(crate) token_cookie: Option<String>,
     refresh_parts: Vec<RequestPart>,
     refresh_parameter: String,
     password_parts: Vec<RequestPart>,
@@ -32,6 +35,7 @@ pub(crate) struct CredentialSearch {
 }
 
 /// Where a request has its credentials.
+#[derive(PartialEq)]
 pub(crate) enum CredentialPlace {
     Header(HeaderName),
     /// Parameters by their names.
@@ -81,7 +85,7 @@ impl CredentialSearch {
             ParameterValue::Text(token) if !token.is_empty() => {
                 Ok(Some((token, CredentialPlace::In(part, vec![name.to_owned()]))))
             }
-            ParameterValue::Multiple => Err(repeated()),
+            ParameterValue::Multiple => Err(SEVERAL_TOKENS),
             ParameterValue::Text(_) | ParameterValue::Missing | ParameterValue::NotText => Ok(None),
         };
         for part in self.token_parts.iter().copied() {
@@ -114,10 +118,9 @@ impl CredentialSearch {
             let mut values = exchange.header_values(name);
             let Some(value) = values.next() else { continue };
             if values.next().is_some() {
-                return Err(repeated());
+                return Err(SEVERAL_TOKENS);
             }
-            let token = bearer(value).or_else(|| (*name != AUTHORIZATION).then(|| value.as_bytes()));
-            if let Some(token) = token.filter(|token| !token.is_empty()) {
+            if let Some(token) = header_token(name, value) {
                 return Ok(Some((token.into(), CredentialPlace::Header(name.clone()))));
             }
         }
@@ -185,6 +188,11 @@ impl CredentialPlace {
     }
 }
 
+/// Returns the token in a header that is searched for one. Only `Authorization` needs the scheme.
+pub(crate) fn header_token<'v>(name: &HeaderName, value: &'v HeaderValue) -> Option<&'v [u8]> {
+    bearer(value).or_else(|| (*name != AUTHORIZATION).then(|| value.as_bytes())).filter(|token| !token.is_empty())
+}
+
 /// Returns a token as text if it can be one, so that nothing else is sent to the provider.
 pub(crate) fn token_text(token: &[u8]) -> AuthResult<String> {
     let is_token = token.len() <= TOKEN_LEN_MAX && token.iter().all(u8::is_ascii_graphic);
@@ -196,8 +204,4 @@ fn basic_login(request: &RequestParameters<'_, '_>) -> Option<(String, String)> 
     let login = Login::parse_basic(request.header(&AUTHORIZATION)?.as_bytes())?;
     let password = str::from_utf8(login.password()).ok().filter(|password| !password.is_empty())?;
     Some((login.user().to_owned(), password.to_owned()))
-}
-
-fn repeated() -> AuthFailure {
-    AuthFailure::Invalid("the request has several tokens".into())
 }

@@ -125,10 +125,7 @@ impl OpenidEngine {
 
     pub(crate) async fn admit_login(&self, login: &LoginReturn, context: &CallContext) -> Admitted {
         let grant = login.grant.as_ref().map_err(AuthFailure::clone)?;
-        if let Some(issuer) = &login.issuer {
-            let state = self.endpoints().provider.discovered().await?;
-            ensure(self.verifier.rules.accepts_issuer(issuer, &state), "the browser returns from another provider")?;
-        }
+        self.endpoints().check_returned_issuer(login.issuer.as_deref()).await?;
         let evidence = self.redeem(grant, Some(&login.nonce), context).await?;
         let needs_id_token = self.login.as_ref().is_some_and(BrowserLogin::needs_id_token);
         ensure(evidence.tokens.id.is_some() || !needs_id_token, "the provider issued no ID token")?;

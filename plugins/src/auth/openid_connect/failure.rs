@@ -6,6 +6,8 @@ use std::borrow::Cow;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum AuthFailure {
     NoCredentials,
+    /// The request has a token besides its credentials, or may have one.
+    Ambiguous(&'static str),
     /// The credentials are not valid.
     Invalid(Cow<'static, str>),
     /// The credentials are valid, but do not permit the request.

@@ -10,6 +10,7 @@ use tidegate_core::entity::Doc;
 use tidegate_core::plugin::Exchange;
 
 use crate::auth::login::strip_scheme;
+use crate::auth::openid_connect::claims::claim_header;
 use crate::auth::openid_connect::config::{EngineConfig, header_name};
 use crate::auth::openid_connect::schema::fields::split_scheme;
 use crate::auth::openid_connect::verifier::Evidence;
@@ -168,7 +169,7 @@ impl MappedHeader {
             HeaderContent::UserClaims => encoded(user(claims.userinfo.as_deref().or(claims.documents().next())?)),
             HeaderContent::Session(_) => return None,
         };
-        let mut value = HeaderValue::from_bytes([self.prefix, &text].concat().as_bytes()).ok()?;
+        let mut value = claim_header(self.name.as_str(), &[self.prefix, &text].concat())?;
         value.set_sensitive(!matches!(self.content, HeaderContent::Claim(_)));
         Some(value)
     }

@@ -8,9 +8,10 @@ use tidegate_core::plugin::directory::{CredentialRef, Directory, Principal};
 use uuid::Uuid;
 
 use crate::auth::authentication::set_identity;
-use crate::auth::openid_connect::claims::VerifiedClaims;
+use crate::auth::openid_connect::claims::{VerifiedClaims, claim_header};
 use crate::auth::openid_connect::config::{AuthMethod, EngineConfig};
 use crate::auth::openid_connect::failure::{AuthFailure, AuthResult, ensure};
+use crate::auth::openid_connect::tokens::UnverifiedToken;
 use crate::auth::openid_connect::verifier::Evidence;
 use crate::identity::AUTHENTICATED_GROUPS;
 
@@ -59,7 +60,8 @@ pub(crate) struct ClaimedIdentity {
     pub(crate) identifier: Option<HeaderValue>,
     consumer_names: Vec<String>,
     consumer_groups: Vec<String>,
-    groups: Option<GroupList>,
+    /// With the header that lists those of them that a header can have.
+    groups: Option<(GroupList, HeaderValue)>,
 }
 
 impl ClaimPolicy {
@@ -100,7 +102,11 @@ impl ClaimPolicy {
             evidence.limit(end_s.unwrap_or_default());
         }
         let claims = &evidence.claims;
-        if self.forbidden_claims.iter().any(|name| claims.documents().any(|doc| doc.contains_key(name))) {
+        // Introspection and user info need not repeat the claims of a signed token.
+        let is_needed = claims.access_token.is_none() && !self.forbidden_claims.is_empty();
+        let own =
+            is_needed.then(|| UnverifiedToken::parse(&evidence.tokens.access)).flatten().map(|token| token.claims);
+        if self.forbidden_claims.iter().any(|name| claims.documents().chain(&own).any(|doc| doc.contains_key(name))) {
             return forbidden("the token has a claim of claims_forbidden".to_owned());
         }
         let domain = claims.name(&["hd"]);
@@ -128,16 +134,20 @@ impl ClaimPolicy {
         let owned = |names: Vec<&str>| names.into_iter().map(str::to_owned).collect();
         ClaimedIdentity {
             credential: CredentialRef { id: Uuid::new_v5(&namespace, name.unwrap_or_default().as_bytes()) },
-            identifier: identifier.as_deref().or(name).and_then(|text| HeaderValue::from_bytes(text.as_bytes()).ok()),
+            identifier: identifier.as_deref().or(name).and_then(|text| claim_header("x-credential-identifier", text)),
             consumer_names: self
                 .consumer_claims
                 .iter()
                 .filter_map(|path| Some(claims.name(path)?.into_owned()))
                 .collect(),
             consumer_groups: claims.names(&self.consumer_groups_claim).map(owned).unwrap_or_default(),
-            groups: claims
-                .names(&self.authenticated_groups_claim)
-                .map(|names| GroupList::new(names.into_iter().map(Box::from).collect())),
+            groups: claims.names(&self.authenticated_groups_claim).map(|names| {
+                let list = |names: Vec<&str>| GroupList::new(names.into_iter().map(Box::from).collect());
+                let valid =
+                    names.iter().copied().filter(|name| claim_header(AUTHENTICATED_GROUPS.as_str(), name).is_some());
+                let header = list(valid.collect()).header().clone();
+                (list(names), header)
+            }),
         }
     }
 
@@ -161,8 +171,8 @@ impl ClaimPolicy {
         // A consumer that an earlier plugin has authenticated remains; the anonymous one does not.
         let earlier = exchange.consumer.filter(|_| exchange.credential.is_some());
         set_identity(exchange, consumer.or(earlier), identity.credential, identity.identifier.clone());
-        if let Some(groups) = &identity.groups {
-            exchange.request_edits.headers.set_trusted(&AUTHENTICATED_GROUPS, Some(groups.header().clone()));
+        if let Some((groups, header)) = &identity.groups {
+            exchange.request_edits.headers.set_trusted(&AUTHENTICATED_GROUPS, Some(header.clone()));
             exchange.extensions.insert(AuthenticatedGroups(groups.clone()));
         }
         Ok(())

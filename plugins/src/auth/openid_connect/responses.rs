@@ -57,7 +57,7 @@ impl RefusalOptions {
         match failure {
             AuthFailure::NoCredentials | AuthFailure::Invalid(_) => self.unauthorized.ends_session,
             AuthFailure::Forbidden(_) => self.forbidden.ends_session,
-            AuthFailure::Provider(_) | AuthFailure::Busy => false,
+            AuthFailure::Ambiguous(_) | AuthFailure::Provider(_) | AuthFailure::Busy => false,
         }
     }
 
@@ -70,6 +70,10 @@ impl RefusalOptions {
             AuthFailure::Forbidden(reason) => {
                 (StatusCode::FORBIDDEN, &self.forbidden, Some("insufficient_scope"), reason)
             }
+            AuthFailure::Ambiguous(reason) => {
+                tracing::info!("openid-connect: request refused: {reason}");
+                return self.response(StatusCode::BAD_REQUEST, Some("invalid_request"), reason);
+            }
             AuthFailure::Provider(reason) => return self.unexpected(&reason, client),
             AuthFailure::Busy => return Step::Respond(busy()),
         };
@@ -77,11 +81,15 @@ impl RefusalOptions {
         if let Some(uri) = of_client(&refusal.redirect_uris, client) {
             return redirect(uri);
         }
+        let message =
+            if self.displays_errors { format!("{} ({reason})", refusal.message) } else { refusal.message.clone() };
+        self.response(status, code, &message)
+    }
+
+    fn response(&self, status: StatusCode, code: Option<&str>, message: &str) -> Step {
         let code = code.filter(|_| self.exposes_error_code);
         let with_code = code.map(|code| [self.challenge.as_bytes(), b", error=\"", code.as_bytes(), b"\""].concat());
         let challenge = with_code.and_then(|text| text.try_into().ok()).unwrap_or_else(|| self.challenge.clone());
-        let message =
-            if self.displays_errors { format!("{} ({reason})", refusal.message) } else { refusal.message.clone() };
         Step::Respond(json_response(status, vec![(WWW_AUTHENTICATE, challenge)], &json!({ "message": message })))
     }
 

@@ -1,6 +1,7 @@
-//! Warns about valid configs of `openid-connect` that cannot work as their author expects.
+//! Warns about valid configs of `openid-connect` and `oidc` that cannot work as their author expects.
 
 use tidegate_core::entity::Doc;
+use tidegate_core::entity::declare::rules::value_at;
 use tidegate_core::entity::kind::plugin_declaration::ConfigReview;
 
 use crate::auth::openid_connect::config::EngineConfig;
@@ -8,17 +9,27 @@ use crate::auth::openid_connect::config::EngineConfig;
 const ENDLESS_LOGIN: &str = "login_action is redirect and a login begins no session, so each login leads to the next: \
                              add session to auth_methods, and remove authorization_code from disable_session";
 
+const UNCHECKED_AUDIENCES: &str = "bearer_jwt_auth_allowed_auds does not restrict the tokens that introspection_endpoint \
+                                   confirms: to admit only signed tokens for these audiences, set use_jwks to yes";
+
 #[derive(Debug)]
 pub(crate) struct OpenidReview;
 
 impl ConfigReview for OpenidReview {
     fn warnings(&self, plugin: &str, config: &Doc) -> Vec<String> {
+        if plugin == "oidc" {
+            return Vec::from_iter(unchecked_audiences(config));
+        }
         if plugin != "openid-connect" {
             return Vec::new();
         }
         let config = EngineConfig::new(config.clone());
         let headers = ["upstream_headers", "downstream_headers"].map(|option| unpaired_headers(&config, option));
-        [missing_client(&config), endless_login(&config)].into_iter().chain(headers).flatten().collect()
+        [missing_client(&config), endless_login(&config), replaced_timeout(&config)]
+            .into_iter()
+            .chain(headers)
+            .flatten()
+            .collect()
     }
 }
 
@@ -42,6 +53,25 @@ fn endless_login(config: &EngineConfig) -> Option<String> {
     let has_session = lists(config, "auth_methods", "session") && !is_in("disable_session");
     (is_in("auth_methods") && is_in("login_methods") && returns_to_page && !has_session)
         .then(|| ENDLESS_LOGIN.to_owned())
+}
+
+/// Warns about a timeout that differs from its default, and that `session_remember` turns off.
+fn replaced_timeout(config: &EngineConfig) -> Option<String> {
+    let defaults = EngineConfig::new(Doc::new());
+    let is_changed =
+        |option: &&str| config.limit_s(option).is_some_and(|limit_s| Some(limit_s) != defaults.limit_s(option));
+    let options = ["session_idling_timeout", "session_rolling_timeout", "session_absolute_timeout"];
+    let option = options.into_iter().find(is_changed).filter(|_| config.flag("session_remember"))?;
+    Some(format!(
+        "{option} has no effect with session_remember: set session_remember_rolling_timeout and \
+         session_remember_absolute_timeout"
+    ))
+}
+
+fn unchecked_audiences(config: &Doc) -> Option<String> {
+    let has_list = value_at(config, "bearer_jwt_auth_allowed_auds").as_array().is_some_and(|list| !list.is_empty());
+    let introspects = !value_at(config, "introspection_endpoint").is_null() && value_at(config, "use_jwks") != "yes";
+    (has_list && introspects).then(|| UNCHECKED_AUDIENCES.to_owned())
 }
 
 fn unpaired_headers(config: &EngineConfig, option: &str) -> Option<String> {
@@ -74,10 +104,24 @@ mod tests {
             (login(&["authorization_code", "session"]), None),
             (login(&["authorization_code"]), Some("each login leads to the next")),
             (json!({"upstream_headers_names": ["a"], "upstream_headers_claims": ["a", "b"]}), Some("have 1 and 2")),
+            (json!({"session_remember": true}), None),
+            (json!({"session_idling_timeout": 60}), None),
+            (
+                json!({"session_remember": true, "session_idling_timeout": 60}),
+                Some("session_idling_timeout has no effect"),
+            ),
         ] {
             let warnings = OpenidReview.warnings("openid-connect", config.as_object().unwrap());
             assert_eq!(warnings.len(), usize::from(expected.is_some()), "{config}: {warnings:?}");
             assert!(expected.is_none_or(|part| warnings[0].contains(part)), "{warnings:?}");
+        }
+    }
+
+    #[test]
+    fn audiences_that_introspection_passes_by_get_a_warning() {
+        for (uses_keys, count) in [("no", 1), ("yes", 0)] {
+            let config = json!({"bearer_jwt_auth_allowed_auds": ["a"], "introspection_endpoint": "https://id.test/i", "use_jwks": uses_keys});
+            assert_eq!(OpenidReview.warnings("oidc", config.as_object().unwrap()).len(), count);
         }
     }
 }

@@ -11,6 +11,7 @@ use crate::auth::openid_connect::config::EngineConfig;
 use crate::auth::openid_connect::failure::{AuthFailure, AuthResult, ensure};
 use crate::auth::openid_connect::provider::discovery::{IdentityProvider, PublishedState};
 use crate::auth::openid_connect::provider::endpoints::{CallContext, ProviderEndpoints};
+use crate::auth::openid_connect::provider::issuers::TrustedIssuers;
 use crate::auth::openid_connect::provider::keys::SignatureVerdict;
 use crate::auth::openid_connect::tokens::{UnverifiedToken, number};
 
@@ -20,9 +21,8 @@ const ISSUE_TIME_SKEW_S: f64 = 60.0;
 pub(crate) struct TokenRules {
     /// `issuer` of the config, which applies without a discovery document.
     issuer: String,
-    /// Unless it is empty, this list replaces the provider's issuer.
-    issuers_allowed: Vec<String>,
     pub(crate) leeway_s: f64,
+    /// Whether tokens need `exp` and the provider's issuer. The times that a token has, and `issuers_allowed`, always apply.
     verifies_claims: bool,
     verifies_signatures: bool,
     accepts_hmac: bool,
@@ -39,7 +39,6 @@ impl TokenRules {
     pub(crate) fn new(config: &EngineConfig) -> Self {
         Self {
             issuer: config.issuer().to_owned(),
-            issuers_allowed: config.texts("issuers_allowed"),
             leeway_s: config.seconds("leeway").unwrap_or_default(),
             verifies_claims: config.flag("verify_claims"),
             verifies_signatures: config.flag("verify_signature"),
@@ -63,38 +62,50 @@ impl TokenRules {
         if state.lacks_keys() && state.text("issuer").is_none() {
             return Err(state.failure());
         }
-        let is_required = |name: &str| !self.verifies_claims || token.claims.contains_key(name);
-        ensure(is_required("iss") && is_required("exp"), "the token has no issuer or no expiry")?;
-        self.check_issuer(&token.claims, &state)?;
+        let (issuers, has) = (&endpoints.issuers, |name: &str| token.claims.contains_key(name));
+        ensure(has("iss") || !self.checks_issuer(issuers), "the token has no issuer")?;
+        ensure(has("exp") || !self.verifies_claims, "the token has no expiry")?;
+        self.check_issuer(&token.claims, issuers, &state)?;
         let valid_until_s =
             if checks.expiry { self.check_times(&token.claims, context.clock.now_s())? } else { f64::MAX };
         if !checks.signature || !self.verifies_signatures {
             return Ok(valid_until_s);
         }
+        let issuer = token.claims.get("iss").and_then(Value::as_str).unwrap_or_default();
+        let sets = issuers.key_sets(issuer, state.text("issuer"));
         let is_signed = match hmac {
+            // The client's secret is a key of the provider itself.
+            Some(_) if !sets.contains(&0) => false,
             Some(algorithm) => {
                 let secret = endpoints.clients.all.get(context.client).and_then(|client| client.secret.as_deref());
                 let key = secret.map(|secret| hmac::Key::new(algorithm, secret.as_bytes()));
                 key.is_some_and(|key| hmac::verify(&key, token.parts.signed, &token.parts.signature).is_ok())
             }
-            None => is_signed_by(&endpoints.provider, &state, token).await?,
+            None => is_signed_by(&endpoints.provider, &state, token, &sets).await?,
         };
-        ensure(is_signed, "no key of the provider has made the signature")?;
-        Ok(valid_until_s)
+        let reason = match issuers.has_extra_keys() {
+            true => {
+                "no key of the token's issuer has made the signature; to assign one of extra_jwks_uris, append #ISSUER"
+            }
+            false => "no key of the provider has made the signature",
+        };
+        ensure(is_signed, reason).map(|()| valid_until_s)
     }
 
     /// Checks the claim `iss` if there is one.
-    pub(crate) fn check_issuer(&self, claims: &Doc, state: &PublishedState) -> AuthResult<()> {
-        let is_accepted = |issuer: &Value| issuer.as_str().is_some_and(|issuer| self.accepts_issuer(issuer, state));
-        ensure(!self.verifies_claims || claims.get("iss").is_none_or(is_accepted), "the token is of another issuer")
-    }
-
-    pub(crate) fn accepts_issuer(&self, issuer: &str, state: &PublishedState) -> bool {
-        match state.text("issuer") {
-            _ if !self.issuers_allowed.is_empty() => self.issuers_allowed.iter().any(|allowed| allowed == issuer),
-            Some(discovered) => issuer == discovered,
-            None => issuer.trim_end_matches('/') == self.issuer,
-        }
+    pub(crate) fn check_issuer(
+        &self,
+        claims: &Doc,
+        issuers: &TrustedIssuers,
+        state: &PublishedState,
+    ) -> AuthResult<()> {
+        let discovered = state.text("issuer");
+        issuers.check_discovered(discovered)?;
+        let is_accepted = |issuer: &Value| issuer.as_str().is_some_and(|issuer| issuers.accepts(issuer, discovered));
+        ensure(
+            !self.checks_issuer(issuers) || claims.get("iss").is_none_or(is_accepted),
+            "the token is of another issuer",
+        )
     }
 
     /// Returns the identifier of the provider, for claims without `iss`.
@@ -104,9 +115,6 @@ impl TokenRules {
 
     /// Checks those of `exp`, `nbf` and `iat` that the claims have. Returns the Unix time at which the claims expire.
     pub(crate) fn check_times(&self, claims: &Doc, now_s: f64) -> AuthResult<f64> {
-        if !self.verifies_claims {
-            return Ok(f64::MAX);
-        }
         let time = |name: &str, default: f64| match claims.get(name) {
             None => Ok(default),
             Some(_) => number(claims, name).ok_or(AuthFailure::Invalid("a time in the token is no number".into())),
@@ -117,21 +125,26 @@ impl TokenRules {
         ensure(start_s <= now_s + self.leeway_s, "the token is not yet valid")?;
         Ok(valid_until_s)
     }
+
+    fn checks_issuer(&self, issuers: &TrustedIssuers) -> bool {
+        self.verifies_claims || issuers.has_list()
+    }
 }
 
-/// Whether a key of the provider has signed the token. The keys are fetched again if the provider may have a new one.
+/// Whether a key of one of `sets` has signed the token. The keys are fetched again if the provider may have a new one.
 async fn is_signed_by(
     provider: &Arc<IdentityProvider>,
     state: &PublishedState,
     token: &UnverifiedToken<'_>,
+    sets: &[usize],
 ) -> AuthResult<bool> {
-    match state.keys.verify(token) {
+    match state.keys.verify(token, sets) {
         SignatureVerdict::Valid => Ok(true),
         _ if state.lacks_keys() => Err(state.failure()),
         SignatureVerdict::Wrong if provider.is_recent(state) => Ok(false),
         SignatureVerdict::Wrong | SignatureVerdict::UnknownKey => {
             let newer = provider.until(|newer| newer.version != state.version).await;
-            Ok(newer.version != state.version && newer.keys.verify(token) == SignatureVerdict::Valid)
+            Ok(newer.version != state.version && newer.keys.verify(token, sets) == SignatureVerdict::Valid)
         }
     }
 }

@@ -2,13 +2,17 @@
 //!
 //! Sessions contain only tokens and pass the same checks. So the key of the cookies is not enough to invent a user.
 
+use std::sync::Arc;
+
 use serde_json::Value;
 use tidegate_core::entity::Doc;
 
 use crate::auth::openid_connect::claims::{VerifiedClaims, has_audience};
 use crate::auth::openid_connect::config::{AuthMethod, EngineConfig};
 use crate::auth::openid_connect::failure::{AuthFailure, AuthResult, ensure};
+use crate::auth::openid_connect::provider::discovery::PublishedState;
 use crate::auth::openid_connect::provider::endpoints::{CallContext, ProviderEndpoints};
+use crate::auth::openid_connect::purpose::TokenPurpose;
 use crate::auth::openid_connect::token_rules::{TokenChecks, TokenRules};
 use crate::auth::openid_connect::tokens::{TokenSet, UnverifiedToken, number};
 
@@ -20,6 +24,7 @@ pub(crate) struct TokenVerifier {
     /// Unless they are empty, a bearer token must have one of these audiences and algorithms.
     bearer_audiences: Vec<String>,
     bearer_algorithms: Vec<String>,
+    accepts_id_tokens: bool,
     introspects_signed_tokens: bool,
     introspects_refused_tokens: bool,
     requires_active: bool,
@@ -63,6 +68,7 @@ impl TokenVerifier {
             unsigned_methods: config.list("ignore_signature")?,
             bearer_audiences: config.texts("bearer_audiences"),
             bearer_algorithms: config.texts("bearer_algorithms"),
+            accepts_id_tokens: config.flag("accept_id_tokens"),
             introspects_signed_tokens: config.flag("introspect_jwt_tokens"),
             introspects_refused_tokens: config.flag("introspect_refused_tokens"),
             requires_active: config.flag("introspection_check_active"),
@@ -83,6 +89,7 @@ impl TokenVerifier {
         methods: &[AuthMethod],
         context: &CallContext,
     ) -> AuthResult<Evidence> {
+        self.check_purpose(TokenPurpose::of_token(&token))?;
         let tokens = TokenSet { access: token, received_s: context.clock.now_s() as u64, ..TokenSet::default() };
         let mut evidence = Evidence::new(AuthMethod::Bearer, tokens);
         let signed = match methods.contains(&AuthMethod::Bearer) {
@@ -101,10 +108,12 @@ impl TokenVerifier {
             _ if introspects && (methods.len() == 1 || self.endpoints.can_introspect().await?) => {
                 evidence.method = AuthMethod::Introspection;
                 self.introspect(&mut evidence, context).await?;
+                self.check_confirmed(&mut evidence, context).await?;
             }
             _ if methods.contains(&AuthMethod::Userinfo) && self.endpoints.has_userinfo().await? => {
                 evidence.method = AuthMethod::Userinfo;
                 self.add_userinfo(&mut evidence, context).await?;
+                self.check_confirmed(&mut evidence, context).await?;
                 return Ok(evidence);
             }
             _ => return Err(AuthFailure::Invalid("no method of auth_methods can verify the token".into())),
@@ -155,7 +164,6 @@ impl TokenVerifier {
         ensure(audiences.is_empty() || has_audience(&token.claims, audiences), "the token is for another audience")?;
         let checks = TokenChecks { signature: true, expiry: true };
         let valid_until_s = self.rules.verify(&token, checks, &self.endpoints, context).await?;
-        ensure(!is_refresh_token(&token.claims), "the token is a refresh token")?;
         Ok(Some((token.claims, valid_until_s)))
     }
 
@@ -173,6 +181,8 @@ impl TokenVerifier {
             TokenOrigin::Provider { nonce } => (self.endpoints.clients.id(context.client), nonce),
             TokenOrigin::Session { client_id } => (client_id, None),
         };
+        // Some providers issue one token as both the access token and the ID token.
+        ensure(TokenPurpose::of_token(text) <= TokenPurpose::Id, "the ID token declares another purpose")?;
         let claims = &token.claims;
         let is_for_client =
             has_audience(claims, &[client_id]) && claims.get("azp").is_none_or(|party| party == client_id);
@@ -192,6 +202,7 @@ impl TokenVerifier {
         context: &CallContext,
     ) -> AuthResult<()> {
         let text = evidence.tokens.access.clone();
+        self.check_purpose(TokenPurpose::of_token(&text))?;
         if let Some(token) = UnverifiedToken::parse(&text) {
             let checks = TokenChecks { signature, expiry: true };
             evidence.limit(self.rules.verify(&token, checks, &self.endpoints, context).await?);
@@ -208,15 +219,53 @@ impl TokenVerifier {
         let (claims, reusable_until_s) = self.endpoints.introspect(&evidence.tokens.access, context).await?;
         let is_active = claims.get("active").map_or(!self.requires_active, |active| active == true);
         ensure(is_active, "the provider does not call the token active")?;
-        ensure(!is_refresh_token(&claims), "the token is a refresh token")?;
+        self.check_purpose(TokenPurpose::of_claims(&claims))?;
         if claims.contains_key("iss") && !self.trusts_introspected_issuer {
-            let state =
-                self.endpoints.provider.until(|state| state.text("issuer").is_some() || !state.lacks_keys()).await;
-            self.rules.check_issuer(&claims, &state)?;
+            self.rules.check_issuer(&claims, &self.endpoints.issuers, &*self.state_with_issuer().await)?;
         }
         evidence.limit(self.rules.check_times(&claims, context.clock.now_s())?.min(reusable_until_s));
         evidence.claims.introspection = Some(claims);
         Ok(())
+    }
+
+    /// Applies the times in a token, and `issuers_allowed`, to a token that only the provider has verified. The token's
+    /// own claims can restrict it, although their signature is not checked.
+    async fn check_confirmed(&self, evidence: &mut Evidence, context: &CallContext) -> AuthResult<()> {
+        let own = UnverifiedToken::parse(&evidence.tokens.access).map(|token| token.claims);
+        if let Some(claims) = &own {
+            evidence.limit(self.rules.check_times(claims, context.clock.now_s())?);
+        }
+        let issuers = &self.endpoints.issuers;
+        if !issuers.has_list() {
+            return Ok(());
+        }
+        let state = self.state_with_issuer().await;
+        let discovered = state.text("issuer");
+        let mut named = evidence.claims.documents().chain(&own).filter_map(|doc| doc.get("iss")).peekable();
+        if named.peek().is_none() {
+            return ensure(
+                issuers.lists_own(discovered),
+                "the token names no issuer, and issuers_allowed lacks issuer",
+            );
+        }
+        let is_own = |issuer: &Value| issuer.as_str().is_some_and(|issuer| issuers.accepts_as_own(issuer, discovered));
+        ensure(named.all(is_own), "the token is of another issuer")
+    }
+
+    fn check_purpose(&self, purpose: TokenPurpose) -> AuthResult<()> {
+        match purpose {
+            TokenPurpose::Access => Ok(()),
+            TokenPurpose::Id => ensure(
+                self.accepts_id_tokens,
+                "the token is an ID token: send an access token, or set accept_id_tokens",
+            ),
+            TokenPurpose::Refresh => ensure(false, "the token is a refresh token: send an access token"),
+            TokenPurpose::Other => ensure(false, "the token declares another purpose: send an access token"),
+        }
+    }
+
+    async fn state_with_issuer(&self) -> Arc<PublishedState> {
+        self.endpoints.provider.until(|state| state.text("issuer").is_some() || !state.lacks_keys()).await
     }
 
     /// With `search_user_info`, adds the user info if the token has a user.
@@ -258,12 +307,6 @@ impl Evidence {
     pub(crate) fn has_claims(&self) -> bool {
         self.claims.documents().next().is_some()
     }
-}
-
-/// Whether claims describe a refresh token. Providers answer for these, too, and they live much longer.
-fn is_refresh_token(claims: &Doc) -> bool {
-    let kinds = ["token_type", "token_use", "typ"].into_iter().filter_map(|name| claims.get(name)?.as_str());
-    kinds.map(str::to_ascii_lowercase).any(|kind| kind.starts_with("refresh") || kind == "offline")
 }
 
 /// For claims that only add to valid tokens: after a refusal they are missing, so no requirement is met by them.

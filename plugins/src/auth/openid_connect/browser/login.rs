@@ -11,7 +11,7 @@ use http::Method;
 use serde::{Deserialize, Serialize};
 use tidegate_core::entity::write::random_secret;
 use tidegate_core::plugin::tools::http_url::HttpUrl;
-use tidegate_core::plugin::values::parameter::cookie_value;
+use tidegate_core::plugin::values::parameter::{ParameterValue, cookie_value};
 use tidegate_core::plugin::{Exchange, Step};
 
 use crate::auth::openid_connect::browser::cookies::{CookieAttributes, remove_request_cookies, sealer};
@@ -71,7 +71,7 @@ pub(crate) struct LoginReturn {
     /// The code, or the provider's refusal.
     pub(crate) grant: AuthResult<TokenGrant>,
     pub(crate) nonce: String,
-    /// The parameter `iss` (RFC 9207).
+    /// The parameter `iss` (RFC 9207); empty if it is repeated or no text.
     pub(crate) issuer: Option<String>,
     /// Path and query of the request that began the login.
     pub(crate) target: String,
@@ -170,7 +170,9 @@ impl BrowserLogin {
                 Err(AuthFailure::Invalid(reason.into()))
             }
         };
-        let (nonce, issuer) = (derived("nonce", &state.seed, key), request.text(part, "iss"));
+        let sent = if part == RequestPart::Body { request.in_body("iss") } else { request.in_query("iss") };
+        let issuer = (sent != ParameterValue::Missing).then(|| request.text(part, "iss").unwrap_or_default());
+        let nonce = derived("nonce", &state.seed, key);
         Some(LoginReturn { part, client: state.client, grant, nonce, issuer, target: state.target })
     }
 

@@ -19,6 +19,9 @@ pub static PLUGIN: PluginDefinition =
 
 /// The default of `discovery`, which names no server.
 const NO_DISCOVERY: &str = "https://.well-known/openid-configuration";
+/// The default of `bearer_jwt_auth_signing_algs`.
+const ALGORITHMS: &[&str] = &["RS256"];
+const IS_SWITCH: &[Check] = &[Check::OneOf(&["yes", "no"])];
 const IS_CLIENT_AUTH: &[Check] = &[Check::OneOf(&["client_secret_post", "client_secret_basic"])];
 const ARE_PATTERNS: &[Check] = &[Check::LenMin(0), Check::Custom(|patterns| exempt_paths(patterns).map(drop))];
 
@@ -38,7 +41,8 @@ static DECLARATION: PluginDeclaration = PluginDeclaration {
         switch("use_jwks").required(),
         switch("bearer_jwt_auth_enable"),
         Field::array("bearer_jwt_auth_allowed_auds", &TEXT),
-        Field::array("bearer_jwt_auth_signing_algs", &TEXT).required().default(Literal::Strs(&["RS256"])),
+        Field::array("bearer_jwt_auth_signing_algs", &TEXT).required().default(Literal::Strs(ALGORITHMS)),
+        Field::string("accept_id_tokens").tidegate_only().checks(IS_SWITCH),
         switch("bearer_only").required(),
         text("realm", "kong").required(),
         text("scope", "openid").required(),
@@ -86,7 +90,7 @@ static DECLARATION: PluginDeclaration = PluginDeclaration {
 };
 
 const fn switch(name: &'static str) -> Field {
-    text(name, "no").checks(&[Check::OneOf(&["yes", "no"])])
+    text(name, "no").checks(IS_SWITCH)
 }
 
 fn build(build: BuildContext<'_>) -> BuildResult {
@@ -125,13 +129,17 @@ impl CommunityConfig<'_> {
             ("authorization_code", has_logins),
         ];
         let listed = self.value("bearer_jwt_auth_allowed_auds").as_array().filter(|list| !list.is_empty());
-        let audiences = listed.cloned().unwrap_or_else(|| vec![self.value("client_id").clone()]);
+        let audiences = listed.cloned().or_else(|| checks_audience.then(|| vec![self.value("client_id").clone()]));
+        // `use_jwks` alone has no default for the two lists, and follows those that the config sets.
+        let algorithms = Some(self.value("bearer_jwt_auth_signing_algs"))
+            .filter(|list| checks_audience || **list != json!(ALGORITHMS));
         json!({
             "auth_methods": methods.iter().filter(|(_, is_on)| *is_on).map(|(name, _)| name).collect::<Vec<_>>(),
             "bearer_token_param_type": ["header"],
             "bearer_token_header_name": "authorization",
-            "bearer_audiences": checks_audience.then_some(audiences),
-            "bearer_algorithms": checks_audience.then(|| self.value("bearer_jwt_auth_signing_algs")),
+            "bearer_audiences": audiences,
+            "bearer_algorithms": algorithms,
+            "accept_id_tokens": self.is_on("accept_id_tokens"),
             "introspection_endpoint": self.value("introspection_endpoint"),
             "introspect_refused_tokens": true,
             "cache_introspection": !self.is_on("introspection_cache_ignore"),

@@ -221,7 +221,7 @@ impl IdentityProvider {
 
 impl PublishedState {
     fn new(documents: ProviderDocuments, version: u64, problem: Option<FetchProblem>) -> Self {
-        let keys = ProviderKeys::read(documents.key_sets.iter().flatten());
+        let keys = ProviderKeys::read(&documents.key_sets);
         Self { documents, keys, version, problem, attempted_at: Instant::now() }
     }
 
@@ -238,6 +238,11 @@ impl PublishedState {
     /// Returns a member of the discovery document that is a text.
     pub(crate) fn text(&self, name: &str) -> Option<&str> {
         self.documents.discovery.as_ref()?.get(name)?.as_str()
+    }
+
+    /// Whether a member of the discovery document is `true`.
+    pub(crate) fn flag(&self, name: &str) -> bool {
+        self.documents.discovery.as_ref().and_then(|discovery| discovery.get(name)).is_some_and(|value| value == true)
     }
 
     /// Whether a list of the discovery document, such as `scopes_supported`, contains `value` or is missing.

@@ -11,10 +11,11 @@ use tidegate_core::plugin::tools::outbound::{HttpCall, secret_header_value};
 
 use crate::auth::openid_connect::clock::RequestClock;
 use crate::auth::openid_connect::config::{AuthMethod, EngineConfig};
-use crate::auth::openid_connect::failure::{AuthFailure, AuthResult};
+use crate::auth::openid_connect::failure::{AuthFailure, AuthResult, ensure};
 use crate::auth::openid_connect::provider::clients::{ClientAuthMethod, ProviderClient, ProviderClients};
-use crate::auth::openid_connect::provider::discovery::IdentityProvider;
+use crate::auth::openid_connect::provider::discovery::{IdentityProvider, PublishedState};
 use crate::auth::openid_connect::provider::extras::{CallAdditions, EndpointExtras, with_query};
+use crate::auth::openid_connect::provider::issuers::TrustedIssuers;
 use crate::auth::openid_connect::provider::lookups::{AnswerRetention, ProviderAnswer};
 use crate::auth::openid_connect::request::RequestParameters;
 use crate::auth::openid_connect::tokens::{TokenSet, number};
@@ -30,6 +31,7 @@ const EXPIRY_MARGIN_S: f64 = 10.0;
 
 pub(crate) struct ProviderEndpoints {
     pub(crate) provider: Arc<IdentityProvider>,
+    pub(crate) issuers: TrustedIssuers,
     pub(crate) clients: ProviderClients,
     pub(crate) authorization: EndpointAddress,
     pub(crate) end_session: EndpointAddress,
@@ -98,6 +100,7 @@ impl ProviderEndpoints {
         let userinfo_extras = EndpointExtras::new(config, Some("userinfo_headers"), "userinfo_query_args")?;
         let cached = |option, end_of| retention(config, config.flag(option), end_of);
         Ok(Self {
+            issuers: TrustedIssuers::new(config),
             clients: ProviderClients::new(config)?,
             authorization: address("authorization_endpoint"),
             end_session: address("end_session_endpoint"),
@@ -151,7 +154,7 @@ impl ProviderEndpoints {
     pub(crate) async fn url(&self, address: &EndpointAddress) -> AuthResult<Option<String>> {
         match &address.configured {
             Some(url) => Ok(Some(url.clone())),
-            None => Ok(self.provider.discovered().await?.text(address.name).map(str::to_owned)),
+            None => Ok(self.discovered().await?.text(address.name).map(str::to_owned)),
         }
     }
 
@@ -166,6 +169,25 @@ impl ProviderEndpoints {
         match !self.verifies_parameters || self.provider.current().supports(list, value) {
             true => Ok(()),
             false => Err(AuthFailure::Provider(format!("verify_parameters: the provider's {list} lacks '{value}'"))),
+        }
+    }
+
+    /// Checks the parameter `iss` with which a browser returns from a login (RFC 9207 §2.4).
+    pub(crate) async fn check_returned_issuer(&self, issuer: Option<&str>) -> AuthResult<()> {
+        let state = match self.discovered().await {
+            // A login with configured endpoints does not depend on the document.
+            Err(_) if issuer.is_none() && self.token.address.configured.is_some() => return Ok(()),
+            state => state?,
+        };
+        match issuer {
+            Some(issuer) => ensure(
+                self.issuers.accepts_as_own(issuer, state.text("issuer")),
+                "the browser returns from another provider",
+            ),
+            None => ensure(
+                !state.flag("authorization_response_iss_parameter_supported"),
+                "the browser returns without the parameter iss, which the provider announces",
+            ),
         }
     }
 
@@ -270,6 +292,12 @@ impl ProviderEndpoints {
             }
             Ok(_) | Err(_) => Ok(()),
         }
+    }
+
+    async fn discovered(&self) -> AuthResult<Arc<PublishedState>> {
+        let state = self.provider.discovered().await?;
+        self.issuers.check_discovered(state.text("issuer"))?;
+        Ok(state)
     }
 
     async fn call(&self, endpoint: &CalledEndpoint, additions: &CallAdditions) -> AuthResult<HttpCall> {

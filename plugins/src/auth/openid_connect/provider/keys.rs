@@ -18,6 +18,8 @@ const TRIES_MAX: usize = 8;
 pub(crate) struct ProviderKeys(Vec<SigningKey>);
 
 struct SigningKey {
+    /// Position of the key set.
+    set: usize,
     id: Option<String>,
     /// `None`: any algorithm for the type of the key.
     algorithm: Option<String>,
@@ -33,19 +35,21 @@ pub(crate) enum SignatureVerdict {
 
 impl ProviderKeys {
     /// Reads the elements of key sets. Keys for encryption and of unknown types are skipped.
-    pub(crate) fn read<'k>(keys: impl Iterator<Item = &'k Value>) -> Self {
-        let is_for_signatures = |key: &&Value| {
+    pub(crate) fn read(sets: &[Vec<Value>]) -> Self {
+        let is_for_signatures = |(_, key): &(usize, &Value)| {
             let may_verify = key["key_ops"].as_array().is_none_or(|uses| uses.iter().any(|name| name == "verify"));
             may_verify && key["use"].as_str().is_none_or(|purpose| purpose == "sig")
         };
-        let read = |key: &Value| {
+        let read = |(set, key): (usize, &Value)| {
             let text = |name: &str| key[name].as_str().map(str::to_owned);
             Some(SigningKey {
+                set,
                 id: text("kid"),
                 algorithm: text("alg"),
                 value: jwt_secret::public_key(&key.to_string())?,
             })
         };
+        let keys = sets.iter().enumerate().flat_map(|(set, keys)| keys.iter().map(move |key| (set, key)));
         Self(keys.filter(is_for_signatures).filter_map(read).collect())
     }
 
@@ -53,8 +57,10 @@ impl ProviderKeys {
         self.0.is_empty()
     }
 
-    pub(crate) fn verify(&self, token: &UnverifiedToken<'_>) -> SignatureVerdict {
-        let named = || self.0.iter().filter(|key| token.key_id.is_none() || key.id.is_none() || key.id == token.key_id);
+    /// Verifies a signature with the keys of the sets at these positions.
+    pub(crate) fn verify(&self, token: &UnverifiedToken<'_>, sets: &[usize]) -> SignatureVerdict {
+        let trusted = || self.0.iter().filter(|key| sets.contains(&key.set));
+        let named = || trusted().filter(|key| token.key_id.is_none() || key.id.is_none() || key.id == token.key_id);
         let fitting = named().filter(|key| key.algorithm.as_ref().is_none_or(|name| *name == token.algorithm));
         let mut prepared = fitting.filter_map(|key| public_key(&token.algorithm, &key.value)).take(TRIES_MAX);
         if prepared.any(|key| key.verify_sig(token.parts.signed, &token.parts.signature).is_ok()) {

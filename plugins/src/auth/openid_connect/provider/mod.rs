@@ -4,6 +4,7 @@ pub(crate) mod clients;
 pub(crate) mod discovery;
 pub(crate) mod endpoints;
 pub(crate) mod extras;
+pub(crate) mod issuers;
 pub(crate) mod keys;
 pub(crate) mod lookups;
 mod sources;

@@ -57,6 +57,7 @@ pub(crate) static FIELDS: &[Field] = &[
     flag("verify_signature", true),
     flag("verify_claims", true),
     flag("verify_nonce", true),
+    Field::boolean("accept_id_tokens").tidegate_only(),
     Field::array("ignore_signature", &UNSIGNED_METHOD).default(Literal::Strs(&[])),
     flag("enable_hs_signatures", false),
     seconds("leeway", 0),

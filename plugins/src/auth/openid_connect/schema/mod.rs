@@ -22,7 +22,7 @@ pub(crate) static DECLARATION: PluginDeclaration = PluginDeclaration {
         ConfigNotice {
             field: "verify_claims",
             when: FieldMatch::Bool(false),
-            text: "verify_claims is false, so expired tokens and those of other issuers pass",
+            text: "verify_claims is false, so tokens without an expiry pass, and without issuers_allowed those of any issuer",
         },
         ConfigNotice {
             field: "ssl_verify",

@@ -10,6 +10,7 @@ use http::HeaderMap;
 use serde_json::{Value, json};
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::directory::Directory;
+use tidegate_core::plugin::exchange::body_demand::BodyDemand;
 use tidegate_core::plugin::tools::outbound::{HttpCall, HttpReply, Outbound, OutboundError, TcpCall, TcpSend, UdpSend};
 use tidegate_core::plugin::tools::tasks::{BackgroundTask, Tasks, TasksEnded};
 use tidegate_core::plugin::tools::{NodeIdentity, Tools};
@@ -114,6 +115,7 @@ impl TestGateway {
         for plugin in &self.plugins {
             let mut step = plugin.access(&mut exchange);
             while let Step::Wait(wait) = step {
+                drop(exchange.extensions.remove::<BodyDemand>());
                 step = wait.await(&mut exchange);
             }
             (visit.status, visit.text) = match step {

@@ -144,6 +144,6 @@ fn keys_for_encryption_and_secrets_are_skipped() {
     };
     let skipped =
         [with("use", json!("enc")), with("key_ops", json!(["wrapKey"])), json!({"kty": "oct", "k": "AQ"}), json!(7)];
-    assert!(ProviderKeys::read(skipped.iter()).is_empty());
-    assert!(!ProviderKeys::read([with("use", json!("sig"))].iter()).is_empty());
+    assert!(ProviderKeys::read(&[skipped.to_vec()]).is_empty());
+    assert!(!ProviderKeys::read(&[vec![with("use", json!("sig"))]]).is_empty());
 }

@@ -79,6 +79,8 @@ async fn a_return_needs_the_state_nonce_and_verifier_of_its_own_login() {
         (json!({"aud": "other"}), json!({}), "another client"),
         (json!({"aud": ["web", "other"], "azp": "other"}), json!({}), "another client"),
         (json!({"iss": "other"}), json!({}), "another issuer"),
+        (json!({"typ": "Logout"}), json!({}), "another purpose"),
+        (json!({"typ": "ID"}), json!({"access_token": provider.token(&json!({"typ": "ID"}))}), "is an ID token"),
         (json!({"exp": provider.now_s()}), json!({}), "expired"),
         (json!({}), json!({"id_token": null}), "no ID token"),
         (json!({}), json!({"access_token": forged}), "signature"),
@@ -93,6 +95,28 @@ async fn a_return_needs_the_state_nonce_and_verifier_of_its_own_login() {
     let mut copy = browser.clone();
     assert_eq!(browser.open(&gateway, &format!("/?a=1&{own}")).await.assert_forwarded().query, "a=1");
     copy.open(&gateway, &format!("/?{own}")).await.assert_refused(401, "invalid_grant");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_return_names_the_provider_if_that_announces_it() {
+    let other = "https://other.test";
+    for (is_announced, arguments, refusal) in [
+        (true, format!("&iss={ISSUER}"), None),
+        (false, String::new(), None),
+        (true, String::new(), Some("without the parameter iss")),
+        (true, "&iss=".to_owned(), Some("another provider")),
+        (true, format!("&iss={other}"), Some("another provider")),
+        (false, format!("&iss={other}&iss={ISSUER}"), Some("another provider")),
+    ] {
+        let provider = MockProvider::new();
+        provider.state().discovery = json!({"authorization_response_iss_parameter_supported": is_announced});
+        let config = json!({"display_errors": true, "issuers_allowed": [ISSUER, other], "extra_jwks_uris": [format!("{other}/keys")]});
+        let (gateway, mut browser) = (TestGateway::new(&provider, config), TestBrowser::default());
+        let returned = browser.begin(&gateway, "/").await;
+        let visit = browser.open(&gateway, &format!("/?{returned}{arguments}")).await;
+        visit.assert_refused(if refusal.is_some() { 401 } else { 0 }, refusal.unwrap_or_default());
+        assert_eq!(provider.count("token"), usize::from(refusal.is_none()));
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -28,6 +28,10 @@ pub(super) struct MockProvider(Arc<Mutex<MockState>>, Instant);
 pub(super) struct MockState {
     /// The published keys. The first one signs.
     pub(super) keys: Vec<Arc<MockKey>>,
+    /// The keys of other providers, by the host and the path of their URLs.
+    pub(super) other_keys: HashMap<String, Arc<MockKey>>,
+    /// Members that replace those of the discovery document.
+    pub(super) discovery: Value,
     pub(super) is_away: bool,
     /// The results of introspection by token.
     pub(super) opaque: HashMap<String, Value>,
@@ -121,6 +125,9 @@ impl MockProvider {
     }
 
     pub(super) async fn respond(self, call: HttpCall) -> Result<HttpReply, OutboundError> {
+        if let Some(key) = self.state().other_keys.get(&format!("{}{}", call.remote.host, call.target)) {
+            return Ok(reply(200, &json!({"keys": [key.jwk()]}).to_string()));
+        }
         if self.state().is_away || &*call.remote.host != "id.test" {
             return Err(OutboundError::Connect { remote: call.remote.to_string(), reason: "refused".to_owned() });
         }
@@ -142,7 +149,7 @@ impl MockProvider {
         let is_client =
             arguments.get("client_id").map(|id| format!("secret-of-{id}")).as_ref() == arguments.get("client_secret");
         let (status, body) = match endpoint {
-            "openid-configuration" => (200, discovery()),
+            "openid-configuration" => (200, merged(discovery(), &self.state().discovery)),
             "keys" => (200, json!({"keys": self.state().keys.iter().map(|key| key.jwk()).collect::<Vec<_>>()})),
             "userinfo" if authorization.contains("invented") => (401, Value::Null),
             "userinfo" => (200, json!({"sub": "ann", "preferred_username": "Ann", "groups": ["staff"]})),

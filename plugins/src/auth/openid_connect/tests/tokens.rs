@@ -72,7 +72,7 @@ async fn bad_tokens_are_refused() {
     ] {
         gateway.bearer(&token).await.assert_refused(status, reason);
     }
-    gateway.send(bearer(&valid).with_header("authorization", "Bearer other")).await.assert_refused(401, "several");
+    gateway.send(bearer(&valid).with_header("authorization", "Bearer other")).await.assert_refused(400, "several");
     assert_eq!((provider.count("own"), provider.count("introspect")), (0, 1));
 }
 
@@ -87,7 +87,9 @@ async fn options_widen_what_passes_no_further_than_they_say() {
     for (config, passing, refused) in [
         (json!({"leeway": 30}), expired(20), expired(40)),
         (json!({"issuers_allowed": ["other"]}), foreign.clone(), provider.token(&Value::Null)),
-        (json!({"verify_claims": false}), expired(40), forged.clone()),
+        (json!({"verify_claims": false}), provider.token(&json!({"exp": null})), forged.clone()),
+        (json!({"verify_claims": false}), foreign.clone(), expired(40)),
+        (json!({"verify_claims": false}), foreign.clone(), provider.token(&json!({"nbf": now_s + 100}))),
         (json!({"verify_signature": false}), forged.clone(), foreign.clone()),
         (json!({"verify_signature": null, "ignore_signature": ["session"]}), provider.token(&Value::Null), forged),
         (
@@ -242,6 +244,23 @@ async fn claims_become_headers_and_those_of_the_client_never_pass() {
         [other_scheme.header("authorization"), other_scheme.header("x-consumer-username")],
         [Some("hmac a"), Some("guest")]
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_claim_that_no_header_can_have_is_left_out_alone() {
+    let provider = MockProvider::new();
+    let config = json!({
+        "upstream_headers_names": ["x-roles", "x-name", "x-city"], "upstream_user_info_header": "x-user",
+        "upstream_headers_claims": ["https://a.test/roles", "name", "city"], "authenticated_groups_claim": ["groups"],
+    });
+    let gateway = gateway(&provider, &config);
+    let claims = json!({"https://a.test/roles": ["a"], "name": " admin", "city": "Tromsø", "sub": "a\u{0}", "groups": ["a\rb", "staff"]});
+    let visit = gateway.send(bearer(&provider.token(&claims)).with_header("x-name", "forged")).await;
+    let names = ["x-roles", "x-name", "x-credential-identifier", "x-authenticated-groups"];
+    assert_eq!(names.map(|name| visit.assert_forwarded().header(name)), [Some("a"), None, None, Some("staff")]);
+    assert_eq!(visit.headers["x-city"].as_bytes(), "Tromsø".as_bytes());
+    let denying = gateway.with_plugin("acl", json!({"deny": ["a\rb"]}));
+    denying.bearer(&provider.token(&claims)).await.assert_refused(403, "");
 }
 
 #[tokio::test(start_paused = true)]
