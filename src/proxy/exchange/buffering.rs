@@ -172,7 +172,7 @@ fn replacement(mut local: LocalResponse, response: &mut UpstreamResponse, record
     let mut inherited: HeaderMap = std::mem::take(response.head.header_map());
     response_headers::remove_hop_by_hop(HeadFieldsMut::Mapped(&mut inherited), false, false);
     let allow_fly_replay = record.facts.connection.worker.options.allow_fly_replay;
-    let _ = response_headers::remove_proxy_instructions(HeadFieldsMut::Mapped(&mut inherited), allow_fly_replay);
+    response_headers::remove_proxy_instructions(HeadFieldsMut::Mapped(&mut inherited), allow_fly_replay);
     for (name, _) in &local.headers {
         inherited.remove(name);
     }

@@ -64,6 +64,11 @@ pub async fn serve<C: ClientExchange>(client: &mut C, connection: &Rc<ClientConn
         Some(reason) => Err(EarlyEnd::from(reason)),
         None => steps::run(client, record).await,
     };
+    if let Ok(response) = &outcome
+        && let Some(refusal) = respond::handover_refusal(record, response.head.fields(), response.timing)
+    {
+        outcome = Err(refusal.into());
+    }
     if let Ok(response) = &mut outcome
         && let Some(buffering) = record.plugins.buffering()
         // Boxed, because this future is rarely needed and would enlarge that of every exchange.

@@ -8,6 +8,7 @@ use uuid::Uuid;
 
 use crate::http1::added::{AddedHeaders, AddedValue};
 use crate::http1::framing::{Framing, is_bodiless};
+use crate::http1::head_fields::HeadFields;
 use crate::http1::parse_decimal;
 use crate::http1::response::ResponseHead;
 use crate::plugin::BodyFilter;
@@ -22,11 +23,11 @@ use crate::proxy::exchange::facts::ExchangeFacts;
 use crate::proxy::exchange::local_response::{LocalBody, LocalOrigin, LocalResponse};
 use crate::proxy::exchange::record::ExchangeRecord;
 use crate::proxy::exchange::response_body::{ResponseBody, ResponseBodySource};
-use crate::proxy::exchange::response_headers::{self, BodyAction, ProxiedResponse};
+use crate::proxy::exchange::response_headers::{self, ProxiedResponse};
 use crate::proxy::grpc;
 use crate::proxy::gzip::{self, GzipOptions};
 use crate::proxy::header_names::{REQUEST_ID, ROUTE_ID, ROUTE_NAME, SERVICE_ID, SERVICE_NAME};
-use crate::proxy::upstream::failure::UpstreamFailure;
+use crate::proxy::upstream::failure::{UpstreamFailure, UpstreamTiming};
 use crate::proxy::upstream::tries::UpstreamResponse;
 use crate::snapshot::plan::RoutePlan;
 
@@ -78,7 +79,7 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
     let mut added = AddedHeaders::default();
     response_headers::remove_hop_by_hop(head.fields_mut(), is_upgrade, record.facts.fields.accepts_trailers);
     let allow_fly_replay = record.facts.connection.worker.options.allow_fly_replay;
-    let body_action = response_headers::remove_proxy_instructions(head.fields_mut(), allow_fly_replay);
+    response_headers::remove_proxy_instructions(head.fields_mut(), allow_fly_replay);
     let (plugins, request) = record.plugins_and_request();
     let mut filters = plugins.filter_head(request, ResponseSource::Service, &mut head, &mut added);
     let mut replacement = None;
@@ -98,10 +99,9 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
         head.header_map().append(SET_COOKIE, *cookie);
     }
     record.set_status(head.status);
-    let has_body = body_action == BodyAction::Forward || replacement.is_some();
     let compressor = match &record.facts.connection.worker.gzip {
-        Some(options) if has_body => start_compression(options, record, &mut head, &mut added, (framing, &filters)),
-        _ => None,
+        Some(options) => start_compression(options, record, &mut head, &mut added, (framing, &filters)),
+        None => None,
     };
 
     let needs = record.capture_needs();
@@ -119,7 +119,7 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
         download.begin(framing, read_bytes);
     }
     let framing = if compressor.is_some() { Framing::Chunked } else { framing };
-    let framing = if has_body { client_framing(framing, head.status, facts, &filters) } else { Framing::None };
+    let framing = client_framing(framing, head.status, facts, &filters);
     if needs.body_sizes {
         record.capture.count_body(&mut filters, compressor.is_some());
     }
@@ -132,14 +132,11 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
     } else if let Some(body) = replacement {
         drop(download);
         ResponseBody::new(ResponseBodySource::Bytes(body), filters, compressor)
-    } else if has_body || is_upgrade {
+    } else {
         if let Some(received) = received.filter(|received| received.buffered_bytes() > 0) {
             filters.insert(0, Box::new(received));
         }
         ResponseBody::new(ResponseBodySource::Upstream(download), filters, compressor)
-    } else {
-        drop(download);
-        ResponseBody::empty()
     };
     let is_uploading = !body.is_upload_finished();
     record.capture.capture_head(needs, LogSource::Upstream, head.fields(), &added, framing);
@@ -169,11 +166,11 @@ pub(super) fn start_local_response<C: ClientExchange>(
         &facts.id,
         head.header_map(),
     );
-    if let LocalOrigin::Function(_) = origin
-        && response_headers::remove_proxy_instructions(head.fields_mut(), options.allow_fly_replay)
-            == BodyAction::Discard
-    {
-        body = LocalBody::Bytes(Bytes::new());
+    if let LocalOrigin::Function(timing) = origin {
+        if let Some(refusal) = handover_refusal(record, head.fields(), timing) {
+            return start_local_response(client, record, refusal);
+        }
+        response_headers::remove_proxy_instructions(head.fields_mut(), options.allow_fly_replay);
     }
     let mut added = AddedHeaders::default();
     let (plugins, request) = record.plugins_and_request();
@@ -234,6 +231,19 @@ pub(super) fn start_local_response<C: ClientExchange>(
     let params = ResponseParams { added: &mut added, framing, closes, is_local: true, is_uploading: false };
     client.send_head(record, &mut head, params);
     StartedResponse::Body(body)
+}
+
+/// Returns the error that replaces a response with these headers, if it passes the request on to a proxy.
+#[inline]
+pub(super) fn handover_refusal(
+    record: &ExchangeRecord,
+    headers: HeadFields<'_>,
+    timing: UpstreamTiming,
+) -> Option<LocalResponse> {
+    let reason = response_headers::refused_handover(headers, record.facts.connection.worker.options.allow_fly_replay)?;
+    let route = record.plugins.plan().map(|plan| tracing::field::display(plan.route_id));
+    tracing::warn!(reason, request_id = record.facts.id.as_str(), route, "responding with status 502");
+    Some(UpstreamFailure::BadResponse { reason: reason.into(), timing }.into())
 }
 
 fn is_event_stream(head: &ResponseHead) -> bool {

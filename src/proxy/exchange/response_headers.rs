@@ -6,7 +6,7 @@
 
 use std::time::{Duration, Instant};
 
-use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue};
+use http::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderName, HeaderValue};
 use http::{StatusCode, Version};
 
 use crate::http1::added::{AddedHeaders, AddedValue, append_to_values};
@@ -25,13 +25,8 @@ use crate::proxy::upstream::failure::UpstreamTiming;
 const HOP_BY_HOP: NameSet =
     NameSet::new(&["connection", "keep-alive", "proxy-connection", "trailer", "transfer-encoding", "upgrade"]);
 
-/// Whether the body of an upstream's response is sent to the client.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum BodyAction {
-    Forward,
-    /// The body is an instruction to a proxy in front of the gateway, so the client gets an empty body.
-    Discard,
-}
+/// The headers with which a service passes a request on to a proxy in front of it, and does not answer it.
+const HANDOVERS: NameSet = NameSet::new(&["fly-replay", "x-accel-redirect"]);
 
 /// Removes hop-by-hop headers. `is_upgrade`: the response is a protocol upgrade, so `Upgrade` is kept.
 pub fn remove_hop_by_hop(mut headers: HeadFieldsMut<'_>, is_upgrade: bool, client_takes_trailers: bool) {
@@ -54,28 +49,32 @@ pub fn remove_hop_by_hop(mut headers: HeadFieldsMut<'_>, is_upgrade: bool, clien
     });
 }
 
+/// Returns why a response cannot be sent, if it only tells a proxy where to get the real one. Without that instruction,
+/// its status would report a request as handled. With `fly-replay`, an upstream could make Fly.io's proxy repeat a
+/// client's request to another app of the organization.
+#[inline]
+pub fn refused_handover(headers: HeadFields<'_>, allow_fly_replay: bool) -> Option<&'static str> {
+    let has = |name: &str| headers.may_have_any(&HANDOVERS) && headers.lines().any(|line| line.is(name));
+    if !allow_fly_replay && (has("fly-replay") || headers.values(&CONTENT_TYPE).any(is_fly_replay)) {
+        return Some("the service did not handle the request but asked Fly.io for a replay: set allow_fly_replay = on");
+    }
+    has("x-accel-redirect").then_some(
+        "the service did not handle the request but sent X-Accel-Redirect, which only nginx follows: make the service \
+         send the content, or put nginx between it and the gateway",
+    )
+}
+
 /// Removes instructions to proxies in front of the gateway: `X-Accel-*` headers, which nginx obeys, and, unless
-/// allowed, `fly-replay` headers and bodies. With `fly-replay`, an upstream could make Fly.io's proxy repeat a client's
-/// request to another app of the organization.
-pub fn remove_proxy_instructions(mut headers: HeadFieldsMut<'_>, allow_fly_replay: bool) -> BodyAction {
+/// allowed, `fly-replay` headers.
+pub fn remove_proxy_instructions(mut headers: HeadFieldsMut<'_>, allow_fly_replay: bool) {
     let is_instruction = |line: FieldLine<'_>| {
-        line.begins_with("x-accel-")
-            || (!allow_fly_replay && (line.is("fly-replay") || line.begins_with("fly-replay-cache")))
+        matches!(line.name.first(), Some(b'x' | b'X' | b'f' | b'F'))
+            && (line.begins_with("x-accel-")
+                || (!allow_fly_replay && (line.is("fly-replay") || line.begins_with("fly-replay-cache"))))
     };
-    let (mut has_instruction, mut is_body_instruction) = (false, false);
-    headers.get().lines().for_each(|line| match line.name.first() {
-        Some(b'x' | b'X' | b'f' | b'F') => has_instruction |= is_instruction(line),
-        _ => is_body_instruction |= line.is("content-type") && is_fly_replay(line.value),
-    });
-    if has_instruction {
+    if headers.get().lines().any(is_instruction) {
         headers.remove_if(is_instruction);
     }
-    if allow_fly_replay || !is_body_instruction {
-        return BodyAction::Forward;
-    }
-    headers.remove(&CONTENT_TYPE);
-    headers.set(&CONTENT_LENGTH, &HeaderValue::from_static("0"));
-    BodyAction::Discard
 }
 
 /// Adds `charset=UTF-8` to the content type of text responses without a charset, as nginx does with `charset UTF-8`.
@@ -291,17 +290,22 @@ mod tests {
             ("X-Accel-Redirect", "/z"),
             ("x-b", "1"),
         ];
-        let mut headers = map(&lines);
-        assert_eq!(remove_proxy_instructions(HeadFieldsMut::Mapped(&mut headers), false), BodyAction::Forward);
-        assert_eq!(headers.len(), 1);
-        let mut headers = map(&lines);
-        assert_eq!(remove_proxy_instructions(HeadFieldsMut::Mapped(&mut headers), true), BodyAction::Forward);
-        assert_eq!(headers.len(), 4);
-        let replay = [("content-type", "Application/vnd.fly.replay+json; v=1"), ("content-length", "12")];
-        let mut headers = map(&replay);
-        assert_eq!(remove_proxy_instructions(HeadFieldsMut::Mapped(&mut headers), false), BodyAction::Discard);
-        assert_eq!(headers["content-length"], "0");
-        assert!(!headers.contains_key("content-type"));
-        assert_eq!(remove_proxy_instructions(HeadFieldsMut::Mapped(&mut map(&replay)), true), BodyAction::Forward);
+        for (is_allowed, kept) in [(false, 1), (true, 4)] {
+            let mut headers = map(&lines);
+            remove_proxy_instructions(HeadFieldsMut::Mapped(&mut headers), is_allowed);
+            assert_eq!(headers.len(), kept);
+        }
+    }
+
+    #[test]
+    fn responses_that_pass_the_request_on_are_refused_unless_allowed() {
+        let check = |lines: &[(&str, &str)], expected: [bool; 2]| {
+            let is_refused = |is_allowed| refused_handover(HeadFields::Mapped(&map(lines)), is_allowed).is_some();
+            assert_eq!([false, true].map(is_refused), expected, "{lines:?}");
+        };
+        check(&[("fly-replay", "region=iad")], [true, false]);
+        check(&[("content-type", "a/b"), ("content-type", "Application/vnd.fly.replay+json; v=1")], [true, false]);
+        check(&[("x-accel-redirect", "/files/1")], [true, true]);
+        check(&[("fly-replay-cache", "/*"), ("x-accel-buffering", "no"), ("content-type", "a/b")], [false, false]);
     }
 }

@@ -243,13 +243,13 @@ fn the_host_of_an_absolute_target_replaces_the_host_header() {
 }
 
 #[test]
-fn fly_replay_headers_are_removed_unless_allowed() {
+fn a_replay_is_an_error_unless_allowed() {
     let backend = TestBackend::responding(
         "HTTP/1.1 200 OK\r\nContent-Type: application/vnd.fly.replay+json\r\nfly-replay: app=x\r\nContent-Length: 12\r\n\r\n{\"app\":\"xx\"}",
     );
     let gateway = Gateway::new(backend.address);
     let response = gateway.fetch("GET / HTTP/1.1\r\nHost: a\r\n\r\n");
-    assert_eq!((response.text(), response.header("fly-replay"), response.header("content-type")), ("", None, None));
+    assert_eq!((response.status, response.header("fly-replay"), backend.requests().len()), (502, None, 1));
     let gateway = Gateway::with(backend.address, json!({}), json!({}), |options| options.allow_fly_replay = true);
     let response = gateway.fetch("GET / HTTP/1.1\r\nHost: a\r\n\r\n");
     assert_eq!((response.text(), response.header("fly-replay")), ("{\"app\":\"xx\"}", Some("app=x")));

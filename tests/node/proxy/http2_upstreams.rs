@@ -195,6 +195,16 @@ fn only_requests_that_were_not_processed_are_repeated() {
 }
 
 #[test]
+fn a_response_that_asks_for_a_replay_is_an_error() {
+    let node = one_worker();
+    add_upstream(&node, ("replay", "http", 60_000), 1, |peer| {
+        let (stream, fields) = (peer.next(HEADERS)?.0, [field(":status", "200"), field("fly-replay", "region=iad")]);
+        peer.send(&[frame(HEADERS, END_HEADERS | END_STREAM, stream, &fields.concat())])
+    });
+    check(&node, "replay", "HTTP/1.1 502 ");
+}
+
+#[test]
 fn a_call_that_breaks_off_ends_with_a_status() {
     let node = one_worker();
     add_upstream(&node, ("broken", "grpc", 60_000), 9, |peer| {

@@ -4,6 +4,7 @@ mod access_log;
 mod bad_input;
 mod compression;
 mod expressions;
+mod handovers;
 mod hostile_clients;
 mod http2_upstreams;
 mod names;
