@@ -17,7 +17,7 @@ use tokio_rustls::server::TlsStream;
 
 use crate::proxy::client::tls_socket::{TLS_STATE_BYTES, TlsSocket};
 use crate::proxy::io::deadline::IdleTimeout;
-use crate::proxy::io::socket::DirectSocket;
+use crate::proxy::io::socket::{DirectSocket, reset_on_close};
 
 /// Maximum time for which a closing connection reads and discards input; nginx's `lingering_time`. The number of bytes
 /// has no limit, because many clients read the response only after they have sent the whole body.
@@ -38,10 +38,17 @@ pub trait Transport: AsyncRead + AsyncWrite + Unpin {
     fn has_partial_input(&self) -> bool {
         false
     }
+
+    /// Sets whether dropping the transport resets the connection.
+    fn reset_on_close(&self, resets: bool);
 }
 
 impl Transport for DirectSocket {
     const CLOSES_ON_DROP: bool = true;
+
+    fn reset_on_close(&self, resets: bool) {
+        reset_on_close(&self.0, resets);
+    }
 }
 
 /// TLS requires a `close_notify` alert at the end (RFC 8446 §6.1).
@@ -51,6 +58,10 @@ impl Transport for TlsStream<TlsSocket> {
 
     fn has_partial_input(&self) -> bool {
         self.get_ref().0.is_within_record()
+    }
+
+    fn reset_on_close(&self, resets: bool) {
+        reset_on_close(self.get_ref().0.tcp(), resets);
     }
 }
 
@@ -210,6 +221,8 @@ mod tests {
 
     impl Transport for DuplexStream {
         const CLOSES_ON_DROP: bool = true;
+
+        fn reset_on_close(&self, _: bool) {}
     }
 
     /// Closes the connection of a client that sends `count` pieces of 1 MiB, with a pause of `pause_s` after each.

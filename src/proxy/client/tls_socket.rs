@@ -43,6 +43,10 @@ impl TlsSocket {
         Self { stream: DirectSocket(stream), received_bytes: received.len(), position }
     }
 
+    pub fn tcp(&self) -> &TcpStream {
+        &self.stream.0
+    }
+
     /// Returns the number of bytes that were read.
     pub fn received_bytes(&self) -> usize {
         self.received_bytes

@@ -7,8 +7,11 @@ use std::cell::Cell;
 use std::io;
 use std::time::Duration;
 
+use futures_util::TryFutureExt;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::Instant;
+
+use crate::proxy::io::socket::follows_orderly_end;
 
 /// Size in bytes of the buffer of each direction.
 const BUFFER_BYTES: usize = 16 * 1024;
@@ -19,9 +22,16 @@ pub struct TunnelSide<'a, S> {
     pub prefix: &'a [u8],
 }
 
-/// Runs the tunnel to its end and returns the number of bytes sent to the client. `idle_timeout`: the tunnel ends after
-/// this time without a byte in either direction.
-pub async fn run<C, U>(client: TunnelSide<'_, C>, upstream: TunnelSide<'_, U>, idle_timeout: Duration) -> usize
+/// How a tunnel has ended. A direction is incomplete after a reset or a timeout.
+#[derive(Debug, PartialEq, Eq)]
+pub struct TunnelEnd {
+    pub bytes_to_client: usize,
+    pub is_upload_complete: bool,
+    pub is_download_complete: bool,
+}
+
+/// Runs the tunnel to its end. `idle_timeout`: the tunnel ends after this time without a byte in either direction.
+pub async fn run<C, U>(client: TunnelSide<'_, C>, upstream: TunnelSide<'_, U>, idle_timeout: Duration) -> TunnelEnd
 where
     C: AsyncRead + AsyncWrite,
     U: AsyncRead + AsyncWrite,
@@ -34,11 +44,20 @@ where
         progress.touch();
         progress.bytes_to_client.set(progress.bytes_to_client.get() + length);
     });
-    tokio::select! {
-        _ = async { tokio::try_join!(up, down) } => {}
-        () = progress.wait_until_idle(idle_timeout) => {}
+    let (mut is_upload_complete, mut is_download_complete) = (false, false);
+    let up = up.inspect_ok(|()| is_upload_complete = true);
+    let down = down.inspect_ok(|()| is_download_complete = true);
+    let failure = tokio::select! {
+        copied = async { tokio::try_join!(up, down) } => copied.err(),
+        () = progress.wait_until_idle(idle_timeout) => None,
+    };
+    // Many TLS peers close without `close_notify`. The other side then gets none either.
+    let is_closed = failure.is_some_and(|error| error.kind() == io::ErrorKind::UnexpectedEof);
+    TunnelEnd {
+        bytes_to_client: progress.bytes_to_client.get(),
+        is_upload_complete: is_upload_complete || is_closed,
+        is_download_complete: is_download_complete || is_closed,
     }
-    progress.bytes_to_client.get()
 }
 
 /// The transfers of both directions.
@@ -64,27 +83,30 @@ impl Progress {
 }
 
 /// Copies `prefix` and then all bytes of `from` to `to`, and closes the write side of `to`. Calls `on_transfer` with
-/// the length of each write.
+/// the length of each write. A receiver that has closed its connection in order ends only this direction.
 async fn copy<R, W>(prefix: &[u8], mut from: R, mut to: W, on_transfer: impl Fn(usize)) -> io::Result<()>
 where
     R: AsyncRead + Unpin,
     W: AsyncWrite + Unpin,
 {
-    if !prefix.is_empty() {
-        to.write_all(prefix).await?;
-        to.flush().await?;
-        on_transfer(prefix.len());
-    }
-    let mut buffer = vec![0; BUFFER_BYTES];
-    loop {
-        let length = from.read(&mut buffer).await?;
-        if length == 0 {
-            return to.shutdown().await;
+    let copying = async {
+        if !prefix.is_empty() {
+            to.write_all(prefix).await?;
+            to.flush().await?;
+            on_transfer(prefix.len());
         }
-        to.write_all(&buffer[..length]).await?;
-        to.flush().await?;
-        on_transfer(length);
-    }
+        let mut buffer = vec![0; BUFFER_BYTES];
+        loop {
+            let length = from.read(&mut buffer).await?;
+            if length == 0 {
+                return to.shutdown().await;
+            }
+            to.write_all(&buffer[..length]).await?;
+            to.flush().await?;
+            on_transfer(length);
+        }
+    };
+    copying.await.or_else(|error| if follows_orderly_end(&error) { Ok(()) } else { Err(error) })
 }
 
 #[cfg(test)]
@@ -117,7 +139,7 @@ mod tests {
                 server.shutdown().await.unwrap();
             }
         );
-        assert_eq!(joined.0, 1000);
+        assert_eq!(joined.0, TunnelEnd { bytes_to_client: 1000, is_upload_complete: true, is_download_complete: true });
     }
 
     #[tokio::test]
@@ -125,7 +147,8 @@ mod tests {
         let (client, _browser) = tokio::io::duplex(64);
         let (upstream, _server) = tokio::io::duplex(64);
         let start = Instant::now();
-        assert_eq!(run(side(client), side(upstream), Duration::from_millis(20)).await, 0);
+        let end = run(side(client), side(upstream), Duration::from_millis(20)).await;
+        assert_eq!(end, TunnelEnd { bytes_to_client: 0, is_upload_complete: false, is_download_complete: false });
         assert!(start.elapsed() >= Duration::from_millis(20));
     }
 }

@@ -6,8 +6,10 @@
 use std::io::{self, ErrorKind, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use rustix::net::{SendFlags, send};
+use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
 
@@ -34,6 +36,18 @@ pub fn poll_write(stream: &mut TcpStream, cx: &mut Context<'_>, bytes: &[u8]) ->
 #[inline]
 pub fn is_silent(stream: &TcpStream) -> bool {
     stream.try_read(&mut [0]).is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
+}
+
+/// Sets whether closing the socket resets the connection. A reset tells the peer that the transfer is incomplete, and
+/// discards the bytes that were not sent yet.
+pub fn reset_on_close(stream: &TcpStream, resets: bool) {
+    let _ = SockRef::from(stream).set_linger(resets.then_some(Duration::ZERO));
+}
+
+/// Whether a write has failed because the peer had closed its connection in order. Linux reports the reset of an open
+/// connection as `ConnectionReset` instead, and only once: a later read finds an ordinary end.
+pub fn follows_orderly_end(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::BrokenPipe | ErrorKind::NotConnected)
 }
 
 impl AsyncRead for DirectSocket {

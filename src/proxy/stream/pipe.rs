@@ -4,10 +4,14 @@ use std::cell::{Cell, RefCell};
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 
+use rustix::io::Errno;
 use rustix::pipe::{PipeFlags, SpliceFlags, fcntl_setpipe_size, pipe_with, splice};
 
 /// Capacity of a pipe in bytes, if the system grants it.
 const PIPE_BYTES: usize = 256 * 1024;
+/// The errors with which a connection ends. After others, such as a forbidden system call, a read can still succeed.
+const CONNECTION_FAILURES: [Errno; 5] =
+    [Errno::CONNRESET, Errno::CONNABORTED, Errno::TIMEDOUT, Errno::HOSTUNREACH, Errno::NETUNREACH];
 
 /// The pipes of one worker. They are opened when they are first needed.
 pub(super) struct PipePool {
@@ -34,11 +38,16 @@ impl PipePool {
 
     /// Moves the received bytes of a socket into a pipe. Returns `None` if no pipe is free or nothing was moved.
     ///
-    /// Only an ordinary read can then tell the reason, because `splice` also stops at urgent data.
-    pub(super) fn fill_from(&self, socket: impl AsFd) -> Option<Pipe<'_>> {
-        let ends = self.empty.borrow_mut().pop().or_else(|| self.open())?;
-        let len = splice(socket, None, &ends.1, None, PIPE_BYTES, SpliceFlags::NONBLOCK).unwrap_or(0);
-        Some(Pipe { pool: self, ends: Some(ends), len }).filter(|pipe| pipe.len > 0)
+    /// Only an ordinary read can then tell the reason, because `splice` also stops at urgent data. The failure of the
+    /// connection is an error, because a socket reports it only once.
+    pub(super) fn fill_from(&self, socket: impl AsFd) -> io::Result<Option<Pipe<'_>>> {
+        let Some(ends) = self.empty.borrow_mut().pop().or_else(|| self.open()) else { return Ok(None) };
+        let moved = splice(socket, None, &ends.1, None, PIPE_BYTES, SpliceFlags::NONBLOCK);
+        let pipe = Pipe { pool: self, ends: Some(ends), len: moved.unwrap_or(0) };
+        match moved {
+            Err(error) if CONNECTION_FAILURES.contains(&error) => Err(error.into()),
+            _ => Ok((pipe.len > 0).then_some(pipe)),
+        }
     }
 
     fn open(&self) -> Option<PipeEnds> {

@@ -2,15 +2,18 @@
 //!
 //! A direction reads again only after all its bytes were written, so a slow receiver slows the sender. It holds memory
 //! only while a write is pending. The end of one direction is passed on as a half-close, and the other one continues.
+//! Any other end, such as a reset or a timeout, is passed on as a reset, so that a cut transfer does not look complete.
 //! Between two connections without TLS, large amounts are moved by `splice`.
 
 use std::cell::Cell;
 use std::future::poll_fn;
 use std::io;
+use std::net::Shutdown;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, Interest};
 use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
@@ -19,6 +22,7 @@ use crate::proxy::client::tls_socket::{TLS_STATE_BYTES, TlsSocket};
 use crate::proxy::exchange::connection::open_connections::OpenConnection;
 use crate::proxy::io::buffer::{Buffer, BufferPool};
 use crate::proxy::io::deadline::IdleTimeout;
+use crate::proxy::io::socket::{follows_orderly_end, reset_on_close};
 use crate::proxy::stream::pipe::{Pipe, PipePool};
 use crate::proxy::upstream::stream::UpstreamStream;
 
@@ -31,6 +35,9 @@ const READS_PER_TURN: usize = 4;
 
 /// One of the two connections.
 pub(super) trait RelaySide: AsyncRead + AsyncWrite + Unpin {
+    /// Returns the socket, which may carry TLS.
+    fn socket(&self) -> &TcpStream;
+
     /// Returns the socket if the connection has no TLS.
     fn plain(&self) -> Option<&TcpStream>;
 
@@ -71,6 +78,10 @@ struct Direction<'a> {
     needs_flush: bool,
     /// Whether the sender has closed its side.
     has_read_all: bool,
+    /// Whether the sender has closed its TLS connection without `close_notify`, as many do. The receiver then gets none.
+    lacks_close_notify: bool,
+    /// Whether a write of the other direction has found the sender's connection reset.
+    is_sender_reset: bool,
     progress: Progress,
 }
 
@@ -80,19 +91,29 @@ enum Progress {
     Waiting,
     /// There may be more to read at once.
     Busy,
-    /// All bytes were forwarded, or the receiver accepts no more. What it has sent before is still forwarded.
+    /// All bytes were forwarded, or the receiver has closed its connection. What it has sent is still forwarded.
     Ended,
+    /// The receiver has reset its connection. What it has sent is still forwarded, and followed by a reset.
+    Rejected,
     /// The sender has reset its connection.
     Broken,
 }
 
 impl RelaySide for TcpStream {
+    fn socket(&self) -> &TcpStream {
+        self
+    }
+
     fn plain(&self) -> Option<&TcpStream> {
         Some(self)
     }
 }
 
 impl RelaySide for TlsStream<TlsSocket> {
+    fn socket(&self) -> &TcpStream {
+        self.get_ref().0.tcp()
+    }
+
     fn plain(&self) -> Option<&TcpStream> {
         None
     }
@@ -103,11 +124,26 @@ impl RelaySide for TlsStream<TlsSocket> {
 }
 
 impl RelaySide for UpstreamStream {
+    fn socket(&self) -> &TcpStream {
+        self.tcp()
+    }
+
     fn plain(&self) -> Option<&TcpStream> {
         match self {
             Self::Plain(socket) => Some(socket),
             Self::Tls(_) => None,
         }
+    }
+}
+
+impl Progress {
+    /// Whether the direction forwards nothing more, although its sender has not failed.
+    fn is_over(self) -> bool {
+        matches!(self, Self::Ended | Self::Rejected)
+    }
+
+    fn after_write_error(error: &io::Error) -> Self {
+        if follows_orderly_end(error) { Self::Ended } else { Self::Rejected }
     }
 }
 
@@ -131,6 +167,9 @@ impl Relay<'_> {
         received: Vec<u8>,
         on_transfer: impl Fn(),
     ) {
+        // Set beforehand, because a limit or the node's stop can end this task at any time.
+        reset_on_close(client.socket(), true);
+        reset_on_close(upstream.socket(), true);
         let (mut up, mut down) = (Direction::new(self, self.upload), Direction::new(self, self.download));
         up.buffer.push(&received);
         drop(received);
@@ -140,15 +179,17 @@ impl Relay<'_> {
                 return Poll::Ready(false);
             }
             let moved = self.moved_bytes();
-            let progress = [up.take_turn(cx, client, upstream), down.take_turn(cx, upstream, client)];
+            down.is_sender_reset = up.take_turn(cx, client, upstream) == Progress::Rejected;
+            up.is_sender_reset = down.take_turn(cx, upstream, client) == Progress::Rejected;
             let bytes = up.held_bytes() + down.held_bytes() + client.partial_input_bytes();
             self.open.change_held(std::mem::replace(&mut held_bytes, bytes), bytes);
             if self.moved_bytes() != moved {
                 idle.reset();
                 on_transfer();
             }
-            match progress {
-                [Progress::Broken, _] | [_, Progress::Broken] | [Progress::Ended, Progress::Ended] => Poll::Ready(true),
+            match [up.progress, down.progress] {
+                [Progress::Broken, _] | [_, Progress::Broken] => Poll::Ready(true),
+                [up, down] if up.is_over() && down.is_over() => Poll::Ready(true),
                 [Progress::Busy, _] | [_, Progress::Busy] => Poll::Ready(false),
                 _ => idle.watch(cx, self.idle_timeout, Poll::<()>::Pending).map(|_| true),
             }
@@ -173,12 +214,14 @@ impl<'a> Direction<'a> {
             is_bulk: false,
             needs_flush: false,
             has_read_all: false,
+            lacks_close_notify: false,
+            is_sender_reset: false,
             progress: Progress::Waiting,
         }
     }
 
     fn take_turn(&mut self, cx: &mut Context<'_>, from: &mut dyn RelaySide, to: &mut dyn RelaySide) -> Progress {
-        if self.progress != Progress::Ended {
+        if !self.progress.is_over() {
             self.progress = match self.poll_forward(cx, from, to) {
                 Poll::Ready(progress) => progress,
                 Poll::Pending => Progress::Waiting,
@@ -195,19 +238,30 @@ impl<'a> Direction<'a> {
         to: &mut dyn RelaySide,
     ) -> Poll<Progress> {
         for reads in 0..=READS_PER_TURN {
-            if ready!(self.poll_write(cx, to)).is_err() {
-                return Poll::Ready(Progress::Ended);
+            if let Err(error) = ready!(self.poll_write(cx, to)) {
+                return Poll::Ready(Progress::after_write_error(&error));
             }
             if self.has_read_all {
-                return Pin::new(to).poll_shutdown(cx).map(|_| Progress::Ended);
+                let closed = match self.lacks_close_notify {
+                    true => SockRef::from(to.socket()).shutdown(Shutdown::Write),
+                    false => ready!(Pin::new(&mut *to).poll_shutdown(cx)),
+                };
+                // The receiver still needs the bytes that the kernel has not sent yet.
+                reset_on_close(to.socket(), false);
+                return Poll::Ready(
+                    closed.map_or_else(|error| Progress::after_write_error(&error), |()| Progress::Ended),
+                );
             }
             if reads == READS_PER_TURN {
                 break;
             }
             let length = match ready!(self.poll_read(cx, from, to.plain().is_some())) {
+                Ok(0) if self.is_sender_reset && from.plain().is_some() => return Poll::Ready(Progress::Broken),
                 Ok(length) => length,
-                // Many TLS clients and servers close their connection without `close_notify`.
-                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => 0,
+                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof && !self.is_sender_reset => {
+                    self.lacks_close_notify = true;
+                    0
+                }
                 Err(_) => return Poll::Ready(Progress::Broken),
             };
             self.transfer.add_read(length);
@@ -227,7 +281,7 @@ impl<'a> Direction<'a> {
             ready!(socket.poll_read_ready(cx))?;
             if self.is_bulk
                 && is_receiver_plain
-                && let Some(pipe) = self.relay.pipes.fill_from(socket)
+                && let Some(pipe) = self.relay.pipes.fill_from(socket)?
             {
                 return Poll::Ready(Ok(self.pipe.insert(pipe).len()));
             }
@@ -277,7 +331,6 @@ impl<'a> Direction<'a> {
 mod tests {
     use std::sync::Arc;
 
-    use socket2::SockRef;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
 
@@ -344,17 +397,37 @@ mod tests {
         assert_eq!(written.await, [0, 4 * BULK_BYTES as u64]);
     }
 
+    /// Reads to the end of a connection, and checks that the end is a reset.
+    async fn check_reset(socket: &mut TcpStream) {
+        let end = socket.read_to_end(&mut Vec::new()).await;
+        assert_eq!(end.map_err(|error| error.kind()), Err(io::ErrorKind::ConnectionReset));
+    }
+
     #[tokio::test]
-    async fn a_reset_and_silence_end_both_directions() {
-        let reset = relay(1, LONG, async |client, mut server| {
-            SockRef::from(&client).set_linger(Some(Duration::ZERO)).unwrap();
-            drop(client);
-            assert_eq!(read_all(&mut server).await, b"");
+    async fn a_reset_of_either_side_reaches_the_other() {
+        // After a long read, `splice` finds the reset. If the other side has sent a byte, a write can find it.
+        for (length, answer) in [(1, &b""[..]), (BULK_BYTES, b""), (1, b"x")] {
+            for is_client in [true, false] {
+                let written = relay(1, LONG, async |client, server| {
+                    let (mut resetting, mut other) = if is_client { (client, server) } else { (server, client) };
+                    resetting.write_all(&vec![1; length]).await.unwrap();
+                    other.read_exact(&mut vec![0; length]).await.unwrap();
+                    other.write_all(answer).await.unwrap();
+                    reset_on_close(&resetting, true);
+                    drop(resetting);
+                    check_reset(&mut other).await;
+                });
+                written.await;
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn silence_resets_both_sides() {
+        let written = relay(1, Duration::from_millis(20), async |mut client, mut server| {
+            check_reset(&mut client).await;
+            check_reset(&mut server).await;
         });
-        reset.await;
-        let silence = relay(1, Duration::from_millis(20), async |mut client, mut server| {
-            assert_eq!([read_all(&mut client).await, read_all(&mut server).await], [b""; 2]);
-        });
-        silence.await;
+        written.await;
     }
 }

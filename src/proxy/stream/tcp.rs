@@ -19,6 +19,7 @@ use crate::proxy::client::accept::complete_handshake;
 use crate::proxy::client::proxy_header::{self, ProxiedAddresses};
 use crate::proxy::client::tls_socket::TlsSocket;
 use crate::proxy::exchange::connection::open_connections::OpenConnection;
+use crate::proxy::io::socket::reset_on_close;
 use crate::proxy::stream::context::StreamContext;
 use crate::proxy::stream::hello::ReceivedHello;
 use crate::proxy::stream::listener::StreamListener;
@@ -58,7 +59,7 @@ async fn proxy(session: &mut StreamRecord, listener: StreamListener, mut socket:
         hello => {
             let received = hello.map(|(hello, _)| hello.bytes).unwrap_or_default();
             session.upload.add_read(received.len());
-            forward(session, &dispatch, &mut socket, received).await.inspect_err(|_| close(&socket))
+            forward(session, &dispatch, &mut socket, received).await
         }
     }
 }
@@ -116,6 +117,8 @@ async fn forward(
         tls: (!dispatch.is_passthrough).then_some(&context.upstream_tls),
         server_name: facts.server_name.as_deref().filter(|_| dispatch.preserves_name),
     };
+    // A client whose bytes reach no service must not see an orderly end.
+    reset_on_close(client.socket(), true);
     let mut tries = session.begin_tries(dispatch);
     session.open.change_held(0, received.capacity());
     let mut upstream = Box::pin(tries.connect(&connection)).await.map_err(|failure| session.failed(&failure))?;

@@ -17,6 +17,14 @@ pub enum UpstreamStream {
 }
 
 impl UpstreamStream {
+    /// Returns the socket, which may carry TLS.
+    pub(crate) fn tcp(&self) -> &TcpStream {
+        match self {
+            Self::Plain(stream) => stream,
+            Self::Tls(stream) => stream.get_ref().0,
+        }
+    }
+
     /// Whether the upstream has neither closed the connection nor sent anything.
     pub(super) fn is_silent(&mut self) -> bool {
         match self {

@@ -9,6 +9,7 @@ mod hostile_clients;
 mod http2_upstreams;
 mod names;
 mod regions;
+mod resets;
 mod streams;
 mod tls;
 mod upstreams;

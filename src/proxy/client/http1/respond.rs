@@ -20,6 +20,7 @@ use crate::proxy::exchange::client::{ClientExchange, ResponseParams};
 use crate::proxy::exchange::record::ExchangeRecord;
 use crate::proxy::exchange::response_body::ResponseBody;
 use crate::proxy::io::scratch::Scratch;
+use crate::proxy::io::socket::reset_on_close;
 use crate::proxy::upstream::body_source::{BodySource, ClientFault};
 
 impl<S: Transport> ClientExchange for Http1Client<S> {
@@ -110,6 +111,10 @@ impl<S: Transport> ClientExchange for Http1Client<S> {
     async fn send_body(&mut self, body: ResponseBody, record: &mut Option<ExchangeRecord>) {
         if let Some(record) = record {
             relay::send(self, body, record).await;
+            // For HTTP/1.0, an orderly end of the connection can mean that the body is complete.
+            if !record.is_complete && record.facts.version < Version::HTTP_11 {
+                self.stream.transport().reset_on_close(true);
+            }
         }
     }
 
@@ -117,18 +122,23 @@ impl<S: Transport> ClientExchange for Http1Client<S> {
         self.after_response = AfterResponse::Abort;
         let Some(download) = body.into_download() else { return };
         let idle_timeout = download.idle_timeout();
-        let Some((upstream, upstream_prefix, _permit)) = download.into_tunnel() else { return };
+        let Some((mut upstream, upstream_prefix, _permit)) = download.into_tunnel() else { return };
         let head = std::mem::take(&mut self.output.bytes);
         if self.stream.write_all(&head).await.is_err() || self.stream.flush().await.is_err() {
             return;
         }
         self.stream.allow_half_close();
+        // Set beforehand, because a limit or the node's stop can end this task at any time.
+        self.stream.transport().reset_on_close(true);
+        reset_on_close(upstream.tcp(), true);
         let client = TunnelSide { stream: &mut self.stream, prefix: self.input.filled() };
-        let upstream = TunnelSide { stream: upstream, prefix: upstream_prefix.filled() };
-        let bytes_to_client = Box::pin(tunnel::run(client, upstream, idle_timeout)).await;
+        let service = TunnelSide { stream: &mut upstream, prefix: upstream_prefix.filled() };
+        let end = Box::pin(tunnel::run(client, service, idle_timeout)).await;
+        self.stream.transport().reset_on_close(!end.is_download_complete);
+        reset_on_close(upstream.tcp(), !end.is_upload_complete);
         if let Some(record) = record {
-            record.add_response_bytes(bytes_to_client);
-            record.is_complete = true;
+            record.add_response_bytes(end.bytes_to_client);
+            record.is_complete = end.is_download_complete;
         }
     }
 

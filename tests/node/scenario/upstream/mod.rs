@@ -5,7 +5,7 @@ mod ldap;
 mod lines;
 mod log;
 mod otlp;
-mod tls;
+pub mod tls;
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
