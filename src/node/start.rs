@@ -23,6 +23,7 @@ use crate::balancer::probe_sharing::ProbeSharing;
 use crate::cluster::core::view::Cluster;
 use crate::counter::{CounterOptions, Counters};
 use crate::listen::access_log::LogTarget;
+use crate::listen::socket_budget::SOCKETS;
 use crate::node::acme::shelf::Shelf;
 use crate::node::acme::store::AcmeStore;
 use crate::node::acme::task::AcmeTask;
@@ -33,6 +34,7 @@ use crate::node::listener_resources::{ListenerResources, body_options};
 use crate::node::outbound::NodeOutbound;
 use crate::node::plugin_tools::LedgerEntityWriter;
 use crate::node::process::identity::hostname;
+use crate::node::process::process_limits::ConnectionShares;
 use crate::node::process::signals::{SignalAction, Signals};
 use crate::node::process::{build_id, private_files};
 use crate::node::seed_watch::SeedWatch;
@@ -86,6 +88,7 @@ pub fn run(settings: Settings, leave: CancellationToken) -> Result<(), String> {
 
 async fn run_node(settings: Settings, leave: CancellationToken, telemetry: &Telemetry) -> Result<(), String> {
     let mut signals = Signals::listen().map_err(|error| format!("cannot install signal handlers: {error}"))?;
+    SOCKETS.set_max(ConnectionShares::of_process().upstreams);
     settings.load_plugins().map_err(|problems| problems.join("\n"))?;
     settings.log_warnings();
     let mut node = Node::assemble(settings, leave, telemetry).await?;

@@ -1,5 +1,5 @@
 //! Parts that the proxy and the Admin API both need to serve clients: listening sockets, TLS certificates, access logs.
-//! Also what all outgoing connections share: the resolver and the verifier of certificates.
+//! Also what all outgoing connections share: the resolver, the verifier of certificates, and the budget of files.
 //!
 //! They are in a module of their own, because `proxy` and `admin` must not import each other.
 
@@ -11,4 +11,5 @@ pub mod directive;
 pub mod log_interval;
 pub mod no_verification;
 pub mod resolver;
+pub mod socket_budget;
 pub mod tls;

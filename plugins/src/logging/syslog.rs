@@ -11,6 +11,7 @@ use serde::Deserialize;
 use tidegate_core::entity::declare::fields::PROTOCOLS;
 use tidegate_core::entity::declare::{Check, Field, Literal, RecordSchema};
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_core::listen::socket_budget::{SOCKETS, SocketUse};
 use tidegate_core::plugin::entry::LogEntry;
 use tidegate_core::plugin::{BuildContext, BuildResult, PluginDefinition};
 use tokio::net::UnixDatagram;
@@ -92,6 +93,7 @@ impl Sink<Arc<LogEntry>> for SyslogSink {
         let (messages, path) = (batch.iter().filter_map(message).collect::<Vec<_>>(), self.socket.clone());
         Box::pin(async move {
             let failed = |error: std::io::Error| format!("failed to send to {}: {error}", path.display());
+            let _permit = SOCKETS.wait(SocketUse::PluginCall).await;
             let socket = UnixDatagram::unbound().map_err(failed)?;
             for message in messages {
                 socket.send_to(message.as_bytes(), &path).await.map_err(failed)?;

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use tokio::time::timeout;
 
-use crate::node::outbound::connect::OutboundConnector;
+use crate::node::outbound::connect::{OutboundConnector, ResolvedServer};
 use crate::node::outbound::idle::IdlePool;
 use crate::node::outbound::message::request;
 use crate::node::outbound::send::{PooledStream, if_reusable};
@@ -16,15 +16,16 @@ pub(super) async fn call(
     idle: &IdlePool<PooledStream>,
     call: TcpCall,
 ) -> Result<Bytes, OutboundError> {
-    if let Some(mut kept) = idle.take(&call.remote).and_then(if_reusable)
+    let (server, time_left) = ResolvedServer::of(&call.remote, call.timeout).await?;
+    if let Some((mut kept, address)) = idle.take(&server).and_then(if_reusable)
         && let Ok(reply) = exchange(&mut kept, &call).await
     {
-        idle.keep(call.remote, kept, call.keepalive);
+        idle.keep(call.remote, (kept, address), call.keepalive);
         return Ok(reply);
     }
-    let mut stream = connector.open_with(&call.remote, call.start_tls.as_ref(), call.timeout).await?;
+    let (mut stream, address) = connector.open(&server, call.start_tls.as_ref(), time_left).await?;
     let reply = exchange(&mut stream, &call).await?;
-    idle.keep(call.remote, stream, call.keepalive);
+    idle.keep(call.remote, (stream, address), call.keepalive);
     Ok(reply)
 }
 

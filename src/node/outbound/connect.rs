@@ -1,5 +1,6 @@
 //! Opens connections: name resolution, TCP and TLS.
 
+use std::fmt::Display;
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -14,12 +15,14 @@ use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::OnceCell;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 
 use crate::listen::certificate_verifier::{CertificateVerifier, TrustedCertificates, read_bundles};
 use crate::listen::no_verification::NoCertificateVerification;
 use crate::listen::resolver;
+use crate::listen::socket_budget::{SOCKETS, SocketPermit, SocketUse};
+use crate::node::outbound::socket::CountedSocket;
 use crate::node::outbound::{message, tunnel};
 use crate::plugin::tools::outbound::{OutboundError, RemoteServer, Security, StartTls};
 
@@ -34,6 +37,12 @@ const SESSIONS_MAX: usize = 256;
 pub(super) trait OutboundStream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> OutboundStream for T {}
+
+/// A server with the addresses that its name has now, or those of its proxy.
+pub(super) struct ResolvedServer<'a> {
+    pub(super) remote: &'a RemoteServer,
+    pub(super) addresses: Vec<SocketAddr>,
+}
 
 /// Opens connections for outbound calls.
 pub(super) struct OutboundConnector {
@@ -50,38 +59,48 @@ struct TlsConnectors {
     unverified: TlsConnector,
 }
 
+impl<'a> ResolvedServer<'a> {
+    /// Resolves the server's name within `limit`. Also returns the rest of `limit`.
+    pub(super) async fn of(remote: &'a RemoteServer, limit: Duration) -> Result<(Self, Duration), OutboundError> {
+        let (host, port) = remote.proxy.as_ref().map_or((&remote.host, remote.port), |proxy| (&proxy.host, proxy.port));
+        let started = Instant::now();
+        let found = timeout(limit, addresses(host, port, remote)).await;
+        let addresses = found.map_err(|_| OutboundError::ConnectTimeout { remote: remote.to_string() })??;
+        Ok((Self { remote, addresses }, limit.saturating_sub(started.elapsed())))
+    }
+}
+
 impl OutboundConnector {
     /// `bundles` are PEM files with certificate authorities that are trusted in addition to the system's.
     pub(super) fn new(bundles: Vec<PathBuf>) -> Self {
         Self { bundles, tls: OnceCell::new() }
     }
 
-    /// Opens a connection within `limit`.
+    /// Opens a connection within `limit`, and returns it with its address. With `start_tls`, the TLS handshake follows
+    /// that exchange.
     pub(super) async fn open(
         &self,
-        remote: &RemoteServer,
-        limit: Duration,
-    ) -> Result<Box<dyn OutboundStream>, OutboundError> {
-        self.open_with(remote, None, limit).await
-    }
-
-    /// Opens a connection within `limit`. With `start_tls`, the TLS handshake follows that exchange.
-    pub(super) async fn open_with(
-        &self,
-        remote: &RemoteServer,
+        server: &ResolvedServer<'_>,
         start_tls: Option<&StartTls>,
         limit: Duration,
-    ) -> Result<Box<dyn OutboundStream>, OutboundError> {
-        let opened = timeout(limit, self.open_without_timeout(remote, start_tls)).await;
-        opened.unwrap_or_else(|_| Err(OutboundError::ConnectTimeout { remote: remote.to_string() }))
+    ) -> Result<(Box<dyn OutboundStream>, SocketAddr), OutboundError> {
+        let started = Instant::now();
+        let permit = permit(limit).await?;
+        let opening = async {
+            let (stream, address) = connect(server).await?;
+            Ok((self.secure(CountedSocket::new(stream, permit), server.remote, start_tls).await?, address))
+        };
+        let opened = timeout(limit.saturating_sub(started.elapsed()), opening).await;
+        opened.unwrap_or_else(|_| Err(OutboundError::ConnectTimeout { remote: server.remote.to_string() }))
     }
 
-    async fn open_without_timeout(
+    /// Continues a new connection with the tunnel and the TLS that `remote` needs.
+    async fn secure(
         &self,
+        mut stream: CountedSocket,
         remote: &RemoteServer,
         start_tls: Option<&StartTls>,
     ) -> Result<Box<dyn OutboundStream>, OutboundError> {
-        let mut stream = connect(remote).await?;
         if let (Some(proxy), Security::Tls { .. }) = (&remote.proxy, &remote.security) {
             tunnel::open(&mut stream, proxy, remote).await?;
         }
@@ -126,29 +145,34 @@ impl TlsConnectors {
     }
 }
 
-/// Resolves `host` to between one and `ADDRESSES_MAX` addresses. `named` is the server's name in errors.
-pub(super) async fn addresses(host: &str, port: u16, named: &str) -> Result<Vec<SocketAddr>, OutboundError> {
-    let unresolved = |reason: String| OutboundError::Resolve { remote: named.to_owned(), reason };
-    let mut found = resolver::addresses(host, port).await.map_err(unresolved)?;
-    found.truncate(ADDRESSES_MAX);
-    Ok(found)
+/// Resolves `host` to at least one address. `named` is the server's name in errors.
+pub(super) async fn addresses(
+    host: &str,
+    port: u16,
+    named: &(impl Display + Sync),
+) -> Result<Vec<SocketAddr>, OutboundError> {
+    resolver::addresses(host, port).await.map_err(|reason| OutboundError::Resolve { remote: named.to_string(), reason })
 }
 
-/// Connects to the server or its proxy, at the first address that accepts. If none does, returns the last error.
-async fn connect(remote: &RemoteServer) -> Result<TcpStream, OutboundError> {
-    let (host, port) = remote.proxy.as_ref().map_or((&remote.host, remote.port), |proxy| (&proxy.host, proxy.port));
+/// Waits at most `limit` for room in the budget of files.
+pub(super) async fn permit(limit: Duration) -> Result<SocketPermit, OutboundError> {
+    timeout(limit, SOCKETS.wait(SocketUse::PluginCall)).await.map_err(|_| OutboundError::Busy)
+}
+
+/// Connects to the first address that accepts. If none does, returns the last error.
+async fn connect(server: &ResolvedServer<'_>) -> Result<(TcpStream, SocketAddr), OutboundError> {
     let mut last = io::Error::from(io::ErrorKind::AddrNotAvailable);
-    for address in addresses(host, port, &remote.to_string()).await? {
+    for address in server.addresses.iter().take(ADDRESSES_MAX) {
         match TcpStream::connect(address).await {
             Ok(stream) => {
                 // Without this option, small requests may be delayed until the previous packet is acknowledged.
                 let _ = stream.set_nodelay(true);
-                return Ok(stream);
+                return Ok((stream, *address));
             }
             Err(error) => last = error,
         }
     }
-    Err(OutboundError::connect(remote, &last))
+    Err(OutboundError::connect(server.remote, &last))
 }
 
 /// Returns a TLS configuration that verifies certificates with `verifier`.

@@ -2,6 +2,7 @@
 
 use std::error::Error;
 use std::future::Future;
+use std::net::SocketAddr;
 
 use bytes::Bytes;
 use http::header::{CONTENT_LENGTH, HOST, PROXY_AUTHORIZATION, USER_AGENT};
@@ -12,7 +13,7 @@ use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
 use tokio::time::timeout;
 
-use crate::node::outbound::connect::OutboundConnector;
+use crate::node::outbound::connect::{OutboundConnector, ResolvedServer};
 use crate::node::outbound::idle::IdlePool;
 use crate::plugin::tools::outbound::{HttpCall, HttpReply, OutboundError, RemoteServer, Security};
 
@@ -35,19 +36,20 @@ pub(super) async fn call(
     call: HttpCall,
 ) -> Result<HttpReply, OutboundError> {
     let mut request = request(&call)?;
-    if let Some(kept) = idle.take(&call.remote).filter(SendRequest::is_ready) {
+    let (server, time_left) = ResolvedServer::of(&call.remote, call.connect_timeout).await?;
+    if let Some(kept) = idle.take(&server).filter(|(sender, _)| sender.is_ready()) {
         match with_timeout(&call, exchange(&call, idle, kept, request)).await? {
             Attempt::Replied(reply) => return Ok(reply),
             Attempt::Unsent(unsent) => request = *unsent,
         }
     }
-    let stream = connector.open(&call.remote, call.connect_timeout).await?;
+    let (stream, address) = connector.open(&server, None, time_left).await?;
     let on_new_connection = async {
         let handshaken = handshake(TokioIo::new(stream)).await;
         let (sender, connection) = handshaken.map_err(|error| broken(&call.remote, &error))?;
         // The task's errors are also returned by the request.
         tokio::spawn(connection);
-        exchange(&call, idle, sender, request).await
+        exchange(&call, idle, (sender, address), request).await
     };
     match with_timeout(&call, on_new_connection).await? {
         Attempt::Replied(reply) => Ok(reply),
@@ -69,7 +71,7 @@ async fn with_timeout(
 async fn exchange(
     call: &HttpCall,
     idle: &IdlePool<PooledHttp>,
-    mut sender: PooledHttp,
+    (mut sender, address): (PooledHttp, SocketAddr),
     request: OutboundRequest,
 ) -> Result<Attempt, OutboundError> {
     let response = match sender.try_send_request(request).await {
@@ -81,7 +83,7 @@ async fn exchange(
     };
     let reply = read(call, response).await?;
     if !sender.is_closed() {
-        idle.keep(call.remote.clone(), sender, call.keepalive);
+        idle.keep(call.remote.clone(), (sender, address), call.keepalive);
     }
     Ok(Attempt::Replied(reply))
 }

@@ -2,9 +2,10 @@
 //! main runtime.
 //!
 //! At most `CALLS_MAX` calls run at a time and `WAITING_MAX` wait; further ones fail at once. Calls to cloud functions
-//! have a limit of their own. Idle connections are
-//! pooled and reused for the same server. Calls are repeated only after a failure on a pooled connection, once and on a
-//! new connection: an HTTP call if nothing of it was sent, a `TcpCall` after any failure.
+//! have a limit of their own. A call that needs a socket also waits for room in the budget of files. Idle connections
+//! are pooled and reused for the same server, while its name has their address. Calls are repeated only after a failure
+//! on a pooled connection, once and on a new connection: an HTTP call if nothing of it was sent, a `TcpCall` after any
+//! failure.
 
 mod call;
 mod connect;
@@ -12,6 +13,7 @@ mod http;
 mod idle;
 mod message;
 mod send;
+mod socket;
 mod tunnel;
 
 use std::path::PathBuf;
@@ -24,6 +26,7 @@ use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::listen::socket_budget::{SOCKETS, SocketUse};
 use crate::node::outbound::connect::OutboundConnector;
 use crate::node::outbound::http::PooledHttp;
 use crate::node::outbound::idle::IdlePool;
@@ -102,11 +105,22 @@ impl NodeOutbound {
         let task = self.runtime.spawn(async move {
             let _accepted = accepted;
             let _running = shared.running.acquire().await.map_err(|_| OutboundError::Stopped("the node stops"))?;
+            shared.make_room();
             call.await
         });
         let task = AbortOnDropHandle::new(task);
         // The task fails only if the runtime has shut down or the call panicked.
         Box::pin(async move { task.await.unwrap_or(Err(OutboundError::Stopped("the node stops"))) })
+    }
+}
+
+impl Shared {
+    /// Closes the idle connections if the budget of files has no room for another.
+    fn make_room(&self) {
+        if !SOCKETS.has_room(SocketUse::PluginCall) {
+            self.http.close_all();
+            self.streams.close_all();
+        }
     }
 }
 
@@ -117,6 +131,7 @@ async fn close_idle(shared: Weak<Shared>) {
         let Some(shared) = shared.upgrade() else { return };
         shared.http.close_expired();
         shared.streams.close_expired();
+        shared.make_room();
     }
 }
 

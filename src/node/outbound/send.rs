@@ -7,7 +7,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
-use crate::node::outbound::connect::{OutboundConnector, OutboundStream, addresses};
+use crate::node::outbound::connect::{OutboundConnector, OutboundStream, ResolvedServer, addresses, permit};
 use crate::node::outbound::idle::IdlePool;
 use crate::plugin::tools::outbound::{OutboundError, TcpSend, UdpSend};
 
@@ -20,16 +20,17 @@ pub(super) async fn tcp(
     idle: &IdlePool<PooledStream>,
     send: TcpSend,
 ) -> Result<(), OutboundError> {
-    let mut stream = match idle.take(&send.remote).and_then(if_reusable) {
+    let (server, time_left) = ResolvedServer::of(&send.remote, send.timeout).await?;
+    let (mut stream, address) = match idle.take(&server).and_then(if_reusable) {
         Some(kept) => kept,
-        None => connector.open(&send.remote, send.timeout).await?,
+        None => connector.open(&server, None, time_left).await?,
     };
     let write = async {
         stream.write_all(&send.data).await?;
         if send.keepalive.is_zero() { stream.shutdown().await } else { stream.flush().await }
     };
     match timeout(send.timeout, write).await {
-        Ok(Ok(())) => idle.keep(send.remote, stream, send.keepalive),
+        Ok(Ok(())) => idle.keep(send.remote, (stream, address), send.keepalive),
         Ok(Err(error)) => return Err(OutboundError::broken(&send.remote, &error)),
         Err(_) => return Err(OutboundError::Timeout { remote: send.remote.to_string() }),
     }
@@ -37,21 +38,22 @@ pub(super) async fn tcp(
 }
 
 /// Returns the connection, unless the server closed it or sent data, which would never be read.
-pub(super) fn if_reusable(mut kept: PooledStream) -> Option<PooledStream> {
+pub(super) fn if_reusable((mut kept, address): (PooledStream, SocketAddr)) -> Option<(PooledStream, SocketAddr)> {
     let mut byte = [0];
     let readable = kept.read(&mut byte).now_or_never().is_some();
-    (!readable).then_some(kept)
+    (!readable).then_some((kept, address))
 }
 
 /// Sends all datagrams to the first address of the host.
 pub(super) async fn udp(send: UdpSend) -> Result<(), OutboundError> {
     let remote = format!("{}:{}", send.host, send.port);
+    let _permit = permit(send.timeout).await?;
     let sent = timeout(send.timeout, udp_without_timeout(&send, &remote)).await;
     sent.unwrap_or(Err(OutboundError::Timeout { remote }))
 }
 
 async fn udp_without_timeout(send: &UdpSend, remote: &str) -> Result<(), OutboundError> {
-    let found = addresses(&send.host, send.port, remote).await?;
+    let found = addresses(&send.host, send.port, &remote).await?;
     let Some(to) = found.first() else { return Ok(()) };
     let broken = |error: std::io::Error| OutboundError::Broken { remote: remote.to_owned(), reason: error.to_string() };
     let from: SocketAddr = match to {

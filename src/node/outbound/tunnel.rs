@@ -1,8 +1,7 @@
 //! Tunnels through HTTP proxies, for calls to TLS servers.
 
-use tokio::net::TcpStream;
-
 use crate::node::outbound::message;
+use crate::node::outbound::socket::CountedSocket;
 use crate::plugin::tools::outbound::{HttpProxy, OutboundError, RemoteServer, bracketed};
 
 /// Maximum length in bytes of the proxy's response to `CONNECT`.
@@ -10,7 +9,7 @@ const RESPONSE_MAX: usize = 16 << 10;
 
 /// Asks the proxy, to which `stream` is connected, to connect to `remote`. Then `stream` is a connection to `remote`.
 pub(super) async fn open(
-    stream: &mut TcpStream,
+    stream: &mut CountedSocket,
     proxy: &HttpProxy,
     remote: &RemoteServer,
 ) -> Result<(), OutboundError> {

@@ -15,7 +15,7 @@ pub const IDLE_CONNECTION_BYTES: usize = 8 * 1024;
 pub struct ConnectionShares {
     /// Maximum number of client connections.
     pub clients: usize,
-    /// Maximum number of connections to upstreams.
+    /// Maximum number of outgoing sockets: connections to upstreams, and all others that `listen::socket_budget` counts.
     pub upstreams: usize,
 }
 

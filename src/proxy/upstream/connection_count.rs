@@ -1,7 +1,9 @@
-//! Limits the number of open connections to upstreams, so that the process keeps file descriptors for other purposes.
+//! Limits the number of open connections to upstreams: to a worker's part, and to the room in the process's budget.
 
 use std::cell::Cell;
 use std::rc::Rc;
+
+use crate::listen::socket_budget::{SOCKETS, SocketPermit, SocketUse};
 
 /// The connections of one worker.
 #[derive(Debug)]
@@ -12,7 +14,10 @@ pub(super) struct UpstreamConnectionCount {
 
 /// Permits one open connection. Dropping the value makes the permit available again.
 #[derive(Debug)]
-pub struct UpstreamPermit(Rc<UpstreamConnectionCount>);
+pub struct UpstreamPermit {
+    count: Rc<UpstreamConnectionCount>,
+    _socket: SocketPermit,
+}
 
 impl UpstreamConnectionCount {
     pub(super) fn new(max: usize) -> Rc<Self> {
@@ -21,16 +26,18 @@ impl UpstreamConnectionCount {
 
     /// Returns a permit for one connection, or `None` if the maximum number is open.
     pub(super) fn permit(self: &Rc<Self>) -> Option<UpstreamPermit> {
-        (self.open.get() < self.max).then(|| {
-            self.open.set(self.open.get() + 1);
-            UpstreamPermit(Rc::clone(self))
-        })
+        if self.open.get() >= self.max {
+            return None;
+        }
+        let socket = SOCKETS.take(SocketUse::Upstream)?;
+        self.open.set(self.open.get() + 1);
+        Some(UpstreamPermit { count: Rc::clone(self), _socket: socket })
     }
 }
 
 impl Drop for UpstreamPermit {
     fn drop(&mut self) {
-        self.0.open.set(self.0.open.get() - 1);
+        self.count.open.set(self.count.open.get() - 1);
     }
 }
 

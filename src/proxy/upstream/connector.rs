@@ -72,14 +72,14 @@ impl UpstreamConnector {
         Self { window_budget, ..self }
     }
 
-    /// Returns a permit to open a connection. At the maximum number of connections, closes an idle one first. If
+    /// Returns a permit to open a connection. At the maximum number of connections, closes idle ones first. If
     /// none is idle, uses the function that `when_full` has set. Returns `None` if no connection can be closed.
     pub(crate) async fn permit(&self) -> Option<UpstreamPermit> {
         for _ in 0..PERMIT_ROUNDS_MAX {
-            let permit = self.connection_count.permit().or_else(|| {
-                self.pool.close_longest_idle();
-                self.connection_count.permit()
-            });
+            let mut permit = self.connection_count.permit();
+            while permit.is_none() && self.pool.close_longest_idle() {
+                permit = self.connection_count.permit();
+            }
             if permit.is_some() || !(self.http2_pool.close_idle() || (self.make_room)()) {
                 return permit;
             }

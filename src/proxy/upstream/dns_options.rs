@@ -23,12 +23,12 @@ pub struct DnsOptions {
 pub struct CacheTimes {
     /// Replaces the TTL of every response.
     pub valid: Option<Duration>,
-    /// Time after its TTL for which a response is used while the name cannot be resolved.
+    /// Time after its TTL for which a response is used while the name service fails.
     pub stale: Duration,
     /// Maximum time after which a name that has never existed is queried again. It is a quarter of the time for which
     /// the name has been missing, but at least `error`.
     pub not_found: Duration,
-    /// Time after which a name is queried again after any other failure.
+    /// Time after which a name is queried again after any other failure, or after it has disappeared.
     pub error: Duration,
 }
 

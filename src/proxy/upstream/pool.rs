@@ -9,6 +9,7 @@ use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
 use std::time::{Duration, Instant};
 
+use crate::listen::socket_budget::SOCKETS;
 use crate::proxy::upstream::connection_key::ConnectionKey;
 use crate::proxy::upstream::http1::Http1Connection;
 use crate::proxy::upstream::options::UpstreamOptions;
@@ -87,20 +88,22 @@ impl ConnectionPool {
         }
     }
 
-    /// Closes the connection that has been idle longest, if there is one.
-    pub(super) fn close_longest_idle(&self) {
+    /// Closes the connection that has been idle longest. Returns false if there is none.
+    pub(super) fn close_longest_idle(&self) -> bool {
         let mut idle = self.idle.borrow_mut();
         let oldest = idle.values_mut().filter(|connections| !connections.is_empty());
-        if let Some(connections) = oldest.min_by_key(|connections| connections.front().map(|idle| idle.since)) {
-            connections.pop_front();
-        }
+        let oldest = oldest.min_by_key(|connections| connections.front().map(|idle| idle.since));
+        oldest.and_then(VecDeque::pop_front).is_some()
     }
 
-    /// Drops connections that expired or were closed. Returns whether any are left.
+    /// Drops connections that expired or were closed. Returns whether any are left. While files are scarce, connections
+    /// expire after `SWEEP_EVERY`.
     fn retain_open(&self, now: Instant) -> bool {
+        let idle_timeout = if SOCKETS.is_scarce() { SWEEP_EVERY } else { self.limits.idle_timeout };
+        let limits = PoolLimits { idle_timeout, ..self.limits };
         let mut idle = self.idle.borrow_mut();
         idle.retain(|_, connections| {
-            connections.retain_mut(|idle| idle.connection.is_open() && !self.limits.expired(idle.since, now));
+            connections.retain_mut(|idle| idle.connection.is_open() && !limits.expired(idle.since, now));
             !connections.is_empty()
         });
         !idle.is_empty()

@@ -8,6 +8,7 @@ mod handovers;
 mod hostile_clients;
 mod http2_upstreams;
 mod names;
+mod open_files;
 mod regions;
 mod resets;
 mod streams;

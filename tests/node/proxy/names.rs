@@ -7,12 +7,13 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use hickory_resolver::proto::op::{Message, OpCode, ResponseCode};
-use hickory_resolver::proto::rr::rdata::{A, SRV};
+use hickory_resolver::proto::rr::rdata::{A, NULL, SRV};
 use hickory_resolver::proto::rr::{Name, RData, Record};
 use serde_json::json;
 
 use crate::harness::backend::Backend;
-use crate::harness::process::Node;
+use crate::harness::process::{Node, free_address};
+use crate::harness::streams::{LineClient, WAIT_MAX, add_route, line_service};
 use crate::harness::time_limits::in_time;
 
 /// TTL of all records in seconds.
@@ -55,6 +56,11 @@ impl NameServer {
         self.records.lock().unwrap().remove(name);
     }
 
+    /// Makes all queries for a name fail.
+    fn fail(&self, name: &'static str) {
+        self.add_record(name, RData::NULL(NULL::new()));
+    }
+
     /// Starts a node that uses this name server.
     fn node(&self) -> Node {
         Node::started([("dns_resolver", self.address.to_string())])
@@ -68,6 +74,7 @@ fn respond(query: &[u8], records: &Records) -> Vec<u8> {
     let mut response = Message::response(request.metadata.id, OpCode::Query);
     match records.lock().unwrap().get(name.trim_end_matches('.')) {
         None => response.metadata.response_code = ResponseCode::NXDomain,
+        Some(RData::NULL(_)) => response.metadata.response_code = ResponseCode::ServFail,
         Some(record) if record.record_type() == question.query_type() => {
             response.add_answer(Record::from_rdata(question.name().clone(), TTL_S, record.clone()));
         }
@@ -91,17 +98,13 @@ fn status(node: &Node, path: &str) -> u16 {
 fn requests_succeed_within_two_seconds_after_a_missing_name_appears() {
     let (server, backend) = (NameServer::start(), Backend::responding_ok());
     let (node, port) = (server.node(), backend.address.port());
-    server.add("known.test");
-    add_service(&node, "known", "known.test", port);
-    assert_eq!(status(&node, "/known"), 200);
-    server.remove("known.test");
     add_service(&node, "new", "new.test", port);
     node.admin_ok("POST", "/upstreams", &json!({"name": "app"}));
     node.admin_ok("POST", "/upstreams/app/targets", &json!({"target": format!("new.test:{port}")}));
     add_service(&node, "group", "app", port);
     let start = Instant::now();
     while start.elapsed() < MISSING {
-        assert_eq!(["/known", "/new", "/group"].map(|path| status(&node, path)), [200, 503, 503]);
+        assert_eq!(["/new", "/group"].map(|path| status(&node, path)), [503, 503]);
         thread::sleep(Duration::from_millis(20));
     }
     server.add("new.test");
@@ -113,6 +116,52 @@ fn requests_succeed_within_two_seconds_after_a_missing_name_appears() {
         }
         println!("{path}: first response {:?} after the name server has the name", start.elapsed());
     }
+}
+
+#[test]
+fn a_name_keeps_its_address_while_the_name_server_fails_and_loses_it_when_it_is_gone() {
+    let (server, backend, listener) = (NameServer::start(), Backend::responding_ok(), free_address());
+    let mut node =
+        Node::started([("dns_resolver", server.address.to_string()), ("stream_listen", listener.to_string())]);
+    let port = backend.address.port();
+    server.add("app.test");
+    add_service(&node, "service", "app.test", port);
+    let checks = json!({"active": {"healthy": {"interval": 1}, "unhealthy": {"interval": 1}}});
+    node.admin_ok("POST", "/upstreams", &json!({"name": "group", "healthchecks": checks}));
+    node.admin_ok("POST", "/upstreams/group/targets", &json!({"target": format!("app.test:{port}")}));
+    add_service(&node, "target", "group", 80);
+    add_route(&node, "lines", "tcp", listener, json!({"url": format!("tcp://app.test:{}", line_service("a").port())}));
+    let code = format!(
+        "local socket = ngx.socket.connect('app.test', {port})
+         kong.response.exit(socket and socket:setkeepalive() and 200 or 503)"
+    );
+    let function = json!({"host": "app.test", "port": port, "disable_https": true, "function_name": "a", "aws_region": "a", "aws_key": "a", "aws_secret": "a"});
+    let code = json!({"access": [code]});
+    for (name, plugin, config) in [("lua", "pre-function", code), ("call", "aws-lambda", function)] {
+        let route = node.admin_ok("POST", "/routes", &json!({"paths": [format!("/{name}")]}));
+        node.admin_ok("POST", "/plugins", &json!({"name": plugin, "route": {"id": route["id"]}, "config": config}));
+    }
+    let reached = |node: &Node| {
+        let requests = ["/service", "/target", "/lua", "/call"].map(|path| status(node, path) == 200);
+        (requests, LineClient::connect(listener).ask("x") == "a x")
+    };
+    let (all, none) = (([true; 4], true), ([false; 4], false));
+    assert_eq!(reached(&node), all, "{}", node.log());
+
+    server.fail("app.test");
+    let failing_since = Instant::now();
+    while failing_since.elapsed() < 2 * Duration::from_secs(TTL_S.into()) {
+        assert_eq!(reached(&node), all);
+        thread::sleep(Duration::from_millis(100));
+    }
+    server.remove("app.test");
+    node.wait_for("the name keeps its address", WAIT_MAX, |node| reached(node) == none);
+    node.wait_for_log("host name no longer exists");
+    let health = node.admin_ok("GET", "/upstreams/group/health", &json!(null));
+    assert_eq!(health["data"][0]["data"]["addresses"], json!([]));
+    server.add("app.test");
+    node.wait_for("the name does not return", WAIT_MAX, |node| reached(node) == all);
+    node.wait_for_log("host name exists again");
 }
 
 #[test]

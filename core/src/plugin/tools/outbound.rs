@@ -248,7 +248,7 @@ pub struct UdpSend {
 pub enum OutboundError {
     /// The call itself is not valid, for example because of its host or a header. Retrying does not help.
     Invalid(String),
-    /// Too many calls are running and waiting. Nothing was sent.
+    /// Too many calls are running and waiting, or the budget of files has no room. Nothing was sent.
     Busy,
     /// The node is not running, or is stopping. Nothing was sent.
     Stopped(&'static str),

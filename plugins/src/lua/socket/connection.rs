@@ -12,6 +12,7 @@ use std::task::{Context, Poll, ready};
 use bytes::BytesMut;
 use futures_util::FutureExt;
 use tidegate_core::listen::resolver;
+use tidegate_core::listen::socket_budget::{SOCKETS, SocketPermit, SocketUse};
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::client::TlsStream;
@@ -20,8 +21,6 @@ use tokio_util::either::Either;
 use crate::lua::engine::arguments::{LuaArguments, LuaResult, failure};
 use crate::lua::socket::failure::{SocketFailure, SocketResult};
 
-/// Maximum number of open sockets per worker, idle ones included.
-const OPEN_MAX: usize = 16_384;
 /// Maximum number of addresses of a host that are tried.
 const ADDRESSES_MAX: usize = 8;
 /// Minimum room in bytes for one read.
@@ -38,19 +37,21 @@ pub(super) enum Peer {
 /// What all sockets of a worker use together.
 #[derive(Default)]
 pub(super) struct SocketTotals {
-    open: Cell<usize>,
     /// Received bytes that code has not read yet.
     buffered: Cell<usize>,
 }
 
-/// The part of one socket in the `SocketTotals`.
+/// The part of one socket in the `SocketTotals`, and in the process's budget of files.
 pub(super) struct SocketShare {
     totals: Rc<SocketTotals>,
     buffered: usize,
+    _permit: SocketPermit,
 }
 
 pub(super) struct Connection {
     pub(super) stream: Either<PlainStream, Box<TlsStream<PlainStream>>>,
+    /// `None` for a Unix socket.
+    address: Option<SocketAddr>,
     pub(super) buffer: BytesMut,
     /// Number of times that the connection was taken from a pool.
     pub(super) reuses: u32,
@@ -78,22 +79,22 @@ impl Peer {
             Self::Unix(path) => format!("unix:{}", path.display()),
         }
     }
-}
 
-/// Resolves a name with the node's resolver.
-pub(super) async fn addresses(host: &str, port: u16) -> SocketResult<impl Iterator<Item = SocketAddr> + use<>> {
-    let found = resolver::addresses(host, port).await;
-    let found = found.map_err(|reason| format!("[cosocket] DNS resolution failed: {host}: {reason}"))?;
-    Ok(found.into_iter().take(ADDRESSES_MAX))
+    /// Resolves the host with the node's resolver. A Unix socket has no addresses.
+    pub(super) async fn addresses(&self) -> SocketResult<Vec<SocketAddr>> {
+        let Self::Host(host, port) = self else { return Ok(Vec::new()) };
+        let found = resolver::addresses(host, *port).await;
+        Ok(found.map_err(|reason| format!("[cosocket] DNS resolution failed: {host}: {reason}"))?)
+    }
 }
 
 impl SocketShare {
-    pub(super) fn new(totals: Rc<SocketTotals>) -> SocketResult<Self> {
-        if totals.open.get() >= OPEN_MAX {
-            return Err(format!("too many open sockets: a worker has at most {OPEN_MAX}").into());
-        }
-        totals.open.set(totals.open.get() + 1);
-        Ok(Self { totals, buffered: 0 })
+    /// Calls `close_idle` while the budget has no room. Fails at once if that is not enough, because calls
+    /// that hold one socket and wait for another would block each other.
+    pub(super) fn new(totals: Rc<SocketTotals>, close_idle: impl Fn() -> bool) -> SocketResult<Self> {
+        while !SOCKETS.has_room(SocketUse::Lua) && close_idle() {}
+        let full = SocketFailure::new("too many open sockets: raise the limit of open files (ulimit -n)");
+        Ok(Self { totals, buffered: 0, _permit: SOCKETS.take(SocketUse::Lua).ok_or(full)? })
     }
 
     /// Sets the number of bytes that this socket buffers, and returns that of all sockets.
@@ -108,17 +109,26 @@ impl SocketShare {
 impl Drop for SocketShare {
     fn drop(&mut self) {
         self.count_buffered(0);
-        self.totals.open.set(self.totals.open.get() - 1);
     }
 }
 
 impl Connection {
-    pub(super) async fn open(peer: &Peer, share: SocketShare) -> SocketResult<Self> {
-        let stream = match peer {
-            Peer::Host(host, port) => Either::Left(connect(host, *port).await?),
-            Peer::Unix(path) => Either::Right(UnixStream::connect(path).await?),
+    /// `addresses`: those of the peer.
+    pub(super) async fn open(peer: &Peer, addresses: &[SocketAddr], share: SocketShare) -> SocketResult<Self> {
+        let (stream, address) = match peer {
+            Peer::Host(..) => {
+                connect(addresses).await.map(|(stream, address)| (Either::Left(stream), Some(address)))?
+            }
+            Peer::Unix(path) => (Either::Right(UnixStream::connect(path).await?), None),
         };
-        Ok(Self { stream: Either::Left(stream), buffer: BytesMut::new(), reuses: 0, is_verified: false, share })
+        Ok(Self {
+            stream: Either::Left(stream),
+            address,
+            buffer: BytesMut::new(),
+            reuses: 0,
+            is_verified: false,
+            share,
+        })
     }
 
     /// Appends received bytes to the buffer. At the end of the stream, fails with `closed`.
@@ -131,6 +141,11 @@ impl Connection {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Err(SocketFailure::CLOSED),
             Err(error) => Err(error.into()),
         })
+    }
+
+    /// Whether the connection leads to one of a peer's `addresses`.
+    pub(super) fn leads_to(&self, addresses: &[SocketAddr]) -> bool {
+        self.address.is_none_or(|own| addresses.contains(&own))
     }
 
     /// Whether the server has neither closed the connection nor sent anything.
@@ -153,11 +168,11 @@ impl AsFd for Connection {
 }
 
 /// Connects to the first address of a host that accepts. If none does, returns the last error.
-async fn connect(host: &str, port: u16) -> SocketResult<TcpStream> {
+async fn connect(addresses: &[SocketAddr]) -> SocketResult<(TcpStream, SocketAddr)> {
     let mut last = io::Error::from(io::ErrorKind::AddrNotAvailable);
-    for address in addresses(host, port).await? {
+    for address in addresses.iter().take(ADDRESSES_MAX) {
         match TcpStream::connect(address).await {
-            Ok(stream) => return Ok(stream.set_nodelay(true).map(|()| stream)?),
+            Ok(stream) => return Ok(stream.set_nodelay(true).map(|()| (stream, *address))?),
             Err(error) => last = error,
         }
     }

@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,6 +10,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
+use tidegate_core::listen::socket_budget::SOCKETS;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
@@ -17,6 +19,8 @@ use crate::lua::socket::failure::{SocketFailure, SocketResult};
 
 /// Maximum number of idle connections in all pools of a worker.
 const IDLE_MAX: usize = 4_096;
+/// As `IDLE_MAX`, while files are scarce.
+const SCARCE_IDLE_MAX: usize = 2;
 /// Minimum time between two searches for expired connections. An expired connection is never used.
 const SWEEP_PAUSE: Duration = Duration::from_millis(100);
 
@@ -68,26 +72,28 @@ impl Pools {
         Ok(Lease { pool, _permits: Some([admitted, in_use]) })
     }
 
-    /// Returns the usable connection that has been idle for the shortest time.
-    pub(super) fn take(&self, lease: &Lease) -> Option<Connection> {
+    /// Returns the usable connection that has been idle for the shortest time. A connection to an address that is not
+    /// among the peer's `addresses` is closed.
+    pub(super) fn take(&self, lease: &Lease, addresses: &[SocketAddr]) -> Option<Connection> {
         loop {
             let (mut connection, expiry) = lease.pool.idle.borrow_mut().pop_back()?;
             self.idle_count.set(self.idle_count.get() - 1);
-            if expiry > Instant::now() && connection.is_quiet() {
+            if expiry > Instant::now() && connection.leads_to(addresses) && connection.is_quiet() {
                 connection.reuses = connection.reuses.saturating_add(1);
                 return Some(connection);
             }
         }
     }
 
-    /// Keeps a connection for `time`. If the pool is full, its oldest connection is closed.
+    /// Keeps a connection for `time`. If the pool is full or files are scarce, its oldest connection is closed.
     pub(super) fn put(&self, lease: &Lease, mut connection: Connection, time: Duration, size: usize) {
         let (size, expiry) = (lease.pool.size.get().unwrap_or(size), Instant::now() + time);
         lease.pool.size.set(Some(size));
         connection.buffer = BytesMut::new();
         let mut idle = lease.pool.idle.borrow_mut();
         idle.push_back((connection, expiry));
-        if idle.len() > size || self.idle_count.get() >= IDLE_MAX {
+        let idle_max = if SOCKETS.is_scarce() { SCARCE_IDLE_MAX } else { IDLE_MAX };
+        if idle.len() > size || self.idle_count.get() >= idle_max {
             idle.pop_front();
         } else {
             self.idle_count.set(self.idle_count.get() + 1);
@@ -96,6 +102,16 @@ impl Pools {
             self.next_sweep.set(Some(expiry));
             self.sweep_moved.notify_one();
         }
+    }
+
+    /// Closes the connection that is the oldest of its pool and expires first. Returns false if none is idle.
+    pub(super) fn close_longest_idle(&self) -> bool {
+        let pools = self.by_name.borrow();
+        let expiries = pools.values().filter_map(|pool| Some((pool.idle.borrow().front()?.1, pool)));
+        let Some((_, pool)) = expiries.min_by_key(|(expiry, _)| *expiry) else { return false };
+        pool.idle.borrow_mut().pop_front();
+        self.idle_count.set(self.idle_count.get() - 1);
+        true
     }
 
     /// Closes connections when they expire. Never returns.

@@ -61,9 +61,13 @@ impl TcpSocket {
         let _busy = self.begin(Activity::Connecting)?;
         self.release();
         let lease = self.home.pools.lease(pool, self.home.options.socket_pool_size).await?;
-        let connection = match self.home.pools.take(&lease) {
+        let addresses = peer.addresses().await?;
+        let connection = match self.home.pools.take(&lease, &addresses) {
             Some(connection) => connection,
-            None => Connection::open(&peer, SocketShare::new(Rc::clone(&self.home.totals))?).await?,
+            None => {
+                let share = SocketShare::new(Rc::clone(&self.home.totals), || self.home.pools.close_longest_idle())?;
+                Connection::open(&peer, &addresses, share).await?
+            }
         };
         self.open.replace(Some((connection, lease)));
         self.is_read_open.set(false);

@@ -11,8 +11,9 @@ use tokio_util::either::Either;
 use crate::lua::engine::arguments::{LuaArguments, LuaResult, one};
 use crate::lua::engine::current::{Held, check_may_wait, hold, worker_data};
 use crate::lua::engine::host_function::{HostFunction, Wait, plain, waiting};
-use crate::lua::socket::connection::{Peer, SocketShare, addresses};
+use crate::lua::socket::connection::{Peer, SocketShare};
 use crate::lua::socket::failure::{SocketFailure, SocketResult, results, wait_for, within};
+use crate::lua::socket::pool::Pools;
 use crate::lua::socket::tcp_functions::{milliseconds, socket};
 
 /// Maximum length in bytes of a received datagram.
@@ -79,10 +80,10 @@ impl Held for DatagramSocket {
 
 impl OpenDatagrams {
     async fn new(lua: &Lua, peer: &Peer) -> SocketResult<Self> {
-        let share = SocketShare::new(worker_data(lua))?;
+        let share = SocketShare::new(worker_data(lua), || worker_data::<Pools>(lua).close_longest_idle())?;
         let socket = match peer {
-            Peer::Host(host, port) => {
-                let address = addresses(host, *port).await?.next().ok_or(SocketFailure::CLOSED)?;
+            Peer::Host(..) => {
+                let address = *peer.addresses().await?.first().ok_or(SocketFailure::CLOSED)?;
                 let any: IpAddr =
                     if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
                 let socket = UdpSocket::bind((any, 0)).await?;

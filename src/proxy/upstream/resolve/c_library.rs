@@ -8,9 +8,11 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
-use hickory_resolver::proto::rr::RecordType;
 
-use crate::proxy::upstream::resolve::name_service::{NameService, ResolveError, ResolveResult, ResolvedAddresses};
+use crate::listen::socket_budget::{SOCKETS, SocketUse};
+use crate::proxy::upstream::resolve::name_service::{
+    NameService, RecordSource, ResolveError, ResolveResult, ResolvedAddresses,
+};
 
 /// TTL of the addresses, because `getaddrinfo` returns none.
 const GETADDRINFO_TTL: Duration = Duration::from_secs(10);
@@ -19,8 +21,9 @@ const GETADDRINFO_TTL: Duration = Duration::from_secs(10);
 pub(super) struct CLibrary;
 
 impl NameService for CLibrary {
-    fn lookup<'a>(&'a self, name: &'a str, _: Option<RecordType>) -> LocalBoxFuture<'a, ResolveResult> {
+    fn lookup<'a>(&'a self, name: &'a str, _: Option<&'a RecordSource>) -> LocalBoxFuture<'a, ResolveResult> {
         async move {
+            let _permit = SOCKETS.wait(SocketUse::NameQuery).await;
             let found = tokio::net::lookup_host((name, 0)).await.map_err(|error| {
                 let reason = error.to_string();
                 // The error has no kind for a missing name, only a text.

@@ -1,24 +1,24 @@
 //! Cache of resolved names. Pure: the current time is an argument.
 //!
 //! An entry is renewed in the last tenth of its TTL. After the TTL, its addresses may be used for the time `stale` if
-//! they cannot be renewed. This also applies if the name no longer exists, because names in private networks disappear
-//! for a moment when all machines of an application restart. Such a name is queried again after a short time. So is a
-//! name that has been missing for a short time only, because a service may start after its gateway.
+//! the name service fails. A name that no longer exists loses its addresses at once, because they may already belong to
+//! another application (RFC 8767 §4). Such a name is queried again after a short time. So is a name that has been
+//! missing for a short time only, because a service may start after its gateway.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hickory_resolver::proto::rr::RecordType;
-
 use crate::balancer::resolved_hosts::HostAddress;
 use crate::proxy::upstream::dns_options::CacheTimes;
-use crate::proxy::upstream::resolve::name_service::{ResolveError, ResolveResult};
+use crate::proxy::upstream::resolve::name_service::{RecordSource, ResolveError, ResolveResult};
 
 /// Maximum number of cached names. When it is reached, unusable entries are removed; if there are none, an arbitrary
 /// entry is.
 const NAMES_MAX: usize = 10_000;
 /// Upper limit for the TTL of a response.
 const TTL_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+/// Time after a failed query for which the name service is assumed to fail still; longer than a query can take.
+const OUTAGE_TIME: Duration = Duration::from_secs(15);
 
 /// Result of a cache lookup.
 #[derive(Debug, PartialEq, Eq)]
@@ -38,12 +38,15 @@ pub(super) enum CacheLookup {
 pub(super) struct CachedName {
     resolved: Option<CachedAddresses>,
     failure: Option<CachedFailure>,
+    /// The query that had addresses last. In an `Arc`, because entries are copied.
+    source: Option<Arc<RecordSource>>,
+    /// Whether the name had addresses until the name service said that it has none.
+    is_gone: bool,
 }
 
 #[derive(Clone, Debug)]
 struct CachedAddresses {
     addresses: Arc<[HostAddress]>,
-    record_type: Option<RecordType>,
     /// Time from which the addresses are renewed in the background.
     renew_at: Instant,
     /// End of the TTL.
@@ -75,9 +78,14 @@ impl NameCache {
         self.names.get(name).cloned()
     }
 
-    /// Returns the type of the record that had the addresses of `name` last time.
-    pub(super) fn last_type(&self, name: &str) -> Option<RecordType> {
-        self.names.get(name)?.resolved.as_ref()?.record_type
+    /// Returns the query that had the addresses of `name` last time.
+    pub(super) fn last_source(&self, name: &str) -> Option<Arc<RecordSource>> {
+        self.names.get(name)?.source.clone()
+    }
+
+    /// Whether `name` had addresses, and no longer exists.
+    pub(super) fn is_gone(&self, name: &str) -> bool {
+        self.names.get(name).is_some_and(|entry| entry.is_gone)
     }
 
     /// Stores the result of a query. Returns the updated entry.
@@ -121,13 +129,14 @@ impl CachedName {
     pub(super) fn lookup(&self, now: Instant) -> CacheLookup {
         let last_failure = self.failure.as_ref();
         let is_waiting = last_failure.is_some_and(|failure| now < failure.until);
+        let is_failing = last_failure.is_some_and(|failure| now < failure.until + OUTAGE_TIME);
         match &self.resolved {
             Some(resolved) if now < resolved.renew_at => CacheLookup::Fresh(resolved.addresses.clone()),
             Some(resolved) if now < resolved.stale_until && is_waiting => {
                 CacheLookup::Fresh(resolved.addresses.clone())
             }
             // While the name service fails, requests use the old addresses without waiting.
-            Some(resolved) if now < resolved.fresh_until || (now < resolved.stale_until && last_failure.is_some()) => {
+            Some(resolved) if now < resolved.fresh_until || (now < resolved.stale_until && is_failing) => {
                 CacheLookup::Renew(resolved.addresses.clone())
             }
             Some(resolved) if now < resolved.stale_until => {
@@ -148,16 +157,19 @@ impl CachedName {
                 *self = Self {
                     resolved: Some(CachedAddresses {
                         addresses: answer.addresses.clone(),
-                        record_type: answer.record_type,
                         renew_at: fresh_until - ttl / 10,
                         fresh_until,
                         stale_until: fresh_until + times.stale,
                     }),
                     failure: None,
+                    source: answer.source.clone().map(Arc::new),
+                    is_gone: false,
                 };
             }
             Err(reason) => {
-                let never_existed = *reason == ResolveError::NotFound && self.resolved.is_none();
+                let is_missing = *reason == ResolveError::NotFound;
+                self.is_gone |= is_missing && self.resolved.take().is_some();
+                let never_existed = is_missing && !self.is_gone;
                 let since = self.failure.as_ref().map_or(now, |failure| failure.since);
                 let wait = match never_existed {
                     true => (now.saturating_duration_since(since) / 4).max(times.error).min(times.not_found),
@@ -233,7 +245,8 @@ mod tests {
         let looks = vec![
             (10.6, CacheLookup::Fresh(addresses(1))),
             (11.6, CacheLookup::Renew(addresses(1))),
-            (3000.0, CacheLookup::Renew(addresses(1))),
+            (26.0, CacheLookup::Renew(addresses(1))),
+            (3000.0, CacheLookup::Query { fallback: Some(addresses(1)) }),
             (3611.0, CacheLookup::Query { fallback: None }),
         ];
         check(&TIMES, vec![(0.0, resolved(1, 10)), (10.5, Err(failed()))], looks);
@@ -252,17 +265,23 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_disappeared_keeps_its_addresses_and_is_queried_again_after_one_second() {
-        let fills = || vec![(0.0, resolved(1, 10)), (10.5, Err(ResolveError::NotFound))];
-        let looks = vec![
-            (11.4, CacheLookup::Fresh(addresses(1))),
-            (11.6, CacheLookup::Renew(addresses(1))),
-            (3611.0, CacheLookup::Query { fallback: None }),
-        ];
-        check(&TIMES, fills(), looks);
-        let looks =
-            vec![(11.4, CacheLookup::Failed(ResolveError::NotFound)), (11.6, CacheLookup::Query { fallback: None })];
-        check(&CacheTimes { stale: Duration::ZERO, ..TIMES }, fills(), looks);
+    fn a_name_that_disappeared_loses_its_addresses_and_is_queried_again_after_one_second() {
+        // The first time is within the TTL.
+        for missing_at in [&[9.5][..], &[10.5], &[10.5, 3000.0]] {
+            let missing = missing_at.iter().map(|at| (*at, Err(ResolveError::NotFound)));
+            let last = missing_at[missing_at.len() - 1];
+            let looks = vec![
+                (last + 0.1, CacheLookup::Failed(ResolveError::NotFound)),
+                (last + 1.1, CacheLookup::Query { fallback: None }),
+            ];
+            check(&TIMES, [(0.0, resolved(1, 10))].into_iter().chain(missing).collect(), looks);
+        }
+    }
+
+    #[test]
+    fn a_failure_does_not_bring_back_the_addresses_of_a_name_that_disappeared() {
+        let fills = vec![(0.0, resolved(1, 10)), (10.5, Err(ResolveError::NotFound)), (12.0, Err(failed()))];
+        check(&TIMES, fills, vec![(12.5, CacheLookup::Failed(failed()))]);
     }
 
     #[test]

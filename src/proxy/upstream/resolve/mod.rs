@@ -24,7 +24,7 @@ use tokio::sync::watch;
 use crate::balancer::resolved_hosts::HostAddress;
 use crate::proxy::upstream::dns_options::{CacheTimes, DnsOptions};
 use crate::proxy::upstream::resolve::c_library::CLibrary;
-use crate::proxy::upstream::resolve::cache::{CacheLookup, CachedName, NameCache};
+use crate::proxy::upstream::resolve::cache::{CacheLookup, NameCache};
 use crate::proxy::upstream::resolve::dns::DnsClient;
 use crate::proxy::upstream::resolve::name_service::{NameService, ResolveError, ResolveResult};
 
@@ -69,68 +69,52 @@ impl NameResolver {
     /// Returns the addresses of `name`, which must not be an IP address. The result is never empty.
     pub(super) async fn addresses(self: &Rc<Self>, name: &str) -> Result<Arc<[HostAddress]>, ResolveError> {
         let lookup = self.own_cache.borrow().lookup(name, Instant::now());
+        let lookup = match lookup {
+            CacheLookup::Fresh(addresses) => return Ok(addresses),
+            CacheLookup::Renew(addresses) if self.queries.borrow().contains_key(name) => return Ok(addresses),
+            CacheLookup::Failed(reason) => return Err(reason),
+            CacheLookup::Renew(_) | CacheLookup::Query { .. } => self.latest(name),
+        };
         match lookup {
             CacheLookup::Fresh(addresses) => Ok(addresses),
             CacheLookup::Renew(addresses) => {
-                let is_running = self.queries.borrow().contains_key(name);
-                if !is_running && self.copy_from_shared(name).is_none() {
-                    self.start_query(name);
-                }
+                self.start_query(name);
                 Ok(addresses)
             }
             CacheLookup::Failed(reason) => Err(reason),
-            CacheLookup::Query { fallback } => self.query(name, fallback).await,
+            CacheLookup::Query { fallback } => self.query(name, fallback.is_some()).await,
         }
     }
 
-    /// Returns the addresses from the shared cache or a query. `fallback`: expired addresses that are used if the query
-    /// fails or is slow.
-    async fn query(
-        self: &Rc<Self>,
-        name: &str,
-        fallback: Option<Arc<[HostAddress]>>,
-    ) -> Result<Arc<[HostAddress]>, ResolveError> {
-        if let Some(addresses) = self.copy_from_shared(name) {
-            return Ok(addresses);
-        }
+    /// Returns the addresses from a query. If the name service fails, returns the expired ones. `has_fallback`: whether
+    /// there are any, so that a slow query is not awaited.
+    async fn query(self: &Rc<Self>, name: &str, has_fallback: bool) -> Result<Arc<[HostAddress]>, ResolveError> {
         let mut query = self.start_query(name);
-        let result = query.wait_for(Option::is_some);
-        let outcome = match &fallback {
-            None => result.await.ok().and_then(|outcome| outcome.clone()),
-            Some(_) => match tokio::time::timeout(RENEWAL_WAIT, result).await {
-                Ok(result) => result.ok().and_then(|outcome| outcome.clone()),
-                Err(_) => None,
-            },
+        let result = async { query.wait_for(Option::is_some).await.ok().and_then(|outcome| outcome.clone()) };
+        let outcome = match has_fallback {
+            true => tokio::time::timeout(RENEWAL_WAIT, result).await.ok().flatten(),
+            false => result.await,
         };
-        match (outcome, fallback) {
-            (Some(Ok(answer)), _) => Ok(answer.addresses),
-            (_, Some(old)) => Ok(old),
-            (Some(Err(reason)), None) => self.fallback_addresses(name).ok_or(reason),
-            (None, None) => Err(ResolveError::Failed("query cancelled".into())),
+        let failure = match outcome {
+            Some(Ok(answer)) => return Ok(answer.addresses),
+            Some(Err(reason)) => reason,
+            None => ResolveError::Failed("timeout".into()),
+        };
+        match self.latest(name) {
+            CacheLookup::Fresh(addresses) | CacheLookup::Renew(addresses) => Ok(addresses),
+            CacheLookup::Query { fallback } => fallback.ok_or(failure),
+            CacheLookup::Failed(reason) => Err(reason),
         }
     }
 
-    /// Copies an entry from the shared cache to this worker's cache, if another worker has stored a fresh one. Returns
-    /// its addresses.
-    fn copy_from_shared(&self, name: &str) -> Option<Arc<[HostAddress]>> {
-        let now = Instant::now();
-        let entry = self.shared_cache.lock().entry(name)?;
-        match entry.lookup(now) {
-            CacheLookup::Fresh(addresses) => {
-                self.own_cache.borrow_mut().insert(name, entry, now);
-                Some(addresses)
-            }
-            CacheLookup::Renew(_) | CacheLookup::Failed(_) | CacheLookup::Query { .. } => None,
+    /// Looks a name up after its entry was copied from the shared cache, which has the latest result of all workers.
+    fn latest(&self, name: &str) -> CacheLookup {
+        let (now, shared) = (Instant::now(), self.shared_cache.lock().entry(name));
+        let mut own = self.own_cache.borrow_mut();
+        if let Some(entry) = shared {
+            own.insert(name, entry, now);
         }
-    }
-
-    /// Returns addresses that any worker resolved before the name service failed. `store` has copied them from the
-    /// shared cache.
-    fn fallback_addresses(&self, name: &str) -> Option<Arc<[HostAddress]>> {
-        match self.own_cache.borrow().lookup(name, Instant::now()) {
-            CacheLookup::Fresh(addresses) | CacheLookup::Renew(addresses) => Some(addresses),
-            CacheLookup::Failed(_) | CacheLookup::Query { .. } => None,
-        }
+        own.lookup(name, now)
     }
 
     /// Starts a query for `name`, or returns the running one. The query continues even if no request waits for it any
@@ -142,9 +126,10 @@ impl NameResolver {
         let (sender, query) = watch::channel(None);
         self.queries.borrow_mut().insert(name.into(), query.clone());
         let (names, name) = (self.clone(), Box::<str>::from(name));
-        let last_type = self.shared_cache.lock().last_type(&name);
+        let last = self.shared_cache.lock().last_source(&name);
         tokio::task::spawn_local(async move {
-            let outcome = match tokio::time::timeout(QUERY_TIMEOUT, names.service.lookup(&name, last_type)).await {
+            let outcome = match tokio::time::timeout(QUERY_TIMEOUT, names.service.lookup(&name, last.as_deref())).await
+            {
                 Ok(outcome) => outcome,
                 Err(_) => Err(ResolveError::Failed("timeout".into())),
             };
@@ -160,11 +145,20 @@ impl NameResolver {
         self.store(name, outcome);
     }
 
-    /// Stores the result of a query in both caches.
+    /// Stores the result of a query in both caches. Logs when a name disappears, and when it returns.
     fn store(&self, name: &str, outcome: &ResolveResult) {
         let now = Instant::now();
-        let entry: CachedName = self.shared_cache.lock().store(name, outcome, &self.cache_times, now);
+        let mut shared = self.shared_cache.lock();
+        let was_gone = shared.is_gone(name);
+        let entry = shared.store(name, outcome, &self.cache_times, now);
+        let is_gone = shared.is_gone(name);
+        drop(shared);
         self.own_cache.borrow_mut().insert(name, entry, now);
+        match (was_gone, is_gone) {
+            (false, true) => tracing::warn!(host = name, "host name no longer exists: its addresses are not used"),
+            (true, false) => tracing::info!(host = name, "host name exists again"),
+            (false, false) | (true, true) => {}
+        }
     }
 }
 
@@ -189,11 +183,10 @@ mod tests {
 
     use futures_util::FutureExt;
     use futures_util::future::LocalBoxFuture;
-    use hickory_resolver::proto::rr::RecordType;
     use tokio::task::LocalSet;
 
     use super::*;
-    use crate::proxy::upstream::resolve::name_service::ResolvedAddresses;
+    use crate::proxy::upstream::resolve::name_service::{RecordSource, ResolvedAddresses};
 
     /// A name service with prepared results that counts the queries. After the last result it does not respond.
     struct Script {
@@ -202,7 +195,7 @@ mod tests {
     }
 
     impl NameService for Script {
-        fn lookup<'a>(&'a self, _: &'a str, _: Option<RecordType>) -> LocalBoxFuture<'a, ResolveResult> {
+        fn lookup<'a>(&'a self, _: &'a str, _: Option<&'a RecordSource>) -> LocalBoxFuture<'a, ResolveResult> {
             async {
                 tokio::task::yield_now().await;
                 self.query_count.set(self.query_count.get() + 1);
@@ -287,6 +280,18 @@ mod tests {
             let start = tokio::time::Instant::now();
             assert_eq!(names.addresses("a.test").await.unwrap(), first);
             assert!(start.elapsed() < 2 * RENEWAL_WAIT);
+        });
+    }
+
+    #[test]
+    fn no_worker_uses_the_addresses_of_a_name_that_one_has_found_missing() {
+        run(async {
+            let shared_cache = SharedNameCache::default();
+            let (first, _) = worker(&shared_cache, [good(1, 0), broken()]);
+            let (second, _) = worker(&shared_cache, [Err(ResolveError::NotFound)]);
+            first.addresses("a.test").await.unwrap();
+            assert_eq!(second.addresses("a.test").await, Err(ResolveError::NotFound));
+            assert!(first.addresses("a.test").await.is_err());
         });
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
-use hickory_resolver::proto::rr::RecordType;
+use hickory_resolver::proto::rr::{Name, RecordType};
 
 use crate::balancer::resolved_hosts::HostAddress;
 
@@ -28,19 +28,27 @@ pub struct ResolvedAddresses {
     pub addresses: Arc<[HostAddress]>,
     /// Time for which the addresses may be cached.
     pub ttl: Duration,
-    /// Type of the record that has the addresses; `None` if they do not come from a name server.
-    pub record_type: Option<RecordType>,
+    /// `None` if the addresses do not come from a name server.
+    pub source: Option<RecordSource>,
+}
+
+/// The query whose response had the addresses of a name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RecordSource {
+    /// The name with its search domain.
+    pub name: Name,
+    pub record_type: RecordType,
 }
 
 impl ResolvedAddresses {
     /// Returns addresses that do not come from a name server.
     pub fn new(addresses: impl IntoIterator<Item = IpAddr>, ttl: Duration) -> Self {
-        Self { addresses: addresses.into_iter().map(HostAddress::from).collect(), ttl, record_type: None }
+        Self { addresses: addresses.into_iter().map(HostAddress::from).collect(), ttl, source: None }
     }
 }
 
 /// A source of addresses for names: the system's resolver, or a fake in tests.
 pub trait NameService {
-    /// Resolves `name`. `last_type`: type of the record that had its addresses last time.
-    fn lookup<'a>(&'a self, name: &'a str, last_type: Option<RecordType>) -> LocalBoxFuture<'a, ResolveResult>;
+    /// Resolves `name`. `last`: the query that had its addresses last time.
+    fn lookup<'a>(&'a self, name: &'a str, last: Option<&'a RecordSource>) -> LocalBoxFuture<'a, ResolveResult>;
 }

@@ -4,6 +4,9 @@
 //! follows aliases (CNAME) and repeats truncated queries over TCP. It gets one server at a time: with several, it
 //! returns the first response, even if that server only reports a failure.
 //!
+//! A name is gone if the query that had its addresses gets NXDOMAIN or no data, and no other query has any. That holds
+//! even if the other queries fail, because some servers always fail for a record type or a search domain.
+//!
 //! A response can have up to 64 KB. So the number of addresses that are kept is limited, and so is the number of hosts
 //! in SRV records that are resolved.
 
@@ -24,9 +27,12 @@ use hickory_resolver::proto::rr::rdata::SRV;
 use hickory_resolver::proto::rr::{Name, RData, Record, RecordType};
 
 use crate::balancer::resolved_hosts::HostAddress;
+use crate::listen::socket_budget::{SOCKETS, SocketUse};
 use crate::proxy::upstream::dns_options::{DnsOptions, RecordOrder};
 use crate::proxy::upstream::resolve::hosts_file::HostsFile;
-use crate::proxy::upstream::resolve::name_service::{NameService, ResolveError, ResolveResult, ResolvedAddresses};
+use crate::proxy::upstream::resolve::name_service::{
+    NameService, RecordSource, ResolveError, ResolveResult, ResolvedAddresses,
+};
 
 /// Maximum number of addresses of a name. Further ones are ignored.
 const ADDRESSES_MAX: usize = 1_000;
@@ -80,38 +86,39 @@ impl DnsClient {
         })
     }
 
-    /// Returns the addresses in the first of `types` that has any.
-    async fn resolve(&self, names: &[Name], types: &[RecordType]) -> ResolveResult {
-        let mut failure = ResolveError::NotFound;
+    /// Returns the addresses in the first of `types` that has any. `last`: the query that had them last time.
+    async fn resolve(&self, names: &[Name], types: &[RecordType], last: Option<&RecordSource>) -> ResolveResult {
+        let (mut failure, mut is_gone) = (ResolveError::NotFound, false);
         for record_type in types {
+            let last_name = last.filter(|last| last.record_type == *record_type).map(|last| &last.name);
             let found = match record_type {
                 // Boxed, because the hosts of services are resolved by this function too.
-                RecordType::SRV => self.services(names).boxed_local().await,
-                _ => self.addresses(names, *record_type).await,
+                RecordType::SRV => self.services(names, last_name).boxed_local().await,
+                _ => self.addresses(names, *record_type, last_name).await,
             };
             match found {
-                Err(ResolveError::NotFound) => {}
+                Err(ResolveError::NotFound) => is_gone |= last_name.is_some(),
                 Err(failed) => failure = failed,
                 found => return found,
             }
         }
-        Err(failure)
+        Err(if is_gone { ResolveError::NotFound } else { failure })
     }
 
     /// Returns the addresses in the records of one type, A or AAAA.
-    async fn addresses(&self, names: &[Name], record_type: RecordType) -> ResolveResult {
-        let lookup = self.query(names, record_type).await?;
+    async fn addresses(&self, names: &[Name], record_type: RecordType, last_name: Option<&Name>) -> ResolveResult {
+        let (lookup, source) = self.query(names, record_type, last_name).await?;
         let records = lookup.answers().iter().filter(|record| record.record_type() == record_type);
         let addresses = records.filter_map(|record| Some(record.data.ip_addr()?.into()));
-        result(addresses.collect(), ttl(lookup.answers()), record_type)
+        result(addresses.collect(), ttl(lookup.answers()), source)
     }
 
     /// Returns the addresses of the hosts in SRV records. Hosts that cannot be resolved are left out.
-    async fn services(&self, names: &[Name]) -> ResolveResult {
-        let lookup = self.query(names, RecordType::SRV).await?;
+    async fn services(&self, names: &[Name], last_name: Option<&Name>) -> ResolveResult {
+        let (lookup, source) = self.query(names, RecordType::SRV, last_name).await?;
         let hosts = preferred_services(lookup.answers()).into_iter().map(|service| async move {
             let host = std::slice::from_ref(&service.target);
-            (service, self.resolve(host, &[RecordType::A, RecordType::AAAA]).await)
+            (service, self.resolve(host, &[RecordType::A, RecordType::AAAA], None).await)
         });
         let mut hosts = stream::iter(hosts).buffer_unordered(SERVICES_AT_ONCE);
         let (mut all, mut shortest_ttl, mut failure) = (Vec::new(), ttl(lookup.answers()), ResolveError::NotFound);
@@ -129,33 +136,40 @@ impl DnsClient {
                 }
                 Err(reason) => {
                     shortest_ttl = shortest_ttl.min(INCOMPLETE_TTL);
-                    failure = reason;
+                    if reason != ResolveError::NotFound {
+                        failure = reason;
+                    }
                 }
             }
         }
-        if all.is_empty() { Err(failure) } else { result(all, shortest_ttl, RecordType::SRV) }
+        if all.is_empty() { Err(failure) } else { result(all, shortest_ttl, source) }
     }
 
-    /// Queries the names one after another. Returns the first response with a record of this type.
-    async fn query(&self, names: &[Name], record_type: RecordType) -> Result<Lookup, ResolveError> {
-        let mut failure = ResolveError::NotFound;
+    /// Queries the names one after another. Returns the first response with a record of this type. `last_name`: the one
+    /// that had such a record last time.
+    async fn query(
+        &self,
+        names: &[Name],
+        record_type: RecordType,
+        last_name: Option<&Name>,
+    ) -> Result<(Lookup, RecordSource), ResolveError> {
+        let (mut failure, mut is_gone) = (ResolveError::NotFound, false);
         for name in names {
             match self.query_servers(name, record_type).await {
                 Ok(lookup) if lookup.answers().iter().any(|record| record.record_type() == record_type) => {
-                    return Ok(lookup);
+                    return Ok((lookup, RecordSource { name: name.clone(), record_type }));
                 }
-                Ok(_) => {}
-                Err(error) if error.is_no_records_found() => {}
-                Err(error) => {
+                Err(error) if !error.is_no_records_found() => {
                     failure = ResolveError::Failed(error.to_string().into());
                     // Queries for the other names would time out too.
                     if matches!(error, NetError::Timeout) {
                         break;
                     }
                 }
+                Ok(_) | Err(_) => is_gone |= last_name == Some(name),
             }
         }
-        Err(failure)
+        Err(if is_gone { ResolveError::NotFound } else { failure })
     }
 
     /// Returns the first response that is not a failure. The next server is queried when one fails, or does not respond
@@ -167,6 +181,7 @@ impl DnsClient {
         let mut failure = NetError::NoConnections;
         loop {
             queries.extend(positions.next().map(|position| async move {
+                let _permit = SOCKETS.wait(SocketUse::NameQuery).await;
                 (position, self.servers[position].lookup(name.clone(), record_type).await)
             }));
             let response = match positions.len() {
@@ -189,7 +204,7 @@ impl DnsClient {
 }
 
 impl NameService for DnsClient {
-    fn lookup<'a>(&'a self, name: &'a str, last_type: Option<RecordType>) -> LocalBoxFuture<'a, ResolveResult> {
+    fn lookup<'a>(&'a self, name: &'a str, last: Option<&'a RecordSource>) -> LocalBoxFuture<'a, ResolveResult> {
         async move {
             if let Some(addresses) = self.hosts.addresses(name) {
                 return Ok(ResolvedAddresses::new(addresses, HOSTS_FILE_TTL));
@@ -198,7 +213,7 @@ impl NameService for DnsClient {
             // underscores; but names with underscores are common in container networks.
             let name = Name::from_ascii(name).or_else(|_| Name::from_utf8(name)).map_err(|_| ResolveError::NotFound)?;
             let names = complete_names(&name, &self.search_domains, self.ndots);
-            self.resolve(&names, &self.order.types(last_type)).await
+            self.resolve(&names, &self.order.types(last.map(|last| last.record_type)), last).await
         }
         .boxed_local()
     }
@@ -259,14 +274,14 @@ fn ttl(records: &[Record]) -> Duration {
 
 /// Returns the addresses without duplicates, or `NotFound` if there are none. They are sorted, because name servers
 /// change their order in each response.
-fn result(mut addresses: Vec<HostAddress>, ttl: Duration, record_type: RecordType) -> ResolveResult {
+fn result(mut addresses: Vec<HostAddress>, ttl: Duration, source: RecordSource) -> ResolveResult {
     addresses.sort_unstable();
     addresses.dedup();
     addresses.truncate(ADDRESSES_MAX);
     if addresses.is_empty() {
         return Err(ResolveError::NotFound);
     }
-    Ok(ResolvedAddresses { addresses: addresses.into(), ttl, record_type: Some(record_type) })
+    Ok(ResolvedAddresses { addresses: addresses.into(), ttl, source: Some(source) })
 }
 
 #[cfg(test)]

@@ -102,6 +102,10 @@ fn service(name: &str, [priority, weight, port]: [u16; 3], host: &str) -> Record
     record(name, RData::SRV(SRV::new(priority, weight, port, Name::from_ascii(host).unwrap())))
 }
 
+fn source(name: &str, record_type: RecordType) -> RecordSource {
+    RecordSource { name: Name::from_ascii(name).unwrap(), record_type }
+}
+
 fn none() -> Reply {
     Reply::Code(ResponseCode::NXDomain)
 }
@@ -154,8 +158,24 @@ async fn the_record_types_of_a_name_are_queried_in_order() {
         ("broken.test.", "failed"),
     ];
     check(&client, &table).await;
-    let found = client.lookup("both.test.", Some(RecordType::A)).await.unwrap();
-    assert_eq!((found.record_type, found.ttl), (Some(RecordType::A), Duration::from_secs(42)));
+    let last = source("both.test.", RecordType::A);
+    let found = client.lookup("both.test.", Some(&last)).await.unwrap();
+    assert_eq!((found.source, found.ttl), (Some(last), Duration::from_secs(42)));
+}
+
+#[tokio::test]
+async fn only_the_query_that_had_the_addresses_decides_whether_a_name_is_gone() {
+    let server = server(|name, record_type| match (name, record_type) {
+        ("gone.test.", RecordType::A) | ("failing.test.", RecordType::SRV | RecordType::AAAA) => none(),
+        ("empty.test.", RecordType::A) => Reply::Records(Vec::new()),
+        _ => Reply::Code(ResponseCode::Refused),
+    });
+    let search_domains = vec![Name::from_ascii("other.test.").unwrap()];
+    let client = DnsClient { search_domains, ndots: 1, ..client(&[server.await]) };
+    for (name, expected) in [("gone.test", "not found"), ("empty.test", "not found"), ("failing.test", "failed")] {
+        let last = source(&format!("{name}."), RecordType::A);
+        assert_eq!(summary(client.lookup(name, Some(&last)).await), expected, "{name}");
+    }
 }
 
 #[tokio::test]
