@@ -9,6 +9,7 @@ use crate::cli::terminal::{print, print_error};
 use crate::entity::syntax::pem;
 use crate::listen::certificate_verifier::read_bundles;
 use crate::listen::tls;
+use crate::node::counting_alone::CountingAlone;
 use crate::node::stores;
 use crate::settings::Settings;
 use crate::settings::database::Database;
@@ -21,6 +22,9 @@ pub(crate) fn run(global: &GlobalOptions, file: Option<String>) -> Result<(), Co
     let settings = load_from(file, global.prefix.clone()).map_err(failure)?;
     let checked = files(&settings);
     settings.log_warnings();
+    if let Some((_, sentence)) = settings.cluster.isolation() {
+        tracing::warn!("{sentence}");
+    }
     checked?;
     print(&match settings.file {
         Some(file) => format!("configuration at {} is valid\n", file.display()),
@@ -127,5 +131,12 @@ fn postgres(settings: &Settings) -> Vec<String> {
 /// Loads the declarative configuration of a node without a database, and logs the warnings about it.
 fn declarative(settings: &Settings) -> Vec<String> {
     let Database::Off(declarative) = &settings.database else { return Vec::new() };
-    Vec::from_iter(stores::initial_entities(declarative, &settings.node.enabled_plugins()).err())
+    let entities = match stores::initial_entities(declarative, &settings.node.enabled_plugins()) {
+        Ok(entities) => entities.unwrap_or_default(),
+        Err(problem) => return vec![problem],
+    };
+    if let Some(sentence) = CountingAlone::of(settings).and_then(|alone| alone.sentence(&entities)) {
+        tracing::warn!("{sentence}");
+    }
+    Vec::new()
 }

@@ -2,6 +2,7 @@
 
 mod acme;
 mod cluster;
+pub(crate) mod counting_alone;
 mod counts;
 mod database_access;
 mod join;

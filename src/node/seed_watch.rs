@@ -48,8 +48,6 @@ const SILENCE_MAX: Duration = Duration::from_secs(10);
 const NAMED_MAX: usize = 3;
 
 const WAITING: &str = "waiting for an answer of the seeds";
-const WITHOUT_SECRET: &str = "cluster_seeds is set but cluster_secret is not, so this node runs alone: set the same \
-                              cluster_secret on all nodes, or remove cluster_seeds";
 
 /// What a node with a mesh knows at its start.
 pub struct SeedWatch {
@@ -62,6 +60,8 @@ pub struct SeedWatch {
     /// Fingerprint of the settings that a handshake compares.
     credentials: String,
     was_admitted: bool,
+    /// Code and sentence of the problem of a node without seeds that no other node connects to.
+    isolation: Option<(&'static str, &'static str)>,
     problems: Arc<ProblemBoard>,
 }
 
@@ -74,12 +74,12 @@ struct SeedContacts {
 }
 
 impl SeedWatch {
-    /// Returns `None` for a node without a mesh, and reports if such a node has seeds.
+    /// Returns `None` for a node without a mesh, and reports if such a node has other settings of a cluster.
     pub fn new(settings: &Settings, identity: Option<&Identity>, ledger: &Ledger) -> Result<Option<Self>, String> {
         let (options, prefix, problems) = (&settings.cluster, settings.node.prefix.clone(), ledger.problems().clone());
         let (Some(listen), Some(identity)) = (options.listen, identity) else {
-            if !options.seeds.is_empty() && options.secret.is_none() && options.cert.is_none() {
-                problems.set("seeds_without_secret", WITHOUT_SECRET);
+            if let Some((code, sentence)) = options.isolation() {
+                problems.set(code, sentence);
             }
             return Ok(None);
         };
@@ -93,7 +93,8 @@ impl SeedWatch {
         let patience =
             if is_embedded && is_empty { options.join_timeout } else { options.join_timeout.min(ANSWER_WAIT) };
         let seeds = cluster::seeds(options, listen.port());
-        Ok(Some(Self { seeds, listen, patience, prefix, credentials, was_admitted, problems }))
+        let isolation = options.isolation();
+        Ok(Some(Self { seeds, listen, patience, prefix, credentials, was_admitted, isolation, problems }))
     }
 
     /// Returns the task that watches the seeds. `admitted` is cancelled when the node is admitted.
@@ -114,6 +115,9 @@ impl SeedWatch {
     async fn run(self, cluster: Arc<dyn Cluster>, readiness: Arc<Readiness>, admitted: CancellationToken) {
         self.watch_until_first_peer(cluster.as_ref(), &readiness, &admitted).await;
         self.problems.clear("seeds_unreachable");
+        if let Some((code, _)) = self.isolation {
+            self.problems.clear(code);
+        }
         loop {
             self.problems.update("refused", refusal_sentence(&cluster.refusals()));
             self.admit(&readiness, &admitted);
@@ -140,6 +144,9 @@ impl SeedWatch {
             self.problems.update("refused", refusal_sentence(&contacts.refusals));
             let silence = contacts.silence_sentence(&self.seeds).filter(|_| started.elapsed() >= SILENCE_MAX);
             self.problems.update("seeds_unreachable", silence);
+            if let Some((code, sentence)) = self.isolation.filter(|_| started.elapsed() >= SILENCE_MAX) {
+                self.problems.set(code, sentence);
+            }
             match contacts.obstacle(started.elapsed() >= self.patience) {
                 Some(obstacle) if !admitted.is_cancelled() => *readiness.join_obstacle.locked() = Some(obstacle),
                 Some(_) | None => self.admit(readiness, admitted),
@@ -153,7 +160,8 @@ impl SeedWatch {
         if admitted.is_cancelled() {
             return;
         }
-        if let Err(error) = identity::store_admission(&self.prefix, &self.credentials) {
+        // The write waits for the disk.
+        if let Err(error) = tokio::task::block_in_place(|| identity::store_admission(&self.prefix, &self.credentials)) {
             tracing::warn!(%error, "cannot write the file 'admitted' in {}", self.prefix.display());
         }
         *readiness.join_obstacle.locked() = None;

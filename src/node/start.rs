@@ -27,6 +27,7 @@ use crate::listen::socket_budget::SOCKETS;
 use crate::node::acme::shelf::Shelf;
 use crate::node::acme::store::AcmeStore;
 use crate::node::acme::task::AcmeTask;
+use crate::node::counting_alone::CountingAlone;
 use crate::node::counts::{LastingCounts, LoadedCounts};
 use crate::node::database_access::DatabaseAccess;
 use crate::node::limits::credits::CreditKeeper;
@@ -284,6 +285,9 @@ impl Node {
         let places = node.counters.in_progress().clone();
         let follow = limits::places::follow_peers(node.ledger.clone(), node.cluster.clone(), places);
         node.tasks.spawn(node.stop.clone().run_until_cancelled_owned(follow));
+        if let Some(alone) = CountingAlone::of(&node.settings) {
+            node.tasks.spawn(node.stop.clone().run_until_cancelled_owned(alone.run(node.ledger.clone())));
+        }
         Ok(node)
     }
 

@@ -13,6 +13,12 @@ use crate::settings::reader::SettingsReader;
 /// `cluster_secret`, `cluster_secret_previous` is not checked.
 const WEAK_SECRET: &str = "cluster_secret is easy to guess: set it to the output of 'openssl rand -hex 32', the same on \
                            all nodes; to change it while the cluster runs, set cluster_secret_previous to the present one";
+const LISTEN_OFF: &str = "cluster_listen is off, so this node runs and counts alone although it has cluster_secret or \
+                          cluster_cert: set cluster_listen, as in 0.0.0.0:8005, or remove the other cluster settings";
+const WITHOUT_SECRET: &str = "cluster_seeds is set but cluster_secret is not, so this node runs alone: set the same \
+                              cluster_secret on all nodes, or remove cluster_seeds";
+const NO_SEEDS: &str = "cluster_seeds is not set, so this node runs and counts alone until another node connects to \
+                        it: set cluster_seeds on all nodes, to the node's own address if it is the only one";
 
 /// Settings `cluster_*`.
 #[derive(Clone, Debug)]
@@ -75,6 +81,16 @@ impl ClusterSettings {
         };
         cluster.check(reader);
         cluster
+    }
+
+    /// Returns the code and the sentence of a problem, if the node has settings of a cluster but connects to no other.
+    pub(crate) fn isolation(&self) -> Option<(&'static str, &'static str)> {
+        match (self.listen, self.secret.is_some() || self.cert.is_some(), self.seeds.is_empty()) {
+            (None, true, _) => Some(("cluster_listen_off", LISTEN_OFF)),
+            (None, false, false) => Some(("seeds_without_secret", WITHOUT_SECRET)),
+            (Some(_), _, true) => Some(("no_seeds", NO_SEEDS)),
+            (None, false, true) | (Some(_), _, false) => None,
+        }
     }
 
     fn check(&self, reader: &mut SettingsReader) {

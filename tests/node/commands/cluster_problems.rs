@@ -131,10 +131,14 @@ fn silent_seeds_and_seeds_without_a_secret_are_problems_of_a_ready_node() {
     let seed_address = free_address();
     let silent = UdpSocket::bind(seed_address).unwrap();
     let mut alone = start("a", free_address(), &[seed_address], &[]);
+    let mut without_seeds = start("c", free_address(), &[], &[]);
     let without_secret = Node::started([("cluster_seeds", seed_address.to_string())]);
     let sentence = "cluster_seeds is set but cluster_secret is not";
     check(&without_secret, "cluster status --check", 2, sentence, "");
+    check(&without_secret, "check", 0, "is valid", sentence);
     without_secret.wait_for_log(sentence);
+    check(&without_seeds, "check", 0, "is valid", "cluster_seeds is not set");
+    wait_for_list(&mut without_seeds, "problems", "code", "no_seeds");
 
     wait_for_list(&mut alone, "problems", "code", "seeds_unreachable");
     let sentence = format!("no seed responded in 10 s, so this node runs alone: no answer from {seed_address}");
@@ -144,6 +148,35 @@ fn silent_seeds_and_seeds_without_a_secret_are_problems_of_a_ready_node() {
     drop(silent);
     let _seed = start("b", seed_address, &[], &[]);
     wait_for_list(&mut alone, "problems", "code", "");
+}
+
+#[test]
+fn a_secret_beside_cluster_listen_off_is_a_problem() {
+    let mut node = start_ready("a", free_address(), &[free_address()], &[("cluster_listen", "off")]);
+    let sentence = "cluster_listen is off, so this node runs and counts alone";
+    wait_for_list(&mut node, "problems", "code", "cluster_listen_off");
+    check(&node, "check", 0, "is valid", sentence);
+    node.wait_for_log(sentence);
+}
+
+#[test]
+fn shared_limits_are_a_problem_while_a_node_has_no_cluster() {
+    let sentence = "rate-limiting has the policy redis, but this node counts alone";
+    let plugin =
+        json!({"name": "rate-limiting", "config": {"hour": 10, "policy": "redis", "redis": {"host": "a.test"}}});
+    let file = json!({"_format_version": "3.0", "plugins": [plugin]}).to_string();
+    let declarative = [("database", "off"), ("declarative_config_string", file.as_str())];
+    check(&Node::new(declarative), "check", 0, "is valid", sentence);
+    let own = free_address();
+    let member = start_ready("a", own, &[own], &declarative);
+
+    let mut node = Node::started([("database", "embedded")]);
+    let id = node.admin_ok("POST", "/plugins", &plugin)["id"].clone();
+    wait_for_list(&mut node, "problems", "code", "counts_alone");
+    node.wait_for_log(sentence);
+    node.admin_ok("PATCH", &format!("/plugins/{}", id.as_str().unwrap()), &json!({"config": {"policy": "cluster"}}));
+    wait_for_list(&mut node, "problems", "code", "");
+    assert_eq!(listed(&member, "problems", "code").as_deref(), Some(""));
 }
 
 #[test]

@@ -1,0 +1,116 @@
+//! Reports the limits that several nodes should share, on a node that is connected to no other.
+//!
+//! Kong shares counts through Redis or its database. Tidegate shares them only within a cluster, so without one, each
+//! node admits the whole limit.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use crate::entity::{Entity, Kind};
+use crate::settings::Settings;
+use crate::settings::database::Database;
+use crate::store::ledger::Ledger;
+
+/// The plugins that can share counts, each with the field that selects it.
+const SHARING_FIELDS: [(&str, &str); 7] = [
+    ("rate-limiting", "policy"),
+    ("response-ratelimiting", "policy"),
+    ("concurrency-limiting", "policy"),
+    ("connection-limiting", "policy"),
+    ("rate-limiting-advanced", "strategy"),
+    ("service-protection", "strategy"),
+    ("ai-rate-limiting-advanced", "strategy"),
+];
+/// The pause after a search of all plugins is this many times its duration.
+const PAUSE_FACTOR: u32 = 50;
+
+/// Finds shared limits in the configuration of a node without a cluster.
+#[derive(Clone, Copy)]
+pub(crate) struct CountingAlone {
+    /// The values that ask for counts of other nodes.
+    shared_values: &'static [&'static str],
+}
+
+impl CountingAlone {
+    /// Returns `None` for a node of a cluster.
+    pub(crate) fn of(settings: &Settings) -> Option<Self> {
+        // No other node can have the configuration of an embedded store, so this node is the whole cluster.
+        let is_embedded = matches!(settings.database, Database::Embedded);
+        let shared_values: &[&str] = if is_embedded { &["redis"] } else { &["redis", "cluster"] };
+        settings.cluster.listen.is_none().then_some(Self { shared_values })
+    }
+
+    /// Returns the problem with the first enabled plugin among `entities` that should share its counts.
+    pub(crate) fn sentence(self, entities: &[Arc<Entity>]) -> Option<String> {
+        let mut plugins = entities.iter().filter(|entity| entity.kind() == Kind::PLUGINS);
+        let (name, field, value) = plugins.find_map(|plugin| self.sharing(plugin))?;
+        Some(format!(
+            "{name} has the {field} {value}, but this node counts alone, so each node admits the whole limit: nodes \
+             share counts only in a cluster; set cluster_listen, cluster_secret and cluster_seeds, or the {field} local"
+        ))
+    }
+
+    /// Keeps the problem `counts_alone` up to date, until the ledger is closed.
+    pub(crate) async fn run(self, ledger: Arc<Ledger>) {
+        let (mut revisions, mut searched) = (ledger.revisions(), None);
+        loop {
+            let started = Instant::now();
+            let changed = ledger.read(|catalog| {
+                let digest = catalog.digest(Kind::PLUGINS);
+                (searched.replace(digest) != Some(digest)).then(|| Vec::from_iter(catalog.all(Kind::PLUGINS).cloned()))
+            });
+            if let Some(plugins) = changed {
+                ledger.problems().update("counts_alone", self.sentence(&plugins));
+                drop(plugins);
+                tokio::time::sleep(started.elapsed() * PAUSE_FACTOR).await;
+            }
+            if revisions.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Returns the plugin's name, and the field and value with which it asks for shared counts.
+    fn sharing(self, plugin: &Entity) -> Option<(&'static str, &'static str, &'static str)> {
+        // This test spares most plugins the parsing.
+        SHARING_FIELDS.iter().find(|(name, _)| plugin.contains(name))?;
+        let doc = plugin.doc();
+        let (own_name, config) = (doc.get("name")?.as_str()?, doc.get("config")?);
+        let (name, field) = SHARING_FIELDS.into_iter().find(|(name, _)| *name == own_name)?;
+        let value = *self.shared_values.iter().find(|value| config[field] == **value)?;
+        let is_enabled = doc.get("enabled").is_none_or(|enabled| *enabled != false);
+        let is_local = field == "strategy" && config["sync_rate"].as_f64() == Some(-1.0);
+        (is_enabled && !is_local).then_some((name, field, value))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+    use tidegate_plugins::bundled;
+
+    use super::*;
+    use crate::entity::write::{Intent, prepare_standalone};
+
+    #[test]
+    fn enabled_limits_that_ask_for_the_counts_of_other_nodes_are_found() {
+        let is_found = |plugin: Value| {
+            let doc = plugin.as_object().unwrap().clone();
+            let checked = prepare_standalone(Kind::PLUGINS, doc, Intent::Insert, &bundled::declarations(), 1).unwrap();
+            CountingAlone { shared_values: &["redis", "cluster"] }.sharing(&checked.into_entity()).is_some()
+        };
+        let limit = |policy: &str| json!({"hour": 1, "policy": policy, "redis": {"host": "a.test"}});
+        for (policy, is_enabled, expected) in
+            [("redis", true, true), ("cluster", true, true), ("local", true, false), ("redis", false, false)]
+        {
+            let plugin = json!({"name": "rate-limiting", "enabled": is_enabled, "config": limit(policy)});
+            assert_eq!(is_found(plugin), expected, "{policy} {is_enabled}");
+        }
+        for name in ["rate-limiting-advanced", "service-protection"] {
+            for (sync_rate, expected) in [(1, true), (-1, false)] {
+                let config = json!({"limit": [1], "window_size": [60], "strategy": "cluster", "sync_rate": sync_rate});
+                assert_eq!(is_found(json!({"name": name, "config": config})), expected, "{name} {sync_rate}");
+            }
+        }
+    }
+}
