@@ -1,7 +1,7 @@
 //! Settings of the form `nginx_CONTEXT_DIRECTIVE`, which Kong passes to nginx.
 //!
-//! A directive that tidegate has a setting for is another spelling of that setting. A directive that restricts access
-//! and has no setting prevents the start. All others have no effect.
+//! A directive that tidegate has a setting for is another spelling of that setting. A directive that restricts access,
+//! or shields a service or a client, and has no setting prevents the start. All others have no effect.
 
 use std::collections::BTreeMap;
 
@@ -38,7 +38,7 @@ const OF_OTHER_CONTEXTS: [(&str, &str); 5] = [
 ];
 
 /// Directives that restrict access, and what to use instead. A name that ends with `*` stands for all that begin so.
-const RESTRICTIONS: [(&[&str], &str); 4] = [
+const RESTRICTIONS: [(&[&str], &str); 10] = [
     (
         &["allow", "deny"],
         "use the plugin ip-restriction for the proxy, and admin_listen or admin_token for the Admin API",
@@ -53,6 +53,12 @@ const RESTRICTIONS: [(&[&str], &str); 4] = [
             "auth_*",
             "access_by_lua*",
             "preread_by_lua*",
+            "rewrite_by_lua*",
+            "server_rewrite_by_lua*",
+            "ssl_client_hello_by_lua*",
+            "ssl_certificate_by_lua*",
+            "js_access",
+            "rewrite",
             "secure_link*",
             "limit_except",
             "valid_referers",
@@ -62,6 +68,63 @@ const RESTRICTIONS: [(&[&str], &str); 4] = [
         "use a plugin for the proxy, and admin_token for the Admin API",
     ),
     (&["limit_req", "limit_conn"], "use the plugin rate-limiting, or connection-limiting for streams"),
+    (&["modsecurity", "app_protect_enable"], "run the firewall in front of tidegate"),
+    (
+        &[
+            "proxy_set_header",
+            "grpc_set_header",
+            "more_set_input_headers",
+            "more_clear_input_headers",
+            "proxy_pass_request_headers",
+            "proxy_pass_request_body",
+            "proxy_set_body",
+            "proxy_method",
+            "underscores_in_headers",
+        ],
+        "change the request with the plugin request-transformer or pre-function",
+    ),
+    (
+        &[
+            "proxy_hide_header",
+            "grpc_hide_header",
+            "more_clear_headers",
+            "more_set_headers",
+            "add_header",
+            "proxy_cookie_flags",
+            "proxy_cookie_path",
+            "proxy_cookie_domain",
+            "proxy_intercept_errors",
+            "grpc_intercept_errors",
+            "sub_filter",
+            "header_filter_by_lua*",
+            "body_filter_by_lua*",
+            "js_header_filter",
+            "js_body_filter",
+        ],
+        "change the response with the plugin response-transformer or post-function, or with the setting headers",
+    ),
+    (&["grpc_ssl_verify"], "set nginx_proxy_proxy_ssl_verify, which also applies to gRPC"),
+    (&["proxy_ssl_crl", "grpc_ssl_crl"], "tidegate reads no revocation lists; trust only a current authority"),
+    (
+        &["ssl_protocols", "proxy_ssl_protocols", "grpc_ssl_protocols", "lua_ssl_protocols"],
+        "ssl_cipher_suite = modern requires TLS 1.3 of all clients; other connections can always use TLS 1.2",
+    ),
+];
+/// Restrictions that have a setting. In an included file they have no effect.
+const ONLY_AS_SETTINGS: [&str; 3] = ["client_max_body_size", "proxy_ssl_verify", "real_ip_header"];
+/// Beginnings of the names of the response headers with which `add_header` protects clients.
+const PROTECTIVE_HEADERS: [&str; 11] = [
+    "strict-transport-security",
+    "content-security-policy",
+    "cross-origin-",
+    "x-frame-options",
+    "x-content-type-options",
+    "x-xss-protection",
+    "x-permitted-cross-domain-policies",
+    "referrer-policy",
+    "permissions-policy",
+    "feature-policy",
+    "cache-control",
 ];
 
 /// A directive that stands for a setting.
@@ -121,9 +184,18 @@ pub(super) fn refusal(name: &str, value: &str, read_file: impl Fn(&str) -> Optio
                 ));
             };
             let statements = statements(&text).into_iter().filter(|it| it.applies_to(context));
-            let restricting = |it: Statement| Some((advice(&it.directive, &it.value)?, it.directive));
+            let restricting = |Statement { directive, value, .. }| {
+                let is_setting = ONLY_AS_SETTINGS.contains(&&*directive) && !["0", "off"].contains(&&*value);
+                let as_setting = is_setting.then_some("give it as a setting, with the prefix nginx_proxy_");
+                Some((advice(&directive, &value).or(as_setting)?, directive))
+            };
             let (advice, directive) = statements.into_iter().find_map(restricting)?;
             (format!("{name}: the directive {directive} in {value}"), advice)
+        }
+        // The value of a header can be a secret.
+        _ if directive.contains("_set_") && directive.contains("_header") => {
+            let header = words(value).next().unwrap_or_default();
+            (format!("{name} for {header}"), advice(directive, value)?)
         }
         _ => (format!("{name} = {value}"), advice(directive, value)?),
     };
@@ -148,8 +220,42 @@ fn advice(directive: &str, value: &str) -> Option<&'static str> {
     if directive == "include" {
         return Some("tidegate does not search the files that a file includes, so copy their directives into it");
     }
-    let is_open = matches!((directive, value), ("allow", "all") | (_, "off" | "optional_no_ca"));
-    RESTRICTIONS.iter().find(|(names, _)| !is_open && names.iter().any(is_named)).map(|(_, advice)| *advice)
+    let (_, advice) = RESTRICTIONS.iter().find(|(names, _)| names.iter().any(is_named))?;
+    (!is_open(directive, &value.to_lowercase())).then_some(*advice)
+}
+
+/// Whether a directive of `RESTRICTIONS` restricts nothing with this value in lower case, or only what tidegate does.
+fn is_open(directive: &str, value: &str) -> bool {
+    match (directive, &Vec::from_iter(words(value))[..]) {
+        ("proxy_pass_request_headers" | "proxy_pass_request_body" | "underscores_in_headers", words) => words == ["on"],
+        ("proxy_set_header" | "grpc_set_header", [name, value]) => is_sent_anyway(name, value),
+        ("add_header", [name, ..]) => !PROTECTIVE_HEADERS.iter().any(|start| name.starts_with(start)),
+        (_, versions) if directive.ends_with("ssl_protocols") => versions.contains(&"tlsv1.2"),
+        ("allow", ["all"]) | (_, ["off" | "optional_no_ca"]) => true,
+        _ => false,
+    }
+}
+
+/// Whether a service gets a request header as `proxy_set_header` would send it, or as tidegate itself has set it.
+fn is_sent_anyway(name: &str, value: &str) -> bool {
+    let is_passed_on = value.strip_prefix("$http_").is_some_and(|variable| variable == name.replace('-', "_"));
+    is_passed_on
+        || matches!(
+            (name, value),
+            ("connection" | "keep-alive", _)
+                | ("host", "$host" | "$http_host" | "$proxy_host")
+                | ("x-real-ip", "$remote_addr")
+                | ("x-forwarded-for", "$proxy_add_x_forwarded_for")
+                | ("x-forwarded-proto", "$scheme")
+                | ("x-forwarded-host", "$host")
+                | ("x-forwarded-port", "$server_port")
+        )
+}
+
+/// Splits the value of a directive at white space and colons, and removes quotes.
+fn words(value: &str) -> impl Iterator<Item = &str> {
+    let words = value.split(|c: char| c.is_whitespace() || c == ':').filter(|word| !word.is_empty());
+    words.map(|word| word.trim_matches(['"', '\'']))
 }
 
 /// A directive in nginx's configuration.
@@ -235,5 +341,9 @@ mod tests {
         assert!(super::refusal("nginx_proxy_include", "conf.d/*.conf", |_| None).is_some());
         assert_eq!(refusal("nginx_proxy_include", "# deny all;\ngzip on;"), None);
         assert_eq!(refusal("nginx_http_include", "server { deny all; }"), None);
+        for text in ["location / { proxy_hide_header A; }", "client_max_body_size 1m;", "proxy_ssl_verify on;"] {
+            assert!(refusal("nginx_proxy_include", text).is_some(), "{text}");
+        }
+        assert_eq!(refusal("nginx_proxy_include", "client_max_body_size 0; proxy_set_header Connection '';"), None);
     }
 }

@@ -54,6 +54,8 @@ pub struct RawSettings {
     pub invalid_lines: Vec<usize>,
     /// Values of the names with the prefix `nginx_` that are not in the table, until all sources are read.
     directive_texts: BTreeMap<String, String>,
+    /// The values of the names with the prefix `nginx_` as they were given, each with one or several directives.
+    given_directives: BTreeMap<String, String>,
     /// The settings whose text comes from a directive of nginx.
     pub(super) from_directives: BTreeSet<&'static str>,
     /// Mistakes that prevent a start.
@@ -72,7 +74,8 @@ impl RawSettings {
             raw.problems.push(problem);
         }
         MARKERS.into_iter().for_each(|marker| raw.add_environment(marker, sources));
-        raw.apply_directives(sources);
+        raw.refuse_restrictions(sources);
+        raw.apply_directives();
         if let Some(prefix) = sources.prefix.as_ref().filter(|prefix| !prefix.is_empty()) {
             raw.texts.insert("prefix", prefix.clone());
         }
@@ -160,12 +163,14 @@ impl RawSettings {
     fn set(&mut self, name: &str, text: &str, place: &str, is_shared: bool) {
         if !name.starts_with("nginx_") || text.trim().is_empty() {
             self.directive_texts.remove(name);
+            self.given_directives.remove(name);
             return match table::property(name) {
                 Some(property) => self.set_property(property, text, place),
                 None if name.starts_with("nginx_") => {}
                 None => self.add_unknown(name, text, place, is_shared),
             };
         }
+        self.given_directives.insert(name.to_owned(), text.to_owned());
         let mut of_value = BTreeMap::<String, String>::new();
         for (name, text) in directives::expand(name, text) {
             of_value.entry(name).and_modify(|earlier| *earlier += &format!(", {text}")).or_insert(text);
@@ -216,27 +221,42 @@ impl RawSettings {
         }
     }
 
-    /// Turns the directives of nginx into settings where there is one, and refuses those that restrict access.
-    fn apply_directives(&mut self, sources: &SettingsSources<'_>) {
-        let supported =
-            |name: &str| table::property(name).filter(|it| it.effect == Effect::Supported).map(|it| it.name);
+    /// Refuses the directives of nginx and the settings that restrict access, but would have no effect.
+    fn refuse_restrictions(&mut self, sources: &SettingsSources<'_>) {
         let read_file = |path: &str| decode(&(sources.read_file)(Path::new(path)).ok()?).ok();
         let serves_streams = self.text("stream_listen").is_some_and(|text| listen::is_on(&value::items(text)));
+        let given = std::mem::take(&mut self.given_directives);
+        for (name, text) in given.iter().flat_map(|(name, text)| directives::expand(name, text)) {
+            let is_setting = table::property(&name).is_some() || directives::setting(&name, supported).is_some();
+            if is_setting || (directives::is_of_streams(&name) && !serves_streams) {
+                continue;
+            }
+            let text = stray_characters::unquoted(&text).unwrap_or(&text);
+            let typo = || match unknown_names::judge(&name, true) {
+                NameVerdict::Refuse(setting)
+                    if setting != name && text != "off" && !directives::is_of_streams(&name) =>
+                {
+                    Some(near_restriction(&format!("unknown setting '{name}'"), setting))
+                }
+                _ => None,
+            };
+            self.problems.extend(directives::refusal(&name, text, read_file).or_else(typo));
+        }
+        for name in ["lua_ssl_protocols", "pg_ssl_version"] {
+            if let Some(text) = self.text(name).filter(|text| text.replace('_', ".").eq_ignore_ascii_case("tlsv1.3")) {
+                let advice = "require TLS 1.3 at the server; then remove it";
+                let problem = format!("{name} = {text} restricts access, but tidegate cannot obey it: {advice}");
+                self.problems.push(problem);
+            }
+        }
+    }
+
+    /// Turns the directives of nginx into settings where there is one.
+    fn apply_directives(&mut self) {
         for (name, text) in directives::in_order(std::mem::take(&mut self.directive_texts)) {
             let text = stray_characters::unquoted(&text).unwrap_or(&text);
             let Some(directives::DirectiveSetting { setting, overrides }) = directives::setting(&name, supported)
             else {
-                let typo = || match unknown_names::judge(&name, true) {
-                    NameVerdict::Refuse(setting)
-                        if setting != name && text != "off" && !directives::is_of_streams(&name) =>
-                    {
-                        Some(near_restriction(&format!("unknown setting '{name}'"), setting))
-                    }
-                    _ => None,
-                };
-                if serves_streams || !directives::is_of_streams(&name) {
-                    self.problems.extend(directives::refusal(&name, text, read_file).or_else(typo));
-                }
                 self.directives.push(name);
                 continue;
             };
@@ -249,6 +269,11 @@ impl RawSettings {
             self.from_directives.insert(setting);
         }
     }
+}
+
+/// Returns the name of a setting that has an effect.
+fn supported(name: &str) -> Option<&'static str> {
+    table::property(name).filter(|property| property.effect == Effect::Supported).map(|property| property.name)
 }
 
 /// Returns a name of the file as the table has it. People also write the names of the environment variables there.

@@ -304,6 +304,47 @@ fn directives_that_restrict_access_prevent_the_start() {
 }
 
 #[test]
+fn directives_that_shield_a_service_or_a_client_prevent_the_start() {
+    for context in ["http", "proxy", "location"] {
+        for directive in [
+            "proxy_set_header = Priority \"\"",
+            "proxy_set_header = 'Priority \"\"'",
+            "proxy_set_header = X-Forwarded-For $remote_addr",
+            "proxy_set_header = Connection ''; proxy_set_header X-User anonymous",
+            "grpc_set_header = X-User ''",
+            "more_clear_input_headers = X-Internal-*",
+            "proxy_pass_request_headers = off",
+            "underscores_in_headers = off",
+            "proxy_hide_header = X-Powered-By",
+            "more_clear_headers = Server",
+            "add_header = Strict-Transport-Security \"max-age=1; preload\" always",
+            "proxy_cookie_flags = ~ secure",
+            "grpc_ssl_verify = on",
+            "proxy_ssl_protocols = TLSv1.3",
+        ] {
+            let line = format!("nginx_{context}_{directive}");
+            let problems = problems(&line, &[]);
+            assert!(problems.contains(line.split(' ').next().unwrap()) && problems.contains("cannot obey"), "{line}");
+        }
+    }
+    for line in ["nginx_admin_ssl_protocols = TLSv1.3", "lua_ssl_protocols = TLSv1.3", "pg_ssl_version = tlsv1_3"] {
+        assert!(problems(line, &[]).contains("cannot obey"), "{line}");
+    }
+    let hidden = "nginx_proxy_expires = 1d; proxy_set_header A ''\nnginx_proxy_proxy_set_header = Connection ''";
+    assert!(problems(hidden, &[]).contains("nginx_proxy_proxy_set_header for A "));
+    assert!(!problems("nginx_proxy_proxy_set_header = Authorization \"Bearer hush\"", &[]).contains("hush"));
+    for line in [
+        "nginx_proxy_proxy_set_header = Upgrade $http_upgrade; proxy_set_header Connection \"upgrade\"",
+        "nginx_proxy_proxy_set_header = X-Real-IP $remote_addr",
+        "nginx_proxy_proxy_pass_request_headers = on",
+        "nginx_proxy_add_header = X-Served-By $hostname",
+        "nginx_admin_ssl_protocols = TLSv1.2 TLSv1.3",
+    ] {
+        assert_eq!(load(line).without_effect.len(), 1, "{line}");
+    }
+}
+
+#[test]
 fn pg_ssl_required_requires_tls() {
     let settings = load("database = postgres\npg_ssl_required = on");
     assert!(matches!(settings.database, Database::Postgres(postgres) if postgres.ssl));
