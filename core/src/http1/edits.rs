@@ -1,12 +1,15 @@
 //! Changes that plugins make to the request headers that go to the upstream.
 //!
 //! The changes are kept apart from the received headers, because later plugin phases read those unchanged.
+//!
+//! A change that replaces or removes a header also drops the received headers that have underscores in place of its
+//! hyphens. CGI and WSGI servers do not distinguish the two, so a client could otherwise undo the change.
 
 use http::header::{HeaderMap, HeaderName, HeaderValue};
 use smallvec::SmallVec;
 
 use crate::http1::head_fields::HeadFields;
-use crate::http1::header_name::{bloom_bit, is_spelling_of};
+use crate::http1::header_name::bloom_bit;
 
 /// Number of changes stored without an allocation; an authentication plugin makes this many.
 const INLINE_EDITS: usize = 6;
@@ -24,17 +27,8 @@ struct HeaderEdit {
     name: HeaderName,
     /// New value; `None` removes the header.
     value: Option<HeaderValue>,
-    replaces: Replaces,
-}
-
-/// Which received headers a change drops.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Replaces {
-    None,
-    /// Those of the same name.
-    Name,
-    /// Those of the same name, and those that have underscores in place of its hyphens.
-    AllSpellings,
+    /// Whether the received headers of this name are dropped.
+    drops_received: bool,
 }
 
 impl HeaderEdits {
@@ -52,38 +46,32 @@ impl HeaderEdits {
 
     /// Replaces all headers of this name.
     pub fn set(&mut self, name: &HeaderName, value: HeaderValue) {
-        self.replace(name, Some(value), Replaces::Name);
+        self.replace(name, Some(value));
     }
 
-    /// Replaces or removes all headers of this name, and removes those that differ from it only by underscores in place
-    /// of hyphens. CGI and WSGI servers do not distinguish the two, so a client could otherwise forge a header that
-    /// upstreams trust.
+    /// Replaces all headers of this name, or removes them if there is no value.
     pub fn set_trusted(&mut self, name: &HeaderName, value: Option<HeaderValue>) {
-        self.replace(name, value, Replaces::AllSpellings);
+        self.replace(name, value);
     }
 
     /// Removes all headers of this name.
     pub fn remove(&mut self, name: &HeaderName) {
-        self.replace(name, None, Replaces::Name);
+        self.replace(name, None);
     }
 
     /// Adds a header and keeps existing ones of the same name.
     pub fn append(&mut self, name: &HeaderName, value: HeaderValue) {
         self.bloom_filter |= bloom_bit(name.as_str().as_bytes());
-        self.edits.push(HeaderEdit { name: name.clone(), value: Some(value), replaces: Replaces::None });
+        self.edits.push(HeaderEdit { name: name.clone(), value: Some(value), drops_received: false });
     }
 
-    fn replace(&mut self, name: &HeaderName, value: Option<HeaderValue>, mut replaces: Replaces) {
+    fn replace(&mut self, name: &HeaderName, value: Option<HeaderValue>) {
         let bloom_bit = bloom_bit(name.as_str().as_bytes());
         if self.bloom_filter & bloom_bit != 0 {
-            // If `set_trusted` was called for this name, later changes must drop all spellings, too.
-            if self.edits.iter().any(|edit| edit.name == *name && edit.replaces == Replaces::AllSpellings) {
-                replaces = Replaces::AllSpellings;
-            }
             self.edits.retain(|edit| edit.name != *name);
         }
         self.bloom_filter |= bloom_bit;
-        self.edits.push(HeaderEdit { name: name.clone(), value, replaces });
+        self.edits.push(HeaderEdit { name: name.clone(), value, drops_received: true });
     }
 
     /// Whether received headers of this name are replaced or removed. `bloom_bit` is that of `name`.
@@ -106,13 +94,13 @@ impl HeaderEdits {
 
     /// Applies the changes to `headers`.
     pub fn apply(&self, headers: &mut HeaderMap) {
-        for HeaderEdit { name, value, replaces } in &self.edits {
-            if *replaces != Replaces::None {
-                headers.remove(name);
-            }
-            if let Some(value) = value {
-                headers.append(name, value.clone());
-            }
+        let is_dropped = |name: &&HeaderName| self.replaces(name, bloom_bit(name.as_str().as_bytes()));
+        let dropped: SmallVec<[HeaderName; 2]> = headers.keys().filter(is_dropped).cloned().collect();
+        for name in dropped {
+            headers.remove(name);
+        }
+        for (name, value) in self.lines() {
+            headers.append(name, value.clone());
         }
     }
 
@@ -145,12 +133,7 @@ impl HeaderEdits {
 impl HeaderEdit {
     /// `received`: a name in any letter case.
     fn replaces(&self, received: &[u8]) -> bool {
-        let name = self.name.as_str().as_bytes();
-        match self.replaces {
-            Replaces::None => false,
-            Replaces::Name => is_spelling_of(received, name),
-            Replaces::AllSpellings => is_any_spelling(received, name),
-        }
+        self.drops_received && is_any_spelling(received, self.name.as_str().as_bytes())
     }
 }
 
@@ -168,21 +151,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn trusted_headers_replace_spellings_with_underscores() {
+    fn changes_drop_spellings_with_underscores() {
         let names = ["x-consumer-id", "x_consumer_id", "x-consumer_id", "x-consumer-ip", "x_consumer_i"];
         let names = names.map(HeaderName::from_static);
         let replaced = |edits: &HeaderEdits| {
             names.each_ref().map(|name| edits.replaces(name, bloom_bit(name.as_str().as_bytes())))
         };
         let mut edits = HeaderEdits::default();
-        edits.set(&names[0], "1".parse().unwrap());
-        assert_eq!(replaced(&edits), [true, false, false, false, false]);
-        for value in [Some("1".parse().unwrap()), None] {
-            edits.set_trusted(&names[0], value);
-            assert_eq!(replaced(&edits), [true, true, true, false, false]);
-        }
+        edits.append(&names[0], "1".parse().unwrap());
+        assert_eq!(replaced(&edits), [false; 5]);
         edits.set(&names[0], "2".parse().unwrap());
         assert_eq!(replaced(&edits), [true, true, true, false, false]);
+        edits.remove(&names[0]);
+        let mut headers: HeaderMap = names.iter().map(|name| (name.clone(), HeaderValue::from(1))).collect();
+        edits.apply(&mut headers);
+        assert_eq!(names.each_ref().map(|name| headers.contains_key(name)), [false, false, false, true, true]);
     }
 
     #[test]
