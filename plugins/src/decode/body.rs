@@ -8,6 +8,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
+use memchr::memmem;
 use serde_json::{Value, json};
 use tidegate_core::entity::Doc;
 use tidegate_core::plugin::Exchange;
@@ -15,6 +16,9 @@ use tidegate_core::plugin::entry::document::LoggedArguments;
 use tidegate_core::plugin::values::parameter::{ParameterValue, form_value, form_without};
 
 use crate::decode::json_object::JsonObject;
+
+/// The beginnings of the names of charsets in which ASCII characters have no other encoding and no other meaning.
+const CHARSETS: [&str; 8] = ["utf-8", "utf8", "us-ascii", "ascii", "iso-8859-", "iso8859", "latin", "windows-125"];
 
 /// A parsed request body.
 pub enum BodyFields {
@@ -39,14 +43,34 @@ impl BodyFields {
     /// Parses `body`. `content_type` is the value of the `Content-Type` header. Returns `None` if bodies of this type
     /// have no fields or the body is malformed.
     pub fn parse(content_type: &[u8], body: &Bytes) -> Option<Self> {
-        let content_type = str::from_utf8(content_type).ok()?;
-        let (media_type, parameters) = content_type.split_once(';').unwrap_or((content_type, ""));
+        let content_type = String::from_utf8_lossy(content_type);
+        let (media_type, parameters) = content_type.split_once(';').unwrap_or((&content_type, ""));
         match media_type.trim().to_ascii_lowercase().as_str() {
             "application/x-www-form-urlencoded" => Some(Self::Form(body.clone())),
             "application/json" => serde_json::from_slice(body).ok().map(Self::Json),
             "multipart/form-data" => Some(Self::Multipart(body.clone(), split_multipart(parameters, body)?.1)),
             _ => None,
         }
+    }
+
+    /// Parses the body for the upstream, for calls of `value`. Of a JSON object only the strings at the top level are
+    /// decoded, so that no other value, however deep, hides them. A repeated member is `Multiple`.
+    pub(crate) fn of(exchange: &Exchange<'_>) -> Option<Self> {
+        let body = forwarded_body(exchange)?;
+        let content_type = exchange.header_bytes(&CONTENT_TYPE).next()?.to_vec();
+        if !is_json(&content_type) {
+            return Self::parse(&content_type, body);
+        }
+        let mut doc = Doc::new();
+        for (name, text) in JsonObject::parse(body)?.members() {
+            let value = match text {
+                _ if doc.contains_key(name) => Value::Array(Vec::new()),
+                [b'[' | b'{', ..] => Value::Array(Vec::new()),
+                _ => serde_json::from_slice(text).unwrap_or(Value::Bool(true)),
+            };
+            doc.insert(name.to_owned(), value);
+        }
+        Some(Self::Json(doc))
     }
 
     /// Returns the value of the field `name`.
@@ -110,30 +134,51 @@ pub(crate) fn split_multipart<'a>(parameters: &'a str, body: &[u8]) -> Option<(C
     Some((boundary, parts))
 }
 
-/// Returns the boundary in the parameters of a `Content-Type`.
+/// Returns the boundary in the parameters of a `Content-Type`; `None` if the upstream might find another one there.
 pub(crate) fn multipart_boundary(parameters: &str) -> Option<Cow<'_, str>> {
-    parameter(parameters, "boundary")
+    let lower = parameters.to_ascii_lowercase();
+    let is_name = |rest: &&str| rest.trim_start().starts_with(['=', '*']);
+    parameter(parameters, "boundary").filter(|_| lower.split("boundary").skip(1).filter(is_name).count() == 1)
+}
+
+/// Returns the body for the upstream, with the edits of earlier plugins; `None` if it is too long for plugins.
+pub(crate) fn forwarded_body<'e>(exchange: &'e Exchange<'_>) -> Option<&'e Bytes> {
+    exchange.request_edits.body.as_ref().or(exchange.body.as_ref())
+}
+
+/// Whether a `Content-Type` states a charset in which a name may have another encoding than in ASCII.
+pub(crate) fn has_foreign_charset(content_type: &[u8]) -> bool {
+    let content_type = String::from_utf8_lossy(content_type).to_ascii_lowercase();
+    let stated = content_type.split(';').filter_map(|parameter| parameter.split_once('='));
+    let mut charsets =
+        stated.filter(|(name, _)| name.trim() == "charset").map(|(_, value)| value.trim().trim_matches('"'));
+    charsets.any(|charset| !CHARSETS.iter().any(|known| charset.starts_with(known)))
 }
 
 /// Removes a field from the body for the upstream. The other members of a JSON object keep their text.
 pub(crate) fn remove_field(exchange: &mut Exchange<'_>, name: &str) {
-    let body = exchange.request_edits.body.as_ref().or(exchange.body.as_ref());
-    let Some((body, content_type)) = body.zip(exchange.request.header_map().get(CONTENT_TYPE)) else { return };
-    let media_type = content_type.as_bytes().split(|byte| *byte == b';').next().unwrap_or_default();
-    let rest = if media_type.trim_ascii().eq_ignore_ascii_case(b"application/json") {
+    let content_type = exchange.header_bytes(&CONTENT_TYPE).next().map(<[u8]>::to_vec);
+    let Some((body, content_type)) = forwarded_body(exchange).zip(content_type) else { return };
+    let rest = if is_json(&content_type) {
         JsonObject::parse(body).filter(|object| object.has(name)).map(|mut object| {
             object.remove(name);
             object.encode().into()
         })
     } else {
-        BodyFields::parse(content_type.as_bytes(), body).map(|fields| fields.without(name))
+        BodyFields::parse(&content_type, body).map(|fields| fields.without(name))
     };
     if rest.is_some() {
         exchange.request_edits.body = rest;
     }
 }
 
-/// Splits a multipart body into its parts. Returns `None` if the closing delimiter is missing or a part has no name.
+fn is_json(content_type: &[u8]) -> bool {
+    let media_type = content_type.split(|byte| *byte == b';').next().unwrap_or_default();
+    media_type.trim_ascii().eq_ignore_ascii_case(b"application/json")
+}
+
+/// Splits a multipart body into its parts. Returns `None` if the closing delimiter is missing or a part has no name. Also
+/// if the delimiter occurs anywhere else, such as after the closing one: the upstream might find a further part there.
 fn split_parts(body: &[u8], boundary: &str) -> Option<Vec<MultipartPart>> {
     let delimiter = ["--", boundary].concat();
     let mut parts = Vec::new();
@@ -151,7 +196,7 @@ fn split_parts(body: &[u8], boundary: &str) -> Option<Vec<MultipartPart>> {
                     parts.push(read_part(body, whole, content, start)?);
                 }
                 if !rest.is_empty() {
-                    return Some(parts);
+                    return (memmem::find_iter(body, &delimiter).count() == parts.len() + 1).then_some(parts);
                 }
                 open = Some((start, end));
             }
@@ -164,17 +209,20 @@ fn split_parts(body: &[u8], boundary: &str) -> Option<Vec<MultipartPart>> {
 /// Reads the part whose delimiter starts at `whole` and whose headers start at `content`. The next delimiter starts at
 /// `next`. Returns `None` unless the part has exactly one name: of several, the upstream might use another one.
 fn read_part(body: &[u8], whole: usize, content: usize, next: usize) -> Option<MultipartPart> {
+    let line_end = if body[..content].ends_with(b"\r\n") { "\r\n" } else { "\n" };
+    let head_len = memmem::find(&body[content..next], line_end.repeat(2).as_bytes())?;
+    let at = content + head_len + 2 * line_end.len();
+    let head = String::from_utf8_lossy(&body[content..content + head_len]);
+    let unfolded =
+        [" ", "\t"].iter().fold(head.into_owned(), |head, blank| head.replace(&[line_end, blank].concat(), " "));
     let mut name = None;
-    let mut at = content;
-    loop {
-        let line = body[at..next].split_inclusive(|byte| *byte == b'\n').next()?;
-        at += line.len();
-        let line = str::from_utf8(line).unwrap_or_default().trim_ascii();
-        if line.is_empty() {
-            break;
+    for line in unfolded.split(line_end) {
+        // Parsers differ in whether a single CR or LF ends a line.
+        if line.is_empty() || line.contains(['\r', '\n']) {
+            return None;
         }
         if let Some((header, value)) = line.split_once(':')
-            && header.eq_ignore_ascii_case("content-disposition")
+            && header.trim().eq_ignore_ascii_case("content-disposition")
         {
             let parameters = value.split_once(';')?.1;
             let names = all_parameters(parameters)
@@ -201,8 +249,9 @@ fn parameter<'a>(parameters: &'a str, wanted: &str) -> Option<Cow<'a, str>> {
 fn all_parameters(mut parameters: &str) -> impl Iterator<Item = (&str, Cow<'_, str>)> {
     std::iter::from_fn(move || {
         let (name, rest) = parameters.split_once('=')?;
-        let name = name.trim_matches(|c: char| c == ';' || c.is_ascii_whitespace());
-        let (value, rest) = match rest.strip_prefix('"') {
+        // A parameter without a value may precede the name.
+        let name = name.rsplit(';').next().unwrap_or(name).trim();
+        let (value, rest) = match rest.trim_start().strip_prefix('"') {
             Some(quoted) => unquote(quoted)?,
             None => {
                 let end = rest.find(';').unwrap_or(rest.len());
@@ -307,7 +356,7 @@ mod tests {
         let check = |parameters: &str, expected: Option<&str>| {
             assert_eq!(parameter(parameters, "name").as_deref(), expected, "{parameters}");
         };
-        check(" form-data; NAME=\"a\\\"b\"; x=1", None);
+        check(" no-value; NAME = \"a\"; x=1", Some("a"));
         check(" NAME=\"a\\\"b\"; x=1", Some("a\"b"));
         check(" filename=\"x; name=y\"; name=z", Some("z"));
         check(" name=\"open", None);

@@ -64,6 +64,11 @@ impl<'t> JsonObject<'t> {
         text
     }
 
+    /// Returns the names, and the values as JSON text.
+    pub(crate) fn members(&self) -> impl Iterator<Item = (&str, &[u8])> {
+        self.0.iter().filter_map(|member| Some((member.name.as_deref()?, &*member.value)))
+    }
+
     pub(crate) fn has(&self, name: &str) -> bool {
         self.value(name).is_some()
     }
@@ -132,9 +137,14 @@ pub(crate) fn may_have_member<'n>(text: &[u8], mut names: impl Iterator<Item = &
     text.contains(&b'{') && names.any(is_spelt) && serde_json::from_slice::<IgnoredAny>(&strict_copy(text)).is_err()
 }
 
-/// Whether a media type without parameters has the suffix of formats that are based on JSON (RFC 6839 §3.1).
+/// Whether a media type without parameters is JSON under any name, such as `text/json`, or has the suffix of formats
+/// that are based on JSON (RFC 6839 §3.1).
 pub(crate) fn has_json_suffix(media_type: &[u8]) -> bool {
-    media_type.last_chunk::<5>().is_some_and(|suffix| suffix.eq_ignore_ascii_case(b"+json"))
+    let has = |suffix: &str| {
+        let start = media_type.len().saturating_sub(suffix.len());
+        media_type[start..].eq_ignore_ascii_case(suffix.as_bytes())
+    };
+    ["+json", "/json", "/x-json"].into_iter().any(has)
 }
 
 /// Returns a text of the same length in which valid JSON replaces the deviations that are accepted.
