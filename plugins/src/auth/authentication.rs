@@ -8,6 +8,7 @@ use tidegate_core::http1::edits::HeaderEdits;
 use tidegate_core::plugin::directory::{Credential, CredentialRef, Principal};
 use tidegate_core::plugin::{Exchange, PluginResponse, Step};
 
+use crate::decode::request_headers::spelled_values;
 use crate::identity::{
     ANONYMOUS, CONSUMER_CUSTOM_ID, CONSUMER_ID, CONSUMER_USERNAME, CREDENTIAL_IDENTIFIER, remove_forged_headers,
 };
@@ -24,15 +25,29 @@ pub fn run<'a, E>(
     authenticate: impl FnOnce(&mut Exchange<'a>) -> Result<(), E>,
     response: impl FnOnce(E) -> PluginResponse,
 ) -> Step {
-    // With `anonymous` set, authentication plugins are alternatives: the request needs a credential for only one of
-    // them.
-    if anonymous.is_some() && exchange.credential.is_some() {
+    if is_skipped(exchange, anonymous) {
         return Step::Continue;
     }
     match (authenticate(exchange), anonymous) {
         (Ok(()), _) => Step::Continue,
         (Err(_), Some(anonymous)) => continue_as_anonymous(exchange, anonymous),
         (Err(error), None) => Step::Respond(response(error)),
+    }
+}
+
+/// Whether a plugin accepts a request without reading its credentials. With `anonymous` set, authentication plugins are
+/// alternatives: the request needs a credential for only one of them.
+pub(crate) fn is_skipped(exchange: &Exchange<'_>, anonymous: Option<&str>) -> bool {
+    anonymous.is_some() && exchange.credential.is_some()
+}
+
+/// Removes those of the `AUTHORIZATION_HEADERS` that have a value for which `is_own` holds. For `hide_credentials` in
+/// the cases in which a plugin has not used the header.
+pub(crate) fn hide_unused(exchange: &mut Exchange<'_>, is_own: impl Fn(&[u8]) -> bool) {
+    for name in &AUTHORIZATION_HEADERS {
+        if spelled_values(exchange, name).any(&is_own) {
+            exchange.request_edits.headers.remove(name);
+        }
     }
 }
 

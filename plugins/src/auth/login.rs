@@ -21,6 +21,10 @@ impl Login {
 
     /// Decodes `USER:PASSWORD` from base64. Returns `None` if it has another form or an empty user name.
     pub fn decode(encoded: &[u8]) -> Option<Self> {
+        // The decoder ignores text after the padding, which a service might read.
+        if encoded.iter().skip_while(|byte| **byte != b'=').any(|byte| *byte != b'=') {
+            return None;
+        }
         let text: SmallVec<[u8; 128]> = lenient_base64::decode(&STANDARD, encoded)?;
         let colon = text.iter().position(|byte| *byte == b':').filter(|colon| *colon > 0)?;
         str::from_utf8(&text[..colon]).is_ok().then_some(Self { text, colon })
@@ -56,6 +60,7 @@ mod tests {
         check("Basic YTpiOmM=", Some(("a", b"b:c")));
         check("basicYTo", Some(("a", b"")));
         check("Basic  YTo= ", Some(("a", b"")));
+        check("Basic YTo=, Basic Yjo=", None);
         check("Basic Og==", None);
         check("Basic YQ==", None);
         check("Basic /zph", None);

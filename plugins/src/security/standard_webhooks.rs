@@ -19,6 +19,7 @@ use tidegate_core::plugin::{
 };
 
 use crate::decode::lenient_base64::STANDARD;
+use crate::decode::request_headers::forward_only_first;
 
 /// The definition of `standard-webhooks`.
 pub static PLUGIN: PluginDefinition =
@@ -73,7 +74,10 @@ impl Plugin for StandardWebhooks {
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
         let Some(body) = &exchange.body else { return refuse(StatusCode::PAYLOAD_TOO_LARGE) };
         match self.is_signed(exchange, body) {
-            Some(true) => Step::Continue,
+            Some(true) => {
+                [&ID, &TIMESTAMP].into_iter().for_each(|name| forward_only_first(exchange, name));
+                Step::Continue
+            }
             Some(false) | None => refuse(StatusCode::BAD_REQUEST),
         }
     }

@@ -14,6 +14,7 @@ use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginD
 
 use crate::auth::authentication::{self, AUTHORIZATION_HEADERS, challenge, set_consumer, unauthorized};
 use crate::auth::login::Login;
+use crate::decode::request_headers::forward_only_first;
 use crate::fields::flag;
 
 /// The definition of `basic-auth`.
@@ -81,12 +82,22 @@ fn build(build: BuildContext<'_>) -> BuildResult {
 
 impl Plugin for BasicAuth {
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
-        authentication::run(
+        let step = authentication::run(
             exchange,
             self.anonymous.as_deref(),
             |exchange| self.authenticate(exchange).map(|credential| set_consumer(exchange, credential)),
             |Unauthorized| unauthorized("Unauthorized", &self.challenge),
-        )
+        );
+        if self.hide_credentials {
+            let credentials = &exchange.directory.credentials;
+            let is_valid = |login: Login| {
+                credentials
+                    .find(CREDENTIALS.kind, login.user())
+                    .is_some_and(|found| has_password(found, login.password()))
+            };
+            authentication::hide_unused(exchange, |value| Login::parse_basic(value).is_some_and(is_valid));
+        }
+        step
     }
 }
 
@@ -103,6 +114,7 @@ impl BasicAuth {
             }
             let Some(login) = login else { continue };
             if let Some(credential) = exchange.directory.credentials.find(CREDENTIALS.kind, login.user()) {
+                forward_only_first(exchange, name);
                 return if has_password(credential, login.password()) { Ok(credential) } else { Err(Unauthorized) };
             }
         }

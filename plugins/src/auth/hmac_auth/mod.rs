@@ -23,6 +23,8 @@ use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin,
 
 use crate::auth::authentication::{self, AUTHORIZATION_HEADERS, challenge, set_consumer, unauthorized};
 use crate::auth::hmac_auth::signature::{SignatureAlgorithm, SignatureHeader};
+use crate::auth::login::strip_scheme;
+use crate::decode::request_headers::{forward_only_first, other_spellings};
 use crate::fields::{TEXT, flag};
 use crate::identity::SignedIn;
 
@@ -52,7 +54,7 @@ static DECLARATION: PluginDeclaration = PluginDeclaration {
     ..PluginDeclaration::EMPTY
 };
 
-static X_DATE: HeaderName = HeaderName::from_static("x-date");
+static DATES: [HeaderName; 2] = [HeaderName::from_static("x-date"), header::DATE];
 static DIGEST: HeaderName = HeaderName::from_static("digest");
 
 /// Maximum length in bytes of a request body whose digest is verified. Requests with longer bodies are rejected.
@@ -135,12 +137,16 @@ impl Plugin for HmacAuth {
     }
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
-        authentication::run(
+        let step = authentication::run(
             exchange,
             self.anonymous.as_deref(),
             |exchange| self.authenticate(exchange).map(|credential| set_consumer(exchange, credential)),
             |error| unauthorized(error.message(), &self.challenge),
-        )
+        );
+        if self.hide_credentials {
+            authentication::hide_unused(exchange, |value| strip_scheme(value, "hmac ").is_some());
+        }
+        step
     }
 }
 
@@ -153,7 +159,7 @@ impl HmacAuth {
         if proxy.is_none() && own.is_none() {
             return Err(HmacError::NoCredentials);
         }
-        if !self.has_valid_date(exchange) {
+        if !DATES.iter().any(|name| self.is_recent(exchange, name)) {
             return Err(HmacError::InvalidDate);
         }
         let [proxy_name, own_name] = &AUTHORIZATION_HEADERS;
@@ -164,18 +170,34 @@ impl HmacAuth {
         }
         let signature = in_proxy.or_else(|| SignatureHeader::parse(own.as_ref()?)).ok_or(HmacError::NotVerifiable)?;
         let credential = self.verify(&signature, exchange)?;
+        if !self.signs_recent_date(&signature, exchange) {
+            return Err(HmacError::InvalidDate);
+        }
+        forward_as_signed(&signature, exchange)?;
+        forward_only_first(exchange, name);
+        if self.validate_body {
+            forward_only_first(exchange, &DIGEST);
+        }
         exchange.extensions.insert(SignedIn(name));
         Ok(credential)
     }
 
-    /// Whether `X-Date` or `Date` is close enough to the current time.
-    fn has_valid_date(&self, exchange: &Exchange<'_>) -> bool {
-        [&X_DATE, &header::DATE].into_iter().any(|name| {
-            let date = exchange.header_values(name).next().and_then(|date| date.to_str().ok());
-            let time = date.and_then(|date| httpdate::parse_http_date(date).ok());
-            let time_s = time.and_then(|time| time.duration_since(UNIX_EPOCH).ok()).map(|time| time.as_secs());
-            time_s.is_some_and(|time_s| time_s.abs_diff(exchange.now_s) as f64 <= self.clock_skew_s)
-        })
+    /// Whether a signed date is recent, or no date is signed. A recent date beside the signed one does not count, because
+    /// anybody can add it to a recorded request.
+    fn signs_recent_date(&self, signature: &SignatureHeader<'_>, exchange: &Exchange<'_>) -> bool {
+        let is_signed = |name: &&HeaderName| {
+            exchange.request.fields().has(name) && signature.header_names().any(|signed| **name == *signed)
+        };
+        let mut signed = DATES.iter().filter(is_signed).peekable();
+        signed.peek().is_none() || signed.any(|name| self.is_recent(exchange, name))
+    }
+
+    /// Whether the date in a header is close enough to the current time.
+    fn is_recent(&self, exchange: &Exchange<'_>, name: &HeaderName) -> bool {
+        let date = exchange.header_values(name).next().and_then(|date| date.to_str().ok());
+        let time = date.and_then(|date| httpdate::parse_http_date(date).ok());
+        let time_s = time.and_then(|time| time.duration_since(UNIX_EPOCH).ok()).map(|time| time.as_secs());
+        time_s.is_some_and(|time_s| time_s.abs_diff(exchange.now_s) as f64 <= self.clock_skew_s)
     }
 
     /// Returns the credential of the user that `signature` names, if the signature is valid.
@@ -209,6 +231,18 @@ impl HmacError {
             HmacError::WrongSignature => "HMAC signature does not match",
         }
     }
+}
+
+/// Makes the upstream read each signed header with the signed value. Fails if a header that is signed as absent was sent
+/// in another spelling.
+fn forward_as_signed(signature: &SignatureHeader<'_>, exchange: &mut Exchange<'_>) -> Result<(), HmacError> {
+    for name in signature.header_names().filter_map(|name| HeaderName::try_from(name).ok()) {
+        if !exchange.request.fields().has(&name) && other_spellings(exchange, &name).next().is_some() {
+            return Err(HmacError::WrongSignature);
+        }
+        forward_only_first(exchange, &name);
+    }
+    Ok(())
 }
 
 /// Whether the header `Digest` is `SHA-256=` and the base64 hash of the body. Without the header, only an empty body is

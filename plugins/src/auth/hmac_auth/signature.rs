@@ -98,8 +98,10 @@ fn parameter<'h>(text: &'h str, start: &str) -> Option<(&'h str, &'h str)> {
 fn sign_part(signed: &mut hmac::Context, name: &str, request: &RequestHead) {
     let mut add = |parts: &[&[u8]]| parts.iter().for_each(|part| signed.update(part));
     let (method, target) = (request.method.as_str(), request.target.path_and_query());
-    match (request.header_map().get(name), name) {
-        (Some(value), _) => add(&[name.as_bytes(), b": ", value.as_bytes()]),
+    // The host in the target, which is `:authority` in HTTP/2, takes precedence in routing.
+    let authority = request.target.authority().filter(|_| name.eq_ignore_ascii_case("host")).map(|host| &host[..]);
+    match (authority.or_else(|| request.header_map().get(name).map(HeaderValue::as_bytes)), name) {
+        (Some(value), _) => add(&[name.as_bytes(), b": ", value]),
         (None, "request-line") => add(&[method.as_bytes(), b" ", target, version(request.version)]),
         (None, "@request-target") => {
             add(&[b"@request-target: ", method.to_ascii_lowercase().as_bytes(), b" ", target]);

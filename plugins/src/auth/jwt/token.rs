@@ -3,6 +3,8 @@
 use std::borrow::Cow;
 use std::fmt;
 
+use base64::Engine;
+use base64::engine::general_purpose::{URL_SAFE as PADDED, URL_SAFE_NO_PAD};
 use serde::Deserialize;
 use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use smallvec::SmallVec;
@@ -62,7 +64,7 @@ impl<'t> JsonWebToken<'t> {
             signed: &text[..second],
             header: lenient_base64::decode(&URL_SAFE, &text[..first]).ok_or(INVALID_JSON)?,
             claims: lenient_base64::decode(&URL_SAFE, &text[first + 1..second]).ok_or(INVALID_JSON)?,
-            signature: lenient_base64::decode(&URL_SAFE, &text[second + 1..]).ok_or(INVALID_SIGNATURE)?,
+            signature: decode_signature(&text[second + 1..]).ok_or(INVALID_SIGNATURE)?,
         })
     }
 
@@ -75,6 +77,19 @@ impl<'t> JsonWebToken<'t> {
         let times = TokenTimes { expires_at: expires_at.number(), not_before: not_before.number() };
         Ok(TokenClaims { algorithm, key, times })
     }
+}
+
+/// Decodes a signature, which may be padded. No signature covers its own text, so a client could vary the unused bits or
+/// append text to the padding, and pass a list of revoked tokens. Such a text gives an empty signature, which no key
+/// verifies. Returns `None` if the text is not base64.
+fn decode_signature(text: &[u8]) -> Option<SmallVec<[u8; 64]>> {
+    let engine = if text.ends_with(b"=") { &PADDED } else { &URL_SAFE_NO_PAD };
+    let mut signature = SmallVec::from_elem(0, base64::decoded_len_estimate(text.len()));
+    let Ok(len) = engine.decode_slice(text, &mut signature) else {
+        return lenient_base64::decode::<[u8; 64]>(&URL_SAFE, text).map(|_| SmallVec::new());
+    };
+    signature.truncate(len);
+    Some(signature)
 }
 
 /// Returns the values of the members `names` of a JSON object. If a name occurs several times, the last value counts.

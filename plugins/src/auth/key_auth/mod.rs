@@ -4,7 +4,7 @@
 //! snapshot is published. A key whose `ttl` has passed can still be in the snapshot, so the expiry time is checked at
 //! each use.
 
-use http::{HeaderName, HeaderValue, Method, header};
+use http::{HeaderName, HeaderValue, Method};
 use serde::Deserialize;
 use tidegate_core::entity::declare::format;
 use tidegate_core::entity::declare::{Check, Field, Literal, RecordSchema};
@@ -17,6 +17,7 @@ use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin,
 
 use crate::auth::authentication::{self, challenge, set_consumer, unauthorized};
 use crate::decode::body::{BodyFields, remove_field};
+use crate::decode::request_headers::other_spellings;
 use crate::identity::remove_forged_headers;
 
 /// The definition of `key-auth`.
@@ -98,8 +99,8 @@ struct KeyName {
     /// The name as configured, for the query string and the body.
     text: Box<str>,
     header: HeaderName,
-    /// The name with `-` in place of `_`; `None` if it has no `_`. As in Kong, the name `api_key` also matches the
-    /// header `Api-Key`.
+    /// The name with `-` in place of `_`; `None` if it has neither, so that the header has only one spelling. As in
+    /// Kong, the name `api_key` also matches the header `Api-Key`.
     dashed: Option<HeaderName>,
 }
 
@@ -108,7 +109,7 @@ struct KeyName {
 enum AuthenticationError {
     /// The request has no key, or an empty one.
     Missing,
-    /// The request has several keys under one name, or the key in a JSON body is a list or an object.
+    /// The request has several keys under one name, in one place or different ones in several, or the key in a JSON body is a list or an object.
     Duplicated,
     /// There is no such key, or it has expired.
     Unknown,
@@ -134,16 +135,22 @@ impl Plugin for KeyAuth {
     }
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
-        if !self.run_on_preflight && exchange.request.method == Method::OPTIONS {
+        let is_exempt = !self.run_on_preflight && exchange.request.method == Method::OPTIONS;
+        let step = if is_exempt {
             remove_forged_headers(exchange);
-            return Step::Continue;
+            Step::Continue
+        } else {
+            authentication::run(
+                exchange,
+                self.anonymous.as_deref(),
+                |exchange| self.authenticate(exchange).map(|credential| set_consumer(exchange, credential)),
+                |error| unauthorized(error.message(), &self.challenge),
+            )
+        };
+        if self.hide_credentials {
+            self.hide_unused(exchange);
         }
-        authentication::run(
-            exchange,
-            self.anonymous.as_deref(),
-            |exchange| self.authenticate(exchange).map(|credential| set_consumer(exchange, credential)),
-            |error| unauthorized(error.message(), &self.challenge),
-        )
+        step
     }
 
     fn phases(&self) -> Phases {
@@ -164,23 +171,65 @@ impl KeyAuth {
             let credential = match self.parameter(name, exchange, fields.as_ref()) {
                 ParameterValue::Missing | ParameterValue::NotText => continue,
                 ParameterValue::Multiple => return Err(AuthenticationError::Duplicated),
-                ParameterValue::Text(key) => find_credential(exchange, &key),
+                ParameterValue::Text(key) => match find_credential(exchange, &key) {
+                    Ok(_) if !self.hide_credentials && self.has_other_key(name, &key, exchange, fields.as_ref()) => {
+                        Err(AuthenticationError::Duplicated)
+                    }
+                    found => found,
+                },
             };
             if self.hide_credentials {
-                remove_key(name, exchange);
-                if self.in_body {
-                    remove_field(exchange, &name.text);
-                }
+                self.hide(name, exchange);
             }
             return credential;
         }
         Err(AuthenticationError::Missing)
     }
 
+    /// Whether another place in which the plugin accepts keys has a different key under the same name. The upstream
+    /// might take that key for the verified one.
+    fn has_other_key(&self, name: &KeyName, key: &[u8], exchange: &Exchange<'_>, fields: Option<&BodyFields>) -> bool {
+        let differs = |other: &[u8]| !other.is_empty() && other != key;
+        let is_other = |value: ParameterValue<'_>| match value {
+            ParameterValue::Missing | ParameterValue::NotText => false,
+            ParameterValue::Multiple => true,
+            ParameterValue::Text(other) => differs(&other),
+        };
+        let query = exchange.query();
+        (self.in_header
+            && name.dashed.is_some()
+            && other_spellings(exchange, &name.header).any(|line| differs(line.value)))
+            || (self.in_query && !query.is_empty() && is_other(form_value(query, &name.text)))
+            || fields.is_some_and(|fields| is_other(fields.value(&name.text)))
+    }
+
+    /// Removes the valid keys that `authenticate` has not read: those under further names, in preflight requests, and
+    /// beside the credential of another plugin. Other values may be credentials for the upstream.
+    fn hide_unused(&self, exchange: &mut Exchange<'_>) {
+        let fields = self.fields(exchange);
+        for name in &self.names {
+            let is_valid = |key: &[u8]| find_credential(exchange, key).is_ok();
+            let has_key = match self.parameter(name, exchange, fields.as_ref()) {
+                ParameterValue::Missing | ParameterValue::NotText => false,
+                ParameterValue::Multiple => true,
+                ParameterValue::Text(key) => is_valid(&key),
+            };
+            if has_key {
+                self.hide(name, exchange);
+            }
+        }
+    }
+
+    fn hide(&self, name: &KeyName, exchange: &mut Exchange<'_>) {
+        remove_key(name, exchange);
+        if self.in_body {
+            remove_field(exchange, &name.text);
+        }
+    }
+
     /// Returns the fields of the request's body, if the plugin reads keys from bodies.
     fn fields(&self, exchange: &Exchange<'_>) -> Option<BodyFields> {
-        let body = exchange.body.as_ref().filter(|_| self.in_body)?;
-        BodyFields::parse(exchange.request.header_map().get(header::CONTENT_TYPE)?.as_bytes(), body)
+        if self.in_body { BodyFields::of(exchange) } else { None }
     }
 
     /// Returns the value of the parameter `name`: from the header, otherwise from the query string, otherwise from the
@@ -211,7 +260,7 @@ impl AuthenticationError {
 impl KeyName {
     fn new(text: &str) -> Result<Self, String> {
         let header = |text: &str| HeaderName::try_from(text).map_err(|_| format!("{text:?} cannot name a header"));
-        let dashed = text.contains('_').then(|| header(&text.replace('_', "-"))).transpose()?;
+        let dashed = text.contains(['_', '-']).then(|| header(&text.replace('_', "-"))).transpose()?;
         Ok(Self { text: text.into(), header: header(text)?, dashed })
     }
 

@@ -172,7 +172,7 @@ fn the_challenge_contains_the_realm() {
         let Step::Respond(PluginResponse::Error { headers, .. }) = plugin.access(&mut fixture.exchange()) else {
             panic!()
         };
-        assert_eq!(headers, [(header::WWW_AUTHENTICATE, HeaderValue::from_str(expected).unwrap())]);
+        assert_eq!(headers, [(http::header::WWW_AUTHENTICATE, HeaderValue::from_str(expected).unwrap())]);
     };
     check(json!({}), "Key");
     check(json!({"realm": "my api"}), "Key realm=\"my api\"");

@@ -25,12 +25,14 @@ use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginD
 use uuid::Uuid;
 
 use crate::auth::authentication::{
-    AUTHORIZATION_HEADERS, challenge, continue_as_anonymous, set_identity, unauthorized,
+    AUTHORIZATION_HEADERS, challenge, continue_as_anonymous, hide_unused, is_skipped, set_identity, unauthorized,
 };
 use crate::auth::ldap_auth::login_cache::{LoginCache, LoginDigest};
 use crate::auth::login::Login;
+use crate::decode::request_headers::forward_only_first;
 use crate::delivery::log_plugin::{keepalive_ms, timeout_ms};
 use crate::fields::{flag, port};
+use crate::identity::accept_token;
 
 /// The definition of `ldap-auth`.
 pub static PLUGIN: PluginDefinition =
@@ -153,9 +155,8 @@ fn build(build: BuildContext<'_>) -> BuildResult {
 
 impl Plugin for LdapAuth {
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
-        // With `anonymous` set, authentication plugins are alternatives: the request needs a credential for only one of
-        // them.
-        if self.0.anonymous.is_some() && exchange.credential.is_some() {
+        if is_skipped(exchange, self.0.anonymous.as_deref()) {
+            self.0.hide_unused(exchange);
             return Step::Continue;
         }
         let (logins, now_ms) = (self.0.logins(exchange), exchange.now_ms);
@@ -265,20 +266,33 @@ impl LdapLogin {
                 if self.hide_credentials {
                     AUTHORIZATION_HEADERS.iter().for_each(|name| exchange.request_edits.headers.remove(name));
                 }
+                AUTHORIZATION_HEADERS.iter().for_each(|name| forward_only_first(exchange, name));
+                // A directory may have two users whose names differ only in case.
+                accept_token(exchange, login.user().as_bytes().into());
                 let credential = CredentialRef { id: self.credential_id(login.user()) };
                 set_identity(exchange, None, credential, HeaderValue::from_str(login.user()).ok());
                 Step::Continue
             }
-            (None, Some(anonymous)) => continue_as_anonymous(exchange, anonymous),
+            (None, Some(anonymous)) => {
+                self.hide_unused(exchange);
+                continue_as_anonymous(exchange, anonymous)
+            }
             (None, None) => Step::Respond(unauthorized("Unauthorized", &self.challenge)),
         }
     }
 
+    fn hide_unused(&self, exchange: &mut Exchange<'_>) {
+        if self.hide_credentials {
+            hide_unused(exchange, |value| self.parse(value).is_some());
+        }
+    }
+
     /// Returns the credential id of a user, which other plugins such as rate limits use to tell users apart. Users have
-    /// no credential entity, so the id is derived from the directory server and the user name.
+    /// no credential entity, so the id is derived from the directory server and the user name. Directories ignore
+    /// letter case and extra spaces in names (RFC 4518), so all such spellings have one id.
     fn credential_id(&self, user: &str) -> Uuid {
         let directory = Uuid::new_v5(&Uuid::NAMESPACE_X500, format!("{}/{}", self.remote, self.base_dn).as_bytes());
-        Uuid::new_v5(&directory, user.as_bytes())
+        Uuid::new_v5(&directory, user.split_whitespace().collect::<Vec<_>>().join(" ").to_lowercase().as_bytes())
     }
 
     /// Returns the key of a login in the cache.

@@ -120,3 +120,27 @@ fn results_that_do_not_depend_on_the_password_are_not_cached() {
         assert_eq!([ldap.result("ann:pw"), ldap.result("ann:pw")], [expected, "continue"], "{reply:?}");
     }
 }
+
+#[test]
+fn all_spellings_of_a_user_name_are_one_credential() {
+    let ldap = LdapFixture::new(json!({}), &[Ok(ACCEPTED), Ok(ACCEPTED), Ok(ACCEPTED)]);
+    let ids = ["ann lee:pw", " Ann  LEE :pw", "annlee:pw"].map(|login| {
+        let mut fixture =
+            ExchangeFixture::get("/").with_header("authorization", &format!("ldap {}", STANDARD.encode(login)));
+        let mut exchange = fixture.exchange();
+        let Step::Wait(wait) = ldap.plugin.access(&mut exchange) else { panic!("no call") };
+        assert_eq!(describe(&wait.now_or_never().unwrap()(&mut exchange)), "continue");
+        exchange.credential.unwrap().id
+    });
+    assert!(ids[0] == ids[1] && ids[0] != ids[2], "{ids:?}");
+}
+
+#[test]
+fn the_upstream_gets_neither_an_unchecked_nor_a_hidden_login() {
+    let twice = [("authorization", "ann:pw"), ("authorization", "root:guess")];
+    let (result, request) = LdapFixture::new(json!({}), &[Ok(ACCEPTED)]).request(&twice);
+    assert_eq!((&*result, request.header_values("authorization")), ("continue", vec!["Ldap  YW5uOnB3".to_owned()]));
+    let ldap = LdapFixture::new(json!({"hide_credentials": true, "anonymous": "anon"}), &[Ok(REJECTED)]);
+    let (result, request) = ldap.request(&twice[..1]);
+    assert_eq!((&*result, request.header("authorization")), ("continue", None));
+}

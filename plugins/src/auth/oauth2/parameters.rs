@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use http::{Method, header};
+use http::Method;
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::values::parameter::{ParameterValue, form_value};
 
@@ -17,10 +17,13 @@ pub(super) struct Parameters {
 impl Parameters {
     pub(super) fn of(exchange: &Exchange<'_>) -> Self {
         let has_body = [Method::POST, Method::PUT, Method::PATCH].contains(&exchange.request.method);
-        let content_type = exchange.request.header_map().get(header::CONTENT_TYPE).filter(|_| has_body);
-        let body = exchange.body.as_ref().zip(content_type);
-        let body = body.and_then(|(body, content_type)| BodyFields::parse(content_type.as_bytes(), body));
-        Self { query: exchange.query().into(), body }
+        Self { query: exchange.query().into(), body: if has_body { BodyFields::of(exchange) } else { None } }
+    }
+
+    /// Returns the values of a parameter in the places that RFC 6750 §2 defines for tokens: the query and a form.
+    pub(super) fn standard_values(&self, name: &str) -> [ParameterValue<'_>; 2] {
+        let form = self.body.as_ref().filter(|body| matches!(body, BodyFields::Form(_)));
+        [form_value(&self.query, name), form.map_or(ParameterValue::Missing, |form| form.value(name))]
     }
 
     /// Returns the value of a parameter.

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use http::{HeaderValue, Method, StatusCode};
 use tidegate_core::entity::kinds::credentials::oauth2_token::Oauth2Token;
-use tidegate_core::plugin::values::parameter::form_without;
+use tidegate_core::plugin::values::parameter::{ParameterValue, form_without};
 use tidegate_core::plugin::{Exchange, Step};
 
 use crate::auth::authentication::{self, set_consumer};
@@ -13,9 +13,14 @@ use crate::auth::oauth2::lookup::{by_access_token, is_of_service};
 use crate::auth::oauth2::parameters::Parameters;
 use crate::auth::oauth2::server::AuthorizationServer;
 use crate::decode::body::remove_field;
+use crate::decode::request_headers::{forward_only_first, remove_all_spellings, spelled_values};
 use crate::identity::{AUTHENTICATED_SCOPE, AUTHENTICATED_USER_ID, accept_token};
 
+/// Name of the query argument and of the body field with an access token.
+const PARAMETER: &str = "access_token";
+
 const MISSING_TOKEN: OauthError = OauthError::new("invalid_request", "The access token is missing");
+const SECOND_TOKEN: OauthError = OauthError::new("invalid_request", "The request must have only one access token");
 const INVALID_TOKEN: OauthError = OauthError::new("invalid_token", "The access token is invalid or has expired");
 const GLOBAL_TOKEN: OauthError = OauthError::new(
     "invalid_token",
@@ -34,31 +39,58 @@ impl AuthorizationServer {
         for name in [&AUTHENTICATED_SCOPE, &AUTHENTICATED_USER_ID] {
             exchange.request_edits.headers.set_trusted(name, None);
         }
-        authentication::run(
+        let step = authentication::run(
             exchange,
             self.config.anonymous.as_deref(),
             |exchange| self.identify(exchange),
             |error| {
                 let with_error = error != MISSING_TOKEN;
-                self.unauthorized(StatusCode::UNAUTHORIZED, &error, with_error)
+                let status = if error == SECOND_TOKEN { StatusCode::BAD_REQUEST } else { StatusCode::UNAUTHORIZED };
+                self.unauthorized(status, &error, with_error)
             },
-        )
+        );
+        if self.config.hide_credentials {
+            self.hide_unused(exchange);
+        }
+        step
+    }
+
+    /// Removes valid tokens that `identify` has not removed: a second copy, or any if another plugin has identified the
+    /// consumer. Other values may be credentials for the upstream.
+    fn hide_unused(&self, exchange: &mut Exchange<'_>) {
+        let (parameters, directory, now_s) = (Parameters::of(exchange), exchange.directory, exchange.now_s);
+        let is_known = |text: &str| by_access_token(directory, text, now_s).is_some();
+        if self.sent_token(exchange, &parameters).is_some_and(|sent| sent.is_in_header && is_known(&sent.text)) {
+            self.hide_token(exchange, true);
+        }
+        if parameters.text(PARAMETER).is_some_and(|text| is_known(&text)) {
+            self.hide_token(exchange, false);
+        }
     }
 
     /// Sets the consumer and the headers for the upstream. Fails if the request has no valid token.
     fn identify(&self, exchange: &mut Exchange<'_>) -> Result<(), OauthError> {
         let directory = exchange.directory;
-        let (token, is_in_header) = {
+        let (token, is_in_header, has_second) = {
             let parameters = Parameters::of(exchange);
             let sent = self.sent_token(exchange, &parameters).filter(|sent| !sent.text.is_empty());
             let sent = sent.ok_or(MISSING_TOKEN)?;
-            (by_access_token(directory, &sent.text, exchange.now_s), sent.is_in_header)
+            let has_second = parameters.standard_values(PARAMETER).into_iter().any(|value| match value {
+                ParameterValue::Missing | ParameterValue::NotText => false,
+                ParameterValue::Multiple => true,
+                ParameterValue::Text(other) => !other.is_empty() && *other != *sent.text.as_bytes(),
+            });
+            (by_access_token(directory, &sent.text, exchange.now_s), sent.is_in_header, has_second)
         };
         if self.config.hide_credentials {
             self.hide_token(exchange, is_in_header);
         }
         let token = token.ok_or(INVALID_TOKEN)?;
         self.check(token, exchange)?;
+        if has_second {
+            return Err(SECOND_TOKEN);
+        }
+        forward_only_first(exchange, &self.header_name);
         let credential = directory.credentials_by_id.get(&token.credential.id).ok_or(INVALID_TOKEN)?;
         set_consumer(exchange, credential);
         accept_token(exchange, token.id.as_bytes()[..].into());
@@ -71,10 +103,10 @@ impl AuthorizationServer {
 
     /// Returns the token in the header or, without the header, in a parameter. The scheme in the header is optional.
     fn sent_token<'e>(&'e self, exchange: &'e Exchange<'_>, parameters: &'e Parameters) -> Option<SentToken<'e>> {
-        let Some(value) = exchange.header_values(&self.header_name).next() else {
-            return Some(SentToken { text: parameters.text("access_token")?, is_in_header: false });
+        let Some(value) = spelled_values(exchange, &self.header_name).next() else {
+            return Some(SentToken { text: parameters.text(PARAMETER)?, is_in_header: false });
         };
-        let value = str::from_utf8(value.as_bytes()).ok()?;
+        let value = str::from_utf8(value).ok()?;
         let mut words = value.split_ascii_whitespace();
         let token = match (words.next(), words.next(), words.next()) {
             (Some(scheme), Some(token), None) if is_bearer(scheme) => token,
@@ -97,14 +129,14 @@ impl AuthorizationServer {
     /// Removes the token from the request for the upstream.
     fn hide_token(&self, exchange: &mut Exchange<'_>, is_in_header: bool) {
         if is_in_header {
-            exchange.request_edits.headers.remove(&self.header_name);
+            remove_all_spellings(exchange, &self.header_name);
             return;
         }
         if !exchange.query().is_empty() {
-            exchange.request_edits.query = Some(form_without(exchange.query(), "access_token"));
+            exchange.request_edits.query = Some(form_without(exchange.query(), PARAMETER));
         }
         if exchange.request.method != Method::GET {
-            remove_field(exchange, "access_token");
+            remove_field(exchange, PARAMETER);
         }
     }
 }

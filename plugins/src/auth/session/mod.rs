@@ -15,7 +15,7 @@ pub(super) mod ticket;
 use std::sync::Arc;
 
 use http::header::SET_COOKIE;
-use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
+use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use serde::Deserialize;
 use serde_json::Value;
 use tidegate_core::entity::declare::fields::PROTOCOLS;
@@ -323,12 +323,7 @@ impl Session {
     fn is_logout(&self, exchange: &Exchange<'_>) -> bool {
         let is_sent = |value: ParameterValue<'_>| value != ParameterValue::Missing;
         let in_query = |name: &str| is_sent(form_value(exchange.query(), name));
-        let in_body = |name: &str| {
-            let content_type = exchange.request.header_map().get(header::CONTENT_TYPE);
-            let body = exchange.body.as_ref().zip(content_type);
-            let fields = body.and_then(|(body, content_type)| BodyFields::parse(content_type.as_bytes(), body));
-            fields.is_some_and(|fields| is_sent(fields.value(name)))
-        };
+        let in_body = |name: &str| BodyFields::of(exchange).is_some_and(|fields| is_sent(fields.value(name)));
         self.logout_methods.contains(&exchange.request.method)
             && (self.logout_query_arg.as_deref().is_some_and(in_query)
                 || self.logout_post_arg.as_deref().is_some_and(in_body))

@@ -17,6 +17,8 @@ use tidegate_core::entity::syntax::bounded_regex::SearchBudget;
 use tidegate_core::entity::syntax::bounded_regex::pcre::PcrePattern;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginResponse, Step};
 
+use crate::decode::request_headers::spelled_values;
+
 /// The definition of `bot-detection`.
 pub static PLUGIN: PluginDefinition =
     PluginDefinition { declaration: &DECLARATION, credentials: None, build: Some(build) };
@@ -62,12 +64,13 @@ fn build(build: BuildContext<'_>) -> BuildResult {
 
 impl Plugin for BotDetection {
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
-        let mut agents = exchange.header_values(&USER_AGENT);
+        let name = USER_AGENT;
+        let mut agents = spelled_values(exchange, &name);
         let Some(agent) = agents.next() else { return Step::Continue };
         if agents.next().is_some() {
             return reject(StatusCode::BAD_REQUEST, "Only one User-Agent header allowed");
         }
-        if self.is_bot(agent.as_bytes()) { reject(StatusCode::FORBIDDEN, "Forbidden") } else { Step::Continue }
+        if self.is_bot(agent) { reject(StatusCode::FORBIDDEN, "Forbidden") } else { Step::Continue }
     }
 }
 
