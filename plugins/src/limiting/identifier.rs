@@ -43,6 +43,15 @@ impl SubjectSelector {
         hash(&compound)
     }
 
+    /// As `LimitBy::forward_only_subject`, for all attributes.
+    pub(crate) fn forward_only_subject(&self, exchange: &mut Exchange<'_>) {
+        for attribute in &self.attributes {
+            if let Attribute::Basic(limit_by) = attribute {
+                limit_by.forward_only_subject(exchange);
+            }
+        }
+    }
+
     /// Returns the kind and the name of the request's subject, as `LimitBy::display_name` does.
     pub(crate) fn display_name(&self, exchange: &Exchange<'_>) -> (&'static str, String) {
         if let [attribute] = &self.attributes[..] {

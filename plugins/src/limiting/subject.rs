@@ -6,8 +6,11 @@ use std::net::IpAddr;
 use http::HeaderName;
 use http::header::{AUTHORIZATION, COOKIE, PROXY_AUTHORIZATION};
 use smallvec::SmallVec;
+use tidegate_core::entity::syntax::path_readings::other_readings;
 use tidegate_core::plugin::Exchange;
 use uuid::Uuid;
+
+use crate::decode::request_headers::{forward_only_first, spelled_values};
 
 /// The bytes that identify a subject. Up to 64 bytes are stored inline; a longer identifier, from a long header value,
 /// is allocated.
@@ -32,6 +35,15 @@ pub(crate) enum LimitBy {
 }
 
 impl LimitBy {
+    /// Keeps other values of the header than the counted one from the upstream. A client could otherwise spend the
+    /// limit of one subject and be served as another.
+    #[inline]
+    pub(crate) fn forward_only_subject(&self, exchange: &mut Exchange<'_>) {
+        if let LimitBy::Header(name) = self {
+            forward_only_first(exchange, name);
+        }
+    }
+
     /// Returns the identifier of the request's subject; if the request lacks the attribute, that of the client's
     /// address. The first byte is the kind of the identifier, so that a client cannot send a header value that equals
     /// another client's address or id.
@@ -43,8 +55,8 @@ impl LimitBy {
             LimitBy::Credential => id(credential()),
             LimitBy::Address => None,
             LimitBy::Service => id(exchange.service_id),
-            LimitBy::Header(name) => exchange.header_bytes(name).next().map(|value| tagged(b't', value)),
-            LimitBy::Path(path) => (path.as_bytes() == exchange.path).then(|| tagged(b't', path.as_bytes())),
+            LimitBy::Header(name) => first_value(exchange, name).map(|value| tagged(b't', value)),
+            LimitBy::Path(path) => is_path(exchange, path).then(|| tagged(b't', path.as_bytes())),
         };
         found.unwrap_or_else(|| match exchange.client_ip.to_canonical() {
             IpAddr::V4(address) => tagged(b'a', &address.octets()),
@@ -70,12 +82,23 @@ impl LimitBy {
             LimitBy::Address => None,
             LimitBy::Service => exchange.service_id.map(|id| ("service", id.to_string())),
             LimitBy::Header(name) => {
-                exchange.header_bytes(name).next().map(|value| ("header", masked_header_value(name, value)))
+                first_value(exchange, name).map(|value| ("header", masked_header_value(name, value)))
             }
-            LimitBy::Path(path) => (path.as_bytes() == exchange.path).then(|| ("path", printable(path))),
+            LimitBy::Path(path) => is_path(exchange, path).then(|| ("path", printable(path))),
         };
         found.unwrap_or_else(|| ("ip", exchange.client_ip.to_canonical().to_string()))
     }
+}
+
+#[inline(never)]
+fn first_value<'e>(exchange: &'e Exchange<'_>, name: &'e HeaderName) -> Option<&'e [u8]> {
+    spelled_values(exchange, name).next()
+}
+
+/// Whether a service may read the path of the request as `path`.
+#[inline(never)]
+fn is_path(exchange: &Exchange<'_>, path: &str) -> bool {
+    exchange.path == path.as_bytes() || other_readings(exchange.path).iter().any(|reading| reading == path.as_bytes())
 }
 
 /// Returns an identifier: the kind `tag`, then `bytes`.

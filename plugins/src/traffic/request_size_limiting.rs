@@ -70,6 +70,10 @@ impl Plugin for RequestSizeLimiting {
             None if self.require_content_length && !headers.contains_key(TRANSFER_ENCODING) => {
                 error(StatusCode::LENGTH_REQUIRED, "A valid Content-Length header is required")
             }
+            // A later plugin, such as `aws-lambda`, may send a body that was already read.
+            None if exchange.body.as_ref().is_some_and(|body| body.len() as u64 > self.bytes_max) => {
+                error(StatusCode::PAYLOAD_TOO_LARGE, BODY_LIMIT_EXCEEDED)
+            }
             None => {
                 exchange.request_edits.body_bytes_max = Some(self.bytes_max);
                 Step::Continue

@@ -158,6 +158,7 @@ impl Plugin for ConcurrencyLimiting {
     }
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
+        self.limit_by.iter().for_each(|limit_by| limit_by.forward_only_subject(exchange));
         match exchange.counters.in_progress().take(self.subject(exchange), self.limit) {
             PlaceOutcome::Taken(place, free) => self.responses.conclude(exchange, Some(place), free),
             PlaceOutcome::Refused => self.responses.conclude(exchange, None, 0),

@@ -127,6 +127,7 @@ impl Plugin for RateLimiting {
     }
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
+        self.limit_by.forward_only_subject(exchange);
         let subject = exchange.counters.subject(self.route, self.service, &self.limit_by.identifier(exchange));
         let verdict = exchange.counters.hit(subject, self.consistency, &self.limits, exchange.now_ms);
         self.apply(exchange, subject, &verdict)
@@ -144,6 +145,7 @@ impl Plugin for StrictLimiting {
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
         let StrictLimiting { instance, family, timeout } = self;
+        instance.limit_by.forward_only_subject(exchange);
         let counters = exchange.counters;
         let subject = counters.subject(instance.route, instance.service, &instance.limit_by.identifier(exchange));
         match strict::decide(exchange, StrictSubject { hash: subject, family: *family }, &instance.limits, *timeout) {

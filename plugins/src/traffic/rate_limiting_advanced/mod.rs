@@ -154,6 +154,7 @@ impl Plugin for AdvancedLimit {
     }
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
+        self.0.identifier.forward_only_subject(exchange);
         let subject = self.0.identifier.subject(exchange);
         self.0.decide(exchange, subject, None)
     }

@@ -1,5 +1,5 @@
 //! The response of the option `echo`: a JSON document that describes the request, with the changes that earlier plugins
-//! made to its headers and query.
+//! made to its headers, query and body.
 
 use std::borrow::Cow;
 
@@ -11,7 +11,7 @@ use tidegate_core::plugin::entry::document::{LoggedArguments, LoggedEntity, Logg
 use tidegate_core::plugin::exchange::details::ExchangeDetails;
 use tidegate_core::plugin::tools::NodeIdentity;
 
-use crate::decode::body::BodyFields;
+use crate::decode::body::{BodyFields, forwarded_body};
 
 /// Returns the document. Absent values have no member.
 pub(super) fn document(exchange: &Exchange<'_>, node: &NodeIdentity, message: Option<&str>) -> Value {
@@ -41,7 +41,7 @@ fn request(exchange: &Exchange<'_>) -> Value {
         "path": text(request.target.path()),
         "uri_captures": captures(details),
     });
-    if let Some(body) = &exchange.body {
+    if let Some(body) = forwarded_body(exchange) {
         document["raw_body"] = text(body).into();
         if let Some(fields) = fields(request, body) {
             document["body"] = fields;

@@ -21,6 +21,7 @@ use tidegate_core::plugin::{
 };
 
 use crate::decode::header_config::{final_status, header_name, header_value};
+use crate::decode::request_headers::spelled_values;
 use crate::fields::flag;
 
 /// The definition of `request-termination`.
@@ -157,7 +158,7 @@ impl TerminationTrigger {
     }
 
     fn is_in(&self, exchange: &Exchange<'_>) -> bool {
-        exchange.header_values(&self.header).next().is_some()
+        spelled_values(exchange, &self.header).next().is_some()
             || form_value(exchange.query(), &self.argument) != ParameterValue::Missing
     }
 }
