@@ -3,7 +3,7 @@
 use percent_encoding::percent_encode;
 use tidegate_core::plugin::values::parameter::{ENCODED_ARGUMENT, arguments};
 
-use crate::transform::request_transformer::changes::EditableMembers;
+use crate::transform::request_transformer::changes::{EditableMembers, is_alias};
 
 /// Decoded names and values, in order. `None`: the argument has no `=`.
 pub(super) struct ArgumentList(Vec<(Vec<u8>, Option<Vec<u8>>)>);
@@ -54,6 +54,10 @@ impl EditableMembers for ArgumentList {
 
     fn remove(&mut self, name: &str) {
         self.0.retain(|(found, _)| *found != name.as_bytes());
+    }
+
+    fn remove_aliases(&mut self, name: &str) -> bool {
+        self.0.extract_if(.., |(found, _)| is_alias(found, name)).count() > 0
     }
 
     fn rename(&mut self, old: &str, new: &str) {

@@ -4,27 +4,29 @@
 //! members are only added, such a body is sent unchanged.
 
 use bytes::Bytes;
-use http::StatusCode;
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
+use http::{Method, StatusCode};
 use serde_json::Value;
+use tidegate_core::plugin::values::parameter::arguments;
 use tidegate_core::plugin::{Exchange, PluginResponse};
 
+use crate::decode::body::{forwarded_body, has_foreign_charset};
 use crate::decode::content_coding::{ContentCoding, DecodingError};
 use crate::decode::json_object::{JsonObject, has_json_suffix, may_have_member};
+use crate::decode::request_headers::{is_hop_by_hop, other_spellings};
 use crate::transform::request_transformer::arguments::ArgumentList;
-use crate::transform::request_transformer::changes::{EditableMembers, MemberChanges};
+use crate::transform::request_transformer::changes::{EditableMembers, MemberChanges, is_alias};
 use crate::transform::request_transformer::multipart::MultipartForm;
 
 /// Maximum length in bytes of a body that is changed, also after it was decompressed.
 pub(super) const BODY_BYTES_MAX: usize = 1 << 20;
 
-/// The beginnings of the names of charsets in which ASCII characters have no other encoding and no other meaning.
-const CHARSETS: [&str; 8] = ["utf-8", "utf8", "us-ascii", "ascii", "iso-8859-", "iso8859", "latin", "windows-125"];
-
 /// The formats whose members can be changed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum BodyFormat {
     Form,
+    /// A body of a `POST` without a type, which Rack reads as a form. Kong does not change it, so no members are added.
+    UntypedForm,
     Json,
     /// A type such as `application/merge-patch+json`. Kong does not change it, so no members are added.
     JsonBased,
@@ -56,7 +58,11 @@ impl BodyRefusal {
             Self::UnknownCharset => {
                 (StatusCode::UNSUPPORTED_MEDIA_TYPE, "The charset of the request body must be UTF-8")
             }
-            Self::AmbiguousHeaders => (StatusCode::BAD_REQUEST, "A request with a body must have one Content-Type"),
+            Self::AmbiguousHeaders => (
+                StatusCode::BAD_REQUEST,
+                "A request with a body must have one Content-Type. Neither it nor Content-Encoding \
+                 may be listed in Connection or spelled with an underscore",
+            ),
         };
         PluginResponse::Error { status, message: message.into(), headers: Vec::new() }
     }
@@ -78,7 +84,7 @@ pub(super) fn change(
     exchange: &mut Exchange<'_>,
 ) -> Result<(), BodyRefusal> {
     let restricts = changes.restricted_names().next().is_some();
-    if restricts && body(exchange).is_none_or(|body| !body.is_empty()) {
+    if restricts && forwarded_body(exchange).is_none_or(|body| !body.is_empty()) {
         check_headers(exchange)?;
     }
     match changed(changes, values, exchange) {
@@ -112,27 +118,39 @@ fn check_headers(exchange: &Exchange<'_>) -> Result<(), BodyRefusal> {
     if types.any(|other| Some(other) != first) {
         return Err(BodyRefusal::AmbiguousHeaders);
     }
-    let content_type = content_type(exchange).to_ascii_lowercase();
-    let stated = content_type.split(';').filter_map(|parameter| parameter.split_once('='));
-    let mut charsets =
-        stated.filter(|(name, _)| name.trim() == "charset").map(|(_, value)| value.trim().trim_matches('"'));
-    let is_known = charsets.all(|charset| CHARSETS.iter().any(|known| charset.starts_with(known)));
-    if is_known || BodyFormat::of(&content_type).is_none() { Ok(()) } else { Err(BodyRefusal::UnknownCharset) }
+    let is_disguised = |name| is_hop_by_hop(exchange, name) || other_spellings(exchange, name).next().is_some();
+    let (names, content_type) = ([CONTENT_TYPE, CONTENT_ENCODING], content_type(exchange));
+    let format = BodyFormat::of(&content_type);
+    // Of a list of types, some parsers take the first and others the last.
+    let has_other_format = content_type.split(',').filter_map(BodyFormat::of).any(|listed| Some(listed) != format);
+    if has_other_format || names.iter().any(is_disguised) {
+        return Err(BodyRefusal::AmbiguousHeaders);
+    }
+    if format.is_some() && has_foreign_charset(content_type.as_bytes()) {
+        Err(BodyRefusal::UnknownCharset)
+    } else {
+        Ok(())
+    }
 }
 
 /// Returns the changed body, which is not compressed; `None` if no change applies. An empty body has no members.
 fn changed(changes: &MemberChanges, values: &[Vec<u8>], exchange: &Exchange<'_>) -> Result<Option<Bytes>, BodyRefusal> {
     let content_type = content_type(exchange);
-    let Some(format) = BodyFormat::of(&content_type) else { return Ok(None) };
+    let stated = BodyFormat::of(&content_type);
+    let is_untyped = content_type.is_empty() && changes.restricted_names().next().is_some();
+    if stated.is_none() && !is_untyped {
+        return Ok(None);
+    }
     let body = decoded_body(exchange)?;
+    let Some(format) = stated.or_else(|| BodyFormat::guess(&body, exchange.method())) else { return Ok(None) };
     let apply = |members: &mut dyn EditableMembers| match format {
-        BodyFormat::JsonBased => changes.restrict(values, members),
+        BodyFormat::JsonBased | BodyFormat::UntypedForm => changes.restrict(values, members),
         BodyFormat::Form | BodyFormat::Json | BodyFormat::Multipart => changes.apply(values, members),
     };
     match format {
-        BodyFormat::Form => {
+        BodyFormat::Form | BodyFormat::UntypedForm => {
             let mut form = ArgumentList::parse(&body);
-            Ok(apply(&mut form).then(|| form.encode().into()))
+            Ok((apply(&mut form) || has_name_after_semicolon(&body, changes)).then(|| form.encode().into()))
         }
         BodyFormat::Multipart => match MultipartForm::parse(&content_type, &body) {
             Some(mut form) => Ok(apply(&mut form).then(|| form.encode().into())),
@@ -154,13 +172,14 @@ fn content_type(exchange: &Exchange<'_>) -> String {
     first.map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned()).unwrap_or_default()
 }
 
-/// Returns the body with the edits of earlier plugins; `None` if it is too long.
-fn body<'e>(exchange: &'e Exchange<'_>) -> Option<&'e Bytes> {
-    exchange.request_edits.body.as_ref().or(exchange.body.as_ref())
+/// Whether a parser that also splits a form at `;` finds a restricted name. Encoding the form anew escapes the `;`.
+fn has_name_after_semicolon(form: &[u8], changes: &MemberChanges) -> bool {
+    let mut found = form.split(|byte| *byte == b';').skip(1).filter_map(|rest| arguments(rest).next());
+    found.any(|(found, _)| changes.restricted_names().any(|name| *found == *name.as_bytes() || is_alias(&found, name)))
 }
 
 fn decoded_body(exchange: &Exchange<'_>) -> Result<Bytes, BodyRefusal> {
-    let body = body(exchange).ok_or(BodyRefusal::TooLong)?;
+    let body = forwarded_body(exchange).ok_or(BodyRefusal::TooLong)?;
     if body.is_empty() {
         return Ok(Bytes::new());
     }
@@ -178,11 +197,22 @@ impl BodyFormat {
         let formats = [
             ("application/json", Self::Json),
             ("text/json", Self::JsonBased),
+            ("/x-json", Self::JsonBased),
             ("multipart/form-data", Self::Multipart),
             ("application/x-www-form-urlencoded", Self::Form),
         ];
         let named = formats.into_iter().filter_map(|(name, format)| Some((lower.find(name)?, format)));
         named.min_by_key(|(position, _)| *position).map(|(_, format)| format)
+    }
+
+    /// Returns the format in which services read a body without a `Content-Type`.
+    fn guess(body: &[u8], method: &Method) -> Option<Self> {
+        // Byte order marks and the zeros of UTF-16 may precede an object.
+        match body.iter().find(|byte| byte.is_ascii_graphic()) {
+            Some(b'{') => Some(Self::JsonBased),
+            Some(_) if method == Method::POST => Some(Self::UntypedForm),
+            Some(_) | None => None,
+        }
     }
 }
 

@@ -15,12 +15,24 @@ pub(super) trait EditableMembers {
         !self.has(name)
     }
     fn remove(&mut self, name: &str);
+    /// Removes the members for which `is_alias` holds. Returns whether there was one.
+    fn remove_aliases(&mut self, _name: &str) -> bool {
+        false
+    }
     /// Renames a member. An existing member with the new name is replaced.
     fn rename(&mut self, old: &str, new: &str);
     /// Replaces the member, or adds it.
     fn set(&mut self, name: &str, value: &[u8]);
     /// Adds a further value to the member.
     fn append(&mut self, name: &str, value: &[u8]);
+}
+
+/// Whether the parsers of forms in PHP, Rails or Express take another name for `name`: `a[]`, `a[b]` and `[a]` all set
+/// the field `a`.
+pub(super) fn is_alias(found: &[u8], name: &str) -> bool {
+    let start = found.iter().position(|byte| !b" ['".contains(byte)).unwrap_or(0);
+    let rest = found[start..].strip_prefix(name.as_bytes()).filter(|_| found != name.as_bytes());
+    matches!(rest, Some([] | [b'[' | b']' | b'\'' | 0, ..]))
 }
 
 /// The changes of one instance, in the order in which they are made.
@@ -97,6 +109,9 @@ impl MemberChanges {
     pub(super) fn apply(&self, values: &[Vec<u8>], members: &mut dyn EditableMembers) -> bool {
         let mut is_changed = false;
         for (MemberChange { change_type, name }, value) in self.changes.iter().zip(values) {
+            if matches!(change_type, ChangeType::Remove | ChangeType::Replace) {
+                is_changed |= members.remove_aliases(name);
+            }
             let applies = match change_type {
                 ChangeType::Remove | ChangeType::Rename | ChangeType::Replace => members.has(name),
                 ChangeType::Add => members.is_vacant(name),

@@ -6,6 +6,7 @@ use http::header::{HOST, HeaderName, HeaderValue};
 use tidegate_core::plugin::Exchange;
 
 use crate::decode::header_config::changeable_header;
+use crate::decode::request_headers::{is_hop_by_hop, other_spellings, spelled_values};
 use crate::fields::split_pair;
 use crate::lua::call::LuaCall;
 use crate::transform::request_transformer::changes::ChangeType;
@@ -68,7 +69,7 @@ impl HeaderChanges {
     /// Makes the changes. `values`: the result of the function `values`.
     pub(super) fn apply(&self, values: &[HeaderValue], exchange: &mut Exchange<'_>) {
         for name in &self.remove {
-            if has(exchange, name) {
+            if has_any_spelling(exchange, name) {
                 exchange.request_edits.headers.remove(name);
             }
         }
@@ -80,8 +81,13 @@ impl HeaderChanges {
             match change_type {
                 ChangeType::Replace if *name == HOST => edits.host = Some(value.clone()),
                 ChangeType::Append => edits.headers.append(name, value.clone()),
-                ChangeType::Replace | ChangeType::Add => {
-                    if has(exchange, name) == (*change_type == ChangeType::Replace) {
+                ChangeType::Replace => {
+                    if has_any_spelling(exchange, name) {
+                        exchange.request_edits.headers.set(name, value.clone());
+                    }
+                }
+                ChangeType::Add => {
+                    if !is_forwarded(exchange, name) {
                         exchange.request_edits.headers.set(name, value.clone());
                     }
                 }
@@ -92,12 +98,21 @@ impl HeaderChanges {
     }
 }
 
-fn has(exchange: &Exchange<'_>, name: &HeaderName) -> bool {
-    exchange.header_values(name).next().is_some()
+fn has_any_spelling(exchange: &Exchange<'_>, name: &HeaderName) -> bool {
+    spelled_values(exchange, name).next().is_some()
+}
+
+/// Whether the upstream would get a header with exactly this name.
+fn is_forwarded(exchange: &Exchange<'_>, name: &HeaderName) -> bool {
+    let is_set = || exchange.request_edits.headers.lines().any(|(other, _)| other == name);
+    exchange.header_values(name).next().is_some() && (!is_hop_by_hop(exchange, name) || is_set())
 }
 
 fn rename(exchange: &mut Exchange<'_>, old: &HeaderName, new: &HeaderName) {
-    let values: Vec<HeaderValue> = exchange.header_values(old).cloned().collect();
+    let mut values: Vec<HeaderValue> = exchange.header_values(old).cloned().collect();
+    if values.is_empty() {
+        values.extend(other_spellings(exchange, old).filter_map(|line| HeaderValue::from_bytes(line.value).ok()));
+    }
     if values.is_empty() {
         return;
     }

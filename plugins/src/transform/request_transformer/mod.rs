@@ -17,7 +17,7 @@ mod template;
 
 use std::sync::Arc;
 
-use http::Method;
+use http::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::Value;
 use tidegate_core::entity::declare::fields::PROTOCOLS;
@@ -25,7 +25,9 @@ use tidegate_core::entity::declare::format;
 use tidegate_core::entity::declare::{Check, DescribedCheck, Field, Literal, RecordSchema};
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::plugin::tools::NodeIdentity;
-use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
+use tidegate_core::plugin::{
+    BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginResponse, Step,
+};
 use uuid::Uuid;
 
 use crate::fields::{IS_PAIR, RENAMED_HEADER, TEXT, check_header_name, list, split_pair};
@@ -171,7 +173,15 @@ impl RequestTransformer {
         let path = self.path.as_ref().map(|path| path.render(&mut call)).transpose()?;
         let (headers, body) = (self.headers.values(&mut call)?, self.body.values(&mut call)?);
         let query = self.query.values(&mut call)?;
-        if let Some(path) = path {
+        if let Some((template, path)) = self.path.as_ref().zip(path) {
+            if template.adds_parent_segment(&path) {
+                let message = "A value that becomes part of the path must not contain the segment '..'".into();
+                return Ok(Step::Respond(PluginResponse::Error {
+                    status: StatusCode::BAD_REQUEST,
+                    message,
+                    headers: Vec::new(),
+                }));
+            }
             exchange.request_edits.set_path(&path)?;
         }
         if let Some(method) = &self.method {

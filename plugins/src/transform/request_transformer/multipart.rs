@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::decode::body::split_multipart;
-use crate::transform::request_transformer::changes::EditableMembers;
+use crate::transform::request_transformer::changes::{EditableMembers, is_alias};
 
 /// The parts of a multipart body. Unchanged parts are kept byte for byte.
 pub(super) struct MultipartForm {
@@ -49,6 +49,10 @@ impl EditableMembers for MultipartForm {
 
     fn remove(&mut self, name: &str) {
         self.parts.retain(|part| part.name != name.as_bytes());
+    }
+
+    fn remove_aliases(&mut self, name: &str) -> bool {
+        self.parts.extract_if(.., |part| is_alias(&part.name, name)).count() > 0
     }
 
     /// As in Kong, the renamed field keeps its value only, not the other headers of its part.

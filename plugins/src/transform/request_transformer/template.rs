@@ -6,6 +6,8 @@
 
 use std::borrow::Cow;
 
+use percent_encoding::percent_decode;
+
 use crate::lua;
 use crate::lua::call::LuaCall;
 use crate::lua::chunk::LuaChunk;
@@ -54,6 +56,11 @@ impl Template {
     /// Returns the text of a template without expressions.
     pub(super) fn fixed_text(&self) -> Option<&str> {
         self.texts.first().filter(|_| self.expressions.is_empty()).map(|text| &**text)
+    }
+
+    /// Whether the values of the expressions have put a segment `..` into a path that this template has rendered.
+    pub(super) fn adds_parent_segment(&self, path: &[u8]) -> bool {
+        !self.expressions.is_empty() && parent_segments(path) > parent_segments(self.texts.join("x").as_bytes())
     }
 
     /// Whether an expression needs Lua.
@@ -107,6 +114,15 @@ impl<T: Clone> TemplateValues<T> {
             }
         }
     }
+}
+
+/// Returns the number of segments of a path that a service may read as `..`.
+fn parent_segments(path: &[u8]) -> usize {
+    let decoded = Cow::from(percent_decode(path));
+    decoded
+        .split(|byte| b"/\\".contains(byte))
+        .filter(|segment| matches!(segment, [b'.', b'.'] | [b'.', b'.', b';', ..]))
+        .count()
 }
 
 /// Returns the first syntax error in the expressions of a template, in LuaJIT's words.

@@ -240,6 +240,56 @@ fn the_path_is_replaced_and_encoded() {
     check("$(uri_captures.id)", Err("fail"));
 }
 
+#[test]
+fn the_client_cannot_choose_another_reading_of_the_body() {
+    let remove = json!({"remove": {"body": ["admin"]}});
+    let check = |headers: &[(&'static str, &str)], body: &[u8], expected: Result<&[u8], &str>| {
+        let found = forwarded(&remove, headers, Some(body));
+        assert_eq!(found.as_deref().map_err(String::as_str), expected, "{headers:?} {}", body.escape_ascii());
+    };
+    let (admin, text) = (&br#"{"admin":true}"#[..], ("content-type", "text/plain"));
+    check(&[], admin, Ok(b"{}"));
+    check(&[], b"\x89PNG", Ok(b"\x89PNG"));
+    check(&[("content-type", "text/x-json")], admin, Ok(b"{}"));
+    check(&[FORM], b"a=1;admin=1", Ok(b"a=1%3Badmin%3D1"));
+    check(&[FORM], b"a=1;b=2", Ok(b"a=1;b=2"));
+    check(&[FORM], b"admin[]=1&admin%5Bx%5D=1&[admin]=1&+admin=1&admins=1", Ok(b"admins=1"));
+    check(&[text, ("connection", "content-type")], admin, Err("400"));
+    check(&[text, ("content_type", "application/json")], admin, Err("400"));
+    check(&[FORM, ("content_encoding", "gzip")], &gzip(b"admin=1"), Err("400"));
+    check(&[("content-type", "application/x-www-form-urlencoded, application/json")], admin, Err("400"));
+
+    let multipart = [("content-type", "multipart/form-data; boundary=b")];
+    let part = |rest: &[u8]| [b"--b\r\nContent-Disposition: form-data", rest, b"\r\n\r\n1\r\n--b--\r\n"].concat();
+    for rest in [&b";\r\n name=admin"[..], b"; name = \"admin\"", b"; name='admin'", b"; name=admin; filename=\"\xe9\""]
+    {
+        check(&multipart, &part(rest), Ok(b"--b--\r\n"));
+    }
+    for rest in [
+        &b"; name=a\r\n ; name=admin"[..],
+        b"; name=a; x; name=admin",
+        b"; name=a\n\n; name=admin",
+        b"; name=a\r\nX: \xff\r\nContent-Disposition: form-data; name=admin",
+        b"; name=a\r\n\r\n1\n--b--\r\n--b\r\nContent-Disposition: form-data; name=admin",
+    ] {
+        check(&multipart, &part(rest), Err("400"));
+    }
+    check(&[("content-type", "multipart/form-data; boundary=b; boundary=c")], &part(b"; name=a"), Err("400"));
+}
+
+#[test]
+fn a_value_of_the_client_cannot_lead_the_path_upwards() {
+    let check = |template: &str, id: &str, expected: &str| {
+        let result = transform(json!({"replace": {"uri": template}}), &mut ExchangeFixture::get(&format!("/?id={id}")));
+        assert!(result.starts_with(expected), "{template} {id}: {result}");
+    };
+    for id in ["..", "../adm", "a/%252e%252e%252Fadm", "..%5Cadm", "..;/adm"] {
+        check("/items/$(query_params.id)", id, "400");
+    }
+    check("/items/$(query_params.id)", "a..b/c", "continue");
+    check("/a/../$(query_params.id)", "b", "continue");
+}
+
 proptest::proptest! {
     #[test]
     fn fields_have_the_same_value_with_and_without_lua(

@@ -34,14 +34,29 @@ impl HeaderOperations {
         })
     }
 
+    /// Whether headers are removed, renamed or replaced.
+    pub(super) fn restricts(&self) -> bool {
+        !(self.remove.is_empty() && self.rename.is_empty() && self.replace.is_empty())
+    }
+
     /// Performs all operations. As in Kong, an operation that depends on whether a header exists looks at the headers
     /// as they were before the first operation.
     pub(super) fn apply(&self, headers: &mut HeaderMap) {
+        let added: SmallVec<[_; 4]> = self.add.iter().filter(|(name, _)| !headers.contains_key(name)).collect();
+        self.restrict(headers);
+        for (name, value) in added {
+            headers.insert(name, value.clone());
+        }
+        for (name, value) in &self.append {
+            headers.append(name, value.clone());
+        }
+    }
+
+    /// Performs the operations `remove`, `rename` and `replace`.
+    pub(super) fn restrict(&self, headers: &mut HeaderMap) {
         let renamed = self.rename.iter().map(|(old, new)| (old, new, headers.get_all(old).iter().cloned().collect()));
         let renamed: SmallVec<[(_, _, SmallVec<[HeaderValue; 1]>); 2]> = renamed.collect();
-        let replaced = self.replace.iter().filter(|(name, _)| headers.contains_key(name));
-        let added = self.add.iter().filter(|(name, _)| !headers.contains_key(name));
-        let set: SmallVec<[_; 4]> = replaced.chain(added).collect();
+        let replaced: SmallVec<[_; 4]> = self.replace.iter().filter(|(name, _)| headers.contains_key(name)).collect();
         for name in &self.remove {
             headers.remove(name);
         }
@@ -50,11 +65,8 @@ impl HeaderOperations {
             headers.remove(new);
             values.into_iter().for_each(|value| _ = headers.append(new, value));
         }
-        for (name, value) in set {
+        for (name, value) in replaced {
             headers.insert(name, value.clone());
-        }
-        for (name, value) in &self.append {
-            headers.append(name, value.clone());
         }
     }
 }

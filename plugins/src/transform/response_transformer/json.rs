@@ -69,6 +69,7 @@ impl JsonOperations {
                 self.apply(&mut object, plan.adds);
                 out.append(&mut object.encode());
             }
+            None if plan.is_foreign && !matches!(body.trim_ascii_start(), [] | [b'[', ..]) => return Err(MALFORMED),
             None if may_have_member(body, self.restricted_names()) => return Err(MALFORMED),
             None => out.extend_from_slice(body),
         }
@@ -132,6 +133,8 @@ pub(super) struct JsonPlan {
     pub(super) coding: ContentCoding,
     /// Whether `add` and `append` apply.
     pub(super) adds: bool,
+    /// Whether the body may have a charset in which names cannot be found. Some services take it from `Accept`.
+    pub(super) is_foreign: bool,
 }
 
 /// Buffers a body and changes it at its end.

@@ -1,7 +1,7 @@
 //! The plugin `response-transformer`: edits the headers and the JSON body of responses.
 //!
 //! It also edits responses that the gateway or other plugins generate. The operations run in the order remove, rename,
-//! replace, add, append.
+//! replace, add, append. The first three also apply to trailers.
 //!
 //! Departures from Kong: if members are removed, renamed or replaced, a body that may have them is never sent
 //! unchanged. It is decompressed if necessary. If its head shows that it cannot be edited, the client gets status 502;
@@ -12,6 +12,7 @@
 mod config;
 mod headers;
 mod json;
+mod trailers;
 mod treatment;
 
 use std::sync::Arc;
@@ -29,6 +30,7 @@ use crate::fields::{PAIR, RENAMED_HEADER, TEXT, list};
 use crate::transform::response_transformer::config::Config;
 use crate::transform::response_transformer::headers::HeaderOperations;
 use crate::transform::response_transformer::json::{JsonFilter, JsonOperations};
+use crate::transform::response_transformer::trailers::{TrailerFilter, may_get_trailers};
 use crate::transform::response_transformer::treatment::{BodyTreatment, RefusalBody, accept_known_codings, refuse};
 
 /// The definition of `response-transformer`.
@@ -59,7 +61,7 @@ static VALUES: RecordSchema = RecordSchema::of(&[
 
 /// An instance of the plugin.
 struct ResponseTransformer {
-    headers: HeaderOperations,
+    headers: Arc<HeaderOperations>,
     /// `None`: the config has no JSON operations.
     json: Option<Arc<JsonOperations>>,
 }
@@ -68,14 +70,18 @@ fn build(build: BuildContext<'_>) -> BuildResult {
     let config = Config::deserialize(build.config).map_err(|error| error.to_string())?;
     let json = JsonOperations::new(&config);
     Ok(Box::new(ResponseTransformer {
-        headers: HeaderOperations::new(&config)?,
+        headers: Arc::new(HeaderOperations::new(&config)?),
         json: (!json.is_empty()).then(|| Arc::new(json)),
     }))
 }
 
 impl Plugin for ResponseTransformer {
     fn phases(&self) -> Phases {
-        Phases { header_filter: true, body_filter: self.json.is_some(), ..Phases::default() }
+        Phases {
+            header_filter: true,
+            body_filter: self.json.is_some() || self.headers.restricts(),
+            ..Phases::default()
+        }
     }
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
@@ -101,6 +107,16 @@ impl Plugin for ResponseTransformer {
     }
 
     fn body_filter(&self, exchange: &mut Exchange<'_>, head: &ResponseHead) -> Option<Box<dyn BodyFilter>> {
+        let body = self.json_filter(exchange, head);
+        if self.headers.restricts() && !is_bodiless(head.status) && may_get_trailers(exchange) {
+            return Some(Box::new(TrailerFilter { headers: Arc::clone(&self.headers), body }));
+        }
+        body
+    }
+}
+
+impl ResponseTransformer {
+    fn json_filter(&self, exchange: &mut Exchange<'_>, head: &ResponseHead) -> Option<Box<dyn BodyFilter>> {
         let operations = self.json.as_ref()?;
         // A later plugin may have declared the body to be JSON.
         let late = || BodyTreatment::of(head, false);

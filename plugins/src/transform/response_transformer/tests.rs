@@ -171,6 +171,21 @@ fn other_bodies_stay_unchanged() {
     assert_eq!(filtered(json!({}), "application/json", b"{}"), None);
 }
 
+#[test]
+fn the_client_cannot_choose_a_form_of_json_that_passes_unchanged() {
+    let (config, admin) = (|| json!({"remove": {"json": ["admin"]}}), br#"{"admin":true}"#);
+    for content_type in ["text/json", "application/x-json", "application/json; charset=shift_jis"] {
+        assert_eq!(filtered(config(), content_type, admin).as_deref(), Some("{}"));
+    }
+    let in_ebcdic = b"\xc0\x7f\x81\x84\x94\x89\x95\x7f\x7a\xf1\xd0";
+    let found = respond(config(), &mut head(&[("content-type", "application/json;charset=IBM037")]), in_ebcdic);
+    assert!(matches!(found, Some(Err(_))), "{found:?}");
+    let mut untyped_range = head(&[]);
+    untyped_range.status = http::StatusCode::PARTIAL_CONTENT;
+    respond(config(), &mut untyped_range, admin);
+    assert_eq!(untyped_range.status, 502);
+}
+
 proptest::proptest! {
     #[test]
     fn arbitrary_configs_and_bodies_do_not_panic(

@@ -5,6 +5,7 @@ use http::header::{ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_RAN
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::{BodyFilter, Exchange};
 
+use crate::decode::body::has_foreign_charset;
 use crate::decode::content_coding::ContentCoding;
 use crate::decode::json_object::has_json_suffix;
 use crate::transform::response_transformer::json::JsonPlan;
@@ -29,17 +30,22 @@ impl BodyTreatment {
         let coding = ContentCoding::of(head.headers.get_all(CONTENT_ENCODING).iter());
         if !restricts {
             let coding = coding.filter(|coding| is_json && *coding == ContentCoding::Identity)?;
-            return Some(Self::Edit(JsonPlan { coding, adds: true }));
+            return Some(Self::Edit(JsonPlan { coding, adds: true, is_foreign: false }));
         }
         // Kong does not change types such as `application/problem+json`, so no members are added to them.
         let has_members = is_json || has_type(has_json_suffix);
+        // The answer to `If-Range` may leave out the type (RFC 9110 §15.3.7).
         if head.status == StatusCode::PARTIAL_CONTENT
-            && (has_members || has_type(|name| name.eq_ignore_ascii_case(b"multipart/byteranges")))
+            && (has_members
+                || !head.headers.contains_key(CONTENT_TYPE)
+                || has_type(|name| name.eq_ignore_ascii_case(b"multipart/byteranges")))
         {
             return Some(Self::Refuse("it is a range of a body"));
         }
         let unknown = Self::Refuse("its Content-Encoding is neither gzip nor deflate");
-        has_members.then(|| coding.map_or(unknown, |coding| Self::Edit(JsonPlan { coding, adds: is_json })))
+        let is_foreign = || head.headers.get_all(CONTENT_TYPE).iter().any(|line| has_foreign_charset(line.as_bytes()));
+        let edit = |coding| Self::Edit(JsonPlan { coding, adds: is_json, is_foreign: is_foreign() });
+        has_members.then(|| coding.map_or(unknown, edit))
     }
 }
 
