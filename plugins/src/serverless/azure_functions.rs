@@ -18,7 +18,8 @@ use tidegate_core::plugin::{
 };
 use tokio::time::Instant;
 
-use crate::decode::header_config::remove_connection_headers;
+use crate::decode::body::forwarded_body;
+use crate::decode::header_config::{is_changeable, remove_connection_headers};
 use crate::delivery::log_plugin::{keepalive_ms, timeout_ms};
 use crate::fields::flag;
 
@@ -108,7 +109,7 @@ impl Plugin for AzureFunction {
     }
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
-        let Some(body) = exchange.body.clone().filter(|body| body.len() <= BODY_BYTES_MAX) else {
+        let Some(body) = forwarded_body(exchange).cloned().filter(|body| body.len() <= BODY_BYTES_MAX) else {
             let (status, headers) = (StatusCode::PAYLOAD_TOO_LARGE, Vec::new());
             return Step::Respond(PluginResponse::Error { status, message: "".into(), headers });
         };
@@ -141,8 +142,12 @@ impl Plugin for AzureFunction {
 impl AzureFunction {
     /// Returns the headers of the client that the function receives, and those that identify the gateway.
     fn headers(&self, exchange: &Exchange<'_>) -> HeaderMap {
-        let mut headers = exchange.headers();
+        // `Connection` applies to the client's headers only, so the edits of plugins come afterwards.
+        let mut headers = exchange.request.header_map().clone();
         remove_connection_headers(&mut headers);
+        let edits = &exchange.request_edits.headers;
+        edits.apply(&mut headers);
+        edits.lines().filter(|(name, _)| !is_changeable(name)).for_each(|(name, _)| drop(headers.remove(name)));
         [&HOST, &EXPECT, &KEY, &CLIENT_ID].into_iter().for_each(|name| drop(headers.remove(name)));
         let identity = self.identity.iter().filter_map(|(name, value)| Some(((*name).clone(), value.clone()?)));
         headers.extend(identity);
@@ -210,6 +215,19 @@ mod tests {
         assert_eq!((status, headers.len(), &body[..]), (StatusCode::NOT_FOUND, 1, &b"none"[..]));
         let (_, response) = self::call(config, fixture(), Err(OutboundError::Busy)).await;
         assert_eq!(describe(&Step::Respond(response)), "500 as it stands");
+    }
+
+    #[tokio::test]
+    async fn the_client_cannot_undo_the_edits_of_plugins() {
+        let fixture = ExchangeFixture::get("/").with_body("text/plain", "sent").with_header("x-a", "1");
+        let mut fixture =
+            fixture.with_header("connection", "x-a, x-consumer-id").with_header("x_consumer_id", "forged");
+        fixture.request_edits.headers.set(&HeaderName::from_static("x-consumer-id"), HeaderValue::from_static("ann"));
+        fixture.request_edits.body = Some("edited".into());
+        let (call, _) = call(json!({"appname": "app", "functionname": "f"}), fixture, Ok(reply(200, ""))).await;
+        let headers =
+            ["x-consumer-id", "x_consumer_id", "x-a"].map(|name| call.headers.get(name).map(HeaderValue::as_bytes));
+        assert_eq!((headers, &call.body[..]), ([Some(&b"ann"[..]), None, None], &b"edited"[..]));
     }
 
     #[tokio::test]

@@ -68,7 +68,7 @@ fn forwarded_parts(exchange: &Exchange<'_>, body: Option<&Bytes>, options: Paylo
         add("request_headers", json!(LoggedHeaders { headers: &exchange.headers(), redacted: &[] }));
     }
     if options.forward_request_uri {
-        add("request_uri", text(exchange.request.target.path_and_query()));
+        add("request_uri", request_uri(exchange));
         add("request_uri_args", json!(LoggedArguments(exchange.query())));
     }
     if options.forward_request_body {
@@ -89,6 +89,16 @@ fn forwarded_parts(exchange: &Exchange<'_>, body: Option<&Bytes>, options: Paylo
         }
     }
     Value::Object(parts).to_string()
+}
+
+/// Returns the path as sent and the query with the edits of plugins, which may have removed a credential.
+fn request_uri(exchange: &Exchange<'_>) -> Value {
+    let target = &exchange.request.target;
+    match exchange.request_edits.query.as_deref() {
+        None => text(target.path_and_query()),
+        Some("") => text(target.path()),
+        Some(query) => text(&[target.path(), b"?", query.as_bytes()].concat()),
+    }
 }
 
 /// Returns the arguments of the query and the body. If both have an argument, that of the body takes precedence.

@@ -270,6 +270,19 @@ async fn numbers_keep_their_text_in_both_directions() {
     assert!(forwarded.ends_with(&format!(r#"","request_body_args":{body}}}"#)), "{forwarded}");
 }
 
+#[tokio::test]
+async fn the_function_gets_the_body_and_the_query_as_plugins_have_edited_them() {
+    let parts = json!({"forward_request_uri": true, "forward_request_body": true});
+    for more in [json!({}), parts, json!({"awsgateway_compatible": true, "base64_encode_body": false})] {
+        let mut fixture =
+            ExchangeFixture::get("/?apikey=removed&a=1").with_body("application/json", r#"{"b":"removed"}"#);
+        (fixture.request_edits.query, fixture.request_edits.body) =
+            (Some("a=1".into()), Some(r#"{"b":"edited"}"#.into()));
+        let payload = payload_of(more, fixture).await.to_string();
+        assert!(payload.contains("edited") && !payload.contains("removed"), "{payload}");
+    }
+}
+
 proptest::proptest! {
     #[test]
     fn any_request_and_any_result_have_a_response(
