@@ -7,6 +7,7 @@ use ipnet::IpNet;
 use serde::Deserialize;
 use smallvec::SmallVec;
 use tidegate_core::counter::AnyLimit;
+use tidegate_core::entity::syntax::path_readings::other_readings;
 use tidegate_core::http1::header_name::StaticHeaderName;
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::directory::groups::{ClaimedGroups, GroupList};
@@ -210,7 +211,11 @@ impl Condition {
                 let is_listed = networks.is_empty() || networks.iter().any(|network| network.contains(&address));
                 return is_listed.then(|| address.to_string().into());
             }
-            Property::Path => exchange.path,
+            // The plainest reading first, so that all spellings of a path share its counters.
+            Property::Path => {
+                let readings = other_readings(exchange.path).into_iter().rev();
+                return readings.chain([exchange.path.to_vec()]).find(|path| is_listed(path));
+            }
             Property::Model => {
                 let mut names = [names.model].into_iter().chain(names.aliased).map(ModelName::new);
                 if self.values.is_empty() {

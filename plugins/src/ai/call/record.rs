@@ -69,6 +69,8 @@ struct CallState {
     /// Whether the model has stopped, and whether counts have followed.
     has_finished: bool,
     is_usage_final: bool,
+    /// Whether reasoning has begun, of which a stream may show only a summary.
+    has_reasoned: bool,
     /// Number of pieces of the answer, and the estimate of their size in quarters of a token.
     pieces: u64,
     quarters: u64,
@@ -130,6 +132,7 @@ impl CallRecord {
             AnswerEvent::Text(text) | AnswerEvent::Refusal(text) if self.facts.is_stream => {
                 self.keep(state, text.as_bytes())
             }
+            AnswerEvent::Reasoning(_) => state.has_reasoned = true,
             AnswerEvent::Finish(_) | AnswerEvent::Failure(_) => state.has_finished = true,
             AnswerEvent::Usage(usage) => {
                 state.usage.update(usage);
@@ -221,7 +224,7 @@ impl CallRecord {
         let visibility = if *has_unseen_work { Visibility::Hidden } else { target.visibility.of(name) };
         match end {
             // A provider may complete a whole answer although the connection is closed.
-            CallEnd::Abandoned => !is_stream || visibility != Visibility::Shown,
+            CallEnd::Abandoned => !is_stream || state.has_reasoned || visibility != Visibility::Shown,
             CallEnd::Complete => state.pieces == 0 || visibility == Visibility::Hidden,
             CallEnd::BrokenOff | CallEnd::NotServed => false,
         }

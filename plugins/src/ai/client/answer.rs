@@ -167,6 +167,9 @@ impl Translation {
         out: &mut Vec<u8>,
     ) -> Result<(), ModelError> {
         self.failure.take().map_or(Ok(()), |reason| Err(ModelError::new(reason)))?;
+        if !self.is_started && self.finish.is_none() {
+            return Err(ModelError::new("the response of the provider contains no answer"));
+        }
         let (calls, is_cut) =
             (std::mem::take(&mut self.calls), matches!(self.finish, Some(Finish::Length | Finish::Filtered)));
         let mut without_arguments = Vec::new();

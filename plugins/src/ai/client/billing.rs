@@ -9,7 +9,7 @@ const REASONING: [&str; 6] =
     ["reasoning", "reasoning_effort", "thinking", "think", "thinkingConfig", "enable_thinking"];
 const OFF: [&[u8]; 3] = [b"false", b"\"none\"", b"\"disabled\""];
 /// The members with which a provider reads or generates more than the request and the stream show.
-const UNSEEN: [&str; 14] = [
+const UNSEEN: [&str; 15] = [
     "context_management",
     "compaction",
     "fallbacks",
@@ -23,6 +23,7 @@ const UNSEEN: [&str; 14] = [
     "prediction",
     "best_of",
     "audio",
+    "extra_body",
     "additionalModelRequestFields",
 ];
 /// The members with which a provider responds before the work is done.

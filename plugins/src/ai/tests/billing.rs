@@ -108,6 +108,8 @@ fn leaving_before_the_usage_is_cheap_only_if_the_model_shows_all_its_output() {
         let tokens = output(&*plugin, json!({"model": "plain", name: value}), &[PIECE]);
         assert_eq!(tokens < 1_000, is_shown, "{value}: {tokens}");
     }
+    let summary = "data: {\"choices\":[{\"delta\":{\"reasoning\":\"Hm\"}}]}\n\n";
+    assert_eq!(output(&*plugin, json!({"model": "plain"}), &[summary, PIECE]), 4_096);
     let whole = json!({"model": "plain", "messages": [{}]});
     assert_eq!(counted(&mut admitted(&*plugin, &whole)).1, 4_096);
     let mut failed = admitted(&*plugin, &whole);

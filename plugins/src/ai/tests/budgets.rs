@@ -44,6 +44,15 @@ fn a_policy_for_a_model_applies_under_its_name_and_under_its_alias() {
 }
 
 #[test]
+fn a_policy_for_a_path_applies_to_each_reading_of_a_path() {
+    let policy = json!({"match": [{"type": "path", "values": ["/a/b"]}], "limits": [{"limit": 0, "window_size": 60}]});
+    for (path, expected) in [("/a/b", "429"), ("/a%2Fb", "429"), ("/a;x/b", "429"), ("/a/c", "continue")] {
+        let result = call(policy.clone(), &*proxy(json!({})), path, CHAT);
+        assert!(result.starts_with(expected), "{path}: {result}");
+    }
+}
+
+#[test]
 fn only_the_path_that_the_provider_gets_makes_a_call_free() {
     let policy = json!({"limits": [{"limit": 0, "window_size": 60}]});
     for (url, expected) in [("http://127.0.0.1:9", "continue"), ("http://127.0.0.1:9/v1/chat/completions", "429")] {

@@ -81,6 +81,7 @@ fn a_missing_reason_and_a_refusal_are_no_normal_end() {
     for (choice, expected) in [
         (json!({"delta": {"content": "The sum is 1"}}), &[][..]),
         (json!({"delta": {"content": "The sum is 1"}, "finish_reason": 7}), &["error"]),
+        (json!({"delta": {}}), &["error"]),
         (json!({"delta": {"refusal": "No"}, "finish_reason": "stop"}), &["refusal"]),
         (json!({"delta": {"tool_calls": [{"id": "t", "function": {"name": "delete_rows"}}]}}), &["error"]),
     ] {
