@@ -1,5 +1,6 @@
 """Calls every provider through a gateway with the libraries of OpenAI and Anthropic. Arguments: ADMIN_URL PROXY_URL"""
 
+import asyncio
 import json
 import sys
 import time
@@ -20,12 +21,23 @@ OPENAI = openai.OpenAI(base_url=PROXY, api_key=CLIENT_KEY, max_retries=0, timeou
 ANTHROPIC = anthropic.Anthropic(base_url=PROXY, api_key=CLIENT_KEY, max_retries=0, timeout=30)
 CALLS: list[Call] = []
 ANSWERED: list[Call] = []
+REASONS = ("tool_calls", "tool_use", "STOP", "TOOL_CALL", "stop", "COMPLETE")
+# What a word in the prompt replaces in the provider's answer.
+SPOILED = {
+    "Fail": [(f'eason": "{reason}"', 'eason": "error"') for reason in REASONS],
+    "Block": [(f'eason": "{reason}"', 'eason": "MODEL_ARMOR"') for reason in REASONS],
+    "Garble": [('Paris\\"}', 'Paris\\",}'), ('{"city": "Paris"}', '["Paris"]')],
+}
 
 
 async def answer(call: Call) -> None:
     CALLS.append(call)
     provider = next(provider for provider in PROVIDERS.values() if call.path.startswith(provider["path"]))
-    if "Refuse" in json.dumps(call.body):
+    prompt = json.dumps(call.body)
+    for word, pairs in SPOILED.items():
+        for usual, spoiled in pairs if word in prompt else ():
+            provider = json.loads(json.dumps(provider).replace(usual, spoiled))
+    if "Refuse" in prompt:
         message = f"too many calls with {KEY if KEY in call.head else 'a signature'}"
         return call.respond(429, json.dumps(provider["error"]).replace("MESSAGE", message))
     ANSWERED.append(call)
@@ -39,6 +51,13 @@ async def answer(call: Call) -> None:
 
 async def overloaded(call: Call) -> None:
     call.respond(503, '{"error": {"message": "overloaded"}}')
+
+
+async def reason_unseen(call: Call) -> None:
+    """Sends a whole answer, but keeps the usage back until the gateway has left."""
+    call.begin(200, "text/event-stream")
+    call.chunk(frame("events", "", {"choices": [{"index": 0, "delta": {"content": "42"}, "finish_reason": "stop"}]}))
+    await asyncio.wait_for(call.reader.read(), 30)
 
 
 def ask_openai(route: str, messages: list[Any], *, streams: bool = False, has_tools: bool = True) -> list[Any]:
@@ -145,6 +164,47 @@ def check_budgets(url: str) -> None:
     assert refusal("openai", "strict", "long " * 500).status_code == 429
 
 
+def check_failures(library: str, name: str) -> None:
+    """A library raises an error for a failed answer or invalid arguments, and names a block."""
+    route, has_tools = f"{library}-{name}", "without-tools" not in name
+    for streams in (False, True):
+        for word, expected in [("Fail", "did not complete"), ("Garble", "no JSON object")][: 1 + has_tools]:
+            try:
+                LIBRARIES[library](route, user(word), streams=streams, has_tools=has_tools)
+            except (openai.APIError, anthropic.APIError) as error:
+                assert expected in str(error), (route, error)
+            except ValueError as error:
+                # Anthropic's library parses the arguments as they arrive, and so fails before the error event.
+                assert streams and word == "Garble" and "parse tool parameter" in str(error), (route, error)
+            else:
+                raise AssertionError(f"{route} has answered {word}")
+    if name == "gemini" and library == "openai":
+        chat = OPENAI.with_options(base_url=f"{PROXY}/{route}/v1").chat.completions
+        assert chat.create(model="m", messages=user("Block")).choices[0].finish_reason == "content_filter"
+    elif name == "gemini":
+        client = ANTHROPIC.with_options(base_url=f"{PROXY}/{route}").messages
+        with client.stream(model="m", messages=user("Block"), max_tokens=50) as stream:
+            assert stream.get_final_message().stop_reason == "refusal"
+
+
+def check_hang_ups() -> None:
+    """A budget of 20,000 tokens pays for at most five answers of 4,000 whose usage the client does not wait for."""
+    proxy = target(PROVIDERS["openai"]["model"], serve(reason_unseen))
+    limit = {"name": "openai", "limit": [20_000], "window_size": [31_536_000]}
+    for route, guarantee in [("left", {}), ("left-strict", {"strategy": "cluster", "guarantee": "strict"})]:
+        limiter = {"llm_providers": [limit], "window_type": "fixed", **guarantee}
+        add_route(ADMIN, route, {"ai-proxy": proxy, "ai-rate-limiting-advanced": limiter})
+        chat = OPENAI.with_options(base_url=f"{PROXY}/{route}/v1").chat.completions
+        for _ in range(5):
+            with chat.create(model="m", messages=user("Think"), max_tokens=4_000, stream=True) as stream:
+                assert next(stream).choices[0].delta.content == "42"
+            deadline = time.monotonic() + 20
+            while metric(ADMIN, "tidegate_limits_reservations"):
+                assert time.monotonic() < deadline, "the reservation stays"
+                time.sleep(0.01)
+        assert refusal("openai", route, "Think", streams=True).status_code == 429
+
+
 def main() -> None:
     url = serve(answer)
     for library in LIBRARIES:
@@ -160,6 +220,10 @@ def main() -> None:
     assert counted == (count, 11 * count, 7 * count, round(0.025 * count, 6)), (total, count)
     assert metric(ADMIN, "tidegate_limits_reservations") == 0
     assert "By consumer" in requests.get(f"{ADMIN}/console/models", timeout=30).text
+    for library in LIBRARIES:
+        for name in PROVIDERS.keys() - {library}:
+            check_failures(library, name)
+    check_hang_ups()
     print(json.dumps({"calls": count}))
 
 

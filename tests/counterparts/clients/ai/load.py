@@ -74,6 +74,15 @@ async def spend_budget(url: str) -> dict[str, int]:
     """Each client asks until no call of any client was admitted or has ended for five seconds."""
     strict = limiter(BUDGET, strategy="cluster", guarantee="strict")
     add_route(ADMINS[0], "load", {"ai-proxy": target({"provider": "openai"}, url), "ai-rate-limiting-advanced": strict})
+
+    async def complete(proxy: str) -> None:
+        status, reader, writer = await begin(proxy, "word" * (PROMPT_TOKENS - 4))
+        assert status == 200, status
+        await reader.read()
+        writer.close()
+
+    # Until a node has seen eight complete streams of a model, a call whose client hangs up keeps its reservation.
+    await asyncio.gather(*map(complete, PROXIES * 8))
     counts, latest = {"admitted": 0, "refused": 0, "hung_up": 0}, time.monotonic()
 
     async def client(number: int) -> None:
