@@ -16,7 +16,7 @@ const BENCH: &str = "bench/src";
 /// module. A module may import from itself and from lower layers only.
 const LAYERS: &[&[&str]] = &[
     &["clock", "hex", "lock", "pace", "sharded_table", "version"],
-    &["entity"],
+    &["durable_file", "entity"],
     &["http1", "router", "balancer", "counter", "listen", "traffic"],
     &["plugin"],
     &["plugins", "cluster/core"],

@@ -4,6 +4,7 @@
 pub mod balancer;
 pub mod clock;
 pub mod counter;
+pub mod durable_file;
 pub mod entity;
 pub mod hex;
 pub mod http1;

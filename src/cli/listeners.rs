@@ -6,6 +6,7 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
+use tidegate_core::durable_file;
 
 use crate::node::process::pid_file;
 use crate::settings::listen::{self, ListenEntry};
@@ -46,7 +47,7 @@ impl LocalListeners {
     pub(crate) fn record(settings: &Settings) -> Result<(), String> {
         let path = path(&settings.node.prefix);
         let record = ListenerRecord { pid: std::process::id(), listeners: Self::of(settings) };
-        fs::write(&path, serde_json::json!(record).to_string())
+        durable_file::replace(&path, serde_json::json!(record).to_string().as_bytes())
             .map_err(|error| format!("cannot write {}: {error}", path.display()))
     }
 

@@ -173,7 +173,9 @@ pub(super) fn count_wait(settings: &ClusterSettings) -> CountWait {
 async fn keep_cluster_id(cluster: Arc<dyn Cluster>, prefix: PathBuf, mut stored: String) {
     loop {
         let current = cluster.next_cluster_id(&stored).await;
-        match identity::store_cluster_id(&prefix, &current) {
+        let (prefix, id) = (prefix.clone(), current.clone());
+        let written = tokio::task::spawn_blocking(move || identity::store_cluster_id(&prefix, &id)).await;
+        match written.unwrap_or_else(|error| Err(error.into())) {
             Ok(()) => stored = current,
             Err(error) => {
                 tracing::warn!(%error, "cannot store the id of the cluster: trying again");

@@ -5,8 +5,9 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+
+use tidegate_core::durable_file;
 
 use crate::cluster::core::count_book::CountBook;
 
@@ -87,14 +88,9 @@ impl CountFile {
     /// Atomically replaces the file with one that has only this book.
     pub(crate) fn rewrite(&mut self, book: &CountBook) -> io::Result<()> {
         self.open = None;
-        let (temporary, bytes) = (self.path.with_extension("new"), book.encode());
-        let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
-        let written = file.write_all(HEADER).and_then(|()| file.write_all(&bytes)).and_then(|()| file.sync_all());
-        if let Err(error) = written.and_then(|()| fs::rename(&temporary, &self.path)) {
-            let _ = fs::remove_file(&temporary);
-            return Err(error);
-        }
-        self.path.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())?;
+        let bytes = book.encode();
+        let write = |file: &mut File| file.write_all(HEADER).and_then(|()| file.write_all(&bytes));
+        let file = durable_file::replace_with(&self.path, write)?;
         (self.open, self.room) = (Some(file), bytes.len().max(APPENDED_MIN));
         Ok(())
     }

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use aws_lc_rs::digest;
+use tidegate_core::durable_file;
 use tidegate_proto::{Revision, SNAPSHOT_LEN_MAX, Snapshot, SnapshotRecord, SnapshotWriter};
 use uuid::Uuid;
 
@@ -27,19 +28,18 @@ const CONFIRMED_REVISION: &str = "(anchor)";
 /// decimal number. Older program versions skip these records, too.
 const INSTANCE: &str = "(instance)";
 
-/// Paths of the current, the previous and the temporary snapshot file of one store.
+/// Paths of the current and the previous snapshot file of one store.
 #[derive(Clone, Debug)]
 pub struct LocalSnapshot {
     current: PathBuf,
     previous: PathBuf,
-    temporary: PathBuf,
     /// Identifies the store that the snapshots belong to.
     origin: String,
 }
 
 /// Writes a file and computes its checksum.
-struct ChecksummedFile {
-    file: File,
+struct ChecksummedFile<'a> {
+    file: &'a mut File,
     checksum: digest::Context,
 }
 
@@ -64,7 +64,7 @@ impl LocalSnapshot {
     /// as `postgres://HOST:PORT/DATABASE`; snapshots with another origin are skipped.
     pub fn new(directory: &Path, name: &str, origin: impl Into<String>) -> Self {
         let file = |suffix: &str| directory.join(format!("{name}.snapshot{suffix}"));
-        Self { current: file(""), previous: file(".previous"), temporary: file(".new"), origin: origin.into() }
+        Self { current: file(""), previous: file(".previous"), origin: origin.into() }
     }
 
     /// Loads the current snapshot, or the previous one if the current one cannot be read.
@@ -125,6 +125,26 @@ impl LocalSnapshot {
         confirmed: Option<ConfirmedRevision>,
         instances: &[u64],
     ) -> io::Result<()> {
+        let write = |file: &mut File| {
+            self.encode(file, revision, entities, confirmed, instances)?;
+            // The current snapshot keeps its name until the new one is on the disk.
+            file.sync_all()?;
+            match fs::rename(&self.current, &self.previous) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+                _ => Ok(()),
+            }
+        };
+        durable_file::replace_with(&self.current, write).map(drop)
+    }
+
+    fn encode(
+        &self,
+        file: &mut File,
+        revision: Revision,
+        entities: &[Arc<Entity>],
+        confirmed: Option<ConfirmedRevision>,
+        instances: &[u64],
+    ) -> io::Result<()> {
         let text = confirmed.map(|confirmed| confirmed.revision.to_string()).unwrap_or_default();
         let confirmed = confirmed.map(|confirmed| SnapshotRecord {
             kind: CONFIRMED_REVISION,
@@ -132,8 +152,7 @@ impl LocalSnapshot {
             text: &text,
         });
         let count = entities.len() + usize::from(confirmed.is_some()) + instances.len();
-        let mut checksummed =
-            ChecksummedFile { file: File::create(&self.temporary)?, checksum: digest::Context::new(&digest::SHA256) };
+        let mut checksummed = ChecksummedFile { file, checksum: digest::Context::new(&digest::SHA256) };
         let mut buffered = pace::yielding_writer(&mut checksummed);
         let mut pieces =
             SnapshotWriter::begin(&mut buffered, &self.origin, revision, count).map_err(io::Error::other)?;
@@ -150,16 +169,8 @@ impl LocalSnapshot {
         }
         buffered.flush()?;
         drop(buffered);
-        let ChecksummedFile { mut file, checksum } = checksummed;
-        file.write_all(checksum.finish().as_ref())?;
-        file.sync_all()?;
-        match fs::rename(&self.current, &self.previous) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
-        fs::rename(&self.temporary, &self.current)?;
-        // The renames are durable once the directory is synced.
-        self.current.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all())
+        let ChecksummedFile { file, checksum } = checksummed;
+        file.write_all(checksum.finish().as_ref())
     }
 }
 
@@ -181,7 +192,7 @@ fn read(path: &Path) -> io::Result<SnapshotFile> {
     Ok(SnapshotFile { origin: snapshot.origin.to_owned(), contents, instances })
 }
 
-impl Write for ChecksummedFile {
+impl Write for ChecksummedFile<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let written = self.file.write(bytes)?;
         self.checksum.update(&bytes[..written]);

@@ -1,16 +1,14 @@
 //! IO for strict limits: reads and writes the file with this node's shares of the limits, passes the configured weights
 //! to `Rights`, and polls the rights of a node without peers.
-//!
-//! The file is replaced atomically: the new content is written and synced under a temporary name, then renamed.
 
 use std::fs;
 use std::io;
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tidegate_core::clock::unix_ms;
+use tidegate_core::durable_file;
 use tidegate_core::lock::Lock;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
@@ -68,15 +66,7 @@ pub(super) fn load_at_start(file: &Path) -> Option<PersistedShares> {
 
 /// Replaces the content of the file and syncs it to the disk.
 pub fn write_file(file: &Path, shares: &PersistedShares) -> io::Result<()> {
-    let temporary = file.with_extension("new");
-    let mut out = fs::File::create(&temporary)?;
-    out.write_all(shares.to_text().as_bytes())?;
-    out.sync_all()?;
-    fs::rename(&temporary, file)?;
-    match file.parent() {
-        Some(folder) => fs::File::open(folder)?.sync_all(),
-        None => Ok(()),
-    }
+    durable_file::replace(file, shares.to_text().as_bytes())
 }
 
 /// Writes the file on a thread for blocking operations. Returns the result as an input for `Rights`.

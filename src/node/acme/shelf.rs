@@ -14,6 +14,7 @@ use futures_util::stream::{self, BoxStream};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tidegate_core::clock::{unix_ms, unix_s};
+use tidegate_core::durable_file;
 use tidegate_core::lock::Lock;
 use tidegate_plugins::security::issuance::AcmeInstance;
 use tidegate_plugins::security::issuance::records::challenge_token;
@@ -22,7 +23,6 @@ use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
 
 use crate::cluster::core::view::{Cluster, QueryResponder};
-use crate::node::process::identity::replace_file;
 use crate::snapshot::live::LiveSnapshot;
 
 const FILE: &str = "acme.json";
@@ -160,7 +160,7 @@ impl Shelf {
         let shelf = Arc::clone(self);
         let save = move || {
             let _file = shelf.file.locked();
-            replace_file(&shelf.prefix, FILE, &json!(shelf.current()).to_string())
+            durable_file::replace(&shelf.prefix.join(FILE), json!(shelf.current()).to_string().as_bytes())
         };
         tokio::task::spawn_blocking(save).await?
     }

@@ -4,6 +4,7 @@
 //! in a file, publishes a digest of their ids, and fetches those of a peer whose digest is another.
 
 use std::collections::BTreeMap;
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +13,7 @@ use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
 use serde_json::json;
 use tidegate_core::clock::{unix_ms, unix_s, until_next};
+use tidegate_core::durable_file;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -20,7 +22,6 @@ use crate::cluster::core::view::{Cluster, ClusterView, MemberState};
 use crate::counter::Counters;
 use crate::counter::usage::credits::{CREDITS_MAX, Credit};
 use crate::entity::Kind;
-use crate::node::process::identity::replace_file;
 use crate::store::ledger::Ledger;
 
 /// Topic of the query for all credits of a node, and name of the published digest.
@@ -44,13 +45,16 @@ pub(crate) struct CreditKeeper {
     prefix: Option<PathBuf>,
     /// Digest of the credits that were written last.
     saved: u128,
+    /// Whether the last write failed. Of consecutive failures, only the first is logged.
+    is_failing: bool,
 }
 
 impl CreditKeeper {
     /// Reads the file of a node without a store.
     pub(crate) fn open(node_id: &str, counters: &Arc<Counters>, ledger: &Ledger, prefix: &Path) -> Self {
         let prefix = (!ledger.store().writable()).then(|| prefix.to_owned());
-        let keeper = Self { node_id: node_id.to_owned(), counters: counters.clone(), prefix, saved: 0 };
+        let keeper =
+            Self { node_id: node_id.to_owned(), counters: counters.clone(), prefix, saved: 0, is_failing: false };
         if let Some(file) = keeper.prefix.as_ref().map(|prefix| prefix.join(FILE)).filter(|file| file.exists()) {
             match std::fs::read(&file).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)) {
                 Ok(credits) => keeper.merge(credits),
@@ -98,7 +102,8 @@ impl CreditKeeper {
         loop {
             self.merge(Vec::new());
             self.save().await;
-            if std::mem::replace(&mut published, self.saved) != self.saved {
+            let digest = self.digest();
+            if std::mem::replace(&mut published, digest) != digest {
                 cluster.publish(TOPIC, published.to_string());
             }
             let peers = cluster.published(TOPIC);
@@ -127,16 +132,24 @@ impl CreditKeeper {
         }
     }
 
-    /// Writes the file of a node without a store, if the credits have changed.
+    /// Writes the file of a node without a store, if it lacks a change of the credits.
     async fn save(&mut self) {
-        let Some(prefix) = self.prefix.clone() else { return };
+        let Some(path) = self.prefix.as_ref().map(|prefix| prefix.join(FILE)) else { return };
         let (digest, counters) = (self.digest(), self.counters.clone());
-        if std::mem::replace(&mut self.saved, digest) == digest {
+        if self.saved == digest {
             return;
         }
-        let write = move || replace_file(&prefix, FILE, &json!(all(&counters)).to_string());
-        if let Ok(Err(error)) = tokio::task::spawn_blocking(write).await {
-            tracing::warn!(file = FILE, %error, "cannot save the credits of rate limits: a restart may lose them");
+        // The credits are read after an earlier write has ended, which a stop may have left running.
+        let write = move || {
+            durable_file::replace_with(&path, |file| file.write_all(json!(all(&counters)).to_string().as_bytes()))
+        };
+        match tokio::task::spawn_blocking(write).await.unwrap_or_else(|error| Err(error.into())) {
+            Ok(_) => (self.saved, self.is_failing) = (digest, false),
+            Err(error) => {
+                if !std::mem::replace(&mut self.is_failing, true) {
+                    tracing::warn!(file = FILE, %error, "cannot save the credits of rate limits: a restart may lose them");
+                }
+            }
         }
     }
 

@@ -4,10 +4,9 @@
 
 use std::fs;
 use std::io;
-use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
+use tidegate_core::durable_file;
 use uuid::Uuid;
 
 /// Returns the id of this node, a UUID that is stored in `prefix`. Creates it at the first start.
@@ -23,7 +22,7 @@ pub fn cluster_id(prefix: &Path) -> io::Result<String> {
 
 /// Replaces the stored id of the cluster.
 pub fn store_cluster_id(prefix: &Path, id: &str) -> io::Result<()> {
-    replace_file(prefix, "cluster_id", id)
+    store_line(prefix, "cluster_id", id)
 }
 
 /// Returns the fingerprint of the credentials with which this node was last admitted to its cluster.
@@ -33,7 +32,7 @@ pub fn admission(prefix: &Path) -> Option<String> {
 
 /// Replaces the fingerprint that `admission` returns.
 pub fn store_admission(prefix: &Path, fingerprint: &str) -> io::Result<()> {
-    replace_file(prefix, "admitted", fingerprint)
+    store_line(prefix, "admitted", fingerprint)
 }
 
 /// Returns the random key from which this node's QUIC endpoint derives its connection ids and stateless resets. It is
@@ -48,7 +47,7 @@ pub fn endpoint_key(prefix: &Path) -> io::Result<String> {
 pub fn incarnation(prefix: &Path, now_ms: u64) -> io::Result<u64> {
     let last = fs::read_to_string(prefix.join("incarnation")).ok().and_then(|text| text.trim().parse::<u64>().ok());
     let incarnation = last.map_or(now_ms, |last| now_ms.max(last.saturating_add(1)));
-    replace_file(prefix, "incarnation", &incarnation.to_string())?;
+    store_line(prefix, "incarnation", &incarnation.to_string())?;
     Ok(incarnation)
 }
 
@@ -68,17 +67,13 @@ fn load_or_create_file(
         return Ok(text);
     }
     let text = create();
-    replace_file(prefix, name, &text)?;
+    store_line(prefix, name, &text)?;
     Ok(text)
 }
 
-/// Replaces a file atomically. Only the user that the node runs as can read it.
-pub(crate) fn replace_file(prefix: &Path, name: &str, line: &str) -> io::Result<()> {
+fn store_line(prefix: &Path, name: &str, line: &str) -> io::Result<()> {
     fs::create_dir_all(prefix)?;
-    let temporary = prefix.join(format!("{name}.new"));
-    let mut file = fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
-    writeln!(file, "{line}")?;
-    fs::rename(&temporary, prefix.join(name))
+    durable_file::replace(&prefix.join(name), format!("{line}\n").as_bytes())
 }
 
 /// Returns the host name of the machine.

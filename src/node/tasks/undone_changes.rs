@@ -1,12 +1,12 @@
 //! Reports the changes that a restore or a failover of PostgreSQL has undone: lists them in the log, and saves the
 //! replaced configuration under `prefix` as a file for `tidegate config db_import`.
 
-use std::fs::{self, OpenOptions};
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use tidegate_core::durable_file;
 use tidegate_plugins::bundled;
 use tidegate_proto::Revision;
 use tokio::sync::broadcast::error::RecvError;
@@ -77,7 +77,7 @@ fn save_and_log(prefix: &Path, Replacement { before, after }: &Replacement) {
     text.push_str(&declarative::export(&before.entities, &bundled::declarations()));
     let time = jiff::Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string();
     let path = prefix.join(format!("{}{time}-{}{}", FILE_NAME.0, before.revision, FILE_NAME.1));
-    let saved = save(&path, &text);
+    let saved = durable_file::replace(&path, text.as_bytes());
     for line in lines.iter().take(LOGGED_MAX) {
         tracing::warn!("undone change: {line}");
     }
@@ -111,15 +111,6 @@ fn describe(effect: ReplacementEffect, entity: &Entity) -> String {
     let name = ["name", "username"].iter().find_map(|field| doc.get(*field)?.as_str());
     let name = name.map(|name| format!(" {name:?}")).unwrap_or_default();
     format!("{} {} {}{name}", effect.name(), entity.kind().name, entity.id())
-}
-
-/// Writes a file that only the node's user can read. A crash leaves no incomplete file with this name.
-fn save(path: &Path, text: &str) -> io::Result<()> {
-    let temporary = path.with_file_name("replaced.new");
-    let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(temporary, path)
 }
 
 fn remove_old_files(prefix: &Path) -> io::Result<()> {

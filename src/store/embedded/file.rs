@@ -8,7 +8,9 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
+use redb::backends::FileBackend;
 use redb::{Builder, Database};
+use tidegate_core::durable_file;
 
 use crate::store::StoreError;
 
@@ -17,19 +19,11 @@ const CACHE_BYTES: usize = 4 << 20;
 
 /// Creates the file at `path`, unless it exists.
 pub fn create_if_missing(path: &Path) -> Result<(), StoreError> {
-    let create = || -> Result<(), redb::Error> {
-        if path.try_exists()? {
-            return Ok(());
-        }
-        let new = path.with_extension("redb.new");
-        if new.try_exists()? {
-            fs::remove_file(&new)?;
-        }
-        drop(Database::create(&new)?);
-        fs::rename(&new, path)?;
-        path.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all())?;
-        Ok(())
+    let format = |file: &mut File| {
+        let backend = FileBackend::new(file.try_clone()?).map_err(io::Error::other)?;
+        Builder::new().create_with_backend(backend).map(drop).map_err(io::Error::other)
     };
+    let create = || if path.try_exists()? { Ok(()) } else { durable_file::replace_with(path, format).map(drop) };
     create().map_err(|error| StoreError::Broken(format!("cannot create {}: {error}", path.display())))
 }
 

@@ -212,6 +212,22 @@ fn corrections_need_no_store() {
 }
 
 #[test]
+fn a_credit_that_could_not_be_saved_is_saved_later() {
+    let backend = Backend::responding_ok();
+    let mut node = Node::started(without_store(&two_limits(&backend)));
+    let obstacle = node.prefix().join("credits.json.new");
+    std::fs::create_dir(&obstacle).unwrap();
+    node.admin_ok("POST", "/consumers/ann/usage/credit", &json!({"service": "a", "amount": 3}));
+    node.wait_for_log("cannot save the credits of rate limits");
+    std::fs::remove_dir(&obstacle).unwrap();
+    node.wait_for("the credit is not saved", WAIT_MAX, |node| node.prefix().join("credits.json").exists());
+    node.kill();
+    node.start();
+    node.wait_ready(WAIT_MAX);
+    assert_eq!(usage(&node, "consumer=ann&service=a", &["credit", "remaining"]), ["3 7"]);
+}
+
+#[test]
 fn a_reset_stays_with_a_local_count_that_new_nodes_continue() {
     let (backend, database) = (Backend::responding_ok(), Server::shared().create_database());
     let mut node = Node::started(settings_of(&database));

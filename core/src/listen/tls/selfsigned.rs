@@ -4,18 +4,14 @@
 //! Kong also creates an RSA certificate. Here there is only one with ECDSA, which all current clients support.
 
 use std::fs;
-use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
 use rustls::sign::CertifiedKey;
 
+use crate::durable_file;
 use crate::listen::tls::pem;
-
-/// File permissions of the private key.
-const KEY_MODE: u32 = 0o600;
-/// File permissions of the certificate.
-const CERT_MODE: u32 = 0o644;
 
 /// Returns the certificate and key in `prefix/ssl/NAME-default.{crt,key}`. Creates both if either file is missing.
 pub(super) fn load_or_create(prefix: &Path, name: &str) -> Result<CertifiedKey, String> {
@@ -24,7 +20,7 @@ pub(super) fn load_or_create(prefix: &Path, name: &str) -> Result<CertifiedKey, 
     let key_path = folder.join(format!("{name}-default.key"));
     if !(cert_path.exists() && key_path.exists()) {
         let (cert, key) = create().map_err(|error| format!("cannot create a self-signed certificate: {error}"))?;
-        store(&folder, &[(&key_path, &key, KEY_MODE), (&cert_path, &cert, CERT_MODE)])
+        store(&folder, [(&key_path, &key), (&cert_path, &cert)])
             .map_err(|error| format!("cannot store the self-signed certificate in {}: {error}", folder.display()))?;
     }
     let read = |path: &Path| fs::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()));
@@ -40,20 +36,8 @@ fn create() -> Result<(String, String), rcgen::Error> {
     Ok((params.self_signed(&key)?.pem(), key.serialize_pem()))
 }
 
-/// Writes each file atomically, through a temporary file. The key is written first, so that a certificate never exists
-/// without its key.
-fn store(folder: &Path, files: &[(&Path, &str, u32)]) -> io::Result<()> {
+/// Writes the files in their order. The key is the first, so that a certificate never exists without its key.
+fn store(folder: &Path, files: [(&Path, &str); 2]) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
-    for (path, text, mode) in files {
-        let draft = path.with_extension("new");
-        match fs::remove_file(&draft) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
-        let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(*mode).open(&draft)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&draft, path)?;
-    }
-    Ok(())
+    files.into_iter().try_for_each(|(path, text)| durable_file::replace(path, text.as_bytes()))
 }

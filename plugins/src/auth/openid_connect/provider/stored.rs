@@ -1,10 +1,11 @@
 //! Keeps the provider's documents on the node's disk, so that a node that starts while the provider is away has keys.
 
 use std::fs;
-use std::io::{self, Write};
+use std::io;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
+use tidegate_core::durable_file;
 
 use crate::auth::openid_connect::provider::sources::ProviderDocuments;
 
@@ -35,10 +36,7 @@ pub(crate) fn load(file: &Path) -> Option<ProviderDocuments> {
 pub(crate) fn save(file: &Path, documents: ProviderDocuments) -> io::Result<()> {
     let folder = file.parent().ok_or(io::ErrorKind::InvalidInput)?;
     fs::create_dir_all(folder)?;
-    let mut new = tempfile::NamedTempFile::new_in(folder)?;
-    new.write_all(&serde_json::to_vec(&StoredDocuments { format: FORMAT, documents })?)?;
-    new.as_file().sync_all()?;
-    new.persist(file)?;
+    durable_file::replace(file, &serde_json::to_vec(&StoredDocuments { format: FORMAT, documents })?)?;
     let dated = |entry: fs::DirEntry| Some((entry.metadata().ok()?.modified().ok()?, entry.path()));
     let mut files: Vec<_> = fs::read_dir(folder)?.flatten().filter_map(dated).collect();
     files.sort_unstable();
