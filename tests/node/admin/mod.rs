@@ -3,6 +3,7 @@
 mod browser;
 mod console;
 mod explain;
+mod forms;
 mod memory;
 mod observe;
 mod unsupported_plugins;

@@ -2,7 +2,8 @@
 //!
 //! The node keeps no state between the steps. Each page carries the entries, the entries with which the form was
 //! opened, and the `ETag` of the entity. Only edited fields are written. If somebody else has changed the entity, the
-//! edits are applied to the new version, and the comparison is shown again.
+//! edits are applied to the new version, and the comparison is shown again. Edits to a list whose secrets may have moved
+//! are refused.
 
 use http::{HeaderMap, Method, StatusCode};
 use maud::{Markup, html};
@@ -11,6 +12,7 @@ use tidegate_plugins::descriptions::of_plugin;
 use uuid::Uuid;
 
 use crate::admin::console::page::{ApiAnswer, Outcome, Page};
+use crate::admin::console::pages::config::form::conflicts::FormVersions;
 use crate::admin::console::pages::config::form::controls::{ADD_ROW, FormView, REMOVE_ROW, sentence};
 use crate::admin::console::pages::config::form::entries::FormEntries;
 use crate::admin::console::pages::config::form::leaves::{comparison, differences};
@@ -40,7 +42,9 @@ const TAG: &str = "_tag";
 const SUGGESTIONS_MAX: usize = 200;
 
 const CHANGED_MEANWHILE: &str = "Somebody else has changed this since you opened the form. Your edits now apply to the \
-    new version, and the other changes stay. Check them again before you save.";
+    new version, and the other changes stay in the fields that you have not edited. Check them again before you save.";
+const SECRETS_MAY_HAVE_MOVED: &str = "your edits to this list were not applied, because the other change may have moved \
+    its secrets: the form shows the stored list, so edit it again";
 
 /// One request to the form of an entity.
 struct Editor<'a> {
@@ -71,8 +75,9 @@ pub(super) async fn create(visit: &Visit, view: &'static KindView) -> Outcome {
     for (field, parent) in view.references() {
         begun[field] = visit.argument(field).and_then(|id| id.parse().ok()).map(|id| stored.key(parent, id)).into();
     }
-    let entries = if visit.is_post() { submitted(visit) } else { FormEntries::of_document(&form, &begun) };
-    Editor { visit, view, entity: None, plugin, form: &form, base, entries, is_outdated: false }.respond().await
+    let (entries, focus) =
+        if visit.is_post() { submitted(visit, &form) } else { (FormEntries::of_document(&form, &begun), None) };
+    Editor { visit, view, entity: None, plugin, form: &form, base, entries, is_outdated: false }.respond(focus).await
 }
 
 /// `/console/config/{kind}/{id}/edit`
@@ -85,24 +90,31 @@ pub(super) async fn change(visit: &Visit, view: &'static KindView, key: &str) ->
     let entity = stored.open(view, key)?;
     let (form, base) = (&entity.form, stored.with_names(view, &entity.doc));
     let mut entries = FormEntries::of_document(form, &base);
-    if visit.is_post() {
-        let opened = form_urlencoded::parse(visit.field(OPENED).unwrap_or_default().as_bytes());
-        entries = submitted(visit).rebased(&FormEntries::of_pairs(opened), &entries);
-    }
     let is_outdated = visit.is_post() && visit.field(TAG) != Some(entity.tag.as_str());
-    Editor { visit, view, entity: Some(&entity), plugin: entity.plugin, form, base, entries, is_outdated }
-        .respond()
-        .await
+    let (mut focus, mut problems) = (None, FormProblems::default());
+    if visit.is_post() {
+        let opened = FormEntries::of_pairs(form_urlencoded::parse(visit.field(OPENED).unwrap_or_default().as_bytes()));
+        let mut edited;
+        (edited, focus) = submitted(visit, form);
+        if is_outdated {
+            for list in (FormVersions { opened: &opened, edited: &edited, current: &entries }).conflicts(form, "") {
+                edited.reset(&list, &opened);
+                problems.add(&list, SECRETS_MAY_HAVE_MOVED);
+            }
+        }
+        entries = edited.rebased(&opened, &entries);
+    }
+    let editor = Editor { visit, view, entity: Some(&entity), plugin: entity.plugin, form, base, entries, is_outdated };
+    if !problems.is_empty() {
+        return Ok(editor.form_page(&problems, None).await?.status(StatusCode::CONFLICT));
+    }
+    editor.respond(focus).await
 }
 
 impl Editor<'_> {
-    async fn respond(mut self) -> Outcome {
+    /// `focus`: the control that gets the focus if the form is shown.
+    async fn respond(mut self, focus: Option<String>) -> Outcome {
         let visit = self.visit;
-        let focus = match (visit.field(ADD_ROW), visit.field(REMOVE_ROW)) {
-            (Some(list), _) => self.entries.add_row(self.form, list),
-            (None, Some(row)) => self.entries.remove_row(row).map(str::to_owned),
-            (None, None) => None,
-        };
         let Some(step @ ("review" | "save")) = visit.field(STEP) else {
             return self.form_page(&FormProblems::default(), focus.as_deref()).await;
         };
@@ -316,8 +328,15 @@ impl Editor<'_> {
     }
 }
 
-/// Returns the entries of a submitted form, without its buttons and the fields that the console adds.
-fn submitted(visit: &Visit) -> FormEntries {
+/// Returns the entries of a submitted form, without its buttons and the fields that the console adds. A button that adds
+/// or removes a row is applied here, while the rows have the numbers of the page; its result is the control to focus.
+fn submitted(visit: &Visit, form: &FormField) -> (FormEntries, Option<String>) {
     let pairs = visit.form.pairs().iter().filter(|(name, _)| !name.starts_with('_') && name != "csrf");
-    FormEntries::of_pairs(pairs.map(|(name, text)| (name, text)))
+    let mut entries = FormEntries::of_pairs(pairs.map(|(name, text)| (name, text)));
+    let focus = match (visit.field(ADD_ROW), visit.field(REMOVE_ROW)) {
+        (Some(list), _) => entries.add_row(form, list),
+        (None, Some(row)) => entries.remove_row(row).map(str::to_owned),
+        (None, None) => None,
+    };
+    (entries, focus)
 }

@@ -55,6 +55,19 @@ impl FormEntries {
         self.0.contains_key(name)
     }
 
+    /// Returns the texts of the control `name` and its parts, each with the rest of its name.
+    pub(crate) fn within<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (&'a str, &'a [String])> {
+        let parts = self.0.iter().filter(move |(other, _)| is_within(other, name));
+        parts.map(move |(other, texts)| (&other[name.len()..], texts.as_slice()))
+    }
+
+    /// Gives the control `name` and its parts the texts that they have in `other`.
+    pub(crate) fn reset(&mut self, name: &str, other: &Self) {
+        self.0.retain(|own, _| !is_within(own, name));
+        let parts = other.0.iter().filter(|(part, _)| is_within(part, name));
+        self.0.extend(parts.map(|(part, texts)| (part.clone(), texts.clone())));
+    }
+
     /// Returns the numbers of the rows of a list or map. A stored element has its index; added rows have greater
     /// numbers.
     pub(crate) fn rows(&self, name: &str) -> BTreeSet<u32> {

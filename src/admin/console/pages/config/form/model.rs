@@ -17,14 +17,18 @@ const SECRET_NAMES: &[&str] = &[
     "access_token",
     "client_secret",
     "gcp_service_account_json",
+    "http_proxy_authorization",
+    "https_proxy_authorization",
     "jwk",
     "key_alt",
+    "logs_endpoint",
     "password",
     "private_key",
     "refresh_token",
     "secret",
     "session_id",
     "token",
+    "traces_endpoint",
 ];
 
 /// Fields that hold a secret in one kind only.
@@ -275,7 +279,9 @@ fn text_control(field: &Field, owner: Owner, path: &str) -> FormControl {
         Owner::Kind(kind) => (is_secret_of(kind, name), kind == Kind::CERTIFICATES),
         // Elements that accept a reference to a vault are values of headers, such as `Authorization`.
         Owner::Plugin(plugin) => (
-            SECRET_NAMES.contains(&name) || (is_element && field.referenceable && !PUBLIC_LISTS.contains(&name)),
+            SECRET_NAMES.contains(&name)
+                || field.auto == Some(Auto::Secret)
+                || (is_element && field.referenceable && !PUBLIC_LISTS.contains(&name)),
             CODE_PLUGINS.contains(&plugin),
         ),
     };
