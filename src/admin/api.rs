@@ -11,7 +11,7 @@ use http::{Method, Request, StatusCode};
 use tidegate_core::clock::{unix_ms, unix_s};
 use tokio::sync::Semaphore;
 
-use crate::admin::endpoints::audit;
+use crate::admin::endpoints::audit::{self, AuditSubject};
 use crate::admin::endpoints::config::ConfigLoader;
 use crate::admin::endpoints::info::NodeInfo;
 use crate::admin::endpoints::kind_endpoints::{self, EndpointContext};
@@ -148,6 +148,7 @@ impl AdminService for AdminApi {
             Err(error) => return error.reply(),
         };
         let fields = if is_audited { request.body.field_names() } else { Vec::new() };
+        let subject = is_audited.then(|| AuditSubject::of(&self.handles, &path, target.entities()));
         let strict_write_s = (is_audited && strict::is_mentioned(&body)).then(tidegate_core::clock::unix_s);
         let reply = match &target {
             Target::Fixed(endpoint, keys) => {
@@ -163,10 +164,10 @@ impl AdminService for AdminApi {
             Target::Entities(endpoint) => self.read(endpoint, request, &conditions),
         };
         drop(permit);
-        if is_audited {
+        if let Some(subject) = subject {
             let queries = &self.handles.queries;
             let received = (queries.node_id.as_str(), client, unix_ms());
-            if let Some(entry) = audit::entry(received, (&head.method, &path), target.entities(), fields, &reply) {
+            if let Some(entry) = audit::entry(received, &head.method, subject, fields, &reply) {
                 queries.audit.add(entry);
             }
         }

@@ -15,6 +15,7 @@ mod message;
 mod openapi;
 mod paths;
 pub(crate) mod readiness;
+mod redaction;
 mod server;
 pub(crate) mod status;
 

@@ -8,11 +8,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::Request;
 use http::request::Parts;
+use uuid::Uuid;
 
 use crate::admin::console::response;
 use crate::admin::console::service::{Console, ROOT, is_own};
 use crate::admin::message::reply::Reply;
+use crate::admin::redaction;
 use crate::admin::server::service::{AdminHeaderOptions, AdminService};
+use crate::entity::Kind;
 
 /// The Admin API, with the console below `/console`.
 pub(crate) struct ApiListener(pub Arc<Console>);
@@ -28,6 +31,10 @@ pub(crate) struct ConsoleListener {
 impl AdminService for ApiListener {
     fn header_options(&self) -> &AdminHeaderOptions {
         self.0.api.header_options()
+    }
+
+    fn has_entity(&self, kind: Kind, id: Uuid) -> bool {
+        redaction::exists(&self.0.api.handles, kind, id)
     }
 
     fn rejection(&self, head: &Parts, is_loopback: bool) -> Option<Reply> {
@@ -49,6 +56,10 @@ impl AdminService for ApiListener {
 impl AdminService for ConsoleListener {
     fn header_options(&self) -> &AdminHeaderOptions {
         self.console.api.header_options()
+    }
+
+    fn has_entity(&self, kind: Kind, id: Uuid) -> bool {
+        redaction::exists(&self.console.api.handles, kind, id)
     }
 
     /// `/` is the first page, too. All other paths lead there, so that bookmarks of Kong Manager work with any

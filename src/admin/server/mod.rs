@@ -39,6 +39,7 @@ use uuid::Uuid;
 
 use crate::admin::message::reply::{self, Reply};
 use crate::admin::message::reply_stream::{ReplyBody, ReplyStream};
+use crate::admin::redaction;
 use crate::admin::server::memory::{MemoryBudget, MemoryLease};
 use crate::admin::server::open_connections::{AdminConnection, ConnectionPlaces};
 use crate::admin::server::service::AdminService;
@@ -286,7 +287,7 @@ async fn exchange<S: AdminService>(
     let _request = open.begin_request();
     let started = Instant::now();
     let (head, body) = request.into_parts();
-    let mut line = access_line(&head, client.ip);
+    let mut line = access_line(&context.service, &head, client.ip);
     let user = LineValues::of_user(&head.headers);
     let page = context.service.header_options().sites.page_origin(&head);
     let is_head = head.method == Method::HEAD;
@@ -397,28 +398,25 @@ fn head_bytes(head: &Parts) -> usize {
     head.uri.path().len() + head.uri.query().map_or(0, str::len) + headers
 }
 
-/// Returns the access log line of a request. Status and body size are set when the response is known.
-fn access_line(head: &Parts, remote: IpAddr) -> AccessLine {
+/// Returns the access log line of a request, without secrets. Status and body size are set when the response is known.
+fn access_line(service: &impl AdminService, head: &Parts, remote: IpAddr) -> AccessLine {
+    let redacted = |target: &str| redaction::target(target, |kind, id| service.has_entity(kind, id));
+    let referer = head.headers.get(REFERER).map(|referer| redacted(&String::from_utf8_lossy(referer.as_bytes())));
     let mut request_id = [0; 32];
     Uuid::new_v4().as_simple().encode_lower(&mut request_id);
     AccessLine {
         client_ip: remote,
         time: SystemTime::now(),
         method: head.method.clone(),
-        target: target(head),
+        target: redacted(head.uri.path_and_query().map_or("", |target| target.as_str())).into(),
         version: head.version,
         status: 0,
         body_bytes: 0,
-        referer: head.headers.get(REFERER).cloned(),
+        referer: referer.and_then(|referer| HeaderValue::try_from(referer).ok()),
         user_agent: head.headers.get(USER_AGENT).cloned(),
         request_id,
         details: None,
     }
-}
-
-fn target(head: &Parts) -> Bytes {
-    let target = head.uri.path_and_query().map_or("", |target| target.as_str());
-    Bytes::copy_from_slice(target.as_bytes())
 }
 
 #[cfg(test)]

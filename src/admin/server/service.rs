@@ -14,10 +14,12 @@ use http::header::{
 };
 use http::request::Parts;
 use http::{Method, Request, StatusCode};
+use uuid::Uuid;
 
 use crate::admin::message::reply::{self, Reply};
 use crate::admin::message::reply_stream::ReplyStream;
 use crate::admin::server::cross_site::{PageOrigin, SitePolicy};
+use crate::entity::Kind;
 
 /// Response header with the time in milliseconds that the request took, as in Kong.
 pub(crate) const ADMIN_LATENCY: HeaderName = HeaderName::from_static("x-kong-admin-latency");
@@ -41,6 +43,11 @@ pub(crate) trait AdminService: Send + Sync + 'static {
     /// be executed. Needs only the request's head, so the body of a rejected request is never read. `is_loopback` is
     /// whether the listener has a loopback address.
     fn rejection(&self, head: &Parts, is_loopback: bool) -> Option<Reply>;
+
+    /// Whether an entity has this id. The access log treats other text in its place as a secret.
+    fn has_entity(&self, _kind: Kind, _id: Uuid) -> bool {
+        false
+    }
 
     /// Responds to an authorized request.
     fn answer(&self, request: Request<Bytes>) -> impl Future<Output = Reply> + Send;

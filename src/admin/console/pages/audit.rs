@@ -30,7 +30,6 @@ pub(crate) async fn changes(visit: &Visit) -> Outcome {
     let answer = visit.get("/audit?size=1000").await?;
     let (stored, search) = (StoredEntities(visit.handles()), visit.argument("q").unwrap_or_default().to_lowercase());
     let mut entries = Vec::<AuditEntry>::deserialize(&answer["data"]).unwrap_or_default();
-    entries.iter_mut().for_each(mask_keys);
     if !search.is_empty() {
         entries.retain(|entry| {
             let text = searched_text(stored, entry);
@@ -96,22 +95,6 @@ pub(crate) async fn conflicts(visit: &Visit) -> Outcome {
 fn tabs(current: &str) -> Markup {
     let tab = |(text, href): (&'static str, &str)| (text, href.to_owned(), href == current);
     parts::tabs("Audit", &[("Changes", CHANGES), ("Conflicts", CONFLICTS)].map(tab))
-}
-
-/// Masks the names in the path of an entity that is named by a secret, such as `/key-auths/KEY`.
-fn mask_keys(entry: &mut AuditEntry) {
-    let is_named_by_secret = |kind: &Kind| kind.endpoint_key.is_some_and(|field| is_secret_of(*kind, field));
-    let precedes_secret = |segment: &str| {
-        let is_collection = |kind: &&Kind| kind.path == Some(segment) || kind.nested_path == segment;
-        Kind::all().iter().filter(is_collection).any(is_named_by_secret)
-    };
-    let segments: Vec<&str> = entry.path.split('/').collect();
-    let is_secret = |at: usize| at > 0 && precedes_secret(segments[at - 1]) && segments[at].parse::<Uuid>().is_err();
-    let masked: Vec<&str> = (0..segments.len()).map(|at| if is_secret(at) { MASK } else { segments[at] }).collect();
-    entry.path = masked.join("/");
-    if kind_of(entry).is_some_and(|kind| is_named_by_secret(&kind)) {
-        entry.id.take_if(|id| id.parse::<Uuid>().is_err());
-    }
 }
 
 fn kind_of(entry: &AuditEntry) -> Option<Kind> {
@@ -205,29 +188,5 @@ fn entity(stored: StoredEntities<'_>, kind: &Value, id: &Value) -> Markup {
     html! {
         @if let Some((view, id)) = view.zip(uuid(id)) { (stored.link(view.kind, id)) }
         div.mono.muted { (text_of(id)) }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn keys_in_paths_are_masked() {
-        let check = |kind: &str, path: &str, expected: &str| {
-            let (kind, id) = (Some(kind.to_owned()), path.rsplit('/').next().map(str::to_owned));
-            let (node, method, path, fields) = (String::new(), String::new(), path.to_owned(), Vec::new());
-            let mut entry =
-                AuditEntry { time_ms: 0, node, client: None, method, path, kind, id, fields, revision: None };
-            mask_keys(&mut entry);
-            assert_eq!(entry.path, expected.replace('*', MASK));
-            assert!(!format!("{entry:?}").contains("hunter2"), "{entry:?}");
-        };
-        check("keyauth_credentials", "/key-auths/hunter2", "/key-auths/*");
-        check("keyauth_credentials", "/consumers/ann/key-auth/hunter2", "/consumers/ann/key-auth/*");
-        check("keyauth_credentials", "/consumers/key-auth/key-auth/hunter2", "/consumers/key-auth/*/*");
-        check("consumers", "/key-auths/hunter2/consumer", "/key-auths/*/consumer");
-        check("oauth2_tokens", "/oauth2_tokens/hunter2", "/oauth2_tokens/*");
-        check("routes", "/routes/orders", "/routes/orders");
     }
 }

@@ -189,11 +189,20 @@ fn id_in(doc: &Value, foreign_key: &str) -> String {
 mod tests {
     use super::*;
     use crate::admin::console::pages::config::form::model::is_secret_of;
+    use crate::traffic::redaction::ADDRESSED_BY_SECRET;
 
     #[test]
     fn each_kind_with_entities_in_the_admin_api_has_a_view() {
         for kind in Kind::all().iter().filter(|kind| kind.path.is_some() && kind.unsupported.is_none()) {
             assert!(KindView::of(*kind).is_some(), "add {kind} to GROUPS");
+        }
+    }
+
+    #[test]
+    fn logs_redact_the_keys_that_the_console_masks() {
+        for kind in Kind::all() {
+            let is_masked = kind.endpoint_key.is_some_and(|field| is_secret_of(*kind, field));
+            assert_eq!(ADDRESSED_BY_SECRET.contains(kind), is_masked, "{kind}");
         }
     }
 
