@@ -13,12 +13,20 @@ use crate::plugin::entry::{
     LogEntry, LogSource, LoggedCredential, LoggedHttp, LoggedRequest, LoggedResponse, LoggedSession, LoggedTraffic,
     LoggedTry, WORKSPACE,
 };
-use crate::plugin::values::header_lines::REDACTED;
 use crate::plugin::values::parameter::arguments;
+use crate::traffic::redaction::REDACTED;
 
 /// Maximum number of header lines, and of query arguments, in the document; further ones are omitted. The default of
 /// Kong's settings `lua_max_req_headers`, `lua_max_resp_headers` and `lua_max_uri_args`.
 const LIST_LEN_MAX: usize = 100;
+
+/// The request headers whose values the document never has. Kong redacts the first two.
+static CREDENTIAL_HEADERS: [HeaderName; 4] = [
+    AUTHORIZATION,
+    PROXY_AUTHORIZATION,
+    HeaderName::from_static("apikey"),
+    HeaderName::from_static("kong-admin-token"),
+];
 
 impl Serialize for LogEntry {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
@@ -100,7 +108,7 @@ impl Serialize for LoggedRequest {
         map.serialize_entry("size", &self.size)?;
         map.serialize_entry(
             "headers",
-            &LoggedHeaders { headers: &self.headers.to_map(), redacted: &[AUTHORIZATION, PROXY_AUTHORIZATION] },
+            &LoggedHeaders { headers: &self.headers.to_map(), redacted: &CREDENTIAL_HEADERS },
         )?;
         if let Some(tls) = &self.tls {
             map.serialize_entry("tls", tls)?;

@@ -6,9 +6,10 @@
 //! thread.
 //!
 //! Departures from Kong: invalid UTF-8 is replaced by U+FFFD, while Kong writes the raw bytes; `/` is not escaped as
-//! `\/`; numbers are not rounded.
+//! `\/`; numbers are not rounded; API keys and tokens are redacted (`redaction`).
 
 pub mod document;
+pub mod redaction;
 pub mod tls;
 
 use std::net::{IpAddr, Ipv4Addr};
@@ -83,7 +84,7 @@ pub struct LoggedRequest {
     pub host: String,
     /// The port that the client connected to, after the setting `port_maps` was applied.
     pub port: u16,
-    /// The request target as the client sent it.
+    /// The request target as the client sent it, without credentials.
     pub uri: Bytes,
     /// The query string without `?`, with the edits of plugins.
     pub query: Bytes,

@@ -6,11 +6,10 @@
 use http::{HeaderMap, HeaderName, HeaderValue};
 
 use crate::http1::field_list::FieldLine;
+use crate::traffic::redaction::REDACTED;
 
 /// Initial capacity in bytes for each header, enough for most.
 const LINE_BYTES: usize = 48;
-/// What logs show in place of a secret.
-pub(crate) const REDACTED: &str = "REDACTED";
 
 /// The headers of a request or a response, in their order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -53,6 +52,15 @@ impl HeaderLines {
     #[inline]
     pub fn push_line(&mut self, line: FieldLine<'_>) {
         self.push_spelled(line.name, if line.is_sensitive { REDACTED.as_bytes() } else { line.value });
+    }
+
+    /// Replaces the values for which `is_secret` is true by `REDACTED`.
+    pub fn redact(&mut self, is_secret: impl Fn(&[u8]) -> bool) {
+        let mut redacted = Self { text: Vec::with_capacity(self.text.len() + REDACTED.len()) };
+        for (name, value) in self.lines() {
+            redacted.push_spelled(name, if is_secret(value) { REDACTED.as_bytes() } else { value });
+        }
+        *self = redacted;
     }
 
     pub fn to_map(&self) -> HeaderMap {

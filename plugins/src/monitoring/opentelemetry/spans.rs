@@ -16,6 +16,7 @@ use std::time::Instant;
 
 use http::Version;
 use tidegate_core::plugin::Exchange;
+use tidegate_core::plugin::entry::redaction::RequestRedaction;
 use tidegate_core::plugin::trace::recorder::{ExchangePart, TracedPhase};
 use tidegate_core::plugin::trace::report::{TraceReport, TryRecord};
 use tidegate_core::plugin::trace::sampling::SpanSelection;
@@ -88,7 +89,9 @@ impl SpanBuilder<'_> {
     fn root(&self, exchange: &Exchange<'_>) -> Span {
         let (request, details) = (exchange.request, exchange.details);
         let (scheme, host) = (details.scheme(), details.host());
-        let target = String::from_utf8_lossy(request.target.path_and_query());
+        let redaction = RequestRedaction { directory: exchange.directory, credential: exchange.credential };
+        let target = redaction.target(&request.target);
+        let target = String::from_utf8_lossy(&target);
         let route = details.route().and_then(|route| {
             let doc = route.doc();
             Some(doc.get("paths")?.get(0)?.as_str()?.to_owned())

@@ -15,6 +15,7 @@ use tidegate_core::plugin::entry::TryFailureKind;
 use tidegate_core::plugin::trace::recorder::{ExchangePart, TracedPhase};
 use tidegate_core::plugin::trace::report::TraceReport;
 use tidegate_core::plugin::values::trace_ids::SpanId;
+use tidegate_core::traffic::redaction::proxy_path;
 
 use crate::monitoring::zipkin::config::{PhaseFlavor, SpanName, ZipkinConfig};
 
@@ -69,7 +70,7 @@ impl SpanWriter<'_, '_> {
     }
 
     fn path(&self) -> String {
-        String::from_utf8_lossy(self.exchange.request.target.path()).into_owned()
+        String::from_utf8_lossy(&proxy_path(self.exchange.request.target.path())).into_owned()
     }
 
     /// Returns the span of the whole exchange.

@@ -9,7 +9,7 @@ use crate::listen::access_log::values::joined_header;
 use crate::listen::access_log::{AccessDetails, AccessLog, BorrowedLine, LogFormat, UpstreamTry};
 use crate::plugin::entry::LogSource;
 use crate::proxy::exchange::finish::access_values::line_values;
-use crate::proxy::exchange::finish::log_entry::summary;
+use crate::proxy::exchange::finish::log_entry::{redaction, summary};
 use crate::proxy::exchange::record::ExchangeRecord;
 use crate::proxy::exchange::request_view::host_name;
 
@@ -18,11 +18,12 @@ use crate::proxy::exchange::request_view::host_name;
 pub fn write_access_line(record: &ExchangeRecord, ended_at: Instant, log: &AccessLog) {
     let (format, fields) = (log.format(), record.head.fields());
     let details = format.has_details.then(|| details(record, ended_at, format));
+    let target = redaction(record).target(&record.head.target);
     let line = BorrowedLine {
         client_ip: record.facts.client_ip,
         time: record.facts.started_at,
         method: &record.head.method,
-        target: record.head.target.as_bytes(),
+        target: &target,
         version: record.facts.version,
         status: record.status(),
         body_bytes: record.response_body_bytes(),

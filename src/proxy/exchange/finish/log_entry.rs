@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use crate::entity::Doc;
 use crate::http1::request::RequestHead;
+use crate::plugin::entry::redaction::RequestRedaction;
 use crate::plugin::entry::{
     HttpLatencies, LogEntry, LogSource, LoggedCredential, LoggedHttp, LoggedRequest, LoggedResponse, LoggedTraffic,
     LoggedTry, TryFailure,
@@ -44,7 +45,7 @@ pub fn entry(record: &ExchangeRecord, ended_at: Instant, headers: HeaderLines) -
     let http = LoggedHttp {
         request: request(record, &state.request_edits, summary.request_bytes),
         response: LoggedResponse { status: summary.status, size: summary.response_bytes, headers },
-        upstream_uri: upstream_uri(record).unwrap_or_default().into(),
+        upstream_uri: redaction(record).uri(&upstream_uri(record).unwrap_or_default()).into_owned().into(),
         upstream_status: tries.iter().map(|record| record.status).collect(),
         source: summary.source,
         latencies: summary.latencies,
@@ -65,6 +66,12 @@ pub fn entry(record: &ExchangeRecord, ended_at: Instant, headers: HeaderLines) -
         entry.set_member(name, value.clone());
     }
     entry
+}
+
+/// Returns what removes the credentials from the request of an exchange.
+#[inline]
+pub(super) fn redaction(record: &ExchangeRecord) -> RequestRedaction<'_> {
+    RequestRedaction { directory: &record.plugins.snapshot().directory, credential: record.plugins.state().credential }
 }
 
 /// Returns the path and query for the upstream; `None` if the request has no route with a service.
@@ -88,16 +95,17 @@ pub fn logged_try(record: &TryRecord, clock: ExchangeClock) -> LoggedTry {
 fn request(record: &ExchangeRecord, request_edits: &RequestEdits, size: u64) -> LoggedRequest {
     let (facts, head, connection) = (&record.facts, &record.head, &record.facts.connection);
     let query = request_edits.query.as_deref().map(str::as_bytes).or(head.target.query()).unwrap_or_default();
+    let redaction = redaction(record);
     LoggedRequest {
         id: facts.id.as_str().to_owned(),
         method: head.method.clone(),
         scheme: if connection.is_tls() { "https" } else { "http" },
         host: host_name(head),
         port: connection.listener.port,
-        uri: Bytes::copy_from_slice(head.target.as_bytes()),
-        query: Bytes::copy_from_slice(query),
+        uri: Bytes::copy_from_slice(&redaction.target(&head.target)),
+        query: Bytes::copy_from_slice(&redaction.query(query)),
         size,
-        headers: request_edits.header_lines_of(head),
+        headers: redaction.headers(request_edits.header_lines_of(head)),
         tls: connection.tls_session.as_ref().map(TlsSession::logged),
     }
 }

@@ -13,7 +13,7 @@ use std::time::Instant;
 use crate::plugin::exchange::model_calls::ModelCalls;
 use crate::plugin::trace::report::TraceReport;
 use crate::proxy::exchange::finish::access_line::write_access_line;
-use crate::proxy::exchange::finish::log_entry::{entry, milliseconds, summary};
+use crate::proxy::exchange::finish::log_entry::{entry, milliseconds, redaction, summary};
 use crate::proxy::exchange::record::ExchangeRecord;
 use crate::proxy::exchange::request_view::host_name;
 use crate::traffic::requests::{FinishedRequest, NamedId};
@@ -89,7 +89,7 @@ fn show_request(record: &ExchangeRecord, ended_at: Instant) {
         time_ms: facts.now_ms,
         method: record.head.method.as_str(),
         host: &host_name(&record.head),
-        target: record.head.target.as_bytes(),
+        target: &redaction(record).target(&record.head.target),
         status: record.outcome(),
         duration: ended_at.saturating_duration_since(facts.started),
         client_ip: facts.client_ip,
