@@ -30,6 +30,11 @@ struct CredentialDocument {
 }
 
 impl AwsCredentials {
+    /// Returns the values that a signed request contains. AWS repeats them in its error about a wrong signature.
+    pub(crate) fn sent_values(&self) -> impl Iterator<Item = &str> {
+        self.session_token.as_deref().into_iter().chain([self.access_key_id.as_str()])
+    }
+
     /// Parses the JSON document of a metadata service or a credential program.
     pub(crate) fn from_json(document: &[u8]) -> Result<Self, String> {
         // The reason does not quote the document, which can contain a secret.

@@ -10,6 +10,7 @@ use tidegate_core::plugin::tools::outbound::{HttpCall, Outbound, RemoteServer};
 
 use crate::aws::credentials::AwsCredentials;
 use crate::aws::signature::{SigningScope, sign};
+use crate::delivery::refusal::without_secrets;
 
 /// Version of the API that the requests use.
 const API_VERSION: &str = "2011-06-15";
@@ -47,7 +48,7 @@ impl TokenService {
     ) -> Result<AwsCredentials, String> {
         let mut call = self.call("AssumeRole", role, None);
         sign(&mut call, own, SigningScope { region: &self.region, service: "sts" }, now_s)?;
-        self.credentials(call).await
+        self.credentials(call, own.sent_values().chain([&*role.arn]).collect()).await
     }
 
     /// Returns credentials of a role that the holder of a web identity token may assume. The token takes the place of a
@@ -57,7 +58,7 @@ impl TokenService {
         role: &AwsRole,
         token: &str,
     ) -> Result<AwsCredentials, String> {
-        self.credentials(self.call("AssumeRoleWithWebIdentity", role, Some(token))).await
+        self.credentials(self.call("AssumeRoleWithWebIdentity", role, Some(token)), vec![token, &*role.arn]).await
     }
 
     fn call(&self, action: &str, role: &AwsRole, web_identity_token: Option<&str>) -> HttpCall {
@@ -71,11 +72,12 @@ impl TokenService {
         HttpCall { connect_timeout: TIMEOUT, timeout: TIMEOUT, keepalive: Duration::ZERO, ..call }
     }
 
-    async fn credentials(&self, call: HttpCall) -> Result<AwsCredentials, String> {
+    /// `secrets`: the values of the call that an error must not repeat.
+    async fn credentials(&self, call: HttpCall, secrets: Vec<&str>) -> Result<AwsCredentials, String> {
         let reply = self.outbound.http(call).await.map_err(|error| error.to_string())?;
         let body = String::from_utf8_lossy(&reply.body);
         if reply.status.as_u16() != 200 {
-            let shown: String = body.chars().take(SHOWN_MAX).collect();
+            let shown: String = without_secrets(&body, secrets).chars().take(SHOWN_MAX).collect();
             return Err(format!("request to {} returned status code {}: {shown}", self.remote, reply.status.as_u16()));
         }
         read_credentials(&body).ok_or_else(|| format!("the response of {} has no credentials", self.remote))

@@ -15,6 +15,7 @@ use tidegate_core::plugin::tools::outbound::{HttpCall, HttpReply, Outbound, Outb
 
 use crate::delivery::log_plugin::timeout_ms;
 use crate::delivery::queue::driver::{DeliveryOutcome, Sink};
+use crate::delivery::refusal::shown_text;
 
 /// Sends each batch as one request.
 pub struct ExportSink {
@@ -54,17 +55,17 @@ pub fn call_to(endpoint: &str, content_type: &'static str, config: &Doc) -> Resu
 }
 
 impl ExportSink {
-    /// Sends a batch. `judge` returns the outcome for the response of the collector; it also gets the request's target.
+    /// Sends a batch. `judge` returns the outcome for the response of the collector; it also gets the request.
     pub(crate) fn export(
         &self,
         batch: &[Bytes],
-        judge: impl FnOnce(&HttpReply, &str) -> DeliveryOutcome + Send + 'static,
+        judge: impl FnOnce(&HttpReply, &HttpCall) -> DeliveryOutcome + Send + 'static,
     ) -> BoxFuture<'static, DeliveryOutcome> {
         let reply = self.outbound.http(HttpCall { body: (self.body)(batch), ..self.call.clone() });
-        let target = self.call.target.clone();
+        let call = self.call.clone();
         Box::pin(async move {
             match reply.await {
-                Ok(reply) => judge(&reply, &target),
+                Ok(reply) => judge(&reply, &call),
                 // The collector has responded, and may have accepted the batch.
                 Err(error @ OutboundError::ReplyTooLarge { .. }) => {
                     DeliveryOutcome::Rejected { reason: error.to_string() }
@@ -86,11 +87,11 @@ impl Sink<Bytes> for ExportSink {
     /// A batch is sent again after the statuses 408, 429 and 5xx. Zipkin responds with 500 while its storage fails.
     fn attempt(&self, batch: Arc<[Bytes]>) -> BoxFuture<'static, DeliveryOutcome> {
         let is_accepted = self.is_accepted;
-        self.export(&batch, move |reply, target| match is_accepted(reply.status) {
+        self.export(&batch, move |reply, call| match is_accepted(reply.status) {
             true => DeliveryOutcome::Accepted,
             false => {
                 let is_retryable = matches!(reply.status.as_u16(), 408 | 429 | 500..);
-                refusal(reply, &reply.shown_body_without(target), is_retryable)
+                refusal(reply, &shown_text(&reply.body, call), is_retryable)
             }
         })
     }

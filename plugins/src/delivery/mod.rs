@@ -4,3 +4,4 @@ pub mod custom_fields;
 pub mod export_sink;
 pub mod log_plugin;
 pub mod queue;
+pub(crate) mod refusal;

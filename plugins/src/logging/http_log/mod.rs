@@ -30,6 +30,7 @@ use crate::delivery::log_plugin::{LogBatch, LogPlugin, keepalive_ms, timeout_ms}
 use crate::delivery::queue;
 use crate::delivery::queue::driver::{DeliveryOutcome, Sink};
 use crate::delivery::queue::options::QueueOptions;
+use crate::delivery::refusal::shown_text;
 use crate::fields::CUSTOM_FIELDS_BY_LUA;
 
 /// The definition of `http-log`.
@@ -126,7 +127,7 @@ fn build(build: BuildContext<'_>) -> BuildResult {
     let options = QueueOptions::from_plugin_config(build.config);
     let sends_list = options.max_batch_size > 1;
     let sink = config.call().map(|call| -> Arc<dyn Sink<_>> {
-        Arc::new(HttpSink { outbound: build.tools.outbound.clone(), call, sends_list })
+        Arc::new(HttpSink { outbound: build.tools.outbound.clone(), call: call.into(), sends_list })
     });
     Ok(Box::new(LogPlugin::new("http-log", &build, options, sink)))
 }
@@ -165,7 +166,7 @@ impl Config {
 struct HttpSink {
     outbound: Arc<dyn Outbound>,
     /// The request without its body.
-    call: HttpCall,
+    call: Arc<HttpCall>,
     /// Whether the body is a JSON list of documents. Otherwise each batch has one document, and the body is this
     /// document.
     sends_list: bool,
@@ -186,9 +187,8 @@ impl Sink<Arc<LogEntry>> for HttpSink {
                     .await
                     .map_err(|error| error.to_string())?,
             };
-            let (server, target) = (call.remote.to_string(), call.target.clone());
-            let reply = outbound.http(HttpCall { body: body.into(), ..call }).await;
-            reply.map(|reply| outcome(&server, &target, &reply)).map_err(|error| error.to_string())
+            let reply = outbound.http(HttpCall { body: body.into(), ..HttpCall::clone(&call) }).await;
+            reply.map(|reply| outcome(&call, &reply)).map_err(|error| error.to_string())
         };
         send.map(|sent| sent.unwrap_or_else(|reason| DeliveryOutcome::Failed { reason, pause: Duration::ZERO })).boxed()
     }
@@ -199,13 +199,13 @@ fn body(batch: &[Arc<LogEntry>], sends_list: bool) -> String {
     if sends_list { format!("[{documents}]") } else { documents }
 }
 
-/// Returns the outcome for the response of the log server to a request for `target`.
-fn outcome(server: &str, target: &str, reply: &HttpReply) -> DeliveryOutcome {
+/// Returns the outcome for the response of the log server to `call`.
+fn outcome(call: &HttpCall, reply: &HttpReply) -> DeliveryOutcome {
     let status = reply.status.as_u16();
     if status < 300 {
         return DeliveryOutcome::Accepted;
     }
-    let body = reply.shown_body_without(target);
+    let (server, body) = (&call.remote, shown_text(&reply.body, call));
     let reason = format!("request to {server} returned status code {status} and body {body}");
     DeliveryOutcome::Failed { reason, pause: reply.retry_after(SystemTime::now()) }
 }

@@ -1,7 +1,7 @@
 //! The requests that `http-log` sends, and how its queue behaves.
 
 use serde_json::{Value, json};
-use tidegate_core::plugin::tools::outbound::SHOWN_BYTES_MAX;
+use tidegate_core::plugin::tools::outbound::{RemoteServer, SHOWN_BYTES_MAX};
 
 use super::*;
 use crate::testing::log::{log, log_entry};
@@ -85,8 +85,8 @@ async fn with_an_unusable_config_documents_are_dropped() {
 
 #[test]
 fn errors_show_the_start_of_the_response() {
-    assert_eq!(outcome("h:1", "/", &reply(299, "")), DeliveryOutcome::Accepted);
-    let error = outcome("h:1", "/", &reply(300, &"x".repeat(10_000))).into_result().unwrap_err();
+    assert_eq!(outcome(&call(), &reply(299, "")), DeliveryOutcome::Accepted);
+    let error = outcome(&call(), &reply(300, &"x".repeat(10_000))).into_result().unwrap_err();
     assert_eq!(error, format!("request to h:1 returned status code 300 and body {}", "x".repeat(SHOWN_BYTES_MAX)));
 }
 
@@ -94,5 +94,9 @@ fn errors_show_the_start_of_the_response() {
 fn the_log_server_can_request_a_pause() {
     let mut reply = reply(429, "");
     reply.headers.insert("retry-after", HeaderValue::from(7));
-    assert!(matches!(outcome("h:1", "/", &reply), DeliveryOutcome::Failed { pause, .. } if pause.as_secs() == 7));
+    assert!(matches!(outcome(&call(), &reply), DeliveryOutcome::Failed { pause, .. } if pause.as_secs() == 7));
+}
+
+fn call() -> HttpCall {
+    HttpCall::post(RemoteServer::plain("h", 1), "/", "")
 }

@@ -7,10 +7,11 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use prost::Message;
-use tidegate_core::plugin::tools::outbound::{HttpReply, SHOWN_BYTES_MAX};
+use tidegate_core::plugin::tools::outbound::{HttpCall, HttpReply};
 
 use crate::delivery::export_sink::{ExportSink, refusal};
 use crate::delivery::queue::driver::{DeliveryOutcome, Sink};
+use crate::delivery::refusal::shown_text;
 
 /// Sends each batch to a collector.
 pub(super) struct CollectorSink(pub(super) ExportSink);
@@ -45,21 +46,21 @@ impl Sink<Bytes> for CollectorSink {
 
     fn attempt(&self, batch: Arc<[Bytes]>) -> BoxFuture<'static, DeliveryOutcome> {
         let is_accepted = self.0.is_accepted;
-        self.0.export(&batch, move |reply, target| match is_accepted(reply.status) {
-            true => acceptance(reply),
+        self.0.export(&batch, move |reply, call| match is_accepted(reply.status) {
+            true => acceptance(reply, call),
             false => {
                 let is_retryable = matches!(reply.status.as_u16(), 429 | 502 | 503 | 504);
-                refusal(reply, &error_message(reply, target), is_retryable)
+                refusal(reply, &error_message(reply, call), is_retryable)
             }
         })
     }
 }
 
 /// Returns the outcome for a successful response. An empty `partial_success` is the same as none.
-fn acceptance(reply: &HttpReply) -> DeliveryOutcome {
+fn acceptance(reply: &HttpReply, call: &HttpCall) -> DeliveryOutcome {
     let response = ExportResponse::decode(&reply.body[..]).unwrap_or_default();
-    let PartialSuccess { rejected, error_message: mut message } = response.partial_success.unwrap_or_default();
-    message.truncate(message.floor_char_boundary(SHOWN_BYTES_MAX));
+    let PartialSuccess { rejected, error_message } = response.partial_success.unwrap_or_default();
+    let message = shown_text(error_message.as_bytes(), call);
     match usize::try_from(rejected).unwrap_or_default() {
         0 if message.is_empty() => DeliveryOutcome::Accepted,
         rejected => DeliveryOutcome::PartlyAccepted { rejected, message },
@@ -67,8 +68,7 @@ fn acceptance(reply: &HttpReply) -> DeliveryOutcome {
 }
 
 /// Returns the message of an error. A proxy before the collector sends text instead of protobuf.
-fn error_message(reply: &HttpReply, target: &str) -> String {
+fn error_message(reply: &HttpReply, call: &HttpCall) -> String {
     let status = ErrorStatus::decode(&reply.body[..]).ok().filter(|status| !status.message.is_empty());
-    let body = status.map_or_else(|| reply.body.clone(), |status| status.message.into());
-    HttpReply { body, ..reply.clone() }.shown_body_without(target)
+    shown_text(status.as_ref().map_or(&reply.body[..], |status| status.message.as_bytes()), call)
 }
