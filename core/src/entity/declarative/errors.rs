@@ -7,6 +7,7 @@ use uuid::Uuid;
 use crate::entity::declarative::config_entity::{ConfigEntity, PathStep};
 use crate::entity::declarative::places::Places;
 use crate::entity::declarative::report;
+use crate::entity::declare::Auto;
 use crate::entity::declare::check::UNKNOWN;
 use crate::entity::doc::Doc;
 use crate::entity::kind::Kind;
@@ -29,6 +30,8 @@ pub struct ConfigErrors {
     flattened: Vec<FlattenedErrors>,
     /// Errors that are not in `fields`, because responses and reports have them at different positions.
     duplicates: Vec<NestedDuplicate>,
+    /// The secrets by which errors can name their entities, such as API keys. Reports go to logs, and leave them out.
+    secrets: Vec<String>,
 }
 
 /// An error about a nested entity whose id or key is taken.
@@ -127,6 +130,9 @@ impl ConfigErrors {
 
     fn report_with(&self, places: &Places) -> String {
         let mut out = report::report(&self.tree(|duplicate| &duplicate.written), places);
+        for secret in &self.secrets {
+            out = out.replace(&format!("'{secret}'"), "'REDACTED'");
+        }
         if self.is_full() {
             out.push_str("only the first errors are listed\n");
         }
@@ -155,6 +161,9 @@ impl ConfigErrors {
         let Some(entity) = entities.get(at).filter(|_| !self.is_full()) else { return };
         let mut errors = Vec::new();
         let is_between_entities = !matches!(error, EntityError::Fields(_));
+        if is_between_entities {
+            self.secrets.extend(secret_keys(entity));
+        }
         match error {
             EntityError::Fields(mut tree) => {
                 truncate(&mut tree, &mut (ERRORS_MAX - self.count));
@@ -265,6 +274,17 @@ impl EntityError {
             other => Self::from_validation(other),
         }
     }
+}
+
+/// Returns the unique values of an entity whose kind is addressed by a generated secret.
+fn secret_keys(entity: &ConfigEntity) -> Vec<String> {
+    let kind = entity.kind;
+    if kind.endpoint_key.and_then(|name| kind.field(name)).is_none_or(|field| field.auto != Some(Auto::Secret)) {
+        return Vec::new();
+    }
+    let input = entity.input();
+    let unique = kind.fields.iter().filter(|field| field.unique).filter_map(|field| input.get(field.name)?.as_str());
+    unique.chain(entity.key.as_deref()).map(str::to_owned).collect()
 }
 
 /// Returns the position of the entity with the index `at` among all entities of its kind. They are sorted by kind.
