@@ -17,4 +17,5 @@ mod random;
 mod rate_limits;
 mod scenario;
 mod scenarios;
+mod secrets;
 mod storage;
