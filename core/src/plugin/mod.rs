@@ -91,6 +91,17 @@ pub trait Plugin: Send + Sync {
         true
     }
 
+    /// Whether `access` may respond with a stored response of the service. It then runs after that of all other
+    /// plugins, so that they check and edit each request, whether it reaches the service or not.
+    fn stands_in_for_service(&self) -> bool {
+        false
+    }
+
+    /// Receives the head of the response before any `header_filter` runs, if `stands_in_for_service` is true.
+    fn unfiltered_head(&self, exchange: &mut Exchange<'_>, head: &ResponseHead) {
+        let _ = (exchange, head);
+    }
+
     /// Receives the consumer group that the instance is scoped to, if it has one, before any phase runs.
     fn set_consumer_group(&mut self, id: Uuid) {
         let _ = id;
@@ -227,6 +238,11 @@ pub trait BodyFilter {
         let _ = trailers;
     }
 
+    /// Returns the place of the filter among those of the response.
+    fn stage(&self) -> FilterStage {
+        FilterStage::Edit
+    }
+
     /// Whether the output is always as long as the input, so that the response keeps its `Content-Length`.
     fn keeps_length(&self) -> bool {
         false
@@ -242,6 +258,17 @@ pub trait BodyFilter {
     fn buffered_bytes(&self) -> usize {
         0
     }
+}
+
+/// The groups of body filters, in the order in which they run. Within a group, the priority of the plugins decides.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum FilterStage {
+    /// Reads the body as the service sent it.
+    Copy,
+    /// Converts the body to the format that other plugins can edit.
+    Translation,
+    Edit,
 }
 
 /// Result of a phase.

@@ -12,7 +12,7 @@ use crate::http1::body::Slices;
 use crate::http1::framing::Framing;
 use crate::http1::head_fields::HeadFieldsMut;
 use crate::plugin::exchange::response_control::{
-    BUFFERED_RESPONSE_BYTES_MAX, BufferedResponse, ResponseBuffering, ResponseInPhase,
+    BUFFERED_RESPONSE_BYTES_MAX, BufferedResponse, BufferedTrailers, ResponseBuffering, ResponseInPhase,
 };
 use crate::plugin::{BodyFilter, PluginResponse, Step};
 use crate::proxy::exchange::client::ClientExchange;
@@ -35,12 +35,28 @@ pub(super) struct ReceivedPart {
     /// The framing of the upstream's response, whose head plugins may have changed since.
     pub(super) framing: Framing,
     bytes: Bytes,
+    trailers: Option<HeaderMap>,
+}
+
+impl ReceivedPart {
+    /// Returns the end of a body that has these trailers.
+    pub(super) fn of_trailers(trailers: HeaderMap) -> Self {
+        Self { framing: Framing::Chunked, bytes: Bytes::new(), trailers: Some(trailers) }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.bytes.is_empty() && self.trailers.is_none()
+    }
 }
 
 impl BodyFilter for ReceivedPart {
     fn filter(&mut self, chunk: &[u8], _: bool, out: &mut Vec<u8>) {
         out.extend_from_slice(&std::mem::take(&mut self.bytes));
         out.extend_from_slice(chunk);
+    }
+
+    fn trailers(&mut self, trailers: &mut Option<HeaderMap>) {
+        *trailers = self.trailers.take().or(trailers.take());
     }
 
     fn keeps_length(&self) -> bool {
@@ -69,8 +85,12 @@ pub(super) async fn buffer<C: ClientExchange>(
     response.download.begin(framing, READ_BYTES);
     let bytes = Bytes::from(receive(client, record, response).await?);
     let _memory = HeldMemory::new(&record.facts.connection, bytes.len());
-    record.plugins.keep(ReceivedPart { framing, bytes: bytes.clone() });
     let is_whole = response.download.is_ended();
+    let trailers = if is_whole { response.download.take_trailers() } else { None };
+    if let Some(trailers) = &trailers {
+        record.plugins.keep(BufferedTrailers(trailers.clone()));
+    }
+    record.plugins.keep(ReceivedPart { framing, bytes: bytes.clone(), trailers });
     if is_whole {
         let head = &mut response.head;
         record.plugins.keep(BufferedResponse { status: head.status, headers: head.header_map().clone(), body: bytes });

@@ -11,11 +11,10 @@ use crate::http1::framing::{Framing, is_bodiless};
 use crate::http1::head_fields::HeadFields;
 use crate::http1::parse_decimal;
 use crate::http1::response::ResponseHead;
-use crate::plugin::BodyFilter;
 use crate::plugin::chain::BodyFilters;
 use crate::plugin::entry::LogSource;
 use crate::plugin::exchange::details::ResponseSource;
-use crate::plugin::exchange::response_control::ResponseOverride;
+use crate::plugin::exchange::response_control::{BufferedTrailers, ReplayedResponse, ResponseOverride};
 use crate::proxy::exchange::buffering::ReceivedPart;
 use crate::proxy::exchange::client::{ClientExchange, ResponseParams};
 use crate::proxy::exchange::compressor::Compressor;
@@ -133,7 +132,7 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
         drop(download);
         ResponseBody::new(ResponseBodySource::Bytes(body), filters, compressor)
     } else {
-        if let Some(received) = received.filter(|received| received.buffered_bytes() > 0) {
+        if let Some(received) = received.filter(|received| !received.is_empty()) {
             filters.insert(0, Box::new(received));
         }
         ResponseBody::new(ResponseBodySource::Upstream(download), filters, compressor)
@@ -156,13 +155,14 @@ pub(super) fn start_local_response<C: ClientExchange>(
     local: LocalResponse,
 ) -> StartedResponse {
     let mut head = Box::<ResponseHead>::default();
-    let (origin, source, closes_connection) = (local.origin, local.source(), local.closes());
+    let replayed = record.plugins.state().extensions.find::<ReplayedResponse>().map(|replayed| replayed.0);
+    let (origin, source, closes_connection) = (local.origin, replayed.unwrap_or(local.source()), local.closes());
     head.status = local.status;
     let (facts, options) = (&record.facts, &record.facts.connection.worker.options);
     let mut body = local.render(
         record.head.header_map(),
         &options.error_default_type,
-        facts.is_grpc,
+        facts.is_grpc && replayed.is_none(),
         &facts.id,
         head.header_map(),
     );
@@ -175,12 +175,13 @@ pub(super) fn start_local_response<C: ClientExchange>(
     let mut added = AddedHeaders::default();
     let (plugins, request) = record.plugins_and_request();
     let mut filters = plugins.filter_head(request, source, &mut head, &mut added);
+    let mut trailers = replayed.and_then(|_| record.plugins.take::<BufferedTrailers>());
     match record.plugins.take() {
         None => {}
         Some(ResponseOverride::Abort) => return abort(record),
         Some(ResponseOverride::Body(replacement)) => {
             head.header_map().insert(CONTENT_LENGTH, replacement.len().into());
-            body = LocalBody::Bytes(replacement);
+            (body, trailers) = (LocalBody::Bytes(replacement), None);
         }
     }
     drop_filters_of_ended_call(&record.facts, &mut head, &mut filters);
@@ -189,11 +190,14 @@ pub(super) fn start_local_response<C: ClientExchange>(
     record.timing = origin.timing();
     let (body, framing) = match body {
         LocalBody::Bytes(bytes) => {
-            let framing = Framing::Length(bytes.len() as u64);
+            let framing = if trailers.is_some() { Framing::Chunked } else { Framing::Length(bytes.len() as u64) };
             (ResponseBodySource::Bytes(bytes), framing)
         }
         LocalBody::Stream(stream) => (ResponseBodySource::Stream(Some(stream), Bytes::new()), Framing::Chunked),
     };
+    if let Some(BufferedTrailers(trailers)) = trailers {
+        filters.insert(0, Box::new(ReceivedPart::of_trailers(trailers)));
+    }
     let gzip = record.facts.connection.worker.gzip.as_ref();
     let compressor =
         gzip.and_then(|options| start_compression(options, record, &mut head, &mut added, (framing, &filters)));

@@ -13,8 +13,10 @@ use std::time::Duration;
 use serde_json::json;
 
 use crate::harness::backend::{Backend, read_head};
+use crate::harness::curl;
 use crate::harness::http2_frames::{END_HEADERS, END_STREAM, FrameClient, HEADERS, frame, request, status};
 use crate::harness::process::{Node, free_address, other_program};
+use crate::scenario::client::Response;
 
 /// Number of connections to the build that belongs to the tests, and to the build that `NODE_PROGRAM` names.
 const CONNECTIONS: [usize; 2] = [20, 100];
@@ -39,6 +41,54 @@ fn caching_node(backend: &Backend) -> (Node, SocketAddr) {
     node.admin_ok("POST", "/services/s/plugins", &json!({"name": "proxy-cache", "config": config}));
     node.admin_ok("POST", "/services/s/routes", &json!({"paths": ["/"]}));
     (node, http2)
+}
+
+#[test]
+fn a_stored_response_equals_that_of_the_service_behind_other_plugins() {
+    let Some(_) = curl::command() else { return };
+    let backend = Backend::with_handler(|mut stream| {
+        let Some(request) = read_head(&mut BufReader::new(stream.try_clone().unwrap())) else { return };
+        let seen: Vec<_> =
+            request.text.lines().filter(|it| it.starts_with("GET") || it.starts_with("x-moved")).collect();
+        let body = json!({"seen": seen, "list": [], "secret": 1}).to_string();
+        let head = "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Type: application/json\r\nX-List: a";
+        let _ = write!(stream, "{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+    });
+    let node = Node::started([("database", "embedded")]);
+    node.admin_ok("POST", "/services", &json!({"name": "s", "url": backend.url()}));
+    let moves = json!({"remove": {"querystring": ["a"]}, "add": {"headers": ["x-moved:$(query_params.a)"]}});
+    let edits = json!({"remove": {"json": ["secret"]}, "append": {"json": ["list:b"], "headers": ["x-list:b"]}});
+    let selects = "if kong.response.get_source() == 'service' and kong.service.response.get_status() == 200 \
+        and kong.request.get_header('x-form') then ngx.arg[1] = ngx.arg[1]:gsub('seen', 'seen!') end";
+    let checks = "if kong.request.get_header('x-deny') then return kong.response.exit(403, 'no') end \
+        kong.service.request.set_path('/' .. (kong.request.get_header('x-path') or ''))";
+    for (name, config) in [
+        ("request-transformer", moves),
+        ("response-transformer", edits),
+        ("pre-function", json!({"body_filter": [selects]})),
+        ("post-function", json!({"access": [checks]})),
+    ] {
+        node.admin_ok("POST", "/services/s/plugins", &json!({"name": name, "config": config}));
+    }
+    for name in ["cached", "direct"] {
+        node.admin_ok("POST", "/services/s/routes", &json!({"name": name, "paths": [format!("/{name}")]}));
+    }
+    node.admin_ok("POST", "/routes/cached/plugins", &json!({"name": "proxy-cache", "config": {"strategy": "memory"}}));
+    for (query, header, expected) in [
+        ("a=1", "x-form: 1", Some("Miss")),
+        ("a=1", "x-form: 1", Some("Hit")),
+        ("a=1", "x-other: 1", Some("Hit")),
+        ("a=2", "x-other: 1", Some("Miss")),
+        ("a=1", "x-path: b", Some("Miss")),
+        ("a=1", "x-deny: 1", None),
+    ] {
+        let [cached, direct] = ["cached", "direct"]
+            .map(|route| curl::fetch(&format!("http://{}/{route}?{query}", node.proxy), &["--header", header]));
+        let shown =
+            |response: &Response| (response.status, response.header("x-list").map(str::to_owned), response.text());
+        assert_eq!(shown(&cached), shown(&direct), "{query} {header}");
+        assert_eq!(cached.header("x-cache-status"), expected, "{query} {header}");
+    }
 }
 
 #[test]

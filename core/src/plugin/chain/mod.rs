@@ -7,6 +7,7 @@
 //! A `ChainRun` stores positions in the chain, not references, so it does not borrow the snapshot. The instances are
 //! not stored as `Arc`s, because every request would then write to reference counts that all workers share.
 
+mod roles;
 pub mod scoped_instances;
 
 use std::cmp::Reverse;
@@ -16,6 +17,7 @@ use smallvec::SmallVec;
 use uuid::Uuid;
 
 use crate::http1::response::ResponseHead;
+use crate::plugin::chain::roles::ChainRoles;
 use crate::plugin::directory::Principal;
 use crate::plugin::directory::groups::ClaimedGroups;
 use crate::plugin::entry::LogEntry;
@@ -34,6 +36,7 @@ pub struct PluginChain {
     phases: Phases,
     reads_response_variables: bool,
     reads_request_map: bool,
+    roles: Option<Box<ChainRoles>>,
 }
 
 /// A plugin instance that is ready to run.
@@ -63,7 +66,7 @@ pub(crate) struct ConsumerInstances(pub(crate) Box<[(Uuid, Arc<Instance>)]>);
 #[derive(Clone, Debug, Default)]
 pub struct ChainRun {
     selected: SmallVec<[Selected; 8]>,
-    /// Position in the chain at which `access` continues.
+    /// Number of plugins whose turn in `access` has come.
     next: usize,
 }
 
@@ -106,7 +109,10 @@ impl PluginChain {
         let phases = instances().map(|plugin| plugin.phases()).reduce(Phases::union).unwrap_or_default();
         let reads_response_variables = instances().any(|plugin| plugin.reads_response_variables());
         let reads_request_map = instances().any(|plugin| plugin.reads_request_map());
-        Self { plugins: plugins.into_boxed_slice(), phases, reads_response_variables, reads_request_map }
+        let roles = ChainRoles::find(plugins.len(), |at| {
+            plugins.get(at).into_iter().flat_map(Candidates::instances).map(|instance| &*instance.plugin)
+        });
+        Self { plugins: plugins.into_boxed_slice(), phases, reads_response_variables, reads_request_map, roles }
     }
 
     /// Whether the chain has no plugins.
@@ -159,8 +165,7 @@ impl PluginChain {
     /// the exchange, the remaining instances are selected for the later phases, but their `access` does not run. After
     /// `Step::Wait`, call `resume`.
     pub fn access(&self, exchange: &mut Exchange<'_>, run: &mut ChainRun) -> Step {
-        while let Some(plugin) = self.plugins.get(run.next) {
-            let position = run.next;
+        while let Some((position, plugin)) = self.turn(run.next) {
             run.next += 1;
             let Some((scope, instance)) = plugin.select_for(exchange) else {
                 continue;
@@ -172,7 +177,26 @@ impl PluginChain {
                 step => return self.select_rest(step, exchange, run),
             }
         }
+        self.restore_order(run);
         Step::Continue
+    }
+
+    /// Returns the plugin whose `access` runs after that of `number` others, and its position.
+    #[inline]
+    fn turn(&self, number: usize) -> Option<(usize, &Candidates)> {
+        let position = match &self.roles {
+            None => number,
+            Some(roles) => *roles.access_order.get(number)?,
+        };
+        Some((position, self.plugins.get(position)?))
+    }
+
+    /// Sorts the selected instances by priority, for the phases after `access`.
+    #[inline]
+    fn restore_order(&self, run: &mut ChainRun) {
+        if self.roles.is_some() {
+            run.selected.sort_unstable_by_key(|selected| selected.plugin);
+        }
     }
 
     /// Continues `access` after `Step::Wait`. `resume`: the result of the future.
@@ -193,10 +217,11 @@ impl PluginChain {
             return step;
         }
         exchange.trace.end();
-        for (position, plugin) in self.plugins.iter().enumerate().skip(run.next) {
+        for (position, plugin) in (run.next..).map_while(|number| self.turn(number)) {
             run.selected.extend(plugin.select_for(exchange).map(|(scope, _)| Selected { plugin: position, scope }));
         }
         run.next = self.plugins.len();
+        self.restore_order(run);
         step
     }
 
@@ -216,6 +241,9 @@ impl PluginChain {
     /// Runs `header_filter` of the selected instances that implement it. Each one sees the headers that earlier plugins
     /// have requested in `Exchange::response_headers`. Those of the last one remain there.
     pub fn header_filter(&self, run: &ChainRun, exchange: &mut Exchange<'_>, head: &mut ResponseHead) {
+        if let Some(roles) = &self.roles {
+            self.prepare_filters(roles, run, exchange, head);
+        }
         for selected in &run.selected {
             let Some(instance) = self.instance(*selected).filter(|instance| instance.plugin.phases().header_filter)
             else {
@@ -230,9 +258,28 @@ impl PluginChain {
         }
     }
 
+    /// Gives the special plugins what they need before any `header_filter` runs.
+    #[inline(never)]
+    fn prepare_filters(
+        &self,
+        roles: &ChainRoles,
+        run: &ChainRun,
+        exchange: &mut Exchange<'_>,
+        head: &mut ResponseHead,
+    ) {
+        let stand_in = run.selected.iter().find(|selected| Some(selected.plugin) == roles.stand_in);
+        if let Some(instance) = stand_in.and_then(|selected| self.instance(*selected)) {
+            head.header_map();
+            instance.plugin.unfiltered_head(exchange, head);
+        }
+    }
+
     /// Returns the body filters of the selected instances for one response.
     pub fn body_filters(&self, run: &ChainRun, exchange: &mut Exchange<'_>, head: &ResponseHead) -> BodyFilters {
-        self.selected_instances(run).filter_map(|instance| instance.plugin.body_filter(exchange, head)).collect()
+        let mut filters: BodyFilters =
+            self.selected_instances(run).filter_map(|instance| instance.plugin.body_filter(exchange, head)).collect();
+        filters.sort_by_key(|filter| filter.stage());
+        filters
     }
 
     /// Runs `trace` of the selected instances.

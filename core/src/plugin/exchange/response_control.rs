@@ -4,6 +4,7 @@ use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
 
 use crate::http1::response::ResponseHead;
+use crate::plugin::exchange::details::ResponseSource;
 use crate::plugin::exchange::extensions::Extensions;
 
 /// Maximum length in bytes of a response body that is buffered.
@@ -38,6 +39,14 @@ pub struct BufferedResponse {
     pub headers: HeaderMap,
     pub body: Bytes,
 }
+
+/// The trailers of a `BufferedResponse` that has some.
+#[derive(Clone, Debug)]
+pub struct BufferedTrailers(pub HeaderMap);
+
+/// Accompanies a `PluginResponse::Stored`: the origin that the response had when it was stored, which plugins get again.
+#[derive(Clone, Copy, Debug)]
+pub struct ReplayedResponse(pub ResponseSource);
 
 /// The head of the response for the client during `Plugin::response`, which may change it.
 pub struct ResponseInPhase(pub Box<ResponseHead>);

@@ -2,7 +2,7 @@
 
 use std::time::UNIX_EPOCH;
 
-use http::header::{AGE, CACHE_CONTROL, EXPIRES, HeaderMap, HeaderName, HeaderValue};
+use http::header::{AGE, CACHE_CONTROL, EXPIRES, HeaderMap};
 use jiff::fmt::rfc2822;
 
 /// Greater numbers of seconds count as this one (RFC 9111 §1.2.2).
@@ -27,17 +27,9 @@ pub(super) struct CacheDirectives {
 
 impl CacheDirectives {
     pub(super) fn read(headers: &HeaderMap) -> Self {
-        Self::parse(headers.get_all(CACHE_CONTROL).iter())
-    }
-
-    /// As `read`, for the headers of a stored response.
-    pub(super) fn read_stored(headers: &[(HeaderName, HeaderValue)]) -> Self {
-        Self::parse(headers.iter().filter(|(name, _)| *name == CACHE_CONTROL).map(|(_, value)| value))
-    }
-
-    fn parse<'v>(values: impl Iterator<Item = &'v HeaderValue>) -> Self {
         let mut directives = Self::default();
-        let listed = values.flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
+        let listed =
+            headers.get_all(CACHE_CONTROL).iter().flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
         for directive in listed.map(String::from_utf8_lossy) {
             let (name, value) = directive.split_once('=').unwrap_or((&directive, ""));
             let seconds = || parse_seconds(value.trim().trim_matches('"'));

@@ -1,7 +1,14 @@
 //! Computes the key under which the response to a request is stored.
+//!
+//! Plugins move input from one part of a request to another, so each part counts twice: as the client sent it, and as
+//! the service receives it.
 
-use http::header::{AUTHORIZATION, COOKIE, HeaderName, HeaderValue, PROXY_AUTHORIZATION};
+use http::header::{
+    AUTHORIZATION, CONNECTION, CONTENT_ENCODING, CONTENT_TYPE, COOKIE, HeaderName, HeaderValue, PROXY_AUTHORIZATION,
+};
+use tidegate_core::http1::fields::list_members;
 use tidegate_core::plugin::Exchange;
+use tidegate_core::plugin::diversion::Diversion;
 use tidegate_core::plugin::exchange::request_edits::TargetEdit;
 use tidegate_core::plugin::tools::response_cache::key::{CacheKey, KeyHasher};
 use tidegate_core::plugin::values::parameter::arguments;
@@ -18,6 +25,10 @@ static CREDENTIAL_HEADERS: [HeaderName; 7] = [
     HeaderName::from_static("x-auth-token"),
     HeaderName::from_static("x-access-token"),
 ];
+
+/// The headers with which the client of a language model selects the format and the features of the answer.
+static MODEL_HEADERS: [HeaderName; 2] =
+    [HeaderName::from_static("anthropic-version"), HeaderName::from_static("anthropic-beta")];
 
 /// The keys of one request, without the request headers that `Vary` names.
 #[derive(Clone, Copy)]
@@ -56,9 +67,16 @@ impl KeyRules {
                 false => key.add(path),
             }
         }
-        key.add(exchange.body.as_deref().unwrap_or_default());
+        add_body(&mut key, exchange);
         self.headers.iter().for_each(|name| add_headers(&mut key, exchange, name));
+        add_unforwarded_names(&mut key, exchange);
+        self.add_arguments(&mut key, exchange.request.target.query().unwrap_or_default());
         self.add_arguments(&mut key, exchange.query());
+        if let Some(diversion) = exchange.extensions.find::<Diversion>() {
+            key.add(diversion.query.as_bytes());
+            add_list(&mut key, diversion.body.iter());
+            MODEL_HEADERS.iter().for_each(|name| add_headers(&mut key, exchange, name));
+        }
         let public = key.finish();
         if !exchange.request.header_map().contains_key(COOKIE) && set_values(exchange, &COOKIE).next().is_none() {
             return RequestKeys { own: public, public };
@@ -70,7 +88,7 @@ impl KeyRules {
         RequestKeys { own: own.finish(), public }
     }
 
-    /// Adds the selected arguments in sorted order, so that their order in the request does not matter.
+    /// Adds the selected arguments, sorted by name. The values of one name keep their order, which services observe.
     fn add_arguments(&self, key: &mut KeyHasher, query: &[u8]) {
         let is_selected = |name: &[u8]| {
             self.arguments.is_empty()
@@ -78,7 +96,8 @@ impl KeyRules {
                 || self.arguments.iter().any(|selected| selected.as_bytes() == name)
         };
         let mut selected: Vec<_> = arguments(query).filter(|(name, _)| is_selected(name)).collect();
-        selected.sort();
+        selected.sort_by(|(one, _), (other, _)| one.cmp(other));
+        key.add(&(selected.len() as u64).to_le_bytes());
         for (name, value) in selected {
             key.add(&name);
             key.add(&[u8::from(value.is_some())]);
@@ -108,7 +127,24 @@ fn add_user(key: &mut KeyHasher, exchange: &Exchange<'_>) {
         add_list(key, received);
         add_list(key, set_values(exchange, name));
     }
-    IDENTITY_HEADERS.iter().for_each(|name| add_headers(key, exchange, name));
+    IDENTITY_HEADERS.iter().for_each(|name| add_list(key, exchange.header_values(name)));
+}
+
+/// Adds the body, and the headers that say how it is read.
+fn add_body(key: &mut KeyHasher, exchange: &Exchange<'_>) {
+    let received = exchange.body.as_deref().unwrap_or_default();
+    key.add(received);
+    add_list(key, exchange.request_edits.body.iter());
+    if !received.is_empty() {
+        [CONTENT_TYPE, CONTENT_ENCODING].iter().for_each(|name| add_headers(key, exchange, name));
+    }
+}
+
+/// Adds the names in `Connection`, whose headers the service does not receive.
+fn add_unforwarded_names(key: &mut KeyHasher, exchange: &Exchange<'_>) {
+    let listed = exchange.request.header_map().get_all(CONNECTION).iter().flat_map(list_members);
+    let is_option = |name: &[u8]| ["keep-alive", "close"].iter().any(|it| name.eq_ignore_ascii_case(it.as_bytes()));
+    add_list(key, listed.filter(|name| !is_option(name)));
 }
 
 /// Adds the method, the host and the target with which plugins have replaced those of the request and its service.
@@ -128,8 +164,13 @@ fn set_values<'e>(exchange: &'e Exchange<'_>, name: &'e HeaderName) -> impl Iter
     exchange.request_edits.headers.lines().filter(move |(other, _)| *other == name).map(|(_, value)| value)
 }
 
-/// Adds the values of a header as the upstream receives them.
+/// Adds the values of a header as the client sent them and as the upstream receives them. Spellings with underscores
+/// count too, because CGI and WSGI servers take them for the same header.
 fn add_headers(key: &mut KeyHasher, exchange: &Exchange<'_>, name: &HeaderName) {
+    let hyphen = |byte: u8| if byte == b'_' { b'-' } else { byte };
+    let is_spelling = |other: &HeaderName| other.as_str().bytes().map(hyphen).eq(name.as_str().bytes().map(hyphen));
+    let received = exchange.request.header_map().iter().filter(|(other, _)| is_spelling(other));
+    add_list(key, received.flat_map(|(name, value)| [name.as_str().as_bytes(), value.as_bytes()]));
     add_list(key, exchange.header_values(name));
 }
 

@@ -4,6 +4,10 @@
 //! further requests for the same response wait for it, at most `WAIT_MAX`. The Admin API can remove stored responses on
 //! all nodes.
 //!
+//! The cache stands in for the service: it looks a request up after all other plugins have checked and edited it, and
+//! stores the response before they filter it. They then filter a stored response as they would the service's, so both
+//! give the client the same result. Whether a response is stored, and for how long, depends on the filtered head.
+//!
 //! Departures from Kong: users do not share responses (see `key_rules`), the header `Vary` is obeyed, and `Set-Cookie`
 //! is not stored. With `cache_control`, the `Age` of a response counts towards its lifetime, a response that is older
 //! than its lifetime is only used if both it and the request allow that, and a successful write to a path outdates the
@@ -13,22 +17,31 @@ mod directives;
 pub(crate) mod endpoints;
 mod key_rules;
 mod media_type;
+mod outcome;
 mod storing;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{AGE, CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue, TRANSFER_ENCODING};
+use http::header::{AGE, CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue, TRANSFER_ENCODING, UPGRADE};
 use http::{Method, StatusCode};
 use serde::Deserialize;
 use tidegate_core::entity::declare::fields::PROTOCOLS;
 use tidegate_core::entity::declare::{Check, Field, Literal, RecordSchema};
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_core::http1::fields::list_contains;
 use tidegate_core::http1::framing::is_bodiless;
 use tidegate_core::http1::response::ResponseHead;
+use tidegate_core::plugin::diversion::Diversion;
+use tidegate_core::plugin::exchange::details::ResponseSource;
+use tidegate_core::plugin::exchange::response_control::{
+    BufferedResponse, BufferedTrailers, ReplayedResponse, ResponseOverride,
+};
 use tidegate_core::plugin::tools::response_cache::key::CacheKey;
-use tidegate_core::plugin::tools::response_cache::{CacheContent, FetchDecision, ResponseCache, StoredResponse};
+use tidegate_core::plugin::tools::response_cache::{
+    CacheContent, EntryNotes, FetchDecision, ResponseCache, StoredResponse,
+};
 use tidegate_core::plugin::{
     BodyFilter, BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginResponse, Resume, Step,
 };
@@ -39,9 +52,8 @@ use crate::fields::{TEXT, flag};
 use crate::traffic::proxy_cache::directives::{CacheDirectives, lifetime_s, received_age_s};
 use crate::traffic::proxy_cache::key_rules::{KeyRules, RequestKeys, variant};
 use crate::traffic::proxy_cache::media_type::MediaTypePattern;
-use crate::traffic::proxy_cache::storing::{
-    CACHE_KEY, CACHE_STATUS, PendingResponse, StoreFilter, storable_headers, vary,
-};
+use crate::traffic::proxy_cache::outcome::is_without_result;
+use crate::traffic::proxy_cache::storing::{CACHE_KEY, CACHE_STATUS, PendingResponse, StoreFilter, storable_headers};
 
 /// The definition of `proxy-cache`.
 pub static PLUGIN: PluginDefinition =
@@ -135,6 +147,9 @@ struct CacheRules {
     shown: ShownHeaders,
 }
 
+/// A stored response with the notes of its entry.
+type Found = (Arc<StoredResponse>, EntryNotes);
+
 /// Value of `X-Cache-Status`: the client gets a stored response.
 const HIT: HeaderValue = HeaderValue::from_static("Hit");
 /// Value of `X-Cache-Status`: no response is stored, so the request goes to the upstream.
@@ -172,10 +187,25 @@ impl Plugin for ProxyCache {
         Phases { header_filter: true, body_filter: true, request_body_max, ..Phases::default() }
     }
 
+    fn stands_in_for_service(&self) -> bool {
+        true
+    }
+
+    fn unfiltered_head(&self, exchange: &mut Exchange<'_>, head: &ResponseHead) {
+        if let Some(pending) = exchange.extensions.find_mut::<PendingResponse>().filter(|it| !it.is_diverted) {
+            pending.unfiltered = Some((head.status, head.headers.clone()));
+        }
+    }
+
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
         let Self(rules) = self;
         let directives = rules.request_directives(exchange);
         if directives.no_store || directives.no_cache || !rules.has_method(exchange) || !is_fully_known(exchange) {
+            rules.show_status(exchange, BYPASS);
+            return Step::Continue;
+        }
+        // Only the service can accept a handshake.
+        if exchange.request.header_map().get_all(UPGRADE).iter().any(|value| list_contains(value, b"websocket")) {
             rules.show_status(exchange, BYPASS);
             return Step::Continue;
         }
@@ -190,7 +220,7 @@ impl Plugin for ProxyCache {
         }
         let Some(pending) = exchange.extensions.find::<PendingResponse>() else { return };
         let fetched_key = pending.fetched_key;
-        match rules.vary_if_storable(head, exchange.now_s) {
+        match rules.vary_if_storable(pending, head, exchange) {
             Some(vary) if rules.shows(exchange, rules.shown.key) => {
                 let key = pending.key(&head.headers);
                 let key = if vary.is_empty() { key } else { variant(key, &vary, exchange) };
@@ -211,22 +241,39 @@ impl Plugin for ProxyCache {
         let Self(rules) = self;
         let pending = exchange.extensions.remove::<PendingResponse>()?;
         // As in Kong, a response without a body is not stored.
-        if exchange.request.method == Method::HEAD || is_bodiless(head.status) {
+        let (status, stored) = pending.unfiltered.as_ref().map_or((head.status, &head.headers), |it| (it.0, &it.1));
+        if exchange.request.method == Method::HEAD || is_bodiless(head.status) || is_bodiless(status) {
             rules.cache.stop_waiting(pending.fetched_key, exchange.now_s);
             return None;
         }
-        let vary = vary(&head.headers)?;
+        let (vary, directives) = (pending.vary(&head.headers)?, CacheDirectives::read(&head.headers));
         let (key, now_s, age_s) = (pending.key(&head.headers), exchange.now_s, received_age_s(&head.headers));
         let variant = variant(key, &vary, exchange);
         let ttl_s = match rules.obeys_directives {
-            true => lifetime_s(&CacheDirectives::read(&head.headers), &head.headers, now_s),
+            true => lifetime_s(&directives, &head.headers, now_s),
             false => rules.ttl_s.saturating_add(age_s),
         };
-        let (headers, stored_at_s) = (storable_headers(&head.headers), now_s.saturating_sub(age_s));
-        let response = StoredResponse { status: head.status, headers, body: Bytes::new(), stored_at_s, ttl_s };
+        let (headers, stored_at_s) = (storable_headers(stored), now_s.saturating_sub(age_s));
+        let response = StoredResponse { status, headers, body: Bytes::new(), stored_at_s, ttl_s };
         let kept_until_s = now_s.saturating_add(rules.storage_ttl_s.unwrap_or(ttl_s.saturating_sub(age_s)));
+        let is_of_service = !pending.is_diverted && exchange.details.response_source() == Some(ResponseSource::Service);
+        let (version, is_public, allows_stale) = (pending.version, directives.is_public(), directives.allows_stale());
+        let notes = EntryNotes { version, is_public, allows_stale, is_of_service, trailers: None };
+        let is_replaced = !pending.is_diverted && exchange.extensions.find::<ResponseOverride>().is_some();
         let (cache, body) = (Arc::clone(&rules.cache), Some(Vec::new()));
-        Some(Box::new(StoreFilter { cache, pending, key, vary, variant, response, now_s, kept_until_s, body }))
+        let mut filter = StoreFilter { cache, pending, key, vary, variant, response, notes, now_s, kept_until_s, body };
+        if !is_replaced {
+            return Some(Box::new(filter));
+        }
+        // Filters get the replacement, so only a buffered response has the body of the service.
+        match exchange.extensions.find::<BufferedResponse>().filter(|_| is_of_service) {
+            Some(buffered) => {
+                filter.trailers(&mut exchange.extensions.find::<BufferedTrailers>().map(|it| it.0.clone()));
+                filter.collect(&buffered.body, true);
+            }
+            None => filter.give_up(),
+        }
+        None
     }
 }
 
@@ -304,32 +351,29 @@ impl CacheRules {
             exchange.response_headers.push((&CACHE_KEY, key_header(shown_key)));
         }
         rules.show_status(exchange, status);
-        exchange.extensions.insert(PendingResponse { keys, fetched_key: shown_key, purges, version, guard });
+        let (fetched_key, is_diverted) = (shown_key, exchange.extensions.find::<Diversion>().is_some());
+        let pending = PendingResponse { keys, fetched_key, purges, version, guard, is_diverted, unfiltered: None };
+        exchange.extensions.insert(pending);
         Step::Continue
     }
 
     /// Returns the response that is stored for the cookies of a request, or else a public one, and its key.
-    fn find_for_cookies(
-        &self,
-        keys: RequestKeys,
-        version: u32,
-        exchange: &Exchange<'_>,
-    ) -> (CacheKey, Option<Arc<StoredResponse>>) {
+    fn find_for_cookies(&self, keys: RequestKeys, version: u32, exchange: &Exchange<'_>) -> (CacheKey, Option<Found>) {
         let own = self.find(keys.own, version, exchange);
-        let is_fresh = |stored: &Arc<StoredResponse>| is_usable(stored, &CacheDirectives::default(), exchange.now_s);
+        let is_fresh = |stored: &Found| is_usable(stored, &CacheDirectives::default(), exchange.now_s);
         if keys.own == keys.public || own.1.as_ref().is_some_and(is_fresh) {
             return own;
         }
         match self.find(keys.public, version, exchange) {
-            (key, Some(stored)) if CacheDirectives::read_stored(&stored.headers).is_public() => (key, Some(stored)),
+            (key, Some(stored)) if stored.1.is_public => (key, Some(stored)),
             _ => own,
         }
     }
 
     /// Returns the stored response for a request, and its key. If responses depend on request headers, the key differs
     /// from `key`. `version`: the current version of the resource.
-    fn find(&self, key: CacheKey, version: u32, exchange: &Exchange<'_>) -> (CacheKey, Option<Arc<StoredResponse>>) {
-        let find = |key| self.cache.find_with_version(key, exchange.now_s);
+    fn find(&self, key: CacheKey, version: u32, exchange: &Exchange<'_>) -> (CacheKey, Option<Found>) {
+        let find = |key| self.cache.find_with_notes(key, exchange.now_s);
         let (key, found) = match find(key) {
             Some((CacheContent::Variants(names), _)) => {
                 let variant = variant(key, &names, exchange);
@@ -338,13 +382,24 @@ impl CacheRules {
             found => (key, found),
         };
         match found {
-            Some((CacheContent::Response(response), stored)) if stored == version => (key, Some(response)),
+            Some((CacheContent::Response(response), notes)) if notes.version == version => {
+                (key, Some((response, notes)))
+            }
             _ => (key, None),
         }
     }
 
-    fn hit(&self, exchange: &Exchange<'_>, key: CacheKey, stored: &StoredResponse) -> PluginResponse {
+    fn hit(&self, exchange: &mut Exchange<'_>, key: CacheKey, (stored, notes): &Found) -> PluginResponse {
         let mut headers = stored.headers.to_vec();
+        let source = if notes.is_of_service { ResponseSource::Service } else { ResponseSource::Exit };
+        exchange.extensions.insert(ReplayedResponse(source));
+        if notes.is_of_service {
+            let (status, headers, body) = (stored.status, headers.iter().cloned().collect(), stored.body.clone());
+            exchange.extensions.insert(BufferedResponse { status, headers, body });
+        }
+        if let Some(trailers) = notes.trailers.as_deref() {
+            exchange.extensions.insert(BufferedTrailers(trailers.clone()));
+        }
         let age_s = exchange.now_s.saturating_sub(stored.stored_at_s);
         let added = [
             (&AGE, self.shown.age, HeaderValue::from(age_s)),
@@ -360,15 +415,24 @@ impl CacheRules {
     }
 
     /// Returns the request headers on which a response depends; `None` if it cannot be stored.
-    fn vary_if_storable(&self, head: &ResponseHead, now_s: u64) -> Option<Arc<[HeaderName]>> {
+    fn vary_if_storable(
+        &self,
+        pending: &PendingResponse,
+        head: &ResponseHead,
+        exchange: &Exchange<'_>,
+    ) -> Option<Arc<[HeaderName]>> {
+        let is_gateway_error = exchange.details.response_source() == Some(ResponseSource::Error);
+        if is_gateway_error || pending.heads(&head.headers).any(is_without_result) {
+            return None;
+        }
         let media_type = MediaTypePattern::parse(head.headers.get(CONTENT_TYPE)?.to_str().ok()?)?;
         let directives = CacheDirectives::read(&head.headers);
         let is_allowed = !(directives.private || directives.no_store || directives.no_cache);
-        let is_fresh = || lifetime_s(&directives, &head.headers, now_s) > received_age_s(&head.headers);
+        let is_fresh = || lifetime_s(&directives, &head.headers, exchange.now_s) > received_age_s(&head.headers);
         let is_storable = self.statuses.contains(&head.status.as_u16())
             && self.media_types.iter().any(|pattern| pattern.matches(&media_type))
             && (!self.obeys_directives || (is_allowed && is_fresh()));
-        if is_storable { vary(&head.headers) } else { None }
+        if is_storable { pending.vary(&head.headers) } else { None }
     }
 
     /// Whether the client gets a header of the plugin. `shown`: the option for this header.
@@ -395,10 +459,9 @@ fn is_fully_known(exchange: &Exchange<'_>) -> bool {
 }
 
 /// Whether a request with the directives `request` gets a stored response.
-fn is_usable(stored: &StoredResponse, request: &CacheDirectives, now_s: u64) -> bool {
+fn is_usable((stored, notes): &Found, request: &CacheDirectives, now_s: u64) -> bool {
     let age_s = now_s.saturating_sub(stored.stored_at_s);
-    request.accept(age_s, stored.ttl_s)
-        && (age_s < stored.ttl_s || CacheDirectives::read_stored(&stored.headers).allows_stale())
+    request.accept(age_s, stored.ttl_s) && (age_s < stored.ttl_s || notes.allows_stale)
 }
 
 fn key_header(key: CacheKey) -> HeaderValue {

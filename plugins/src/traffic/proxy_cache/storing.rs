@@ -3,19 +3,22 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use http::StatusCode;
 use http::header::{
-    AGE, CONNECTION, CONTENT_LENGTH, HeaderMap, HeaderName, HeaderValue, PROXY_AUTHENTICATE, PROXY_AUTHORIZATION,
-    SET_COOKIE, TE, TRANSFER_ENCODING, UPGRADE, VARY,
+    ACCEPT_ENCODING, AGE, CONNECTION, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_RANGE, HeaderMap, HeaderName,
+    HeaderValue, IF_RANGE, PROXY_AUTHENTICATE, PROXY_AUTHORIZATION, RANGE, SET_COOKIE, TE, TRANSFER_ENCODING, UPGRADE,
+    VARY,
 };
 use tidegate_core::http1::header_name::{StaticHeaderName, header_name};
-use tidegate_core::plugin::BodyFilter;
 use tidegate_core::plugin::tools::response_cache::key::CacheKey;
 use tidegate_core::plugin::tools::response_cache::{
-    BODY_BYTES_MAX, CacheContent, FetchGuard, ResponseCache, StoredResponse,
+    BODY_BYTES_MAX, CacheContent, EntryNotes, FetchGuard, ResponseCache, StoredResponse,
 };
+use tidegate_core::plugin::{BodyFilter, FilterStage};
 
 use crate::traffic::proxy_cache::directives::CacheDirectives;
 use crate::traffic::proxy_cache::key_rules::RequestKeys;
+use crate::traffic::proxy_cache::outcome::is_complete;
 
 pub(super) static CACHE_STATUS: StaticHeaderName = header_name!("x-cache-status");
 pub(super) static CACHE_KEY: StaticHeaderName = header_name!("x-cache-key");
@@ -35,29 +38,48 @@ pub(super) struct PendingResponse {
     pub(super) version: u32,
     /// Other requests wait until this guard is dropped. `None`: no request waits for this one.
     pub(super) guard: Option<FetchGuard>,
+    /// Whether a plugin sends the request to a server of its choice. That plugin converts only responses that it has
+    /// requested, so the response is stored with the changes of earlier plugins.
+    pub(super) is_diverted: bool,
+    /// The status and the headers before any `header_filter`, unless `is_diverted`.
+    pub(super) unfiltered: Option<(StatusCode, HeaderMap)>,
 }
 
 impl PendingResponse {
+    /// Returns the headers of the response as plugins have left them, and as they were before.
+    pub(super) fn heads<'h>(&'h self, filtered: &'h HeaderMap) -> impl Iterator<Item = &'h HeaderMap> {
+        std::iter::once(filtered).chain(self.unfiltered.iter().map(|(_, headers)| headers))
+    }
+
     /// Returns the key for a response with these headers, without the request headers that `Vary` names.
     pub(super) fn key(&self, headers: &HeaderMap) -> CacheKey {
         // A response that sets a cookie is about the user, whatever it declares.
-        let is_public = CacheDirectives::read(headers).is_public() && !headers.contains_key(SET_COOKIE);
-        if is_public { self.keys.public } else { self.keys.own }
+        let sets_cookie = self.heads(headers).any(|head| head.contains_key(SET_COOKIE));
+        if CacheDirectives::read(headers).is_public() && !sets_cookie { self.keys.public } else { self.keys.own }
     }
-}
 
-/// Returns the header names in `Vary`, sorted. Returns `None` if the response cannot be stored, because `Vary` is `*`,
-/// is invalid or has more than `VARY_MAX` names.
-pub(super) fn vary(headers: &HeaderMap) -> Option<Arc<[HeaderName]>> {
-    let mut names = Vec::new();
-    for value in headers.get_all(VARY) {
-        for name in value.to_str().ok()?.split(',').map(str::trim).filter(|name| !name.is_empty()) {
-            names.push(HeaderName::try_from(name).ok().filter(|_| name != "*")?);
+    /// Returns the request headers on which a response with these headers depends, sorted. Returns `None` if it cannot
+    /// be stored, because `Vary` is `*`, is invalid or has more than `VARY_MAX` names.
+    pub(super) fn vary(&self, headers: &HeaderMap) -> Option<Arc<[HeaderName]>> {
+        let mut names = Vec::new();
+        for head in self.heads(headers) {
+            for value in head.get_all(VARY) {
+                for name in value.to_str().ok()?.split(',').map(str::trim).filter(|name| !name.is_empty()) {
+                    names.push(HeaderName::try_from(name).ok().filter(|_| name != "*")?);
+                }
+            }
+            // Only a client that has asked for a coding or a range can use it, whether `Vary` says so or not.
+            if head.contains_key(CONTENT_ENCODING) {
+                names.push(ACCEPT_ENCODING);
+            }
+            if head.contains_key(CONTENT_RANGE) {
+                names.extend([RANGE, IF_RANGE]);
+            }
         }
+        names.sort_by(|one, other| one.as_str().cmp(other.as_str()));
+        names.dedup();
+        (names.len() <= VARY_MAX).then(|| names.into())
     }
-    names.sort_by(|one, other| one.as_str().cmp(other.as_str()));
-    names.dedup();
-    (names.len() <= VARY_MAX).then(|| names.into())
 }
 
 /// Returns the headers of a response without those that apply only to one connection, client or moment.
@@ -101,6 +123,7 @@ pub(super) struct StoreFilter {
     pub(super) variant: CacheKey,
     /// The response without its body.
     pub(super) response: StoredResponse,
+    pub(super) notes: EntryNotes,
     /// Unix time of the request in seconds.
     pub(super) now_s: u64,
     /// Unix time in seconds at which the cache removes the response.
@@ -112,17 +135,15 @@ pub(super) struct StoreFilter {
 impl BodyFilter for StoreFilter {
     fn filter(&mut self, chunk: &[u8], is_last: bool, out: &mut Vec<u8>) {
         out.extend_from_slice(chunk);
-        let Some(body) = &mut self.body else { return };
-        if body.len() + chunk.len() > BODY_BYTES_MAX {
-            self.body = None;
-            self.cache.stop_waiting(self.pending.fetched_key, self.now_s);
-            self.pending.guard = None;
-            return;
-        }
-        body.extend_from_slice(chunk);
-        if is_last {
-            self.store();
-        }
+        self.collect(chunk, is_last);
+    }
+
+    fn trailers(&mut self, trailers: &mut Option<HeaderMap>) {
+        self.notes.trailers = trailers.as_ref().map(|map| Arc::new(storable_headers(map).into_iter().collect()));
+    }
+
+    fn stage(&self) -> FilterStage {
+        if self.pending.is_diverted { FilterStage::Edit } else { FilterStage::Copy }
     }
 
     fn keeps_length(&self) -> bool {
@@ -135,15 +156,37 @@ impl BodyFilter for StoreFilter {
 }
 
 impl StoreFilter {
+    /// Adds a chunk to the body, and stores the response after the last one.
+    pub(super) fn collect(&mut self, chunk: &[u8], is_last: bool) {
+        let Some(body) = &mut self.body else { return };
+        if body.len() + chunk.len() > BODY_BYTES_MAX {
+            return self.give_up();
+        }
+        body.extend_from_slice(chunk);
+        if is_last {
+            self.store();
+        }
+    }
+
+    /// Lets the waiting requests go to the upstream.
+    pub(super) fn give_up(&mut self) {
+        self.body = None;
+        self.cache.stop_waiting(self.pending.fetched_key, self.now_s);
+        self.pending.guard = None;
+    }
+
     fn store(&mut self) {
         let Some(body) = self.body.take() else { return };
+        if !is_complete(&self.response.headers, &body, self.notes.trailers.as_deref()) {
+            return self.give_up();
+        }
         let StoredResponse { status, stored_at_s, ttl_s, .. } = self.response;
         let headers = std::mem::take(&mut self.response.headers);
         let body = Bytes::from(body.into_boxed_slice());
         let response = Arc::new(StoredResponse { status, headers, body, stored_at_s, ttl_s });
-        let (key, PendingResponse { purges, version, .. }) = (self.key, &self.pending);
+        let (key, purges) = (self.key, self.pending.purges);
         let insert =
-            |key, content| self.cache.insert_with_version(key, (content, *version), self.kept_until_s, *purges);
+            |key, content| self.cache.insert_with_notes(key, (content, self.notes.clone()), self.kept_until_s, purges);
         if self.vary.is_empty() {
             insert(key, CacheContent::Response(response));
         } else {

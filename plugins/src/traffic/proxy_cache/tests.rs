@@ -50,6 +50,7 @@ fn fetch_at(
     for (name, value) in upstream.1 {
         head.headers.append(*name, value.parse().unwrap());
     }
+    plugin.unfiltered_head(&mut exchange, &head);
     plugin.header_filter(&mut exchange, &mut head);
     let mut out = Vec::new();
     if let Some(mut filter) = plugin.body_filter(&mut exchange, &head) {
@@ -74,7 +75,7 @@ fn the_second_request_gets_the_stored_response() {
     assert_eq!(fetch(&*plugin, &mut get("/a?x=1&y=2"), PLAIN), "Miss");
     let hit = fetch_at(&*plugin, &mut get("/a?y=2&x=1"), PLAIN, NOW_S + 7);
     assert_eq!(hit, ("Hit".to_owned(), "/a?x=1&y=2".to_owned()));
-    for target in ["/a?x=1", "/a?x=1&y=2&x=1", "/a?x=1:y=2", "/b?x=1&y=2", "/a"] {
+    for target in ["/a?x=1", "/a?x=1&y=2&x=1", "/a?x=1:y=2", "/a?x=1&x=2", "/a?x=2&x=1", "/b?x=1&y=2", "/a"] {
         assert_eq!(fetch(&*plugin, &mut get(target), PLAIN), "Miss", "{target}");
     }
     let mut exchange = get("/a");
@@ -190,7 +191,13 @@ fn cookies_separate_responses_that_are_not_public() {
 #[test]
 fn bodies_and_the_edits_of_plugins_separate_responses() {
     let plugin = cache(json!({"request_method": ["GET", "POST"], "vary_query_params": ["a"]}));
-    let changes: [fn(&mut ExchangeFixture, &'static str); 5] = [
+    let changes: [fn(&mut ExchangeFixture, &'static str); 8] = [
+        |fixture, user| fixture.request_edits.body = Some(user.into()),
+        |fixture, user| {
+            *fixture = get(&format!("/?a={user}"));
+            fixture.request_edits.query = Some(String::new());
+        },
+        |fixture, user| *fixture = get("/").with_body(&format!("text/{user}"), "x"),
         |fixture, user| (fixture.request.method, fixture.body) = (Method::POST, Some(user.into())),
         |fixture, user| fixture.request_edits.path = Some(user.into()),
         |fixture, user| fixture.request_edits.host = Some(HeaderValue::from_static(user)),
@@ -206,6 +213,62 @@ fn bodies_and_the_edits_of_plugins_separate_responses() {
         assert_eq!(statuses, ["Miss", "Miss", "Hit"], "{number}");
     }
     assert_eq!(fetch(&*plugin, &mut get("/").with_header("content-length", "9999999"), PLAIN), "Bypass");
+    assert_eq!(fetch(&*plugin, &mut get("/").with_header("upgrade", "WebSocket"), PLAIN), "Bypass");
+}
+
+#[test]
+fn codings_and_ranges_are_only_for_requests_that_ask_for_them() {
+    for (stated, asked) in [("content-encoding", "accept-encoding"), ("content-range", "range")] {
+        let (plugin, headers) = (cache(json!({})), [("content-type", "text/plain"), (stated, "a")]);
+        let statuses = ["a", "b", "a"].map(|it| fetch(&*plugin, &mut get("/").with_header(asked, it), (200, &headers)));
+        assert_eq!(statuses, ["Miss", "Miss", "Hit"], "{stated}");
+        assert_eq!(fetch(&*plugin, &mut get("/"), PLAIN), "Miss", "{stated}");
+    }
+}
+
+#[test]
+fn a_header_counts_however_it_reaches_the_service() {
+    let plugin = cache(json!({"vary_headers": ["x-a"]}));
+    let renamed = |value| {
+        let mut fixture = get("/").with_header("x-a", value);
+        fixture.request_edits.headers.remove(&HeaderName::from_static("x-a"));
+        fixture
+    };
+    let plain = || get("/").with_header("x-a", "1");
+    let requests = [get("/"), get("/").with_header("x_a", "1"), renamed("1"), renamed("2"), plain()];
+    for (number, mut request) in requests.into_iter().chain([plain().with_header("connection", "x-a")]).enumerate() {
+        assert_eq!(fetch(&*plugin, &mut request, PLAIN), "Miss", "{number}");
+    }
+    assert_eq!(fetch(&*plugin, &mut plain().with_header("connection", "close"), PLAIN), "Hit");
+}
+
+#[test]
+fn replays_and_failed_calls_are_not_stored() {
+    let plain = ("content-type", "text/plain");
+    let replay = ("content-type", "Application/vnd.fly.replay+json");
+    for headers in [&[plain, ("fly-replay", "region=iad")][..], &[replay], &[plain, ("grpc-status", "5")]] {
+        let plugin = cache(json!({"content_type": ["*/*"]}));
+        assert_eq!([(); 2].map(|()| fetch(&*plugin, &mut get("/"), (200, headers))), ["Bypass"; 2], "{headers:?}");
+    }
+    let is_stored = |content_type: &'static str, body: &[u8], status: Option<&'static str>| {
+        let (plugin, mut fixture, mut head) =
+            (cache(json!({"content_type": ["*/*"]})), get("/"), ResponseHead::default());
+        let mut exchange = fixture.exchange();
+        assert!(matches!(plugin.access(&mut exchange), Step::Continue));
+        head.headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+        let mut filter = plugin.body_filter(&mut exchange, &head).unwrap();
+        let field = |status| (HeaderName::from_static("grpc-status"), HeaderValue::from_static(status));
+        filter.trailers(&mut status.map(|status| HeaderMap::from_iter([field(status)])));
+        filter.filter(body, true, &mut Vec::new());
+        matches!(plugin.access(&mut get("/").exchange()), Step::Respond(_))
+    };
+    let (grpc, message) = ("application/grpc", b"\0\0\0\0\x01a");
+    assert!(is_stored(grpc, message, Some("0")) && !is_stored("text/plain", b"a", Some("3")));
+    assert!(is_stored("text/event-stream", b"data: {\"text\":\"error\"}\n\n", None));
+    assert!(!is_stored("text/event-stream", b"data: {}\n\ndata: {\"error\":{}}\r\n\r\n", None));
+    for (body, status) in [(6, Some("3")), (6, Some("")), (6, None), (5, Some("0")), (2, Some("0")), (0, Some("0"))] {
+        assert!(!is_stored(grpc, &message[..body], status), "{body} {status:?}");
+    }
 }
 
 #[test]

@@ -16,6 +16,7 @@ use tidegate_core::entity::Doc;
 use tidegate_core::entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema};
 use tidegate_core::entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
 use tidegate_core::http1::response::ResponseHead;
+use tidegate_core::plugin::exchange::response_control::ReplayedResponse;
 use tidegate_core::plugin::{
     BodyFilter, BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginResponse, Step,
 };
@@ -211,6 +212,10 @@ impl Plugin for ResponseRateLimiting {
 
     fn header_filter(&self, exchange: &mut Exchange<'_>, head: &mut ResponseHead) {
         let Some(RemainingBefore(remaining)) = exchange.extensions.remove() else { return };
+        // The units of a stored response were counted when the service sent it.
+        if exchange.extensions.find::<ReplayedResponse>().is_some() {
+            head.headers.remove(&self.header);
+        }
         let used: SmallVec<[u64; 4]> = self.limits.iter().map(|unit| used(head, &self.header, &unit.unit)).collect();
         head.headers.remove(&self.header);
         let (mut remaining, mut is_exceeded) = (remaining.into_iter(), false);

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use http::StatusCode;
-use http::header::{HeaderName, HeaderValue};
+use http::header::{HeaderMap, HeaderName, HeaderValue};
 use tokio::sync::watch;
 
 use crate::lock::Lock;
@@ -31,9 +31,11 @@ pub const CACHE_BYTES_MAX: usize = 64 << 20;
 pub const BODY_BYTES_MAX: usize = 2 << 20;
 const SHARDS: usize = 8;
 /// Memory that an entry needs beside its headers and its body, in bytes. Measured with small responses.
-const ENTRY_BYTES: usize = 288;
+const ENTRY_BYTES: usize = 296;
 /// Memory that a header needs beside its name and its value, in bytes. Measured with small responses.
 const HEADER_BYTES: usize = 112;
+/// Memory that the map of trailers needs beside its fields, in bytes.
+const TRAILERS_BYTES: usize = 600;
 
 /// The stored responses of a node, and the requests for missing responses that are on their way to the upstream.
 pub struct ResponseCache {
@@ -65,6 +67,20 @@ pub enum CacheContent {
     Variants(Arc<[HeaderName]>),
 }
 
+/// What an entry records about its response beside the content.
+#[derive(Clone, Default)]
+pub struct EntryNotes {
+    /// The version that the resource had before the response was requested.
+    pub version: u32,
+    /// Whether the response is declared to be the same for all users.
+    pub is_public: bool,
+    /// Whether the response may be used after its lifetime, if a request accepts that.
+    pub allows_stale: bool,
+    /// Whether the response is as the service sent it.
+    pub is_of_service: bool,
+    pub trailers: Option<Arc<HeaderMap>>,
+}
+
 #[derive(Default)]
 struct CacheShard {
     entries: HashMap<CacheKey, CacheEntry, RandomState>,
@@ -83,8 +99,7 @@ struct CacheEntry {
     /// Unix time in seconds at which the entry expires.
     kept_until_s: u64,
     bytes: usize,
-    /// The version that the resource had before the response was requested.
-    version: u32,
+    notes: EntryNotes,
     /// Identifies the entry in `CacheShard::order`.
     number: u64,
     /// Whether the entry was used since it was inserted or last spared from eviction.
@@ -123,10 +138,15 @@ impl ResponseCache {
 
     /// As `find`, with the version of the resource that the content belongs to.
     pub fn find_with_version(&self, key: CacheKey, now_s: u64) -> Option<(CacheContent, u32)> {
+        self.find_with_notes(key, now_s).map(|(content, notes)| (content, notes.version))
+    }
+
+    /// As `find`, with the notes of the entry.
+    pub fn find_with_notes(&self, key: CacheKey, now_s: u64) -> Option<(CacheContent, EntryNotes)> {
         let mut shard = self.shard(key);
         let entry = shard.entries.get_mut(&key).filter(|entry| entry.kept_until_s > now_s)?;
         entry.was_used = true;
-        Some((entry.content.clone(), entry.version))
+        Some((entry.content.clone(), entry.notes.clone()))
     }
 
     /// Returns the current version of the resource with this host and path.
@@ -172,14 +192,26 @@ impl ResponseCache {
         kept_until_s: u64,
         purges: u64,
     ) {
-        let bytes = content.bytes();
+        self.insert_with_notes(key, (content, EntryNotes { version, ..EntryNotes::default() }), kept_until_s, purges);
+    }
+
+    /// Stores content as `insert` does, with notes.
+    pub fn insert_with_notes(
+        &self,
+        key: CacheKey,
+        (content, notes): (CacheContent, EntryNotes),
+        kept_until_s: u64,
+        purges: u64,
+    ) {
+        let trailers = notes.trailers.as_deref().map(|map| TRAILERS_BYTES + map.iter().map(field_bytes).sum::<usize>());
+        let bytes = content.bytes() + trailers.unwrap_or(0);
         let mut shard = self.shard(key);
         if self.purges() != purges || bytes > self.shard_bytes_max {
             return;
         }
         shard.remove(key);
         while shard.bytes + bytes > self.shard_bytes_max && shard.evict() {}
-        shard.insert(key, CacheEntry { content, kept_until_s, bytes, version, number: 0, was_used: false });
+        shard.insert(key, CacheEntry { content, kept_until_s, bytes, notes, number: 0, was_used: false });
     }
 
     /// Decides whether a request for a missing response goes to the upstream, or waits for an earlier request for the
@@ -242,14 +274,17 @@ impl CacheContent {
     fn bytes(&self) -> usize {
         let content = match self {
             Self::Response(response) => {
-                let headers = response.headers.iter();
-                let headers = headers.map(|(name, value)| HEADER_BYTES + name.as_str().len() + value.len());
+                let headers = response.headers.iter().map(|(name, value)| field_bytes((name, value)));
                 allocated_bytes(response.body.len()) + headers.sum::<usize>()
             }
             Self::Variants(names) => names.len() * HEADER_BYTES,
         };
         ENTRY_BYTES + content
     }
+}
+
+fn field_bytes((name, value): (&HeaderName, &HeaderValue)) -> usize {
+    HEADER_BYTES + name.as_str().len() + value.len()
 }
 
 /// Returns the memory in bytes that jemalloc uses for an allocation of `bytes`. Between two powers of two, it has four
