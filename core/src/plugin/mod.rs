@@ -48,6 +48,7 @@ use crate::http1::request::RequestHead;
 use crate::http1::response::ResponseHead;
 use crate::plugin::directory::{CredentialKind, CredentialRef, Directory, Principal};
 use crate::plugin::entry::LogEntry;
+use crate::plugin::exchange::body_members::MemberUse;
 use crate::plugin::exchange::details::ExchangeDetails;
 use crate::plugin::exchange::extensions::Extensions;
 use crate::plugin::exchange::request_edits::RequestEdits;
@@ -89,6 +90,11 @@ pub trait Plugin: Send + Sync {
     /// `Exchange::response_map`, and what earlier plugins have requested may still be in `Exchange::response_headers`.
     fn reads_response_map(&self) -> bool {
         true
+    }
+
+    /// Returns what the instance does with the named members of bodies and queries.
+    fn member_use(&self) -> MemberUse {
+        MemberUse::None
     }
 
     /// Whether `access` may respond with a stored response of the service. It then runs after that of all other

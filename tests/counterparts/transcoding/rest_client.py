@@ -81,11 +81,60 @@ def other_plugins_see_json_and_keep_their_responses():
     same((response.status_code, response.json()["message"]), (429, "API rate limit exceeded"))
 
 
+def members_that_plugins_edit_have_no_other_spelling():
+    def plugin(route, name, config, **scope):
+        write(admin, f"/routes/{route}/plugins", {"name": name, "config": config, **scope})
+
+    for route in ["edited", "lua", "web"]:
+        write(admin, "/services/grpc-gateway/routes", {"name": route, "headers": {"x-route": [route]}, "paths": ["/"]})
+        plugin(route, "grpc-web" if route == "web" else "grpc-gateway", {"proto": str(FOLDER / "library.proto")})
+    ann, _ = (write(admin, "/consumers", {"username": name}) for name in ["ann", "bob"])
+    for name in ["ann", "bob"]:
+        write(admin, f"/consumers/{name}/key-auth", {"key": name})
+    plugin("edited", "key-auth", {})
+    hidden = {"remove": {"json": ["page_size"]}}
+    plugin("edited", "response-transformer", hidden, consumer={"id": ann["id"]})
+    plugin("web", "response-transformer", hidden)
+    restricted = {"remove": {"body": ["is_admin"]}, "replace": {"querystring": ["book.copies_sold:1"]}}
+    for route in ["edited", "web"]:
+        plugin(route, "request-transformer", restricted)
+    reads = "if kong.request.get_query_arg('is_admin') then return kong.response.exit(403) end"
+    plugin("lua", "pre-function", {"access": [reads], "body_filter": ["ngx.arg[1] = ngx.arg[1]:gsub('page_size', 'x')"]})
+
+    def call(route, line, user="bob", content_type="application/json", **arguments):
+        headers = {"x-route": route, "apikey": user, "accept": "application/protobuf+json"}
+        return send(line, headers={**headers, "content-type": content_type}, **arguments)
+
+    same(call("edited", "GET /v1/echo/a?page_size=7").json(), {"text": "a", "pageSize": 7})
+    same(call("edited", "GET /v1/echo/a?page_size=7", "ann").json(), {**EMPTY_CALL, "text": "a"})
+    stream = "".join(json.dumps({**EMPTY_CALL, "count": count}, separators=(",", ":")) for count in range(2))
+    same(call("edited", "GET /v1/repeat/2?page_size=7", "ann").text, stream)
+    same(call("web", "POST /library.Library/Repeat", json={"count": 2, "pageSize": 7}).text, stream)
+    same(call("lua", "GET /v1/echo/a?page_size=7").json(), {**EMPTY_CALL, "text": "a", "x": 7})
+    same(call("lua", "GET /v1/repeat/1?page_size=7").json(), {**EMPTY_CALL, "x": 7})
+
+    for name in ["is_admin", "isAdmin"]:
+        same(call("edited", f"GET /v1/echo/a?{name}=1").json(), {"text": "a"})
+        for content_type in ["application/json", "application/protobuf+json", "text/plain"]:
+            body = {"content_type": content_type, "data": json.dumps({name: True, "book": {"copiesSold": 9}})}
+            same(call("edited", "POST /v1/echo", **body).json(), {"book": {}})
+            same(call("web", "POST /library.Library/Echo", **body).json(), {**EMPTY_CALL, "book": EMPTY_BOOK})
+    same(call("edited", "GET /v1/echo/a?book.copies_sold=9&book.copiesSold=9").json()["book"], {"copiesSold": "1"})
+    same(call("edited", "GET /v1/admin/true").status_code, 400)
+    same([call("lua", f"GET /v1/echo/a?{name}=1").status_code for name in ["is_admin", "isAdmin"]], [403, 400])
+    refuses = "if kong.request.get_query_arg('count') then return kong.response.exit(403) end"
+    plugin("lua", "post-function", {"access": [refuses]})
+    same([call("lua", f"{method} /v1/echo/a?count=1").status_code for method in ["GET", "OPTIONS"]], [403, 200])
+    same(call("lua", "POST /v1/echo", json={"book": {"copiesSold": 9}}).status_code, 400)
+    same(call("lua", "POST /v1/echo", content_type="text/plain", data="{}").status_code, 415)
+
+
 with serving(admin, {"paths": ["/v1"]}, "grpc-gateway", {"proto": str(FOLDER / "library.proto")}):
     path_query_and_body_make_the_message()
     the_standard_dialect_is_that_of_the_protobuf_library()
     long_and_compressed_messages_pass()
     a_stream_is_not_buffered_and_can_be_cancelled()
     errors_have_their_status_and_message()
+    members_that_plugins_edit_have_no_other_spelling()
     other_plugins_see_json_and_keep_their_responses()
 print("true")

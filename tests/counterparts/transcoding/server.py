@@ -47,7 +47,7 @@ def repeat(call, context):
     if call.text == "endless":
         context.add_callback(was_cancelled.set)
     for number in itertools.count() if call.text == "endless" else range(call.count):
-        yield messages.Call(text=call.text, count=number)
+        yield messages.Call(text=call.text, count=number, page_size=call.page_size or None)
         if call.text == "wait" and number == 0:
             assert may_go_on.acquire(timeout=60), "the first message has not reached the client"
     end(call, context)
@@ -76,6 +76,7 @@ def serving(admin, route, plugin, config):
 def write(admin, path, entity):
     response = requests.post(admin + path, json=entity, timeout=60)
     assert response.status_code == 201 and "warning" not in response.headers, (response.headers, response.text)
+    return response.json()
 
 
 def same(actual, expected):

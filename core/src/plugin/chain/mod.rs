@@ -13,14 +13,17 @@ pub mod scoped_instances;
 use std::cmp::Reverse;
 use std::sync::Arc;
 
+use http::Method;
 use smallvec::SmallVec;
 use uuid::Uuid;
 
 use crate::http1::response::ResponseHead;
-use crate::plugin::chain::roles::ChainRoles;
+use crate::plugin::chain::roles::{ChainRoles, TrailersOnly, Turn};
 use crate::plugin::directory::Principal;
 use crate::plugin::directory::groups::ClaimedGroups;
+use crate::plugin::diversion::Diversion;
 use crate::plugin::entry::LogEntry;
+use crate::plugin::exchange::body_members::{EditorsApplied, MemberEdits, MemberUse};
 use crate::plugin::exchange::summary::ExchangeSummary;
 use crate::plugin::trace::recorder::{ExchangePart, TracedPhase};
 use crate::plugin::trace::report::TraceReport;
@@ -170,6 +173,9 @@ impl PluginChain {
             let Some((scope, instance)) = plugin.select_for(exchange) else {
                 continue;
             };
+            if self.roles.as_ref().is_some_and(|roles| !self.prepare_access(roles, run, exchange)) {
+                continue;
+            }
             run.selected.push(Selected { plugin: position, scope });
             exchange.trace.begin(ExchangePart::Plugin(TracedPhase::Access, position));
             match instance.plugin.access(exchange) {
@@ -181,21 +187,52 @@ impl PluginChain {
         Step::Continue
     }
 
+    /// Gives the plugin whose turn has come what it needs in `access`. Returns whether it takes this turn.
+    #[inline(never)]
+    fn prepare_access(&self, roles: &ChainRoles, run: &ChainRun, exchange: &mut Exchange<'_>) -> bool {
+        let Some(&Turn { position, is_for_preflight }) = roles.access_order.get(run.next - 1) else { return true };
+        if is_for_preflight {
+            return exchange.method() == Method::OPTIONS;
+        }
+        let stores_diverted = roles.stand_in == Some(position) && exchange.extensions.find::<Diversion>().is_some();
+        if stores_diverted || roles.translators.contains(&position) {
+            self.collect_member_edits(run, exchange);
+        }
+        true
+    }
+
+    /// Leaves the `MemberEdits` of the selected instances, and of those that would be selected for the present consumer.
+    fn collect_member_edits(&self, run: &ChainRun, exchange: &mut Exchange<'_>) {
+        let mut edits = MemberEdits::default();
+        self.selected_instances(run).for_each(|instance| edits.add(instance.plugin.member_use(), true));
+        let later = (run.next..).map_while(|number| self.turn(number));
+        for (_, instance) in later.filter_map(|(_, plugin)| plugin.select_for(exchange)) {
+            edits.add(instance.plugin.member_use(), false);
+        }
+        exchange.extensions.insert(edits);
+    }
+
     /// Returns the plugin whose `access` runs after that of `number` others, and its position.
     #[inline]
     fn turn(&self, number: usize) -> Option<(usize, &Candidates)> {
         let position = match &self.roles {
             None => number,
-            Some(roles) => *roles.access_order.get(number)?,
+            Some(roles) => roles.access_order.get(number)?.position,
         };
         Some((position, self.plugins.get(position)?))
+    }
+
+    /// Returns the number of turns in `access`.
+    fn turns(&self) -> usize {
+        self.roles.as_ref().map_or(self.plugins.len(), |roles| roles.access_order.len())
     }
 
     /// Sorts the selected instances by priority, for the phases after `access`.
     #[inline]
     fn restore_order(&self, run: &mut ChainRun) {
         if self.roles.is_some() {
-            run.selected.sort_unstable_by_key(|selected| selected.plugin);
+            run.selected.sort_by_key(|selected| selected.plugin);
+            run.selected.dedup_by_key(|selected| selected.plugin);
         }
     }
 
@@ -220,7 +257,7 @@ impl PluginChain {
         for (position, plugin) in (run.next..).map_while(|number| self.turn(number)) {
             run.selected.extend(plugin.select_for(exchange).map(|(scope, _)| Selected { plugin: position, scope }));
         }
-        run.next = self.plugins.len();
+        run.next = self.turns();
         self.restore_order(run);
         step
     }
@@ -267,6 +304,9 @@ impl PluginChain {
         exchange: &mut Exchange<'_>,
         head: &mut ResponseHead,
     ) {
+        if !roles.translators.is_empty() {
+            self.collect_member_edits(run, exchange);
+        }
         let stand_in = run.selected.iter().find(|selected| Some(selected.plugin) == roles.stand_in);
         if let Some(instance) = stand_in.and_then(|selected| self.instance(*selected)) {
             head.header_map();
@@ -276,8 +316,13 @@ impl PluginChain {
 
     /// Returns the body filters of the selected instances for one response.
     pub fn body_filters(&self, run: &ChainRun, exchange: &mut Exchange<'_>, head: &ResponseHead) -> BodyFilters {
-        let mut filters: BodyFilters =
-            self.selected_instances(run).filter_map(|instance| instance.plugin.body_filter(exchange, head)).collect();
+        let mut filters = BodyFilters::new();
+        for instance in self.selected_instances(run) {
+            let Some(filter) = instance.plugin.body_filter(exchange, head) else { continue };
+            let is_applied = exchange.extensions.find::<EditorsApplied>().is_some()
+                && matches!(instance.plugin.member_use(), MemberUse::EditsResponse(_));
+            filters.push(if is_applied { Box::new(TrailersOnly(filter)) } else { filter });
+        }
         filters.sort_by_key(|filter| filter.stage());
         filters
     }
@@ -338,7 +383,7 @@ impl PluginChain {
         let plugins = self.plugins.iter().enumerate().filter(|(_, plugin)| plugin.any_consumer.is_some());
         ChainRun {
             selected: plugins.map(|(plugin, _)| Selected { plugin, scope: SelectedScope::AnyConsumer }).collect(),
-            next: self.plugins.len(),
+            next: self.turns(),
         }
     }
 

@@ -1,14 +1,31 @@
-//! The plugins of a chain whose `access` does not run in the order of the priorities.
+//! The plugins of a chain that depend on what the others do: they translate bodies, or stand in for the service.
 
-use crate::plugin::Plugin;
+use http::HeaderMap;
+
+use crate::plugin::exchange::body_members::MemberUse;
+use crate::plugin::{BodyFilter, Plugin};
 
 /// The special plugins of a chain, by their positions. Most chains have none.
 pub(super) struct ChainRoles {
-    /// All positions, in the order in which `access` runs.
-    pub(super) access_order: Box<[usize]>,
+    /// The turns of `access`, in their order.
+    pub(super) access_order: Box<[Turn]>,
     /// The plugin that stands in for the service.
     pub(super) stand_in: Option<usize>,
+    /// The plugins that translate bodies.
+    pub(super) translators: Box<[usize]>,
 }
+
+/// The turn of a plugin in `access`.
+#[derive(Clone, Copy)]
+pub(super) struct Turn {
+    pub(super) position: usize,
+    /// Whether the turn is only for `OPTIONS`. A translator whose turn comes late still answers a preflight request
+    /// before the plugins of lower priority can refuse it.
+    pub(super) is_for_preflight: bool,
+}
+
+/// A filter that gets the trailers, while the body passes unchanged.
+pub(super) struct TrailersOnly(pub(super) Box<dyn BodyFilter>);
 
 impl ChainRoles {
     /// `instances` returns those at one of the `length` positions. Returns `None` if no plugin is special.
@@ -17,9 +34,41 @@ impl ChainRoles {
         I: Iterator<Item = &'c dyn Plugin>,
     {
         let stand_in = (0..length).find(|at| instances(*at).next().is_some_and(Plugin::stands_in_for_service));
-        stand_in?;
-        let mut access_order: Box<[usize]> = (0..length).collect();
-        access_order.sort_by_key(|at| Some(*at) == stand_in);
-        Some(Box::new(Self { access_order, stand_in }))
+        let translates = |plugin: &dyn Plugin| matches!(plugin.member_use(), MemberUse::Translates);
+        let translators: Box<[usize]> =
+            (0..length).filter(|at| instances(*at).next().is_some_and(translates)).collect();
+        if stand_in.is_none() && translators.is_empty() {
+            return None;
+        }
+        let judges = |plugin: &dyn Plugin| {
+            matches!(plugin.member_use(), MemberUse::RestrictsRequest(_) | MemberUse::Code { request: true, .. })
+        };
+        let last_judge = translators.first().and_then(|_| (0..length).rfind(|at| instances(*at).any(judges)));
+        let turn = |position, is_for_preflight| Turn { position, is_for_preflight };
+        let is_late = |at: usize| translators.contains(&at) && Some(at) < last_judge;
+        let mut order = Vec::new();
+        for at in (0..length).filter(|at| Some(*at) != stand_in) {
+            order.push(turn(at, is_late(at)));
+            if Some(at) == last_judge {
+                order.extend(translators.iter().filter(|at| is_late(**at)).map(|at| turn(*at, false)));
+            }
+        }
+        order.extend(stand_in.map(|at| turn(at, false)));
+        let access_order = order.into();
+        Some(Box::new(Self { access_order, stand_in, translators }))
+    }
+}
+
+impl BodyFilter for TrailersOnly {
+    fn filter(&mut self, chunk: &[u8], _: bool, out: &mut Vec<u8>) {
+        out.extend_from_slice(chunk);
+    }
+
+    fn trailers(&mut self, trailers: &mut Option<HeaderMap>) {
+        self.0.trailers(trailers);
+    }
+
+    fn keeps_length(&self) -> bool {
+        true
     }
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use mlua::{Function, Lua, Table};
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::entry::LogEntry;
+use tidegate_core::plugin::exchange::body_members::MemberUse;
 use tidegate_core::plugin::exchange::response_control::{ResponseBuffering, ResponseOverride};
 use tidegate_core::plugin::tools::Tools;
 use tidegate_core::plugin::{BodyFilter, BuildResult, Exchange, Phases, Plugin, PluginState, Step};
@@ -57,6 +58,12 @@ impl Plugin for CustomInstance {
             log: has(BodyFilter) || has(Log),
             ..Phases::default()
         }
+    }
+
+    fn member_use(&self) -> MemberUse {
+        use HandlerMethod::{Access, BodyFilter, Response, Rewrite};
+        let has = |method| self.0.has(method);
+        MemberUse::Code { request: has(Rewrite) || has(Access), response: has(Response) || has(BodyFilter) }
     }
 
     fn reads_response_variables(&self) -> bool {

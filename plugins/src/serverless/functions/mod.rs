@@ -14,6 +14,7 @@ use serde_json::Value;
 use tidegate_core::entity::declare::{DocumentRule, Field};
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::entry::LogEntry;
+use tidegate_core::plugin::exchange::body_members::MemberUse;
 use tidegate_core::plugin::exchange::response_control::ResponseOverride;
 use tidegate_core::plugin::{BodyFilter, BuildContext, BuildResult, Exchange, Phases, Plugin, Step};
 
@@ -77,6 +78,14 @@ impl Plugin for FunctionPlugin {
             log: filters_body || !functions.log.is_empty(),
             ..Phases::default()
         }
+    }
+
+    fn member_use(&self) -> MemberUse {
+        // Each function or variable with the body or the query has one of these words, and a module may call any.
+        const WORDS: [&str; 5] = ["body", "query", "arg", "uri", "require"];
+        let mut early = self.0.rewrite.iter().chain(&self.0.access);
+        let request = early.any(|function| WORDS.iter().any(|word| function.code().contains(word)));
+        MemberUse::Code { request, response: !self.0.body_filter.is_empty() }
     }
 
     fn reads_response_variables(&self) -> bool {

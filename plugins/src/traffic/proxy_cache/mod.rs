@@ -34,6 +34,7 @@ use tidegate_core::http1::fields::list_contains;
 use tidegate_core::http1::framing::is_bodiless;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::diversion::Diversion;
+use tidegate_core::plugin::exchange::body_members::MemberEdits;
 use tidegate_core::plugin::exchange::details::ResponseSource;
 use tidegate_core::plugin::exchange::response_control::{
     BufferedResponse, BufferedTrailers, ReplayedResponse, ResponseOverride,
@@ -200,7 +201,15 @@ impl Plugin for ProxyCache {
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
         let Self(rules) = self;
         let directives = rules.request_directives(exchange);
-        if directives.no_store || directives.no_cache || !rules.has_method(exchange) || !is_fully_known(exchange) {
+        // A diverted response is stored after the filters of earlier plugins, which would edit it a second time.
+        let is_edited_twice = exchange.extensions.find::<Diversion>().is_some()
+            && exchange.extensions.find::<MemberEdits>().is_some_and(MemberEdits::changes_response);
+        if directives.no_store
+            || directives.no_cache
+            || is_edited_twice
+            || !rules.has_method(exchange)
+            || !is_fully_known(exchange)
+        {
             rules.show_status(exchange, BYPASS);
             return Step::Continue;
         }

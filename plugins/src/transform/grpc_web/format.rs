@@ -7,8 +7,7 @@ use tidegate_core::plugin::Exchange;
 
 use crate::decode::lenient_base64;
 use crate::transform::transcoding::frames::{Frame, MESSAGE_BYTES_MAX, PLAIN};
-use crate::transform::transcoding::json_dialect::JsonDialect;
-use crate::transform::transcoding::json_reader::{parse_json, read_message};
+use crate::transform::transcoding::input_rules::InputRules;
 use crate::transform::transcoding::request;
 use crate::transform::transcoding::status::CallRefusal;
 
@@ -39,22 +38,21 @@ impl WebFormat {
         }
     }
 
-    /// Returns the body of the gRPC call; `None` if the request has it already. `json`: how to read a message in JSON.
+    /// Returns the body of the gRPC call; `None` if the request has it already. `input`: the type of a message in JSON.
     pub(super) fn grpc_body(
         self,
         exchange: &Exchange<'_>,
-        json: Option<(MessageDescriptor, JsonDialect)>,
+        input: Option<MessageDescriptor>,
     ) -> Result<Option<Vec<u8>>, CallRefusal> {
         let decoded = self.is_text.then(|| decode_text(&request::body(exchange, TEXT_BYTES_MAX)?)).transpose()?;
-        let Some((input, dialect)) = json else { return Ok(decoded) };
+        let Some(input) = input else { return Ok(decoded) };
         let body = match decoded {
             Some(decoded) => decoded.into(),
             None => request::body(exchange, MESSAGE_BYTES_MAX)?,
         };
         let text = if self.is_framed { only_message(&body)? } else { &body };
-        let text = if text.is_empty() { b"{}" } else { text };
         let mut frames = Vec::new();
-        request::write_frame(&read_message(&input, &parse_json(text)?, dialect)?, &mut frames);
+        request::write_frame(&InputRules::new(exchange, input, None).read_body(text)?, &mut frames);
         Ok(Some(frames))
     }
 }

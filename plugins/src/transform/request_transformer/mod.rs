@@ -24,6 +24,7 @@ use tidegate_core::entity::declare::fields::PROTOCOLS;
 use tidegate_core::entity::declare::format;
 use tidegate_core::entity::declare::{Check, DescribedCheck, Field, Literal, RecordSchema};
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_core::plugin::exchange::body_members::{MemberUse, RestrictedNames};
 use tidegate_core::plugin::tools::NodeIdentity;
 use tidegate_core::plugin::{
     BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginResponse, Step,
@@ -152,6 +153,16 @@ impl Plugin for RequestTransformer {
     fn phases(&self) -> Phases {
         let reads_body = !self.body.is_empty() || self.moves_form_to_query();
         Phases { request_body_max: if reads_body { BODY_BYTES_MAX } else { 0 }, ..Phases::default() }
+    }
+
+    fn member_use(&self) -> MemberUse {
+        let [body, query] = [&self.body, &self.query].map(|it| it.restricted_names().map(str::to_owned).collect());
+        let names = RestrictedNames { body, query };
+        if names.body.is_empty() && names.query.is_empty() {
+            MemberUse::None
+        } else {
+            MemberUse::RestrictsRequest(names)
+        }
     }
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {

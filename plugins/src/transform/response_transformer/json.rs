@@ -51,6 +51,13 @@ impl JsonOperations {
         self.restricted_names().next().is_some()
     }
 
+    /// Returns a valid JSON document with the changes; `None` if it is not an object.
+    pub(super) fn edited(&self, document: &[u8]) -> Option<Vec<u8>> {
+        let mut object = JsonObject::parse(document)?;
+        self.apply(&mut object, true);
+        Some(object.encode())
+    }
+
     fn restricted_names(&self) -> impl Iterator<Item = &str> {
         let (renamed, replaced) = (self.rename.iter().map(|(old, _)| old), self.replace.iter().map(|(name, _)| name));
         self.remove.iter().chain(renamed).chain(replaced).map(|name| &**name)

@@ -15,6 +15,7 @@ mod json;
 mod trailers;
 mod treatment;
 
+use std::rc::Rc;
 use std::sync::Arc;
 
 use http::Method;
@@ -24,6 +25,7 @@ use tidegate_core::entity::declare::{Check, Field, RecordSchema};
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::http1::framing::is_bodiless;
 use tidegate_core::http1::response::ResponseHead;
+use tidegate_core::plugin::exchange::body_members::MemberUse;
 use tidegate_core::plugin::{BodyFilter, BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
 
 use crate::fields::{PAIR, RENAMED_HEADER, TEXT, list};
@@ -89,6 +91,11 @@ impl Plugin for ResponseTransformer {
             accept_known_codings(exchange);
         }
         Step::Continue
+    }
+
+    fn member_use(&self) -> MemberUse {
+        let Some(json) = self.json.clone() else { return MemberUse::None };
+        MemberUse::EditsResponse(Rc::new(move |document| json.edited(document)))
     }
 
     fn header_filter(&self, exchange: &mut Exchange<'_>, head: &mut ResponseHead) {

@@ -2,11 +2,11 @@
 
 use http::Method;
 use prost_reflect::{DynamicMessage, FieldDescriptor, MethodDescriptor};
-use serde_json::{Map, Value};
+use tidegate_core::plugin::Exchange;
 
 use crate::transform::transcoding::builtin_imports::HTTP_RULE_OPTION;
-use crate::transform::transcoding::json_dialect::JsonDialect;
-use crate::transform::transcoding::json_reader::{FieldPath, parse_json, read_message};
+use crate::transform::transcoding::input_rules::InputRules;
+use crate::transform::transcoding::json_reader::FieldPath;
 use crate::transform::transcoding::path_template::PathTemplate;
 use crate::transform::transcoding::status::CallRefusal;
 
@@ -138,40 +138,28 @@ impl Binding {
 impl MatchedBinding<'_> {
     /// Returns the request message. The path is applied last: routes and plugins decide by it, so the body or the
     /// query must not name another resource.
-    pub(crate) fn message(
-        &self,
-        query: &[u8],
-        body: &[u8],
-        dialect: JsonDialect,
-    ) -> Result<DynamicMessage, CallRefusal> {
+    pub(crate) fn message(&self, exchange: &Exchange<'_>, body: &[u8]) -> Result<DynamicMessage, CallRefusal> {
         let (rule, input) = (&self.binding.body, self.binding.method.input());
-        let document = match rule {
-            _ if body.is_empty() => None,
-            BodyRule::Nothing => None,
-            BodyRule::Message => Some(parse_json(body)?),
-            BodyRule::Field(path) => Some(
-                path.names()
-                    .rev()
-                    .fold(parse_json(body)?, |inner, name| Value::Object(Map::from_iter([(name.to_owned(), inner)]))),
-            ),
+        let (body, field) = match rule {
+            BodyRule::Nothing => (&[][..], None),
+            BodyRule::Message => (body, None),
+            BodyRule::Field(path) => (body, Some(path)),
         };
-        let mut message = match document {
-            Some(document) => read_message(&input, &document, dialect)?,
-            None => DynamicMessage::new(input.clone()),
-        };
+        let rules = InputRules::new(exchange, input.clone(), field);
+        let mut message = rules.read_body(body)?;
         let is_in_body = |path: &FieldPath| match rule {
             BodyRule::Nothing => false,
             BodyRule::Message => true,
             BodyRule::Field(body) => path.starts_with(body),
         };
-        for (name, value) in form_urlencoded::parse(query) {
+        for (name, value) in form_urlencoded::parse(exchange.query()) {
             if let Some(path) = FieldPath::find(&input, &name).filter(|path| !is_in_body(path)) {
-                path.set_text(&mut message, &value, dialect)?;
+                rules.set_parameter(&mut message, &path, (&name, &value))?;
             }
         }
         for (name, value) in &self.variables {
             if let Some(path) = FieldPath::find(&input, name) {
-                path.set_text(&mut message, value, dialect)?;
+                rules.set_variable(&mut message, &path, value)?;
             }
         }
         Ok(message)

@@ -5,7 +5,7 @@ use http::header::{ACCEPT, CONTENT_TYPE};
 use memchr::memmem;
 use tidegate_core::plugin::Exchange;
 
-const STANDARD_TYPE: &str = "application/protobuf+json";
+pub(super) const STANDARD_TYPE: &str = "application/protobuf+json";
 
 /// A mapping between messages and JSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub(crate) enum JsonDialect {
 }
 
 impl JsonDialect {
-    /// Returns the dialect of a request and its response.
+    /// Returns the dialect that a request asks for.
     pub(crate) fn of(exchange: &Exchange<'_>) -> Self {
         let is_standard = |value: &HeaderValue| memmem::find(value.as_bytes(), STANDARD_TYPE.as_bytes()).is_some();
         let is_named = [CONTENT_TYPE, ACCEPT].iter().any(|name| exchange.header_values(name).any(is_standard));

@@ -21,7 +21,7 @@ const VALUES_MAX: usize = 250_000;
 const PATH_DEPTH_MAX: usize = 32;
 
 /// A field of a message or of its nested messages, such as `book.author.name`.
-pub(super) struct FieldPath(Vec<FieldDescriptor>);
+pub(crate) struct FieldPath(Vec<FieldDescriptor>);
 
 /// The error for a JSON value that cannot be converted to the type of its protobuf field.
 struct Mismatch {
@@ -54,10 +54,15 @@ pub(crate) fn read_message(
 impl FieldPath {
     /// Resolves a dotted path. Returns `None` if a field is unknown or is a map, or if the path leads into a list.
     pub(super) fn find(message: &MessageDescriptor, path: &str) -> Option<Self> {
+        Self::find_any(message, path).filter(|path| !path.0.iter().any(FieldDescriptor::is_map))
+    }
+
+    /// As `find`, but the path may end at a map.
+    pub(super) fn find_any(message: &MessageDescriptor, path: &str) -> Option<Self> {
         let (mut fields, mut parent) = (Vec::new(), Some(message.clone()));
         for name in path.split('.') {
-            let field = field_named(&parent?, name).filter(|field| !field.is_map() && fields.len() < PATH_DEPTH_MAX)?;
-            parent = field.kind().as_message().filter(|_| !field.is_list()).cloned();
+            let field = field_named(&parent?, name).filter(|_| fields.len() < PATH_DEPTH_MAX)?;
+            parent = field.kind().as_message().filter(|_| !field.is_list() && !field.is_map()).cloned();
             fields.push(field);
         }
         Some(Self(fields))
@@ -66,6 +71,21 @@ impl FieldPath {
     /// Returns the names of the fields, outermost first.
     pub(super) fn names(&self) -> impl DoubleEndedIterator<Item = &str> {
         self.0.iter().map(FieldDescriptor::name)
+    }
+
+    pub(super) fn dotted(&self) -> String {
+        self.names().collect::<Vec<_>>().join(".")
+    }
+
+    /// Removes the field from a message.
+    pub(super) fn clear(&self, message: &mut DynamicMessage) {
+        let Some((field, parents)) = self.0.split_last() else { return };
+        let parent = parents.iter().try_fold(message, |outer, parent| {
+            if outer.has_field(parent) { outer.get_field_mut(parent).as_message_mut() } else { None }
+        });
+        if let Some(parent) = parent {
+            parent.clear_field(field);
+        }
     }
 
     pub(super) fn starts_with(&self, other: &Self) -> bool {
@@ -110,7 +130,7 @@ fn count_values(text: &[u8]) -> usize {
     count
 }
 
-fn field_named(message: &MessageDescriptor, name: &str) -> Option<FieldDescriptor> {
+pub(super) fn field_named(message: &MessageDescriptor, name: &str) -> Option<FieldDescriptor> {
     message.get_field_by_name(name).or_else(|| message.get_field_by_json_name(name))
 }
 

@@ -4,7 +4,8 @@ use std::mem;
 
 use http::HeaderMap;
 use prost_reflect::{DynamicMessage, FieldDescriptor, MessageDescriptor};
-use tidegate_core::plugin::BodyFilter;
+use tidegate_core::plugin::exchange::body_members::{DocumentEditor, EditorsApplied, MemberEdits};
+use tidegate_core::plugin::{BodyFilter, Exchange, FilterStage};
 
 use crate::decode::content_coding::ContentCoding;
 use crate::transform::transcoding::frames::{COMPRESSED, Frame, MESSAGE_BYTES_MAX, PLAIN};
@@ -20,6 +21,19 @@ pub(crate) struct JsonOutput {
     pub(crate) dialect: JsonDialect,
     /// Whether each JSON document is the payload of a frame.
     pub(crate) is_framed: bool,
+    /// The edits of other plugins, which apply to each message.
+    pub(crate) editors: Vec<DocumentEditor>,
+}
+
+impl JsonOutput {
+    /// Takes over the edits of other plugins. They name the members of Kong's dialect, so a client cannot choose the
+    /// other one if there are any.
+    pub(crate) fn adopt_edits(&mut self, exchange: &mut Exchange<'_>) {
+        if let Some(edits) = exchange.extensions.find::<MemberEdits>().filter(|edits| edits.changes_response()) {
+            (self.dialect, self.editors) = (JsonDialect::Kong, edits.editors.clone());
+            exchange.extensions.insert(EditorsApplied);
+        }
+    }
 }
 
 /// The filter for the body of one response.
@@ -71,8 +85,9 @@ impl JsonResponse {
         let JsonOutput { message, field, dialect, .. } = &self.output;
         let message = DynamicMessage::decode(message.clone(), decompressed.as_deref().unwrap_or(frame.payload))
             .map_err(|_| "a message of the gRPC service does not match config.proto")?;
-        write_message(&message, field.as_ref(), *dialect)
-            .map_err(|_| "a message of the gRPC service has no JSON form, or one longer than 32 MiB")
+        let json = write_message(&message, field.as_ref(), *dialect)
+            .map_err(|_| "a message of the gRPC service has no JSON form, or one longer than 32 MiB")?;
+        Ok(self.output.editors.iter().fold(json, |json, editor| editor(&json).unwrap_or(json)))
     }
 
     fn write(&self, json: &[u8], out: &mut Vec<u8>) {
@@ -98,6 +113,10 @@ impl BodyFilter for JsonResponse {
 
     fn trailers(&mut self, trailers: &mut Option<HeaderMap>) {
         self.error = trailers.as_ref().and_then(status::error_object);
+    }
+
+    fn stage(&self) -> FilterStage {
+        FilterStage::Translation
     }
 
     fn failure(&self) -> Option<&'static str> {

@@ -66,6 +66,10 @@ impl CallRefusal {
         Self { status: StatusCode::PAYLOAD_TOO_LARGE, code: RESOURCE_EXHAUSTED, ..Self::invalid(text) }
     }
 
+    pub(crate) fn unsupported_type(text: impl Into<String>) -> Self {
+        Self { status: StatusCode::UNSUPPORTED_MEDIA_TYPE, ..Self::invalid(text) }
+    }
+
     pub(super) fn with_detail(self, detail: String) -> Self {
         Self { detail: Some(detail), ..self }
     }
