@@ -17,6 +17,10 @@ def send(line, **arguments):
     return requests.request(method, proxy + path, timeout=60, **arguments)
 
 
+def add_route(name):
+    write(admin, "/services/grpc-gateway/routes", {"name": name, "headers": {"x-route": [name]}, "paths": ["/"]})
+
+
 def path_query_and_body_make_the_message():
     response = send("GET /v1/echo/%C3%A4%2Fb?count=2&book.tags=x&book.tags=y&book.cover=CLOTH&unknown=1")
     same(response.headers["content-type"], "application/json")
@@ -63,6 +67,11 @@ def errors_have_their_status_and_message():
         response = send(f"GET /v1/echo/a?code={code}")
         same((response.status_code, response.headers["grpc-status"], response.text), (status, str(code), ""))
         same(requests.utils.unquote(response.headers["grpc-message"]), "no bök: 100%")
+        # The service sends its headers first.
+        response = send(f"GET /v1/echo/a?code={code}", headers={"x-note": "n"})
+        same((response.status_code, response.headers["grpc-status"], response.text), (status, str(code), ""))
+    unknown = "GET /v1/echo/a?detail.type_url=type.googleapis.com/other.Unknown"
+    same(send(unknown, headers={"accept": "application/protobuf+json"}).status_code, 502)
     same(send("DELETE /v1/missing").status_code, 500)
     response = send("GET /v1/repeat/1?code=13", headers={"accept": "application/protobuf+json"})
     same([json.loads(line) for line in response.iter_lines()], [{}, {"error": {"code": 13, "message": "no bök: 100%"}}])
@@ -81,12 +90,33 @@ def other_plugins_see_json_and_keep_their_responses():
     same((response.status_code, response.json()["message"]), (429, "API rate limit exceeded"))
 
 
+def the_cache_has_the_result_of_each_successful_call():
+    add_route("cached")
+    cache = {"strategy": "memory", "content_type": ["*/*"], "response_code": [200, 400, 404]}
+    for name, config in [("grpc-gateway", {"proto": str(FOLDER / "library.proto")}), ("proxy-cache", cache)]:
+        write(admin, "/routes/cached/plugins", {"name": name, "config": config})
+    for target, accept, expected in [
+        ("echo/a?count=1", "*/*", ["Miss", "Hit"]),
+        ("echo/a?count=2", "*/*", ["Miss", "Hit"]),
+        ("echo/a?count=2", "application/protobuf+json", ["Miss", "Hit"]),
+        ("repeat/2", "*/*", ["Miss", "Hit"]),
+        ("echo/a?code=3", "*/*", ["Bypass", "Bypass"]),
+        ("repeat/2?code=3", "*/*", ["Miss", "Miss"]),
+    ]:
+        headers = {"accept": accept, "x-note": "n"}
+        direct = send(f"GET /v1/{target}", headers=headers)
+        for status in expected:
+            cached = send(f"GET /v1/{target}", headers={**headers, "x-route": "cached"})
+            same((target, cached.headers["x-cache-status"]), (target, status))
+            same(*[(it.status_code, it.headers["content-type"], it.text) for it in [cached, direct]])
+
+
 def members_that_plugins_edit_have_no_other_spelling():
     def plugin(route, name, config, **scope):
         write(admin, f"/routes/{route}/plugins", {"name": name, "config": config, **scope})
 
     for route in ["edited", "lua", "web"]:
-        write(admin, "/services/grpc-gateway/routes", {"name": route, "headers": {"x-route": [route]}, "paths": ["/"]})
+        add_route(route)
         plugin(route, "grpc-web" if route == "web" else "grpc-gateway", {"proto": str(FOLDER / "library.proto")})
     ann, _ = (write(admin, "/consumers", {"username": name}) for name in ["ann", "bob"])
     for name in ["ann", "bob"]:
@@ -99,7 +129,8 @@ def members_that_plugins_edit_have_no_other_spelling():
     for route in ["edited", "web"]:
         plugin(route, "request-transformer", restricted)
     reads = "if kong.request.get_query_arg('is_admin') then return kong.response.exit(403) end"
-    plugin("lua", "pre-function", {"access": [reads], "body_filter": ["ngx.arg[1] = ngx.arg[1]:gsub('page_size', 'x')"]})
+    renames = "ngx.arg[1] = ngx.arg[1]:gsub('page_size', 'x')"
+    plugin("lua", "pre-function", {"access": [reads], "body_filter": [renames]})
 
     def call(route, line, user="bob", content_type="application/json", **arguments):
         headers = {"x-route": route, "apikey": user, "accept": "application/protobuf+json"}
@@ -135,6 +166,7 @@ with serving(admin, {"paths": ["/v1"]}, "grpc-gateway", {"proto": str(FOLDER / "
     long_and_compressed_messages_pass()
     a_stream_is_not_buffered_and_can_be_cancelled()
     errors_have_their_status_and_message()
+    the_cache_has_the_result_of_each_successful_call()
     members_that_plugins_edit_have_no_other_spelling()
     other_plugins_see_json_and_keep_their_responses()
 print("true")

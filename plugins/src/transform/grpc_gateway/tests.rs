@@ -12,9 +12,9 @@ const PROTO: &str = "syntax = 'proto3'; package p; import 'google/api/annotation
     service S {
         rpc Get(M) returns (M) { option (google.api.http) = {
             get: '/m/{id}'
-            additional_bindings { get: '/list' response_body: 'list' }
             additional_bindings { custom { kind: '*' path: '/any/{inner.id=**}' } }
         }; }
+        rpc List(M) returns (stream M) { option (google.api.http) = { get: '/list' response_body: 'list' }; }
         rpc Peek(M) returns (M) { option (google.api.http) = { get: '/m/{id}:peek' }; }
         rpc Put(M) returns (M) { option (google.api.http) = {
             put: '/m/{id}' body: '*'
@@ -94,7 +94,7 @@ fn messages_become_json_wherever_they_are_split() {
     let body = [frame(0, b"\x0a\x01a\x1a\x02\x01\x02"), frame(0, b""), frame(1, &gzip(b"\x1a\x01\x03"))].concat();
     for piece_bytes in 1..=body.len() {
         let headers = &[("grpc-encoding", "gzip")];
-        let response = ServiceResponse { headers, body: &body, piece_bytes, ..ServiceResponse::EMPTY };
+        let response = ServiceResponse { headers, body: &body, piece_bytes, ..ServiceResponse::OK };
         assert_eq!(respond(&*plugin, "GET /list", "", &response), "200 [1,2][][3]");
         assert_eq!(respond(&*plugin, "GET /list", "application/protobuf+json", &response), "200 [1,2]\n[]\n[3]\n");
     }
@@ -113,13 +113,45 @@ fn errors_reach_the_client() {
     let trailers = &[("grpc-status", "14"), ("grpc-message", "%C3%A4 \"")];
     let late = r#"200 []{"error":{"code":14,"message":"ä \""}}"#;
     check(ServiceResponse { body: &frame(0, b""), trailers, ..empty }, late);
-    check(ServiceResponse { body: b"not gRPC", ..empty }, "200 not gRPC");
-    check(ServiceResponse { body: &frame(0, b"\x0a\x01a")[..7], ..empty }, "200 the response of the gRPC service ends");
+    let broken = r#"200 {"error":{"code":13,"message":"the "#;
+    check(ServiceResponse { body: b"not gRPC", ..ServiceResponse::OK }, broken);
+    check(empty, broken);
+    check(ServiceResponse { body: &frame(0, b""), ..empty }, r#"200 []{"error":{"code":13"#);
+    check(ServiceResponse { status: 503, body: b"busy", ..empty }, "503 busy");
+    check(ServiceResponse { body: &frame(0, b"\x0a\x01a")[..7], ..ServiceResponse::OK }, broken);
     check(ServiceResponse { body: &frame(0, b"\x0a\x05a"), ..empty }, "200 a message of the gRPC service does not");
     check(ServiceResponse { body: b"\0\x7f\0\0\0", ..empty }, "200 a gRPC message is longer than 4 MiB");
     let bomb = frame(1, &gzip(&vec![0; 5 << 20]));
     let headers = &[("grpc-encoding", "gzip")];
     check(ServiceResponse { headers, body: &bomb, piece_bytes: bomb.len(), ..empty }, "200 a compressed gRPC message");
+}
+
+#[test]
+fn a_unary_call_succeeds_only_with_one_whole_message_and_the_status_0() {
+    let (plugin, ok, one) = (plugin(), ServiceResponse::OK, &frame(0, b"\x0a\x01a")[..]);
+    let check = |response: ServiceResponse<'_>, expected: (u16, &str)| {
+        let mut fixture = request("GET /m/a", "", b"");
+        access(&*plugin, &mut fixture).unwrap();
+        let (head, body) = response.filter(&*plugin, &mut fixture);
+        let code = head.headers.get("grpc-status").map_or("", |code| code.to_str().unwrap());
+        assert_eq!(((head.status.as_u16(), code), body.unwrap().is_empty()), (expected, expected.0 != 200));
+    };
+    check(ServiceResponse { body: one, ..ok }, (200, ""));
+    for (stated, expected) in [("5", (404, "5")), ("", (500, "2")), ("+0", (500, "2")), ("OK", (500, "2"))] {
+        check(ServiceResponse { trailers: &[("grpc-status", stated)], ..ok }, expected);
+        check(
+            ServiceResponse { body: one, trailers: &[("grpc-status", "0"), ("grpc-status", stated)], ..ok },
+            expected,
+        );
+    }
+    for body in [&b""[..], &one[..7], &one.repeat(2), b"{}", &frame(0, b"\x0a\x05a")] {
+        check(ServiceResponse { body, ..ok }, (502, "13"));
+    }
+    let (headers, empty) = (ok.trailers, ServiceResponse::EMPTY);
+    check(ServiceResponse { body: one, ..empty }, (502, "13"));
+    check(ServiceResponse { status: 204, ..empty }, (502, "13"));
+    check(ServiceResponse { headers, ..empty }, (502, "13"));
+    check(ServiceResponse { headers, body: one, ..empty }, (502, "13"));
 }
 
 #[test]

@@ -4,57 +4,49 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::{HeaderMap, HeaderValue, StatusCode};
 use tidegate_core::http1::response::ResponseHead;
-use tidegate_core::plugin::BodyFilter;
+use tidegate_core::plugin::{BodyFilter, Exchange};
 
 use crate::transform::grpc_web::format::WebFormat;
-use crate::transform::transcoding::frames::{Frame, FramePosition, TRAILERS};
-use crate::transform::transcoding::json_response::JsonResponse;
-use crate::transform::transcoding::status::{GRPC_MESSAGE, GRPC_STATUS};
+use crate::transform::transcoding::call_end::{CallProgress, GrpcEnd, is_of_call};
+use crate::transform::transcoding::frames::{Frame, TRAILERS};
+use crate::transform::transcoding::json_messages::{JsonMessages, JsonOutput};
+use crate::transform::transcoding::status::{self, GRPC_MESSAGE, GRPC_STATUS, OK};
 
 /// The filter for the body of one response.
 pub(super) struct WebResponse {
     format: WebFormat,
-    json: Option<JsonResponse>,
-    /// The status in the head, until the trailers replace it.
-    trailers: HeaderMap,
-    /// Whether the body ends with a frame of trailers. It does not after an HTTP error, and not if the head is the whole
-    /// response, because clients would then report the status twice.
+    json: Option<JsonMessages>,
+    /// `None` after an error of HTTP, whose body passes as it is.
+    progress: Option<CallProgress>,
+    /// Whether the body ends with a frame of trailers. It does not if the head is the whole response, because clients
+    /// would then report the status twice.
     sends_trailers: bool,
-    is_http_error: bool,
-    /// The position in the frames that pass without conversion to JSON.
-    position: FramePosition,
+    /// Why the message of a unary call cannot be converted.
+    unconverted: Option<&'static str>,
     failure: Option<&'static str>,
 }
 
 impl WebResponse {
-    pub(super) fn new(format: WebFormat, json: Option<JsonResponse>, head: &ResponseHead) -> Self {
-        let of_head = |name| head.headers.get(&name).cloned().map(|value| (name, value));
-        let trailers: HeaderMap = [GRPC_STATUS, GRPC_MESSAGE].into_iter().filter_map(of_head).collect();
-        let is_http_error = head.status != StatusCode::OK;
-        let sends_trailers = trailers.is_empty() && !is_http_error;
-        Self {
-            format,
-            json,
-            trailers,
-            sends_trailers,
-            is_http_error,
-            position: FramePosition::default(),
-            failure: None,
+    /// Leaves a status in the head only if clients can rely on it.
+    pub(super) fn new(
+        format: WebFormat,
+        is_unary: bool,
+        json: Option<JsonOutput>,
+        exchange: &mut Exchange<'_>,
+        head: &mut ResponseHead,
+    ) -> Self {
+        let progress = is_of_call(head).then(|| CallProgress::new(is_unary, &head.headers));
+        let json = json.filter(|_| progress.is_some()).map(|output| JsonMessages::new(output, exchange, &head.headers));
+        match status::code(&head.headers) {
+            Some(OK) if is_unary || progress.is_none() => drop(head.headers.remove(GRPC_STATUS)),
+            Some(code) => drop(head.headers.insert(GRPC_STATUS, code.into())),
+            None => {}
         }
-    }
-
-    /// Returns the frame of the trailers. As in Kong, it begins with the status, which is 0 if the service sent none.
-    fn trailer_frame(&self) -> Vec<u8> {
-        let value =
-            |name, default: &'static str| self.trailers.get(name).map_or(default.as_bytes(), HeaderValue::as_bytes);
-        let status = [("grpc-status", value(GRPC_STATUS, "0")), ("grpc-message", value(GRPC_MESSAGE, ""))];
-        let metadata = self.trailers.iter().filter(|(name, _)| *name != GRPC_STATUS && *name != GRPC_MESSAGE);
-        let fields = status.into_iter().chain(metadata.map(|(name, value)| (name.as_str(), value.as_bytes())));
-        let lines: Vec<u8> =
-            fields.flat_map(|(name, value)| [name.as_bytes(), b":", value, b"\r\n"].concat()).collect();
-        let mut frame = Vec::new();
-        Frame { flags: TRAILERS, payload: &lines }.write(&mut frame);
-        frame
+        if head.status == StatusCode::NO_CONTENT {
+            head.status = StatusCode::OK;
+        }
+        let sends_trailers = !head.headers.contains_key(GRPC_STATUS);
+        Self { format, json, progress, sends_trailers, unconverted: None, failure: None }
     }
 
     /// Each piece of text has its own padding, so that the end of a message does not wait for the next one.
@@ -66,41 +58,54 @@ impl WebResponse {
     }
 }
 
+/// Returns the frame of the trailers. As in Kong, it begins with the status and its message.
+fn trailer_frame(trailers: &HeaderMap) -> Vec<u8> {
+    let status =
+        ["grpc-status", "grpc-message"].map(|name| (name, trailers.get(name).map_or(&[][..], HeaderValue::as_bytes)));
+    let metadata = trailers.iter().filter(|(name, _)| *name != GRPC_STATUS && *name != GRPC_MESSAGE);
+    let fields = status.into_iter().chain(metadata.map(|(name, value)| (name.as_str(), value.as_bytes())));
+    let lines: Vec<u8> = fields.flat_map(|(name, value)| [name.as_bytes(), b":", value, b"\r\n"].concat()).collect();
+    let mut frame = Vec::new();
+    Frame { flags: TRAILERS, payload: &lines }.write(&mut frame);
+    frame
+}
+
 impl BodyFilter for WebResponse {
     fn filter(&mut self, chunk: &[u8], is_last: bool, out: &mut Vec<u8>) {
-        self.sends_trailers |= !chunk.is_empty() && !self.is_http_error;
-        match &mut self.json {
-            Some(json) => {
-                let mut converted = Vec::new();
-                json.filter(chunk, is_last, &mut converted);
-                self.write(&converted, out);
+        let Some(progress) = &mut self.progress else { return self.write(chunk, out) };
+        self.sends_trailers |= !chunk.is_empty();
+        let (mut frames, mut converted) = (progress.advance(chunk), Vec::new());
+        if let Some(json) = &mut self.json {
+            // A unary call ends after its message, so its trailers can report the error. A stream may go on for long.
+            let reason = if progress.is_unary { &mut self.unconverted } else { &mut self.failure };
+            if reason.is_none() {
+                *reason = json.convert(frames, &mut converted).err();
             }
-            None => {
-                self.position.advance(chunk);
-                self.write(chunk, out);
-            }
+            frames = &converted;
+        } else if is_last && progress.is_within_message() {
+            // The client would take the frame of the trailers for the rest of the message.
+            self.failure = Some("the gRPC call ended within a message");
         }
-        if is_last && self.format.is_framed && self.sends_trailers {
-            self.write(&self.trailer_frame(), out);
+        let ends = is_last && self.sends_trailers && self.failure.is_none();
+        let end = ends.then(|| self.unconverted.map_or_else(|| progress.end(), GrpcEnd::broken));
+        self.write(frames, out);
+        if let Some(end) = end {
+            self.write(&trailer_frame(&end.fields), out);
         }
     }
 
     fn trailers(&mut self, trailers: &mut Option<HeaderMap>) {
-        if !self.format.is_framed {
-            self.json.iter_mut().for_each(|json| json.trailers(trailers));
-        } else if let Some(trailers) = trailers.take() {
-            self.trailers.extend(trailers);
-            self.sends_trailers = true;
-            // The client would take the frame of the trailers for the rest of the message.
-            self.failure = (!self.position.is_between_frames()).then_some("the gRPC call ended within a message");
+        if let Some(progress) = &mut self.progress {
+            self.sends_trailers |= trailers.is_some();
+            progress.set_trailers(trailers.take());
         }
     }
 
     fn failure(&self) -> Option<&'static str> {
-        self.failure.or_else(|| self.json.as_ref()?.failure())
+        self.failure
     }
 
     fn buffered_bytes(&self) -> usize {
-        self.json.as_ref().map_or(0, JsonResponse::buffered_bytes)
+        self.json.as_ref().map_or(0, JsonMessages::buffered_bytes)
     }
 }

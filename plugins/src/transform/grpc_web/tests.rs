@@ -11,7 +11,8 @@ const MESSAGE: &[u8] = b"\x0a\x02hi";
 const JSON: &[u8] = br#"{"text":"hi"}"#;
 
 fn plugin() -> Box<dyn Plugin> {
-    let proto = "syntax = 'proto3'; message M { string text = 1; } service S { rpc R(M) returns (M); }";
+    let proto = "syntax = 'proto3'; message M { string text = 1; } 
+        service S { rpc R(M) returns (stream M); rpc U(M) returns (M); }";
     let (_folder, config) = write_files(&[("a.proto", proto)]);
     build_validated("grpc-web", config).unwrap()
 }
@@ -58,7 +59,35 @@ fn no_frame_reports_success_after_an_error_in_the_head() {
     };
     check(ServiceResponse { headers: &[("grpc-status", "5")], ..empty }, b"");
     check(ServiceResponse { status: 503, body: b"busy", ..empty }, b"busy");
-    check(empty, &frame(0x80, b"grpc-status:0\r\ngrpc-message:\r\n"));
+    check(ServiceResponse::OK, &frame(0x80, b"grpc-status:0\r\ngrpc-message:\r\n"));
+}
+
+#[test]
+fn only_the_service_reports_success() {
+    let (plugin, ok, one) = (plugin(), ServiceResponse::OK, &frame(0, MESSAGE)[..]);
+    let check = |method: &str, response: ServiceResponse<'_>, expected: &str| {
+        for (content_type, body) in
+            [("application/grpc-web", Vec::new()), ("application/grpc-web+json", frame(0, JSON))]
+        {
+            let mut fixture = request(&format!("POST /S/{method}"), content_type, &body);
+            access(&*plugin, &mut fixture).unwrap();
+            let (head, body) = response.filter(&*plugin, &mut fixture);
+            let body = String::from_utf8_lossy(&body.unwrap()).into_owned();
+            assert!(body.contains(&format!("grpc-status:{expected}\r\n")), "{content_type}: {body}");
+            assert!(!head.headers.contains_key("grpc-status"));
+        }
+    };
+    check("U", ServiceResponse { body: one, ..ok }, "0");
+    check("U", ok, "13");
+    check("U", ServiceResponse { headers: ok.trailers, ..ServiceResponse::EMPTY }, "13");
+    check("R", ServiceResponse::EMPTY, "13");
+    check("R", ServiceResponse { body: one, ..ServiceResponse::EMPTY }, "13");
+    check("R", ServiceResponse { body: one, trailers: &[("x-a", "1")], ..ok }, "13");
+    check("R", ServiceResponse { body: one, trailers: &[("grpc-status", "")], ..ok }, "2");
+    check("R", ServiceResponse { body: b"<html>", ..ok }, "13");
+    let mut plain = request("POST /S/U", "application/json", JSON);
+    access(&*plugin, &mut plain).unwrap();
+    assert_eq!(ServiceResponse { trailers: &[("grpc-status", "5")], ..ok }.filter(&*plugin, &mut plain).0.status, 404);
 }
 
 #[test]

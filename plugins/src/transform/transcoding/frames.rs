@@ -45,6 +45,8 @@ pub(crate) struct FramePosition {
     prefix_bytes: usize,
     /// The length in the prefix as far as it has arrived; after the prefix, the number of missing bytes.
     length: u32,
+    /// Number of complete prefixes.
+    pub(crate) frames: u64,
 }
 
 impl FramePosition {
@@ -57,6 +59,7 @@ impl FramePosition {
                 // The four bytes of the length shift the flags out.
                 (self.length, piece) = ((self.length << 8) | u32::from(byte), rest);
                 self.prefix_bytes = (self.prefix_bytes + 1) % PREFIX_BYTES;
+                self.frames += u64::from(self.prefix_bytes == 0);
             }
         }
     }

@@ -1,118 +1,113 @@
-//! Converts the messages of a gRPC response to JSON, each as soon as it is complete.
+//! Turns the response to a call into plain JSON.
+//!
+//! The head of a unary call waits for the trailers, so that its status is that of the call. A stream is sent as it
+//! arrives, and reports a late failure in a last object.
 
-use std::mem;
-
-use http::HeaderMap;
-use prost_reflect::{DynamicMessage, FieldDescriptor, MessageDescriptor};
-use tidegate_core::plugin::exchange::body_members::{DocumentEditor, EditorsApplied, MemberEdits};
+use bytes::Bytes;
+use http::header::{CONTENT_TYPE, VARY};
+use http::{HeaderMap, HeaderValue, StatusCode};
+use tidegate_core::http1::response::ResponseHead;
+use tidegate_core::plugin::exchange::body_members::{EditorsApplied, MemberEdits};
+use tidegate_core::plugin::exchange::response_control::{
+    BufferedResponse, BufferedTrailers, ResponseBuffering, ResponseOverride,
+};
 use tidegate_core::plugin::{BodyFilter, Exchange, FilterStage};
 
-use crate::decode::content_coding::ContentCoding;
-use crate::transform::transcoding::frames::{COMPRESSED, Frame, MESSAGE_BYTES_MAX, PLAIN};
-use crate::transform::transcoding::json_dialect::JsonDialect;
-use crate::transform::transcoding::json_writer::write_message;
-use crate::transform::transcoding::status;
+use crate::transform::transcoding::call_end::{CallProgress, GrpcEnd, is_of_call};
+use crate::transform::transcoding::json_messages::{JsonMessages, JsonOutput};
+use crate::transform::transcoding::status::{self, OK};
 
-/// How the messages of a response are written.
-pub(crate) struct JsonOutput {
-    pub(crate) message: MessageDescriptor,
-    /// The field that is written in place of the whole message.
-    pub(crate) field: Option<FieldDescriptor>,
-    pub(crate) dialect: JsonDialect,
-    /// Whether each JSON document is the payload of a frame.
-    pub(crate) is_framed: bool,
-    /// The edits of other plugins, which apply to each message.
-    pub(crate) editors: Vec<DocumentEditor>,
-}
-
-impl JsonOutput {
-    /// Takes over the edits of other plugins. They name the members of Kong's dialect, so a client cannot choose the
-    /// other one if there are any.
-    pub(crate) fn adopt_edits(&mut self, exchange: &mut Exchange<'_>) {
-        if let Some(edits) = exchange.extensions.find::<MemberEdits>().filter(|edits| edits.changes_response()) {
-            (self.dialect, self.editors) = (JsonDialect::Kong, edits.editors.clone());
-            exchange.extensions.insert(EditorsApplied);
-        }
-    }
-}
-
-/// The filter for the body of one response.
-pub(crate) struct JsonResponse {
-    output: JsonOutput,
-    /// The compression of messages that have the flag; `None` if it is unknown.
-    coding: Option<ContentCoding>,
-    /// Whether the body begins as a frame does; `None` before its first byte. Other bodies pass unchanged, as in Kong.
-    is_grpc: Option<bool>,
-    /// The start of an incomplete frame.
-    pending: Vec<u8>,
-    /// The report of an error in the trailers, which arrive too late for the HTTP status.
-    error: Option<String>,
+/// The filter for a stream of messages.
+struct JsonStream {
+    messages: JsonMessages,
+    progress: CallProgress,
     failure: Option<&'static str>,
 }
 
-impl JsonResponse {
-    /// `headers`: those of the response.
-    pub(crate) fn new(output: JsonOutput, headers: &HeaderMap) -> Self {
-        let coding = ContentCoding::of(headers.get_all("grpc-encoding").iter());
-        Self { output, coding, is_grpc: None, pending: Vec::new(), error: None, failure: None }
-    }
-
-    fn convert(&mut self, chunk: &[u8], is_last: bool, out: &mut Vec<u8>) -> Result<(), &'static str> {
-        let mut pending = mem::take(&mut self.pending);
-        pending.extend_from_slice(chunk);
-        let mut rest = &pending[..];
-        while let Some(frame) = Frame::take(&mut rest)? {
-            self.write(&self.json_of(&frame)?, out);
-        }
-        match self.error.take().filter(|_| is_last) {
-            Some(error) => self.write(error.as_bytes(), out),
-            None if is_last && !rest.is_empty() => {
-                return Err("the response of the gRPC service ends within a message");
-            }
-            None => {}
-        }
-        self.pending = if rest.len() == pending.len() { pending } else { rest.to_vec() };
-        Ok(())
-    }
-
-    fn json_of(&self, frame: &Frame<'_>) -> Result<Vec<u8>, &'static str> {
-        let decompressed = match frame.flags {
-            PLAIN => None,
-            COMPRESSED => (self.coding.and_then(|coding| coding.decode(frame.payload, MESSAGE_BYTES_MAX).ok()))
-                .ok_or("a compressed gRPC message is not valid gzip or deflate, or is longer than 4 MiB")?,
-            _ => return Err("a frame of the gRPC service has unknown flags"),
-        };
-        let JsonOutput { message, field, dialect, .. } = &self.output;
-        let message = DynamicMessage::decode(message.clone(), decompressed.as_deref().unwrap_or(frame.payload))
-            .map_err(|_| "a message of the gRPC service does not match config.proto")?;
-        let json = write_message(&message, field.as_ref(), *dialect)
-            .map_err(|_| "a message of the gRPC service has no JSON form, or one longer than 32 MiB")?;
-        Ok(self.output.editors.iter().fold(json, |json, editor| editor(&json).unwrap_or(json)))
-    }
-
-    fn write(&self, json: &[u8], out: &mut Vec<u8>) {
-        if self.output.is_framed {
-            return Frame { flags: PLAIN, payload: json }.write(out);
-        }
-        out.extend_from_slice(json);
-        if self.output.dialect == JsonDialect::Standard {
-            out.push(b'\n');
-        }
+/// Prepares the response in `access`.
+pub(crate) fn prepare(output: &JsonOutput, exchange: &mut Exchange<'_>) {
+    if !output.method.is_server_streaming() {
+        ResponseBuffering::enable(exchange.extensions);
     }
 }
 
-impl BodyFilter for JsonResponse {
+/// Converts the head of the service's response, and replaces its body or leaves a filter for `take_filter`.
+pub(crate) fn convert(output: JsonOutput, exchange: &mut Exchange<'_>, head: &mut ResponseHead) {
+    if !is_of_call(head) || is_replaced(exchange) {
+        return;
+    }
+    if head.status == StatusCode::NO_CONTENT {
+        head.status = StatusCode::OK;
+    }
+    let progress = CallProgress::new(!output.method.is_server_streaming(), &head.headers);
+    let messages = JsonMessages::new(output, exchange, &head.headers);
+    head.headers.insert(CONTENT_TYPE, messages.output.dialect.content_type());
+    head.headers.append(VARY, HeaderValue::from_static("Accept, Content-Type"));
+    let body = match status::code(&head.headers) {
+        Some(code) if code != OK => Err(GrpcEnd::stated(code, HeaderMap::new())),
+        _ if progress.is_unary => unary_body(messages, progress, exchange),
+        _ => return exchange.extensions.insert(JsonStream { messages, progress, failure: None }),
+    };
+    let body = body.inspect_err(|end| end.write_to(head)).unwrap_or_default();
+    exchange.extensions.insert(ResponseOverride::Body(body));
+}
+
+/// Withholds the response with which the phase `response` has replaced that of the service, if it still has the type of
+/// gRPC. It may contain the messages, and no plugin could edit them.
+pub(crate) fn check_replacement(exchange: &mut Exchange<'_>, head: &mut ResponseHead) {
+    let has_editors = exchange.extensions.find::<MemberEdits>().is_some_and(|edits| !edits.editors.is_empty());
+    let is_grpc = head.headers.get(CONTENT_TYPE).is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"));
+    if has_editors && is_grpc && head.status.is_success() && exchange.extensions.find::<BufferedResponse>().is_some() {
+        GrpcEnd::broken("a plugin has replaced the response of the gRPC service, but not by JSON").write_to(head);
+        exchange.extensions.insert(ResponseOverride::Body(Bytes::new()));
+    }
+}
+
+/// Returns the filter that `convert` has left.
+pub(crate) fn take_filter(exchange: &mut Exchange<'_>) -> Option<Box<dyn BodyFilter>> {
+    let stream = exchange.extensions.remove::<JsonStream>()?;
+    if is_replaced(exchange) {
+        exchange.extensions.remove::<EditorsApplied>();
+        return None;
+    }
+    Some(Box::new(stream))
+}
+
+/// Whether a plugin has replaced the body of the service.
+pub(crate) fn is_replaced(exchange: &Exchange<'_>) -> bool {
+    exchange.extensions.find::<ResponseOverride>().is_some()
+}
+
+/// Returns the JSON of the only message, or the end of a call that has failed.
+fn unary_body(
+    mut messages: JsonMessages,
+    mut progress: CallProgress,
+    exchange: &Exchange<'_>,
+) -> Result<Bytes, GrpcEnd> {
+    let too_long = || GrpcEnd::broken("the response of the gRPC service is longer than 4 MiB, the limit for JSON");
+    let frames = progress.advance(&exchange.extensions.find::<BufferedResponse>().ok_or_else(too_long)?.body);
+    progress.set_trailers(exchange.extensions.find::<BufferedTrailers>().map(|trailers| trailers.0.clone()));
+    let (end, mut json) = (progress.end(), Vec::new());
+    if end.code != OK {
+        return Err(end);
+    }
+    messages.convert(frames, &mut json).map_err(GrpcEnd::broken)?;
+    Ok(json.into())
+}
+
+impl BodyFilter for JsonStream {
     fn filter(&mut self, chunk: &[u8], is_last: bool, out: &mut Vec<u8>) {
-        self.is_grpc = self.is_grpc.or(chunk.first().map(|flags| matches!(*flags, PLAIN | COMPRESSED)));
-        if self.is_grpc == Some(false) {
-            out.extend_from_slice(chunk);
-        } else if self.failure.is_none() {
-            self.failure = self.convert(chunk, is_last, out).err();
+        if self.failure.is_none() {
+            self.failure = self.messages.convert(self.progress.advance(chunk), out).err();
+        }
+        if let Some(end) = (is_last && self.failure.is_none()).then(|| self.progress.end()).filter(|end| end.code != OK)
+        {
+            self.messages.write(status::error_object(end.code, &end.fields).as_bytes(), out);
         }
     }
 
     fn trailers(&mut self, trailers: &mut Option<HeaderMap>) {
-        self.error = trailers.as_ref().and_then(status::error_object);
+        self.progress.set_trailers(trailers.clone());
     }
 
     fn stage(&self) -> FilterStage {
@@ -124,6 +119,6 @@ impl BodyFilter for JsonResponse {
     }
 
     fn buffered_bytes(&self) -> usize {
-        self.pending.capacity()
+        self.messages.buffered_bytes()
     }
 }

@@ -8,10 +8,12 @@ use tidegate_core::plugin::{PluginResponse, Step};
 pub(crate) const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 pub(crate) const GRPC_MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
 
+pub(crate) const OK: u16 = 0;
 const UNKNOWN: u16 = 2;
 const INVALID_ARGUMENT: u16 = 3;
 const RESOURCE_EXHAUSTED: u16 = 8;
 const UNIMPLEMENTED: u16 = 12;
+pub(super) const INTERNAL: u16 = 13;
 
 /// Kong's HTTP status for each gRPC status.
 const HTTP_STATUSES: [u16; 17] = [200, 499, 500, 400, 504, 404, 409, 403, 429, 400, 409, 400, 500, 500, 503, 500, 401];
@@ -21,21 +23,26 @@ const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
 /// Maximum number of characters in the `grpc-message` of a refusal, which may quote the request.
 const DETAIL_CHARS_MAX: usize = 200;
 
-/// Returns the HTTP status for the gRPC status in `headers`; `None` if they have none.
-pub(crate) fn http_status(headers: &HeaderMap) -> Option<StatusCode> {
-    let known = HTTP_STATUSES.get(usize::from(code(headers)?)).and_then(|status| StatusCode::from_u16(*status).ok());
-    Some(known.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR))
+/// Returns the HTTP status for a gRPC status.
+pub(super) fn http_status(code: u16) -> StatusCode {
+    let known = HTTP_STATUSES.get(usize::from(code)).and_then(|status| StatusCode::from_u16(*status).ok());
+    known.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
 }
 
-/// Returns the JSON object that reports the error in `trailers`; `None` if they have none.
-pub(super) fn error_object(trailers: &HeaderMap) -> Option<String> {
-    let code = code(trailers).filter(|code| *code != 0)?;
-    let message = percent_decode(trailers.get(GRPC_MESSAGE).map_or(&[], HeaderValue::as_bytes)).decode_utf8_lossy();
-    Some(json!({"error": {"code": code, "message": message}}).to_string())
+/// Returns the JSON object that reports the error in `fields`.
+pub(super) fn error_object(code: u16, fields: &HeaderMap) -> String {
+    let message = percent_decode(fields.get(GRPC_MESSAGE).map_or(&[], HeaderValue::as_bytes)).decode_utf8_lossy();
+    json!({"error": {"code": code, "message": message}}).to_string()
 }
 
-fn code(headers: &HeaderMap) -> Option<u16> {
-    Some(headers.get(GRPC_STATUS)?.to_str().ok().and_then(|code| code.parse().ok()).unwrap_or(UNKNOWN))
+/// Returns the gRPC status in `fields`; `None` if they have none. One that is not a number is `UNKNOWN`, and of several
+/// the first failure counts.
+pub(crate) fn code(fields: &HeaderMap) -> Option<u16> {
+    let parse = |value: &HeaderValue| {
+        let digits = value.to_str().ok().filter(|text| text.bytes().all(|byte| byte.is_ascii_digit()));
+        digits.and_then(|digits| digits.parse().ok()).unwrap_or(UNKNOWN)
+    };
+    fields.get_all(GRPC_STATUS).iter().map(parse).reduce(|first, next| if first == OK { next } else { first })
 }
 
 /// The response to a request that cannot become a call.

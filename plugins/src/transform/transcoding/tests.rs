@@ -7,6 +7,9 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::exchange::details::ResponseSource;
+use tidegate_core::plugin::exchange::response_control::{
+    BufferedResponse, BufferedTrailers, ResponseBuffering, ResponseOverride,
+};
 use tidegate_core::plugin::{Plugin, PluginResponse, Step};
 
 use crate::bundled::declarations;
@@ -73,6 +76,7 @@ fn outcome(step: Step) -> Result<(), (u16, String, HeaderMap)> {
 }
 
 /// A response of the service, which arrives in pieces of `piece_bytes`.
+#[derive(Clone, Copy)]
 pub(crate) struct ServiceResponse<'a> {
     pub(crate) status: u16,
     pub(crate) headers: &'a [(&'static str, &'a str)],
@@ -83,6 +87,7 @@ pub(crate) struct ServiceResponse<'a> {
 
 impl ServiceResponse<'_> {
     pub(crate) const EMPTY: Self = Self { status: 200, headers: &[], body: b"", piece_bytes: 1, trailers: &[] };
+    pub(crate) const OK: Self = Self { trailers: &[("grpc-status", "0")], ..Self::EMPTY };
 
     /// Passes a response through the filters of `plugin`. Returns the head, and the body or why it was aborted.
     pub(crate) fn filter(
@@ -93,7 +98,15 @@ impl ServiceResponse<'_> {
         let mut head = ResponseHead::default();
         (head.status, head.headers) = (StatusCode::from_u16(self.status).unwrap(), header_map(self.headers));
         let mut exchange = fixture.exchange();
+        if ResponseBuffering::is_enabled(exchange.extensions) {
+            let (status, headers, body) = (head.status, head.headers.clone(), self.body.to_vec().into());
+            exchange.extensions.insert(BufferedResponse { status, headers, body });
+            exchange.extensions.insert(BufferedTrailers(header_map(self.trailers)));
+        }
         plugin.header_filter(&mut exchange, &mut head);
+        if let Some(ResponseOverride::Body(body)) = exchange.extensions.remove() {
+            return (head, Ok(body.into()));
+        }
         let Some(mut filter) = plugin.body_filter(&mut exchange, &head) else { return (head, Ok(self.body.to_vec())) };
         let mut out = Vec::new();
         self.body.chunks(self.piece_bytes).for_each(|piece| filter.filter(piece, false, &mut out));
