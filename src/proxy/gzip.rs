@@ -4,13 +4,14 @@ use std::time::SystemTime;
 
 use fancy_regex::Regex;
 use http::header::{
-    ACCEPT_ENCODING, ACCEPT_RANGES, AUTHORIZATION, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, DATE,
-    ETAG, EXPIRES, HeaderMap, HeaderValue, LAST_MODIFIED, USER_AGENT, VARY, VIA,
+    ACCEPT_ENCODING, AUTHORIZATION, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, DATE, ETAG, EXPIRES,
+    HeaderMap, HeaderValue, LAST_MODIFIED, USER_AGENT, VARY, VIA,
 };
 use http::{StatusCode, Version};
 
 use crate::http1::fields::{list_contains, list_members};
 use crate::http1::request::RequestHead;
+use crate::proxy::representation;
 
 /// The options of compression.
 #[derive(Clone, Debug)]
@@ -52,6 +53,7 @@ impl GzipOptions {
         let media_type = stated.split(|byte| *byte == b';').next().unwrap_or_default().trim_ascii();
         matches!(status, StatusCode::OK | StatusCode::FORBIDDEN | StatusCode::NOT_FOUND)
             && response.get_all(CONTENT_ENCODING).iter().all(HeaderValue::is_empty)
+            && !forbids_transformation(response)
             && length.is_none_or(|length| length >= self.min_length)
             && self.types.iter().any(|listed| listed == "*" || media_type.eq_ignore_ascii_case(listed.as_bytes()))
     }
@@ -68,6 +70,7 @@ impl GzipOptions {
         let headers = request.header_map();
         request.version >= self.http_version
             && accepts_gzip(headers)
+            && !forbids_transformation(headers)
             && (!headers.contains_key(VIA) || self.allows_proxied(headers, response, now))
             && !headers.get(USER_AGENT).is_some_and(|agent| self.is_disabled_for(agent))
     }
@@ -99,19 +102,16 @@ impl GzipOptions {
     }
 }
 
-/// Changes the headers of a response whose body is compressed. A strong `ETag` promises equal bytes, so it becomes weak.
+/// Changes the headers of a response whose body is compressed.
 pub fn mark_compressed(response: &mut HeaderMap) {
     response.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
     response.remove(CONTENT_LENGTH);
-    response.remove(ACCEPT_RANGES);
-    let weak = response.remove(ETAG).and_then(|tag| match tag.as_bytes() {
-        [b'W', b'/', ..] => Some(tag),
-        strong @ [b'"', ..] => HeaderValue::from_bytes(&[b"W/", strong].concat()).ok(),
-        _ => None,
-    });
-    if let Some(weak) = weak {
-        response.insert(ETAG, weak);
-    }
+    representation::mark_changed(response, None);
+}
+
+/// Whether a message has `Cache-Control: no-transform` (RFC 9111 §5.2). nginx ignores it.
+fn forbids_transformation(headers: &HeaderMap) -> bool {
+    headers.get_all(CACHE_CONTROL).iter().any(|value| list_contains(value, b"no-transform"))
 }
 
 /// Whether `Accept-Encoding` names gzip with a valid weight above 0. As in nginx, `*` does not count.

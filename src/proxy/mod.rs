@@ -18,6 +18,7 @@ pub(crate) mod gzip;
 mod header_names;
 mod io;
 pub mod options;
+mod representation;
 pub mod stream;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

@@ -61,7 +61,9 @@ impl Framing {
     pub fn correct_length_field(self, status: StatusCode, mut fields: HeadFieldsMut<'_>) {
         match self {
             Self::Chunked | Self::UntilClose => fields.remove(&CONTENT_LENGTH),
-            Self::None if status == StatusCode::NO_CONTENT => fields.remove(&CONTENT_LENGTH),
+            Self::None if status == StatusCode::NO_CONTENT || status.is_informational() => {
+                fields.remove(&CONTENT_LENGTH)
+            }
             Self::Length(length) if fields.get().is_repeated(&CONTENT_LENGTH) => {
                 fields.set(&CONTENT_LENGTH, &HeaderValue::from(length));
             }

@@ -5,8 +5,8 @@ use std::future::poll_fn;
 use std::task::Poll;
 
 use bytes::Bytes;
-use http::StatusCode;
 use http::header::{CONTENT_LENGTH, HeaderMap, SET_COOKIE};
+use http::{Method, StatusCode};
 
 use crate::http1::body::Slices;
 use crate::http1::framing::Framing;
@@ -23,6 +23,7 @@ use crate::proxy::exchange::record::ExchangeRecord;
 use crate::proxy::exchange::response_headers;
 use crate::proxy::exchange::steps::{phase_result, wait_for_plugin};
 use crate::proxy::io::deadline::Deadline;
+use crate::proxy::representation;
 use crate::proxy::upstream::failure::{ResponseFault, UpstreamFailure, UpstreamTiming};
 use crate::proxy::upstream::tries::UpstreamResponse;
 
@@ -79,7 +80,7 @@ pub(super) async fn buffer<C: ClientExchange>(
         return Ok(());
     }
     // `respond` reports an invalid framing.
-    let Ok(framing) = Framing::of_response(&response.head, record.facts.is_head_request) else { return Ok(()) };
+    let Ok(framing) = Framing::of_response(&response.head, is_sent_as_head(record)) else { return Ok(()) };
     // The plugins read the map.
     response.head.header_map();
     response.download.begin(framing, READ_BYTES);
@@ -109,6 +110,12 @@ pub(super) async fn buffer<C: ClientExchange>(
             ))
         }
     }
+}
+
+/// Whether the upstream has received a HEAD request. Plugins may have changed the client's method.
+#[inline]
+pub(super) fn is_sent_as_head(record: &ExchangeRecord) -> bool {
+    record.plugins.request_edits().method.as_ref().map_or(record.facts.is_head_request, |sent| sent == Method::HEAD)
 }
 
 /// Takes the body from its download, until it ends or is known to be too long.
@@ -193,6 +200,7 @@ fn replacement(mut local: LocalResponse, response: &mut UpstreamResponse, record
     response_headers::remove_hop_by_hop(HeadFieldsMut::Mapped(&mut inherited), false, false);
     let allow_fly_replay = record.facts.connection.worker.options.allow_fly_replay;
     response_headers::remove_proxy_instructions(HeadFieldsMut::Mapped(&mut inherited), allow_fly_replay);
+    representation::mark_changed(&mut inherited, None);
     for (name, _) in &local.headers {
         inherited.remove(name);
     }

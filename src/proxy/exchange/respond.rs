@@ -2,7 +2,7 @@
 //! the framing, and sends the head.
 
 use bytes::Bytes;
-use http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HeaderValue, SET_COOKIE};
+use http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderValue, SET_COOKIE};
 use http::{StatusCode, Version};
 use uuid::Uuid;
 
@@ -15,7 +15,7 @@ use crate::plugin::chain::BodyFilters;
 use crate::plugin::entry::LogSource;
 use crate::plugin::exchange::details::ResponseSource;
 use crate::plugin::exchange::response_control::{BufferedTrailers, ReplayedResponse, ResponseOverride};
-use crate::proxy::exchange::buffering::ReceivedPart;
+use crate::proxy::exchange::buffering::{ReceivedPart, is_sent_as_head};
 use crate::proxy::exchange::client::{ClientExchange, ResponseParams};
 use crate::proxy::exchange::compressor::Compressor;
 use crate::proxy::exchange::facts::ExchangeFacts;
@@ -26,6 +26,7 @@ use crate::proxy::exchange::response_headers::{self, ProxiedResponse};
 use crate::proxy::grpc;
 use crate::proxy::gzip::{self, GzipOptions};
 use crate::proxy::header_names::{REQUEST_ID, ROUTE_ID, ROUTE_NAME, SERVICE_ID, SERVICE_NAME};
+use crate::proxy::representation;
 use crate::proxy::upstream::failure::{UpstreamFailure, UpstreamTiming};
 use crate::proxy::upstream::tries::UpstreamResponse;
 use crate::snapshot::plan::RoutePlan;
@@ -57,7 +58,7 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
     let UpstreamResponse { mut head, mut download, timing, target } = response;
     let received = record.plugins.take::<ReceivedPart>();
     let mut is_upgrade = head.status == StatusCode::SWITCHING_PROTOCOLS && received.is_none();
-    let of_head = || Framing::of_response(&head, record.facts.is_head_request || is_upgrade);
+    let of_head = || Framing::of_response(&head, is_upgrade || is_sent_as_head(record));
     let mut framing = match received.as_ref().map_or_else(of_head, |received| Ok(received.framing)) {
         Ok(framing) => framing,
         Err(reason) => {
@@ -81,18 +82,26 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
     response_headers::remove_proxy_instructions(head.fields_mut(), allow_fly_replay);
     let (plugins, request) = record.plugins_and_request();
     let mut filters = plugins.filter_head(request, ResponseSource::Service, &mut head, &mut added);
-    let mut replacement = None;
-    match record.plugins.take() {
-        None => {}
+    let replacement = match record.plugins.take() {
+        // A plugin has changed the method or the status, so that the client expects a body which the upstream lacks.
+        None if framing == Framing::None && expects_body(head.status, &record.facts) => Some(Bytes::new()),
+        None if is_upgrade && head.status != StatusCode::SWITCHING_PROTOCOLS => Some(Bytes::new()),
+        None => None,
         Some(ResponseOverride::Abort) => return abort(record),
-        Some(ResponseOverride::Body(body)) => {
-            head.header_map().insert(CONTENT_LENGTH, body.len().into());
-            (framing, is_upgrade) = (Framing::Length(body.len() as u64), false);
-            replacement = Some(body);
-        }
+        Some(ResponseOverride::Body(body)) => Some(body),
+    };
+    let unread_framing = (!is_upgrade && received.is_none()).then_some(framing);
+    if let Some(body) = &replacement {
+        head.header_map().insert(CONTENT_LENGTH, body.len().into());
+        (framing, is_upgrade) = (Framing::Length(body.len() as u64), false);
     }
     let has_source = framing != Framing::None;
     drop_filters_of_ended_call(&record.facts, &mut head, &mut filters);
+    if replacement.is_some() || !filters.is_empty() {
+        let capture = record.capture.log.as_ref().filter(|_| record.plugins.reads_response_variables());
+        let original = capture.and_then(|capture| capture.upstream_headers.as_ref());
+        describe_filtered_body(&mut head, original, replacement.is_some(), &filters);
+    }
     response_headers::add_charset(head.status, head.fields_mut());
     if let Some(cookie) = target.cookie {
         head.header_map().append(SET_COOKIE, *cookie);
@@ -109,7 +118,7 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
     let enabled = &worker.options.response_headers;
     response_headers::add_proxied_headers(&mut added, head.fields(), enabled, &worker.identity_headers, &proxied);
     add_common_headers(facts, record.plugins.plan(), &mut added);
-    if !is_upgrade && received.is_none() {
+    if let Some(framing) = unread_framing {
         let read_bytes = match framing {
             Framing::Chunked | Framing::UntilClose if is_event_stream(&head) => EVENT_READ_BYTES,
             _ if facts.version == Version::HTTP_2 => HTTP2_READ_BYTES,
@@ -119,11 +128,15 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
     }
     let framing = if compressor.is_some() { Framing::Chunked } else { framing };
     let framing = client_framing(framing, head.status, facts, &filters);
+    if framing == Framing::None {
+        // A filter could write a body, although it gets none.
+        filters.clear();
+    }
     if needs.body_sizes {
         record.capture.count_body(&mut filters, compressor.is_some());
     }
     framing.correct_length_field(head.status, head.fields_mut());
-    let closes = facts.is_last() && !is_upgrade;
+    let closes = (facts.is_last() || head.status.is_informational()) && !is_upgrade;
     let mut body = if has_source && framing == Framing::None {
         // For example, a plugin has set a status that forbids a body.
         drop(download);
@@ -174,17 +187,20 @@ pub(super) fn start_local_response<C: ClientExchange>(
     }
     let mut added = AddedHeaders::default();
     let (plugins, request) = record.plugins_and_request();
+    let original = replayed.filter(|_| plugins.reads_response_variables()).map(|_| head.header_map().clone());
     let mut filters = plugins.filter_head(request, source, &mut head, &mut added);
+    let mut is_replaced = false;
     let mut trailers = replayed.and_then(|_| record.plugins.take::<BufferedTrailers>());
     match record.plugins.take() {
         None => {}
         Some(ResponseOverride::Abort) => return abort(record),
         Some(ResponseOverride::Body(replacement)) => {
             head.header_map().insert(CONTENT_LENGTH, replacement.len().into());
-            (body, trailers) = (LocalBody::Bytes(replacement), None);
+            (body, trailers, is_replaced) = (LocalBody::Bytes(replacement), None, true);
         }
     }
     drop_filters_of_ended_call(&record.facts, &mut head, &mut filters);
+    describe_filtered_body(&mut head, original.as_ref(), is_replaced, &filters);
     response_headers::add_charset(head.status, head.fields_mut());
     record.set_status(head.status);
     record.timing = origin.timing();
@@ -226,7 +242,11 @@ pub(super) fn start_local_response<C: ClientExchange>(
         record.capture.count_body(&mut filters, compressor.is_some());
     }
     framing.correct_length_field(head.status, head.fields_mut());
-    let closes = closes_connection || facts.is_last() || head.fields().first(&CONNECTION) == Some(b"close");
+    // After an interim status, the client would wait for a final one.
+    let closes = closes_connection
+        || facts.is_last()
+        || head.status.is_informational()
+        || head.fields().first(&CONNECTION) == Some(b"close");
     let body = match framing {
         Framing::None => ResponseBody::empty(),
         _ => ResponseBody::new(body, filters, compressor),
@@ -300,14 +320,37 @@ fn start_compression(
     compressor
 }
 
+/// Corrects the headers that describe the body, if plugins change it. `original`: the headers before the plugins, if
+/// Lua code may have set its own. A response to HEAD, and a 304, must not state the length of the unchanged body.
+#[inline(never)]
+fn describe_filtered_body(
+    head: &mut ResponseHead,
+    original: Option<&HeaderMap>,
+    is_replaced: bool,
+    filters: &BodyFilters,
+) {
+    let keeps_length = filters.iter().all(|filter| filter.keeps_length());
+    if !keeps_length {
+        head.header_map().remove(CONTENT_LENGTH);
+    }
+    if is_replaced || !keeps_length {
+        representation::mark_changed(head.header_map(), original);
+    }
+}
+
+/// Whether the client reads a body after a head with this status (RFC 9112 §6.3).
+#[inline]
+fn expects_body(status: StatusCode, facts: &ExchangeFacts) -> bool {
+    !(facts.is_head_request || is_bodiless(status) || status.is_informational())
+}
+
 /// Returns the framing of the response to the client. `framing`: the framing of the body's source. With body filters
 /// that change the length, it is unknown until the body ends, so the body is sent in chunks.
 fn client_framing(framing: Framing, status: StatusCode, facts: &ExchangeFacts, filters: &BodyFilters) -> Framing {
     let keeps_length = filters.iter().all(|filter| filter.keeps_length());
     match framing {
-        _ if facts.is_head_request || is_bodiless(status) => Framing::None,
+        _ if !expects_body(status, facts) => Framing::None,
         Framing::Length(_) if keeps_length => framing,
-        Framing::None if keeps_length => Framing::None,
         Framing::None | Framing::Length(_) | Framing::Chunked | Framing::UntilClose => Framing::Chunked,
     }
 }

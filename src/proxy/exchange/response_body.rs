@@ -15,6 +15,7 @@ use crate::plugin::chain::BodyFilters;
 use crate::proxy::exchange::compressor::{Compressor, STEP_BYTES_MAX};
 use crate::proxy::grpc::GrpcStatus;
 use crate::proxy::io::deadline::Deadline;
+use crate::proxy::representation;
 use crate::proxy::upstream::body_source::BodySource;
 use crate::proxy::upstream::download::Download;
 use crate::proxy::upstream::failure::ResponseFault;
@@ -138,6 +139,11 @@ impl ResponseBody {
         if self.source.is_ended() {
             let mut trailers = self.take_trailers();
             self.filters.iter_mut().for_each(|filter| filter.trailers(&mut trailers));
+            if let Some(trailers) = &mut trailers
+                && (self.compressor.is_some() || !self.filters.iter().all(|filter| filter.keeps_length()))
+            {
+                representation::mark_changed(trailers, None);
+            }
             self.trailers = trailers.map(Box::new);
             run_filters(&mut self.filters, &[], true, &mut self.filtered)?;
             self.is_flushed = true;

@@ -339,6 +339,65 @@ fn responses_stay_uncompressed_while_compressors_use_their_part_of_the_memory() 
 }
 
 #[test]
+fn a_changed_body_loses_the_fields_that_describe_its_bytes() {
+    let Some(_) = curl::command() else { return };
+    let backend = backend();
+    let node = node(&backend, &[("gzip", "on")], &[]);
+    let names = ["content-digest", "repr-digest", "digest", "content-md5", "accept-ranges"];
+    let head = format!("X-Head: Content-Type: text/html|ETag: \"a\"|{}: a", names.join(": a|"));
+    let check = |items: &[&str], expected: (bool, &str, usize)| {
+        let response = fetch(&format!("http://{}/", node.proxy), items);
+        let kept = names.iter().filter(|name| response.header(name).is_some()).count();
+        assert_eq!((is_compressed(&response), response.header("etag").unwrap(), kept), expected, "{items:?}");
+    };
+    check(&[&head], (true, "W/\"a\"", 0));
+    check(&[&format!("{head}|Cache-Control: public, No-Transform")], (false, "\"a\"", 5));
+    check(&[&head, "Cache-Control: no-transform"], (false, "\"a\"", 5));
+    let signs = "if kong.request.get_header('x-sign') then kong.response.set_header('digest', 'b') end";
+    let config = json!({"header_filter": [signs], "body_filter": ["ngx.arg[1] = ngx.arg[1]:upper()"]});
+    node.admin_ok("POST", "/plugins", &json!({"name": "post-function", "config": config}));
+    check(&[&head, "Accept-Encoding:"], (false, "W/\"a\"", 0));
+    check(&[&head, "Accept-Encoding:", "X-Sign: 1"], (false, "W/\"a\"", 1));
+}
+
+#[test]
+fn filters_add_no_framing_to_responses_without_a_body() {
+    let backend = backend();
+    let node = node(&backend, &[("gzip", "on")], &[]);
+    let method = "local to = kong.request.get_header('x-method') if to then kong.service.request.set_method(to) end";
+    let status = "local to = kong.request.get_header('x-new') if to then kong.response.set_status(tonumber(to)) end";
+    let mut config = json!({"access": [method], "header_filter": [status]});
+    let plugin = node.admin_ok("POST", "/plugins", &json!({"name": "post-function", "config": config}));
+    let check = |method: &str, lines: &str, expected: &[&str]| {
+        let mut stream = TcpStream::connect(node.proxy).unwrap();
+        write!(stream, "{method} / HTTP/1.1\r\nHost: a\r\n{lines}\r\n\r\n").unwrap();
+        let mut reader = BufReader::new(stream.try_clone().unwrap());
+        let head = read_head(&mut reader).expect("a response").text.to_ascii_lowercase();
+        if expected[0] != "101" {
+            write!(stream, "HEAD / HTTP/1.1\r\nHost: a\r\n\r\n").unwrap();
+            assert!(read_head(&mut reader).expect("a response").text.starts_with("HTTP/1.1 200"), "{method} {lines}");
+        }
+        let is_framing = |line: &&str| line.starts_with("content-length") || line.starts_with("transfer-encoding");
+        let shown: Vec<_> = [&head[9..12]].into_iter().chain(head.lines().filter(is_framing)).collect();
+        assert_eq!(shown, expected, "{method} {lines}");
+    };
+    let upgrade = "Connection: upgrade\r\nUpgrade: websocket\r\nX-Status: 101\r\nX-Head: Upgrade: websocket";
+    check("GET", upgrade, &["101"]);
+    check("GET", &format!("{upgrade}\r\nX-New: 403"), &["403", "content-length: 0"]);
+    check("GET", "X-Status: 304\r\nX-New: 200", &["200", "content-length: 0"]);
+    check("GET", "X-Method: HEAD", &["200", "content-length: 0"]);
+    check("HEAD", "X-Method: GET", &["200", "content-length: 1000"]);
+    config["body_filter"] = json!(["ngx.arg[1] = ngx.arg[1] .. '!'"]);
+    node.admin_ok("PATCH", &format!("/plugins/{}", plugin["id"].as_str().unwrap()), &json!({"config": config}));
+    check("GET", upgrade, &["101"]);
+    check("HEAD", "X-Status: 200", &["200"]);
+    for status in ["204", "304"] {
+        check("GET", &format!("X-Status: {status}"), &[status]);
+        check("GET", &format!("X-New: {status}"), &[status]);
+    }
+}
+
+#[test]
 fn invalid_directives_are_named() {
     for (name, value) in [("comp_level", "10"), ("min_length", "long"), ("proxied", "all"), ("disable", "MSIE(")] {
         let name = format!("nginx_proxy_gzip_{name}");
