@@ -13,7 +13,7 @@ use crate::scenario::client::Client;
 
 const PATH_COUNT: usize = 2_000;
 const NAMES: &[&str] = &["pub", "pub", "adm", "adm", "%61dm", "x", "pub..", "adm;a", ""];
-const DOTS: &[&str] = &["..", "..", "%2e%2e", ".%2E", ".", "%2e", "..;", "%252e%252e"];
+const DOTS: &[&str] = &["..", "..", "%2e%2e", ".%2E", ".", "%2e", "..;", "%252e%252e", ".%09."];
 const SEPARATORS: &[&str] = &["/", "/", "/", "%2f", "%2F", "\\", "%5c", "//", "%252f"];
 
 /// Returns the ways to leave `/pub` open and to protect `/adm`, each as the service's path and its routes.

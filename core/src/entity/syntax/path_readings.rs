@@ -19,7 +19,7 @@ const ENCODED_SLASH: &[u8] = b"%2F";
 #[inline]
 pub fn request_path(sent: &[u8]) -> Cow<'_, [u8]> {
     let path = normalise(sent);
-    if has_one_reading(&path) || !segments(&path).any(|segment| dots(segment).is_some()) {
+    if has_one_reading(sent) || !segments(&path).any(|segment| dots(segment).is_some()) {
         return path;
     }
     let segments: Vec<_> = segments(&path).map(|segment| dots(segment).unwrap_or(segment)).collect();
@@ -41,7 +41,7 @@ pub fn other_readings(path: &[u8]) -> Vec<Vec<u8>> {
 /// within a segment: `/api../x` without `/api` is `../x`.
 #[inline]
 pub fn without_dot_segment(rest: &[u8]) -> &[u8] {
-    if !rest.starts_with(b".") {
+    if !matches!(rest, [b'.' | b'%' | b'\t' | b'\n' | b'\r', ..]) {
         return rest;
     }
     let (first, after) = split_segment(rest);
@@ -78,9 +78,21 @@ fn split_segment(path: &[u8]) -> (&[u8], Option<&[u8]>) {
     (0..path.len()).find_map(split_at).unwrap_or((path, None))
 }
 
-/// Returns `.` or `..` if the segment is one of them, with or without parameters.
-fn dots(segment: &[u8]) -> Option<&[u8]> {
-    Some(without_parameters(segment)).filter(|name| matches!(*name, b"." | b".."))
+/// Returns `.` or `..` if the segment is one of them, with or without parameters. A URL parser that gets the decoded path
+/// also takes `%2e` for a dot, and skips tabs and line breaks.
+fn dots(segment: &[u8]) -> Option<&'static [u8]> {
+    let (mut rest, mut count) = (without_parameters(segment), 0);
+    loop {
+        rest = match rest {
+            [b'.', after @ ..] | [b'%', b'2', b'5', b'2', b'e' | b'E', after @ ..] => {
+                count += 1;
+                after
+            }
+            [b'\t' | b'\n' | b'\r', after @ ..] => after,
+            [] if count > 0 => return b"..".get(..count),
+            _ => return None,
+        };
+    }
 }
 
 fn without_parameters(segment: &[u8]) -> &[u8] {
@@ -101,6 +113,8 @@ mod tests {
             ("/pub/.%2e%5cadm/a%2Fb", "/adm/a/b"),
             ("/pub/..;a=b/adm;c", "/adm;c"),
             ("/.%2Fadm", "/adm"),
+            ("/pub/%252e%252E/adm", "/adm"),
+            ("/pub/.%09./adm", "/adm"),
             ("/pub/a%2F..", "/pub/"),
             ("/..\\..\\adm", "/adm"),
             ("/projects/a%2fb/c\\d;e", "/projects/a%2Fb/c\\d;e"),
