@@ -24,6 +24,9 @@ pub trait ClientExchange: BodySource {
     /// Lowers the maximum length of the request's body. Fails if the received part already exceeds it.
     fn limit_body(&mut self, bytes_max: u64) -> Result<(), ClientFault>;
 
+    /// Makes `take_trailers` return `None` for this request.
+    fn withhold_trailers(&mut self);
+
     /// Returns the request's body. Call it after `read_ahead` has returned true.
     fn take_body(&mut self) -> BufferedBody;
 

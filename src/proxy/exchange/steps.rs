@@ -346,6 +346,10 @@ async fn forward<C: ClientExchange>(
     }
     let method = request_edits.method.as_ref().unwrap_or(&head.method);
     let framing = client.framing();
+    if buffered_body.is_none() && !plan.chain.is_empty() {
+        // Trailers arrive after the plugins have judged and edited the header fields.
+        client.withhold_trailers();
+    }
     let mut slices = Slices::new();
     let mut spooled = None;
     let (body, length) = match &buffered_body {

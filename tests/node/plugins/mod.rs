@@ -10,3 +10,4 @@ mod plugins_cluster;
 mod prometheus;
 mod reference;
 mod response_cache;
+mod unseen_fields;

@@ -457,7 +457,7 @@ impl<S: Transport> BodySource for Http1Client<S> {
     }
 
     fn take_trailers(&mut self) -> Option<HeaderMap> {
-        self.decoder.take_trailers()
+        self.decoder.take_trailers().filter(|_| !self.body_allowance.withholds_trailers)
     }
 
     fn report_upstream_buffer(&mut self, bytes: usize) {

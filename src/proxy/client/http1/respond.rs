@@ -40,6 +40,10 @@ impl<S: Transport> ClientExchange for Http1Client<S> {
         self.body_allowance.lower(bytes_max)
     }
 
+    fn withhold_trailers(&mut self) {
+        self.body_allowance.withholds_trailers = true;
+    }
+
     fn take_body(&mut self) -> BufferedBody {
         if self.ready() == 0 {
             return BufferedBody::Empty;

@@ -78,6 +78,10 @@ impl Http2RequestBody {
         self.allowance.lower(bytes_max)
     }
 
+    pub(super) fn withhold_trailers(&mut self) {
+        self.allowance.withholds_trailers = true;
+    }
+
     /// Receives the next frame, or notes the end of the body.
     fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), ClientFault>> {
         let Some(inbox) = self.inbox.as_ref().filter(|_| !self.has_data_ended) else { return self.poll_trailers(cx) };
@@ -236,7 +240,7 @@ impl BodySource for Http2RequestBody {
     }
 
     fn take_trailers(&mut self) -> Option<HeaderMap> {
-        self.trailers.take()
+        self.trailers.take().filter(|_| !self.allowance.withholds_trailers)
     }
 
     fn report_upstream_buffer(&mut self, bytes: usize) {

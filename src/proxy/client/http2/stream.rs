@@ -203,6 +203,10 @@ impl ClientExchange for Http2Client<'_> {
         self.source.as_mut().map_or(Ok(()), |source| source.limit(bytes_max))
     }
 
+    fn withhold_trailers(&mut self) {
+        self.source.iter_mut().for_each(Http2RequestBody::withhold_trailers);
+    }
+
     fn take_body(&mut self) -> BufferedBody {
         self.source.as_mut().map_or(BufferedBody::Empty, Http2RequestBody::take_body)
     }

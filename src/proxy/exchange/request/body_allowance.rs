@@ -9,11 +9,13 @@ pub struct BodyAllowance {
     bytes_max: u64,
     /// Whether a plugin set `bytes_max`; otherwise it is the setting `client_max_body_size`.
     is_set_by_plugin: bool,
+    /// Whether the trailers after the body are dropped.
+    pub withholds_trailers: bool,
 }
 
 impl BodyAllowance {
     pub fn new(bytes_max: u64) -> Self {
-        Self { received: 0, bytes_max, is_set_by_plugin: false }
+        Self { received: 0, bytes_max, is_set_by_plugin: false, withholds_trailers: false }
     }
 
     /// Returns the number of bytes received so far.

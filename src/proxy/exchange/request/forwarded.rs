@@ -174,9 +174,18 @@ impl<'a> ForwardedHeaders<'a> {
     /// Whether a field of the client or of a plugin gives way to these headers.
     pub fn replaces(&self, line: FieldLine<'_>) -> bool {
         let optional = [(REQUEST_ID.lower, &self.request_id), (UPGRADE.lower, &self.upgrade), (TE.lower, &self.te)];
-        NAMES.contains(line.name, line.bloom_bit)
-            && !optional.iter().any(|(name, value)| value.is_none() && line.is(name))
+        if NAMES.contains(line.name, line.bloom_bit) {
+            return !optional.iter().any(|(name, value)| value.is_none() && line.is(name));
+        }
+        line.name.contains(&b'_') && is_spelled_with_underscores(line)
     }
+}
+
+/// Whether a field is one of the gateway's with `_` in place of `-`. CGI and WSGI servers do not distinguish the two.
+#[cold]
+fn is_spelled_with_underscores(line: FieldLine<'_>) -> bool {
+    let dashed: SmallVec<[u8; 32]> = line.name.iter().map(|&byte| if byte == b'_' { b'-' } else { byte }).collect();
+    NAMES.contains(&dashed, line.bloom_bit)
 }
 
 /// Returns the other fields for the upstream. `replaces` calls `ForwardedHeaders::replaces`.
