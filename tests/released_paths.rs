@@ -519,8 +519,8 @@ macro_rules! paths_of {
     };
 }
 
-paths_of!(program, tidegate, "releases/6f5f7513/paths/tidegate.rs");
-paths_of!(core_through_the_program, tidegate, "releases/6f5f7513/paths/core.rs");
-paths_of!(core_crate, tidegate_core, "releases/6f5f7513/paths/core.rs");
-paths_of!(plugins_crate, tidegate_plugins, "releases/6f5f7513/paths/plugins.rs");
-paths_of!(proto_crate, tidegate_proto, "releases/6f5f7513/paths/proto.rs");
+paths_of!(program, tidegate, "releases/6f5f7513/paths/tidegate.rs.in");
+paths_of!(core_through_the_program, tidegate, "releases/6f5f7513/paths/core.rs.in");
+paths_of!(core_crate, tidegate_core, "releases/6f5f7513/paths/core.rs.in");
+paths_of!(plugins_crate, tidegate_plugins, "releases/6f5f7513/paths/plugins.rs.in");
+paths_of!(proto_crate, tidegate_proto, "releases/6f5f7513/paths/proto.rs.in");

@@ -83,8 +83,8 @@ def main() -> None:
         lines = "\n".join(statements(release, module, "released", "")) + "\n"
         if crate == "core":
             lines = re.sub(rf"\breleased(?=::({'|'.join(ONLY_IN_CORE)})\b)", "tidegate_core", lines)
-        (folder / f"{crate}.rs").write_text(lines)
-        subprocess.run(["rustfmt", "--edition", "2024", folder / f"{crate}.rs"], check=True)
+        (folder / f"{crate}.rs.in").write_text(lines)
+        subprocess.run(["rustfmt", "--edition", "2024", folder / f"{crate}.rs.in"], check=True)
 
 
 if __name__ == "__main__":

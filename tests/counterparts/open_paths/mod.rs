@@ -101,7 +101,7 @@ fn no_path_reaches_a_protected_page_of_nginx() {
 fn no_path_reaches_a_protected_page_of_node() {
     let Some(mut programs) = Programs::with(&["node"]) else { return };
     let address = free_address();
-    programs.write("service.mjs", include_str!("open_paths.mjs"));
+    programs.write("service.mjs", include_str!("service.mjs"));
     programs.serve(address, &format!("node service.mjs {}", address.port()));
     check_all_gateways_in_front_of(address);
 }
