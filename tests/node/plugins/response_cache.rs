@@ -155,7 +155,7 @@ fn stored_responses_stay_within_the_memory_of_the_cache() {
 }
 
 #[test]
-fn a_response_that_a_transformer_cannot_edit_is_aborted_and_not_stored() {
+fn a_response_that_a_transformer_cannot_edit_is_aborted_also_from_the_cache() {
     let backend = Backend::with_handler(|mut stream| {
         let body = r#"{"admin":true,"cut":"#;
         let head = format!("HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: {}", body.len());
