@@ -30,7 +30,7 @@ impl GroupDirectory {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupList {
     names: Box<[Box<str>]>,
-    /// The names, separated by `, `. Empty if a name is not valid in a header.
+    /// The names, separated by `, `. Those with control characters, or with spaces at an end, are left out.
     header: HeaderValue,
     /// Name and id of those groups that are consumer groups, in alphabetical order.
     consumer_groups: Box<[(Box<str>, Uuid)]>,
@@ -41,7 +41,9 @@ impl GroupList {
     pub fn new(mut names: Vec<Box<str>>) -> Self {
         names.sort_unstable();
         names.dedup();
-        let header = HeaderValue::try_from(names.join(", ")).unwrap_or(HeaderValue::from_static(""));
+        let is_valid = |name: &&str| name.trim_ascii() == *name && HeaderValue::from_str(name).is_ok();
+        let listed: Vec<&str> = names.iter().map(|name| &**name).filter(is_valid).collect();
+        let header = HeaderValue::try_from(listed.join(", ")).unwrap_or(HeaderValue::from_static(""));
         Self { names: names.into(), header, consumer_groups: Box::default() }
     }
 

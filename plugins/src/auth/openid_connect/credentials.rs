@@ -13,7 +13,8 @@ use crate::auth::openid_connect::browser::cookies::remove_request_cookies;
 use crate::auth::openid_connect::config::{AuthMethod, EngineConfig, header_name};
 use crate::auth::openid_connect::failure::{AuthFailure, AuthResult};
 use crate::auth::openid_connect::provider::endpoints::TokenGrant;
-use crate::auth::openid_connect::request::{RequestParameters, RequestPart, body_fields, header_spellings};
+use crate::auth::openid_connect::request::{RequestParameters, RequestPart, header_spellings};
+use crate::decode::body::remove_field;
 
 /// Name of the query argument and of the body field with an access token (RFC 6750 §2).
 pub(crate) const TOKEN_PARAMETER: &str = "access_token";
@@ -178,11 +179,7 @@ impl CredentialPlace {
                     remove_request_cookies(exchange, |found| found.eq_ignore_ascii_case(name.as_bytes()))
                 }
                 RequestPart::Query => exchange.request_edits.query = Some(form_without(exchange.query(), name)),
-                RequestPart::Body => {
-                    if let Some(fields) = body_fields(exchange) {
-                        exchange.request_edits.body = Some(fields.without(name));
-                    }
-                }
+                RequestPart::Body => remove_field(exchange, name),
             }
         }
     }

@@ -60,8 +60,7 @@ pub(crate) struct ClaimedIdentity {
     pub(crate) identifier: Option<HeaderValue>,
     consumer_names: Vec<String>,
     consumer_groups: Vec<String>,
-    /// With the header that lists those of them that a header can have.
-    groups: Option<(GroupList, HeaderValue)>,
+    groups: Option<GroupList>,
 }
 
 impl ClaimPolicy {
@@ -141,13 +140,9 @@ impl ClaimPolicy {
                 .filter_map(|path| Some(claims.name(path)?.into_owned()))
                 .collect(),
             consumer_groups: claims.names(&self.consumer_groups_claim).map(owned).unwrap_or_default(),
-            groups: claims.names(&self.authenticated_groups_claim).map(|names| {
-                let list = |names: Vec<&str>| GroupList::new(names.into_iter().map(Box::from).collect());
-                let valid =
-                    names.iter().copied().filter(|name| claim_header(AUTHENTICATED_GROUPS.as_str(), name).is_some());
-                let header = list(valid.collect()).header().clone();
-                (list(names), header)
-            }),
+            groups: claims
+                .names(&self.authenticated_groups_claim)
+                .map(|names| GroupList::new(names.into_iter().map(Box::from).collect())),
         }
     }
 
@@ -171,8 +166,8 @@ impl ClaimPolicy {
         // A consumer that an earlier plugin has authenticated remains; the anonymous one does not.
         let earlier = exchange.consumer.filter(|_| exchange.credential.is_some());
         set_identity(exchange, consumer.or(earlier), identity.credential, identity.identifier.clone());
-        if let Some((groups, header)) = &identity.groups {
-            exchange.request_edits.headers.set_trusted(&AUTHENTICATED_GROUPS, Some(header.clone()));
+        if let Some(groups) = &identity.groups {
+            exchange.request_edits.headers.set_trusted(&AUTHENTICATED_GROUPS, Some(groups.header().clone()));
             exchange.extensions.insert(AuthenticatedGroups(groups.clone()));
         }
         Ok(())

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::cell::OnceCell;
 
 use http::HeaderName;
-use http::header::{CONTENT_TYPE, HOST};
+use http::header::HOST;
 use serde::Deserialize;
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::values::parameter::{ParameterValue, form_value, header_value};
@@ -37,7 +37,7 @@ impl<'e, 'a> RequestParameters<'e, 'a> {
     }
 
     pub(crate) fn in_body(&self, name: &str) -> ParameterValue<'_> {
-        let fields = self.body.get_or_init(|| body_fields(self.exchange));
+        let fields = self.body.get_or_init(|| BodyFields::of(self.exchange));
         fields.as_ref().map_or(ParameterValue::Missing, |fields| fields.value(name))
     }
 
@@ -65,12 +65,6 @@ impl<'e, 'a> RequestParameters<'e, 'a> {
 pub(crate) fn header_spellings(name: &str) -> impl Iterator<Item = HeaderName> {
     let dashed = name.replace('_', "-");
     [format!("x-{dashed}"), dashed, name.to_owned()].into_iter().filter_map(|name| name.parse().ok())
-}
-
-/// Returns the fields of the body, with the edits of plugins.
-pub(crate) fn body_fields(exchange: &Exchange<'_>) -> Option<BodyFields> {
-    let body = exchange.request_edits.body.as_ref().or(exchange.body.as_ref())?;
-    BodyFields::parse(exchange.request.header_map().get(CONTENT_TYPE)?.as_bytes(), body)
 }
 
 /// Whether the client uses HTTPS, to the gateway or to a trusted proxy before it.

@@ -56,6 +56,7 @@ async fn another_token_in_a_searched_place_is_refused_and_a_copy_is_hidden() {
     let provider = MockProvider::new();
     let (gateway, token) = (TestGateway::new(&provider, everywhere()), provider.token(&Value::Null));
     let part = "--b\r\nContent-Disposition: form-data; name=\"access_token\"\r\n\r\nother\r\n--b--\r\n";
+    let deep = format!(r#"{{"a": {}{}, "access_token": "other"}}"#, "[".repeat(200), "]".repeat(200));
     let in_query = || ExchangeFixture::get(&format!("/?access_token={token}"));
     for request in [
         bearer(&token).with_header("authorization", "Bearer other"),
@@ -64,6 +65,8 @@ async fn another_token_in_a_searched_place_is_refused_and_a_copy_is_hidden() {
         bearer(&token).with_header("cookie", "a=1; t=other"),
         bearer(&token).with_body("application/json", r#"{"access\u005ftoken": "other"}"#),
         bearer(&token).with_body("application/json", r#"{"access_token": ["other"]}"#),
+        bearer(&token).with_body("application/json", r#"{"access_token": "other", "access_token": null}"#),
+        bearer(&token).with_body("application/json", &deep),
         bearer(&token).with_body("multipart/form-data; boundary=b", part),
         ExchangeFixture::get("/").with_header("cookie", &format!("t={token}; T=other")),
         in_query().with_body(FORM, "access_token=other"),
