@@ -1,6 +1,7 @@
 //! Reads JSON into Lua values. Accepts what `cjson` accepts, and has its error texts.
 //!
-//! Not `serde_json`, because strings may have any bytes, and code shows or compares the errors.
+//! Not `serde_json`, because strings may have any bytes, and code shows or compares the errors. Not recursive,
+//! because the client chooses the depth, and the calling code may have used much of the thread's stack.
 
 use std::borrow::Cow;
 
@@ -21,6 +22,13 @@ struct JsonDecoder<'a> {
     token_at: usize,
 }
 
+/// An array or object whose end is still to be read.
+struct OpenTable<'a> {
+    table: Table,
+    /// In an object, the name of the member that is being read; `None` in an array.
+    name: Option<Cow<'a, [u8]>>,
+}
+
 enum JsonToken<'a> {
     /// One of `{}[]:,`.
     Punctuation(u8),
@@ -37,8 +45,7 @@ pub(super) fn decode(lua: &Lua, text: &[u8], settings: JsonSettings, array_metat
     StateData::of(lua)?.make_room(lua);
     let array_metatable = settings.array_with_array_mt.then_some(array_metatable);
     let mut decoder = JsonDecoder { lua, settings, array_metatable, text, at: 0, token_at: 0 };
-    let first = decoder.token();
-    let value = decoder.value(first, 0)?;
+    let value = decoder.value()?;
     match decoder.token() {
         JsonToken::End => Ok(value),
         other => Err(decoder.unexpected("the end", &other)),
@@ -46,48 +53,78 @@ pub(super) fn decode(lua: &Lua, text: &[u8], settings: JsonSettings, array_metat
 }
 
 impl<'a> JsonDecoder<'a> {
-    /// Reads the value that begins with a token. `depth`: the number of arrays and objects around it.
-    fn value(&mut self, first: JsonToken<'a>, depth: u32) -> LuaResult<Value> {
-        match first {
-            JsonToken::Punctuation(b'{' | b'[') if depth >= self.settings.decode_max_depth => {
-                Err(failure(format!("Found too many nested data structures ({}) at character {}", depth + 1, self.at)))
-            }
-            JsonToken::Punctuation(b'{') => self.object(depth + 1).map(Value::Table),
-            JsonToken::Punctuation(b'[') => self.array(depth + 1).map(Value::Table),
-            JsonToken::Text(text) => self.lua.create_string(&*text).map(Value::String),
-            JsonToken::Number(number) => Ok(Value::Number(number)),
-            JsonToken::Boolean(boolean) => Ok(Value::Boolean(boolean)),
-            JsonToken::Null => Ok(Value::NULL),
-            other => Err(self.unexpected("value", &other)),
+    /// Reads a value with all that it contains.
+    fn value(&mut self) -> LuaResult<Value> {
+        let (mut open, mut first) = (Vec::<OpenTable<'a>>::new(), self.token());
+        loop {
+            let mut value = match first {
+                JsonToken::Punctuation(bracket @ (b'{' | b'[')) => {
+                    let is_object = bracket == b'{';
+                    let table = self.table(is_object, open.len() + 1)?;
+                    if let Some(token) = self.first_element(if is_object { b'}' } else { b']' }) {
+                        let mut entered = OpenTable { table, name: is_object.then(Cow::default) };
+                        first = self.begin_element(&mut entered, token)?;
+                        open.push(entered);
+                        continue;
+                    }
+                    Value::Table(table)
+                }
+                JsonToken::Text(text) => Value::String(self.lua.create_string(&*text)?),
+                JsonToken::Number(number) => Value::Number(number),
+                JsonToken::Boolean(boolean) => Value::Boolean(boolean),
+                JsonToken::Null => Value::NULL,
+                other => return Err(self.unexpected("value", &other)),
+            };
+            // Each table that ends here is an element of the table around it.
+            first = loop {
+                let Some(mut around) = open.pop() else { return Ok(value) };
+                if let Some(token) = self.end_element(&around, value)? {
+                    let next = self.begin_element(&mut around, token)?;
+                    open.push(around);
+                    break next;
+                }
+                value = Value::Table(around.table);
+            };
         }
     }
 
-    fn array(&mut self, depth: u32) -> LuaResult<Table> {
+    /// Returns the table for an array or object. The outermost one has the `depth` 1.
+    fn table(&self, is_object: bool, depth: usize) -> LuaResult<Table> {
+        if depth > self.settings.decode_max_depth as usize {
+            return Err(failure(format!("Found too many nested data structures ({depth}) at character {}", self.at)));
+        }
         let table = self.lua.create_table()?;
-        table.set_metatable(self.array_metatable.cloned())?;
-        let mut next = self.first_element(b']');
-        while let Some(token) = next {
-            table.raw_push(self.value(token, depth)?)?;
-            next = self.next_element(b']', "comma or array end")?;
+        if !is_object {
+            table.set_metatable(self.array_metatable.cloned())?;
         }
         Ok(table)
     }
 
-    fn object(&mut self, depth: u32) -> LuaResult<Table> {
-        let table = self.lua.create_table()?;
-        let mut next = self.first_element(b'}');
-        while let Some(token) = next {
-            let JsonToken::Text(name) = token else { return Err(self.unexpected("object key string", &token)) };
-            match self.token() {
-                JsonToken::Punctuation(b':') => {}
-                other => return Err(self.unexpected("colon", &other)),
-            }
-            let first = self.token();
-            let member = self.value(first, depth)?;
-            table.raw_set(self.lua.create_string(&*name)?, member)?;
-            next = self.next_element(b'}', "comma or object end")?;
+    /// Returns the first token of the value of an element that begins with `token`. In an object, reads the name before.
+    fn begin_element(&mut self, open: &mut OpenTable<'a>, token: JsonToken<'a>) -> LuaResult<JsonToken<'a>> {
+        if open.name.is_none() {
+            return Ok(token);
         }
-        Ok(table)
+        let JsonToken::Text(name) = token else { return Err(self.unexpected("object key string", &token)) };
+        open.name = Some(name);
+        match self.token() {
+            JsonToken::Punctuation(b':') => Ok(self.token()),
+            other => Err(self.unexpected("colon", &other)),
+        }
+    }
+
+    /// Stores the value of an element. Returns the first token of the next element; `None` at the end of the table.
+    fn end_element(&mut self, open: &OpenTable<'a>, value: Value) -> LuaResult<Option<JsonToken<'a>>> {
+        match &open.name {
+            Some(name) => {
+                open.table.raw_set(self.lua.create_string(&**name)?, value)?;
+                self.next_element(b'}', "comma or object end")
+            }
+            None => {
+                open.table.raw_push(value)?;
+                self.next_element(b']', "comma or array end")
+            }
+        }
     }
 
     /// Returns the first token in an array or object; `None` if it is empty.

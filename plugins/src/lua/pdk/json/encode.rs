@@ -1,6 +1,10 @@
 //! Writes Lua values as JSON, with the output and the error texts of `cjson`.
+//!
+//! Not recursive, because code encodes what clients have sent, and may have used much of the thread's stack.
 
-use mlua::{Table, Value};
+use std::ops::RangeInclusive;
+
+use mlua::{BString, Table, Value};
 
 use crate::lua::engine::arguments::{LuaResult, failure};
 use crate::lua::pdk::json::settings::{ARRAY, ARRAY_IF_EMPTY, EMPTY_ARRAY, InvalidNumbers, JsonSettings, has_mark};
@@ -12,28 +16,84 @@ const BYTES_MAX: usize = 32 << 20;
 struct JsonEncoder {
     settings: JsonSettings,
     out: Vec<u8>,
+    /// The tables that were begun and not ended, the outermost first.
+    open: Vec<(Table, RemainingElements)>,
+    /// Least number of bytes that the names in `open` add to the output.
+    promised_bytes: usize,
+}
+
+/// The elements of a table that are still to be written.
+enum RemainingElements {
+    Positions(RangeInclusive<usize>),
+    Names(std::vec::IntoIter<MemberName>),
+}
+
+/// The key of a member. Not a `Value`, because a state has only about 8,000 handles for strings and tables.
+enum MemberName {
+    Text(BString),
+    Number(f64),
 }
 
 pub(super) fn encode(value: &Value, settings: JsonSettings) -> LuaResult<Vec<u8>> {
-    let mut encoder = JsonEncoder { settings, out: Vec::new() };
-    encoder.value(value, 0)?;
+    let mut encoder = JsonEncoder { settings, out: Vec::new(), open: Vec::new(), promised_bytes: 0 };
+    encoder.value(value)?;
+    while let Some((table, remaining)) = encoder.open.last_mut() {
+        let element = match remaining {
+            RemainingElements::Positions(positions) => match positions.next() {
+                Some(position) => table.raw_get(position)?,
+                None => {
+                    encoder.close("]");
+                    continue;
+                }
+            },
+            RemainingElements::Names(names) => match names.next() {
+                Some(name) => {
+                    let member = name.member_of(table)?;
+                    encoder.promised_bytes -= name.bytes_min();
+                    match name {
+                        MemberName::Text(text) => encoder.text_name(&text),
+                        MemberName::Number(number) => encoder.number_name(number)?,
+                    }
+                    member
+                }
+                None => {
+                    encoder.close("}");
+                    continue;
+                }
+            },
+        };
+        if !encoder.is_skipped(&element) {
+            encoder.value(&element)?;
+        }
+    }
+    encoder.out.pop_if(|last| *last == b',');
     Ok(encoder.out)
 }
 
+impl MemberName {
+    fn member_of(&self, table: &Table) -> LuaResult<Value> {
+        match self {
+            Self::Text(text) => table.raw_get(text.clone()),
+            Self::Number(number) => table.raw_get(*number),
+        }
+    }
+
+    fn bytes_min(&self) -> usize {
+        r#""":0,"#.len() + if let Self::Text(text) = self { text.len() } else { 1 }
+    }
+}
+
 impl JsonEncoder {
-    /// `depth`: the number of tables around the value.
-    fn value(&mut self, value: &Value, depth: u32) -> LuaResult<()> {
+    /// Writes a value and a comma. Of a table it writes only the beginning, and adds the table to `open`.
+    fn value(&mut self, value: &Value) -> LuaResult<()> {
         match value {
-            _ if self.out.len() > BYTES_MAX => {
+            _ if self.out.len() + self.promised_bytes > BYTES_MAX => {
                 return Err(failure(format!("Cannot serialise more than {BYTES_MAX} bytes")));
             }
-            Value::Table(_) if depth >= self.settings.encode_max_depth => {
-                return Err(failure(format!("Cannot serialise, excessive nesting ({})", depth + 1)));
+            Value::Table(_) if self.open.len() >= self.settings.encode_max_depth as usize => {
+                return Err(failure(format!("Cannot serialise, excessive nesting ({})", self.open.len() + 1)));
             }
-            Value::Table(table) => match self.array_len(table)? {
-                Some(len) => self.array(table, len, depth + 1)?,
-                None => self.object(table, depth + 1)?,
-            },
+            Value::Table(table) => return self.begin(table),
             Value::String(text) => self.string(&text.as_bytes()),
             Value::Integer(number) => self.number(*number as f64)?,
             Value::Number(number) => self.number(*number)?,
@@ -43,6 +103,7 @@ impl JsonEncoder {
             _ if self.is_skipped(value) => {}
             _ => return Err(refusal(value, "type not supported")),
         }
+        self.write(",");
         Ok(())
     }
 
@@ -72,45 +133,63 @@ impl JsonEncoder {
         Ok((len > 0 || !empty_table_as_object || has_mark(table, ARRAY_IF_EMPTY)).then_some(len))
     }
 
-    fn array(&mut self, table: &Table, len: usize, depth: u32) -> LuaResult<()> {
-        self.write("[");
-        for position in 1..=len {
-            let element = table.raw_get(position)?;
-            if !self.is_skipped(&element) {
-                self.value(&element, depth)?;
-                self.write(",");
+    fn begin(&mut self, table: &Table) -> LuaResult<()> {
+        let remaining = match self.array_len(table)? {
+            Some(len) => {
+                self.write("[");
+                RemainingElements::Positions(1..=len)
             }
-        }
-        self.close("]");
+            None => {
+                self.write("{");
+                RemainingElements::Names(self.first_members(table)?.into_iter())
+            }
+        };
+        self.open.push((table.clone(), remaining));
         Ok(())
     }
 
-    fn object(&mut self, table: &Table, depth: u32) -> LuaResult<()> {
-        self.write("{");
+    /// Writes the members of an object up to the first one that is a table. Returns the names of the others.
+    fn first_members(&mut self, table: &Table) -> LuaResult<Vec<MemberName>> {
+        let mut remaining = Vec::new();
         for pair in table.pairs::<Value, Value>() {
             let (name, member) = pair?;
-            match &name {
+            let is_written = remaining.is_empty() && !member.is_table();
+            let name = match name {
                 _ if self.is_skipped(&member) => continue,
-                Value::String(name) => self.string(&name.as_bytes()),
-                Value::Integer(_) | Value::Number(_) => {
-                    self.write("\"");
-                    self.value(&name, depth)?;
-                    self.write("\"");
+                Value::String(text) if is_written => {
+                    self.text_name(&text.as_bytes());
+                    self.value(&member)?;
+                    continue;
                 }
+                Value::String(text) => MemberName::Text(text.as_bytes().to_vec().into()),
+                Value::Integer(number) => MemberName::Number(number as f64),
+                Value::Number(number) => MemberName::Number(number),
                 _ => return Err(refusal(&name, "table key must be a number or string")),
-            }
-            self.write(":");
-            self.value(&member, depth)?;
-            self.write(",");
+            };
+            self.promised_bytes += name.bytes_min();
+            remaining.push(name);
         }
-        self.close("}");
+        Ok(remaining)
+    }
+
+    fn text_name(&mut self, name: &[u8]) {
+        self.string(name);
+        self.write(":");
+    }
+
+    fn number_name(&mut self, name: f64) -> LuaResult<()> {
+        self.write("\"");
+        self.number(name)?;
+        self.write("\":");
         Ok(())
     }
 
-    /// Ends an array or an object, in place of the comma after its last element.
+    /// Ends the innermost table, in place of the comma after its last element.
     fn close(&mut self, bracket: &str) {
+        self.open.pop();
         self.out.pop_if(|last| *last == b',');
         self.write(bracket);
+        self.write(",");
     }
 
     fn number(&mut self, number: f64) -> LuaResult<()> {

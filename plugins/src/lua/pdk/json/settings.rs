@@ -2,8 +2,9 @@
 
 use mlua::{LightUserData, Table};
 
-/// Maximum nesting of tables, whatever the settings say. `cjson` allows 1,000, but each level takes stack space.
-pub(super) const LEVELS_MAX: u32 = 256;
+/// Maximum nesting of tables, whatever the settings say: the default of `cjson`. Each open table takes one of about
+/// 8,000 handles that a state has.
+pub(super) const LEVELS_MAX: u32 = 1_000;
 /// The member of a metatable that marks its tables as arrays. Other JSON libraries for Lua use it, too.
 pub(super) const MARK: &str = "__jsontype";
 /// The mark of `cjson.array_mt`.

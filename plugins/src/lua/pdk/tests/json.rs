@@ -66,8 +66,51 @@ fn errors_have_the_texts_of_cjson() {
     }
     check("select(2, pcall(require('cjson').encode, {print}))", json!("Cannot serialise function: type not supported"));
     check_error("require('cjson').encode({[20] = 1})", "Cannot serialise table: excessively sparse array");
-    check_error("local t = {} t[1] = t require('cjson').encode(t)", "Cannot serialise, excessive nesting (257)");
-    check_error("require('cjson').decode(('['):rep(1000))", "Found too many nested data structures (257)");
+    check_error("local t = {} t[1] = t require('cjson').encode(t)", "Cannot serialise, excessive nesting (1001)");
+    check_error("require('cjson').decode(('['):rep(9999))", "Found too many nested data structures (1001)");
+}
+
+#[test]
+fn a_thousand_levels_are_decoded_and_encoded() {
+    // Each `gsub` uses a part of the thread's stack, as code can before it reads JSON.
+    let code = r#"local function nested(levels, run)
+            if levels == 0 then return run() end
+            string.gsub('a', 'a', function() nested(levels - 1, run) end)
+        end
+        nested(30, function()
+            for _, text in ipairs({
+                ('['):rep(1000) .. '1' .. (']'):rep(1000),
+                ('{"a":'):rep(1000) .. '1' .. ('}'):rep(1000),
+                ('[1,{"a":'):rep(500) .. '"b"' .. ('},2]'):rep(500),
+            }) do
+                for _, json in ipairs({require 'cjson', require 'cjson.safe'}) do
+                    assert(json.encode(json.decode(text)) == text)
+                end
+                assert(require('kong.tools.cjson').decode_with_array_mt(text))
+            end
+        end)
+        local cjson, parser = require 'cjson', require 'kong.plugins.jwt.jwt_parser'
+        local text = '{"role":"adm","a":' .. ('['):rep(999) .. (']'):rep(999) .. '}'
+        kong.service.request.set_raw_body(text)
+        assert(kong.service.request.set_body((kong.request.get_body())))
+        local token = parser.encode(cjson.decode(text), 'key')
+        return {kong.request.get_body().role, parser:new(token).claims.role,
+            require('resty.jwt'):verify('key', token).payload.role}"#;
+    assert_eq!(evaluate(code), Ok(json!(["adm", "adm", "adm"])));
+}
+
+#[test]
+fn an_object_can_have_more_tables_than_a_state_has_handles() {
+    let code = "local all = {[0.5] = {}} for i = 1, 20000 do all['k' .. i] = {i} end
+        local cjson = require 'cjson'
+        local copy = cjson.decode(cjson.encode(all))
+        return {table.nkeys(copy), copy.k20000[1]}";
+    assert_eq!(evaluate(code), Ok(json!([20_001, 20_000])));
+}
+
+#[test]
+fn the_last_of_equal_names_counts_and_strings_have_any_bytes() {
+    check(r#"require('cjson').decode('{"a":"\255","role":1,"r\\u006fle":2}').role"#, json!(2));
 }
 
 fn any_json() -> impl Strategy<Value = Value> {
