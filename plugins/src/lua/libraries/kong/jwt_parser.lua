@@ -27,7 +27,7 @@ function Token.new(_, text)
   elseif not jws.is_supported(token.header.alg) then
     return nil, "invalid alg"
   end
-  token.signature = encoding.from_base64url(token.signature_64)
+  token.signature = jws.decode_signature(token.signature_64, token.header_64 .. token.claims_64, token.header)
   if not token.signature then
     return nil, "invalid signature"
   end

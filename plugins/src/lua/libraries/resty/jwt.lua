@@ -170,8 +170,9 @@ local function signature_problem(self, secret, token)
   if not key then
     return reason
   end
-  local signature = encoding.from_base64url(token.signature) or ""
-  local is_valid, failure = jws.verify(algorithm, key, signed_part(self, token), signature)
+  local message = signed_part(self, token)
+  local signature = jws.decode_signature(token.signature, message, token.header) or ""
+  local is_valid, failure = jws.verify(algorithm, key, message, signature)
   if not is_valid then
     return failure and "Decode secret is not a valid cert/public key: " .. failure
       or "signature mismatch: " .. token.signature

@@ -35,6 +35,13 @@ equal(problem { secret = "other" }, "invalid session message authentication code
 equal(problem { secret = "s3cret", audience = "other" }, "missing session audience")
 next_request { issued:sub(1, -4) .. "AAA" }
 equal(problem(), "unable to decrypt session data")
+-- Padding and unused bits do not give a session another text.
+next_request { issued .. "=" }
+equal(problem(), "unable to decrypt session data")
+next_request { issued:sub(1, -2) .. "V" }
+equal(problem(), "unable to decrypt session data")
+next_request { issued:sub(1, 117) .. string.char(issued:byte(118) + 1) .. issued:sub(119) }
+equal(problem(), "invalid session header")
 next_request {}
 equal(problem(), "missing session cookie")
 

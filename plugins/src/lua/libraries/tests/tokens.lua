@@ -39,6 +39,26 @@ refused("invalid alg", parser:new(unsigned))
 equal(jwt:verify(nil, confused).verified, false)
 equal(jwt:verify("key", "nonsense"), { valid = false, verified = false, reason = "invalid jwt string" })
 
+-- A token has one text, so that a list of revoked texts finds it.
+local function verdicts(key, text)
+  local parsed = parser:new(text)
+  return { jwt:verify(key, text).verified, parsed ~= nil and parsed:verify_signature(key) }
+end
+for algorithm, key in pairs { HS256 = "key", HS512 = "key", RS256 = samples.rsa, ES256 = samples.ec } do
+  local text, public = parser.encode({}, key, algorithm), key == "key" and key or pkey.new(key):to_PEM()
+  equal(verdicts(public, text), { true, true })
+  -- The lowest bit of the last digit is unused.
+  for _, other in ipairs { text .. "=", text .. "==", text:sub(1, -2) .. string.char(text:byte(-1) + 1) } do
+    equal(verdicts(public, other), { false, false })
+  end
+end
+
+-- Some issuers pad all parts of their tokens.
+local padded = jwt:sign("key", { header = { alg = "HS256" }, raw_payload = "e30=" })
+equal({ verdicts("key", padded .. "="), verdicts("key", padded .. "==") }, { { true, true }, { false, false } })
+local of_balancer = parser.encode({}, samples.ec, "ES256", { alg = "ES256", signer = "arn" }) .. "=="
+equal(verdicts(pkey.new(samples.ec):to_PEM(), of_balancer), { true, true })
+
 local function reason(claims, ...)
   local result = jwt:verify("key", parser.encode(claims, "key"), ...)
   return result.verified or result.reason

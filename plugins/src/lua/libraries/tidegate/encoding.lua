@@ -31,6 +31,13 @@ function encoding.from_base64url(text)
   return digits and ngx.decode_base64((digits:gsub("[_-]", FROM_URL)))
 end
 
+-- Accepts only the text that `base64url` returns. Padding and unused bits would give the same bytes several texts, and
+-- a list of revoked tokens has only one of them.
+function encoding.from_canonical_base64url(text)
+  local bytes = encoding.from_base64url(text)
+  return bytes and encoding.base64url(bytes) == text and bytes or nil
+end
+
 function encoding.pem(label, der)
   local lines = ngx.encode_base64(der):gsub("." .. (".?"):rep(63), "%0\n")
   return "-----BEGIN " .. label .. "-----\n" .. lines .. "-----END " .. label .. "-----\n"

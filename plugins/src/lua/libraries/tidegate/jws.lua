@@ -40,6 +40,17 @@ local function read_key(name, text)
   return key and key.members, message
 end
 
+-- Returns the bytes of a token's signature, or nil if its text is not canonical. Padding is accepted only where the
+-- signed text shows that the issuer pads: by its own padding, or by the `signer` of AWS's load balancers in the header.
+function jws.decode_signature(text, message, header)
+  local digits, padding = text:match("^([^=]*)(=*)$")
+  local is_padded = message:find("=", 1, true) or header.signer ~= nil
+  if padding == "" or padding and is_padded and #padding == -#digits % 4 then
+    return encoding.from_canonical_base64url(digits)
+  end
+  return nil
+end
+
 function jws.sign(name, key, message)
   local algorithm = ALGORITHMS[name]
   if not algorithm.kty then

@@ -59,7 +59,7 @@ function session_cookie.open(name, materials, iterations)
   if not value then
     return nil, "missing session cookie"
   end
-  local header = encoding.from_base64url(value:sub(1, HEADER_CHARACTERS))
+  local header = encoding.from_canonical_base64url(value:sub(1, HEADER_CHARACTERS))
   if not header or #header ~= 82 or header:byte(1) ~= FORMAT then
     return nil, "invalid session header"
   end
@@ -81,7 +81,7 @@ function session_cookie.open(name, materials, iterations)
       ticket.payload = ticket.payload .. (ngx.var["cookie_" .. name .. index] or "")
     end
   end
-  local sealed = (encoding.from_base64url(ticket.payload) or "") .. header:sub(48, 63)
+  local sealed = (encoding.from_canonical_base64url(ticket.payload) or "") .. header:sub(48, 63)
   local text = native.decrypt(cipher(ticket.material, ticket.id, header:sub(1, 47), iterations), sealed)
   if text and flags >= FLAG_DEFLATE then
     text = native.inflate(text, RAW_DEFLATE)
