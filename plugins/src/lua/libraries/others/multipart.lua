@@ -5,28 +5,63 @@ Multipart.__index = Multipart
 
 local ESCAPES = { ['"'] = "%22", ["\r"] = "%0D", ["\n"] = "%0A" }
 
+-- Returns a parameter of a header's value. Its name may have any case, and text within quotes is no parameter.
+local function find_parameter(text, wanted)
+  local position = 1
+  while true do
+    local name, first = text:match(";%s*([^=;%s]+)%s*=%s*()", position)
+    if not name then
+      return nil
+    end
+    local value
+    value, position = text:match("^([^;%s]*)()", first)
+    if text:sub(first, first) == '"' then
+      local last = first
+      repeat
+        last = text:find('[\\"]', last + (text:sub(last, last) == "\\" and 2 or 1))
+      until not last or text:sub(last, last) == '"'
+      last = last or #text + 1
+      value, position = text:sub(first + 1, last - 1), last
+    end
+    if name:lower() == wanted then
+      return value
+    end
+  end
+end
+
 local function parse_part(text)
-  local head, value = text:match("^[ \t]*\r?\n(.-)\r?\n\r?\n(.*)$")
+  local head, value = text:match("^(.-)\r?\n\r?\n(.*)$")
   local part = { headers = {}, value = value }
   for line in (head or ""):gmatch("[^\r\n]+") do
     part.headers[#part.headers + 1] = line
-    if line:lower():find("^content%-disposition:") then
-      part.name = line:match(';%s*name="([^"]*)"') or line:match(";%s*name=([^;%s]+)")
+    if line:lower():find("^content%-disposition%s*:") then
+      part.name = find_parameter(line, "name")
     end
   end
-  return part.name and part
+  return part.name and part or nil
+end
+
+-- A line that only begins like the delimiter is content. Parts without a closing delimiter count, as for many services.
+local function parse_parts(body, boundary)
+  local parts, text, delimiter = {}, "\n" .. body, "\n--" .. boundary
+  local position, start = 1, nil
+  repeat
+    local first, last = text:find(delimiter, position, true)
+    local opened = first and text:match("^[ \t]*()\r?\n", last + 1)
+    local is_end = not first or opened or text:find("^%-%-[ \t]*\r?%f[\n%z]", last + 1)
+    if is_end then
+      parts[#parts + 1] = start and parse_part((text:sub(start, (first or 0) - 1):gsub("\r$", "")))
+      start = opened
+    end
+    position = last and last + 1
+  until not first
+  return parts
 end
 
 local function new(_, body, content_type)
-  content_type = content_type or ""
-  local boundary = content_type:match(';%s*boundary="([^"]+)"') or content_type:match(";%s*boundary=([^;%s]+)")
-  local parts = {}
-  if boundary and body then
-    local pieces = require("pl.stringx").split("\n" .. body, "\n--" .. boundary)
-    for index = 2, #pieces - 1 do
-      parts[#parts + 1] = parse_part((pieces[index]:gsub("\r$", "")))
-    end
-  end
+  local boundary = find_parameter(content_type or "", "boundary")
+  boundary = boundary ~= "" and boundary or nil
+  local parts = boundary and body and parse_parts(body, boundary) or {}
   return setmetatable({ boundary = boundary or Multipart.RANDOM_BOUNDARY, parts = parts }, Multipart)
 end
 

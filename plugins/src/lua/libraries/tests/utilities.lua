@@ -71,6 +71,17 @@ form:delete("a")
 form:set_simple("d", 3)
 equal(form:tostring(), part:format("c", "2") .. part:format("d", "3") .. "--b--\r\n")
 
+-- No spelling hides a part, or the end of its value.
+for body, fields in pairs {
+  [part:format("a", "1\r\n--bx") .. "--b--"] = { a = "1\r\n--bx" },
+  [part:format("a", "1"):gsub("name", "NAME") .. "--b--"] = { a = "1" },
+  [part:format("a", "1"):gsub("name", 'filename="\\"; name=x"; name') .. "--b--"] = { a = "1" },
+  [part:format("a", "1"):sub(1, -3)] = { a = "1" },
+  ["--b--\r\n" .. part:format("a", "1"):sub(6)] = {},
+} do
+  equal(require("multipart")(body, 'x/y; a="; boundary=c"; Boundary="b"'):get_all(), fields)
+end
+
 local file, path, name = require "pl.file", require "pl.path", os.tmpname()
 equal({ file.write(name, "text"), file.read(name), path.isfile(name), path.isdir(path.dirname(name)) },
   { true, "text", true, true })
