@@ -57,6 +57,8 @@ pub(super) struct PdkState {
     pub(super) demanded_body_bytes: usize,
     /// Whether code has begun a response with `ngx.print`.
     pub(super) has_output: bool,
+    /// The status that code has set. As in nginx, it lasts from one plugin to the next.
+    pub(super) status: Option<http::StatusCode>,
 }
 
 /// A change of the log document. Dots in the name separate nested members.

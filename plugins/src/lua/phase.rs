@@ -2,7 +2,6 @@
 
 use std::task::Poll;
 
-use http::StatusCode;
 use mlua::{Function, IntoLuaMulti, Lua, MultiValue};
 use tidegate_core::plugin::{Exchange, Resume, Step};
 
@@ -11,13 +10,6 @@ use crate::lua::engine::current::{self, Origin, Phase};
 use crate::lua::engine::errors::describe;
 use crate::lua::engine::run::{self, Progress, Run};
 use crate::lua::pdk;
-
-/// What a `LuaCall` keeps while its code waits.
-#[derive(Default)]
-struct Output {
-    printed: Vec<u8>,
-    status: Option<StatusCode>,
-}
 
 /// Runs a function as the phase `Rewrite`, `Access` or `Response`. It can wait and respond.
 pub(super) fn step(
@@ -29,7 +21,7 @@ pub(super) fn step(
     exchange: &mut Exchange<'_>,
 ) -> Step {
     match Run::new(lua, phase, origin) {
-        Ok(run) => advance(run, Output::default(), exchange, |run, call| run.start(function, arguments, Some(call))),
+        Ok(run) => advance(run, Vec::new(), exchange, |run, call| run.start(function, arguments, Some(call))),
         Err(reason) => failed(origin, phase, &reason),
     }
 }
@@ -69,19 +61,19 @@ pub(super) fn finish(call: &mut LuaCall<'_, '_>) -> Result<(), String> {
     pdk::finish(call).map_err(|error| describe(&error))
 }
 
-/// Lends the exchange to a call until the call ends or waits.
+/// Lends the exchange to a call until the call ends or waits. `printed`: the output of `ngx.print` so far.
 fn advance(
     mut run: Run,
-    output: Output,
+    printed: Vec<u8>,
     exchange: &mut Exchange<'_>,
     proceed: impl FnOnce(&mut Run, &mut LuaCall<'_, '_>) -> Progress,
 ) -> Step {
     let tools = run.tools();
     let phase = if run.phase() == Phase::Rewrite { LuaPhase::Rewrite } else { LuaPhase::Access };
     let mut call = LuaCall::new(exchange, phase, &tools.node, run.origin().instance);
-    (call.printed, call.status) = (output.printed, output.status);
+    call.printed = printed;
     let progress = proceed(&mut run, &mut call);
-    let Poll::Ready(result) = progress else { return wait(run, Output { printed: call.printed, status: call.status }) };
+    let Poll::Ready(result) = progress else { return wait(run, call.printed) };
     match (result.and_then(|_| finish(&mut call)), call.ended) {
         (Err(reason), _) => failed(run.origin(), run.phase(), &reason),
         (Ok(()), Some(LuaEnd::Respond(response))) => Step::Respond(response),
@@ -89,11 +81,11 @@ fn advance(
     }
 }
 
-fn wait(mut run: Run, output: Output) -> Step {
+fn wait(mut run: Run, printed: Vec<u8>) -> Step {
     Step::Wait(Box::pin(async move {
         let wakeup = run.wait().await;
         let resume: Resume =
-            Box::new(move |exchange| advance(run, output, exchange, |run, call| run.resume(wakeup, Some(call))));
+            Box::new(move |exchange| advance(run, printed, exchange, |run, call| run.resume(wakeup, Some(call))));
         resume
     }))
 }

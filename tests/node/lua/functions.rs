@@ -66,6 +66,70 @@ fn functions_work_with_the_proxy() {
     a_consumer_that_is_no_entity_lasts_until_the_log(&gateway);
 }
 
+#[test]
+fn functions_see_what_is_forwarded() {
+    let gateway = Gateway::start();
+    the_uri_is_that_of_nginx(&gateway);
+    no_number_of_headers_hides_one(&gateway);
+    no_spelling_of_a_removed_header_is_forwarded(&gateway);
+    a_refusal_withholds_the_response_of_the_service(&gateway);
+}
+
+#[test]
+fn settings_raise_the_maximum_of_tables() {
+    let node = Node::started([("lua_max_uri_args", "101")]);
+    let access = "local all, reason = kong.request.get_query() kong.response.exit(200, #all.a .. tostring(reason))";
+    node.admin_ok("POST", "/plugins", &json!({"name": "pre-function", "config": {"rewrite": [access]}}));
+    for (count, expected) in [(101, "101nil"), (102, "101truncated")] {
+        let target = format!("/?{}", "a&".repeat(count));
+        let response = Client::new(node.proxy, false).request("GET", &target, &[], b"", Duration::from_secs(30));
+        assert_eq!(response.unwrap().text(), expected);
+    }
+}
+
+fn the_uri_is_that_of_nginx(gateway: &Gateway) {
+    let access = "assert(ngx.var.uri == ngx.var.document_uri) kong.response.exit(200, ngx.var.uri)";
+    gateway.route("uri", &json!({"pre-function": {"access": [access]}}));
+    for (path, uri) in [("/uri/pub/..%2fadm", "/uri/adm"), ("/uri/%2F/b", "/uri/b"), ("/uri/%252e%20", "/uri/%2e ")] {
+        assert_eq!(gateway.post(path, &[], "").text(), uri);
+    }
+}
+
+fn no_number_of_headers_hides_one(gateway: &Gateway) {
+    let access = "local first, reason = kong.request.get_headers()
+        kong.response.exit(200, {first['x-debug'] or reason, kong.request.get_header('x-debug'), ngx.var.http_x_debug,
+            kong.request.get_headers(1000)['x-debug'], ngx.req.get_headers(0)['x-debug'], ngx.var.cookie_debug,
+            ngx.req.raw_header():match('x%-debug: (%d)')})";
+    gateway.route("many", &json!({"pre-function": {"access": [access]}}));
+    let names: Vec<_> = (0..150).map(|number| format!("f{number}")).collect();
+    let fillers = names.iter().map(|name| (name.as_str(), "0"));
+    let headers: Vec<_> = fillers.chain([("X-Debug", "1"), ("Cookie", "debug=1")]).collect();
+    assert_eq!(gateway.post("/many", &headers, "").text(), r#"["truncated","1","1","1","1","1","1"]"#);
+}
+
+fn no_spelling_of_a_removed_header_is_forwarded(gateway: &Gateway) {
+    let access = "if kong.request.get_header('x-role') then kong.response.exit(403) end
+        kong.service.request.clear_header('X-Tenant')
+        kong.service.request.set_headers({['X-User'] = 'ann', ['https://ex.test/roles'] = 'staff'})";
+    gateway.route("spellings", &json!({"pre-function": {"access": [access]}}));
+    assert_eq!(gateway.post("/spellings", &[("X_Role", "adm")], "").status, 403);
+    let response = gateway.post("/spellings", &[("X_Tenant", "forged"), ("X_User", "forged")], "");
+    let sent = response.text().to_lowercase();
+    assert!(sent.contains("https%3a%2f%2fex.test%2froles: staff\r\n") && !sent.contains("forged"), "{sent}");
+}
+
+fn a_refusal_withholds_the_response_of_the_service(gateway: &Gateway) {
+    let access = "if ngx.var.arg_early then ngx.status = 403 ngx.exit(ngx.OK) end";
+    let config = json!({"access": [access], "header_filter": ["if not ngx.var.arg_early then ngx.exit(403) end"]});
+    gateway.route("withheld", &json!({"post-function": config, "cors": {}}));
+    for (target, status) in [("/withheld?early=1", 500), ("/withheld", 403)] {
+        let response = gateway.post(target, &[("Origin", "http://a.test")], "");
+        let headers = [response.header("x-own"), response.header("access-control-allow-origin")];
+        assert_eq!((response.status, headers), (status, [None, Some("*")]));
+        assert!(!response.text().contains("POST"), "{}", response.text());
+    }
+}
+
 fn variables_are_those_of_the_access_log(gateway: &Gateway) {
     let access = "local var = ngx.var
         var.upstream_x_forwarded_proto, var.upstream_x_forwarded_port = 'https', nil

@@ -12,8 +12,9 @@ use tidegate_core::plugin::values::parameter::{ENCODED_ARGUMENT, decode};
 use crate::decode::lenient_base64;
 use crate::lua::engine::arguments::{LuaArguments, LuaResult, bytes, failure, one, optional_bytes};
 use crate::lua::engine::host_function::{HostFunction, plain};
+use crate::lua::pdk::list_len::ListKind::QueryArguments;
 use crate::lua::pdk::query::{arguments_table, encode_arguments};
-use crate::lua::pdk::values::{is_true, nginx_maximum, scalar_text, type_of};
+use crate::lua::pdk::values::{is_true, scalar_text, type_of};
 
 /// The characters that `ngx.escape_uri` encodes in a whole URI.
 const ENCODED_URI: &AsciiSet = &CONTROLS.add(b' ').add(b'#').add(b'%').add(b'?');
@@ -46,7 +47,7 @@ pub(super) const FUNCTIONS: &[HostFunction] = &[
     plain("ngx.unescape_uri", |lua, arguments| bytes(lua, &decode(&text(arguments)?))),
     plain("ngx.encode_args", |lua, arguments| one(lua, encode_arguments(arguments.table(0, "args")?)?)),
     plain("ngx.decode_args", |lua, arguments| {
-        arguments_table(lua, &arguments.bytes(0, "str")?, nginx_maximum(arguments, 1))
+        arguments_table(lua, &arguments.bytes(0, "str")?, QueryArguments.nginx_maximum(lua, arguments, 1))
     }),
     plain("ngx.quote_sql_str", |lua, arguments| bytes(lua, &quote_sql(&arguments.bytes(0, "str")?))),
     plain("ngx.md5", |lua, arguments| one(lua, hex(&Md5::digest(text(arguments)?)))),

@@ -16,17 +16,22 @@ use crate::decode::header_config::is_changeable;
 use crate::lua::call::{LuaCall, LuaEnd, LuaPhase};
 use crate::lua::context::LuaContext;
 use crate::lua::engine::arguments::{LuaArguments, LuaResult, failure, nothing, one};
-use crate::lua::engine::current::with_request;
+use crate::lua::engine::current::{origin, with_request};
+use crate::lua::engine::errors::describe;
 use crate::lua::engine::host_function::{HostFunction, function, plain};
 use crate::lua::pdk::headers::{FieldValues, dashed, header_value, kong_headers};
 use crate::lua::pdk::json::encode_body;
 use crate::lua::pdk::phases::{REQUEST_BODY, UNTIL_HEAD_SENT};
-use crate::lua::pdk::response::{print, status};
+use crate::lua::pdk::response::{print, service_headers, status};
 use crate::lua::pdk::response_head::EarlierValues;
 
 const JSON_TYPE: HeaderValue = HeaderValue::from_static("application/json; charset=utf-8");
 /// The status with which the proxy closes the connection without a response.
 const NO_RESPONSE: u16 = 444;
+/// `ngx.OK`, `ngx.ERROR` and `ngx.DECLINED`.
+const NGINX_OK: f64 = 0.0;
+const NGINX_ERROR: f64 = -1.0;
+const NGINX_DECLINED: f64 = -5.0;
 
 type ResponseHeaders = Vec<(HeaderName, HeaderValue)>;
 
@@ -69,10 +74,16 @@ fn output(lua: &Lua, arguments: &LuaArguments, end: &[u8]) -> LuaResult {
 fn printed(call: &mut LuaCall<'_, '_>, status: StatusCode) -> PluginResponse {
     let body = has_output(call).then(|| std::mem::take(&mut call.printed));
     if body.is_none() && status.as_u16() >= 400 {
-        return PluginResponse::Error { status, message: "".into(), headers: Vec::new() };
+        return plain_error(status);
     }
-    let is_final = body.is_none() && status != StatusCode::OK;
-    let status = StatusCode::from_u16(call.response_status()).ok().filter(|_| !is_final).unwrap_or(status);
+    // As in nginx, a status that the code has set takes precedence over one of success, and over any after output.
+    let status = match call.phase {
+        LuaPhase::HeaderFilter(_) => status,
+        _ if body.is_some() || status == StatusCode::OK => {
+            StatusCode::from_u16(call.response_status()).unwrap_or(status)
+        }
+        _ => call.status_of_code().filter(|_| status.is_success()).unwrap_or(status),
+    };
     PluginResponse::Exit { status, headers: Vec::new(), body: body.unwrap_or_default().into() }
 }
 
@@ -88,7 +99,12 @@ fn exit(_: &Lua, call: &mut LuaCall<'_, '_>, arguments: &LuaArguments) -> LuaRes
             if !headers.iter().any(|(name, _)| *name == CONTENT_TYPE) {
                 headers.push((CONTENT_TYPE, JSON_TYPE));
             }
-            encode_body(table)?
+            match encode_body(table) {
+                Ok(json) => json,
+                Err(error) => {
+                    return fail(call, &format!("cannot encode the body of its response: {}", describe(&error)));
+                }
+            }
         }
         _ => return Err(failure("body must be a nil, string or table")),
     };
@@ -111,16 +127,62 @@ fn error(_: &Lua, call: &mut LuaCall<'_, '_>, arguments: &LuaArguments) -> LuaRe
 
 fn nginx_exit(_: &Lua, call: &mut LuaCall<'_, '_>, arguments: &LuaArguments) -> LuaResult {
     UNTIL_HEAD_SENT.check()?;
-    match arguments.number(0, "status")? {
-        -1.0 => respond(call, PluginResponse::Error { status: no_response(), message: "".into(), headers: Vec::new() }),
-        ..=200.0 if matches!(call.phase, LuaPhase::HeaderFilter(_)) => {}
-        ..200.0 => call.ended = Some(LuaEnd::Continue),
-        _ => {
+    let (code, is_filter) = (arguments.number(0, "status")?, matches!(call.phase, LuaPhase::HeaderFilter(_)));
+    match code {
+        NGINX_ERROR => respond(call, plain_error(no_response())),
+        NGINX_OK | NGINX_DECLINED if is_filter => {}
+        NGINX_OK | NGINX_DECLINED => match call.status_of_code().filter(|_| !has_output(call)) {
+            Some(status) => {
+                let status = status.as_u16();
+                return fail(
+                    call,
+                    &format!("ngx.exit({code}) does not send the status {status}; use ngx.exit({status})"),
+                );
+            }
+            None => call.ended = call.ended.take().or(Some(LuaEnd::Continue)),
+        },
+        200.0..600.0 => {
             let response = printed(call, status(arguments, 200)?);
+            if is_filter {
+                remove_service_headers(call);
+            }
             respond(call, response);
         }
+        _ if !is_filter && has_output(call) => end_with_output(call),
+        _ => return fail(call, &format!("ngx.exit takes ngx.OK, ngx.ERROR or a status from 200 to 599, not {code}")),
     }
     nothing()
+}
+
+/// Ends a request that the code meant to refuse, as after an error. Not a raised error, because code could catch that,
+/// and the request would continue.
+fn fail(call: &mut LuaCall<'_, '_>, reason: &str) -> LuaResult {
+    let request_id = call.exchange.details.request_id();
+    tracing::error!(plugin = %origin(), phase = call.phase.name(), request_id, "a function failed: {reason}");
+    let status = match call.phase {
+        LuaPhase::HeaderFilter(_) => no_response(),
+        _ => StatusCode::INTERNAL_SERVER_ERROR,
+    };
+    respond(call, plain_error(status));
+    nothing()
+}
+
+/// Removes the headers that came with the response in `header_filter`, also if a plugin has renamed them. Those that
+/// plugins have added remain, as in Kong, which runs the phase again. A response that the service did not send, such as
+/// a cached one, loses all headers.
+fn remove_service_headers(call: &mut LuaCall<'_, '_>) {
+    let LuaPhase::HeaderFilter(head) = &mut call.phase else { return };
+    let all = std::mem::take(&mut head.headers);
+    let Some(sent) = service_headers(call.exchange) else { return };
+    let is_added = |(name, value): &(&HeaderName, &HeaderValue)| {
+        !sent.contains_key(*name) && !sent.values().any(|other| other == *value)
+    };
+    head.headers.extend(all.iter().filter(is_added).map(|(name, value)| (name.clone(), value.clone())));
+}
+
+/// Returns the gateway's error response for a status.
+fn plain_error(status: StatusCode) -> PluginResponse {
+    PluginResponse::Error { status, message: "".into(), headers: Vec::new() }
 }
 
 fn no_response() -> StatusCode {
@@ -167,7 +229,8 @@ fn respond(call: &mut LuaCall<'_, '_>, response: PluginResponse) {
     call.ended = Some(LuaEnd::Respond(response));
 }
 
-/// Replaces the response in `header_filter`. The other headers of the earlier response remain.
+/// Replaces the response in `header_filter`. The other headers of the earlier response remain. A response that an
+/// earlier filter has broken off remains so.
 fn replace_response(call: &mut LuaCall<'_, '_>, response: PluginResponse) {
     let (status, headers, body) = match response {
         PluginResponse::Exit { status, headers, body } => (status, headers, body),
@@ -180,6 +243,9 @@ fn replace_response(call: &mut LuaCall<'_, '_>, response: PluginResponse) {
         }
         _ => return,
     };
+    if matches!(call.exchange.extensions.find(), Some(ResponseOverride::Abort)) {
+        return;
+    }
     call.set_response_status(status);
     for name in headers.iter().map(|(name, _)| name).chain([&CONTENT_ENCODING]) {
         call.change_response_header(name, FieldValues::new(), EarlierValues::Replaced);

@@ -13,13 +13,13 @@ const FORM: &str = "application/x-www-form-urlencoded";
 const JSON: &str = "application/json";
 const MULTIPART: &str = "multipart/form-data";
 
-/// Returns the results of `get_body`: the table or nil, the reason of a failure, and the media type. `body` returns the
-/// body or the reason why it is not available.
+/// Returns the results of `get_body`: the table or nil, the reason of a failure or `truncated`, and the media type.
+/// `body` returns the body or the reason why it is not available; its argument tells whether the body is JSON.
 pub(super) fn decode<B: AsRef<[u8]>>(
     lua: &Lua,
     content_type: Option<&[u8]>,
     arguments_max: usize,
-    body: impl FnOnce() -> Result<B, String>,
+    body: impl FnOnce(bool) -> Result<B, String>,
 ) -> LuaResult {
     let Some(content_type) = content_type.map(String::from_utf8_lossy) else {
         return nil_and(lua, "missing content type");
@@ -28,9 +28,10 @@ pub(super) fn decode<B: AsRef<[u8]>>(
     let Some(known) = [FORM, JSON, MULTIPART].into_iter().find(|known| media_type.starts_with(known)) else {
         return (Value::Nil, format!("unsupported content type '{content_type}'"), media_type).into_lua_multi(lua);
     };
-    let decoded = match body() {
+    let decoded = match body(known == JSON) {
         Ok(body) if known == FORM => {
-            arguments_table(lua, body.as_ref(), arguments_max)?.pop_front().ok_or_else(String::new)
+            let mut results = arguments_table(lua, body.as_ref(), arguments_max)?;
+            return (results.pop_front(), results.pop_front(), known).into_lua_multi(lua);
         }
         Ok(body) if known == JSON => {
             json::decode_body(lua, body.as_ref())?.filter(Value::is_table).ok_or_else(|| "invalid json body".to_owned())

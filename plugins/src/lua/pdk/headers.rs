@@ -1,23 +1,35 @@
 //! Converts header names and values between Lua and HTTP.
 
+use std::borrow::Cow;
+
 use http::header::{HeaderMap, HeaderName, HeaderValue};
 use mlua::{Lua, Table, Value};
-use percent_encoding::CONTROLS;
+use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
 use smallvec::SmallVec;
 
 use crate::lua::engine::arguments::{LuaResult, failure};
 use crate::lua::engine::current::worker_data;
 use crate::lua::pdk::values::{add_member, listed, scalar_text, type_of};
 
+/// The ASCII characters that are not allowed in the name of a header (RFC 9110 §5.6.2).
+const ENCODED_NAME: &AsciiSet = &{
+    let (mut set, mut rest) = (CONTROLS.add(b' '), b"\"(),/:;<=>?@[\\]{}".as_slice());
+    while let [byte, others @ ..] = rest {
+        (set, rest) = (set.add(*byte), others);
+    }
+    set
+};
+
 /// The values of one header. Without any, the header is removed.
 pub(super) type FieldValues = SmallVec<[HeaderValue; 1]>;
 
-/// The metatable with which a table of headers finds a name in any case, and with `_` in place of `-`.
+/// The metatable with which a table of headers finds a name in any case, and takes `_` and `-` as equal.
 #[derive(Default)]
 pub(super) struct HeaderTables(pub(super) std::cell::OnceCell<Table>);
 
 /// Returns the name and the values for a function of `kong`, which takes a string, number, boolean or list of strings.
-pub(super) fn kong_header(name: &Value, value: &Value) -> LuaResult<(HeaderName, FieldValues)> {
+/// Returns `None` if the name is empty.
+pub(super) fn kong_header(name: &Value, value: &Value) -> LuaResult<Option<(HeaderName, FieldValues)>> {
     let parsed = header_name(name)?;
     let quoted = || format!("{:?}", name.to_string().unwrap_or_default());
     let values = match value {
@@ -38,12 +50,13 @@ pub(super) fn kong_header(name: &Value, value: &Value) -> LuaResult<(HeaderName,
             failure(format!("invalid header value for {}: got {}, expected {expected}", quoted(), type_of(other)))
         })?)?]),
     };
-    Ok((parsed, values))
+    Ok(parsed.map(|name| (name, values)))
 }
 
 /// Returns all headers of a table for a function of `kong`.
 pub(super) fn kong_headers(headers: &Table) -> LuaResult<Vec<(HeaderName, FieldValues)>> {
-    headers.pairs::<Value, Value>().map(|pair| pair.and_then(|(name, value)| kong_header(&name, &value))).collect()
+    let pairs = headers.pairs::<Value, Value>();
+    pairs.filter_map(|pair| pair.and_then(|(name, value)| kong_header(&name, &value)).transpose()).collect()
 }
 
 /// Returns the values for a function of `ngx`, which removes a header whose value is nil or empty.
@@ -59,12 +72,28 @@ pub(super) fn nginx_values(value: &Value) -> LuaResult<FieldValues> {
     texts.iter().filter(|text| !text.is_empty()).map(|text| header_value(text)).collect()
 }
 
-/// Returns the name of a header that is to be changed.
-pub(super) fn header_name(name: &Value) -> LuaResult<HeaderName> {
+/// Returns the name of a header that is to be changed; `None` if it is empty. As in OpenResty, characters that a name
+/// cannot have are percent-encoded, because code takes names from tokens, whose claims are often named by URLs.
+pub(super) fn header_name(name: &Value) -> LuaResult<Option<HeaderName>> {
     let refusal =
         |reason: String| failure(format!("invalid header name {:?}: {reason}", name.to_string().unwrap_or_default()));
     let Value::String(text) = name else { return Err(refusal(format!("got {}, expected string", type_of(name)))) };
-    HeaderName::from_bytes(&text.as_bytes()).map_err(|_| refusal("it has a character that names cannot have".into()))
+    let text = text.as_bytes();
+    let encoded: Cow<'_, str> = percent_encode(&text, ENCODED_NAME).into();
+    let parse = || HeaderName::from_bytes(encoded.as_bytes()).map_err(|_| refusal("it is too long".into()));
+    (!text.is_empty()).then(parse).transpose()
+}
+
+/// Whether two names differ at most in their letter case, and by `_` in place of `-`. CGI and WSGI servers take such
+/// names as equal, and so do the variables of nginx.
+pub(super) fn is_same_name(one: &[u8], other: &[u8]) -> bool {
+    let plain = |byte: &u8| if *byte == b'_' { b'-' } else { byte.to_ascii_lowercase() };
+    one.len() == other.len() && one.iter().map(plain).eq(other.iter().map(plain))
+}
+
+/// Returns the names in a map that are a spelling of `name`; see `is_same_name`.
+pub(super) fn spellings<'h>(headers: &'h HeaderMap, name: &HeaderName) -> impl Iterator<Item = &'h HeaderName> {
+    headers.keys().filter(move |other| is_same_name(other.as_str().as_bytes(), name.as_str().as_bytes()))
 }
 
 /// Returns a name with `-` in place of `_`, as OpenResty writes the names of response headers.
@@ -76,7 +105,7 @@ pub(super) fn dashed(name: HeaderName) -> HeaderName {
 pub(super) fn header_value(text: &[u8]) -> LuaResult<HeaderValue> {
     HeaderValue::from_bytes(text.trim_ascii()).or_else(|_| {
         let escape = |byte: &u8| match byte.is_ascii() {
-            true => percent_encoding::percent_encode(&[*byte], CONTROLS).to_string().into_bytes(),
+            true => percent_encode(&[*byte], CONTROLS).to_string().into_bytes(),
             false => vec![*byte],
         };
         let escaped: Vec<u8> = text.trim_ascii().iter().flat_map(escape).collect();
@@ -84,10 +113,15 @@ pub(super) fn header_value(text: &[u8]) -> LuaResult<HeaderValue> {
     })
 }
 
-/// Returns the first value of a header whose name may have `_` in place of `-`.
+/// Returns the values of a header. If there is none with exactly this name, they are those of another spelling.
+pub(super) fn named_values<'h>(headers: &'h HeaderMap, name: &HeaderName) -> impl Iterator<Item = &'h [u8]> + use<'h> {
+    let found = if headers.contains_key(name) { None } else { spellings(headers, name).next() };
+    headers.get_all(found.unwrap_or(name)).into_iter().map(HeaderValue::as_bytes)
+}
+
+/// Returns the first of `named_values`.
 pub(super) fn first_value<'h>(headers: &'h HeaderMap, name: &[u8]) -> Option<&'h [u8]> {
-    let name = HeaderName::from_bytes(name).ok()?;
-    headers.get(&name).or_else(|| headers.get(dashed(name))).map(HeaderValue::as_bytes)
+    named_values(headers, &HeaderName::from_bytes(name).ok()?).next()
 }
 
 /// Returns at most `len_max` headers by their names in lower case. A header with several values has a list.

@@ -3,21 +3,23 @@
 //! As in Kong, the method, the headers and the query are read with the changes that plugins made before.
 
 use http::Version;
-use http::header::{CONTENT_LENGTH, HOST, HeaderMap, HeaderName, HeaderValue};
+use http::header::{CONTENT_LENGTH, COOKIE, HOST, HeaderMap, HeaderName, HeaderValue};
 use mlua::{Lua, Value};
 use tidegate_core::listen::access_log::values::ExchangeValue;
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::exchange::variables::VariableEdits;
 use tidegate_core::plugin::values::parameter;
 
+use crate::decode::header_config::is_changeable;
 use crate::lua::context::LuaContext;
 use crate::lua::engine::arguments::{LuaArguments, LuaResult, bytes, one, optional_bytes};
 use crate::lua::engine::host_function::{HostFunction, plain};
-use crate::lua::pdk::headers::{dashed, headers_table};
+use crate::lua::pdk::headers::{dashed, headers_table, is_same_name};
 use crate::lua::pdk::json::array_metatable;
+use crate::lua::pdk::list_len::ListKind::{QueryArguments, RequestHeaders};
 use crate::lua::pdk::phases::REQUEST;
 use crate::lua::pdk::query::{argument_value, arguments_table};
-use crate::lua::pdk::values::{LIST_LEN_DEFAULT, is_true, kong_maximum, nginx_maximum, string};
+use crate::lua::pdk::values::{is_true, string};
 
 pub(super) const FUNCTIONS: &[HostFunction] = &[
     plain("kong.request.get_scheme", |lua, _| read(|exchange| one(lua, exchange.details.scheme()))),
@@ -57,29 +59,28 @@ pub(super) const FUNCTIONS: &[HostFunction] = &[
     }),
     plain("kong.request.get_raw_query", |lua, _| read(|exchange| bytes(lua, exchange.query()))),
     plain("kong.request.get_query", |lua, arguments| {
-        read(|exchange| arguments_table(lua, exchange.query(), kong_maximum(arguments, 0, "max_args")?))
+        read(|exchange| arguments_table(lua, exchange.query(), QueryArguments.kong_maximum(lua, arguments, 0)?))
     }),
     plain("kong.request.get_query_arg", |lua, arguments| {
         read(|exchange| {
             let name = string(arguments, 0, "query argument name")?;
-            let mut all = parameter::arguments(exchange.query()).take(LIST_LEN_DEFAULT);
-            let found = all.find(|(found, _)| **found == *name);
+            let found = parameter::arguments(exchange.query()).find(|(found, _)| **found == *name);
             one(lua, found.map(|(_, value)| argument_value(lua, value.as_deref())).transpose()?)
         })
     }),
     plain("kong.request.get_header", header),
     plain("kong.request.get_headers", |lua, arguments| {
-        read(|exchange| headers_table(lua, &headers(exchange), kong_maximum(arguments, 0, "max_headers")?))
+        read(|exchange| headers_table(lua, &headers(exchange), RequestHeaders.kong_maximum(lua, arguments, 0)?))
     }),
     plain("kong.request.get_uri_captures", |lua, _| read(|exchange| uri_captures(lua, exchange))),
     plain("kong.request.get_start_time", |lua, _| read(|exchange| one(lua, started_at_ms(exchange)))),
     plain("ngx.req.http_version", http_version),
     plain("ngx.req.get_method", method),
     plain("ngx.req.get_uri_args", |lua, arguments| {
-        read(|exchange| arguments_table(lua, exchange.query(), nginx_maximum(arguments, 0)))
+        read(|exchange| arguments_table(lua, exchange.query(), QueryArguments.nginx_maximum(lua, arguments, 0)))
     }),
     plain("ngx.req.get_headers", |lua, arguments| {
-        read(|exchange| headers_table(lua, &headers(exchange), nginx_maximum(arguments, 0)))
+        read(|exchange| headers_table(lua, &headers(exchange), RequestHeaders.nginx_maximum(lua, arguments, 0)))
     }),
     plain("ngx.req.raw_header", |lua, arguments| {
         read(|exchange| bytes(lua, &head_text(exchange, is_true(arguments.value(0)))))
@@ -158,12 +159,17 @@ fn forwarded_authority<'e>(exchange: &'e Exchange<'_>) -> Option<(&'e str, &'e s
     Some(authority.rsplit_once(':').filter(|(_, port)| !port.ends_with(']')).unwrap_or((authority, "")))
 }
 
-/// Returns the first value of a header. As in Kong, `x_id` also finds the header `X-Id`.
+/// Returns the first value of a header. As in Kong, `_` and `-` are equal in its name, and all lines of `Cookie` are
+/// one value.
 fn header(lua: &Lua, arguments: &LuaArguments) -> LuaResult {
     read(|exchange| {
         let Ok(name) = HeaderName::from_bytes(&string(arguments, 0, "header name")?) else {
             return one(lua, Value::Nil);
         };
+        if name == COOKIE {
+            let lines: Vec<_> = exchange.header_bytes(&name).collect();
+            return optional_bytes(lua, (!lines.is_empty()).then(|| lines.join(&b"; "[..])).as_deref());
+        }
         if name != HOST
             && name != CONTENT_LENGTH
             && let Some(value) = exchange.header_bytes(&name).next()
@@ -175,7 +181,21 @@ fn header(lua: &Lua, arguments: &LuaArguments) -> LuaResult {
         let found = changed.as_ref().map(HeaderValue::as_bytes).or_else(|| exchange.header_bytes(&name).next());
         // HTTP/2 clients send the host in `:authority`.
         let authority = || exchange.request.target.authority().filter(|_| name == HOST).map(|host| &host[..]);
-        optional_bytes(lua, found.or_else(authority))
+        optional_bytes(lua, found.or_else(authority).or_else(|| underscored_value(exchange, &name)))
+    })
+}
+
+/// Returns the first value of a header that has `_` in its name, where `name` has `-`. Such a header says nothing about
+/// the connection or the length of the body.
+fn underscored_value<'e>(exchange: &'e Exchange<'_>, name: &HeaderName) -> Option<&'e [u8]> {
+    if !name.as_str().contains('-') || !is_changeable(name) {
+        return None;
+    }
+    let (edits, is_named) = (&exchange.request_edits.headers, |other: &[u8]| is_same_name(other, name.as_ref()));
+    let set = edits.lines().find(|(other, _)| is_named(other.as_ref())).map(|(_, value)| value.as_bytes());
+    set.or_else(|| {
+        let mut received = exchange.request.fields().lines();
+        Some(received.find(|line| is_named(line.name) && !edits.replaces_spelled(line.name, line.bloom_bit))?.value)
     })
 }
 

@@ -4,7 +4,7 @@
 //! `internal.receive_body`, and then call one of the others here.
 
 use bytes::Bytes;
-use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderValue, TRANSFER_ENCODING};
+use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HeaderValue, TRANSFER_ENCODING};
 use mlua::{Lua, MultiValue, Value};
 use tidegate_core::listen::access_log::values::ExchangeValue;
 use tidegate_core::plugin::Exchange;
@@ -17,9 +17,10 @@ use crate::lua::engine::current::with_request;
 use crate::lua::engine::host_function::{HostFunction, Wait, plain, waiting};
 use crate::lua::pdk::formats;
 use crate::lua::pdk::headers::header_value;
+use crate::lua::pdk::list_len::ListKind::FormArguments;
 use crate::lua::pdk::phases::{REQUEST, REQUEST_BODY, REWRITE_ACCESS, UNTIL_FORWARDED};
 use crate::lua::pdk::query::arguments_table;
-use crate::lua::pdk::values::{kong_maximum, nginx_maximum, optional_string, string};
+use crate::lua::pdk::values::{optional_string, string};
 
 /// Maximum length in bytes of a body that the functions of `kong` read without `max_allowed_file_size`.
 const BYTES_DEFAULT: usize = 1 << 20;
@@ -39,8 +40,11 @@ pub(super) const FUNCTIONS: &[HostFunction] = &[
     plain("internal.decoded_body", |lua, arguments| {
         REQUEST_BODY.with(|call| {
             let (content_type, len_max) =
-                (content_type(call.exchange, arguments, 0)?, kong_maximum(arguments, 1, "max_args")?);
-            formats::decode(lua, content_type.as_deref(), len_max, || limited_body(call.exchange, arguments.value(2)))
+                (content_type(call.exchange, arguments, 0)?, FormArguments.kong_maximum(lua, arguments, 1)?);
+            formats::decode(lua, content_type.as_deref(), len_max, |is_json| {
+                let body = limited_body(call.exchange, arguments.value(2))?;
+                if is_json { Ok(body) } else { readable_form(call.exchange, body) }
+            })
         })
     }),
     plain("internal.set_raw_body", |_, arguments| {
@@ -51,12 +55,16 @@ pub(super) const FUNCTIONS: &[HostFunction] = &[
         REWRITE_ACCESS.with(|call| set_encoded(lua, call.exchange, arguments))
     }),
     plain("internal.post_arguments", |lua, arguments| {
-        REQUEST.with(|call| match body(call.exchange) {
-            Some(body) => arguments_table(lua, &body, nginx_maximum(arguments, 0)),
-            None => nil_and(lua, TOO_LONG),
+        REQUEST.with(|call| {
+            let body = body(call.exchange).ok_or_else(|| TOO_LONG.to_owned());
+            match body.and_then(|body| readable_form(call.exchange, body)) {
+                Ok(body) => arguments_table(lua, &body, FormArguments.nginx_maximum(lua, arguments, 0)),
+                Err(reason) => nil_and(lua, &reason),
+            }
         })
     }),
-    plain("ngx.req.get_body_data", |lua, _| {
+    plain("internal.is_body_demanded", |lua, _| REQUEST.with(|call| one(lua, demanded_bytes(call.exchange) > 0))),
+    plain("internal.body_data", |lua, _| {
         REQUEST.with(|call| {
             let found = body(call.exchange);
             // Code takes nil as a request without a body, and would skip its checks.
@@ -121,6 +129,18 @@ fn limited_body(exchange: &Exchange<'_>, allowed: &Value) -> Result<Bytes, Strin
     }
 }
 
+/// Returns a form unless the client has compressed it. Any bytes can be parsed as a form, so the code would otherwise get
+/// no error, and other arguments than a service that decompresses the body.
+fn readable_form(exchange: &Exchange<'_>, body: Bytes) -> Result<Bytes, String> {
+    let mut codings = exchange.header_bytes(&CONTENT_ENCODING);
+    match codings.find(|coding| !coding.is_empty() && !coding.eq_ignore_ascii_case(b"identity")) {
+        Some(coding) if exchange.request_edits.body.is_none() && !body.is_empty() => {
+            Err(format!("unsupported content encoding '{}'", coding.escape_ascii()))
+        }
+        _ => Ok(body),
+    }
+}
+
 /// Returns the type in an argument, or else that of the request.
 fn content_type(exchange: &Exchange<'_>, arguments: &LuaArguments, position: usize) -> LuaResult<Option<Vec<u8>>> {
     let stated = optional_string(arguments, position, "mime")?.map(|stated| stated.to_vec());
@@ -144,6 +164,7 @@ fn set_encoded(lua: &Lua, exchange: &mut Exchange<'_>, arguments: &LuaArguments)
     };
     let (body, content_type) = formats::encode(table, &String::from_utf8_lossy(&content_type))?;
     replace(exchange, body)?;
+    exchange.request_edits.headers.remove(&CONTENT_ENCODING);
     exchange.request_edits.headers.set(&CONTENT_TYPE, header_value(content_type.as_bytes())?);
     one(lua, true)
 }

@@ -11,11 +11,12 @@ use crate::lua::engine::arguments::{LuaArguments, LuaResult, bytes, failure, not
 use crate::lua::engine::host_function::{HostFunction, plain};
 use crate::lua::pdk::formats;
 use crate::lua::pdk::headers::{
-    FieldValues, dashed, first_value, header_name, headers_table, kong_header, kong_headers, nginx_values,
+    FieldValues, dashed, first_value, header_name, headers_table, kong_header, kong_headers, named_values, nginx_values,
 };
+use crate::lua::pdk::list_len::ListKind::{FormArguments, ResponseHeaders};
 use crate::lua::pdk::phases::{BODY_FILTER, REQUEST, RESPONSE, SERVICE_RESPONSE, UNTIL_HEAD_SENT};
 use crate::lua::pdk::response_head::EarlierValues;
-use crate::lua::pdk::values::{is_true, kong_maximum, nginx_maximum, optional_string, scalar_text, string, type_of};
+use crate::lua::pdk::values::{is_true, optional_string, scalar_text, string, type_of};
 
 /// Maximum length in bytes of a response body that code reads as a whole, or prints.
 const BODY_BYTES_MAX: usize = 8 << 20;
@@ -32,7 +33,8 @@ pub(super) const FUNCTIONS: &[HostFunction] = &[
         })
     }),
     plain("kong.response.get_headers", |lua, arguments| {
-        RESPONSE.with(|call| headers_table(lua, &call.response_headers(), kong_maximum(arguments, 0, "max_headers")?))
+        RESPONSE
+            .with(|call| headers_table(lua, &call.response_headers(), ResponseHeaders.kong_maximum(lua, arguments, 0)?))
     }),
     plain("kong.response.get_source", |lua, _| {
         RESPONSE
@@ -43,18 +45,18 @@ pub(super) const FUNCTIONS: &[HostFunction] = &[
         nothing()
     }),
     plain("kong.response.set_header", |_, arguments| {
-        change(EarlierValues::Replaced, || Ok([kong_header(arguments.value(0), arguments.value(1))?]))
+        change(EarlierValues::Replaced, || kong_header(arguments.value(0), arguments.value(1)))
     }),
     plain("kong.response.add_header", |_, arguments| {
-        change(EarlierValues::Kept, || Ok([kong_header(arguments.value(0), arguments.value(1))?]))
+        change(EarlierValues::Kept, || kong_header(arguments.value(0), arguments.value(1)))
     }),
     plain("kong.response.set_headers", |_, arguments| {
         change(EarlierValues::Replaced, || kong_headers(arguments.table(0, "headers")?))
     }),
     plain("kong.response.clear_header", |_, arguments| {
         change(EarlierValues::Replaced, || {
-            let name = HeaderName::from_bytes(&string(arguments, 0, "header name")?).ok();
-            Ok(name.map(|name| (name, FieldValues::new())))
+            string(arguments, 0, "header name")?;
+            Ok(header_name(arguments.value(0))?.map(|name| (name, FieldValues::new())))
         })
     }),
     plain("kong.response.get_raw_body", |lua, _| with_chunk(|chunk| optional_bytes(lua, whole_body(chunk)?))),
@@ -75,7 +77,7 @@ pub(super) const FUNCTIONS: &[HostFunction] = &[
     }),
     plain("kong.service.response.get_headers", |lua, arguments| {
         SERVICE_RESPONSE.with(|call| {
-            let len_max = kong_maximum(arguments, 0, "max_headers")?;
+            let len_max = ResponseHeaders.kong_maximum(lua, arguments, 0)?;
             headers_table(lua, service_headers(call.exchange).unwrap_or(&HeaderMap::new()), len_max)
         })
     }),
@@ -86,18 +88,22 @@ pub(super) const FUNCTIONS: &[HostFunction] = &[
         SERVICE_RESPONSE.with(|call| {
             let (body, stated) = (service_body(call.exchange)?, optional_string(arguments, 0, "mimetype")?);
             let sent = || Some(service_headers(call.exchange)?.get(CONTENT_TYPE)?.as_bytes());
-            formats::decode(lua, stated.as_deref().or_else(sent), kong_maximum(arguments, 1, "max_args")?, || Ok(body))
+            let len_max = FormArguments.kong_maximum(lua, arguments, 1)?;
+            formats::decode(lua, stated.as_deref().or_else(sent), len_max, |_| Ok(body))
         })
     }),
     plain("ngx.resp.get_headers", |lua, arguments| {
-        REQUEST.with(|call| headers_table(lua, &call.response_headers(), nginx_maximum(arguments, 0)))
+        REQUEST
+            .with(|call| headers_table(lua, &call.response_headers(), ResponseHeaders.nginx_maximum(lua, arguments, 0)))
     }),
     plain("internal.read_header", |lua, arguments| REQUEST.with(|call| all_values(lua, call, arguments))),
     plain("internal.write_header", |_, arguments| {
         if REQUEST.is_current() && !UNTIL_HEAD_SENT.is_current() {
             return ignored("ngx.header.HEADER");
         }
-        change(EarlierValues::Replaced, || Ok([(header_name(arguments.value(0))?, nginx_values(arguments.value(1))?)]))
+        change(EarlierValues::Replaced, || {
+            Ok(header_name(arguments.value(0))?.zip(Some(nginx_values(arguments.value(1))?)))
+        })
     }),
     plain("internal.read_status", |lua, _| REQUEST.with(|call| one(lua, call.response_status()))),
     plain("internal.write_status", |_, arguments| {
@@ -178,10 +184,9 @@ fn change<H: IntoIterator<Item = (HeaderName, FieldValues)>>(
 
 /// Returns a member of `ngx.header`: nil, the only value, or a list of the values.
 fn all_values(lua: &Lua, call: &mut LuaCall<'_, '_>, arguments: &LuaArguments) -> LuaResult {
-    let Ok(name) = header_name(arguments.value(0)) else { return one(lua, Value::Nil) };
+    let Ok(Some(name)) = header_name(arguments.value(0)) else { return one(lua, Value::Nil) };
     let headers = call.response_headers();
-    let name = if headers.contains_key(&name) { name } else { dashed(name) };
-    let values: Vec<_> = headers.get_all(name).iter().map(|value| value.as_bytes()).collect();
+    let values: Vec<_> = named_values(&headers, &name).collect();
     if values.len() <= 1 {
         return optional_bytes(lua, values.first().copied());
     }

@@ -9,7 +9,7 @@ use tidegate_core::plugin::exchange::response_control::ResponseInPhase;
 use crate::decode::header_config::is_changeable;
 use crate::lua::call::{LuaCall, LuaPhase};
 use crate::lua::context::LuaContext;
-use crate::lua::pdk::headers::FieldValues;
+use crate::lua::pdk::headers::{FieldValues, spellings};
 
 /// What becomes of the earlier values of a header that is changed.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -38,14 +38,22 @@ impl LuaCall<'_, '_> {
         match &self.phase {
             LuaPhase::BodyFilter(chunk) => chunk.status.as_u16(),
             LuaPhase::Log(entry) => entry.http().map_or(0, |http| http.response.status),
-            _ => self.response_head().map(|head| head.status).or(self.status).map_or(0, |status| status.as_u16()),
+            _ => {
+                let of_head = self.response_head().map(|head| head.status);
+                of_head.or_else(|| self.status_of_code()).map_or(0, |status| status.as_u16())
+            }
         }
     }
 
+    /// Returns the status that this or earlier code has set for the exchange.
+    pub(super) fn status_of_code(&self) -> Option<StatusCode> {
+        self.status.or_else(|| self.exchange.extensions.find::<LuaContext>()?.pdk().status)
+    }
+
     pub(super) fn set_response_status(&mut self, status: StatusCode) {
-        match self.response_head() {
-            Some(head) => (head.status, head.reason) = (status, bytes::Bytes::new()),
-            None => self.status = Some(status),
+        (self.status, LuaContext::of(self.exchange.extensions).pdk().status) = (Some(status), Some(status));
+        if let Some(head) = self.response_head() {
+            (head.status, head.reason) = (status, bytes::Bytes::new());
         }
     }
 
@@ -70,14 +78,17 @@ impl LuaCall<'_, '_> {
         }
     }
 
-    /// Changes a header of the response, unless it describes the connection or the length of the body.
+    /// Changes a header of the response, unless it describes the connection or the length of the body. The values that
+    /// are replaced include those with `_` in place of `-` in the name.
     pub(super) fn change_response_header(&mut self, name: &HeaderName, values: FieldValues, earlier: EarlierValues) {
         if !is_changeable(name) {
             return;
         }
         if let Some(head) = self.response_head() {
             if earlier == EarlierValues::Replaced {
-                head.headers.remove(name);
+                for spelling in spellings(&head.headers, name).cloned().collect::<Vec<_>>() {
+                    head.headers.remove(spelling);
+                }
             }
             for value in values {
                 head.headers.append(name, value);
@@ -88,7 +99,7 @@ impl LuaCall<'_, '_> {
         let mut pending = context.response_headers().borrow_mut();
         if earlier == EarlierValues::Replaced {
             self.exchange.response_headers.retain(|(requested, _)| requested.header != *name);
-            pending.remove(name);
+            pending.set_trusted(name, None);
         }
         values.into_iter().for_each(|value| pending.append(name, value));
     }

@@ -2,7 +2,7 @@
 //! upstream, and where it is sent.
 
 use http::Method;
-use http::header::{HOST, HeaderName};
+use http::header::{CONTENT_TYPE, HOST, HeaderName};
 use mlua::{Lua, Value};
 use tidegate_core::entity::syntax::path;
 use tidegate_core::plugin::Exchange;
@@ -92,7 +92,7 @@ pub(super) const FUNCTIONS: &[HostFunction] = &[
     plain("kong.service.request.set_header", set_one_header),
     plain("kong.service.request.add_header", |_, arguments| {
         edit(REWRITE_ACCESS, |exchange| {
-            let (name, values) = kong_header(arguments.value(0), arguments.value(1))?;
+            let Some((name, values)) = kong_header(arguments.value(0), arguments.value(1))? else { return Ok(()) };
             if name == HOST {
                 set_header(exchange, &name, values);
             } else if is_changeable(&name) {
@@ -110,7 +110,8 @@ pub(super) const FUNCTIONS: &[HostFunction] = &[
     }),
     plain("kong.service.request.clear_header", |_, arguments| {
         edit(REWRITE_ACCESS, |exchange| {
-            if let Ok(name) = HeaderName::from_bytes(&string(arguments, 0, "header")?) {
+            string(arguments, 0, "header")?;
+            if let Some(name) = header_name(arguments.value(0))? {
                 set_header(exchange, &name, FieldValues::new());
             }
             Ok(())
@@ -119,7 +120,9 @@ pub(super) const FUNCTIONS: &[HostFunction] = &[
     // As in OpenResty, these work in later phases too, where they only change what plugins read.
     plain("ngx.req.set_header", |_, arguments| {
         edit(REQUEST, |exchange| {
-            set_header(exchange, &header_name(arguments.value(0))?, nginx_values(arguments.value(1))?);
+            if let Some(name) = header_name(arguments.value(0))? {
+                set_header(exchange, &name, nginx_values(arguments.value(1))?);
+            }
             Ok(())
         })
     }),
@@ -184,27 +187,21 @@ fn set_method(exchange: &mut Exchange<'_>, name: &str) -> LuaResult<()> {
 
 fn set_one_header(lua: &Lua, arguments: &LuaArguments) -> LuaResult {
     UNTIL_FORWARDED.with(|call| {
-        let (name, values) = match kong_header(arguments.value(0), arguments.value(1)) {
-            Err(_) if string(arguments, 0, "header").is_ok_and(|name| name.eq_ignore_ascii_case(b":authority")) => {
-                if !call
-                    .exchange
-                    .request
-                    .header_map()
-                    .get("content-type")
-                    .is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"))
-                {
-                    return nil_and(lua, "cannot set :authority pseudo-header on non-grpc requests");
-                }
-                (HOST, nginx_values(arguments.value(1))?)
+        if arguments.value(0).as_string().is_some_and(|name| name.as_bytes().eq_ignore_ascii_case(b":authority")) {
+            let content_type = call.exchange.request.fields().first(&CONTENT_TYPE);
+            if !content_type.is_some_and(|stated| stated.starts_with(b"application/grpc")) {
+                return nil_and(lua, "cannot set :authority pseudo-header on non-grpc requests");
             }
-            header => header?,
-        };
-        set_header(call.exchange, &name, values);
+            set_header(call.exchange, &HOST, nginx_values(arguments.value(1))?);
+        } else if let Some((name, values)) = kong_header(arguments.value(0), arguments.value(1))? {
+            set_header(call.exchange, &name, values);
+        }
         nothing()
     })
 }
 
-/// Replaces all values of a header. Those that describe the connection or the length of the body remain.
+/// Replaces all values of a header, also those that the client sent with `_` in place of `-`. Headers that describe the
+/// connection or the length of the body remain.
 fn set_header(exchange: &mut Exchange<'_>, name: &HeaderName, values: FieldValues) {
     let mut values = values.into_iter();
     if *name == HOST {
@@ -212,10 +209,7 @@ fn set_header(exchange: &mut Exchange<'_>, name: &HeaderName, values: FieldValue
         LuaContext::of(exchange.extensions).pdk().host.clone_from(&exchange.request_edits.host);
     } else if is_changeable(name) {
         let headers = &mut exchange.request_edits.headers;
-        match values.next() {
-            Some(first) => headers.set(name, first),
-            None => headers.remove(name),
-        }
+        headers.set_trusted(name, values.next());
         values.for_each(|value| headers.append(name, value));
     }
 }

@@ -6,10 +6,6 @@ use mlua::{BorrowedBytes, IntoLuaMulti, Lua, Table, Value};
 
 use crate::lua::engine::arguments::{LuaArguments, LuaResult, failure, one};
 
-/// Number of headers or arguments that a table contains by default, as in Kong.
-pub(super) const LIST_LEN_DEFAULT: usize = 100;
-/// Largest number of headers or arguments that the functions of `kong` accept as their maximum.
-const LIST_LEN_MAX: f64 = 1_000.0;
 /// Significant digits of a number that Lua converts to text.
 const LUA_DIGITS: usize = 14;
 
@@ -44,27 +40,6 @@ pub(super) fn integer(
         return Err(failure(format!("{name} must be an integer between {first} and {last}: given {number}")));
     }
     Ok(number as u32)
-}
-
-/// Returns an argument such as `max_headers` of a function of `kong`.
-pub(super) fn kong_maximum(arguments: &LuaArguments, position: usize, name: &str) -> LuaResult<usize> {
-    if arguments.value(position).is_nil() {
-        return Ok(LIST_LEN_DEFAULT);
-    }
-    match arguments.number(position, name)? {
-        ..1.0 => Err(failure(format!("{name} must be >= 1"))),
-        number if number > LIST_LEN_MAX => Err(failure(format!("{name} must be <= {LIST_LEN_MAX}"))),
-        number => Ok(number as usize),
-    }
-}
-
-/// Returns an argument such as `max_headers` of a function of `ngx`, where 0 means no limit.
-pub(super) fn nginx_maximum(arguments: &LuaArguments, position: usize) -> usize {
-    match arguments.number(position, "maximum") {
-        Ok(number) if number >= 1.0 => number as usize,
-        Ok(_) => usize::MAX,
-        Err(_) => LIST_LEN_DEFAULT,
-    }
 }
 
 /// Whether Lua takes a value as true.

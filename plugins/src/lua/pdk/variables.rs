@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use http::header::{AUTHORIZATION, HOST, HeaderName};
+use http::header::{AUTHORIZATION, COOKIE, HOST, HeaderName};
 use mlua::Lua;
 use tidegate_core::clock::unix_ms;
 use tidegate_core::entity::Entity;
@@ -55,6 +55,10 @@ fn read(call: &mut LuaCall<'_, '_>, name: &str) -> Option<Vec<u8>> {
             line_value(call.exchange, variable, status)
         }
         NginxVariable::Constant(value) => text(value()),
+        // Unlike `http_content_type`, the variable `content_type` ignores a header `Content_Type`.
+        NginxVariable::Header(header) if !name.starts_with("http_") => {
+            headers_with_edits(call.exchange).get(header).map(|value| value.as_bytes().to_vec())
+        }
         NginxVariable::Header(name) => request_header(call.exchange, &name),
         NginxVariable::Value(ExchangeValue::SentHttp(name)) => joined_header(&call.response_headers(), &name),
         NginxVariable::Value(variable) => value(call.exchange, &variable),
@@ -112,7 +116,7 @@ fn value(exchange: &Exchange<'_>, variable: &ExchangeValue) -> Option<Vec<u8>> {
     let (details, edits) = (exchange.details, &*exchange.request_edits);
     match variable {
         ExchangeValue::Arg(name) => query_argument(exchange.query(), name),
-        ExchangeValue::Cookie(name) => request_cookie(&headers_with_edits(exchange), name),
+        ExchangeValue::Cookie(name) => cookie(&headers_with_edits(exchange), name),
         ExchangeValue::IsArgs => text(if exchange.query().is_empty() { "" } else { "?" }),
         ExchangeValue::RequestBody => body(exchange).filter(|body| !body.is_empty()).map(Vec::from),
         ExchangeValue::UpstreamHttp(name) => joined_header(service_headers(exchange)?, name),
@@ -138,6 +142,19 @@ fn value(exchange: &Exchange<'_>, variable: &ExchangeValue) -> Option<Vec<u8>> {
         ExchangeValue::ServerAddr => text(details.local_ip()?),
         other => edited_value(exchange, other),
     }
+}
+
+/// Returns the value of a cookie. As in nginx, a cookie can also follow a comma, and then ends at the next semicolon.
+fn cookie(headers: &http::HeaderMap, name: &str) -> Option<Vec<u8>> {
+    request_cookie(headers, name).or_else(|| {
+        let pairs = headers.get_all(COOKIE).iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
+        let mut after_commas = pairs.flat_map(|pair| memchr::memchr_iter(b',', pair).map(move |at| &pair[at + 1..]));
+        after_commas.find_map(|pair| {
+            let (found, rest) = pair.trim_ascii_start().split_at_checked(name.len())?;
+            let value = rest.trim_ascii_start().strip_prefix(b"=")?;
+            found.eq_ignore_ascii_case(name.as_bytes()).then(|| value.trim_ascii_start().to_vec())
+        })
+    })
 }
 
 fn headers_with_edits<'e>(exchange: &'e Exchange<'_>) -> Cow<'e, http::HeaderMap> {

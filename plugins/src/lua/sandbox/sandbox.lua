@@ -225,17 +225,17 @@ local joined = {
   __metatable = "protected",
 }
 
--- Returns a function that returns a member of the table that `read` returns.
+-- Returns a function that returns a member of the table that `read` returns. The table has no maximum length.
 local function member_of(read)
   return function(name)
-    local value = read()[name]
+    local value = read(0)[name]
     return type(value) == "table" and setmetatable(value, joined) or value
   end
 end
 
 local of_templates = {
-  headers = lookup("headers", member_of(kong.request.get_headers)),
-  query_params = lookup("query_params", member_of(kong.request.get_query)),
+  headers = lookup("headers", member_of(ngx.req.get_headers)),
+  query_params = lookup("query_params", member_of(ngx.req.get_uri_args)),
   uri_captures = lookup("uri_captures", function(name)
     local captures = kong.request.get_uri_captures()
     return captures.named[name] or captures.unnamed[name]

@@ -1,17 +1,27 @@
 -- The parts of `kong` that wait for the request's body, or that need no Rust.
 local internal = ...
 
-local rawget, type = rawget, type
+local next, rawget, type = next, rawget, type
 local receive_body = internal.receive_body
 
--- Header names are found in any case, and with `_` in place of `-`.
+-- Header names are found in any case, and `_` equals `-`, as it does for many services.
 internal.set_up_pdk(kong, ngx, {
   __index = function(headers, name)
     if type(name) ~= "string" then
       return nil
     end
     name = name:lower()
-    return rawget(headers, name) or rawget(headers, (name:gsub("_", "-")))
+    local dashed = name:gsub("_", "-")
+    local found = rawget(headers, name) or rawget(headers, dashed)
+    if found or not dashed:find("-", 1, true) then
+      return found
+    end
+    for other, value in next, headers do
+      if type(other) == "string" and #other == #dashed and other:gsub("_", "-") == dashed then
+        return value
+      end
+    end
+    return nil
   end,
 })
 

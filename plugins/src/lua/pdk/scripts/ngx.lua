@@ -57,6 +57,14 @@ function req.read_body()
   receive_body(0)
 end
 
+-- Code takes nil as a request without a body. So a body that was too long for a function of `kong` is received here.
+function req.get_body_data()
+  if internal.is_body_demanded() then
+    receive_body(0)
+  end
+  return internal.body_data()
+end
+
 function req.get_post_args(max_args)
   receive_body(0)
   return internal.post_arguments(max_args)

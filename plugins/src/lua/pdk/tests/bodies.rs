@@ -42,6 +42,27 @@ fn the_body_is_received_only_when_code_asks_for_it() {
 }
 
 #[test]
+fn a_body_that_was_too_long_for_kong_does_not_pass_as_empty_in_nginx() {
+    for code in ["kong.request.get_raw_body()", "ngx.req.read_body() kong.request.get_raw_body()"] {
+        assert_eq!(demand(&format!("{code} ngx.req.get_body_data()"), None).0, "fail", "{code}");
+    }
+}
+
+#[test]
+fn a_form_that_is_not_read_whole_has_a_reason() {
+    let form = |body: &str| with_body("application/x-www-form-urlencoded", body);
+    let code = "local body, reason = kong.request.get_body()
+        return {reason, select(2, ngx.req.get_post_args()), body and kong.request.get_body(nil, 1000).role}";
+    let long = format!("{}role=adm", "a=1&".repeat(100));
+    assert_eq!(result(&mut form(&long), code), json!(["truncated", "truncated", "adm"]));
+    let mut compressed = form("x").with_header("content-encoding", "gzip");
+    let reason = "unsupported content encoding 'gzip'";
+    assert_eq!(result(&mut compressed, code), json!([reason, reason]));
+    result(&mut compressed, "kong.service.request.set_body({a = 1})");
+    assert!(compressed.header("content-encoding").is_none());
+}
+
+#[test]
 fn empty_arrays_remain_arrays_when_a_body_is_passed_on() {
     let mut fixture = with_body("application/json; charset=utf-8", r#"{"x":1,"list":[[],{},[1]]}"#);
     result(

@@ -1,6 +1,7 @@
 //! The functions of `kong` and `ngx`. The expected values are those of Kong's source, and of OpenResty where it was run.
 
 mod bodies;
+mod guards;
 mod identity;
 mod json;
 mod pure;

@@ -68,6 +68,61 @@ fn header_filter_replaces_the_response() {
 }
 
 #[test]
+fn nginx_exit_in_header_filter_drops_what_the_service_sent() {
+    for status in [200, 204, 302, 403] {
+        let mut fixture = ExchangeFixture::get("/");
+        let sent = filter(&mut fixture, "return").headers;
+        fixture.details.variables.upstream_headers = Some(sent);
+        let code = format!("ngx.header.renamed, ngx.header.own = 'a=1', 1 ngx.exit({status})");
+        let head = filter(&mut fixture, &code);
+        let names: Vec<_> = head.headers.keys().filter(|name| *name != "content-type").collect();
+        assert_eq!((head.status.as_u16(), format!("{names:?}")), (status, r#"["own"]"#.to_owned()));
+        assert!(matches!(fixture.exchange().extensions.find(), Some(ResponseOverride::Body(_))), "{status}");
+    }
+    // Such as a cached response.
+    assert!(values(&filter(&mut ExchangeFixture::get("/"), "ngx.exit(403)"), "set-cookie").is_empty());
+    assert_eq!(values(&filter(&mut ExchangeFixture::get("/"), "ngx.exit(ngx.OK)"), "set-cookie").len(), 2);
+}
+
+#[test]
+fn a_response_that_was_broken_off_remains_so() {
+    for code in
+        ["error('a')", "ngx.exit(ngx.ERROR)", "pcall(ngx.exit, ngx.DONE)", "pcall(kong.response.exit, 403, {type})"]
+    {
+        let mut fixture = ExchangeFixture::get("/");
+        filter(&mut fixture, code);
+        filter(&mut fixture, "kong.response.exit(200, 'later')");
+        assert!(matches!(fixture.exchange().extensions.find(), Some(ResponseOverride::Abort)), "{code}");
+    }
+}
+
+#[test]
+fn response_headers_are_found_and_removed_in_all_spellings() {
+    let filtered = |fixture: &mut ExchangeFixture, code: &str| {
+        let mut head = ResponseHead::default();
+        head.headers.insert("x_secret-key", "1".parse().unwrap());
+        function("header_filter", code).header_filter(&mut fixture.exchange(), &mut head);
+        format!("{:?}", head.headers)
+    };
+    let reads = "ngx.header.found = kong.response.get_header('x-secret-key') .. ngx.header['X-Secret-Key']
+        .. kong.response.get_headers()['x-secret-key']";
+    for clears in ["kong.response.clear_header('x_secret-key')", "ngx.header['X-Secret-Key'] = nil"] {
+        assert_eq!(filtered(&mut ExchangeFixture::get("/"), &format!("{reads} {clears}")), r#"{"found": "111"}"#);
+        let mut fixture = ExchangeFixture::get("/");
+        result(&mut fixture, clears);
+        assert_eq!(filtered(&mut fixture, "return"), "{}");
+    }
+}
+
+#[test]
+fn names_of_response_headers_are_percent_encoded() {
+    let code = "kong.response.set_header('a b', 1) kong.response.add_header('a b', 2) ngx.header['c:'] = 3
+        kong.response.set_headers({['d/'] = 4, [''] = 5}) kong.response.exit(403, '', {['e\\n'] = 6})";
+    let head = filter(&mut ExchangeFixture::get("/"), code);
+    assert_eq!(["a%20b", "c%3a", "d%2f", "e%0a"].map(|name| values(&head, name).concat()), ["12", "3", "4", "6"]);
+}
+
+#[test]
 fn output_ends_the_request_however_the_code_ends() {
     for end in ["", "ngx.exit(ngx.OK)", "ngx.exit(ngx.HTTP_OK)", "ngx.sleep(0.001) ngx.exit(401)"] {
         let code = format!("ngx.status = 401 ngx.say('a', {{1, {{ngx.null}}}}, nil) assert(ngx.headers_sent) {end}");
