@@ -53,7 +53,7 @@ pub(super) struct PdkState {
     pub(super) host: Option<http::HeaderValue>,
     /// The value of `ngx.var.uri` that code has set.
     pub(super) uri: Option<Vec<u8>>,
-    /// The maximum length with which the request's body was last demanded.
+    /// The greatest maximum length with which the request's body was demanded.
     pub(super) demanded_body_bytes: usize,
     /// Whether code has begun a response with `ngx.print`.
     pub(super) has_output: bool,

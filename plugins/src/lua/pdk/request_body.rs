@@ -100,13 +100,16 @@ fn demanded_bytes(exchange: &Exchange<'_>) -> usize {
     exchange.extensions.find::<LuaContext>().map_or(0, |context| context.pdk().demanded_body_bytes)
 }
 
-/// Waits for the body, unless it is there or can no longer be received. The argument is `max_allowed_file_size`.
+/// Waits for the body, unless it is there, too long, or can no longer be received. The argument is
+/// `max_allowed_file_size`.
 fn receive(_: &Lua, arguments: &LuaArguments) -> LuaResult<Wait> {
     let bytes_max = bytes_max(arguments.value(0));
     let demand = with_request(|call| {
         let exchange = &mut *call.filter(|_| REWRITE_ACCESS.is_current())?.exchange;
-        body(exchange).is_none().then(|| {
-            LuaContext::of(exchange.extensions).pdk().demanded_body_bytes = bytes_max;
+        let earlier_max = demanded_bytes(exchange);
+        let is_too_long = bytes_max <= earlier_max && exchange.extensions.find::<BodyDemand>().is_none();
+        (!is_too_long && body(exchange).is_none()).then(|| {
+            LuaContext::of(exchange.extensions).pdk().demanded_body_bytes = bytes_max.max(earlier_max);
             BodyDemand::make(exchange.extensions, bytes_max)
         })
     });

@@ -43,9 +43,17 @@ fn the_body_is_received_only_when_code_asks_for_it() {
 
 #[test]
 fn a_body_that_was_too_long_for_kong_does_not_pass_as_empty_in_nginx() {
-    for code in ["kong.request.get_raw_body()", "ngx.req.read_body() kong.request.get_raw_body()"] {
-        assert_eq!(demand(&format!("{code} ngx.req.get_body_data()"), None).0, "fail", "{code}");
+    let mut fixture = ExchangeFixture::get("/");
+    fixture.details.may_have_body = true;
+    let code = "kong.request.get_raw_body() ngx.req.get_body_data()";
+    let mut step = function("access", code).access(&mut fixture.exchange());
+    for expected in [1 << 20, 16 << 20] {
+        assert_eq!(fixture.exchange().extensions.remove::<BodyDemand>().map(|demand| demand.bytes_max), Some(expected));
+        let Step::Wait(wait) = step else { panic!("{step:?}") };
+        step = block_on(wait)(&mut fixture.exchange());
     }
+    assert_eq!(describe(&step), "fail");
+    assert_eq!(demand("ngx.req.read_body() kong.request.get_raw_body() ngx.req.get_body_data()", None).0, "fail");
 }
 
 #[test]
