@@ -97,7 +97,8 @@ impl Client {
         limit: Duration,
     ) -> Result<Response, RequestError> {
         if self.address != self.http1_address {
-            return http2::request(self.address, method, path, headers, body, limit).map_err(request_error);
+            let connection = http2::Connection::open(self.address, limit).map_err(request_error)?;
+            return connection.request(method, path, headers, body, limit).map_err(request_error);
         }
         let head = self.head(method, path, headers, body);
         let reused = self.connection.is_some();
@@ -118,6 +119,29 @@ impl Client {
         response
     }
 
+    /// Sends a request once, and fails if bytes follow its response. After status 101, it sends `message` through the
+    /// tunnel, and the body is all that arrives until the tunnel is closed.
+    pub fn request_strictly(
+        &mut self,
+        (method, path): (&str, &str),
+        headers: &[(String, String)],
+        (body, message): (&[u8], &[u8]),
+        limit: Duration,
+    ) -> io::Result<Response> {
+        let deadline = Instant::now() + limit;
+        let mut connection = self.send(&self.head(method, path, headers, body), body, limit)?;
+        let (mut response, keep) = read_response(&mut connection, method, deadline)?;
+        if response.status == 101 {
+            connection.get_mut().write_all(message)?;
+            response.body = read_to_end(&mut connection, deadline)?;
+        }
+        if !connection.buffer().is_empty() {
+            return Err(invalid("bytes follow the response"));
+        }
+        self.connection = keep.then_some(connection);
+        Ok(response)
+    }
+
     fn head(&self, method: &str, path: &str, headers: &[(String, String)], body: &[u8]) -> Vec<u8> {
         let mut head = format!("{method} {path} HTTP/1.1\r\n");
         if !has_header(headers, "host") {
@@ -134,6 +158,15 @@ impl Client {
 
     fn exchange(&mut self, head: &[u8], body: &[u8], method: &str, limit: Duration) -> io::Result<Response> {
         let deadline = Instant::now() + limit;
+        let mut connection = self.send(head, body, limit)?;
+        let (response, keep) = read_response(&mut connection, method, deadline)?;
+        self.connection = keep.then_some(connection);
+        Ok(response)
+    }
+
+    /// Sends a request on the open connection or on a new one, and returns that connection.
+    fn send(&mut self, head: &[u8], body: &[u8], limit: Duration) -> io::Result<BufReader<Stream>> {
+        let deadline = Instant::now() + limit;
         let mut connection = match self.connection.take() {
             Some(connection) => connection,
             None => {
@@ -145,11 +178,7 @@ impl Client {
         stream.set_deadline(deadline)?;
         stream.write_all(&[head, body].concat())?;
         stream.flush()?;
-        let (response, keep) = read_response(&mut connection, method, deadline)?;
-        if keep {
-            self.connection = Some(connection);
-        }
-        Ok(response)
+        Ok(connection)
     }
 
     /// Sends each text on a new connection and reads one line after each. Then reads until the peer closes the
@@ -245,7 +274,7 @@ type Head = (String, u16, Vec<(String, String)>);
 fn read_head(reader: &mut BufReader<Stream>, deadline: Instant) -> io::Result<Head> {
     let line = read_line(reader, deadline)?;
     let mut words = line.splitn(3, ' ');
-    let version = words.next().unwrap_or_default().to_owned();
+    let version = words.next().filter(|word| word.starts_with("HTTP/")).ok_or_else(|| invalid(&line))?.to_owned();
     let status = words.next().and_then(|word| word.parse().ok()).ok_or_else(|| invalid(&line))?;
     let mut headers: Vec<(String, String)> = Vec::new();
     loop {
@@ -278,7 +307,9 @@ pub fn content_length(method: &str, headers: &[(String, String)], body: &[u8]) -
 }
 
 fn read_line(reader: &mut BufReader<Stream>, deadline: Instant) -> io::Result<String> {
-    reader.get_ref().set_deadline(deadline)?;
+    if !reader.buffer().contains(&b'\n') {
+        reader.get_ref().set_deadline(deadline)?;
+    }
     let mut line = Vec::new();
     reader.by_ref().take(1 << 20).read_until(b'\n', &mut line)?;
     if line.is_empty() {
@@ -321,7 +352,9 @@ fn read_chunks(reader: &mut BufReader<Stream>, deadline: Instant) -> io::Result<
             return Err(invalid("the body is too long"));
         }
         body.extend(read_exactly(reader, size, deadline)?);
-        read_line(reader, deadline)?;
+        if !read_line(reader, deadline)?.is_empty() {
+            return Err(invalid("a chunk is longer than its size"));
+        }
     }
 }
 

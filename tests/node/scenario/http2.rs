@@ -1,46 +1,68 @@
-//! Sends single requests by HTTP/2 without TLS.
+//! Sends requests by HTTP/2 without TLS.
 
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
+use h2::client::SendRequest;
 use http::{HeaderValue, Request, Version};
 use tokio::net::TcpStream;
+use tokio::runtime::Runtime;
 
 use crate::scenario::client::{Response, add_header, content_length};
 
 /// The header that `:authority` replaces, and those that HTTP/2 does not allow (RFC 9113, section 8.2.2).
 const OMITTED: [&str; 6] = ["host", "connection", "keep-alive", "proxy-connection", "transfer-encoding", "upgrade"];
 
-/// Sends a request on a new connection and reads its response.
-pub fn request(
+/// A connection for one request at a time.
+pub struct Connection {
     address: SocketAddr,
-    method: &str,
-    path: &str,
-    headers: &[(String, String)],
-    body: &[u8],
-    limit: Duration,
-) -> io::Result<Response> {
-    let host = headers.iter().find(|(name, _)| name.eq_ignore_ascii_case("host"));
-    let authority = host.map_or_else(|| address.to_string(), |(_, value)| value.clone());
-    let uri = format!("http://{authority}{path}");
-    let mut request = Request::builder().method(method).uri(uri).version(Version::HTTP_2);
-    for (name, value) in headers.iter().filter(|(name, _)| !OMITTED.contains(&name.to_lowercase().as_str())) {
-        request = request.header(name, HeaderValue::from_bytes(value.trim().as_bytes()).map_err(io::Error::other)?);
-    }
-    if let Some(length) = content_length(method, headers, body) {
-        request = request.header("content-length", length);
-    }
-    let request = request.body(()).map_err(io::Error::other)?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(async { tokio::time::timeout(limit, exchange(address, request, body)).await? })
+    sender: SendRequest<Bytes>,
+    runtime: Runtime,
 }
 
-async fn exchange(address: SocketAddr, request: Request<()>, body: &[u8]) -> io::Result<Response> {
+impl Connection {
+    pub fn open(address: SocketAddr, limit: Duration) -> io::Result<Self> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let sender = runtime.block_on(async { tokio::time::timeout(limit, connect(address)).await? })?;
+        Ok(Self { address, sender, runtime })
+    }
+
+    /// Sends a request and reads its response.
+    pub fn request(
+        &self,
+        method: &str,
+        path: &str,
+        headers: &[(String, String)],
+        body: &[u8],
+        limit: Duration,
+    ) -> io::Result<Response> {
+        let host = headers.iter().find(|(name, _)| name.eq_ignore_ascii_case("host"));
+        let authority = host.map_or_else(|| self.address.to_string(), |(_, value)| value.clone());
+        let uri = format!("http://{authority}{path}");
+        let mut request = Request::builder().method(method).uri(uri).version(Version::HTTP_2);
+        for (name, value) in headers.iter().filter(|(name, _)| !OMITTED.contains(&name.to_lowercase().as_str())) {
+            request = request.header(name, HeaderValue::from_bytes(value.trim().as_bytes()).map_err(io::Error::other)?);
+        }
+        if let Some(length) = content_length(method, headers, body) {
+            request = request.header("content-length", length);
+        }
+        let request = request.body(()).map_err(io::Error::other)?;
+        self.runtime
+            .block_on(async { tokio::time::timeout(limit, exchange(self.sender.clone(), request, body)).await? })
+    }
+}
+
+async fn connect(address: SocketAddr) -> io::Result<SendRequest<Bytes>> {
     let socket = TcpStream::connect(address).await?;
+    socket.set_nodelay(true)?;
     let (sender, connection) = h2::client::handshake(socket).await.map_err(io::Error::other)?;
     tokio::spawn(connection);
+    Ok(sender)
+}
+
+async fn exchange(sender: SendRequest<Bytes>, request: Request<()>, body: &[u8]) -> io::Result<Response> {
     let mut sender = sender.ready().await.map_err(io::Error::other)?;
     let (response, mut upload) = sender.send_request(request, body.is_empty()).map_err(io::Error::other)?;
     if !body.is_empty() {

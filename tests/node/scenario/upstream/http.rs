@@ -21,7 +21,7 @@ const IDLE_LIMIT: Duration = Duration::from_secs(120);
 
 /// Starts a server and returns its port. `number` identifies the server in the record of requests. Server 4 closes each
 /// connection after one response.
-pub fn serve(number: u8, tls: Option<Arc<ServerConfig>>, log: Log) -> u16 {
+pub(super) fn serve(number: u8, tls: Option<Arc<ServerConfig>>, log: Log) -> u16 {
     let handle = move |socket: TcpStream| {
         let stream = match tls.clone() {
             Some(config) => Stream::accept_tls(socket, config),
@@ -41,13 +41,13 @@ struct Connection {
     reader: BufReader<Stream>,
 }
 
-/// A received request.
-struct Request {
-    method: String,
-    path: String,
-    query: String,
-    headers: serde_json::Map<String, Value>,
-    body: Vec<u8>,
+/// A received request. Header names are lower-case, and repeated headers are joined by `, `.
+pub struct Request {
+    pub method: String,
+    pub path: String,
+    pub query: String,
+    pub headers: serde_json::Map<String, Value>,
+    pub body: Vec<u8>,
 }
 
 impl Connection {
@@ -186,7 +186,8 @@ fn events(stream: &[u8]) -> Vec<Vec<u8>> {
 /// Value of `Date` in all responses.
 const DATE: &str = "Tue, 24 Nov 2026 11:00:00 GMT";
 
-fn read_request(reader: &mut BufReader<Stream>) -> io::Result<Request> {
+/// Reads a request with its body.
+pub fn read_request(reader: &mut BufReader<Stream>) -> io::Result<Request> {
     let line = read_line(reader)?;
     let mut words = line.split(' ');
     let (Some(method), Some(target)) = (words.next(), words.next()) else {

@@ -1,6 +1,6 @@
 //! The upstreams of the scenarios: servers on loopback ports that record what they receive.
 
-mod http;
+pub mod http;
 mod ldap;
 mod lines;
 mod log;
