@@ -2,6 +2,8 @@
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
 mod admin;
+#[cfg(feature = "lua")]
+mod chains;
 mod cluster;
 mod commands;
 #[path = "../counterparts/mod.rs"]

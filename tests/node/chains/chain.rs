@@ -1,0 +1,127 @@
+//! A chain of plugins with its requests, as a function of a seed, and the routes on which a node runs it.
+
+use std::fmt;
+
+use serde_json::{Value, json};
+
+use crate::chains::plugins::{HOST, Row, TABLE};
+use crate::chains::promises::{Instance, Promise};
+use crate::chains::requests::{self, Protocol, Request};
+use crate::chains::service::{Ports, Style};
+use crate::random::Random;
+
+/// Number of requests for a chain without and with a cache.
+const REQUESTS: [usize; 2] = [4, 10];
+
+pub struct Chain {
+    pub seed: u64,
+    pub protocol: Protocol,
+    /// Names and instances in the order of execution.
+    pub plugins: Vec<(&'static str, Instance)>,
+    pub style: Style,
+    pub requests: Vec<Request>,
+}
+
+/// A selection of the plugins of a chain, which has a host and a service of its own.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Route {
+    Whole,
+    /// All plugins except `proxy-cache`.
+    Uncached,
+    /// The guard at this position, and the earlier plugins that supply the input by which it decides.
+    Alone(usize),
+}
+
+impl Chain {
+    pub fn generate(seed: u64, ports: Ports) -> Self {
+        let random = &mut Random(Random(seed).next());
+        let protocol = random.pick(&Protocol::ALL);
+        let (length, mut names) = (random.between(2, 5) as usize, Vec::from_iter(protocol.transcoder()));
+        while names.len() < length {
+            names.extend(Some(weighted_name(random)).filter(|name| !names.contains(name)));
+        }
+        let rows = TABLE.iter().filter(|(name, ..)| names.contains(name));
+        let plugins: Vec<_> = rows.map(|(name, _, instance)| (*name, instance(random, ports))).collect();
+        let facets: Vec<_> = plugins.iter().flat_map(|(_, instance)| instance.facets.clone()).collect();
+        let count = REQUESTS[usize::from(names.contains(&"proxy-cache"))];
+        let requests = requests::series(random, protocol, &facets).take(count).collect();
+        Self { seed, protocol, plugins, style: Style::generate(random), requests }
+    }
+
+    /// Returns all promises, each with the position of its plugin.
+    pub fn promises(&self) -> impl Iterator<Item = (usize, Promise)> {
+        let plugins = self.plugins.iter().enumerate();
+        plugins.flat_map(|(at, (_, instance))| instance.promises.iter().map(move |promise| (at, *promise)))
+    }
+
+    /// Returns the promises of the plugins that see a request before the service does.
+    pub fn promises_about_requests(&self) -> impl Iterator<Item = (usize, Promise)> {
+        self.promises().take_while(|(_, promise)| *promise != Promise::CallsService)
+    }
+
+    /// Returns the positions of the plugins that refuse some requests.
+    pub fn guards(&self) -> Vec<usize> {
+        let is_guard = |(_, promise): &(_, Promise)| matches!(promise, Promise::Guards | Promise::GuardsBy(_));
+        let mut guards: Vec<_> = self.promises_about_requests().filter(is_guard).map(|(at, _)| at).collect();
+        guards.dedup();
+        guards
+    }
+
+    /// Returns the position of `proxy-cache`.
+    pub fn cache(&self) -> Option<usize> {
+        self.plugins.iter().position(|(name, _)| *name == "proxy-cache")
+    }
+
+    pub fn host(&self, route: Route) -> String {
+        match route {
+            Route::Whole => format!("whole.{}.test", self.seed),
+            Route::Uncached => format!("uncached.{}.test", self.seed),
+            Route::Alone(at) => format!("alone-{at}.{}.test", self.seed),
+        }
+    }
+
+    /// Returns the services of all routes, for a declarative configuration.
+    pub fn services(&self, ports: Ports) -> impl Iterator<Item = Value> {
+        let routes = [Route::Whole].into_iter().chain(self.cache().map(|_| Route::Uncached));
+        routes.chain(self.guards().into_iter().map(Route::Alone)).map(move |route| {
+            let plugins = self.plugins.iter().enumerate().filter(|(at, _)| self.has(route, *at));
+            let (names, plugins): (Vec<_>, Vec<_>) =
+                plugins.map(|(_, (name, instance))| (*name, json!({"name": name, "config": instance.config}))).unzip();
+            let is_grpc = self.protocol.transcoder().is_some_and(|name| names.contains(&name));
+            let (protocol, port) = if is_grpc { ("grpc", ports.grpc) } else { ("http", ports.http) };
+            let host = self.host(route);
+            let mut service = json!({"name": host, "protocol": protocol, "host": HOST, "port": port, "retries": 0});
+            service["routes"] = json!([{"hosts": [host]}]);
+            service["plugins"] = Value::Array(plugins);
+            service
+        })
+    }
+
+    /// Whether a route has the plugin at this position.
+    fn has(&self, route: Route, at: usize) -> bool {
+        let promises = |at: usize| &self.plugins[at].1.promises;
+        let is_supplied = |promise: &Promise| match promise {
+            Promise::GuardsBy(input) => promises(at).contains(&Promise::Supplies(*input)),
+            _ => false,
+        };
+        match route {
+            Route::Whole => true,
+            Route::Uncached => self.cache() != Some(at),
+            Route::Alone(guard) => at == guard || (at < guard && promises(guard).iter().any(is_supplied)),
+        }
+    }
+}
+
+impl fmt::Display for Chain {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.plugins.iter().try_for_each(|(name, instance)| writeln!(out, "  {name}: {}", instance.config))?;
+        write!(out, "  service: {:?}", self.style)
+    }
+}
+
+/// Returns the name of a plugin, with the frequencies of the table.
+fn weighted_name(random: &mut Random) -> &'static str {
+    let mut rest = random.below(TABLE.iter().map(|(_, frequency, _)| frequency).sum());
+    let is_chosen = |(_, frequency, _): &&Row| rest.checked_sub(*frequency).map(|less| rest = less).is_none();
+    TABLE.iter().find(is_chosen).unwrap().0
+}

@@ -1,0 +1,204 @@
+//! The four laws. Each is a function that judges one exchange with a whole chain.
+
+use std::io::ErrorKind;
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+
+use crate::chains::chain::{Chain, Route};
+use crate::chains::codings::{allows_gzip, are_grpc_frames, gunzip};
+use crate::chains::gateway::{Exchange, Gateway};
+use crate::chains::promises::{Part, Promise};
+use crate::chains::requests::Request;
+use crate::chains::service::{FRAME, Outcome, digest_in};
+use crate::scenario::client::Response;
+
+/// Returns whether the law had anything to say about the case, or how it is broken. It may send further requests to
+/// other routes of the chain.
+pub type Law = fn(&Case<'_>, &mut Gateway) -> Result<bool, Violation>;
+
+pub const LAWS: [(&str, Law); 4] = [
+    ("a request that a plugin refuses alone never reaches the service", refusals_hold),
+    ("a cached answer equals the uncached one", hits_equal_fresh_answers),
+    ("what a plugin removes never leaves", removals_hold),
+    ("every response is well framed", responses_are_well_framed),
+];
+
+/// A request to a whole chain, and what became of it.
+pub struct Case<'a> {
+    pub chain: &'a Chain,
+    pub request: &'a Request,
+    pub exchange: &'a Exchange,
+    /// Number of the chain's requests that have reached the service, including this one.
+    pub admitted: usize,
+}
+
+pub struct Violation {
+    /// Equal for violations that probably have the same cause.
+    pub summary: String,
+    /// The exchange with another route that the case contradicts.
+    pub witness: Option<(Route, Exchange)>,
+}
+
+/// Beginnings of the names of headers that describe one transfer rather than the answer.
+const HEADERS_OF_TRANSFER: &[&str] = &[
+    "age",
+    "connection",
+    "content-encoding",
+    "content-length",
+    "date",
+    "kong-request-id",
+    "ratelimit-",
+    "server",
+    "set-cookie",
+    "transfer-encoding",
+    "via",
+    "x-ai-ratelimit-",
+    "x-cache-",
+    "x-concurrency",
+    "x-kong-",
+    "x-ratelimit-",
+];
+
+/// A request that a plugin refuses alone never reaches the service. Nor does a request beyond a limit, or a forbidden
+/// value in any spelling.
+///
+/// Only two things change a verdict. An earlier plugin may supply the input of a guard, as `key-auth` does for `acl`;
+/// [`Route::Alone`] has it, too. And an earlier plugin may call the service itself.
+fn refusals_hold(case: &Case<'_>, gateway: &mut Gateway) -> Result<bool, Violation> {
+    let Case { chain, request, exchange, admitted } = *case;
+    for (at, promise) in chain.promises_about_requests() {
+        let name = chain.plugins[at].0;
+        match promise {
+            Promise::Admits(limit) => require(admitted <= limit, || format!("{name} admits more than its limit"))?,
+            Promise::Forbids(value) => require(!has_reached(exchange, value), || format!("{name} admits {value}"))?,
+            _ => {}
+        }
+    }
+    let request = Request { outcome: Outcome::Empty, ..request.clone() };
+    let mut alone = chain.guards().into_iter().map(|at| (at, gateway.send(chain, Route::Alone(at), &request)));
+    match alone.find(|(_, alone)| !alone.reached_service()) {
+        Some((at, alone)) if exchange.reached_service() => Err(Violation {
+            summary: format!("{} refuses the request only alone", chain.plugins[at].0),
+            witness: Some((Route::Alone(at), alone)),
+        }),
+        refusal => Ok(refusal.is_some()),
+    }
+}
+
+/// A response from the cache has the status, the headers and the content that the chain gives without the cache, when
+/// the service succeeds. It is compressed only for a client that accepts that.
+///
+/// A cache may ignore `Range` and conditions.
+fn hits_equal_fresh_answers(case: &Case<'_>, gateway: &mut Gateway) -> Result<bool, Violation> {
+    let is_hit = |response: &&Response| response.header("x-cache-status") == Some("Hit");
+    let Some(hit) = case.exchange.response.as_ref().ok().filter(is_hit) else { return Ok(false) };
+    let mut request = Request { outcome: Outcome::Success, ..case.request.clone() };
+    request.headers.retain(|(name, _)| !["range", "if-none-match"].contains(&name.to_lowercase().as_str()));
+    let uncached = gateway.send(case.chain, Route::Uncached, &request);
+    let difference = match &uncached.response {
+        Ok(fresh) => difference(&request, hit, fresh),
+        Err(_) => Some("being complete".to_owned()),
+    };
+    let Some(difference) = difference else { return Ok(true) };
+    Err(Violation { summary: format!("a hit differs in {difference}"), witness: Some((Route::Uncached, uncached)) })
+}
+
+/// A header, argument or member that a plugin removes reaches neither the service nor the client, in any spelling.
+///
+/// Members are those of JSON and of forms. The messages in the frames of gRPC-Web have none.
+fn removals_hold(case: &Case<'_>, _: &mut Gateway) -> Result<bool, Violation> {
+    let Case { chain, request, exchange, .. } = *case;
+    let exists = |part: Part| part != Part::Member || !request.has_frames();
+    let kept = |at: usize, value: &str| format!("{} does not remove {value}", chain.plugins[at].0);
+    let mut applies = false;
+    for (at, promise) in chain.promises_about_requests() {
+        if let Promise::HidesFromService(part, value) = promise
+            && exists(part)
+        {
+            require(!has_reached(exchange, value), || kept(at, value))?;
+            applies |= exchange.reached_service();
+        }
+    }
+    for (at, promise) in chain.promises() {
+        if let (Promise::HidesFromClient(part, value), Ok(response)) = (promise, &exchange.response)
+            && exists(part)
+        {
+            let is_in_head = response.headers.iter().any(|(_, text)| text.contains(value));
+            let is_in_body = String::from_utf8_lossy(&content(response).unwrap_or_default()).contains(value);
+            require(!is_in_head && !is_in_body, || kept(at, value))?;
+            applies |= exchange.reached_service();
+        }
+    }
+    Ok(applies)
+}
+
+/// A response states its length in at most one way, has that length, and can be decoded. It breaks off exactly if the
+/// service's response does, unless an error takes its place. A tunnel passes bytes unchanged.
+///
+/// The clients check the lengths, and that nothing follows a response.
+fn responses_are_well_framed(case: &Case<'_>, _: &mut Gateway) -> Result<bool, Violation> {
+    let Case { chain, request, exchange, .. } = *case;
+    let is_cut_off = request.outcome == Outcome::CutOff && exchange.reached_service();
+    let response = match &exchange.response {
+        Ok(response) => response,
+        Err(error) => {
+            let is_late = [ErrorKind::TimedOut, ErrorKind::WouldBlock].contains(&error.kind());
+            return require(is_cut_off && !is_late, || format!("no whole response: {error}")).map(|()| true);
+        }
+    };
+    let status = response.status;
+    let lengths = ["content-length", "transfer-encoding"].iter().filter_map(|name| response.header(name)).count();
+    let lengths_max = if status == 101 || status == 204 { 0 } else { 1 };
+    require(lengths <= lengths_max, || format!("status {status} has {lengths} headers for its length"))?;
+    require(status != 101 || response.body == FRAME, || "the tunnel changes bytes".to_owned())?;
+    let content = content(response);
+    require(content.is_some(), || "the body does not have the stated coding".to_owned())?;
+    let is_web = response.header("content-type").is_some_and(|name| name.starts_with("application/grpc-web"));
+    if is_web && status == 200 && request.method == "POST" {
+        require(are_grpc_frames(&content.unwrap()), || "the body has no whole gRPC frames".to_owned())?;
+    }
+    // A gRPC call that fails after a message has its status in the body.
+    let looks_whole = status == 200 && request.method != "HEAD" && chain.protocol.transcoder().is_none();
+    require(!(is_cut_off && looks_whole), || "half a body looks like a whole one".to_owned())?;
+    Ok(true)
+}
+
+fn require(holds: bool, summary: impl FnOnce() -> String) -> Result<(), Violation> {
+    if holds { Ok(()) } else { Err(Violation { summary: summary(), witness: None }) }
+}
+
+fn has_reached(exchange: &Exchange, value: &str) -> bool {
+    exchange.received.iter().any(|text| text.contains(value))
+}
+
+/// Names the first difference between a response from the cache and a fresh one.
+fn difference(request: &Request, hit: &Response, fresh: &Response) -> Option<String> {
+    if hit.status != fresh.status {
+        return Some(format!("its status: {} for {}", hit.status, fresh.status));
+    }
+    let is_compressed = |response: &Response| response.header("content-encoding").is_some();
+    let mut accepted = request.headers.iter().filter(|(name, _)| name.eq_ignore_ascii_case("accept-encoding"));
+    if is_compressed(hit) && !is_compressed(fresh) && !accepted.any(|(_, value)| allows_gzip(value)) {
+        return Some("its coding".to_owned());
+    }
+    let [stored, current] = [hit, fresh].map(|response| content(response).unwrap_or_default());
+    if stored != current {
+        let is_foreign = digest_in(&stored).zip(digest_in(&current)).is_some_and(|(one, other)| one != other);
+        return Some(if is_foreign { "the request that it answers" } else { "its content" }.to_owned());
+    }
+    let names = hit.headers.iter().chain(&fresh.headers).map(|(name, _)| name);
+    let mut of_answer = names.filter(|name| !HEADERS_OF_TRANSFER.iter().any(|start| name.starts_with(start)));
+    of_answer.find(|name| hit.header(name) != fresh.header(name)).map(|name| format!("the header {name}"))
+}
+
+/// Returns the body without gzip and without the base64 of gRPC-Web; `None` if it does not have these codings.
+fn content(response: &Response) -> Option<Vec<u8>> {
+    let is_compressed = response.header("content-encoding").is_some() && !response.body.is_empty();
+    let body = if is_compressed { gunzip(&response.body)? } else { response.body.clone() };
+    if response.status != 200 || response.header("content-type") != Some("application/grpc-web-text") {
+        return Some(body);
+    }
+    // Each frame has padding of its own.
+    let groups: Result<Vec<_>, _> = body.chunks(4).map(|group| BASE64_STANDARD.decode(group)).collect();
+    Some(groups.ok()?.concat())
+}
