@@ -98,7 +98,7 @@ impl Chain {
     }
 
     /// Whether a route has the plugin at this position.
-    fn has(&self, route: Route, at: usize) -> bool {
+    pub fn has(&self, route: Route, at: usize) -> bool {
         let promises = |at: usize| &self.plugins[at].1.promises;
         let is_supplied = |promise: &Promise| match promise {
             Promise::GuardsBy(input) => promises(at).contains(&Promise::Supplies(*input)),

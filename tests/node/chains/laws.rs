@@ -62,8 +62,9 @@ const HEADERS_OF_TRANSFER: &[&str] = &[
 /// A request that a plugin refuses alone never reaches the service. Nor does a request beyond a limit, or a forbidden
 /// value in any spelling.
 ///
-/// Only two things change a verdict. An earlier plugin may supply the input of a guard, as `key-auth` does for `acl`;
-/// [`Route::Alone`] has it, too. And an earlier plugin may call the service itself.
+/// Only an earlier plugin changes a verdict, in three ways. It may supply the input of a guard, as `key-auth` does for
+/// `acl`; [`Route::Alone`] has it, too. It may remove the part that the guard objects to, such as a second token. And
+/// it may call the service itself.
 fn refusals_hold(case: &Case<'_>, gateway: &mut Gateway) -> Result<bool, Violation> {
     let Case { chain, request, exchange, admitted } = *case;
     for (at, promise) in chain.promises_about_requests() {
@@ -74,8 +75,8 @@ fn refusals_hold(case: &Case<'_>, gateway: &mut Gateway) -> Result<bool, Violati
             _ => {}
         }
     }
-    let request = Request { outcome: Outcome::Empty, ..request.clone() };
-    let mut alone = chain.guards().into_iter().map(|at| (at, gateway.send(chain, Route::Alone(at), &request)));
+    let send_alone = |at| (at, gateway.send(chain, Route::Alone(at), &without_removed_parts(chain, at, request)));
+    let mut alone = chain.guards().into_iter().map(send_alone);
     match alone.find(|(_, alone)| !alone.reached_service()) {
         Some((at, alone)) if exchange.reached_service() => Err(Violation {
             summary: format!("{} refuses the request only alone", chain.plugins[at].0),
@@ -171,6 +172,21 @@ fn has_reached(exchange: &Exchange, value: &str) -> bool {
     exchange.received.iter().any(|text| text.contains(value))
 }
 
+/// Returns the request without the headers and arguments that the plugins before a guard remove.
+fn without_removed_parts(chain: &Chain, guard: usize, request: &Request) -> Request {
+    let mut request = Request { outcome: Outcome::Empty, ..request.clone() };
+    for (at, promise) in chain.promises() {
+        if let Promise::HidesFromService(_, value) = promise
+            && at < guard
+            && !chain.has(Route::Alone(guard), at)
+        {
+            request.headers.retain(|(_, text)| !text.contains(value));
+            request.arguments.retain(|(_, text)| !text.contains(value));
+        }
+    }
+    request
+}
+
 /// Names the first difference between a response from the cache and a fresh one.
 fn difference(request: &Request, hit: &Response, fresh: &Response) -> Option<String> {
     if hit.status != fresh.status {
@@ -186,9 +202,18 @@ fn difference(request: &Request, hit: &Response, fresh: &Response) -> Option<Str
         let is_foreign = digest_in(&stored).zip(digest_in(&current)).is_some_and(|(one, other)| one != other);
         return Some(if is_foreign { "the request that it answers" } else { "its content" }.to_owned());
     }
-    let names = hit.headers.iter().chain(&fresh.headers).map(|(name, _)| name);
-    let mut of_answer = names.filter(|name| !HEADERS_OF_TRANSFER.iter().any(|start| name.starts_with(start)));
-    of_answer.find(|name| hit.header(name) != fresh.header(name)).map(|name| format!("the header {name}"))
+    let mut names = hit.headers.iter().chain(&fresh.headers).map(|(name, _)| name).filter(|name| is_of_answer(name));
+    names.find(|name| items(hit, name) != items(fresh, name)).map(|name| format!("the header {name}"))
+}
+
+fn is_of_answer(header: &str) -> bool {
+    !HEADERS_OF_TRANSFER.iter().any(|start| header.starts_with(start))
+}
+
+/// Returns the items in the value of a header. The list of exposed headers counts only with those of the answer.
+fn items<'r>(response: &'r Response, name: &str) -> Vec<&'r str> {
+    let items = response.header(name).into_iter().flat_map(|value| value.split(','));
+    items.filter(|item| name != "access-control-expose-headers" || is_of_answer(item)).collect()
 }
 
 /// Returns the body without gzip and without the base64 of gRPC-Web; `None` if it does not have these codings.

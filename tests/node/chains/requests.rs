@@ -157,7 +157,7 @@ fn protocol(random: &mut Random, request: &mut Request) {
     request.method = random.mostly("GET", 0.4, &["POST", "POST", "POST", "POST", "PUT", "HEAD", "OPTIONS"]);
     request.content_type = random.mostly(JSON, 0.4, &[FORM, MULTIPART, "Application/JSON; charset=UTF-8", PROTO_JSON]);
     match request.protocol {
-        Protocol::WebSocket if random.chance(0.7) => {
+        Protocol::WebSocket if random.chance(0.6) => {
             request.method = "GET";
             request.add_header("Connection", random.pick(&["Upgrade", "keep-alive, upgrade"]));
             request.add_header("Upgrade", "websocket");
