@@ -55,7 +55,7 @@ fn many_random_chains_obey_the_laws() {
 
 #[test]
 fn the_table_has_every_bundled_plugin_in_the_order_of_execution() {
-    let node = Node::started([("database", "off")]);
+    let node = Node::started([("database", "embedded")]);
     let available = &node.admin_ok("GET", "/", &Value::Null)["plugins"]["available_on_server"];
     let bundled: BTreeSet<_> = available.as_object().unwrap().keys().map(String::as_str).collect();
     let listed: BTreeSet<_> = TABLE.iter().map(|row| row.0).chain(ABSENT.iter().map(|row| row.0)).collect();
