@@ -10,9 +10,6 @@ use smallvec::SmallVec;
 use crate::entity::syntax::bounded_regex::BoundedRegex;
 use crate::entity::syntax::bounded_regex::SearchBudget;
 
-/// Maximum number of header lines that are compared, as in Kong.
-const LINES_MAX: usize = 100;
-
 /// A header name of a route and the values that it accepts.
 #[derive(Debug)]
 pub(crate) struct HeaderCondition {
@@ -73,12 +70,8 @@ impl HeaderPattern {
 }
 
 /// Whether `accept` returns `true` for the value of at least one line of the header `name`, which is written with `-`
-/// for `_`. Lines after the first `LINES_MAX` are ignored.
+/// for `_`.
 pub(crate) fn any_line(headers: &HeaderMap, name: &HeaderName, mut accept: impl FnMut(&[u8]) -> bool) -> bool {
-    if headers.len() > LINES_MAX {
-        let mut seen = headers.iter().take(LINES_MAX);
-        return seen.any(|(other, line)| equals_with_underscores(other, name) && accept(line.as_bytes()));
-    }
     if headers.get_all(name).iter().any(|line| accept(line.as_bytes())) {
         return true;
     }
@@ -90,9 +83,9 @@ pub(crate) fn any_line(headers: &HeaderMap, name: &HeaderName, mut accept: impl 
     variants.any(|variant| headers.get_all(variant).iter().any(|line| accept(line.as_bytes())))
 }
 
-/// Calls `visit` with the name (with `-` for `_`) and the value of each header line, up to `LINES_MAX`.
+/// Calls `visit` with the name (with `-` for `_`) and the value of each header line.
 pub(crate) fn each_line(headers: &HeaderMap, mut visit: impl FnMut(&str, &[u8])) {
-    for (name, line) in headers.iter().take(LINES_MAX) {
+    for (name, line) in headers {
         let name = name.as_str();
         if !name.contains('_') {
             visit(name, line.as_bytes());
@@ -159,20 +152,11 @@ mod tests {
     }
 
     #[test]
-    fn lines_after_the_hundredth_are_ignored() {
+    fn a_line_after_many_others_matches() {
         let condition = HeaderCondition::parse("x-late", &["1".to_owned()]).unwrap();
-        let mut seen = HeaderMap::new();
-        for number in 0..LINES_MAX - 1 {
-            let name = HeaderName::from_bytes(format!("x-{number}").as_bytes()).unwrap();
-            seen.append(name, HeaderValue::from_static("1"));
-        }
-        let mut unseen = seen.clone();
-        seen.append("x-late", HeaderValue::from_static("1"));
-        seen.append("x-later", HeaderValue::from_static("1"));
-        assert!(condition.matches(&seen, &SearchBudget::default()));
-        unseen.append("x-later", HeaderValue::from_static("1"));
-        unseen.append("x-late", HeaderValue::from_static("1"));
-        assert!(!condition.matches(&unseen, &SearchBudget::default()));
+        let names = (0..900).map(|number| format!("x-{number}")).chain(["x_late".to_owned()]);
+        let headers = names.map(|name| (name.parse().unwrap(), HeaderValue::from_static("1"))).collect();
+        assert!(condition.matches(&headers, &SearchBudget::default()));
     }
 
     #[test]

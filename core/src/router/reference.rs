@@ -133,7 +133,7 @@ fn sni_matches(rule: &RouteRule, query: &RouteQuery<'_>) -> bool {
 fn headers_match(rule: &RouteRule, query: &RouteQuery<'_>) -> bool {
     rule.headers.iter().all(|(name, values)| {
         let name = name.to_lowercase().replace('_', "-");
-        query.headers.iter().take(100).any(|(other, line)| {
+        query.headers.iter().any(|(other, line)| {
             let line = line.to_str().unwrap().to_lowercase();
             other.as_str().replace('_', "-") == name
                 && values.iter().map(|value| value.to_lowercase()).any(|value| match value.strip_prefix("~*") {

@@ -14,7 +14,7 @@ use crate::scenario::client::{Client, Response};
 fn gateway(routes: Value) -> Node {
     let service = json!({"url": Backend::with_handler(echo).url(), "routes": routes});
     let config = json!({"_format_version": "3.0", "services": [service]}).to_string();
-    Node::started([("database", "off"), ("declarative_config_string", &config)])
+    Node::started([("database", "off"), ("router_flavor", "expressions"), ("declarative_config_string", &config)])
 }
 
 fn echo(mut stream: TcpStream) {
@@ -51,6 +51,15 @@ fn routes_and_lua_code_see_a_field_after_many_others() {
             |last: &str| send(&node, &format!("GET /{number} HTTP/1.1\r\nHost: a\r\n{fillers}{last}\r\n")).status;
         assert_eq!((status(""), status("X-Debug: 1\r\n")), (200, 403), "route {number}");
     }
+}
+
+#[test]
+fn expressions_see_a_query_argument_after_many_others() {
+    let refusal = json!([{"name": "request-termination", "config": {"status_code": 403}}]);
+    let guarded = json!({"expression": "http.queries.debug == \"1\"", "priority": 1, "plugins": refusal});
+    let node = gateway(json!([{"paths": ["/"]}, guarded]));
+    let status = |last: &str| node.get(node.proxy, &format!("/?{}{last}", "a=1&".repeat(300))).unwrap().status;
+    assert_eq!((status("b=1"), status("debug=1")), (200, 403));
 }
 
 #[test]
