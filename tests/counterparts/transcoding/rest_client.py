@@ -158,6 +158,8 @@ def members_that_plugins_edit_have_no_other_spelling():
     same([call("lua", f"{method} /v1/echo/a?count=1").status_code for method in ["GET", "OPTIONS"]], [403, 200])
     same(call("lua", "POST /v1/echo", json={"book": {"copiesSold": 9}}).status_code, 400)
     same(call("lua", "POST /v1/echo", content_type="text/plain", data="{}").status_code, 415)
+    plugin("web", "pre-function", {"access": ["kong.service.request.set_header('x-uri', ngx.var.uri)"]})
+    same(call("web", "POST /library.Library/Echo", json={"pageSize": 7}).status_code, 200)
 
 
 with serving(admin, {"paths": ["/v1"]}, "grpc-gateway", {"proto": str(FOLDER / "library.proto")}):

@@ -37,11 +37,13 @@ pub type DocumentEditor = Rc<dyn Fn(&[u8]) -> Option<Vec<u8>>>;
 #[derive(Clone, Default)]
 pub struct MemberEdits {
     pub restricted: RestrictedNames,
-    pub has_request_code: bool,
     /// In the order in which they apply.
     pub editors: Vec<DocumentEditor>,
     pub has_response_code: bool,
 }
+
+/// In `Exchange::extensions`: code has read the body or the query of the request, or has removed a member by its name.
+pub struct MembersRead;
 
 /// In `Exchange::extensions`: a translating plugin applies `MemberEdits::editors` to each document of the response, so
 /// the body filters of their plugins get only the trailers.
@@ -61,10 +63,7 @@ impl MemberEdits {
                 self.restricted.query.extend(names.query);
             }
             MemberUse::EditsResponse(editor) => self.editors.push(editor),
-            MemberUse::Code { request, response } => {
-                self.has_request_code |= request && has_run;
-                self.has_response_code |= response;
-            }
+            MemberUse::Code { response, .. } => self.has_response_code |= response,
             MemberUse::None | MemberUse::Translates | MemberUse::RestrictsRequest(_) => {}
         }
     }

@@ -7,6 +7,7 @@ use http::header::{CONTENT_LENGTH, COOKIE, HOST, HeaderMap, HeaderName, HeaderVa
 use mlua::{Lua, Value};
 use tidegate_core::listen::access_log::values::ExchangeValue;
 use tidegate_core::plugin::Exchange;
+use tidegate_core::plugin::exchange::body_members::MembersRead;
 use tidegate_core::plugin::exchange::variables::VariableEdits;
 use tidegate_core::plugin::values::parameter;
 
@@ -55,14 +56,14 @@ pub(super) const FUNCTIONS: &[HostFunction] = &[
     plain("kong.request.get_path", |lua, _| read(|exchange| bytes(lua, exchange.path))),
     plain("kong.request.get_raw_path", |lua, _| read(|exchange| bytes(lua, exchange.request.target.path()))),
     plain("kong.request.get_path_with_query", |lua, _| {
-        read(|exchange| bytes(lua, exchange.request.target.path_and_query()))
+        read_query(|exchange| bytes(lua, exchange.request.target.path_and_query()))
     }),
-    plain("kong.request.get_raw_query", |lua, _| read(|exchange| bytes(lua, exchange.query()))),
+    plain("kong.request.get_raw_query", |lua, _| read_query(|exchange| bytes(lua, exchange.query()))),
     plain("kong.request.get_query", |lua, arguments| {
-        read(|exchange| arguments_table(lua, exchange.query(), QueryArguments.kong_maximum(lua, arguments, 0)?))
+        read_query(|exchange| arguments_table(lua, exchange.query(), QueryArguments.kong_maximum(lua, arguments, 0)?))
     }),
     plain("kong.request.get_query_arg", |lua, arguments| {
-        read(|exchange| {
+        read_query(|exchange| {
             let name = string(arguments, 0, "query argument name")?;
             let found = parameter::arguments(exchange.query()).find(|(found, _)| **found == *name);
             one(lua, found.map(|(_, value)| argument_value(lua, value.as_deref())).transpose()?)
@@ -77,7 +78,7 @@ pub(super) const FUNCTIONS: &[HostFunction] = &[
     plain("ngx.req.http_version", http_version),
     plain("ngx.req.get_method", method),
     plain("ngx.req.get_uri_args", |lua, arguments| {
-        read(|exchange| arguments_table(lua, exchange.query(), QueryArguments.nginx_maximum(lua, arguments, 0)))
+        read_query(|exchange| arguments_table(lua, exchange.query(), QueryArguments.nginx_maximum(lua, arguments, 0)))
     }),
     plain("ngx.req.get_headers", |lua, arguments| {
         read(|exchange| headers_table(lua, &headers(exchange), RequestHeaders.nginx_maximum(lua, arguments, 0)))
@@ -133,6 +134,13 @@ pub(super) fn request_line(exchange: &Exchange<'_>) -> Vec<u8> {
 
 fn read(run: impl FnOnce(&Exchange<'_>) -> LuaResult) -> LuaResult {
     REQUEST.with(|call| run(call.exchange))
+}
+
+fn read_query(run: impl FnOnce(&Exchange<'_>) -> LuaResult) -> LuaResult {
+    REQUEST.with(|call| {
+        call.exchange.extensions.insert(MembersRead);
+        run(call.exchange)
+    })
 }
 
 fn method(lua: &Lua, _: &LuaArguments) -> LuaResult {

@@ -9,6 +9,7 @@ use mlua::{Lua, MultiValue, Value};
 use tidegate_core::listen::access_log::values::ExchangeValue;
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::exchange::body_demand::BodyDemand;
+use tidegate_core::plugin::exchange::body_members::MembersRead;
 use tidegate_core::plugin::tools::BODY_BUFFER_BYTES;
 
 use crate::lua::context::LuaContext;
@@ -106,6 +107,7 @@ fn receive(_: &Lua, arguments: &LuaArguments) -> LuaResult<Wait> {
     let bytes_max = bytes_max(arguments.value(0));
     let demand = with_request(|call| {
         let exchange = &mut *call.filter(|_| REWRITE_ACCESS.is_current())?.exchange;
+        exchange.extensions.insert(MembersRead);
         let earlier_max = demanded_bytes(exchange);
         let is_too_long = bytes_max <= earlier_max && exchange.extensions.find::<BodyDemand>().is_none();
         (!is_too_long && body(exchange).is_none()).then(|| {

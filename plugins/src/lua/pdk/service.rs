@@ -6,6 +6,7 @@ use http::header::{CONTENT_TYPE, HOST, HeaderName};
 use mlua::{Lua, Value};
 use tidegate_core::entity::syntax::path;
 use tidegate_core::plugin::Exchange;
+use tidegate_core::plugin::exchange::body_members::MembersRead;
 use tidegate_core::plugin::exchange::request_edits::{DestinationEdits, TargetEdit};
 use tidegate_core::plugin::exchange::response_control::ResponseBuffering;
 use tidegate_core::plugin::values::parameter::decode;
@@ -84,6 +85,7 @@ pub(super) const FUNCTIONS: &[HostFunction] = &[
     plain("kong.service.request.clear_query_arg", |_, arguments| {
         edit(REWRITE_ACCESS, |exchange| {
             let name = string(arguments, 0, "query argument name")?;
+            exchange.extensions.insert(MembersRead);
             let is_kept = |pair: &&[u8]| *decode(pair.split(|byte| *byte == b'=').next().unwrap_or_default()) != *name;
             let kept = exchange.query().split(|byte| *byte == b'&').filter(is_kept).collect::<Vec<_>>().join(&b'&');
             set_query(exchange, &kept)

@@ -13,6 +13,7 @@ use tidegate_core::listen::access_log::values::{
 };
 use tidegate_core::listen::access_log::variable::{LineVariable, NginxVariable};
 use tidegate_core::plugin::Exchange;
+use tidegate_core::plugin::exchange::body_members::MembersRead;
 use tidegate_core::plugin::exchange::request_edits::TargetEdit;
 use tidegate_core::plugin::exchange::variables::VariableEdits;
 
@@ -49,7 +50,13 @@ fn find(exchange: &Exchange<'_>, name: &str) -> Option<NginxVariable> {
 }
 
 fn read(call: &mut LuaCall<'_, '_>, name: &str) -> Option<Vec<u8>> {
-    match find(call.exchange, name)? {
+    let variable = find(call.exchange, name)?;
+    if let NginxVariable::Line(LineVariable::Args | LineVariable::Request | LineVariable::RequestUri)
+    | NginxVariable::Value(ExchangeValue::Arg(_) | ExchangeValue::RequestBody) = variable
+    {
+        call.exchange.extensions.insert(MembersRead);
+    }
+    match variable {
         NginxVariable::Line(variable) => {
             let status = if variable == LineVariable::Status { call.response_status() } else { 0 };
             line_value(call.exchange, variable, status)

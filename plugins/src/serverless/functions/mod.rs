@@ -81,10 +81,7 @@ impl Plugin for FunctionPlugin {
     }
 
     fn member_use(&self) -> MemberUse {
-        // Each function or variable with the body or the query has one of these words, and a module may call any.
-        const WORDS: [&str; 5] = ["body", "query", "arg", "uri", "require"];
-        let mut early = self.0.rewrite.iter().chain(&self.0.access);
-        let request = early.any(|function| WORDS.iter().any(|word| function.code().contains(word)));
+        let request = !(self.0.rewrite.is_empty() && self.0.access.is_empty());
         MemberUse::Code { request, response: !self.0.body_filter.is_empty() }
     }
 

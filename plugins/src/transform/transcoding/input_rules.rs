@@ -2,14 +2,14 @@
 //!
 //! A field can be set by two spellings of its name, and from the body, the query or the path. A field whose name a
 //! plugin removes, renames or replaces is set only by what that plugin has left under this very name. Lua code declares
-//! no names, so it must see each field under its name in the file.
+//! no names, so code that has read the body or the query must have seen each field under its name in the file.
 
 use http::header::CONTENT_TYPE;
 use prost::Message;
 use prost_reflect::{DynamicMessage, MessageDescriptor};
 use serde_json::{Map, Value};
 use tidegate_core::plugin::Exchange;
-use tidegate_core::plugin::exchange::body_members::{MemberEdits, RestrictedNames};
+use tidegate_core::plugin::exchange::body_members::{MemberEdits, MembersRead, RestrictedNames};
 
 use crate::transform::transcoding::json_dialect::{JsonDialect, STANDARD_TYPE};
 use crate::transform::transcoding::json_reader::{FieldPath, field_named, parse_json, read_message};
@@ -40,7 +40,7 @@ impl<'a> InputRules<'a> {
         let mut types = exchange.header_values(&CONTENT_TYPE);
         let only = types.next().filter(|_| types.next().is_none()).and_then(|value| value.to_str().ok());
         let media_type = only.and_then(|text| text.split(';').next()).unwrap_or_default().trim().to_ascii_lowercase();
-        let (dialect, has_code) = (JsonDialect::of(exchange), edits.is_some_and(|edits| edits.has_request_code));
+        let (dialect, has_code) = (JsonDialect::of(exchange), exchange.extensions.find::<MembersRead>().is_some());
         Self { input, body_field, dialect, names, restricted, has_code, media_type }
     }
 
