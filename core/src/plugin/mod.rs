@@ -10,6 +10,7 @@
 //! include one of streams run `rewrite` and `access` before it is forwarded, and `measure_session` and `log` at its end.
 //! A plugin that responds closes the stream.
 
+pub mod body_filter;
 pub mod chain;
 pub mod directory;
 pub mod diversion;
@@ -57,6 +58,9 @@ use crate::plugin::tools::Tools;
 use crate::plugin::trace::recorder::TraceRecorder;
 use crate::plugin::trace::report::TraceReport;
 use crate::traffic::models::ModelCall;
+
+#[doc(hidden)]
+pub use crate::plugin::body_filter::BodyFilter;
 
 /// An instance of a plugin, built from one plugin entity. Its phases are methods, which do nothing by default.
 pub trait Plugin: Send + Sync {
@@ -230,51 +234,6 @@ impl Phases {
             request_body_max: self.request_body_max.max(other.request_body_max),
         }
     }
-}
-
-/// Transforms the body of one response, chunk by chunk.
-pub trait BodyFilter {
-    /// Transforms the next chunk and appends the result to `out`. `is_last` marks the final chunk, which may be empty.
-    /// A filter that buffers chunks has to limit its buffer itself.
-    fn filter(&mut self, chunk: &[u8], is_last: bool, out: &mut Vec<u8>);
-
-    /// Receives the trailers before the final chunk; `None` if the response has none. Later filters and the client get
-    /// what the filter leaves in `trailers`.
-    fn trailers(&mut self, trailers: &mut Option<HeaderMap>) {
-        let _ = trailers;
-    }
-
-    /// Returns the place of the filter among those of the response.
-    fn stage(&self) -> FilterStage {
-        FilterStage::Edit
-    }
-
-    /// Whether the output is always as long as the input, so that the response keeps its `Content-Length`.
-    fn keeps_length(&self) -> bool {
-        false
-    }
-
-    /// Returns the reason if the filter withholds the rest of the body. The response must then be aborted, so that the
-    /// client and later filters do not take it for complete.
-    fn failure(&self) -> Option<&'static str> {
-        None
-    }
-
-    /// Returns the size in bytes of the filter's buffer, which counts as memory of the client connection.
-    fn buffered_bytes(&self) -> usize {
-        0
-    }
-}
-
-/// The groups of body filters, in the order in which they run. Within a group, the priority of the plugins decides.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
-pub enum FilterStage {
-    /// Reads the body as the service sent it.
-    Copy,
-    /// Converts the body to the format that other plugins can edit.
-    Translation,
-    Edit,
 }
 
 /// Result of a phase.

@@ -10,11 +10,12 @@ use http::header::{
     VARY,
 };
 use tidegate_core::http1::header_name::{StaticHeaderName, header_name};
+use tidegate_core::plugin::BodyFilter;
+use tidegate_core::plugin::body_filter::FilterStage;
 use tidegate_core::plugin::tools::response_cache::key::CacheKey;
 use tidegate_core::plugin::tools::response_cache::{
     BODY_BYTES_MAX, CacheContent, EntryNotes, FetchGuard, ResponseCache, StoredResponse,
 };
-use tidegate_core::plugin::{BodyFilter, FilterStage};
 
 use crate::traffic::proxy_cache::directives::CacheDirectives;
 use crate::traffic::proxy_cache::key_rules::RequestKeys;

@@ -7,11 +7,12 @@ use bytes::Bytes;
 use http::header::{CONTENT_TYPE, VARY};
 use http::{HeaderMap, HeaderValue, StatusCode};
 use tidegate_core::http1::response::ResponseHead;
+use tidegate_core::plugin::body_filter::FilterStage;
 use tidegate_core::plugin::exchange::body_members::{EditorsApplied, MemberEdits};
 use tidegate_core::plugin::exchange::response_control::{
     BufferedResponse, BufferedTrailers, ResponseBuffering, ResponseOverride,
 };
-use tidegate_core::plugin::{BodyFilter, Exchange, FilterStage};
+use tidegate_core::plugin::{BodyFilter, Exchange};
 
 use crate::transform::transcoding::call_end::{CallProgress, GrpcEnd, is_of_call};
 use crate::transform::transcoding::json_messages::{JsonMessages, JsonOutput};
