@@ -89,7 +89,6 @@ const RESTRICTIONS: [(&[&str], &str); 10] = [
             "grpc_hide_header",
             "more_clear_headers",
             "more_set_headers",
-            "add_header",
             "proxy_cookie_flags",
             "proxy_cookie_path",
             "proxy_cookie_domain",
@@ -105,27 +104,10 @@ const RESTRICTIONS: [(&[&str], &str); 10] = [
     ),
     (&["grpc_ssl_verify"], "set nginx_proxy_proxy_ssl_verify, which also applies to gRPC"),
     (&["proxy_ssl_crl", "grpc_ssl_crl"], "tidegate reads no revocation lists; trust only a current authority"),
-    (
-        &["ssl_protocols", "proxy_ssl_protocols", "grpc_ssl_protocols", "lua_ssl_protocols"],
-        "ssl_cipher_suite = modern requires TLS 1.3 of all clients; other connections can always use TLS 1.2",
-    ),
+    (&["ssl_protocols"], "set ssl_cipher_suite = modern, which requires TLS 1.3 on all listeners"),
 ];
 /// Restrictions that have a setting. In an included file they have no effect.
 const ONLY_AS_SETTINGS: [&str; 3] = ["client_max_body_size", "proxy_ssl_verify", "real_ip_header"];
-/// Beginnings of the names of the response headers with which `add_header` protects clients.
-const PROTECTIVE_HEADERS: [&str; 11] = [
-    "strict-transport-security",
-    "content-security-policy",
-    "cross-origin-",
-    "x-frame-options",
-    "x-content-type-options",
-    "x-xss-protection",
-    "x-permitted-cross-domain-policies",
-    "referrer-policy",
-    "permissions-policy",
-    "feature-policy",
-    "cache-control",
-];
 
 /// A directive that stands for a setting.
 #[derive(Debug, PartialEq, Eq)]
@@ -229,8 +211,8 @@ fn is_open(directive: &str, value: &str) -> bool {
     match (directive, &Vec::from_iter(words(value))[..]) {
         ("proxy_pass_request_headers" | "proxy_pass_request_body" | "underscores_in_headers", words) => words == ["on"],
         ("proxy_set_header" | "grpc_set_header", [name, value]) => is_sent_anyway(name, value),
-        ("add_header", [name, ..]) => !PROTECTIVE_HEADERS.iter().any(|start| name.starts_with(start)),
-        (_, versions) if directive.ends_with("ssl_protocols") => versions.contains(&"tlsv1.2"),
+        ("more_set_headers", _) => !clears_a_header(value),
+        ("ssl_protocols", versions) => versions.contains(&"tlsv1.2"),
         ("allow", ["all"]) | (_, ["off" | "optional_no_ca"]) => true,
         _ => false,
     }
@@ -250,6 +232,17 @@ fn is_sent_anyway(name: &str, value: &str) -> bool {
                 | ("x-forwarded-host", "$host")
                 | ("x-forwarded-port", "$server_port")
         )
+}
+
+/// Whether `more_set_headers` has a header without a value, which it then removes.
+fn clears_a_header(value: &str) -> bool {
+    let is_name = |text: &str| text.starts_with(|c: char| c.is_ascii_alphabetic()) && !text.contains([' ', '/']);
+    let clears = |header: &str| header.split_once(':').map_or(is_name(header), |(_, rest)| rest.trim().is_empty());
+    // The quotes around a single argument were removed.
+    match value.chars().find(|c| matches!(c, '"' | '\'')).filter(|_| value.starts_with(['"', '\'', '-'])) {
+        Some(quote) => value.split(quote).any(|argument| clears(argument.trim())),
+        None => clears(value),
+    }
 }
 
 /// Splits the value of a directive at white space and colons, and removes quotes.

@@ -221,7 +221,7 @@ impl RawSettings {
         }
     }
 
-    /// Refuses the directives of nginx and the settings that restrict access, but would have no effect.
+    /// Refuses the directives of nginx that restrict access, but would have no effect.
     fn refuse_restrictions(&mut self, sources: &SettingsSources<'_>) {
         let read_file = |path: &str| decode(&(sources.read_file)(Path::new(path)).ok()?).ok();
         let serves_streams = self.text("stream_listen").is_some_and(|text| listen::is_on(&value::items(text)));
@@ -241,13 +241,6 @@ impl RawSettings {
                 _ => None,
             };
             self.problems.extend(directives::refusal(&name, text, read_file).or_else(typo));
-        }
-        for name in ["lua_ssl_protocols", "pg_ssl_version"] {
-            if let Some(text) = self.text(name).filter(|text| text.replace('_', ".").eq_ignore_ascii_case("tlsv1.3")) {
-                let advice = "require TLS 1.3 at the server; then remove it";
-                let problem = format!("{name} = {text} restricts access, but tidegate cannot obey it: {advice}");
-                self.problems.push(problem);
-            }
         }
     }
 

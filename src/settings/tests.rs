@@ -317,19 +317,17 @@ fn directives_that_shield_a_service_or_a_client_prevent_the_start() {
             "underscores_in_headers = off",
             "proxy_hide_header = X-Powered-By",
             "more_clear_headers = Server",
-            "add_header = Strict-Transport-Security \"max-age=1; preload\" always",
+            "more_set_headers = 'X-A: 1' 'Server: '",
+            "more_set_headers = Server",
             "proxy_cookie_flags = ~ secure",
             "grpc_ssl_verify = on",
-            "proxy_ssl_protocols = TLSv1.3",
         ] {
             let line = format!("nginx_{context}_{directive}");
             let problems = problems(&line, &[]);
             assert!(problems.contains(line.split(' ').next().unwrap()) && problems.contains("cannot obey"), "{line}");
         }
     }
-    for line in ["nginx_admin_ssl_protocols = TLSv1.3", "lua_ssl_protocols = TLSv1.3", "pg_ssl_version = tlsv1_3"] {
-        assert!(problems(line, &[]).contains("cannot obey"), "{line}");
-    }
+    assert!(problems("nginx_admin_ssl_protocols = TLSv1.3", &[]).contains("cannot obey"));
     let hidden = "nginx_proxy_expires = 1d; proxy_set_header A ''\nnginx_proxy_proxy_set_header = Connection ''";
     assert!(problems(hidden, &[]).contains("nginx_proxy_proxy_set_header for A "));
     assert!(!problems("nginx_proxy_proxy_set_header = Authorization \"Bearer hush\"", &[]).contains("hush"));
@@ -337,7 +335,9 @@ fn directives_that_shield_a_service_or_a_client_prevent_the_start() {
         "nginx_proxy_proxy_set_header = Upgrade $http_upgrade; proxy_set_header Connection \"upgrade\"",
         "nginx_proxy_proxy_set_header = X-Real-IP $remote_addr",
         "nginx_proxy_proxy_pass_request_headers = on",
-        "nginx_proxy_add_header = X-Served-By $hostname",
+        "nginx_proxy_add_header = X-Frame-Options DENY",
+        "nginx_proxy_more_set_headers = \"Content-Security-Policy: img-src 'self' data:\"",
+        "nginx_proxy_proxy_ssl_protocols = TLSv1.3",
         "nginx_admin_ssl_protocols = TLSv1.2 TLSv1.3",
     ] {
         assert_eq!(load(line).without_effect.len(), 1, "{line}");
