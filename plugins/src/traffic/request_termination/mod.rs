@@ -14,6 +14,7 @@ use tidegate_core::entity::declare::check;
 use tidegate_core::entity::declare::format;
 use tidegate_core::entity::declare::{Check, DocumentRule, Field, Literal, RecordSchema, Violation};
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_core::plugin::exchange::body_members::{MemberUse, RestrictedNames};
 use tidegate_core::plugin::tools::NodeIdentity;
 use tidegate_core::plugin::values::parameter::{ParameterValue, form_value};
 use tidegate_core::plugin::{
@@ -136,6 +137,11 @@ impl Plugin for RequestTermination {
             TerminationContent::Echo { .. } => ECHOED_BODY_MAX,
         };
         Phases { request_body_max, ..Phases::default() }
+    }
+
+    /// The trigger may be in the query, so it is judged before `grpc-gateway` moves the query into a message.
+    fn member_use(&self) -> MemberUse {
+        if self.trigger.is_some() { MemberUse::RestrictsRequest(RestrictedNames::default()) } else { MemberUse::None }
     }
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
