@@ -28,3 +28,4 @@ pub mod testing;
 mod tests;
 pub mod traffic;
 pub mod transform;
+pub(crate) mod unfiltered_headers;

@@ -248,7 +248,7 @@ fn odd_headers(random: &mut Random, request: &mut Request) {
 fn odd_arguments(random: &mut Random, request: &mut Request) {
     let encoded = |name: &str| format!("%{:02x}{}", name.as_bytes()[0], &name[1..]);
     let spellings: &[fn(&str) -> String] = &[encoded, camel_case];
-    let count = if request.protocol.transcoder().is_some() { 2 } else { 1 };
+    let count = if request.protocol == Protocol::GrpcGateway { 2 } else { 1 };
     respell(random, &mut request.arguments, "other", &spellings[..count]);
 }
 

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use http::StatusCode;
-use http::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderName, HeaderValue};
+use http::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use memchr::memmem;
 use serde::Deserialize;
 use serde_json::Value;
@@ -71,27 +71,33 @@ struct AnswerSummary {
 impl AnswerFilter {
     /// Returns the filter for a response with the provider's `status`, and makes the head fit its output.
     pub(super) fn new(plan: AnswerPlan, status: StatusCode, head: &mut ResponseHead) -> Self {
-        let leaking = head.headers.iter().filter(|(_, value)| plan.secrets.are_in(value.as_bytes()));
-        for name in leaking.map(|(name, _)| name.clone()).collect::<Vec<HeaderName>>() {
-            head.headers.remove(name);
-        }
         let coding = ContentCoding::of(head.headers.get_all(CONTENT_ENCODING).iter());
         let is_readable = status.is_success() && coding == Some(ContentCoding::Identity);
-        let (is_stream, is_translated) = (plan.record.facts.is_stream, plan.translation.is_some());
+        let is_stream = plan.record.facts.is_stream;
         let events = head.headers.get(CONTENT_TYPE).and_then(|value| FrameReader::for_events(value.as_bytes()));
         let reading = match events.or_else(|| is_stream.then(FrameReader::for_documents)).filter(|_| is_readable) {
             Some(frames) => Reading::Frames(frames),
             None => Reading::Whole(Vec::new(), coding),
         };
+        let filter = Self { plan, reading, status, error: None, has_ended: false, failure: None };
+        filter.fit_headers(&mut head.headers);
+        filter
+    }
+
+    /// Makes the headers of the provider fit the output, and removes those that contain a secret.
+    pub(super) fn fit_headers(&self, headers: &mut HeaderMap) {
+        let leaking = headers.iter().filter(|(_, value)| self.plan.secrets.are_in(value.as_bytes()));
+        for name in leaking.map(|(name, _)| name.clone()).collect::<Vec<HeaderName>>() {
+            headers.remove(name);
+        }
+        let is_translated = self.plan.translation.is_some();
         if is_translated {
-            let has_events = is_stream && status.is_success();
-            head.headers
-                .insert(CONTENT_TYPE, if has_events { HeaderValue::from_static("text/event-stream") } else { JSON });
+            let has_events = self.plan.record.facts.is_stream && self.status.is_success();
+            headers.insert(CONTENT_TYPE, if has_events { HeaderValue::from_static("text/event-stream") } else { JSON });
         }
-        if is_translated || !status.is_success() {
-            head.headers.remove(CONTENT_ENCODING);
+        if is_translated || !self.status.is_success() {
+            headers.remove(CONTENT_ENCODING);
         }
-        Self { plan, reading, status, error: None, has_ended: false, failure: None }
     }
 
     /// Handles a frame. `passes`: whether its bytes go to the client unless the answer is translated.

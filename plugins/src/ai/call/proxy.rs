@@ -29,6 +29,7 @@ use crate::ai::client::request::{Api, ModelRequest, ReceivedBody, RouteType};
 use crate::ai::model::auth::CLIENT_CREDENTIALS;
 use crate::ai::model::options::{Provider, null_as_default};
 use crate::ai::model::target::{ModelTarget, TargetConfig};
+use crate::unfiltered_headers::UnfilteredHeaders;
 
 static MODEL_HEADER: StaticHeaderName = header_name!("x-kong-llm-model");
 /// The headers with which a `GET` can generate tokens.
@@ -236,11 +237,21 @@ impl ModelProxy {
             return;
         };
         let facts = &plan.record.facts;
-        if status.is_success() && self.options.model_name_header != Some(false) && !facts.name.is_empty() {
-            let value = HeaderValue::try_from([facts.model.provider.name(), "/", &facts.name].concat());
-            exchange.response_headers.extend(value.ok().map(|value| (&MODEL_HEADER, value)));
-        }
+        let names_model =
+            status.is_success() && self.options.model_name_header != Some(false) && !facts.name.is_empty();
+        let model = names_model.then(|| [facts.model.provider.name(), "/", &facts.name].concat());
+        let model = model.and_then(|name| HeaderValue::try_from(name).ok());
         let mut filter = AnswerFilter::new(plan, status, head);
+        let is_of_provider = exchange.details.response_source() == Some(ResponseSource::Service);
+        if let Some(UnfilteredHeaders(stored)) = exchange.extensions.find_mut() {
+            if is_of_provider {
+                filter.fit_headers(stored);
+            }
+            if let Some(model) = &model {
+                stored.insert(&MODEL_HEADER.header, model.clone());
+            }
+        }
+        exchange.response_headers.extend(model.map(|value| (&MODEL_HEADER, value)));
         let Some(BufferedResponse { body, .. }) = exchange.extensions.find() else {
             return exchange.extensions.insert::<Box<dyn BodyFilter>>(Box::new(filter));
         };

@@ -55,6 +55,7 @@ use crate::traffic::proxy_cache::key_rules::{KeyRules, RequestKeys, variant};
 use crate::traffic::proxy_cache::media_type::MediaTypePattern;
 use crate::traffic::proxy_cache::outcome::is_without_result;
 use crate::traffic::proxy_cache::storing::{CACHE_KEY, CACHE_STATUS, PendingResponse, StoreFilter, storable_headers};
+use crate::unfiltered_headers::UnfilteredHeaders;
 
 /// The definition of `proxy-cache`.
 pub static PLUGIN: PluginDefinition =
@@ -193,15 +194,17 @@ impl Plugin for ProxyCache {
     }
 
     fn unfiltered_head(&self, exchange: &mut Exchange<'_>, head: &ResponseHead) {
-        if let Some(pending) = exchange.extensions.find_mut::<PendingResponse>().filter(|it| !it.is_diverted) {
-            pending.unfiltered = Some((head.status, head.headers.clone()));
+        match exchange.extensions.find_mut::<PendingResponse>() {
+            Some(pending) if !pending.is_diverted => pending.unfiltered = Some((head.status, head.headers.clone())),
+            Some(_) => exchange.extensions.insert(UnfilteredHeaders(head.headers.clone())),
+            None => {}
         }
     }
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
         let Self(rules) = self;
         let directives = rules.request_directives(exchange);
-        // A diverted response is stored after the filters of earlier plugins, which would edit it a second time.
+        // A diverted body is stored after the filters of earlier plugins, which would edit it a second time.
         let is_edited_twice = exchange.extensions.find::<Diversion>().is_some()
             && exchange.extensions.find::<MemberEdits>().is_some_and(MemberEdits::changes_response);
         if directives.no_store
@@ -226,6 +229,11 @@ impl Plugin for ProxyCache {
         let Self(rules) = self;
         if rules.is_successful_write(exchange, head.status) {
             rules.cache.invalidate(&exchange.details.host(), exchange.path);
+        }
+        if let Some(UnfilteredHeaders(headers)) = exchange.extensions.remove()
+            && let Some(pending) = exchange.extensions.find_mut::<PendingResponse>()
+        {
+            pending.unfiltered = Some((head.status, headers));
         }
         let Some(pending) = exchange.extensions.find::<PendingResponse>() else { return };
         let fetched_key = pending.fetched_key;

@@ -40,9 +40,9 @@ pub(super) struct PendingResponse {
     /// Other requests wait until this guard is dropped. `None`: no request waits for this one.
     pub(super) guard: Option<FetchGuard>,
     /// Whether a plugin sends the request to a server of its choice. That plugin converts only responses that it has
-    /// requested, so the response is stored with the changes of earlier plugins.
+    /// requested, so the body is stored with the changes of earlier plugins.
     pub(super) is_diverted: bool,
-    /// The status and the headers before any `header_filter`, unless `is_diverted`.
+    /// The status and the headers before any `header_filter`, except that of a plugin that diverts.
     pub(super) unfiltered: Option<(StatusCode, HeaderMap)>,
 }
 
