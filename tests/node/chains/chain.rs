@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde_json::{Value, json};
 
-use crate::chains::plugins::{HOST, Row, TABLE};
+use crate::chains::plugins::{COMPANIES, HOST, Row, TABLE};
 use crate::chains::promises::{Instance, Promise};
 use crate::chains::requests::{self, Protocol, Request};
 use crate::chains::service::{Ports, Style};
@@ -35,8 +35,11 @@ pub enum Route {
 impl Chain {
     pub fn generate(seed: u64, ports: Ports) -> Self {
         let random = &mut Random(Random(seed).next());
-        let protocol = random.pick(&Protocol::ALL);
-        let (length, mut names) = (random.between(2, 5) as usize, Vec::from_iter(protocol.transcoder()));
+        let mut names = random.mostly(&[][..], 0.15, COMPANIES).to_vec();
+        let is_implied = |protocol: &Protocol| protocol.transcoder().is_some_and(|name| names.contains(&name));
+        let protocol = Protocol::ALL.into_iter().find(is_implied).unwrap_or_else(|| random.pick(&Protocol::ALL));
+        names.extend(protocol.transcoder().filter(|name| !names.contains(name)));
+        let length = random.between(2, 5) as usize;
         while names.len() < length {
             names.extend(Some(weighted_name(random)).filter(|name| !names.contains(name)));
         }

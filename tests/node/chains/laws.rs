@@ -210,10 +210,14 @@ fn is_of_answer(header: &str) -> bool {
     !HEADERS_OF_TRANSFER.iter().any(|start| header.starts_with(start))
 }
 
-/// Returns the items in the value of a header. The list of exposed headers counts only with those of the answer.
+/// Returns the items in the value of a header. The exposed headers are a set, in which only those of the answer count.
 fn items<'r>(response: &'r Response, name: &str) -> Vec<&'r str> {
-    let items = response.header(name).into_iter().flat_map(|value| value.split(','));
-    items.filter(|item| name != "access-control-expose-headers" || is_of_answer(item)).collect()
+    let mut items: Vec<_> = response.header(name).into_iter().flat_map(|value| value.split(',')).collect();
+    if name == "access-control-expose-headers" {
+        items.retain(|item| is_of_answer(item));
+        items.sort_unstable();
+    }
+    items
 }
 
 /// Returns the body without gzip and without the base64 of gRPC-Web; `None` if it does not have these codings.

@@ -71,6 +71,15 @@ pub const TABLE: &[Row] = &[
     ("post-function", 10, post_function),
 ];
 
+/// Plugins that depend on each other's work. Some chains begin with one of these groups, which chance alone rarely forms.
+pub const COMPANIES: &[&[&str]] = &[
+    &["grpc-gateway", "proxy-cache"],
+    &["grpc-gateway", "response-transformer"],
+    &["grpc-gateway", "request-termination"],
+    &["grpc-web", "request-transformer"],
+    &["cors", "ai-proxy", "proxy-cache"],
+];
+
 /// The plugins that cannot take part, each with the reason.
 pub const ABSENT: &[(&str, &str)] = &[
     ("acme", "it can only be global, so it would be in all chains of a node"),
@@ -302,7 +311,7 @@ fn request_transformer(random: &mut Random, _: Ports) -> Instance {
     if random.chance(0.2) {
         config["add"] = json!({"querystring": ["language:$(headers['accept-language'] or 'none')"]});
     }
-    let sets_method = random.chance(0.15);
+    let sets_method = random.chance(0.25);
     if sets_method {
         config["http_method"] = random.pick(&["GET", "POST"]).into();
     }
@@ -329,7 +338,8 @@ fn response_transformer(random: &mut Random, _: Ports) -> Instance {
         "json": Vec::from_iter(edits_body.then(|| format!("password_hash{value}"))),
     });
     if random.chance(0.3) {
-        config[random.pick(&["add", "append"])] = json!({"headers": ["x-via:gateway"], "json": ["via:gateway"]});
+        let members = Vec::from_iter(random.chance(0.5).then_some("via:gateway"));
+        config[random.pick(&["add", "append"])] = json!({"headers": ["x-via:gateway"], "json": members});
     }
     Instance::new(config)
         .promise(HidesFromClient(Header, SECRET_HEADER))
