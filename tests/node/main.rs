@@ -13,7 +13,7 @@ mod lua;
 mod mesh;
 mod plugins;
 mod proxy;
-#[allow(dead_code, reason = "shared with the simulations")]
+#[allow(dead_code, clippy::print_stderr, reason = "shared with the simulations")]
 #[path = "../sim/random.rs"]
 mod random;
 mod rate_limits;
