@@ -53,6 +53,15 @@ fn a_policy_for_a_path_applies_to_each_reading_of_a_path() {
 }
 
 #[test]
+fn only_the_counted_value_of_a_header_is_forwarded() {
+    let policy = json!({"limits": [{"limit": 1, "window_size": 60}]});
+    let config = json!({"policies": [policy], "identifier": "header", "header_name": "x-tenant"});
+    let mut fixture = request(CHAT).with_header("x-tenant", "fresh").with_header("x-tenant", "spent");
+    assert_eq!(access(&*build_validated("ai-rate-limiting-advanced", config).unwrap(), &mut fixture), "continue");
+    assert_eq!(fixture.header_values("x-tenant"), ["fresh"]);
+}
+
+#[test]
 fn only_the_path_that_the_provider_gets_makes_a_call_free() {
     let policy = json!({"limits": [{"limit": 0, "window_size": 60}]});
     for (url, expected) in [("http://127.0.0.1:9", "continue"), ("http://127.0.0.1:9/v1/chat/completions", "429")] {
