@@ -117,11 +117,11 @@ async fn forward(
         tls: (!dispatch.is_passthrough).then_some(&context.upstream_tls),
         server_name: facts.server_name.as_deref().filter(|_| dispatch.preserves_name),
     };
-    // A client whose bytes reach no service must not see an orderly end.
-    reset_on_close(client.socket(), true);
     let mut tries = session.begin_tries(dispatch);
     session.open.change_held(0, received.capacity());
     let mut upstream = Box::pin(tries.connect(&connection)).await.map_err(|failure| session.failed(&failure))?;
+    // From here on, only a complete transfer ends in order.
+    reset_on_close(client.socket(), true);
     session.open.change_held(received.capacity(), 0);
     session.status.set(200);
     session.record_history();
