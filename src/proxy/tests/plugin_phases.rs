@@ -285,7 +285,7 @@ fn exchanges_are_logged_to_a_server() {
             ("/request/querystring", json!({"x": "1", "y": true})),
             (
                 "/request/headers",
-                json!({"apikey": "k", "host": "API.test:81", "transfer-encoding": "chunked",
+                json!({"apikey": "REDACTED", "host": "API.test:81", "transfer-encoding": "chunked",
             "x-consumer-id": uuid(4), "x-consumer-username": "ann", "x-credential-identifier": uuid(5)}),
             ),
             ("/response/status", json!(200)),
