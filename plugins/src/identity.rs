@@ -4,6 +4,7 @@
 use http::header::AUTHORIZATION;
 use http::{HeaderName, HeaderValue};
 use tidegate_core::http1::edits::HeaderEdits;
+use tidegate_core::http1::header_name::is_same_name;
 use tidegate_core::plugin::Exchange;
 
 pub(crate) static CONSUMER_ID: HeaderName = HeaderName::from_static("x-consumer-id");
@@ -72,8 +73,7 @@ pub(crate) fn remove_forged_headers(exchange: &mut Exchange<'_>) {
 }
 
 fn is_identity_header(received: &[u8]) -> bool {
-    let plain = || received.iter().map(|byte| if *byte == b'_' { b'-' } else { byte.to_ascii_lowercase() });
-    IDENTITY_HEADERS.iter().any(|name| name.as_str().len() == received.len() && name.as_str().bytes().eq(plain()))
+    IDENTITY_HEADERS.iter().any(|name| is_same_name(received, name.as_ref()))
 }
 
 /// Removes the values of a header that the client sent, in all spellings. Values that plugins have set remain.

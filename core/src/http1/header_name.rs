@@ -140,6 +140,13 @@ pub const fn capitalised<const N: usize>(lower: &str) -> [u8; N] {
     text
 }
 
+/// Whether two names differ at most in their letter case, and by `_` in place of `-`. CGI and WSGI servers take such
+/// names as equal, and so do the variables of nginx.
+pub fn is_same_name(one: &[u8], other: &[u8]) -> bool {
+    let plain = |byte: &u8| if *byte == b'_' { b'-' } else { byte.to_ascii_lowercase() };
+    one.len() == other.len() && one.iter().map(plain).eq(other.iter().map(plain))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

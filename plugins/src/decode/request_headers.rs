@@ -6,7 +6,7 @@
 use http::header::{CONNECTION, COOKIE, EXPECT, HOST, HeaderName, HeaderValue};
 use tidegate_core::http1::field_list::FieldLine;
 use tidegate_core::http1::fields::members;
-use tidegate_core::http1::header_name::bloom_bit;
+use tidegate_core::http1::header_name::{bloom_bit, is_same_name};
 use tidegate_core::plugin::Exchange;
 
 use crate::decode::header_config::is_changeable;
@@ -29,7 +29,7 @@ pub(crate) fn other_spellings<'e>(
 pub(crate) fn is_hop_by_hop(exchange: &Exchange<'_>, name: &HeaderName) -> bool {
     let connection = CONNECTION;
     let mut listed = exchange.request.fields().values(&connection).flat_map(members);
-    listed.any(|listed| is_same_name(listed, name))
+    listed.any(|listed| is_same_name(listed, name.as_ref()))
 }
 
 /// Forwards exactly one of the client's values of a header: the first of `spelled_values`.
@@ -93,13 +93,8 @@ fn received_lines<'e>(exchange: &'e Exchange<'_>, name: &'e HeaderName) -> impl 
     let (edits, bit) = (&exchange.request_edits.headers, bloom_bit(name.as_str().as_bytes()));
     let lines = exchange.request.fields().lines();
     lines.filter(move |line| {
-        line.bloom_bit == bit && is_same_name(line.name, name) && !edits.replaces_spelled(line.name, bit)
+        line.bloom_bit == bit && is_same_name(line.name, name.as_ref()) && !edits.replaces_spelled(line.name, bit)
     })
-}
-
-fn is_same_name(received: &[u8], name: &HeaderName) -> bool {
-    let plain = |byte: &u8| if *byte == b'_' { b'-' } else { byte.to_ascii_lowercase() };
-    received.iter().map(plain).eq(name.as_str().as_bytes().iter().map(plain))
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use http::header::{HeaderMap, HeaderName, HeaderValue};
 use mlua::{Lua, Table, Value};
 use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
 use smallvec::SmallVec;
+use tidegate_core::http1::header_name::is_same_name;
 
 use crate::lua::engine::arguments::{LuaResult, failure};
 use crate::lua::engine::current::worker_data;
@@ -82,13 +83,6 @@ pub(super) fn header_name(name: &Value) -> LuaResult<Option<HeaderName>> {
     let encoded: Cow<'_, str> = percent_encode(&text, ENCODED_NAME).into();
     let parse = || HeaderName::from_bytes(encoded.as_bytes()).map_err(|_| refusal("it is too long".into()));
     (!text.is_empty()).then(parse).transpose()
-}
-
-/// Whether two names differ at most in their letter case, and by `_` in place of `-`. CGI and WSGI servers take such
-/// names as equal, and so do the variables of nginx.
-pub(super) fn is_same_name(one: &[u8], other: &[u8]) -> bool {
-    let plain = |byte: &u8| if *byte == b'_' { b'-' } else { byte.to_ascii_lowercase() };
-    one.len() == other.len() && one.iter().map(plain).eq(other.iter().map(plain))
 }
 
 /// Returns the names in a map that are a spelling of `name`; see `is_same_name`.

@@ -5,6 +5,7 @@
 use http::Version;
 use http::header::{CONTENT_LENGTH, COOKIE, HOST, HeaderMap, HeaderName, HeaderValue};
 use mlua::{Lua, Value};
+use tidegate_core::http1::header_name::is_same_name;
 use tidegate_core::listen::access_log::values::ExchangeValue;
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::exchange::body_members::MembersRead;
@@ -15,7 +16,7 @@ use crate::decode::header_config::is_changeable;
 use crate::lua::context::LuaContext;
 use crate::lua::engine::arguments::{LuaArguments, LuaResult, bytes, one, optional_bytes};
 use crate::lua::engine::host_function::{HostFunction, plain};
-use crate::lua::pdk::headers::{dashed, headers_table, is_same_name};
+use crate::lua::pdk::headers::{dashed, headers_table};
 use crate::lua::pdk::json::array_metatable;
 use crate::lua::pdk::list_len::ListKind::{QueryArguments, RequestHeaders};
 use crate::lua::pdk::phases::REQUEST;
