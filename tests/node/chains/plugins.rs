@@ -34,7 +34,7 @@ pub const TABLE: &[Row] = &[
     ("openid-connect", 2, openid_connect),
     ("hmac-auth", 2, hmac_auth),
     ("oidc", 1, oidc),
-    ("grpc-gateway", 0, |_, _| Instance::new(json!({"proto": PROTO})).promise(Supplies(Body))),
+    ("grpc-gateway", 0, |_, _| Instance::new(json!({"proto": PROTO}))),
     ("ip-restriction", 1, ip_restriction),
     ("request-size-limiting", 2, request_size_limiting),
     ("acl", 3, acl),
@@ -66,7 +66,7 @@ pub const TABLE: &[Row] = &[
     ("udp-log", 1, |_, ports| Instance::new(json!({"host": HOST, "port": ports.udp_logs}))),
     ("tcp-log", 1, |_, ports| Instance::new(json!({"host": HOST, "port": ports.tcp_logs}))),
     ("loggly", 1, |_, ports| Instance::new(json!({"host": HOST, "port": ports.udp_logs, "key": "key"}))),
-    ("grpc-web", 0, |_, _| Instance::new(json!({"proto": PROTO})).promise(Supplies(Body))),
+    ("grpc-web", 0, |_, _| Instance::new(json!({"proto": PROTO}))),
     ("request-termination", 2, request_termination),
     ("post-function", 10, post_function),
 ];
