@@ -21,7 +21,6 @@ use crate::http1::response::ResponseHead;
 use crate::plugin::chain::roles::{ChainRoles, TrailersOnly, Turn};
 use crate::plugin::directory::Principal;
 use crate::plugin::directory::groups::ClaimedGroups;
-use crate::plugin::diversion::Diversion;
 use crate::plugin::entry::LogEntry;
 use crate::plugin::exchange::body_members::{EditorsApplied, MemberEdits, MemberUse};
 use crate::plugin::exchange::summary::ExchangeSummary;
@@ -194,8 +193,7 @@ impl PluginChain {
         if is_for_preflight {
             return exchange.method() == Method::OPTIONS;
         }
-        let stores_diverted = roles.stand_in == Some(position) && exchange.extensions.find::<Diversion>().is_some();
-        if stores_diverted || roles.translators.contains(&position) {
+        if roles.stand_in == Some(position) || roles.translators.contains(&position) {
             self.collect_member_edits(run, exchange);
         }
         true

@@ -4,11 +4,14 @@
 //! the service receives it.
 
 use http::header::{
-    AUTHORIZATION, CONNECTION, CONTENT_ENCODING, CONTENT_TYPE, COOKIE, HeaderName, HeaderValue, PROXY_AUTHORIZATION,
+    ACCEPT_ENCODING, AUTHORIZATION, CONNECTION, CONTENT_ENCODING, CONTENT_TYPE, COOKIE, HeaderName, HeaderValue,
+    PROXY_AUTHORIZATION,
 };
 use tidegate_core::http1::fields::list_members;
+use tidegate_core::http1::header_name::is_same_name;
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::diversion::Diversion;
+use tidegate_core::plugin::exchange::body_members::MemberEdits;
 use tidegate_core::plugin::exchange::request_edits::TargetEdit;
 use tidegate_core::plugin::tools::response_cache::key::{CacheKey, KeyHasher};
 use tidegate_core::plugin::values::parameter::arguments;
@@ -69,6 +72,10 @@ impl KeyRules {
         }
         add_body(&mut key, exchange);
         self.headers.iter().for_each(|name| add_headers(&mut key, exchange, name));
+        // Plugins may skip a compressed body, so the coding decides what the client reads.
+        if exchange.extensions.find::<MemberEdits>().is_some_and(MemberEdits::changes_response) {
+            add_headers(&mut key, exchange, &ACCEPT_ENCODING);
+        }
         add_unforwarded_names(&mut key, exchange);
         self.add_arguments(&mut key, exchange.request.target.query().unwrap_or_default());
         self.add_arguments(&mut key, exchange.query());
@@ -167,9 +174,8 @@ fn set_values<'e>(exchange: &'e Exchange<'_>, name: &'e HeaderName) -> impl Iter
 /// Adds the values of a header as the client sent them and as the upstream receives them. Spellings with underscores
 /// count too, because CGI and WSGI servers take them for the same header.
 fn add_headers(key: &mut KeyHasher, exchange: &Exchange<'_>, name: &HeaderName) {
-    let hyphen = |byte: u8| if byte == b'_' { b'-' } else { byte };
-    let is_spelling = |other: &HeaderName| other.as_str().bytes().map(hyphen).eq(name.as_str().bytes().map(hyphen));
-    let received = exchange.request.header_map().iter().filter(|(other, _)| is_spelling(other));
+    let received =
+        exchange.request.header_map().iter().filter(|(other, _)| is_same_name(other.as_ref(), name.as_ref()));
     add_list(key, received.flat_map(|(name, value)| [name.as_str().as_bytes(), value.as_bytes()]));
     add_list(key, exchange.header_values(name));
 }

@@ -227,6 +227,19 @@ fn codings_and_ranges_are_only_for_requests_that_ask_for_them() {
 }
 
 #[test]
+fn clients_with_other_codings_do_not_share_a_response_that_plugins_edit() {
+    for (has_response_code, expected) in [(false, ["Miss", "Hit"]), (true, ["Miss", "Miss"])] {
+        let plugin = cache(json!({}));
+        let statuses = ["identity", "gzip"].map(|coding| {
+            let mut request = get("/").with_header("accept-encoding", coding);
+            request.exchange().extensions.insert(MemberEdits { has_response_code, ..MemberEdits::default() });
+            fetch(&*plugin, &mut request, PLAIN)
+        });
+        assert_eq!(statuses, expected);
+    }
+}
+
+#[test]
 fn a_header_counts_however_it_reaches_the_service() {
     let plugin = cache(json!({"vary_headers": ["x-a"]}));
     let renamed = |value| {
