@@ -9,10 +9,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The source folders of the crates that the program consists of.
-const PRODUCT: [&str; 4] = ["proto/src", "core/src", "plugins/src", "src"];
+const PRODUCT: [&str; 4] = ["proto/src", "crates/core/src", "crates/plugins/src", "src"];
 const BENCH: &str = "bench/src";
 
-/// Modules of `core/src` and `src` by layer, from the lowest to the highest. The crate of the plugins counts as one
+/// Modules of `crates/core/src` and `src` by layer, from the lowest to the highest. The crate of the plugins counts as one
 /// module. A module may import from itself and from lower layers only.
 const LAYERS: &[&[&str]] = &[
     &["clock", "hex", "lock", "pace", "sharded_table", "version"],
@@ -27,7 +27,7 @@ const LAYERS: &[&[&str]] = &[
     &["cli"],
 ];
 
-/// The folders of `plugins/src` that contain plugins. None imports from another.
+/// The folders of `crates/plugins/src` that contain plugins. None imports from another.
 const CATEGORIES: &[&str] = &["ai", "auth", "logging", "monitoring", "security", "serverless", "traffic", "transform"];
 
 /// The methods of `Plugin` that run only if `Plugin::phases` names them.
@@ -40,9 +40,9 @@ const RESTRICTED_CRATES: &[(&str, &str)] = &[
     ("tokio_postgres_rustls", "src/store/postgres"),
     ("redb", "src/store/embedded"),
     ("multer", "src/admin/"),
-    ("serde_saphyr", "core/src/entity/declarative/"),
+    ("serde_saphyr", "crates/core/src/entity/declarative/"),
     ("hickory_resolver", "src/proxy/upstream/"),
-    ("rcgen", "core/src/listen/tls"),
+    ("rcgen", "crates/core/src/listen/tls"),
     ("rcgen", "src/cluster/transport/auth/identity"),
     ("rcgen", "src/node/acme/job"),
     ("rcgen", "bench/src/gateway/"),
@@ -51,7 +51,7 @@ const RESTRICTED_CRATES: &[(&str, &str)] = &[
     ("argon2", "src/cluster/transport/auth/secret"),
     ("curve25519_dalek", "src/cluster/transport/auth/key_exchange"),
     ("chitchat", "src/cluster/membership"),
-    ("mlua", "plugins/src/lua"),
+    ("mlua", "crates/plugins/src/lua"),
 ];
 
 /// Maximum number of lines of a file without its tests.
@@ -99,13 +99,13 @@ impl Source {
         self.path_in_product().is_some() && self.is_test_code
     }
 
-    /// Returns the module of a file in `LAYERS`, for example `router` for `core/src/router/list.rs`. `cluster/core` is
+    /// Returns the module of a file in `LAYERS`, for example `router` for `crates/core/src/router/list.rs`. `cluster/core` is
     /// a module of its own, because it is in a lower layer than the rest of `cluster`.
     fn module(&self) -> Option<&str> {
         match self.path.split('/').collect::<Vec<_>>()[..] {
             ["src", "cluster", "core", ..] => Some("cluster/core"),
-            ["plugins", "src", ..] => Some("plugins"),
-            ["src", name, ..] | ["core", "src", name, ..] => name.split('.').next(),
+            ["crates", "plugins", "src", ..] => Some("plugins"),
+            ["src", name, ..] | ["crates", "core", "src", name, ..] => name.split('.').next(),
             _ => None,
         }
     }
@@ -240,7 +240,7 @@ fn every_module_has_a_layer() {
 fn categories_of_plugins_do_not_import_from_each_other() {
     let mut violations = Vec::new();
     for source in rust_files() {
-        let own = source.path.strip_prefix("plugins/src/").and_then(|path| path.split('/').next());
+        let own = source.path.strip_prefix("crates/plugins/src/").and_then(|path| path.split('/').next());
         let Some(own) = own.filter(|own| CATEGORIES.contains(own)) else { continue };
         for (number, line) in source.code() {
             let others = names_after(line, "crate::").filter(|other| *other != own && CATEGORIES.contains(other));
@@ -254,7 +254,7 @@ fn categories_of_plugins_do_not_import_from_each_other() {
 fn the_phases_of_plugins_agree_with_their_methods() {
     let mut violations = Vec::new();
     let mut plugins = 0;
-    for source in rust_files().iter().filter(|source| source.path.starts_with("plugins/src/")) {
+    for source in rust_files().iter().filter(|source| source.path.starts_with("crates/plugins/src/")) {
         let code = source.code().map(|(_, line)| line).collect::<Vec<_>>().join("\n");
         for rest in code.split(" Plugin for ").skip(1) {
             plugins += 1;
@@ -401,7 +401,7 @@ fn production_code_does_not_panic() {
 /// The field `headers` of a head is empty unless a plugin has asked for the map. Code that read it would miss fields.
 #[test]
 fn the_maps_of_heads_are_read_through_their_methods() {
-    let rules = [("plugins/src/", "exchange.request.headers"), ("src/proxy/exchange/", "head.headers")];
+    let rules = [("crates/plugins/src/", "exchange.request.headers"), ("src/proxy/exchange/", "head.headers")];
     let mut violations = Vec::new();
     for source in &rust_files() {
         for (_, field) in rules.iter().filter(|(folder, _)| source.path.starts_with(folder)) {
@@ -425,9 +425,10 @@ fn the_data_plane_uses_json_only_in_plugins() {
 
 #[test]
 fn generic_code_names_no_entity_kind() {
-    let generic = ["core/src/entity/", "src/store/", "src/admin/entities/"];
+    let generic = ["crates/core/src/entity/", "src/store/", "src/admin/entities/"];
     // `mod.rs` has the table of all kinds.
-    let is_kinds_own_file = |path: &str| path == "core/src/entity/mod.rs" || path.starts_with("core/src/entity/kinds/");
+    let is_kinds_own_file =
+        |path: &str| path == "crates/core/src/entity/mod.rs" || path.starts_with("crates/core/src/entity/kinds/");
     let constant = |rest: &str| rest.chars().take(2).filter(char::is_ascii_uppercase).count() == 2;
     let named = ["\"services\"", "\"routes\"", "\"consumers\"", "\"plugins\"", "\"config\""];
     let mut violations = Vec::new();
@@ -446,7 +447,7 @@ fn generic_code_names_no_entity_kind() {
 
 #[test]
 fn only_the_exchange_runs_plugin_chains() {
-    let allowed = ["core/src/plugin/", "src/snapshot/", "src/proxy/exchange/", "src/proxy/stream/phases.rs"];
+    let allowed = ["crates/core/src/plugin/", "src/snapshot/", "src/proxy/exchange/", "src/proxy/stream/phases.rs"];
     let mut violations = Vec::new();
     for source in rust_files() {
         if source.module().is_none() || allowed.iter().any(|folder| source.path.starts_with(folder)) {
@@ -549,7 +550,7 @@ fn folders_have_no_import_cycles() {
         for (folder, imports) in imports_by_folder(base, &sources) {
             let folder = if folder.is_empty() { base.to_owned() } else { format!("{base}/{}", folder.join("/")) };
             // The modules at the top of these crates are ordered by layers.
-            let has_layers = folder == "src" || folder == "core/src";
+            let has_layers = folder == "src" || folder == "crates/core/src";
             let is_other_crate = folder != base && bench_programs.contains(&folder.as_str());
             if !has_layers && !is_other_crate {
                 violations.extend(cycles(&imports).iter().map(|cycle| describe_cycle(&folder, cycle, &imports)));
@@ -618,8 +619,8 @@ fn imports_by_folder(base: &str, sources: &[Source]) -> BTreeMap<ModulePath, Chi
     folders
 }
 
-/// Returns the module of a path, for example `["router", "list"]` for `core/src/router/list.rs` and `["router"]` for
-/// `core/src/router/mod.rs`. `None` for paths outside of `base`.
+/// Returns the module of a path, for example `["router", "list"]` for `crates/core/src/router/list.rs` and `["router"]` for
+/// `crates/core/src/router/mod.rs`. `None` for paths outside of `base`.
 fn module_path(base: &str, path: &str) -> Option<ModulePath> {
     let inside = path.strip_prefix(base)?.strip_prefix('/')?.strip_suffix(".rs")?;
     let mut names: ModulePath = inside.split('/').map(str::to_owned).collect();

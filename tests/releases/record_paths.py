@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
-CRATES = {"tidegate": "src", "core": "core/src", "plugins": "plugins/src", "proto": "proto/src"}
+CRATES = {"tidegate": "src", "core": "crates/core/src", "plugins": "crates/plugins/src", "proto": "proto/src"}
 # The crate `tidegate` re-exports all modules of the core but these.
 ONLY_IN_CORE = ("clock", "hex", "lock", "version")
 LUA = '#[cfg(feature = "lua")]\n'

@@ -13,7 +13,7 @@ import requests
 from provider import CONTENT_TYPES, KEY, Call, add_route, frame, metric, serve, target
 
 ADMIN, PROXY = sys.argv[1:]
-PROVIDERS = json.loads((Path(__file__).parents[4] / "plugins/src/ai/tests/answers.json").read_text())
+PROVIDERS = json.loads((Path(__file__).parents[4] / "crates/plugins/src/ai/tests/answers.json").read_text())
 TEXT = 'Héllo 🌍\n"}'
 SCHEMA = {"type": "object", "properties": {"city": {"type": "string"}}}
 CLIENT_KEY = "key-of-the-client"

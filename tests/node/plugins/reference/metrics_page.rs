@@ -104,7 +104,7 @@ const WITHOUT_SAMPLES: &[(&str, &str)] = &[
 ];
 
 /// The folders whose code names metrics.
-const SOURCES: &[&str] = &["src/admin/endpoints/metrics", "core/src/plugin/tools/exchange_metrics"];
+const SOURCES: &[&str] = &["src/admin/endpoints/metrics", "crates/core/src/plugin/tools/exchange_metrics"];
 
 /// A metric as `GET /metrics` shows it.
 #[derive(Default)]

@@ -63,7 +63,7 @@ fn the_reference_of_plugins_is_current() {
 /// Returns the folder that has the descriptions of a plugin.
 fn category(name: &str) -> &'static str {
     let describes = |folder: &&str| {
-        let folder = in_repository(&format!("plugins/src/{folder}"));
+        let folder = in_repository(&format!("crates/plugins/src/{folder}"));
         let inner = std::fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().path());
         let mut texts =
             inner.chain([folder]).filter_map(|path| std::fs::read_to_string(path.join("descriptions.txt")).ok());

@@ -101,7 +101,7 @@ async fn a_node_restarts_with_its_stored_keys_while_the_provider_is_away() {
 
 #[tokio::test(start_paused = true)]
 async fn keys_and_cookies_of_the_first_format_are_read() {
-    let sample = fs::read(concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/releases/openid-connect-1.json")).unwrap();
+    let sample = fs::read(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/releases/openid-connect-1.json")).unwrap();
     let sample: Value = serde_json::from_slice(&sample).unwrap();
     let [name, file, token, cookie] =
         ["file_name", "file", "token", "cookie"].map(|name| sample[name].as_str().unwrap());
