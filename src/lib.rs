@@ -1,18 +1,13 @@
 //! Tidegate: an API gateway that is compatible with Kong's Admin API. `ARCHITECTURE.md` describes the structure.
 //!
-//! This crate has the servers, the stores, the cluster and the program. It builds on `tidegate-core`, whose modules it
-//! re-exports, and on `tidegate-plugins`.
+//! This crate is the program: its commands, its settings, and the node, which connects the libraries in `crates`.
 
-pub mod admin;
 pub mod cli;
-pub mod cluster;
-pub mod entity;
+mod compat;
 pub mod node;
-pub mod plugin;
-pub mod proxy;
 pub mod settings;
-pub mod snapshot;
-pub mod store;
 
 pub use tidegate_core::version::{KONG_VERSION, VERSION};
-pub use tidegate_core::{balancer, counter, http1, listen, pace, router, traffic};
+
+#[doc(hidden)]
+pub use crate::compat::*;

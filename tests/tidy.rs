@@ -9,20 +9,28 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The source folders of the crates that the program consists of.
-const PRODUCT: [&str; 4] = ["proto/src", "crates/core/src", "crates/plugins/src", "src"];
+const PRODUCT: [&str; 10] = [
+    "proto/src",
+    "crates/limits/src",
+    "crates/core/src",
+    "crates/plugins/src",
+    "crates/snapshot/src",
+    "crates/cluster/src",
+    "crates/store/src",
+    "crates/proxy/src",
+    "crates/admin/src",
+    "src",
+];
 const BENCH: &str = "bench/src";
 
-/// Modules of `crates/core/src` and `src` by layer, from the lowest to the highest. The crate of the plugins counts as one
-/// module. A module may import from itself and from lower layers only.
+/// Modules of `crates/core/src` and `src` by layer, from the lowest to the highest. A module may import from itself and
+/// from lower layers only. Cargo does the same for the crates.
 const LAYERS: &[&[&str]] = &[
-    &["clock", "hex", "lock", "pace", "sharded_table", "version"],
+    &["clock", "hex", "pace", "sharded_table", "version"],
     &["durable_file", "entity"],
-    &["http1", "router", "balancer", "counter", "listen", "traffic"],
+    &["http1", "router", "balancer", "listen", "traffic"],
     &["plugin"],
-    &["plugins", "cluster/core"],
-    &["snapshot", "store"],
-    &["proxy", "admin", "cluster"],
-    &["settings"],
+    &["settings", "compat"],
     &["node"],
     &["cli"],
 ];
@@ -36,21 +44,21 @@ const OPTIONAL_PHASES: &[&str] = &["rewrite", "header_filter", "body_filter", "t
 /// Crates that may be used in a few places only, each with the start of the allowed paths.
 const RESTRICTED_CRATES: &[(&str, &str)] = &[
     ("bincode", "proto/src/"),
-    ("tokio_postgres", "src/store/postgres"),
-    ("tokio_postgres_rustls", "src/store/postgres"),
-    ("redb", "src/store/embedded"),
-    ("multer", "src/admin/"),
+    ("tokio_postgres", "crates/store/src/postgres"),
+    ("tokio_postgres_rustls", "crates/store/src/postgres"),
+    ("redb", "crates/store/src/embedded"),
+    ("multer", "crates/admin/src/"),
     ("serde_saphyr", "crates/core/src/entity/declarative/"),
-    ("hickory_resolver", "src/proxy/upstream/"),
+    ("hickory_resolver", "crates/proxy/src/upstream/"),
     ("rcgen", "crates/core/src/listen/tls"),
-    ("rcgen", "src/cluster/transport/auth/identity"),
+    ("rcgen", "crates/cluster/src/transport/auth/identity"),
     ("rcgen", "src/node/acme/job"),
     ("rcgen", "bench/src/gateway/"),
-    ("quinn", "src/cluster/transport"),
-    ("quinn_proto", "src/cluster/transport/"),
-    ("argon2", "src/cluster/transport/auth/secret"),
-    ("curve25519_dalek", "src/cluster/transport/auth/key_exchange"),
-    ("chitchat", "src/cluster/membership"),
+    ("quinn", "crates/cluster/src/transport"),
+    ("quinn_proto", "crates/cluster/src/transport/"),
+    ("argon2", "crates/cluster/src/transport/auth/secret"),
+    ("curve25519_dalek", "crates/cluster/src/transport/auth/key_exchange"),
+    ("chitchat", "crates/cluster/src/membership"),
     ("mlua", "crates/plugins/src/lua"),
 ];
 
@@ -99,15 +107,17 @@ impl Source {
         self.path_in_product().is_some() && self.is_test_code
     }
 
-    /// Returns the module of a file in `LAYERS`, for example `router` for `crates/core/src/router/list.rs`. `cluster/core` is
-    /// a module of its own, because it is in a lower layer than the rest of `cluster`.
+    /// Returns the module of a file in `LAYERS`, for example `router` for `crates/core/src/router/list.rs`.
     fn module(&self) -> Option<&str> {
         match self.path.split('/').collect::<Vec<_>>()[..] {
-            ["src", "cluster", "core", ..] => Some("cluster/core"),
-            ["crates", "plugins", "src", ..] => Some("plugins"),
             ["src", name, ..] | ["crates", "core", "src", name, ..] => name.split('.').next(),
             _ => None,
         }
+    }
+
+    /// Whether the file belongs to the program or to a library in `crates`.
+    fn is_in_node(&self) -> bool {
+        self.path.starts_with("src/") || self.path.starts_with("crates/")
     }
 }
 
@@ -196,16 +206,7 @@ fn layer(module: &str) -> Option<usize> {
 
 /// Returns the first names of the paths in a line that start with `root`.
 fn names_after<'a>(line: &'a str, root: &'a str) -> impl Iterator<Item = &'a str> {
-    line.split(root).skip(1).map(|rest| match rest.starts_with("cluster::core") {
-        true => "cluster/core",
-        false => rest.split(|c| !is_name(c)).next().unwrap_or_default(),
-    })
-}
-
-/// Returns the modules of `LAYERS` that a line names.
-fn named_modules(line: &str) -> impl Iterator<Item = &str> {
-    let plugins = line.contains("tidegate_plugins::").then_some("plugins");
-    names_after(line, "crate::").chain(names_after(line, "tidegate_core::")).chain(plugins)
+    line.split(root).skip(1).map(|rest| rest.split(|c| !is_name(c)).next().unwrap_or_default())
 }
 
 #[test]
@@ -215,7 +216,7 @@ fn modules_import_only_from_lower_layers() {
         let Some(own) = source.module() else { continue };
         let Some(own_layer) = layer(own) else { continue };
         for (number, line) in source.lines() {
-            for other in named_modules(line).filter(|other| *other != own) {
+            for other in names_after(line, "crate::").filter(|other| *other != own) {
                 if layer(other).is_some_and(|other_layer| other_layer >= own_layer) {
                     violations.push(format!("{}:{number}: {own} imports from {other}", source.path));
                 }
@@ -314,20 +315,21 @@ fn folders_are_narrow_and_begin_with_their_module() {
 
 #[test]
 fn the_data_plane_uses_no_store() {
-    let lower =
-        ["entity", "router", "balancer", "counter", "listen", "plugin", "snapshot", "proxy", "cluster", "cluster/core"];
-    let mut violations = Vec::new();
-    for source in rust_files() {
-        if !source.module().is_some_and(|module| lower.contains(&module)) {
-            continue;
-        }
-        for (number, line) in source.lines() {
-            if line.contains("crate::store") || line.contains("use tokio_postgres") || line.contains("use redb") {
-                violations.push(format!("{}:{number}", source.path));
-            }
-        }
+    for name in ["limits", "core", "plugins", "snapshot", "proxy", "cluster"] {
+        let manifest = fs::read_to_string(root().join(format!("crates/{name}/Cargo.toml"))).unwrap();
+        assert!(!manifest.contains("tidegate-store"), "the crate {name} must not use a store");
     }
-    assert_none("modules of the data plane must not use a store", &violations);
+}
+
+#[test]
+fn limits_use_no_socket_file_or_clock() {
+    let words = ["std::fs", "std::net", "tokio::fs", "tokio::net", "Instant::now", "SystemTime", "Timestamp::now"];
+    let mut violations = Vec::new();
+    for source in rust_files().iter().filter(|source| source.path.starts_with("crates/limits/")) {
+        let named = source.code().filter(|(_, line)| words.iter().any(|word| line.contains(word)));
+        violations.extend(named.map(|(number, line)| format!("{}:{number}: {}", source.path, line.trim())));
+    }
+    assert_none("the time and all data are arguments in the crate limits", &violations);
 }
 
 #[test]
@@ -388,7 +390,7 @@ fn no_code_is_unfinished() {
 fn production_code_does_not_panic() {
     let words = [".unwrap()", ".expect(", "panic!(", "unreachable!(", "process::exit("];
     let mut violations = Vec::new();
-    for source in rust_files().into_iter().filter(|source| source.module().is_some()) {
+    for source in rust_files().into_iter().filter(Source::is_in_node) {
         for (number, line) in source.code() {
             if words.iter().any(|word| line.contains(word)) {
                 violations.push(format!("{}:{number}: {}", source.path, line.trim()));
@@ -401,7 +403,7 @@ fn production_code_does_not_panic() {
 /// The field `headers` of a head is empty unless a plugin has asked for the map. Code that read it would miss fields.
 #[test]
 fn the_maps_of_heads_are_read_through_their_methods() {
-    let rules = [("crates/plugins/src/", "exchange.request.headers"), ("src/proxy/exchange/", "head.headers")];
+    let rules = [("crates/plugins/src/", "exchange.request.headers"), ("crates/proxy/src/exchange/", "head.headers")];
     let mut violations = Vec::new();
     for source in &rust_files() {
         for (_, field) in rules.iter().filter(|(folder, _)| source.path.starts_with(folder)) {
@@ -414,9 +416,11 @@ fn the_maps_of_heads_are_read_through_their_methods() {
 
 #[test]
 fn the_data_plane_uses_json_only_in_plugins() {
-    let plane = ["router", "balancer", "counter", "listen", "proxy"];
+    let plane = ["core/src/router", "core/src/balancer", "core/src/listen", "limits/src/counter", "proxy"];
     let mut violations = Vec::new();
-    for source in rust_files().iter().filter(|source| source.module().is_some_and(|module| plane.contains(&module))) {
+    for source in
+        rust_files().iter().filter(|source| plane.iter().any(|part| source.path.starts_with(&format!("crates/{part}"))))
+    {
         let named = source.code().filter(|(_, line)| line.contains("serde_json"));
         violations.extend(named.map(|(number, _)| format!("{}:{number}", source.path)));
     }
@@ -425,7 +429,7 @@ fn the_data_plane_uses_json_only_in_plugins() {
 
 #[test]
 fn generic_code_names_no_entity_kind() {
-    let generic = ["crates/core/src/entity/", "src/store/", "src/admin/entities/"];
+    let generic = ["crates/core/src/entity/", "crates/store/src/", "crates/admin/src/entities/"];
     // `mod.rs` has the table of all kinds.
     let is_kinds_own_file =
         |path: &str| path == "crates/core/src/entity/mod.rs" || path.starts_with("crates/core/src/entity/kinds/");
@@ -447,10 +451,15 @@ fn generic_code_names_no_entity_kind() {
 
 #[test]
 fn only_the_exchange_runs_plugin_chains() {
-    let allowed = ["crates/core/src/plugin/", "src/snapshot/", "src/proxy/exchange/", "src/proxy/stream/phases.rs"];
+    let allowed = [
+        "crates/core/src/plugin/",
+        "crates/snapshot/src/",
+        "crates/proxy/src/exchange/",
+        "crates/proxy/src/stream/phases.rs",
+    ];
     let mut violations = Vec::new();
     for source in rust_files() {
-        if source.module().is_none() || allowed.iter().any(|folder| source.path.starts_with(folder)) {
+        if !source.is_in_node() || allowed.iter().any(|folder| source.path.starts_with(folder)) {
             continue;
         }
         let named = source.code().filter(|(_, line)| line.contains("PluginChain") || line.contains("ChainRun"));

@@ -6,16 +6,16 @@ use crate::cli::arguments::GlobalOptions;
 use crate::cli::failure::CommandFailure;
 use crate::cli::load::load_from;
 use crate::cli::terminal::{print, print_error};
-use crate::entity::syntax::pem;
-use crate::listen::certificate_verifier::read_bundles;
-use crate::listen::tls;
 use crate::node::counting_alone::CountingAlone;
 use crate::node::stores;
 use crate::settings::Settings;
 use crate::settings::database::Database;
 use crate::settings::edge::ClientCertificates;
 use crate::settings::listen::ListenEntry;
-use crate::store::postgres::PostgresStore;
+use tidegate_core::entity::syntax::pem;
+use tidegate_core::listen::certificate_verifier::read_bundles;
+use tidegate_core::listen::tls;
+use tidegate_store::postgres::PostgresStore;
 
 pub(crate) fn run(global: &GlobalOptions, file: Option<String>) -> Result<(), CommandFailure> {
     let file = file.or_else(|| global.conf.clone()).map(PathBuf::from);

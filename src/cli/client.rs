@@ -23,8 +23,8 @@ use tokio_rustls::TlsConnector;
 
 use crate::cli::admin_url::AdminUrl;
 use crate::cli::terminal::{shortened, without_controls};
-use crate::listen::certificate_verifier::{CertificateVerifier, TrustedCertificates, read_bundles};
-use crate::listen::resolver;
+use tidegate_core::listen::certificate_verifier::{CertificateVerifier, TrustedCertificates, read_bundles};
+use tidegate_core::listen::resolver;
 
 /// Default time limit for a whole request.
 const TIMEOUT: Duration = Duration::from_secs(10);

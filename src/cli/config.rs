@@ -15,13 +15,13 @@ use crate::cli::load::load;
 use crate::cli::progress::StepProgress;
 use crate::cli::selected_node::SelectedNode;
 use crate::cli::terminal::{print, print_error, try_print};
-use crate::entity::declarative;
 use crate::node::process::pid_file;
 use crate::node::stores::read_declarative;
 use crate::settings::Settings;
 use crate::settings::database::Database;
-use crate::store::embedded::STORE_FILE;
-use crate::store::ledger::WriteError;
+use tidegate_core::entity::declarative;
+use tidegate_store::embedded::STORE_FILE;
+use tidegate_store::ledger::WriteError;
 
 /// The file that `tidegate config init` creates.
 const EXAMPLE: &str = include_str!("example.yml");

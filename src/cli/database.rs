@@ -4,7 +4,7 @@ use crate::cli::failure::CommandFailure;
 use crate::cli::progress::StepProgress;
 use crate::node::stores;
 use crate::settings::Settings;
-use crate::store::ledger::Ledger;
+use tidegate_store::ledger::Ledger;
 
 /// Opens the store, loads its current contents into a ledger and runs `work` with it.
 pub fn with_ledger(

@@ -2,7 +2,6 @@
 
 use http::StatusCode;
 
-use crate::admin::status::EMPTY_CONFIGURATION;
 use crate::cli::arguments::GlobalOptions;
 use crate::cli::arguments::remote::RemoteOptions;
 use crate::cli::client::{NodeClient, NodeResponse};
@@ -10,6 +9,7 @@ use crate::cli::load::load;
 use crate::cli::selected_node::SelectedNode;
 use crate::cli::terminal::{print, without_controls};
 use crate::node::process::pid_file;
+use tidegate_admin::status::EMPTY_CONFIGURATION;
 
 pub(crate) async fn run(global: &GlobalOptions, remote: &RemoteOptions) -> Result<(), String> {
     if remote.admin.is_some() {

@@ -17,12 +17,12 @@ use crate::cli::arguments::MigrationOptions;
 use crate::cli::database;
 use crate::cli::failure::CommandFailure;
 use crate::cli::progress::StepProgress;
-use crate::entity::catalog::Catalog;
-use crate::entity::declarative::kong_import::{KongImport, SkippedRows};
-use crate::entity::kind::plugin_declaration::UnsupportedPlugins;
-use crate::entity::{Change, Entity, Kind};
-use crate::store::postgres::{self, KongTables, PostgresAccess, PostgresStore};
-use crate::store::{Store, StoreError, StoreUpdates};
+use tidegate_core::entity::catalog::Catalog;
+use tidegate_core::entity::declarative::kong_import::{KongImport, SkippedRows};
+use tidegate_core::entity::kind::plugin_declaration::UnsupportedPlugins;
+use tidegate_core::entity::{Change, Entity, Kind};
+use tidegate_store::postgres::{self, KongTables, PostgresAccess, PostgresStore};
+use tidegate_store::{Store, StoreError, StoreUpdates};
 
 /// Schema that the configuration is copied to if `pg_schema` is Kong's own.
 const NEW_SCHEMA: &str = "tidegate";

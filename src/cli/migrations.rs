@@ -13,8 +13,8 @@ use crate::cli::terminal::print;
 use crate::node::stores;
 use crate::settings::Settings;
 use crate::settings::database::Database;
-use crate::store::StoreError;
-use crate::store::postgres::{self, MigrationStatus, PostgresAccess};
+use tidegate_store::StoreError;
+use tidegate_store::postgres::{self, MigrationStatus, PostgresAccess};
 
 pub(crate) fn run(options: &MigrationOptions, settings: &Settings) -> Result<(), CommandFailure> {
     let print_unless_quiet = |text: &str| {

@@ -14,8 +14,8 @@ use crate::cli::client::{NodeClient, NodeResponse};
 use crate::cli::listeners::LocalListeners;
 use crate::cli::load::load;
 use crate::cli::terminal::print_error;
-use crate::listen::certificate_verifier::read_bundles;
 use crate::settings::Settings;
+use tidegate_core::listen::certificate_verifier::read_bundles;
 
 /// Maximum size of a file with a token in bytes.
 const TOKEN_BYTES_MAX: usize = 64 << 10;

@@ -6,10 +6,10 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use crate::entity::{Entity, Kind};
 use crate::settings::Settings;
 use crate::settings::database::Database;
-use crate::store::ledger::Ledger;
+use tidegate_core::entity::{Entity, Kind};
+use tidegate_store::ledger::Ledger;
 
 /// The plugins that can share counts, each with the field that selects it.
 const SHARING_FIELDS: [(&str, &str); 7] = [
@@ -90,7 +90,7 @@ mod tests {
     use tidegate_plugins::bundled;
 
     use super::*;
-    use crate::entity::write::{Intent, prepare_standalone};
+    use tidegate_core::entity::write::{Intent, prepare_standalone};
 
     #[test]
     fn enabled_limits_that_ask_for_the_counts_of_other_nodes_are_found() {

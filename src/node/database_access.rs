@@ -13,10 +13,10 @@ use tidegate_core::lock::Lock;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::cluster::core::database_distance::{self, Candidate};
-use crate::cluster::core::view::{Cluster, Member, MemberState, QueryResponder, Reachability};
-use crate::store::ledger::Ledger;
-use crate::store::ledger::near_peers::{NearPeer, NearPeers};
+use tidegate_cluster::core::database_distance::{self, Candidate};
+use tidegate_cluster::core::view::{Cluster, Member, MemberState, QueryResponder, Reachability};
+use tidegate_store::ledger::Ledger;
+use tidegate_store::ledger::near_peers::{NearPeer, NearPeers};
 
 /// Key of a node's round trip to the database in ms. The value is empty while the node does not reach the database.
 const DISTANCE: &str = "database_rtt_ms";

@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 
 use tidegate_proto::Revision;
 
-use crate::cluster::core::view::{Cluster, ClusterView, Member, MemberState};
-use crate::cluster::membership::seeds::look_up;
+use tidegate_cluster::core::view::{Cluster, ClusterView, Member, MemberState};
+use tidegate_cluster::membership::seeds::look_up;
 
 /// Interval between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
@@ -80,7 +80,7 @@ mod tests {
     use tidegate_proto::VersionVector;
 
     use super::*;
-    use crate::cluster::core::view::Reachability;
+    use tidegate_cluster::core::view::Reachability;
 
     const LISTEN: &str = "127.0.0.1:1";
 

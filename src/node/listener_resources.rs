@@ -7,19 +7,18 @@ use std::time::Duration;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::CertifiedKey;
 
-use crate::admin;
-use crate::listen::access_log::{ADMIN_QUEUE_LINES, AccessLog, LogFormat, LogTarget, PROXY_QUEUE_LINES};
-use crate::listen::bind::ListenAddress;
-use crate::listen::tls::{self, Certificates, client_verifier};
 use crate::node::process::identity;
 use crate::node::process::process_limits::{self, ConnectionShares};
-use crate::proxy::options::{BodyOptions, ClientLimits, ProxyOptions};
-use crate::proxy::stream::options::StreamOptions;
-use crate::proxy::upstream::options::{UpstreamOptions, UpstreamTlsDefaults};
 use crate::settings::Settings;
 use crate::settings::edge::ClientCertificates;
 use crate::settings::listen::ListenEntry;
 use crate::settings::streams::StreamEntry;
+use tidegate_core::listen::access_log::{ADMIN_QUEUE_LINES, AccessLog, LogFormat, LogTarget, PROXY_QUEUE_LINES};
+use tidegate_core::listen::bind::ListenAddress;
+use tidegate_core::listen::tls::{self, Certificates, client_verifier};
+use tidegate_proxy::options::{BodyOptions, ClientLimits, ProxyOptions};
+use tidegate_proxy::stream::options::StreamOptions;
+use tidegate_proxy::upstream::options::{UpstreamOptions, UpstreamTlsDefaults};
 
 /// Certificates and access logs of all listeners.
 pub struct ListenerResources {
@@ -94,9 +93,9 @@ impl ListenerResources {
     }
 
     /// Returns the options of the Admin API. Resolves the host names in `admin_listen` and `status_listen`.
-    pub fn admin_options(&self, settings: &Settings, node_id: &str) -> Result<admin::AdminOptions, String> {
+    pub fn admin_options(&self, settings: &Settings, node_id: &str) -> Result<tidegate_admin::AdminOptions, String> {
         let admin = &settings.admin;
-        Ok(admin::AdminOptions {
+        Ok(tidegate_admin::AdminOptions {
             admin_listen: addresses("admin_listen", &admin.listen)?,
             status_listen: addresses("status_listen", &admin.status_listen)?,
             admin_certificates: self.admin_certificates.clone(),
@@ -119,8 +118,8 @@ impl ListenerResources {
     }
 
     /// Returns the options of the console's own listeners. Resolves the host names in `admin_gui_listen`.
-    pub(crate) fn console_options(&self, settings: &Settings) -> Result<admin::ConsoleOptions, String> {
-        Ok(admin::ConsoleOptions {
+    pub(crate) fn console_options(&self, settings: &Settings) -> Result<tidegate_admin::ConsoleOptions, String> {
+        Ok(tidegate_admin::ConsoleOptions {
             listen: addresses("admin_gui_listen", &settings.console.listen)?,
             certificates: self.console_certificates.clone(),
             access_log: self.console_log.clone(),

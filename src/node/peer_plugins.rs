@@ -8,10 +8,10 @@ use std::sync::Arc;
 use tidegate_plugins::installed;
 use tidegate_plugins::lua::custom::registry;
 
-use crate::cluster::core::plugin_lists::{self, PeerPluginLists};
-use crate::cluster::core::view::Cluster;
-use crate::entity::Doc;
-use crate::entity::kind::plugin_declaration::{ConfigReview, Plugins};
+use tidegate_cluster::core::plugin_lists::{self, PeerPluginLists};
+use tidegate_cluster::core::view::Cluster;
+use tidegate_core::entity::Doc;
+use tidegate_core::entity::kind::plugin_declaration::{ConfigReview, Plugins};
 
 /// Compares written plugins with those of the peers.
 struct PeerPlugins(AssertUnwindSafe<Arc<dyn Cluster>>);

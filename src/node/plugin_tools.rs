@@ -12,16 +12,16 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
-use crate::entity::kind::plugin_declaration::Plugins;
-use crate::entity::write::{Intent, prepare, present};
-use crate::entity::{Doc, Kind};
 use crate::node::outbound::NodeOutbound;
-use crate::plugin::tools::entity_writer::{EntityWriteError, EntityWriter};
-use crate::plugin::tools::tasks::{BackgroundTask, Tasks, TasksEnded};
-use crate::plugin::tools::{BODY_BUFFER_BYTES, NodeIdentity, Tools};
-use crate::plugin::trace::sampling::TraceSettings;
-use crate::snapshot::live::LiveSnapshot;
-use crate::store::ledger::{Ledger, WriteError};
+use tidegate_core::entity::kind::plugin_declaration::Plugins;
+use tidegate_core::entity::write::{Intent, prepare, present};
+use tidegate_core::entity::{Doc, Kind};
+use tidegate_core::plugin::tools::entity_writer::{EntityWriteError, EntityWriter};
+use tidegate_core::plugin::tools::tasks::{BackgroundTask, Tasks, TasksEnded};
+use tidegate_core::plugin::tools::{BODY_BUFFER_BYTES, NodeIdentity, Tools};
+use tidegate_core::plugin::trace::sampling::TraceSettings;
+use tidegate_snapshot::live::LiveSnapshot;
+use tidegate_store::ledger::{Ledger, WriteError};
 
 /// Returns the tools of this node, with no secrets, new metrics, an empty cache, and defaults for what depends on
 /// settings. Background tasks end when `stop` is cancelled, and `tracker` tracks them. Call this on the main runtime.
@@ -164,10 +164,10 @@ mod tests {
     use tidegate_plugins::bundled;
 
     use super::*;
-    use crate::entity::validate::rejection::Rejection;
-    use crate::store::Store;
-    use crate::store::declarative::DeclarativeStore;
-    use crate::store::embedded::EmbeddedStore;
+    use tidegate_core::entity::validate::rejection::Rejection;
+    use tidegate_store::Store;
+    use tidegate_store::declarative::DeclarativeStore;
+    use tidegate_store::embedded::EmbeddedStore;
 
     struct TestTools {
         tools: Tools,

@@ -21,17 +21,17 @@ use tidegate_core::lock::Lock;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use crate::admin::readiness::Readiness;
-use crate::cluster::core::problems::ProblemBoard;
-use crate::cluster::core::refusal::{HandshakeRefusal, RefusalCause};
-use crate::cluster::core::view::Cluster;
-use crate::cluster::membership::seeds::look_up;
-use crate::cluster::transport::Identity;
 use crate::node::cluster;
 use crate::node::process::identity;
 use crate::settings::Settings;
 use crate::settings::database::Database;
-use crate::store::ledger::Ledger;
+use tidegate_admin::readiness::Readiness;
+use tidegate_cluster::core::problems::ProblemBoard;
+use tidegate_cluster::core::refusal::{HandshakeRefusal, RefusalCause};
+use tidegate_cluster::core::view::Cluster;
+use tidegate_cluster::membership::seeds::look_up;
+use tidegate_cluster::transport::Identity;
+use tidegate_store::ledger::Ledger;
 
 /// Interval between two checks until the node is admitted.
 const JOINING_INTERVAL: Duration = Duration::from_millis(20);

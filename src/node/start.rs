@@ -16,14 +16,6 @@ use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::admin::endpoints::info::uuid_of_node;
-use crate::admin::handles::node_queries::NodeQueries;
-use crate::admin::{Admin, AdminHandles};
-use crate::balancer::probe_sharing::ProbeSharing;
-use crate::cluster::core::view::Cluster;
-use crate::counter::{CounterOptions, Counters};
-use crate::listen::access_log::LogTarget;
-use crate::listen::socket_budget::SOCKETS;
 use crate::node::acme::shelf::Shelf;
 use crate::node::acme::store::AcmeStore;
 use crate::node::acme::task::AcmeTask;
@@ -46,15 +38,23 @@ use crate::node::tasks::publisher::Publisher;
 use crate::node::tasks::{cache_purges, retire, session_tickets, snapshot_writer, sweep, undone_changes};
 use crate::node::telemetry::{self, Telemetry};
 use crate::node::{cluster, limits, lua, peer_plugins, plugin_tools};
-use crate::plugin::tools::exchange_metrics::ExchangeMetrics;
-use crate::plugin::tools::response_cache::ResponseCache;
-use crate::plugin::tools::{NodeIdentity, Tools};
-use crate::proxy::Proxy;
 use crate::settings::Settings;
 use crate::settings::database::Database;
-use crate::snapshot::live::LiveSnapshot;
-use crate::store::ledger::Ledger;
-use crate::traffic::Traffic;
+use tidegate_admin::endpoints::info::uuid_of_node;
+use tidegate_admin::handles::node_queries::NodeQueries;
+use tidegate_admin::{Admin, AdminHandles};
+use tidegate_cluster::core::view::Cluster;
+use tidegate_core::balancer::probe_sharing::ProbeSharing;
+use tidegate_core::listen::access_log::LogTarget;
+use tidegate_core::listen::socket_budget::SOCKETS;
+use tidegate_core::plugin::tools::exchange_metrics::ExchangeMetrics;
+use tidegate_core::plugin::tools::response_cache::ResponseCache;
+use tidegate_core::plugin::tools::{NodeIdentity, Tools};
+use tidegate_core::traffic::Traffic;
+use tidegate_limits::counter::{CounterOptions, Counters};
+use tidegate_proxy::Proxy;
+use tidegate_snapshot::live::LiveSnapshot;
+use tidegate_store::ledger::Ledger;
 
 /// Maximum time for the requests of the Admin API to complete during a drain. The proxy has `drain_timeout`.
 const ADMIN_DRAIN_MAX: Duration = Duration::from_secs(5);
@@ -400,7 +400,7 @@ impl Node {
             console = listeners(&self.settings.console.listen),
             status = listeners(&self.settings.admin.status_listen),
             "tidegate {} serves",
-            crate::VERSION
+            tidegate_core::version::VERSION
         );
         Ok(())
     }

@@ -8,19 +8,19 @@ use tidegate_core::clock::unix_s;
 use tidegate_proto::Revision;
 use uuid::Uuid;
 
-use crate::entity::Entity;
-use crate::entity::declarative::{self, LoadedConfig};
-use crate::entity::kind::plugin_declaration::Plugins;
-use crate::entity::stored::batch::EntityBatch;
 use crate::node::process::identity;
 use crate::settings::Settings;
 use crate::settings::database::{Database, DeclarativeSettings, PostgresSettings};
-use crate::store::declarative::DeclarativeStore;
-use crate::store::embedded::EmbeddedStore;
-use crate::store::ledger::Ledger;
-use crate::store::local_snapshot::LocalSnapshot;
-use crate::store::postgres::{PostgresAccess, PostgresOptions, PostgresStore};
-use crate::store::{ConfirmedRevision, Store, StoreContents};
+use tidegate_core::entity::Entity;
+use tidegate_core::entity::declarative::{self, LoadedConfig};
+use tidegate_core::entity::kind::plugin_declaration::Plugins;
+use tidegate_core::entity::stored::batch::EntityBatch;
+use tidegate_store::declarative::DeclarativeStore;
+use tidegate_store::embedded::EmbeddedStore;
+use tidegate_store::ledger::Ledger;
+use tidegate_store::local_snapshot::LocalSnapshot;
+use tidegate_store::postgres::{PostgresAccess, PostgresOptions, PostgresStore};
+use tidegate_store::{ConfirmedRevision, Store, StoreContents};
 
 /// An open store and the ledger on top of it.
 pub struct OpenedStore {

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 
 use percent_encoding::percent_decode_str;
 
-use crate::store::postgres::{ConnectionParameters, ServerAddress};
+use tidegate_store::postgres::{ConnectionParameters, ServerAddress};
 
 const SCHEMES: [&str; 2] = ["postgres://", "postgresql://"];
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::settings::reader::SettingsReader;
-use crate::store::postgres::ServerAddress;
+use tidegate_store::postgres::ServerAddress;
 
 /// The store that holds the entities.
 #[derive(Clone, Debug)]

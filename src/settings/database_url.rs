@@ -10,8 +10,8 @@ use crate::settings::raw::RawSettings;
 use crate::settings::reader::SettingsReader;
 use crate::settings::stray_characters;
 use crate::settings::value::SettingValue;
-use crate::store::local_snapshot::LocalSnapshot;
-use crate::store::postgres::ConnectionParameters;
+use tidegate_store::local_snapshot::LocalSnapshot;
+use tidegate_store::postgres::ConnectionParameters;
 
 const VARIABLE: &str = "DATABASE_URL";
 

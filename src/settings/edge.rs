@@ -7,20 +7,19 @@ use std::time::Duration;
 use http::HeaderName;
 use ipnet::IpNet;
 
-use crate::admin;
-use crate::http1::HeadLimits;
-use crate::listen::access_log::LogTarget;
-use crate::listen::tls::CertificateSources;
-use crate::listen::tls::options::ServerTlsOptions;
-use crate::plugin::tools::BODY_BUFFER_BYTES;
-use crate::proxy::gzip::GzipOptions;
-use crate::proxy::options::{ClientTimeouts, EnabledHeaders};
-use crate::proxy::upstream::options::{UpstreamOptions, UpstreamTlsDefaults};
 use crate::settings::dns::dns_options;
 use crate::settings::gzip::gzip_options;
 use crate::settings::listen::ListenEntry;
 use crate::settings::reader::{SettingsReader, duration, size};
 use crate::settings::{log_target, tls};
+use tidegate_core::http1::HeadLimits;
+use tidegate_core::listen::access_log::LogTarget;
+use tidegate_core::listen::tls::CertificateSources;
+use tidegate_core::listen::tls::options::ServerTlsOptions;
+use tidegate_core::plugin::tools::BODY_BUFFER_BYTES;
+use tidegate_proxy::gzip::GzipOptions;
+use tidegate_proxy::options::{ClientTimeouts, EnabledHeaders};
+use tidegate_proxy::upstream::options::{UpstreamOptions, UpstreamTlsDefaults};
 
 /// Settings of the proxy.
 #[derive(Clone, Debug)]
@@ -170,7 +169,7 @@ impl AdminSettings {
             gui_origins: reader.each(
                 "admin_gui_url",
                 |item| format!("admin_gui_url: invalid URL '{item}': write it as http://HOST:PORT"),
-                admin::web_origin,
+                tidegate_admin::web_origin,
             ),
             hosts: reader.each(
                 "admin_hosts",

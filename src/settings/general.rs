@@ -7,17 +7,17 @@ use std::time::Duration;
 
 use tidegate_plugins::installed;
 
-use crate::entity::kind::plugin_declaration::{Plugins, UnsupportedPlugins};
-use crate::entity::secrets::Secrets;
-use crate::listen::access_log::variable::DeclaredVariables;
-use crate::listen::access_log::{LogFormat, LogTarget};
-use crate::plugin::tools::lua_policy::{LuaPolicy, UntrustedLua};
-use crate::plugin::trace::sampling::TraceSettings;
-use crate::router::flavor::RouterFlavor;
 use crate::settings::log_target;
 use crate::settings::reader::SettingsReader;
 use crate::settings::stream_ports::StreamPorts;
 use crate::settings::tracing::{TraceReview, trace_settings};
+use tidegate_core::entity::kind::plugin_declaration::{Plugins, UnsupportedPlugins};
+use tidegate_core::entity::secrets::Secrets;
+use tidegate_core::listen::access_log::variable::DeclaredVariables;
+use tidegate_core::listen::access_log::{LogFormat, LogTarget};
+use tidegate_core::plugin::tools::lua_policy::{LuaPolicy, UntrustedLua};
+use tidegate_core::plugin::trace::sampling::TraceSettings;
+use tidegate_core::router::flavor::RouterFlavor;
 
 /// Settings of the node.
 #[derive(Clone, Debug)]

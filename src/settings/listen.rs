@@ -5,7 +5,7 @@
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 
-use crate::listen::bind::ListenAddress;
+use tidegate_core::listen::bind::ListenAddress;
 
 /// One entry of a listener setting.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -40,11 +40,11 @@ use std::sync::Arc;
 use tidegate_plugins::installed;
 use tidegate_plugins::lua::node::{LuaNode, LuaSharedOptions};
 
-use crate::entity::syntax::invisible;
-use crate::plugin::tools::Tools;
 use crate::settings::raw::{RawSettings, SettingsSources};
 use crate::settings::reader::SettingsReader;
-use crate::store::postgres::ConnectionParameters;
+use tidegate_core::entity::syntax::invisible;
+use tidegate_core::plugin::tools::Tools;
+use tidegate_store::postgres::ConnectionParameters;
 
 /// All settings, converted and validated.
 #[derive(Clone, Debug)]

@@ -2,9 +2,9 @@
 //!
 //! Where they could be part of the value, as in a password, they stay and cause a warning.
 
-use crate::entity::syntax::invisible;
 use crate::settings::property::Property;
 use crate::settings::value::ValueType;
+use tidegate_core::entity::syntax::invisible;
 
 /// Pairs of quotation marks, with those of word processors.
 const QUOTES: [(char, char); 4] = [('"', '"'), ('\'', '\''), ('“', '”'), ('‘', '’')];

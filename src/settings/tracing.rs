@@ -1,9 +1,9 @@
 //! Settings of traces. Errors have Kong's wording.
 
-use crate::entity::Doc;
-use crate::entity::kind::plugin_declaration::ConfigReview;
-use crate::plugin::trace::sampling::{SpanSelection, TraceSettings};
 use crate::settings::reader::SettingsReader;
+use tidegate_core::entity::Doc;
+use tidegate_core::entity::kind::plugin_declaration::ConfigReview;
+use tidegate_core::plugin::trace::sampling::{SpanSelection, TraceSettings};
 
 /// Warns of an `opentelemetry` that has an endpoint for traces while the node records none.
 #[derive(Debug)]

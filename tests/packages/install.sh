@@ -65,7 +65,7 @@ install_crates() {
     cargo package --workspace --locked --no-verify --allow-dirty --quiet --target-dir "$target"
     # The files of a package have a fixed date, so cargo would take an old build of them for current.
     tar -xzf "$target/package/tidegate-$version.crate" --touch -C "$work"
-    for crate in tidegate-{proto,core,plugins}; do
+    for crate in tidegate-{proto,limits,core,plugins,snapshot,cluster,store,proxy,admin}; do
         tar -xzf "$target/package/$crate-$version.crate" --touch -C "$work"
         patches+=(--config "patch.crates-io.$crate.path='$crate-$version'")
     done

@@ -10,7 +10,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
-CRATES = {"tidegate": "src", "core": "crates/core/src", "plugins": "crates/plugins/src", "proto": "proto/src"}
+LIBRARIES = ("limits", "core", "plugins", "snapshot", "cluster", "store", "proxy", "admin")
+CRATES = {"tidegate": "src", "proto": "proto/src"} | {name: f"crates/{name}/src" for name in LIBRARIES}
 # The crate `tidegate` re-exports all modules of the core but these.
 ONLY_IN_CORE = ("clock", "hex", "lock", "version")
 LUA = '#[cfg(feature = "lua")]\n'

@@ -1,18 +1,20 @@
 //! The parts of tidegate that do not depend on its plugins, stores or servers: entities, the HTTP/1 codec, routing,
-//! balancing, counting, and the plugin interface. `ARCHITECTURE.md` in the repository describes their layers.
+//! balancing, and the plugin interface. `ARCHITECTURE.md` in the repository describes their layers.
 
 pub mod balancer;
 pub mod clock;
-pub mod counter;
 pub mod durable_file;
 pub mod entity;
 pub mod hex;
 pub mod http1;
 pub mod listen;
-pub mod lock;
 pub mod pace;
 pub mod plugin;
 pub mod router;
 mod sharded_table;
 pub mod traffic;
 pub mod version;
+
+#[doc(hidden)]
+pub use tidegate_limits::counter;
+pub use tidegate_limits::lock;

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use tidegate_core::counter::strict::ConfiguredLimit;
 use tidegate_core::entity::Entity;
 use tidegate_core::entity::kind::plugin_declaration::Plugins;
 use tidegate_core::plugin::PluginDefinition;
 use tidegate_core::plugin::directory::tickets::TicketKind;
 use tidegate_core::plugin::endpoint::PluginEndpoint;
+use tidegate_limits::counter::strict::ConfiguredLimit;
 
 use crate::ai::{
     ai_prompt_decorator, ai_prompt_guard, ai_prompt_template, ai_proxy, ai_proxy_advanced, ai_rate_limiting_advanced,

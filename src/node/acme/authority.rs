@@ -13,9 +13,9 @@ use instant_acme::{BodyWrapper, BytesResponse, CertificateIdentifier, Error, Htt
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::plugin::tools::http_url::HttpUrl;
-use crate::plugin::tools::outbound::{HttpCall, HttpReply, Outbound};
-use crate::snapshot::acme::ManagedCertificate;
+use tidegate_core::plugin::tools::http_url::HttpUrl;
+use tidegate_core::plugin::tools::outbound::{HttpCall, HttpReply, Outbound};
+use tidegate_snapshot::acme::ManagedCertificate;
 
 /// Time limit for one request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);

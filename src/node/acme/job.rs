@@ -14,10 +14,10 @@ use tidegate_plugins::security::issuance::AcmeInstance;
 use tidegate_plugins::security::issuance::records::{NameRecord, OrderClaim, PendingOrder, RenewalAdvice, account_key};
 use tidegate_plugins::security::issuance::schedule::LEASE_S;
 
-use crate::listen::tls::certified_key;
 use crate::node::acme::authority::{AcmeDirectory, AuthorityClient};
 use crate::node::acme::store::{AcmeStore, NewCertificate, NotStored, PemPair};
-use crate::snapshot::acme::ManagedCertificate;
+use tidegate_core::listen::tls::certified_key;
+use tidegate_snapshot::acme::ManagedCertificate;
 
 /// Time limit for an order, which ends before its claim.
 const ORDER_TIMEOUT: Duration = Duration::from_secs(LEASE_S.unsigned_abs() - 30);

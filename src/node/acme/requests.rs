@@ -13,7 +13,7 @@ use uuid::Uuid;
 use crate::node::acme::authority::AuthorityClient;
 use crate::node::acme::store::NotStored;
 use crate::node::acme::task::AcmeTask;
-use crate::snapshot::acme::{AcmeOrders, NameReport, OrderRefusal};
+use tidegate_snapshot::acme::{AcmeOrders, NameReport, OrderRefusal};
 
 /// Time for which a request waits for its certificate.
 const ORDER_WAIT: Duration = Duration::from_secs(LEASE_S.unsigned_abs());

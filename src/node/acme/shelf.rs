@@ -22,8 +22,8 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
 
-use crate::cluster::core::view::{Cluster, QueryResponder};
-use crate::snapshot::live::LiveSnapshot;
+use tidegate_cluster::core::view::{Cluster, QueryResponder};
+use tidegate_snapshot::live::LiveSnapshot;
 
 const FILE: &str = "acme.json";
 const TOPIC: &str = "acme";

@@ -11,16 +11,16 @@ use tidegate_plugins::security::issuance::config::AcmeConfig;
 use tidegate_plugins::security::issuance::records::{AcmeEntry, NameRecord, challenge_key, name_key};
 use uuid::Uuid;
 
-use crate::cluster::core::view::Cluster;
-use crate::entity::catalog::draft::Draft;
-use crate::entity::kind::plugin_declaration::Plugins;
-use crate::entity::kinds::sni::Sni;
-use crate::entity::validate::rejection::Rejection;
-use crate::entity::write::{Intent, prepare};
-use crate::entity::{Entity, Kind};
 use crate::node::acme::shelf::Shelf;
-use crate::snapshot::live::LiveSnapshot;
-use crate::store::ledger::{Ledger, WriteError};
+use tidegate_cluster::core::view::Cluster;
+use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_core::entity::kind::plugin_declaration::Plugins;
+use tidegate_core::entity::kinds::sni::Sni;
+use tidegate_core::entity::validate::rejection::Rejection;
+use tidegate_core::entity::write::{Intent, prepare};
+use tidegate_core::entity::{Entity, Kind};
+use tidegate_snapshot::live::LiveSnapshot;
+use tidegate_store::ledger::{Ledger, WriteError};
 
 /// The tag of the certificates and SNIs that the plugin may replace, as in Kong.
 pub(super) const TAG: &str = "managed-by-acme";

@@ -10,14 +10,14 @@ use tidegate_plugins::security::issuance::records::{NameRecord, account_key, nam
 use tidegate_plugins::security::issuance::schedule::WantedName;
 use uuid::Uuid;
 
-use crate::entity::kinds::route::Route;
-use crate::entity::kinds::sni::Sni;
-use crate::entity::{Entity, Kind};
-use crate::listen::tls::by_name::CertificatesByName;
-use crate::listen::tls::certified_key;
 use crate::node::acme::shelf;
 use crate::node::acme::store::{AcmeStore, CERTIFICATE_PREFIX, PemPair, is_managed};
-use crate::snapshot::acme::{ManagedCertificate, NameReport, NameState};
+use tidegate_core::entity::kinds::route::Route;
+use tidegate_core::entity::kinds::sni::Sni;
+use tidegate_core::entity::{Entity, Kind};
+use tidegate_core::listen::tls::by_name::CertificatesByName;
+use tidegate_core::listen::tls::certified_key;
+use tidegate_snapshot::acme::{ManagedCertificate, NameReport, NameState};
 
 /// Time for which a failed order is reported that will not be repeated.
 const REPORTED_S: i64 = 86_400;

@@ -12,12 +12,12 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::cluster::core::view::{ClusterView, MemberState};
 use crate::node::acme::authority::AuthorityClient;
 use crate::node::acme::job::NameJob;
 use crate::node::acme::store::{AcmeStore, NotStored};
 use crate::node::acme::survey::{Survey, SurveyInput};
-use crate::plugin::tools::outbound::Outbound;
+use tidegate_cluster::core::view::{ClusterView, MemberState};
+use tidegate_core::plugin::tools::outbound::Outbound;
 
 /// The longest sleep while a job is planned, because the wall clock can jump.
 const SLEEP_MAX_S: i64 = 600;

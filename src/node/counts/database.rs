@@ -10,11 +10,11 @@ use futures_util::StreamExt;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
-use crate::cluster::core::count_book::{CountBook, MergeRules};
 use crate::node::counts::keeper::has_running_peer;
 use crate::node::counts::shared::SharedCounts;
-use crate::store::ledger::near_peers::{NearPeer, NearPeers};
-use crate::store::{CountTable, StoreError};
+use tidegate_limits::books::{CountBook, MergeRules};
+use tidegate_store::ledger::near_peers::{NearPeer, NearPeers};
+use tidegate_store::{CountTable, StoreError};
 
 /// Topic of the queries that carry a book for the database.
 pub(super) const STORE_TOPIC: &str = "store_counts";

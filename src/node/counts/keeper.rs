@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 
 use tidegate_core::clock::unix_ms;
 
-use crate::cluster::core::count_book::{
+use tidegate_cluster::core::problems::ProblemBoard;
+use tidegate_cluster::core::view::{Cluster, MemberState};
+use tidegate_limits::books::{
     CountBook, CounterId, CountingProcess, FOLDED, HashKey, MergeRules, ProcessId, ProcessTable, SIGN_OF_LIFE_MS, Total,
 };
-use crate::cluster::core::problems::ProblemBoard;
-use crate::cluster::core::view::{Cluster, MemberState};
-use crate::counter::{ChangeMarks, Consistency, CounterOptions, Counters};
-use crate::store::counts::CountFile;
+use tidegate_limits::counter::{ChangeMarks, Consistency, CounterOptions, Counters};
+use tidegate_store::counts::CountFile;
 
 /// Time after its start from which a process has the last totals of the processes that ended before.
 const INFORMED_AFTER: Duration = Duration::from_secs(600);

@@ -15,10 +15,10 @@ use tidegate_core::lock::Lock;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
-use crate::cluster::core::count_book::{CountBook, CountingProcess};
-use crate::cluster::core::view::{ClusterView, Member, MemberState};
 use crate::node::counts::keeper::CountKeeper;
 use crate::node::counts::shared::SharedCounts;
+use tidegate_cluster::core::view::{ClusterView, Member, MemberState};
+use tidegate_limits::books::{CountBook, CountingProcess};
 
 /// Topic of the queries for a count book.
 pub(super) const BOOK_TOPIC: &str = "count_book";

@@ -6,10 +6,10 @@ use std::sync::{Arc, Mutex};
 
 use tokio::sync::{Notify, watch};
 
-use crate::cluster::core::view::Cluster;
 use crate::node::counts::keeper::CountKeeper;
 use crate::node::database_access::DatabaseAccess;
-use crate::store::ledger::Ledger;
+use tidegate_cluster::core::view::Cluster;
+use tidegate_store::ledger::Ledger;
 
 /// The keeper, and the progress of the exchange with the database and the peers.
 pub(super) struct SharedCounts {

@@ -17,12 +17,12 @@ use tidegate_core::durable_file;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::admin::endpoints::usage;
-use crate::cluster::core::view::{Cluster, ClusterView, MemberState};
-use crate::counter::Counters;
-use crate::counter::usage::credits::{CREDITS_MAX, Credit};
-use crate::entity::Kind;
-use crate::store::ledger::Ledger;
+use tidegate_admin::endpoints::usage;
+use tidegate_cluster::core::view::{Cluster, ClusterView, MemberState};
+use tidegate_core::entity::Kind;
+use tidegate_limits::counter::Counters;
+use tidegate_limits::counter::usage::credits::{CREDITS_MAX, Credit};
+use tidegate_store::ledger::Ledger;
 
 /// Topic of the query for all credits of a node, and name of the published digest.
 pub(super) const TOPIC: &str = "credits";

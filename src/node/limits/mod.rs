@@ -10,11 +10,11 @@ use futures_util::stream::{self, BoxStream};
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
-use crate::admin::endpoints::shadow;
-use crate::admin::handles::node_queries::Topic;
-use crate::cluster::core::view::{IN_PROGRESS_TOPIC, QueryResponder, USAGE_TOPIC};
-use crate::counter::Counters;
 use crate::node::limits::places::PlaceFeed;
+use tidegate_admin::endpoints::shadow;
+use tidegate_admin::handles::node_queries::Topic;
+use tidegate_cluster::core::view::{IN_PROGRESS_TOPIC, QueryResponder, USAGE_TOPIC};
+use tidegate_limits::counter::Counters;
 
 /// Answers the queries of peers about limits, and passes other queries on.
 pub(super) struct LimitQueries {

@@ -16,10 +16,10 @@ use tidegate_plugins::traffic::{concurrency_limiting, connection_limiting, rate_
 use tokio::sync::broadcast;
 use tokio::time::{sleep, timeout};
 
-use crate::cluster::core::view::{Cluster, IN_PROGRESS_TOPIC, MemberState};
-use crate::counter::in_progress::{InProgress, PeerPlaces, PlaceReport};
-use crate::entity::Kind;
-use crate::store::ledger::Ledger;
+use tidegate_cluster::core::view::{Cluster, IN_PROGRESS_TOPIC, MemberState};
+use tidegate_core::entity::Kind;
+use tidegate_limits::places::{InProgress, PeerPlaces, PlaceReport};
+use tidegate_store::ledger::Ledger;
 
 /// Minimum pause between two reports, and the pause for each peer that receives them if that is more.
 const REPORT_PAUSE_MIN: Duration = Duration::from_millis(20);
@@ -163,7 +163,7 @@ fn encode(reports: &[(u64, PlaceReport)]) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::counter::in_progress::{PlaceLimit, PlaceOutcome};
+    use tidegate_limits::places::{PlaceLimit, PlaceOutcome};
 
     const ONE: PlaceLimit = PlaceLimit { places: 1, queue_len: 0, is_shared: true };
 

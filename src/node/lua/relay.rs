@@ -18,8 +18,8 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
-use crate::cluster::core::view::{Cluster, MemberState, QueryResponder};
 use crate::node::lua::outbox::{EventBatch, EventInbox, EventOutbox};
+use tidegate_cluster::core::view::{Cluster, MemberState, QueryResponder};
 
 const TOPIC: &str = "lua_events";
 /// Pause between two looks for new peers while events arrive. It also collects events into batches.

@@ -7,7 +7,7 @@ use crate::node::outbound::connect::{OutboundConnector, ResolvedServer};
 use crate::node::outbound::idle::IdlePool;
 use crate::node::outbound::message::request;
 use crate::node::outbound::send::{PooledStream, if_reusable};
-use crate::plugin::tools::outbound::{OutboundError, TcpCall};
+use tidegate_core::plugin::tools::outbound::{OutboundError, TcpCall};
 
 /// Sends a request on a pooled connection, or on a new one, and returns the reply. After any failure on a pooled
 /// connection, also a timeout, the request is sent again on a new one.

@@ -18,13 +18,13 @@ use tokio::sync::OnceCell;
 use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 
-use crate::listen::certificate_verifier::{CertificateVerifier, TrustedCertificates, read_bundles};
-use crate::listen::no_verification::NoCertificateVerification;
-use crate::listen::resolver;
-use crate::listen::socket_budget::{SOCKETS, SocketPermit, SocketUse};
 use crate::node::outbound::socket::CountedSocket;
 use crate::node::outbound::{message, tunnel};
-use crate::plugin::tools::outbound::{OutboundError, RemoteServer, Security, StartTls};
+use tidegate_core::listen::certificate_verifier::{CertificateVerifier, TrustedCertificates, read_bundles};
+use tidegate_core::listen::no_verification::NoCertificateVerification;
+use tidegate_core::listen::resolver;
+use tidegate_core::listen::socket_budget::{SOCKETS, SocketPermit, SocketUse};
+use tidegate_core::plugin::tools::outbound::{OutboundError, RemoteServer, Security, StartTls};
 
 /// Maximum number of addresses of a host that are tried.
 const ADDRESSES_MAX: usize = 8;

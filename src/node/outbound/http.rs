@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 use crate::node::outbound::connect::{OutboundConnector, ResolvedServer};
 use crate::node::outbound::idle::IdlePool;
-use crate::plugin::tools::outbound::{HttpCall, HttpReply, OutboundError, RemoteServer, Security};
+use tidegate_core::plugin::tools::outbound::{HttpCall, HttpReply, OutboundError, RemoteServer, Security};
 
 /// The sending half of an HTTP connection. When this half is dropped, the task that drives the connection ends.
 pub(super) type PooledHttp = SendRequest<Full<Bytes>>;

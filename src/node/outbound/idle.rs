@@ -7,9 +7,9 @@ use std::time::Duration;
 use tidegate_core::lock::Lock;
 use tokio::time::Instant;
 
-use crate::listen::socket_budget::{SOCKETS, SocketUse};
 use crate::node::outbound::connect::ResolvedServer;
-use crate::plugin::tools::outbound::RemoteServer;
+use tidegate_core::listen::socket_budget::{SOCKETS, SocketUse};
+use tidegate_core::plugin::tools::outbound::RemoteServer;
 
 /// Maximum number of connections in a pool. If it is full, the connection that has been idle longest is closed.
 const IDLE_MAX: usize = 256;

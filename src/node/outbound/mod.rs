@@ -26,12 +26,12 @@ use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::listen::socket_budget::{SOCKETS, SocketUse};
 use crate::node::outbound::connect::OutboundConnector;
 use crate::node::outbound::http::PooledHttp;
 use crate::node::outbound::idle::IdlePool;
 use crate::node::outbound::send::PooledStream;
-use crate::plugin::tools::outbound::{HttpCall, HttpReply, Outbound, OutboundError, TcpCall, TcpSend, UdpSend};
+use tidegate_core::listen::socket_budget::{SOCKETS, SocketUse};
+use tidegate_core::plugin::tools::outbound::{HttpCall, HttpReply, Outbound, OutboundError, TcpCall, TcpSend, UdpSend};
 
 /// Maximum number of calls that run at a time. Each occupies a socket and the memory for a request and a reply.
 const CALLS_MAX: usize = 256;

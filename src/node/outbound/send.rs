@@ -9,7 +9,7 @@ use tokio::time::timeout;
 
 use crate::node::outbound::connect::{OutboundConnector, OutboundStream, ResolvedServer, addresses, permit};
 use crate::node::outbound::idle::IdlePool;
-use crate::plugin::tools::outbound::{OutboundError, TcpSend, UdpSend};
+use tidegate_core::plugin::tools::outbound::{OutboundError, TcpSend, UdpSend};
 
 /// An open TCP or TLS connection that can be reused.
 pub(super) type PooledStream = Box<dyn OutboundStream>;

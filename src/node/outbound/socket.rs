@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-use crate::listen::socket_budget::SocketPermit;
+use tidegate_core::listen::socket_budget::SocketPermit;
 
 pub(super) struct CountedSocket {
     stream: TcpStream,

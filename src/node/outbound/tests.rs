@@ -18,8 +18,8 @@ use tokio_rustls::TlsAcceptor;
 
 use super::*;
 use crate::node::outbound::connect::{OutboundConnector, OutboundStream};
-use crate::plugin::tools::outbound::{HttpProxy, RemoteServer, Security, StartTls};
-use crate::plugin::tools::queue_totals::QueueTotals;
+use tidegate_core::plugin::tools::outbound::{HttpProxy, RemoteServer, Security, StartTls};
+use tidegate_core::plugin::tools::queue_totals::QueueTotals;
 
 const OK: &str = "HTTP/1.1 200 OK\r\nx-a: 1\r\nx-a: 2\r\ncontent-length: 4\r\n\r\nbody";
 
@@ -111,7 +111,7 @@ async fn request_is_sent_unchanged() {
     assert_eq!(lines.remove(0), "POST /log?a=%20b HTTP/1.1");
     lines.sort();
     let host = format!("host: 127.0.0.1:{}", server.address.port());
-    let agent = format!("user-agent: tidegate/{}", crate::VERSION);
+    let agent = format!("user-agent: tidegate/{}", tidegate_core::version::VERSION);
     assert_eq!(lines, ["content-length: 3", &host, &agent, "x-key: v"]);
     assert_eq!(body, "{}!");
 }

@@ -2,7 +2,7 @@
 
 use crate::node::outbound::message;
 use crate::node::outbound::socket::CountedSocket;
-use crate::plugin::tools::outbound::{HttpProxy, OutboundError, RemoteServer, bracketed};
+use tidegate_core::plugin::tools::outbound::{HttpProxy, OutboundError, RemoteServer, bracketed};
 
 /// Maximum length in bytes of the proxy's response to `CONNECT`.
 const RESPONSE_MAX: usize = 16 << 10;

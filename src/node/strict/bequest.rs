@@ -12,9 +12,9 @@ use futures_util::stream::{self, BoxStream};
 use tidegate_core::lock::Lock;
 use tokio::time::{Instant, timeout_at};
 
-use crate::cluster::core::rights::{Estate, Rights};
-use crate::cluster::core::view::QueryResponder;
 use crate::node::strict::context::StrictContext;
+use tidegate_cluster::core::view::QueryResponder;
+use tidegate_limits::rights::{Estate, Rights};
 
 const TOPIC: &str = "strict_bequest";
 /// Answers, as JSON: the part was stored or the rights were added; or nothing was added.

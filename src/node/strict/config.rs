@@ -6,12 +6,12 @@ use std::time::Duration;
 use tidegate_plugins::bundled::strict_limits;
 use tokio::sync::watch;
 
-use crate::cluster::core::rights::RightsInput;
-use crate::cluster::driver::strict::StrictConfig;
-use crate::counter::strict::ConfiguredLimit;
-use crate::entity::Kind;
 use crate::node::strict::context::StrictContext;
-use crate::snapshot::compile_cache::CompileCache;
+use tidegate_cluster::driver::strict::StrictConfig;
+use tidegate_core::entity::Kind;
+use tidegate_limits::counter::strict::ConfiguredLimit;
+use tidegate_limits::rights::RightsInput;
+use tidegate_snapshot::compile_cache::CompileCache;
 
 /// Pause after a failed attempt to read the weights from the database.
 const CONFIRM_RETRY_PAUSE: Duration = Duration::from_secs(1);

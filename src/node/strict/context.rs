@@ -6,17 +6,17 @@ use std::sync::{Arc, Mutex};
 use serde_json::Value;
 use tokio::sync::watch;
 
-use crate::cluster::core::databases::DatabaseRelation;
-use crate::cluster::core::rights::weights_entity;
-use crate::cluster::core::rights::{Roster, ShareAssignment, StrictFacts};
-use crate::cluster::core::view::{Cluster, Member, MemberState, Reachability};
-use crate::cluster::driver::rights_handle::RightsHandle;
-use crate::counter::Counters;
-use crate::entity::catalog::draft::Draft;
-use crate::entity::declare::EntityLookup;
-use crate::entity::kinds::automatic_weights::AutomaticWeights;
-use crate::entity::{Doc, Kind};
-use crate::store::ledger::Ledger;
+use tidegate_cluster::core::databases::DatabaseRelation;
+use tidegate_cluster::core::view::{Cluster, Member, MemberState, Reachability};
+use tidegate_cluster::core::weights_entity;
+use tidegate_cluster::driver::rights_handle::RightsHandle;
+use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_core::entity::declare::EntityLookup;
+use tidegate_core::entity::kinds::automatic_weights::AutomaticWeights;
+use tidegate_core::entity::{Doc, Kind};
+use tidegate_limits::counter::Counters;
+use tidegate_limits::rights::{Roster, ShareAssignment, StrictFacts};
+use tidegate_store::ledger::Ledger;
 
 /// Key under which a node publishes its `StrictFacts`, as JSON.
 pub(super) const FACTS: &str = "strict";

@@ -14,14 +14,14 @@ use std::sync::{Arc, OnceLock};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::core::view::{Cluster, QueryResponder};
-use crate::cluster::driver::rights_handle::RightsHandle;
-use crate::cluster::driver::strict::{StrictConfig, StrictOptions};
-use crate::counter::Counters;
 use crate::node::strict::bequest::Heir;
 use crate::node::strict::context::StrictContext;
 use crate::settings::Settings;
-use crate::store::ledger::Ledger;
+use tidegate_cluster::core::view::{Cluster, QueryResponder};
+use tidegate_cluster::driver::rights_handle::RightsHandle;
+use tidegate_cluster::driver::strict::{StrictConfig, StrictOptions};
+use tidegate_limits::counter::Counters;
+use tidegate_store::ledger::Ledger;
 
 /// The tasks for strict limits. They exist before the cluster layer, which needs `options` and `responder`.
 pub(crate) struct StrictLimits {

@@ -6,8 +6,8 @@ use std::time::Duration;
 use tidegate_core::lock::Lock;
 use tokio::time::Instant;
 
-use crate::cluster::core::rights::{StrictFacts, Surroundings};
 use crate::node::strict::context::{FACTS, StrictContext};
+use tidegate_limits::rights::{StrictFacts, Surroundings};
 
 const INTERVAL: Duration = Duration::from_millis(500);
 /// Time for which a state has to last to be a problem. Shorter ones are part of every change of the weights.

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use crate::cluster::core::rights::{Rights, StrictFacts};
-use crate::cluster::core::view::Member;
 use crate::node::strict::context::StrictContext;
 use crate::node::strict::{bequest, weights};
+use tidegate_cluster::core::view::Member;
+use tidegate_limits::rights::{Rights, StrictFacts};
 
 /// Time limits for the departure from the weights, and for a write of the file.
 const DEPARTURE_TIMEOUT: Duration = Duration::from_secs(5);

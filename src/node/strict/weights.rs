@@ -6,11 +6,11 @@ use tidegate_core::clock::unix_s;
 use tidegate_core::lock::Lock;
 use tokio::time::Instant;
 
-use crate::cluster::core::rights::Roster;
-use crate::cluster::core::rights::weights_entity;
-use crate::entity::kinds::automatic_weights::AutomaticWeights;
 use crate::node::strict::context::{StoredWeights, StrictContext};
-use crate::store::ledger::WriteError;
+use tidegate_cluster::core::weights_entity;
+use tidegate_core::entity::kinds::automatic_weights::AutomaticWeights;
+use tidegate_limits::rights::Roster;
+use tidegate_store::ledger::WriteError;
 
 /// Interval at which the weights are compared with the members.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use crate::entity::{Entity, Kind};
-use crate::plugin::tools::response_cache::ResponseCache;
-use crate::plugin::tools::response_cache::key::CacheKey;
-use crate::store::ledger::Ledger;
+use tidegate_core::entity::{Entity, Kind};
+use tidegate_core::plugin::tools::response_cache::ResponseCache;
+use tidegate_core::plugin::tools::response_cache::key::CacheKey;
+use tidegate_store::ledger::Ledger;
 
 /// Executes each new purge once, until `stop` is cancelled.
 pub async fn run(ledger: Arc<Ledger>, cache: Arc<ResponseCache>, stop: CancellationToken) {

@@ -10,8 +10,8 @@ use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::store::StoreError;
-use crate::store::ledger::Ledger;
+use tidegate_store::StoreError;
+use tidegate_store::ledger::Ledger;
 
 /// Minimum and maximum pause before the next attempt while the store does not respond; the pause doubles after each
 /// attempt.
@@ -131,7 +131,7 @@ mod tests {
     use tidegate_proto::Revision;
 
     use super::*;
-    use crate::store::{Store, StoreContents, StoreUpdates, Transaction};
+    use tidegate_store::{Store, StoreContents, StoreUpdates, Transaction};
 
     const POLL: Duration = Duration::from_millis(1);
 

@@ -16,15 +16,15 @@ use tidegate_plugins::lua::node::LuaNode;
 use tidegate_proto::Revision;
 use tokio::sync::watch;
 
-use crate::entity::catalog::journal::JournalPosition;
-use crate::entity::kind::plugin_declaration::UnsupportedPlugins;
-use crate::pace;
-use crate::plugin::tools::Tools;
-use crate::router::flavor::RouterFlavor;
-use crate::snapshot::build::SnapshotBuilder;
-use crate::snapshot::compiled::{BuildError, Snapshot};
-use crate::snapshot::live::LiveSnapshot;
-use crate::store::ledger::Ledger;
+use tidegate_core::entity::catalog::journal::JournalPosition;
+use tidegate_core::entity::kind::plugin_declaration::UnsupportedPlugins;
+use tidegate_core::pace;
+use tidegate_core::plugin::tools::Tools;
+use tidegate_core::router::flavor::RouterFlavor;
+use tidegate_snapshot::build::SnapshotBuilder;
+use tidegate_snapshot::compiled::{BuildError, Snapshot};
+use tidegate_snapshot::live::LiveSnapshot;
+use tidegate_store::ledger::Ledger;
 
 /// Maximum number of problems per build that are logged individually.
 const LOGGED_MAX: usize = 20;
@@ -198,9 +198,9 @@ impl Publisher {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::entity::{Entity, Kind};
-    use crate::store::declarative::DeclarativeStore;
-    use crate::store::{StoreContents, StoreUpdates};
+    use tidegate_core::entity::{Entity, Kind};
+    use tidegate_store::declarative::DeclarativeStore;
+    use tidegate_store::{StoreContents, StoreUpdates};
 
     fn contents(number: u64) -> StoreContents {
         let text = r#"{"id":"00000000-0000-0000-0000-000000000001","username":"ann"}"#;

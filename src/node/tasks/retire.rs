@@ -7,8 +7,8 @@ use std::time::Duration;
 use tidegate_core::version::split_build;
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::core::view::{Cluster, ClusterView, MemberState};
-use crate::store::ledger::Ledger;
+use tidegate_cluster::core::view::{Cluster, ClusterView, MemberState};
+use tidegate_store::ledger::Ledger;
 
 /// Pause between two checks.
 const PAUSE: Duration = Duration::from_secs(60);
@@ -37,7 +37,7 @@ fn is_responsible(view: &ClusterView) -> bool {
     let members = || view.nodes.iter().filter(|member| member.state != MemberState::Left);
     let alive = members().filter(|member| member.state == MemberState::Alive);
     view.converged
-        && members().all(|member| split_build(&member.version).0 == crate::VERSION)
+        && members().all(|member| split_build(&member.version).0 == tidegate_core::version::VERSION)
         && alive.map(|member| &member.node_id).min() == Some(&view.me)
 }
 
@@ -46,7 +46,7 @@ mod tests {
     use tidegate_proto::{Revision, VersionVector};
 
     use super::*;
-    use crate::cluster::core::view::{Member, Reachability};
+    use tidegate_cluster::core::view::{Member, Reachability};
 
     fn view(me: &str, others: &[(&str, MemberState, &str)], converged: bool) -> ClusterView {
         let member = |(node_id, state, version): &(&str, MemberState, &str)| Member {
@@ -64,14 +64,15 @@ mod tests {
             hostname: String::new(),
             draining: false,
         };
-        let nodes = [(me, MemberState::Alive, crate::VERSION)].iter().chain(others).map(member).collect();
+        let nodes =
+            [(me, MemberState::Alive, tidegate_core::version::VERSION)].iter().chain(others).map(member).collect();
         ClusterView { cluster_id: String::new(), me: me.to_owned(), vector: VersionVector::default(), converged, nodes }
     }
 
     #[test]
     fn one_node_of_a_converged_cluster_with_one_version_retires_origins() {
         let (alive, dead, left) = (MemberState::Alive, MemberState::Dead, MemberState::Left);
-        let own = crate::VERSION;
+        let own = tidegate_core::version::VERSION;
         assert!(is_responsible(&view("b", &[], true)));
         assert!(is_responsible(&view("b", &[("a", dead, own), ("c", alive, own), ("d", left, "0")], true)));
         assert!(is_responsible(&view("b", &[("c", alive, &format!("{own}+0b5d4c58"))], true)));

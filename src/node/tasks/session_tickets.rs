@@ -6,10 +6,10 @@
 
 use std::sync::Arc;
 
-use crate::cluster::core::view::Cluster;
-use crate::cluster::transport::Identity;
-use crate::cluster::transport::auth::identity::ticket_secret;
-use crate::listen::tls::Certificates;
+use tidegate_cluster::core::view::Cluster;
+use tidegate_cluster::transport::Identity;
+use tidegate_cluster::transport::auth::identity::ticket_secret;
+use tidegate_core::listen::tls::Certificates;
 
 /// Sets the secret for tickets, and sets it again whenever the id of the cluster changes. Returns if the nodes have
 /// certificate files instead of a cluster secret; then each node accepts only its own tickets.

@@ -7,9 +7,9 @@ use tidegate_proto::Revision;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::pace;
-use crate::store::ledger::Ledger;
-use crate::store::local_snapshot::LocalSnapshot;
+use tidegate_core::pace;
+use tidegate_store::ledger::Ledger;
+use tidegate_store::local_snapshot::LocalSnapshot;
 
 /// Pause after a write, as a multiple of the duration of the write. So at most 5 % of the time is spent writing, unless
 /// a write takes so long that `PAUSE_MAX` applies.
@@ -75,8 +75,8 @@ async fn write(ledger: &Arc<Ledger>, local: &LocalSnapshot, written: Option<Writ
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::declarative::DeclarativeStore;
-    use crate::store::{StoreContents, StoreUpdates};
+    use tidegate_store::declarative::DeclarativeStore;
+    use tidegate_store::{StoreContents, StoreUpdates};
 
     fn contents(number: u64) -> StoreContents {
         StoreContents { revision: Revision::new(1, number), ..StoreContents::default() }

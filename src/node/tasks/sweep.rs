@@ -7,10 +7,10 @@ use tidegate_core::clock::unix_s;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use crate::entity::Kind;
-use crate::entity::stored::checked::expired;
-use crate::pace;
-use crate::store::ledger::{Ledger, WriteError};
+use tidegate_core::entity::Kind;
+use tidegate_core::entity::stored::checked::expired;
+use tidegate_core::pace;
+use tidegate_store::ledger::{Ledger, WriteError};
 
 /// Pause between two runs.
 const PAUSE: Duration = Duration::from_secs(300);
@@ -59,9 +59,9 @@ fn find_expired(ledger: &Ledger, now_s: i64) -> Vec<(Kind, Uuid)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::entity::Entity;
-    use crate::store::Store;
-    use crate::store::embedded::EmbeddedStore;
+    use tidegate_core::entity::Entity;
+    use tidegate_store::Store;
+    use tidegate_store::embedded::EmbeddedStore;
 
     const NOW_S: i64 = 1_000;
 

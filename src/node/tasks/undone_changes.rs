@@ -12,11 +12,11 @@ use tidegate_proto::Revision;
 use tokio::sync::broadcast::error::RecvError;
 use tokio_util::sync::CancellationToken;
 
-use crate::entity::{Entity, declarative};
-use crate::pace;
-use crate::store::StoreContents;
-use crate::store::ledger::Ledger;
-use crate::store::ledger::replacement::{Replacement, ReplacementEffect, differences};
+use tidegate_core::entity::{Entity, declarative};
+use tidegate_core::pace;
+use tidegate_store::StoreContents;
+use tidegate_store::ledger::Ledger;
+use tidegate_store::ledger::replacement::{Replacement, ReplacementEffect, differences};
 
 /// Start and end of the names of saved files. The time between them makes the names sort by age.
 const FILE_NAME: (&str, &str) = ("replaced-", ".yml");
@@ -127,7 +127,7 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::entity::Kind;
+    use tidegate_core::entity::Kind;
 
     #[test]
     fn a_name_stays_within_its_line() {

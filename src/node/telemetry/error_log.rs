@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tracing_subscriber::fmt::MakeWriter;
 
-use crate::listen::access_log::{LogOutput, LogTarget};
+use tidegate_core::listen::access_log::{LogOutput, LogTarget};
 
 /// Maximum number of lines in the queue.
 const QUEUE_LINES: usize = 4_096;

@@ -10,7 +10,7 @@ use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
 
 use crate::node::telemetry::kong_line::level_name;
-use crate::plugin::tools::log_feed::{LogFeed, LogLine};
+use tidegate_core::plugin::tools::log_feed::{LogFeed, LogLine};
 
 /// The module whose lines are not passed on. Each failure to export a line would otherwise create another one.
 const EXCLUDED: &str = "tidegate_plugins::delivery::queue";

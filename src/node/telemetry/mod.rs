@@ -19,26 +19,27 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, Registry, reload};
 
-use crate::admin::LogLevel;
 use crate::node::telemetry::error_log::ErrorLog;
 use crate::node::telemetry::feed_layer::FeedLayer;
 use crate::node::telemetry::kong_line::KongLineFormat;
-use crate::plugin::tools::log_feed::LogFeed;
 use crate::settings::general::LogSettings;
+use tidegate_admin::LogLevel;
+use tidegate_core::plugin::tools::log_feed::LogFeed;
 
 /// Handles to the error log for the rest of the node.
 pub struct Telemetry {
     log: ErrorLog,
-    pub level: Arc<ErrorLogLevel>,
+    pub level: ErrorLogLevel,
     /// Passes the lines of the log to plugins.
     pub feed: Arc<LogFeed>,
 }
 
 /// The current log level, and the configured one that it is reset to.
+#[derive(Clone)]
 pub struct ErrorLogLevel {
     filter: reload::Handle<Targets, Registry>,
     configured: String,
-    current: Mutex<CurrentLevel>,
+    current: Arc<Mutex<CurrentLevel>>,
     runtime: Handle,
 }
 
@@ -62,11 +63,11 @@ pub fn install(logs: &LogSettings, runtime: Handle) -> Result<Telemetry, String>
         .try_init()
         .map_err(|error| format!("cannot install the error log: {error}"))?;
     log_panics();
-    let current = Mutex::new(CurrentLevel { level: logs.level.clone(), change: 0 });
+    let current = Arc::new(Mutex::new(CurrentLevel { level: logs.level.clone(), change: 0 }));
     Ok(Telemetry {
         log,
         feed,
-        level: Arc::new(ErrorLogLevel { filter: handle, configured: logs.level.clone(), current, runtime }),
+        level: ErrorLogLevel { filter: handle, configured: logs.level.clone(), current, runtime },
     })
 }
 
@@ -111,7 +112,7 @@ impl ErrorLogLevel {
     }
 }
 
-impl LogLevel for Arc<ErrorLogLevel> {
+impl LogLevel for ErrorLogLevel {
     fn current(&self) -> String {
         self.current.locked().level.clone()
     }

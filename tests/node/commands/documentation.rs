@@ -252,8 +252,7 @@ fn all_settings_are_documented_with_their_defaults() {
 #[test]
 fn names_in_the_architecture_exist() {
     let mut sources = Vec::new();
-    let mut folders: Vec<PathBuf> =
-        ["src", "crates/core/src", "crates/plugins/src", "proto/src"].map(|folder| root().join(folder)).into();
+    let mut folders: Vec<PathBuf> = ["src", "crates", "proto/src"].map(|folder| root().join(folder)).into();
     while let Some(folder) = folders.pop() {
         for path in std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
             if path.is_dir() { folders.push(path) } else { sources.push(std::fs::read_to_string(path).unwrap()) }

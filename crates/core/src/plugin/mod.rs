@@ -39,8 +39,6 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use serde_json::Value;
 use uuid::Uuid;
 
-use crate::counter::Counters;
-use crate::counter::usage::Meter;
 use crate::entity::Doc;
 use crate::entity::kind::plugin_declaration::PluginDeclaration;
 use crate::http1::head_fields::HeadFields;
@@ -58,6 +56,8 @@ use crate::plugin::tools::Tools;
 use crate::plugin::trace::recorder::TraceRecorder;
 use crate::plugin::trace::report::TraceReport;
 use crate::traffic::models::ModelCall;
+use tidegate_limits::counter::Counters;
+use tidegate_limits::counter::usage::Meter;
 
 #[doc(hidden)]
 pub use crate::plugin::body_filter::BodyFilter;

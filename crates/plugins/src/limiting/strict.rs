@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use serde_json::Value;
-use tidegate_core::counter::strict::{ConfiguredLimit, CounterFamily, RightWait, StrictSubject};
-use tidegate_core::counter::{AnyPeriod, Counters, Limit, Period, Verdict};
 use tidegate_core::entity::Entity;
 use tidegate_core::entity::declare::{Check, Field};
 use tidegate_core::entity::validate::foreign_id;
 use tidegate_core::plugin::{Exchange, Resume, Step};
+use tidegate_limits::counter::strict::{ConfiguredLimit, CounterFamily, RightWait, StrictSubject};
+use tidegate_limits::counter::{AnyPeriod, Counters, Limit, Period, Verdict};
 use uuid::Uuid;
 
 pub(crate) const GUARANTEE_FIELD: Field =

@@ -4,7 +4,6 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use http::HeaderValue;
-use tidegate_core::counter::Counters;
 use tidegate_core::entity::{Doc, Entity};
 use tidegate_core::http1::header_name::StaticHeaderName;
 use tidegate_core::http1::request::RequestHead;
@@ -17,6 +16,7 @@ use tidegate_core::plugin::exchange::response_control::{BufferedResponse, Respon
 use tidegate_core::plugin::exchange::variables::{StoredVariables, VariableEdits, VariableSource};
 use tidegate_core::plugin::trace::recorder::TraceRecorder;
 use tidegate_core::router::compiled::PathCaptures;
+use tidegate_limits::counter::Counters;
 
 use crate::identity::{VerifiedJwt, verified_jwt};
 use crate::lua::context::LuaContext;

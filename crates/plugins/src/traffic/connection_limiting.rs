@@ -8,9 +8,6 @@ use std::net::IpAddr;
 
 use http::StatusCode;
 use serde::Deserialize;
-use tidegate_core::counter::in_progress::{PlaceLimit, PlaceOutcome};
-use tidegate_core::counter::usage::Meter;
-use tidegate_core::counter::{Consistency, CounterName, Limit, Period};
 use tidegate_core::entity::Entity;
 use tidegate_core::entity::declare::{Check, DocumentRule, Field, Literal, RecordSchema};
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
@@ -18,6 +15,9 @@ use tidegate_core::entity::kinds::streams::STREAM_PROTOCOLS;
 use tidegate_core::plugin::{
     BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginResponse, Scope, Step,
 };
+use tidegate_limits::counter::usage::Meter;
+use tidegate_limits::counter::{Consistency, CounterName, Limit, Period};
+use tidegate_limits::places::{PlaceLimit, PlaceOutcome};
 use uuid::Uuid;
 
 /// The definition of `connection-limiting`.

@@ -32,7 +32,11 @@ const SECTIONS: &[(&str, &str, &str)] = &[
     ),
     ("tidegate_", "Node and proxy", "Every node has these, whichever plugins it runs."),
     ("tidegate_cluster_", "Cluster", "[Cluster](../cluster.md) explains members, revisions and epochs."),
-    ("tidegate_limits_", "Rate limits", "[Rate limits](../limits.md) explains forecasts and strict limits."),
+    (
+        "tidegate_limits_",
+        "Rate limits",
+        "[Rate limits](../limits.md) explains forecasts, and [Strict limits](../strict-limits.md) rights.",
+    ),
 ];
 
 /// Meanings that replace the help text. Metrics with Kong's names keep Kong's help texts, which are about nginx and Lua.
@@ -104,7 +108,7 @@ const WITHOUT_SAMPLES: &[(&str, &str)] = &[
 ];
 
 /// The folders whose code names metrics.
-const SOURCES: &[&str] = &["src/admin/endpoints/metrics", "crates/core/src/plugin/tools/exchange_metrics"];
+const SOURCES: &[&str] = &["crates/admin/src/endpoints/metrics", "crates/core/src/plugin/tools/exchange_metrics"];
 
 /// A metric as `GET /metrics` shows it.
 #[derive(Default)]

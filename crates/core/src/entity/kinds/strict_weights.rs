@@ -8,9 +8,6 @@
 //! ones. They list every node of the previous weights again: a node without a share with the weight 0, and a node that
 //! will never run again in `gone`.
 
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
-
 use serde_json::Value;
 
 use crate::entity::declare::fields::{CREATED_AT, ID, TAGS, UPDATED_AT};
@@ -18,8 +15,9 @@ use crate::entity::declare::violations::Violations;
 use crate::entity::declare::{Check, Declaration, DocumentRule, EntityLookup, Field, ProposedWrite, Violation};
 use crate::entity::doc::Doc;
 
-/// Maximum number of nodes in `weights`, and in `gone`.
-pub const NODES_MAX: usize = 1_000;
+#[doc(hidden)]
+pub use tidegate_limits::rights::weights::{NODES_MAX, StrictWeights};
+
 /// Maximum length of a node id in bytes.
 const NODE_LEN_MAX: usize = 64;
 /// Amount by which the sum of the weights may exceed 1, because decimal fractions have no exact binary representation.
@@ -47,24 +45,6 @@ pub static DECLARATION: Declaration = Declaration {
 
 static NODE: Field = Field::string("").required().checks(&[Check::Custom(check_node_length)]);
 static WEIGHT: Field = Field::number("").required().checks(&[Check::Between(0, 1)]);
-
-/// The fields of an entity of the kind `strict_weights` that determine the nodes' shares.
-#[derive(Clone, Debug, PartialEq, serde::Deserialize)]
-pub struct StrictWeights {
-    pub epoch: u64,
-    /// Share of each node, by node id.
-    pub weights: BTreeMap<String, f64>,
-    /// Ids of nodes that will never run again.
-    #[serde(default)]
-    pub gone: Option<BTreeSet<String>>,
-}
-
-impl StrictWeights {
-    /// Returns the ids of all nodes in `weights` and `gone`.
-    fn node_ids(&self) -> impl Iterator<Item = &String> {
-        self.weights.keys().chain(self.gone.iter().flatten())
-    }
-}
 
 fn check_node_length(value: &Value) -> Result<(), String> {
     let fits = value.as_str().is_none_or(|name| name.len() <= NODE_LEN_MAX);

@@ -11,7 +11,6 @@ use http::header::HeaderValue;
 use http::{HeaderName, Version};
 use uuid::Uuid;
 
-use crate::counter::{CounterOptions, Counters};
 use crate::entity::kinds::consumer::Consumer;
 use crate::entity::{Doc, Entity, Kind};
 use crate::http1::header_name::StaticHeaderName;
@@ -24,6 +23,7 @@ use crate::plugin::exchange::request_edits::RequestEdits;
 use crate::plugin::testing::details::FixedDetails;
 use crate::plugin::trace::recorder::TraceRecorder;
 use crate::plugin::{Exchange, Plugin, PluginResponse, Step};
+use tidegate_limits::counter::{CounterOptions, Counters};
 
 /// Unix time of all fixtures: 2025-11-24T16:00:20Z.
 pub const NOW_S: u64 = 1_764_000_020;

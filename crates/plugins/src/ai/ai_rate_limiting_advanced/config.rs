@@ -6,9 +6,9 @@ use std::sync::atomic::AtomicU64;
 use http::StatusCode;
 use serde::Deserialize;
 use serde_json::json;
-use tidegate_core::counter::strict::STRICT_LIMIT_MAX;
-use tidegate_core::counter::{AnyPeriod, Consistency, Limit, Period};
 use tidegate_core::plugin::Scope;
+use tidegate_limits::counter::strict::STRICT_LIMIT_MAX;
+use tidegate_limits::counter::{AnyPeriod, Consistency, Limit, Period};
 use uuid::Uuid;
 
 use crate::ai::budget::policy::{Condition, ConditionConfig, Measure, Policy, PolicyLimit};

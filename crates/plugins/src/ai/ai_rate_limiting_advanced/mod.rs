@@ -11,11 +11,11 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use serde::Deserialize;
-use tidegate_core::counter::Consistency;
-use tidegate_core::counter::strict::ConfiguredLimit;
-use tidegate_core::counter::usage::Meter;
 use tidegate_core::entity::Entity;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, Scope, Step};
+use tidegate_limits::counter::Consistency;
+use tidegate_limits::counter::strict::ConfiguredLimit;
+use tidegate_limits::counter::usage::Meter;
 use uuid::Uuid;
 
 use crate::ai::ai_rate_limiting_advanced::config::BudgetConfig;

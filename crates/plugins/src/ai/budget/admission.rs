@@ -8,11 +8,11 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use smallvec::SmallVec;
-use tidegate_core::counter::Consistency;
-use tidegate_core::counter::budget::{BudgetBalance, BudgetClaim, Reservation};
-use tidegate_core::counter::strict::ReservationWait;
 use tidegate_core::plugin::Exchange;
 use tidegate_core::traffic::models::TokenCounts;
+use tidegate_limits::counter::Consistency;
+use tidegate_limits::counter::budget::{BudgetBalance, BudgetClaim, Reservation};
+use tidegate_limits::counter::strict::ReservationWait;
 
 use crate::ai::budget::policy::{CallNames, Measure};
 use crate::ai::budget::refusal::{Exceeded, refusal};

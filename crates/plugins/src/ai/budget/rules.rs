@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use http::StatusCode;
 use smallvec::SmallVec;
-use tidegate_core::counter::budget::Budget;
-use tidegate_core::counter::strict::CounterFamily;
-use tidegate_core::counter::usage::Meter;
-use tidegate_core::counter::{Consistency, CounterName};
 use tidegate_core::plugin::{Exchange, Scope};
+use tidegate_limits::counter::budget::Budget;
+use tidegate_limits::counter::strict::CounterFamily;
+use tidegate_limits::counter::usage::Meter;
+use tidegate_limits::counter::{Consistency, CounterName};
 
 use crate::ai::budget::policy::{CallNames, Partition, Policy, PolicyLimit, Property};
 use crate::limiting::identifier::SubjectSelector;

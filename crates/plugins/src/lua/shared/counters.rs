@@ -3,7 +3,7 @@
 
 use mlua::{Lua, LuaString, Table, UserData, UserDataMethods, Value};
 use tidegate_core::clock::unix_ms;
-use tidegate_core::counter::{AnyLimit, AnyPeriod, Charge, Consistency, CounterName, Counters};
+use tidegate_limits::counter::{AnyLimit, AnyPeriod, Charge, Consistency, CounterName, Counters};
 use uuid::Uuid;
 
 use crate::lua::engine::arguments::{LuaArguments, LuaResult, failure, one};

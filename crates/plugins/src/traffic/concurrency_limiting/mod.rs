@@ -10,9 +10,6 @@ use std::time::Duration;
 use http::header::RETRY_AFTER;
 use http::{HeaderValue, StatusCode};
 use serde::Deserialize;
-use tidegate_core::counter::Consistency;
-use tidegate_core::counter::in_progress::{Place, PlaceLimit, PlaceOutcome};
-use tidegate_core::counter::usage::Meter;
 use tidegate_core::entity::Entity;
 use tidegate_core::entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema, format};
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
@@ -21,6 +18,9 @@ use tidegate_core::plugin::values::short_value;
 use tidegate_core::plugin::{
     BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginResponse, Resume, Step,
 };
+use tidegate_limits::counter::Consistency;
+use tidegate_limits::counter::usage::Meter;
+use tidegate_limits::places::{Place, PlaceLimit, PlaceOutcome};
 use uuid::Uuid;
 
 use crate::decode::header_config;

@@ -21,11 +21,11 @@ use std::time::Duration;
 use http::{HeaderValue, StatusCode};
 use serde::Deserialize;
 use smallvec::SmallVec;
-use tidegate_core::counter::strict::{ConfiguredLimit, CounterFamily, StrictSubject};
-use tidegate_core::counter::usage::Meter;
-use tidegate_core::counter::{Consistency, CounterName, Limit, Period, Verdict};
 use tidegate_core::entity::Entity;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginResponse, Step};
+use tidegate_limits::counter::strict::{ConfiguredLimit, CounterFamily, StrictSubject};
+use tidegate_limits::counter::usage::Meter;
+use tidegate_limits::counter::{Consistency, CounterName, Limit, Period, Verdict};
 use uuid::Uuid;
 
 use crate::limiting::strict;

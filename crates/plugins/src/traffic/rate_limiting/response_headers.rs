@@ -3,9 +3,9 @@
 
 use http::HeaderValue;
 use smallvec::SmallVec;
-use tidegate_core::counter::{Limit, Period, Verdict, Window};
 use tidegate_core::http1::header_name::{StaticHeaderName, header_name};
 use tidegate_core::plugin::values::short_value;
+use tidegate_limits::counter::{Limit, Period, Verdict, Window};
 
 pub(crate) static RATE_LIMIT_LIMIT: StaticHeaderName = header_name!("ratelimit-limit");
 pub(crate) static RATE_LIMIT_REMAINING: StaticHeaderName = header_name!("ratelimit-remaining");

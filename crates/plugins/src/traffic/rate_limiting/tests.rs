@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use serde_json::{Value, json};
-use tidegate_core::counter::{AdmissionMode, Counters, PeerUsage, Window};
 use tidegate_core::plugin::Scope;
 use tidegate_core::plugin::directory::CredentialRef;
+use tidegate_limits::counter::{AdmissionMode, Counters, PeerUsage, Window};
 
 use super::*;
 use crate::testing::{ExchangeFixture, NOW_S, build, describe, directory, principal};

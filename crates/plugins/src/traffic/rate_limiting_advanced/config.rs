@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 use smallvec::SmallVec;
-use tidegate_core::counter::{AnyLimit, AnyPeriod, Consistency, Limit};
+use tidegate_limits::counter::{AnyLimit, AnyPeriod, Consistency, Limit};
 use uuid::Uuid;
 
 use crate::decode::header_config::header_name;

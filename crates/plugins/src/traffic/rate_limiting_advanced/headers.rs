@@ -1,9 +1,9 @@
 //! The response headers that report limits of any window size: Kong's, and the fields of the IETF draft.
 
 use http::{HeaderName, HeaderValue};
-use tidegate_core::counter::{AnyLimit, Period};
 use tidegate_core::http1::header_name::StaticHeaderName;
 use tidegate_core::plugin::values::short_value;
+use tidegate_limits::counter::{AnyLimit, Period};
 
 use crate::limiting::header_names;
 use crate::traffic::rate_limiting::response_headers::{self, RATE_LIMIT_LIMIT, RATE_LIMIT_REMAINING, RATE_LIMIT_RESET};

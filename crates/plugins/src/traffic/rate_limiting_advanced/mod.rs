@@ -23,15 +23,15 @@ use std::time::{Duration, Instant};
 use http::{HeaderValue, StatusCode};
 use serde::Deserialize;
 use smallvec::SmallVec;
-use tidegate_core::counter::strict::{CounterFamily, StrictSubject};
-use tidegate_core::counter::usage::Meter;
-use tidegate_core::counter::{AnyLimit, Charge, Consistency, CounterName, Verdict, Window};
 use tidegate_core::entity::Entity;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::values::short_value;
 use tidegate_core::plugin::{
     BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginResponse, Resume, Scope, Step,
 };
+use tidegate_limits::counter::strict::{CounterFamily, StrictSubject};
+use tidegate_limits::counter::usage::Meter;
+use tidegate_limits::counter::{AnyLimit, Charge, Consistency, CounterName, Verdict, Window};
 use uuid::Uuid;
 
 use crate::limiting::identifier::SubjectSelector;

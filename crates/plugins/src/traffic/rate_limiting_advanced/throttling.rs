@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use serde::Deserialize;
-use tidegate_core::counter::in_progress::{Place, PlaceLimit, PlaceOutcome};
 use tidegate_core::plugin::Exchange;
+use tidegate_limits::places::{Place, PlaceLimit, PlaceOutcome};
 use uuid::Uuid;
 
 /// The record `throttling` of the config.

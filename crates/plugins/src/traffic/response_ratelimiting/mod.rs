@@ -10,8 +10,6 @@ use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HeaderName, H
 use serde::Deserialize;
 use serde_json::Value;
 use smallvec::SmallVec;
-use tidegate_core::counter::usage::Meter;
-use tidegate_core::counter::{Consistency, CounterName, Limit, Period};
 use tidegate_core::entity::Doc;
 use tidegate_core::entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema};
 use tidegate_core::entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
@@ -20,6 +18,8 @@ use tidegate_core::plugin::exchange::response_control::ReplayedResponse;
 use tidegate_core::plugin::{
     BodyFilter, BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginResponse, Step,
 };
+use tidegate_limits::counter::usage::Meter;
+use tidegate_limits::counter::{Consistency, CounterName, Limit, Period};
 use uuid::Uuid;
 
 use crate::decode::header_config::header_name;

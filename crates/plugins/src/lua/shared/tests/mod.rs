@@ -8,12 +8,12 @@ mod events;
 use std::sync::{Arc, Mutex};
 
 use serde_json::{Value, json};
-use tidegate_core::counter::{CounterOptions, Counters};
 use tidegate_core::entity::catalog::Catalog;
 use tidegate_core::entity::catalog::conflicts::EntitiesInForce;
 use tidegate_core::entity::catalog::journal::JournalPosition;
 use tidegate_core::entity::{Change, Entity, Kind};
 use tidegate_core::lock::Lock;
+use tidegate_limits::counter::{CounterOptions, Counters};
 use uuid::Uuid;
 
 use crate::lua::node::events::LuaClusterEvent;

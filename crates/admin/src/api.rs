@@ -1,0 +1,265 @@
+//! The Admin API as a function from a request to a response.
+//!
+//! Checks have the same order as in Kong: media type (415, even for unknown paths), path (404), method (405), query
+//! arguments and body (400). After them the endpoint is executed.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http::request::Parts;
+use http::{Method, Request, StatusCode};
+use tidegate_core::clock::{unix_ms, unix_s};
+use tokio::sync::Semaphore;
+
+use crate::endpoints::audit::{self, AuditSubject};
+use crate::endpoints::config::ConfigLoader;
+use crate::endpoints::info::NodeInfo;
+use crate::endpoints::kind_endpoints::{self, EndpointContext};
+use crate::endpoints::strict;
+use crate::endpoints::table::{self, BodyUse, EndpointCall, FixedEndpoint, WriteEffect};
+use crate::endpoints::wait_for_all::WaitForAll;
+use crate::entities::conditional::{self, RequestConditions};
+use crate::entities::planned_write::PlannedWrite;
+use crate::entities::{AdminRequest, EntityApi};
+use crate::handles::AdminHandles;
+use crate::message::body::{MediaType, ParsedBody};
+use crate::message::query::{self, QueryArguments};
+use crate::message::reply::{self, Reply};
+use crate::paths::{self, AdminEndpoint, PathKey};
+use crate::server::service::{self, AdminHeaderOptions, AdminService, ClientIp};
+use crate::server::token::TokenAuth;
+use tidegate_core::entity::catalog::draft::Draft;
+
+/// Size in bytes above which bodies are parsed one at a time. Parsed JSON can take 30 times the memory of its text.
+const LARGE_BODY_BYTES: usize = 256 * 1024;
+
+/// The service behind the listeners of the Admin API.
+pub(crate) struct AdminApi {
+    pub node_info: Arc<NodeInfo>,
+    pub handles: AdminHandles,
+    pub auth: TokenAuth,
+    pub header_options: AdminHeaderOptions,
+    pub loader: Arc<ConfigLoader>,
+    /// Has one permit, so that only one request with more than `LARGE_BODY_BYTES` is processed at a time.
+    pub large_bodies: Semaphore,
+}
+
+/// What the path of a request names.
+enum Target<'a> {
+    Fixed(&'static FixedEndpoint, Vec<PathKey<'a>>),
+    Entities(AdminEndpoint<'a>),
+}
+
+impl Target<'_> {
+    fn methods(&self) -> String {
+        match self {
+            Self::Fixed(endpoint, _) => endpoint.methods(),
+            Self::Entities(endpoint) => endpoint.methods().to_owned(),
+        }
+    }
+
+    fn body(&self) -> BodyUse {
+        match self {
+            Self::Fixed(endpoint, _) => endpoint.body,
+            Self::Entities(_) => BodyUse::Parsed,
+        }
+    }
+
+    fn effect(&self) -> WriteEffect {
+        match self {
+            Self::Fixed(endpoint, _) => endpoint.effect,
+            Self::Entities(endpoint) if kind_endpoints::writes_entities(endpoint) => WriteEffect::ChangesUnlessDryRun,
+            Self::Entities(_) => WriteEffect::Changes,
+        }
+    }
+
+    fn entities(&self) -> Option<&AdminEndpoint<'_>> {
+        match self {
+            Self::Fixed(..) => None,
+            Self::Entities(endpoint) => Some(endpoint),
+        }
+    }
+}
+
+impl AdminService for AdminApi {
+    fn header_options(&self) -> &AdminHeaderOptions {
+        &self.header_options
+    }
+
+    fn rejection(&self, head: &Parts, is_loopback: bool) -> Option<Reply> {
+        let unauthorized = self.auth.rejection(&head.method, &head.headers);
+        unauthorized.or_else(|| self.header_options.sites.rejection(head, is_loopback))
+    }
+
+    async fn answer(&self, request: Request<Bytes>) -> Reply {
+        let (mut head, body) = request.into_parts();
+        let client = head.extensions.get::<ClientIp>().map(|client| client.0);
+        let path = head.uri.path().to_owned();
+        let fixed = table::find(&path).map(|(endpoint, keys)| Target::Fixed(endpoint, keys));
+        let target = fixed.or_else(|| paths::find(&path, &self.handles.plugins).map(Target::Entities));
+        let body_use = target.as_ref().map_or(BodyUse::Parsed, Target::body);
+        let has_body = matches!(head.method, Method::POST | Method::PUT | Method::PATCH);
+        let media = if has_body { MediaType::of(&head.headers, &body) } else { Some(MediaType::Nothing) };
+        let media = match media {
+            Some(MediaType::Yaml) if body_use != BodyUse::Configuration => return reply::unsupported_media_type(),
+            Some(media) => media,
+            None => return reply::unsupported_media_type(),
+        };
+        let Some(target) = target else { return reply::not_found() };
+        if head.method == Method::OPTIONS {
+            return service::options(&target.methods(), &head.headers);
+        }
+        if !paths::allows(&target.methods(), &head.method) {
+            return reply::method_not_allowed();
+        }
+        if head.method == Method::HEAD {
+            head.method = Method::GET;
+        }
+        let is_write = head.method != Method::GET;
+        if head.method == Method::PUT && !query::is_utf8(&path) {
+            return reply::bad_request(&format!("the path {path} is not UTF-8: percent-encode the name as UTF-8"));
+        }
+        let Ok(query) = QueryArguments::parse(head.uri.query()) else {
+            return reply::bad_request("Too many arguments");
+        };
+        let wait = match WaitForAll::parse(&query) {
+            Ok(wait) => wait.filter(|_| is_write),
+            Err(text) if is_write => return reply::bad_request(&text),
+            Err(_) => None,
+        };
+        let is_dry_run = match query.is_dry_run() {
+            Ok(is_dry_run) => is_dry_run && is_write,
+            Err(text) if is_write => return reply::bad_request(&text),
+            Err(_) => false,
+        };
+        if is_dry_run && target.effect() == WriteEffect::Changes {
+            return reply::bad_request("dry_run is not available for this path: nothing was done");
+        }
+        let conditions = RequestConditions::parse(&head.headers);
+        let is_audited = is_write && !is_dry_run && target.effect() != WriteEffect::ChangesNothing;
+        let is_large = body.len() > LARGE_BODY_BYTES && body_use != BodyUse::Configuration;
+        let permit = if is_large { self.large_bodies.acquire().await.ok() } else { None };
+        let parsed = match body_use {
+            BodyUse::Parsed => ParsedBody::read(media, &head.headers, body.clone()).await,
+            BodyUse::Raw | BodyUse::Configuration => Ok(ParsedBody::default()),
+        };
+        let request = match parsed {
+            Ok(body) => AdminRequest { method: head.method.clone(), path: &path, query, body },
+            Err(error) => return error.reply(),
+        };
+        let fields = if is_audited { request.body.field_names() } else { Vec::new() };
+        let subject = is_audited.then(|| AuditSubject::of(&self.handles, &path, target.entities()));
+        let strict_write_s = (is_audited && strict::is_mentioned(&body)).then(tidegate_core::clock::unix_s);
+        let reply = match &target {
+            Target::Fixed(endpoint, keys) => {
+                let Self { node_info, handles, loader, .. } = self;
+                let (entities, headers, raw_body) = (self.entities(), &head.headers, (media, body));
+                endpoint
+                    .respond(EndpointCall { node_info, handles, loader, entities, keys, headers, request, raw_body })
+                    .await
+            }
+            Target::Entities(endpoint) if is_write && kind_endpoints::writes_entities(endpoint) => {
+                self.write(endpoint, request, &conditions, is_dry_run).await
+            }
+            Target::Entities(endpoint) => self.read(endpoint, request, &conditions),
+        };
+        drop(permit);
+        if let Some(subject) = subject {
+            let queries = &self.handles.queries;
+            let received = (queries.node_id.as_str(), client, unix_ms());
+            if let Some(entry) = audit::entry(received, &head.method, subject, fields, &reply) {
+                queries.audit.add(entry);
+            }
+        }
+        let reply = match strict_write_s {
+            Some(began_s) => strict::after_write(&self.handles, reply, began_s).await,
+            None => reply,
+        };
+        match wait {
+            Some(wait) => wait.hold(reply, &self.handles).await,
+            None => reply,
+        }
+    }
+}
+
+impl AdminApi {
+    /// Executes a request that writes entities, if its `If-Match` and `If-None-Match` conditions are met.
+    async fn write(
+        &self,
+        endpoint: &AdminEndpoint<'_>,
+        request: AdminRequest<'_>,
+        conditions: &RequestConditions,
+        is_dry_run: bool,
+    ) -> Reply {
+        let method = request.method.clone();
+        let write = match kind_endpoints::plan_write(endpoint, self.entities(), request) {
+            Ok(write) => write,
+            Err(reply) => return with_request_id(endpoint, reply),
+        };
+        let guarded: PlannedWrite<'_> = Box::new(move |draft| match conditions.check(&method, endpoint, draft) {
+            Some(refusal) => Ok(refusal),
+            None => write(draft),
+        });
+        with_request_id(endpoint, self.entities().execute(guarded, is_dry_run).await)
+    }
+
+    /// Responds to a request that does not write entities. Adds the `ETag` of the shown entity or collection.
+    fn read(&self, endpoint: &AdminEndpoint<'_>, request: AdminRequest<'_>, conditions: &RequestConditions) -> Reply {
+        if request.method != Method::GET {
+            return self.respond(endpoint, request);
+        }
+        // The tag is determined before the response, so it never belongs to a later state than the response shows.
+        let (refusal, tag) = self.handles.ledger.read(|catalog| {
+            let draft = Draft::new(catalog, unix_s());
+            (conditions.check(&Method::GET, endpoint, &draft), conditional::current_tag(endpoint, &draft))
+        });
+        if let Some(refusal) = refusal {
+            return refusal;
+        }
+        let reply = with_request_id(endpoint, self.respond(endpoint, request));
+        match tag.filter(|_| reply.status() == StatusCode::OK) {
+            Some(tag) => conditional::with_tag(reply, &tag),
+            None => reply,
+        }
+    }
+
+    fn respond(&self, endpoint: &AdminEndpoint<'_>, request: AdminRequest<'_>) -> Reply {
+        let entities = self.entities();
+        match endpoint {
+            AdminEndpoint::Collection(kind) => entities.collection(*kind, &request),
+            AdminEndpoint::Single(kind, key) => entities.single(*kind, key),
+            AdminEndpoint::Children(nested) => entities.children(nested, &request),
+            AdminEndpoint::Child(nested, key) => entities.child(nested, key),
+            AdminEndpoint::Parent { child, key, field, parent } => entities.parent(*child, key, field, *parent),
+            AdminEndpoint::Extra(endpoint, keys) => {
+                let context = EndpointContext { node_id: self.node_info.node_uuid(), cluster: &*self.handles.cluster };
+                kind_endpoints::respond(endpoint, keys, entities, &context, request)
+            }
+        }
+    }
+
+    /// Returns the implementation of all endpoints for entities, with the current time.
+    fn entities(&self) -> EntityApi<'_> {
+        EntityApi {
+            ledger: &self.handles.ledger,
+            live: &self.handles.live,
+            plugins: &self.handles.plugins,
+            now_s: unix_s(),
+        }
+    }
+}
+
+/// Adds a request id to a 404 for `/consumers/{consumer}/acls/{group}`. Kong's endpoint for ACLs reports this error in
+/// the format that its proxy uses.
+fn with_request_id(endpoint: &AdminEndpoint<'_>, reply: Reply) -> Reply {
+    match endpoint {
+        AdminEndpoint::Child(nested, _)
+            if reply.status() == StatusCode::NOT_FOUND
+                && nested.child.nested_key.is_some()
+                && nested.child.path.is_some() =>
+        {
+            reply::not_found_with_request_id()
+        }
+        _ => reply,
+    }
+}

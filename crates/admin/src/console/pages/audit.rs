@@ -1,0 +1,192 @@
+//! The page Audit: the last changes through any node, and the writes that contradict each other.
+
+use maud::{Markup, html};
+use serde::Deserialize;
+use serde_json::Value;
+use uuid::Uuid;
+
+use crate::console::page::{Outcome, Page, Section};
+use crate::console::pages::config::form::entries::text_of;
+use crate::console::pages::config::form::leaves::MASK;
+use crate::console::pages::config::form::model::is_secret_of;
+use crate::console::pages::config::kinds::KindView;
+use crate::console::pages::config::stored::StoredEntities;
+use crate::console::pages::paging::{Paging, search_form};
+use crate::console::parts::{self, Tone};
+use crate::console::visit::Visit;
+use crate::handles::audit_log::AuditEntry;
+use tidegate_core::entity::Kind;
+use tidegate_core::entity::declare::check::uuid;
+use tidegate_core::entity::validate::foreign_id;
+
+const CHANGES: &str = "/console/audit";
+const CONFLICTS: &str = "/console/audit/conflicts";
+
+/// Maximum number of the fields of a change that are listed.
+const FIELDS_SHOWN: usize = 6;
+
+/// `/console/audit`
+pub(crate) async fn changes(visit: &Visit) -> Outcome {
+    let answer = visit.get("/audit?size=1000").await?;
+    let (stored, search) = (StoredEntities(visit.handles()), visit.argument("q").unwrap_or_default().to_lowercase());
+    let mut entries = Vec::<AuditEntry>::deserialize(&answer["data"]).unwrap_or_default();
+    if !search.is_empty() {
+        entries.retain(|entry| {
+            let text = searched_text(stored, entry);
+            search.split_whitespace().all(|word| text.contains(word))
+        });
+    }
+    let paging = Paging::of(visit, entries.len());
+    let rows =
+        html! { @for entry in entries.iter().skip(paging.first()).take(Paging::SIZE) { (change(stored, entry)) } };
+    let content = html! {
+        (tabs(CHANGES))
+        (parts::missing_nodes(&answer))
+        (search_form(visit, CHANGES, "Entity, field, client or node", None))
+        @if !entries.is_empty() {
+            div.card {
+                @let columns = ["Time", "Change", "Fields", "Client", "Node", ">Revision"];
+                (parts::table("Changes, newest first", &columns, rows))
+                (paging.links(visit, CHANGES))
+            }
+        } @else if search.is_empty() {
+            (parts::empty("No changes yet", html! { "Each write through the console or the Admin API appears here." }))
+        } @else {
+            (parts::empty("Nothing found", html! { "Try fewer words. Older changes are in the logs of the nodes." }))
+        }
+    };
+    let lead = "The last 1,000 changes through the running nodes. The nodes' logs have all changes.";
+    Ok(Page::new(Section::Audit, "Audit", content).lead(lead))
+}
+
+/// `/console/audit/conflicts`
+pub(crate) async fn conflicts(visit: &Visit) -> Outcome {
+    let answer = visit.get("/cluster/conflicts").await?;
+    let stored = StoredEntities(visit.handles());
+    let [keys, dangling] = ["conflicts", "dangling"].map(|name| parts::items(&answer[name]));
+    let paging = Paging::of(visit, keys.len().max(dangling.len()));
+    let rows = |list: &[Value], row: fn(StoredEntities<'_>, &Value) -> Markup| {
+        html! { @for item in list.iter().skip(paging.first()).take(Paging::SIZE) { (row(stored, item)) } }
+    };
+    let content = html! {
+        (tabs(CONFLICTS))
+        @if keys.len() > paging.first() {
+            (parts::card("Several entities have the same unique key", html! {
+                p.hint { "The one that was written last has the key. Rename or delete the others." }
+                (parts::table("Keys", &["Kind", "Key", "Has the key", "Lost it"], rows(keys, contested_key)))
+            }))
+        }
+        @if dangling.len() > paging.first() {
+            (parts::card("Entities refer to deleted ones", html! {
+                p.hint { "Such a reference has no effect. Change it, or delete the entity." }
+                @let columns = ["Kind", "Entity", "Field", "Refers to"];
+                (parts::table("References", &columns, rows(dangling, dangling_reference)))
+            }))
+        }
+        (paging.links(visit, CONFLICTS))
+        @if keys.is_empty() && dangling.is_empty() {
+            (parts::empty("No conflicts", html! { "After a network partition, look here again." }))
+        }
+    };
+    let lead = "With the embedded store, nodes accept writes independently, and such writes can contradict each other.";
+    Ok(Page::new(Section::Audit, "Conflicts", content).lead(lead))
+}
+
+fn tabs(current: &str) -> Markup {
+    let tab = |(text, href): (&'static str, &str)| (text, href.to_owned(), href == current);
+    parts::tabs("Audit", &[("Changes", CHANGES), ("Conflicts", CONFLICTS)].map(tab))
+}
+
+fn kind_of(entry: &AuditEntry) -> Option<Kind> {
+    Kind::named(entry.kind.as_deref()?)
+}
+
+fn searched_text(stored: StoredEntities<'_>, entry: &AuditEntry) -> String {
+    let entity = kind_of(entry).zip(entry.id.as_deref().and_then(|id| id.parse().ok()));
+    let title = entity.and_then(|(kind, id)| stored.title(kind, id));
+    let optional = [title, entry.id.clone(), entry.client.map(|client| client.to_string())];
+    let texts =
+        [&entry.method, &entry.path, &entry.node].into_iter().chain(&entry.fields).chain(optional.iter().flatten());
+    texts.map(|text| text.to_lowercase()).collect::<Vec<_>>().join("\n")
+}
+
+fn change(stored: StoredEntities<'_>, entry: &AuditEntry) -> Markup {
+    let (tone, verb) = match entry.method.as_str() {
+        "POST" => (Tone::Good, "created"),
+        "DELETE" => (Tone::Bad, "deleted"),
+        _ => (Tone::Neutral, "changed"),
+    };
+    let hidden = entry.fields.len().saturating_sub(FIELDS_SHOWN);
+    html! {
+        tr {
+            td.nowrap { (parts::time(entry.time_ms)) }
+            td {
+                @if let Some(view) = kind_of(entry).and_then(KindView::of) {
+                    div.subject {
+                        (parts::badge(tone, verb)) " " (view.singular) " "
+                        @match entry.id.as_deref().map(|key| (key, key.parse::<Uuid>())) {
+                            Some((_, Ok(id))) => { (stored.link(view.kind, id)) }
+                            Some((name, Err(_))) => { (parts::name(name)) }
+                            None => {}
+                        }
+                    }
+                }
+                div.mono.muted.nowrap { (entry.method) " " (parts::name(&entry.path)) }
+            }
+            td {
+                div.values {
+                    @for field in entry.fields.iter().take(FIELDS_SHOWN) { span.tag { (parts::name(field)) } " " }
+                    @if hidden > 0 { span.muted.nowrap title=(entry.fields.join(", ")) { "and " (hidden) " more" } }
+                }
+            }
+            td.nowrap { @if let Some(client) = entry.client { (client) } }
+            td.narrow { (parts::name(&entry.node)) }
+            td.num { (entry.revision.as_deref().unwrap_or_default()) }
+        }
+    }
+}
+
+fn contested_key(stored: StoredEntities<'_>, conflict: &Value) -> Markup {
+    let kind = &conflict["kind"];
+    let declared = kind.as_str().and_then(Kind::named);
+    let members = conflict["key"].as_object().into_iter().flatten().filter(|(_, value)| !value.is_null());
+    html! {
+        tr {
+            td { (kind_name(kind)) }
+            td {
+                @for (field, value) in members {
+                    @let is_secret = declared.is_none_or(|kind| is_secret_of(kind, field));
+                    @let text = foreign_id(value).map_or_else(|| text_of(value), |id| id.to_string());
+                    div { code { (field) } " " (parts::name(if is_secret { MASK } else { &text })) }
+                }
+            }
+            td { (entity(stored, kind, &conflict["winner"])) }
+            td { @for id in parts::items(&conflict["losers"]) { div { (entity(stored, kind, id)) } } }
+        }
+    }
+}
+
+fn dangling_reference(stored: StoredEntities<'_>, reference: &Value) -> Markup {
+    html! {
+        tr {
+            td { (kind_name(&reference["kind"])) }
+            td { (entity(stored, &reference["kind"], &reference["id"])) }
+            td { code { (text_of(&reference["field"])) } }
+            td { (entity(stored, &reference["to"]["kind"], &reference["to"]["id"])) }
+        }
+    }
+}
+
+fn kind_name(kind: &Value) -> &str {
+    let name = kind.as_str().unwrap_or_default();
+    Kind::named(name).and_then(KindView::of).map_or(name, |view| view.plural)
+}
+
+/// Returns a link to an entity, and its id: entities in a conflict have the same name.
+fn entity(stored: StoredEntities<'_>, kind: &Value, id: &Value) -> Markup {
+    let view = kind.as_str().and_then(Kind::named).and_then(KindView::of);
+    html! {
+        @if let Some((view, id)) = view.zip(uuid(id)) { (stored.link(view.kind, id)) }
+        div.mono.muted { (text_of(id)) }
+    }
+}

@@ -1,0 +1,121 @@
+//! Deletes an entity, after a page that lists what is deleted with it.
+
+use std::collections::BTreeMap;
+
+use http::{Method, StatusCode};
+use maud::{Markup, html};
+use tidegate_core::clock::unix_s;
+use uuid::Uuid;
+
+use crate::console::page::{Outcome, Page};
+use crate::console::pages::config::kinds::KindView;
+use crate::console::pages::config::progress::{after_write, require_writable};
+use crate::console::pages::config::stored::{OpenedEntity, StoredEntities, if_match};
+use crate::console::parts::{self, Tone, units};
+use crate::console::visit::Visit;
+use tidegate_core::entity::Kind;
+use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_core::entity::validate::foreign_id;
+use tidegate_core::entity::validate::rejection::Rejection;
+
+/// Number of the entities of one kind that the confirmation names.
+const NAMED_MAX: usize = 10;
+
+/// Name of the hidden field that has the `ETag` of the entity when the confirmation was shown.
+const TAG: &str = "_tag";
+
+/// GET of `/console/config/{kind}/{id}/delete`.
+pub(super) fn confirm(visit: &Visit, view: &'static KindView, key: &str) -> Outcome {
+    require_writable(visit)?;
+    Ok(confirmation(visit, &StoredEntities(visit.handles()).open(view, key)?, None))
+}
+
+/// POST of `/console/config/{kind}/{id}/delete`. Leads to the owner, such as the consumer of a key, or to the list.
+pub(super) async fn execute(visit: &Visit, view: &'static KindView, key: &str) -> Outcome {
+    require_writable(visit)?;
+    let entity = StoredEntities(visit.handles()).open(view, key)?;
+    let before = visit.handles().ledger.vector();
+    let condition = if view.is_membership() { "*" } else { visit.field(TAG).unwrap_or_default() };
+    let answer = visit.call_with(Method::DELETE, &view.api_entity(&entity.doc), if_match(condition), None).await;
+    if !answer.status.is_success() {
+        let changed = "Somebody has changed it since you were asked. Look at it again before you delete it.";
+        let reason = if answer.status == StatusCode::PRECONDITION_FAILED { changed } else { answer.message() };
+        return Ok(confirmation(visit, &entity, Some(reason)).status(answer.status));
+    }
+    let is_required = |field: &str| view.kind.field(field).is_some_and(|field| field.required);
+    let owner = view.references().filter(|(field, _)| is_required(field)).find_map(|(field, owner)| {
+        let id = foreign_id(&entity.doc[field])?;
+        StoredEntities(visit.handles()).entity(owner.kind, id).map(|_| owner.page_path(id))
+    });
+    let path = owner.unwrap_or_else(|| view.list_path());
+    Ok(after_write(visit, &before, &path, &format!("The {} was deleted.", view.singular)).await)
+}
+
+fn confirmation(visit: &Visit, entity: &OpenedEntity, failure: Option<&str>) -> Page {
+    let (stored, singular) = (StoredEntities(visit.handles()), entity.view.singular);
+    let subject = html! { (singular) " " strong { (parts::name(&entity.title)) } };
+    let back = |text: &str| html! { a.button href=(entity.path()) { (text) } };
+    let body = match deleted_with(stored, entity) {
+        Ok(others) => html! {
+            p { "This deletes the " (subject) " on all nodes. It cannot be undone." }
+            @if others.is_empty() {
+                p.muted { "Nothing else is deleted with it." }
+            } @else {
+                h2 { "Deleted with it" }
+                dl.facts { @for (kind, ids) in &others { (named(stored, *kind, ids)) } }
+            }
+            (visit.post_form(&format!("{}/delete", entity.path()), html! {
+                input type="hidden" name=(TAG) value=(entity.tag);
+                div.row { button.danger { "Delete " (singular) } (back("Cancel")) }
+            }))
+        },
+        Err(rejection) => html! {
+            p {
+                "The " (subject) " cannot be deleted, because "
+                @match (&rejection, by_kind(&rejection)) {
+                    (_, Some(by)) => {
+                        (by.several()) " still refer to it. Change or delete them first; its page lists them."
+                    }
+                    (other, None) => { "it is in use: " (parts::text(&other.message())) }
+                }
+            }
+            div.row { (back("Back")) }
+        },
+    };
+    let content = html! {
+        @if let Some(reason) = failure {
+            (parts::notice(Tone::Bad, html! { "Nothing was deleted. " (parts::text(reason)) }))
+        }
+        div.card.stack.question { (body) }
+    };
+    entity.action_page("Delete", content)
+}
+
+/// Returns the other entities that a deletion would remove now, or the reason for which it would be rejected.
+fn deleted_with(stored: StoredEntities<'_>, entity: &OpenedEntity) -> Result<BTreeMap<Kind, Vec<Uuid>>, Rejection> {
+    let changes = stored.0.ledger.read(|catalog| {
+        let mut draft = Draft::new(catalog, unix_s());
+        draft.delete(entity.view.kind, entity.id).map(|_| draft.into_changes())
+    })?;
+    let mut others: BTreeMap<Kind, Vec<Uuid>> = BTreeMap::new();
+    for change in changes.iter().filter(|change| (change.kind, change.id) != (entity.view.kind, entity.id)) {
+        others.entry(change.kind).or_default().push(change.id);
+    }
+    Ok(others)
+}
+
+fn by_kind(rejection: &Rejection) -> Option<&'static KindView> {
+    if let Rejection::StillReferenced { by, .. } = rejection { KindView::of(*by) } else { None }
+}
+
+fn named(stored: StoredEntities<'_>, kind: Kind, ids: &[Uuid]) -> Markup {
+    let view = KindView::of(kind);
+    let shown = if view.is_some() { ids.len().min(NAMED_MAX) } else { 0 };
+    html! {
+        dt { (view.map_or(kind.name, |view| view.plural)) }
+        dd.values {
+            @for id in &ids[..shown] { span { (stored.link(kind, *id)) } " " }
+            @if ids.len() > shown { span { (units::count((ids.len() - shown) as u64)) @if shown > 0 { " more" } } }
+        }
+    }
+}

@@ -1,0 +1,178 @@
+//! The page of one entity: its values, what it refers to, and what refers to it.
+
+use maud::{Markup, html};
+use serde_json::Value;
+use tidegate_core::clock::unix_s;
+use tidegate_plugins::descriptions::of_plugin;
+
+use crate::console::page::{ApiAnswer, Outcome};
+use crate::console::pages::config::certificate::CertificateFacts;
+use crate::console::pages::config::form::controls::sentence;
+use crate::console::pages::config::form::entries::text_of;
+use crate::console::pages::config::form::leaves::{FormLeaf, MASK, leaves};
+use crate::console::pages::config::form::model::FormControl;
+use crate::console::pages::config::kinds::KindView;
+use crate::console::pages::config::listing::{EntityListing, heading, marks, time};
+use crate::console::pages::config::progress::{read_only_notice, with_progress};
+use crate::console::pages::config::stored::{OpenedEntity, StoredEntities, page_below};
+use crate::console::parts::{self, Tone, units};
+use crate::console::visit::Visit;
+use crate::message::query::link;
+use tidegate_core::entity::Kind;
+use tidegate_core::entity::validate::foreign_id;
+use tidegate_core::entity::write::warnings;
+
+/// Number of the entities of one kind that are listed on the page of the entity to which they refer.
+const REFERRERS_SHOWN: usize = 10;
+
+/// References that are no foreign keys: the field of services, the kind that it names, and the field that has the name.
+const NAMED_BY_SERVICES: [(&str, Kind, &str); 2] =
+    [("host", Kind::UPSTREAMS, "name"), ("ca_certificates", Kind::CA_CERTIFICATES, "id")];
+
+/// `/console/config/{kind}/{id}`. With `?secrets=shown`, secrets are not masked.
+pub(super) async fn show(visit: &Visit, view: &'static KindView, key: &str) -> Outcome {
+    let stored = StoredEntities(visit.handles());
+    let entity = stored.open(view, key)?;
+    let referrers = referrers(visit, &entity).await?;
+    let (doc, plugins) = (&entity.doc, &visit.handles().plugins);
+    let content = html! {
+        (read_only_notice(visit))
+        @for warning in doc.as_object().map(|doc| warnings(view.kind, doc, plugins)).unwrap_or_default() {
+            (parts::notice(Tone::Warn, parts::text(&warning)))
+        }
+        @for (field, title) in [("cert", "Certificate"), ("cert_alt", "Second certificate")] {
+            @if let Some(certificate) = CertificateFacts::of_field(field, &doc[field]) {
+                (parts::card(title, certificate.facts(unix_s())))
+            }
+        }
+        (parts::card("Settings", settings(stored, &entity, visit.argument("secrets") == Some("shown"))))
+        (referrers)
+    };
+    let lead = html! {
+        (heading(view.singular)) " " (marks(view, doc))
+        @if let Some(about) = entity.plugin.and_then(|plugin| of_plugin(plugin.name, "")) { " · " (sentence(about)) }
+        @for (text, href) in other_pages(&entity) { " · " a href=(href) { (text) } }
+    };
+    let is_editable = !view.is_membership() && (view.kind != Kind::PLUGINS || entity.plugin.is_some());
+    let actions = html! {
+        @if visit.may_configure() {
+            a.button.danger href={ (entity.path()) "/delete" } { "Delete" }
+            @if is_editable { a.button.primary href={ (entity.path()) "/edit" } { "Edit" } }
+        }
+    };
+    let page = with_progress(visit, content, |content| page_below(view, entity.title.clone(), content)).await;
+    Ok(page.lead(lead).actions(actions))
+}
+
+/// Returns the values that are set, the most important first, and the names of the other fields.
+fn settings(stored: StoredEntities<'_>, entity: &OpenedEntity, shows_secrets: bool) -> Markup {
+    let is_set =
+        |leaf: &FormLeaf<'_>| !leaf.value.is_null() && leaf.value.as_array().is_none_or(|list| !list.is_empty());
+    let (mut set, unset): (Vec<_>, Vec<_>) = leaves(&entity.form, &entity.doc).into_iter().partition(is_set);
+    let leading = entity.view.leading;
+    set.sort_by_key(|leaf| leading.iter().position(|name| *name == leaf.path).unwrap_or(leading.len()));
+    html! {
+        dl.facts.settings {
+            @for leaf in &set {
+                dt.mono { (parts::text(&leaf.path)) }
+                dd {
+                    @if !leaf.field.hides(leaf.value) {
+                        (value(stored, entity.view, leaf))
+                    } @else if shows_secrets {
+                        (value(stored, entity.view, leaf)) " " a href=(entity.path()) { "Hide secrets" }
+                    } @else {
+                        (MASK) " " a href={ (entity.path()) "?secrets=shown" } rel="nofollow" { "Show secrets" }
+                    }
+                }
+            }
+            dt.mono { "id" } dd.mono { (entity.id) }
+            @for field in ["created_at", "updated_at"] {
+                @if !entity.doc[field].is_null() { dt.mono { (field) } dd { (time(&entity.doc[field])) } }
+            }
+        }
+        @if !unset.is_empty() {
+            details.unset {
+                summary { "Not set: " (units::counted(unset.len() as u64, "field")) }
+                p.mono.muted { (parts::text(&unset.iter().map(|leaf| &*leaf.path).collect::<Vec<_>>().join(", "))) }
+            }
+        }
+    }
+}
+
+fn value(stored: StoredEntities<'_>, view: &KindView, leaf: &FormLeaf<'_>) -> Markup {
+    let named = NAMED_BY_SERVICES.into_iter().find(|(field, ..)| view.kind == Kind::SERVICES && *field == leaf.path);
+    let scalar = |value: &Value| {
+        let text = text_of(value);
+        match named.and_then(|(_, kind, _)| stored.find(kind, &text)) {
+            Some(other) => stored.link(other.kind(), other.id()),
+            None if text.contains('\n') => {
+                html! { div.lines { @for line in text.lines() { div { (parts::text(line)) } } } }
+            }
+            None if text.is_empty() => html! { span.muted { "empty" } },
+            None => parts::text(&text),
+        }
+    };
+    match (&leaf.field.control, leaf.value) {
+        (FormControl::Reference(kind), key) => foreign_id(key).map(|id| stored.link(*kind, id)).unwrap_or_default(),
+        (FormControl::Record(_), _) => html! { "set" },
+        (_, Value::Array(elements)) => {
+            html! { div.values { @for element in elements { span.tag { (scalar(element)) } " " } } }
+        }
+        (_, ttl) if leaf.path == "ttl" => html! { "expires in " (units::span(ttl.as_u64().unwrap_or_default())) },
+        (_, other) => scalar(other),
+    }
+}
+
+/// Renders the entities that refer to `entity`, grouped by kind, with buttons to create further ones.
+async fn referrers(visit: &Visit, entity: &OpenedEntity) -> Result<Markup, ApiAnswer> {
+    let (stored, id) = (StoredEntities(visit.handles()), entity.id.to_string());
+    let views = KindView::enabled(&visit.handles().plugins);
+    let field_of = |view: &KindView| Some(view.references().find(|(_, parent)| parent.kind == entity.view.kind)?.0);
+    let children: Vec<(&'static KindView, &'static str)> =
+        views.filter_map(|view| Some((view, field_of(view)?))).collect();
+    let mut listings = Vec::new();
+    for &(view, field) in &children {
+        let listing = EntityListing::search(visit, view, Some((field, entity.id)), "").await?;
+        listings.push((listing, field, link(&view.list_path(), &[(field, Some(&id))])));
+    }
+    listings.extend(services_naming(stored, entity));
+    Ok(html! {
+        @for (listing, field, all) in listings.iter().filter(|(listing, ..)| !listing.found.is_empty()) {
+            (parts::card(listing.view.plural, listing.excerpt(stored, REFERRERS_SHOWN, field, all)))
+        }
+        @if visit.may_configure() && !children.is_empty() {
+            div.row {
+                // Clients get their tokens from the plugin.
+                @for (view, field) in children.iter().filter(|(view, _)| view.kind != Kind::OAUTH2_TOKENS) {
+                    a.button.small href=(link(&format!("{}/new", view.list_path()), &[(field, Some(&id))])) {
+                        "Add " (view.singular)
+                    }
+                }
+            }
+        }
+    })
+}
+
+/// Returns the services that name an upstream or a CA certificate, their field, and the link to all of them.
+fn services_naming(stored: StoredEntities<'_>, entity: &OpenedEntity) -> Option<(EntityListing, &'static str, String)> {
+    let (field, _, key) = NAMED_BY_SERVICES.into_iter().find(|(_, kind, _)| *kind == entity.view.kind)?;
+    let (view, name) = (KindView::of(Kind::SERVICES)?, entity.doc[key].as_str()?);
+    let mut services: Vec<_> =
+        stored.0.ledger.read(|catalog| catalog.all(view.kind).filter(|other| other.contains(name)).cloned().collect());
+    let names = |value: &Value| value == name || value.as_array().is_some_and(|ids| ids.iter().any(|id| id == name));
+    services.retain(|service| service.doc().get(field).is_some_and(names));
+    Some((EntityListing::of(view, services), field, link(&view.list_path(), &[("q", Some(name))])))
+}
+
+/// Returns links to what the other pages of the console show about an entity.
+fn other_pages(entity: &OpenedEntity) -> Vec<(&'static str, String)> {
+    let id = entity.id;
+    let requests = |filter: &str| ("Live requests", format!("/console/requests?{filter}={id}"));
+    match entity.view.kind.name {
+        "routes" => vec![("Traffic", format!("/console/traffic/{id}")), requests("route")],
+        "services" => vec![requests("service")],
+        "consumers" => vec![("Usage of limits", format!("/console/limits?consumer={id}")), requests("consumer")],
+        "upstreams" => vec![("Health", format!("/console/upstreams/{id}"))],
+        _ => Vec::new(),
+    }
+}

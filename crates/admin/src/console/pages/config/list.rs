@@ -1,0 +1,130 @@
+//! The overview of all kinds with a search through them, and the list of one kind.
+
+use maud::{Markup, html};
+use uuid::Uuid;
+
+use crate::console::page::{ApiAnswer, Outcome, Page, Section};
+use crate::console::pages::config::acme;
+use crate::console::pages::config::form::controls::sentence;
+use crate::console::pages::config::kinds::{CONFIG_PATH, GROUPS, KindView};
+use crate::console::pages::config::listing::EntityListing;
+use crate::console::pages::config::progress::{read_only_notice, with_progress};
+use crate::console::pages::config::stored::StoredEntities;
+use crate::console::pages::paging::{Paging, search_form};
+use crate::console::parts::{self, units};
+use crate::console::visit::Visit;
+use crate::message::query::link;
+use tidegate_core::entity::Kind;
+use tidegate_core::entity::descriptions::of_kind as description;
+
+/// Number of entities of each kind that the search through all kinds shows.
+const FOUND_PER_KIND: usize = 5;
+
+/// `/console/config`
+pub(super) async fn overview(visit: &Visit) -> Outcome {
+    let content = match visit.argument("q") {
+        Some(search) => found_in_all_kinds(visit, search).await?,
+        None => kinds(visit),
+    };
+    let content = html! {
+        (read_only_notice(visit))
+        (search_form(visit, CONFIG_PATH, "Name, host, path, tag or id", None))
+        (content)
+    };
+    let actions = html! {
+        @if visit.may_configure() {
+            a.button href={ (CONFIG_PATH) "/routes/new" } { "New route" }
+            a.button.primary href={ (CONFIG_PATH) "/services/new" } { "New service" }
+        }
+    };
+    Ok(Page::new(Section::Configuration, "Configuration", content).actions(actions))
+}
+
+/// `/console/config/{kind}`. An argument with the name of a foreign key selects the entities that refer to its id.
+pub(super) async fn of_kind(visit: &Visit, view: &'static KindView) -> Outcome {
+    let (stored, path, search) = (StoredEntities(visit.handles()), view.list_path(), visit.argument("q"));
+    let parent = view.references().find_map(|(field, parent)| {
+        visit.argument(field)?.parse::<Uuid>().ok().map(|id| (field, parent, id, id.to_string()))
+    });
+    let filter = parent.as_ref().map(|(field, .., id)| (*field, id.as_str()));
+    let selected = parent.as_ref().map(|(field, _, id, _)| (*field, *id));
+    let listing = EntityListing::search(visit, view, selected, search.unwrap_or_default()).await?;
+    let paging = Paging::of(visit, listing.found.len());
+    let arguments: Vec<_> = filter.iter().map(|(field, id)| (*field, Some(*id))).collect();
+    let new = html! {
+        @if visit.may_configure() {
+            a.button.primary href=(link(&format!("{path}/new"), &arguments)) { "New " (view.singular) }
+        }
+    };
+    let ordered = if view.kind == Kind::CERTIFICATES { acme::names(visit).await } else { Markup::default() };
+    let content = html! {
+        (read_only_notice(visit))
+        (ordered)
+        (search_form(visit, &path, &format!("Search {}", view.several()), filter))
+        @if let Some((_, parent, id, _)) = &parent {
+            p {
+                "Only those of the " (parent.singular) " " (stored.link(parent.kind, *id)) ". "
+                a href=(link(&path, &[("q", search)])) { "Show all " (view.several()) }
+            }
+        }
+        @if !listing.found.is_empty() {
+            div.card { (listing.table(stored, paging.first(), Paging::SIZE, "")) (paging.links(visit, &path)) }
+        } @else if search.is_some() {
+            (parts::empty("Nothing found", html! {
+                "Try fewer words, or " a href=(path) { "list all " (view.several()) } "."
+            }))
+        } @else {
+            (parts::empty(&format!("No {} yet", view.several()), html! {
+                @if visit.may_configure() { "Create the first one with the button above." }
+                @else { "They appear here once the configuration has some." }
+            }))
+        }
+    };
+    let page = with_progress(visit, content, |content| Page::new(Section::Configuration, view.plural, content)).await;
+    let lead = sentence(description(view.kind.name, "").unwrap_or_default());
+    Ok(page.parent("Configuration", CONFIG_PATH).lead(lead).actions(new))
+}
+
+fn kinds(visit: &Visit) -> Markup {
+    let handles = visit.handles();
+    html! {
+        @for (heading, views) in GROUPS {
+            section.kinds {
+                h2 { (heading) }
+                ul.tiles {
+                    @for view in views.iter().filter(|view| view.is_enabled(&handles.plugins)) {
+                        @let count = handles.ledger.read(|catalog| catalog.count(view.kind));
+                        li.tile {
+                            div.head {
+                                a href=(view.list_path()) { (view.plural) }
+                                span.count.muted[count == 0] { (units::count(count as u64)) }
+                            }
+                            p.hint { (sentence(description(view.kind.name, "").unwrap_or_default())) }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+async fn found_in_all_kinds(visit: &Visit, search: &str) -> Result<Markup, ApiAnswer> {
+    let views: Vec<_> = KindView::enabled(&visit.handles().plugins).collect();
+    let mut listings = Vec::new();
+    for view in views {
+        listings.push(EntityListing::search(visit, view, None, search).await?);
+    }
+    listings.retain(|listing| !listing.found.is_empty());
+    Ok(html! {
+        @for listing in &listings {
+            @let all = link(&listing.view.list_path(), &[("q", Some(search))]);
+            @let table = listing.excerpt(StoredEntities(visit.handles()), FOUND_PER_KIND, "", &all);
+            (parts::card(listing.view.plural, table))
+        }
+        @if listings.is_empty() {
+            (parts::empty("Nothing found", html! {
+                "Try fewer words. Secrets and the configs of plugins are not searched."
+            }))
+        }
+    })
+}

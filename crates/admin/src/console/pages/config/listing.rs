@@ -1,0 +1,178 @@
+//! Searches and sorts the entities of a kind, and shows them as a table.
+
+use std::sync::Arc;
+
+use http::StatusCode;
+use maud::{Markup, html};
+use serde_json::Value;
+use tidegate_core::clock::unix_s;
+use uuid::Uuid;
+
+use crate::console::page::ApiAnswer;
+use crate::console::pages::config::certificate::CertificateFacts;
+use crate::console::pages::config::form::entries::text_of;
+use crate::console::pages::config::kinds::KindView;
+use crate::console::pages::config::stored::{StoredEntities, title};
+use crate::console::parts::{self, Tone, units};
+use crate::console::visit::Visit;
+use tidegate_core::entity::stored::checked::expired;
+use tidegate_core::entity::validate::foreign_id;
+use tidegate_core::entity::{Entity, Kind};
+use tidegate_core::pace;
+
+/// Maximum number of the elements of a list that a cell shows.
+const CELL_ELEMENTS_MAX: usize = 3;
+
+/// More entities than this are searched in the background, where a busy node gives them little time.
+const INLINE_ENTITIES_MAX: usize = 500;
+
+/// Entities of one kind with their titles, in alphabetical order.
+pub(super) struct EntityListing {
+    pub view: &'static KindView,
+    pub found: Vec<(String, Arc<Entity>)>,
+}
+
+impl EntityListing {
+    /// Returns the entities that have all words of `search` in their id, title, tags or columns. `parent` selects those
+    /// whose foreign key has an id.
+    pub(super) async fn search(
+        visit: &Visit,
+        view: &'static KindView,
+        parent: Option<(&'static str, Uuid)>,
+        search: &str,
+    ) -> Result<Self, ApiAnswer> {
+        let stored = StoredEntities(visit.handles());
+        let mut entities = match parent {
+            Some((field, id)) => stored.read(|draft| draft.children(view.kind, field, id)),
+            None => visit.handles().ledger.read(|catalog| catalog.all(view.kind).cloned().collect()),
+        };
+        let is_small = entities.len() <= INLINE_ENTITIES_MAX;
+        let (visit, search, now_s) = (visit.clone(), search.to_lowercase(), unix_s());
+        let select = move || {
+            entities.retain(|entity| !view.kind.ttl || !expired(view.kind, &entity.doc(), now_s));
+            if !search.is_empty() {
+                entities.retain(|entity| {
+                    pace::yield_point();
+                    let text = searched_text(StoredEntities(visit.handles()), view, entity);
+                    search.split_whitespace().all(|word| text.contains(word))
+                });
+            }
+            Self::of(view, entities)
+        };
+        if is_small {
+            return Ok(select());
+        }
+        let failed = |_| ApiAnswer::refusal(StatusCode::INTERNAL_SERVER_ERROR, "the search failed: see the node's log");
+        pace::run_in_background(select).await.map_err(failed)
+    }
+
+    pub(super) fn of(view: &'static KindView, entities: Vec<Arc<Entity>>) -> Self {
+        let mut found: Vec<_> = entities.into_iter().map(|entity| (title(view, &entity), entity)).collect();
+        found.sort_by_cached_key(|(title, _)| title.to_lowercase());
+        Self { view, found }
+    }
+
+    /// Returns the table of the first `count` entities, and a link to `all` if there are more.
+    pub(super) fn excerpt(&self, stored: StoredEntities<'_>, count: usize, omitted: &str, all: &str) -> Markup {
+        html! {
+            (self.table(stored, 0, count, omitted))
+            @if self.found.len() > count {
+                p.paging {
+                    a href=(all) { "Show all " (units::count(self.found.len() as u64)) " " (self.view.several()) }
+                }
+            }
+        }
+    }
+
+    /// Returns the table of `count` entities from the position `first` on. It leaves out the column `omitted`, and
+    /// those that are empty in all rows.
+    pub(super) fn table(&self, stored: StoredEntities<'_>, first: usize, count: usize, omitted: &str) -> Markup {
+        let view = self.view;
+        let shown = self.found.iter().skip(first).take(count);
+        let rows: Vec<_> = shown.map(|(title, entity)| (title, entity.id(), stored.show(entity))).collect();
+        let is_used =
+            |field: &&str| *field != omitted && rows.iter().any(|(.., doc)| !elements(&doc[*field]).is_empty());
+        let columns: Vec<&str> = view.columns.iter().copied().chain(["tags"]).filter(is_used).collect();
+        let headings = [view.singular].into_iter().chain(columns.iter().copied()).map(heading);
+        let headings: Vec<String> = headings.chain(["Changed".to_owned()]).collect();
+        let body = html! {
+            @for (title, id, doc) in &rows {
+                tr {
+                    th scope="row" { a href=(view.page_path(*id)) { (parts::name(title)) } " " (marks(view, doc)) }
+                    @for field in &columns { td { (cell(stored, view, field, &doc[*field])) } }
+                    td.muted.nowrap { (time(doc.get("updated_at").unwrap_or(&doc["created_at"]))) }
+                }
+            }
+        };
+        let headings: Vec<&str> = headings.iter().map(String::as_str).collect();
+        parts::table(view.plural, &headings, body)
+    }
+}
+
+/// Returns the signs for a disabled entity and for a plugin that applies to all requests.
+pub(super) fn marks(view: &KindView, doc: &Value) -> Markup {
+    let is_global = view.kind == Kind::PLUGINS && view.references().all(|(field, _)| doc[field].is_null());
+    html! {
+        @if is_global { span.tag { "global" } " " }
+        @if doc["enabled"] == false { (parts::badge(Tone::Warn, "disabled")) }
+    }
+}
+
+/// Returns a time that an entity has in Unix seconds.
+pub(super) fn time(unix_s: &Value) -> Markup {
+    html! { @if let Some(unix_s) = unix_s.as_f64() { (parts::time((unix_s * 1e3) as u64)) } }
+}
+
+/// Returns the name of a field or kind as a heading.
+pub(super) fn heading(name: &str) -> String {
+    let words = match name {
+        "cert" => "expiry",
+        "cert_alt" => "second certificate",
+        "snis" => "server names",
+        other => other,
+    };
+    let mut letters = words.chars().map(|letter| if letter == '_' { ' ' } else { letter });
+    letters.next().map(|first| first.to_ascii_uppercase()).into_iter().chain(letters).collect()
+}
+
+fn cell(stored: StoredEntities<'_>, view: &KindView, field: &str, value: &Value) -> Markup {
+    if let Some((_, parent)) = view.references().find(|(name, _)| *name == field) {
+        return foreign_id(value).map(|id| stored.link(parent.kind, id)).unwrap_or_default();
+    }
+    if let Some(certificate) = CertificateFacts::of_field(field, value) {
+        return certificate.badge(unix_s());
+    }
+    let elements = elements(value);
+    html! {
+        div.values {
+            @for element in elements.iter().take(CELL_ELEMENTS_MAX) {
+                span.tag[field == "tags"] { (parts::name(&text_of(element))) } " "
+            }
+            @if elements.len() > CELL_ELEMENTS_MAX {
+                span.muted.nowrap { "and " (elements.len() - CELL_ELEMENTS_MAX) " more" }
+            }
+        }
+    }
+}
+
+/// Returns the elements of a list, nothing for null, and any other value by itself.
+fn elements(value: &Value) -> &[Value] {
+    match value {
+        Value::Null => &[],
+        Value::Array(elements) => elements,
+        other => std::slice::from_ref(other),
+    }
+}
+
+/// Returns what a list shows of an entity, its id and those of its CA certificates, in lower case.
+fn searched_text(stored: StoredEntities<'_>, view: &KindView, entity: &Entity) -> String {
+    let doc = if view.kind.child_lists.is_empty() { entity.doc().into() } else { stored.show(entity) };
+    let fields =
+        view.columns.iter().chain(&["id", "tags", "ca_certificates"]).filter(|field| !field.starts_with("cert"));
+    let own = fields.flat_map(|field| elements(&doc[*field])).filter(|value| !value.is_object()).map(text_of);
+    let parents = view
+        .references()
+        .filter(|(field, _)| view.columns.contains(field))
+        .filter_map(|(field, parent)| stored.title(parent.kind, foreign_id(&doc[field])?));
+    own.chain(parents).chain([title(view, entity)]).collect::<Vec<_>>().join("\n").to_lowercase()
+}

@@ -1,0 +1,36 @@
+//! The pages below `/console/config`: lists, details, forms and deletions of all kinds of entities.
+//!
+//! Pages read the catalog, because the Admin API can neither search nor sort. All writes are requests to the Admin API.
+
+mod acme;
+mod certificate;
+mod delete;
+mod detail;
+mod edit;
+pub(super) mod form;
+pub(super) mod kinds;
+mod list;
+mod listing;
+mod plugin_choice;
+mod progress;
+pub(super) mod stored;
+
+use crate::console::page::{ApiAnswer, Outcome};
+use crate::console::pages::config::kinds::KindView;
+use crate::console::visit::Visit;
+
+/// Responds to a request whose path has these segments after `/console/config`.
+pub(crate) async fn respond(visit: &Visit, segments: &[&str]) -> Outcome {
+    let Some((kind, rest)) = segments.split_first() else { return list::overview(visit).await };
+    let is_named = |view: &&KindView| view.kind.name == *kind || view.kind.path == Some(*kind);
+    let view = KindView::enabled(&visit.handles().plugins).find(is_named).ok_or_else(ApiAnswer::not_found)?;
+    match (visit.is_post(), rest) {
+        (false, []) => list::of_kind(visit, view).await,
+        (_, ["new"]) => edit::create(visit, view).await,
+        (false, [key]) => detail::show(visit, view, key).await,
+        (_, [key, "edit"]) => edit::change(visit, view, key).await,
+        (false, [key, "delete"]) => delete::confirm(visit, view, key),
+        (true, [key, "delete"]) => delete::execute(visit, view, key).await,
+        _ => Err(ApiAnswer::not_found()),
+    }
+}

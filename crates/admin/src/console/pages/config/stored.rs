@@ -1,0 +1,155 @@
+//! Reads entities from the catalog, and names them.
+
+use std::sync::Arc;
+
+use http::header::IF_MATCH;
+use http::{HeaderMap, HeaderValue, StatusCode};
+use maud::{Markup, html};
+use serde_json::Value;
+use tidegate_core::clock::unix_s;
+use uuid::Uuid;
+
+use crate::console::page::{ApiAnswer, Page, Section};
+use crate::console::pages::config::certificate::CertificateFacts;
+use crate::console::pages::config::form::model::{FormField, is_secret_of};
+use crate::console::pages::config::kinds::{CONFIG_PATH, KindView};
+use crate::console::parts;
+use crate::entities::EntityApi;
+use crate::entities::address::EntityAddress;
+use crate::entities::conditional::entity_tag;
+use crate::handles::AdminHandles;
+use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_core::entity::validate::foreign_id;
+use tidegate_core::entity::{Entity, Kind};
+
+/// Number of characters of an id that name an entity without a name.
+const SHORT_ID_LEN: usize = 8;
+
+/// The entities of the node.
+#[derive(Clone, Copy)]
+pub(crate) struct StoredEntities<'a>(pub &'a AdminHandles);
+
+/// An entity as the Admin API shows it.
+pub(super) struct OpenedEntity {
+    pub view: &'static KindView,
+    pub id: Uuid,
+    pub title: String,
+    pub doc: Value,
+    /// The `ETag` of `doc`.
+    pub tag: String,
+    /// The plugin that the entity configures, if this node has it.
+    pub plugin: Option<&'static PluginDeclaration>,
+    pub form: FormField,
+}
+
+impl StoredEntities<'_> {
+    /// Returns a link to an entity, or says that it is gone.
+    pub(crate) fn link(self, kind: Kind, id: Uuid) -> Markup {
+        html! {
+            @match KindView::of(kind).zip(self.title(kind, id)) {
+                Some((view, title)) => { a href=(view.page_path(id)) { (parts::name(&title)) } }
+                None => { span.muted { span.mono title=(id) { (short(id)) } " (deleted)" } }
+            }
+        }
+    }
+
+    pub(crate) fn title(self, kind: Kind, id: Uuid) -> Option<String> {
+        Some(title(KindView::of(kind)?, &*self.entity(kind, id)?))
+    }
+
+    pub(super) fn entity(self, kind: Kind, id: Uuid) -> Option<Arc<Entity>> {
+        self.read(|draft| draft.get(kind, id))
+    }
+
+    /// Returns the entity that has this id or name.
+    pub(super) fn find(self, kind: Kind, key: &str) -> Option<Arc<Entity>> {
+        let address = EntityAddress::parse(kind, key).ok()?;
+        self.read(|draft| address.find(kind, draft))
+    }
+
+    pub(super) fn open(self, view: &'static KindView, key: &str) -> Result<OpenedEntity, ApiAnswer> {
+        let opened = EntityAddress::parse(view.kind, key).ok().and_then(|address| {
+            self.read(|draft| {
+                let entity = address.find(view.kind, draft)?;
+                Some((self.api().show_in(&entity, draft), entity_tag(&entity, draft), entity))
+            })
+        });
+        let gone = format!("there is no such {}: it may have been deleted", view.singular);
+        let (doc, tag, entity) = opened.ok_or_else(|| ApiAnswer::refusal(StatusCode::NOT_FOUND, &gone))?;
+        let plugins = &self.0.plugins;
+        let plugin = view.kind.plugin_fields().and_then(|fields| plugins.named(doc[fields.name].as_str()?));
+        let form = FormField::of_entity(plugins.declared(view.kind), plugin);
+        Ok(OpenedEntity { view, id: entity.id(), title: title(view, &entity), doc, tag, plugin, form })
+    }
+
+    pub(super) fn show(self, entity: &Entity) -> Value {
+        self.api().show(entity)
+    }
+
+    /// Returns a document with the text that a person would type in place of each foreign key.
+    pub(super) fn with_names(self, view: &KindView, doc: &Value) -> Value {
+        let mut named = doc.clone();
+        for (field, parent) in view.references() {
+            if let Some(id) = foreign_id(&doc[field]) {
+                named[field] = self.key(parent, id).into();
+            }
+        }
+        named
+    }
+
+    /// Returns the name by which `find` finds an entity, or else its id.
+    pub(super) fn key(self, view: &KindView, id: Uuid) -> String {
+        let is_secret = view.kind.endpoint_key.is_some_and(|field| is_secret_of(view.kind, field));
+        let name = self.title(view.kind, id).filter(|_| !is_secret);
+        let can_be_typed =
+            |name: &String| name.trim() == name && !name.contains(char::is_control) && parts::visible(name) == *name;
+        let is_found = |name: &String| self.find(view.kind, name).is_some_and(|found| found.id() == id);
+        name.filter(can_be_typed).filter(is_found).unwrap_or_else(|| id.to_string())
+    }
+
+    pub(super) fn read<T>(self, read: impl FnOnce(&Draft<'_>) -> T) -> T {
+        self.0.ledger.read(|catalog| read(&Draft::new(catalog, unix_s())))
+    }
+
+    fn api(&self) -> EntityApi<'_> {
+        EntityApi { ledger: &self.0.ledger, live: &self.0.live, plugins: &self.0.plugins, now_s: unix_s() }
+    }
+}
+
+impl OpenedEntity {
+    pub(super) fn path(&self) -> String {
+        self.view.page_path(self.id)
+    }
+
+    /// Returns a page about an action on this entity, such as `Edit`.
+    pub(super) fn action_page(&self, verb: &str, content: Markup) -> Page {
+        page_below(self.view, format!("{verb} {}", self.view.singular), content).parent(&self.title, &self.path())
+    }
+}
+
+/// Returns a page whose parent is the list of a kind.
+pub(super) fn page_below(view: &KindView, title: String, content: Markup) -> Page {
+    let page = Page::new(Section::Configuration, title, content);
+    page.parent("Configuration", CONFIG_PATH).parent(view.plural, &view.list_path())
+}
+
+/// Returns the name of an entity for people. It is never a secret.
+pub(super) fn title(view: &KindView, entity: &Entity) -> String {
+    let name = if view.columns.contains(&"cert") {
+        entity.doc().get("cert").and_then(|cert| CertificateFacts::of_field("cert", cert)).map(|facts| facts.name)
+    } else {
+        let doc = entity.indexed_members();
+        view.title.iter().find_map(|field| doc.get(*field)?.as_str()).map(str::to_owned)
+    };
+    name.filter(|name| !name.is_empty()).unwrap_or_else(|| short(entity.id()))
+}
+
+/// Returns the header that lets a write succeed only while the entity has this `ETag`.
+pub(super) fn if_match(tag: &str) -> HeaderMap {
+    HeaderMap::from_iter([(IF_MATCH, HeaderValue::try_from(tag).unwrap_or(HeaderValue::from_static("\"\"")))])
+}
+
+fn short(id: Uuid) -> String {
+    id.to_string().chars().take(SHORT_ID_LEN).collect()
+}

@@ -1,0 +1,30 @@
+//! The paths of the console, and the handler of each.
+
+use crate::console::page::{ApiAnswer, Outcome};
+use crate::console::pages::{audit, cluster, config, explain, limits, models, requests, traffic, upstreams};
+use crate::console::visit::Visit;
+
+pub(super) async fn respond(visit: &Visit) -> Outcome {
+    let segments: Vec<&str> = visit.segments.iter().map(String::as_str).collect();
+    match (visit.is_post(), segments.as_slice()) {
+        (false, []) => cluster::show(visit).await,
+        (true, ["nodes", node, "remove"]) => cluster::remove(visit, node).await,
+        (false, ["limits"]) => limits::show(visit).await,
+        (true, ["limits", action @ ("reset" | "credit")]) => limits::usage::correct(visit, action).await,
+        (false, ["traffic"]) => traffic::list(visit).await,
+        (false, ["traffic", route]) => traffic::show(visit, route).await,
+        (false, ["upstreams"]) => upstreams::list(visit).await,
+        (false, ["upstreams", upstream]) => upstreams::show(visit, upstream).await,
+        (true, ["upstreams", upstream, target, health @ ("healthy" | "unhealthy")]) => {
+            upstreams::set_health(visit, upstream, target, health).await
+        }
+        (false, ["requests"]) => requests::page(visit).await,
+        (false, ["requests", "events"]) => requests::events(visit).await,
+        (false, ["explain"]) => explain::page(visit).await,
+        (_, ["config", below @ ..]) => config::respond(visit, below).await,
+        (false, ["models"]) => models::show(visit).await,
+        (false, ["audit"]) => audit::changes(visit).await,
+        (false, ["audit", "conflicts"]) => audit::conflicts(visit).await,
+        _ => Err(ApiAnswer::not_found()),
+    }
+}

@@ -1,0 +1,165 @@
+//! A request to the console as a page sees it: its arguments, its rights, and its way to the Admin API.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::stream::{self, BoxStream};
+use futures_util::{FutureExt, StreamExt};
+use http::header::{CONTENT_TYPE, HeaderValue};
+use http::{HeaderMap, Method, Request, StatusCode};
+use maud::{Markup, html};
+use serde_json::Value;
+
+use crate::api::AdminApi;
+use crate::console::page::ApiAnswer;
+use crate::console::session::{Access, Session};
+use crate::console::shared_reads::{SharedAnswer, SharedRead, SharedReads};
+use crate::handles::AdminHandles;
+use crate::message::query::QueryArguments;
+use crate::message::reply::{self, Reply};
+use crate::message::reply_stream::ReplyStream;
+use crate::server::service::{AdminService, ClientIp};
+
+/// Time for which `Visit::recent` waits for other nodes. It is enough for those in the same region.
+const RECENT_WAIT: Duration = Duration::from_millis(15);
+/// Number of nodes above which it does not wait at all, because so many do not answer in that time.
+const RECENT_NODES_MAX: usize = 8;
+
+/// An authorized request.
+#[derive(Clone)]
+pub(crate) struct Visit {
+    pub query: QueryArguments,
+    /// The fields of a posted form.
+    pub form: QueryArguments,
+    /// The decoded segments of the path after `/console`.
+    pub(super) segments: Vec<String>,
+    pub(super) is_post: bool,
+    pub(super) session: Session,
+    pub(super) client: Option<ClientIp>,
+    pub(super) api: Arc<AdminApi>,
+    pub(super) reads: Arc<SharedReads>,
+}
+
+impl Visit {
+    /// Returns an argument of the query without spaces around it; `None` if it is missing or empty.
+    pub(crate) fn argument(&self, name: &str) -> Option<&str> {
+        self.query.first(name).map(str::trim).filter(|value| !value.is_empty())
+    }
+
+    /// As `argument`, for a field of the posted form.
+    pub(crate) fn field(&self, name: &str) -> Option<&str> {
+        self.form.first(name).map(str::trim).filter(|value| !value.is_empty())
+    }
+
+    pub(crate) fn is_post(&self) -> bool {
+        self.is_post
+    }
+
+    pub(crate) fn may_write(&self) -> bool {
+        self.session.access == Access::Write
+    }
+
+    /// Whether the visitor may write, and the store accepts writes of single entities.
+    pub(crate) fn may_configure(&self) -> bool {
+        self.may_write() && self.handles().ledger.store().writable()
+    }
+
+    /// Whether this is the page of the status listener, which shows no addresses and links to no other page.
+    pub(crate) fn is_anonymous(&self) -> bool {
+        self.session.access == Access::Status
+    }
+
+    /// Returns the parts of the node, for reading. Writes go through `call`, which checks and records them.
+    pub(crate) fn handles(&self) -> &AdminHandles {
+        &self.api.handles
+    }
+
+    /// Reads a path of the Admin API.
+    pub(crate) async fn get(&self, target: &str) -> Result<Value, ApiAnswer> {
+        Ok(self.call(Method::GET, target, None).await.ok()?.body)
+    }
+
+    /// As `get`, for paths that ask all nodes. The answer may be some seconds old.
+    pub(crate) async fn shared(&self, target: &str) -> SharedAnswer {
+        self.shared_read(target).current().await
+    }
+
+    /// As `shared`, but does not wait for distant nodes: returns the answer before, if there is one.
+    pub(crate) async fn recent(&self, target: &str) -> Option<Arc<Value>> {
+        let is_small = self.handles().cluster.view().nodes.len() <= RECENT_NODES_MAX;
+        self.shared_read(target).within(if is_small { RECENT_WAIT } else { Duration::ZERO }).await
+    }
+
+    /// Sends a request to the Admin API.
+    pub(crate) async fn call(&self, method: Method, target: &str, body: Option<&Value>) -> ApiAnswer {
+        self.call_with(method, target, HeaderMap::new(), body).await
+    }
+
+    pub(crate) async fn call_with(
+        &self,
+        method: Method,
+        target: &str,
+        headers: HeaderMap,
+        body: Option<&Value>,
+    ) -> ApiAnswer {
+        parsed(self.send(method, target, headers, body).await)
+    }
+
+    /// Returns the events of a path of the Admin API that sends each of them as one part.
+    pub(crate) async fn events(&self, target: &str) -> Result<BoxStream<'static, Value>, ApiAnswer> {
+        let reply = self.send(Method::GET, target, HeaderMap::new(), None).await;
+        let Some(parts) = reply.extensions().get::<ReplyStream>().and_then(ReplyStream::take) else {
+            return Err(parsed(reply));
+        };
+        let event = |part: Bytes| serde_json::from_slice::<Value>(part.strip_prefix(b"data: ")?).ok();
+        Ok(parts.flat_map(move |part| stream::iter(event(part))).boxed())
+    }
+
+    /// Returns a form that posts to `action`, or nothing if the visitor may not write.
+    pub(crate) fn post_form(&self, action: &str, content: Markup) -> Markup {
+        html! { @if self.may_write() { form method="post" action=(action) { (self.csrf_field()) (content) } } }
+    }
+
+    /// Returns the hidden field that every posted form needs.
+    pub(crate) fn csrf_field(&self) -> Markup {
+        html! { input type="hidden" name="csrf" value=(self.session.csrf); }
+    }
+
+    fn shared_read(&self, target: &str) -> SharedRead {
+        let (visit, owned) = (self.clone(), target.to_owned());
+        let fetch = async move {
+            let answer = visit.get(&owned).await;
+            (answer, visit.handles().cluster.view().nodes.len())
+        };
+        self.reads.read(target, fetch.boxed())
+    }
+
+    async fn send(&self, method: Method, target: &str, mut headers: HeaderMap, body: Option<&Value>) -> Reply {
+        let is_write = method != Method::GET;
+        if is_write && !(self.is_post && self.may_write()) {
+            return reply::message(StatusCode::FORBIDDEN, "only a posted form of a visitor who may write can do this");
+        }
+        let Ok(uri) = target.parse() else { return reply::bad_request("the name is too long for a URL") };
+        let mut request = Request::new(body.map(|body| Bytes::from(body.to_string())).unwrap_or_default());
+        if body.is_some() {
+            headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        }
+        (*request.method_mut(), *request.uri_mut(), *request.headers_mut()) = (method, uri, headers);
+        if let Some(client) = self.client {
+            request.extensions_mut().insert(client);
+        }
+        // Boxed, because the future of every page would otherwise contain that of the whole API.
+        let reply = self.api.answer(request).boxed().await;
+        if is_write {
+            self.reads.clear();
+        }
+        reply
+    }
+}
+
+fn parsed(reply: Reply) -> ApiAnswer {
+    let (head, body) = reply.into_parts();
+    let body = serde_json::from_slice(&body).unwrap_or_default();
+    ApiAnswer { status: head.status, headers: Box::new(head.headers), body }
+}

@@ -1,0 +1,329 @@
+//! The operations that show or change one node, and those of the status listener.
+
+use crate::contract::cluster::{ID_AND_NAME, LIMIT_MODE};
+use crate::contract::operation::{ApiOperation, ApiResponse, PathOperations, ResponseContent, empty, json};
+use crate::contract::shape::JsonShape::{
+    Any, Boolean, Either, Integer, List, Map, Named, Nullable, Object, Text, Uuid, Word,
+};
+use crate::contract::shape::{JsonMember, JsonShape, member, optional};
+use crate::contract::shared::{ERROR, MESSAGE};
+
+const ROOT_OPERATION: ApiOperation<'static> = ApiOperation::kong(
+    "GET",
+    "get_node",
+    "Shows the version, plugins and settings of this node.",
+    &[json(200, "The node.", NODE)],
+);
+
+pub(crate) const ROOT: PathOperations = &[ROOT_OPERATION];
+
+pub(crate) const ROOT_OF_WORKSPACE: PathOperations = &[ApiOperation { id: "get_node_of_workspace", ..ROOT_OPERATION }];
+
+pub(crate) const WORKSPACE: PathOperations = &[ApiOperation::kong(
+    "GET",
+    "get_workspace",
+    "Shows the only workspace, `default`.",
+    &[json(200, "The workspace.", Named("Workspace", &Object(&[member("name", Text, "")])))],
+)];
+
+pub(crate) const ENDPOINTS: PathOperations = &[ApiOperation::kong(
+    "GET",
+    "list_endpoints",
+    "Lists the paths of the Admin API.",
+    &[json(200, "The paths, sorted.", Named("EndpointList", &Object(&[member("data", List(&Text), "")])))],
+)];
+
+pub(crate) const OPENAPI: PathOperations = &[ApiOperation::own(
+    "GET",
+    "get_openapi",
+    "Returns the OpenAPI 3.1 description of the Admin API, with the plugins and fields that this node has.",
+    &[json(200, "The description.", Map(&Any))],
+)];
+
+pub(crate) const ROBOTS: PathOperations = &[ApiOperation::kong(
+    "GET",
+    "get_robots",
+    "Asks crawlers not to read the Admin API.",
+    &[ApiResponse { status: 200, text: "The rules.", content: ResponseContent::Text(&["text/plain"]) }],
+)];
+
+pub(crate) const METRICS: ApiOperation<'static> = ApiOperation::kong(
+    "GET",
+    "get_metrics",
+    "Returns the metrics of this node.",
+    &[ApiResponse {
+        status: 200,
+        text: "The text format of Prometheus, or OpenMetrics if `Accept` names it.",
+        content: ResponseContent::Text(&["text/plain", "application/openmetrics-text"]),
+    }],
+);
+
+pub(crate) const STATUS: ApiOperation<'static> = ApiOperation::kong(
+    "GET",
+    "get_status",
+    "Shows the connections, memory, database and limits of this node.",
+    &[json(200, "The state, also while the database is unreachable.", NODE_STATUS)],
+)
+.query(&[
+    optional("unit", Text, "The unit of memory sizes: `b`, `k`, `m` (the default) or `g`."),
+    optional("scale", Integer, "The number of decimal places of memory sizes; 2 by default."),
+]);
+
+pub(crate) const DNS_STATUS: ApiOperation<'static> = ApiOperation::kong(
+    "GET",
+    "get_dns_status",
+    "Responds as Kong does with its default DNS client, which has no statistics.",
+    &[json(501, "The only response.", ERROR)],
+);
+
+pub(crate) const READINESS: ApiOperation<'static> = ApiOperation::kong(
+    "GET",
+    "get_readiness",
+    "Reports whether a load balancer should send requests to this node.",
+    &[
+        json(200, "The node is ready, also while its database is unreachable.", MESSAGE),
+        json(
+            503,
+            "The node has no configuration, is refused by its seeds, or is draining; `message` has the reason.",
+            ERROR,
+        ),
+    ],
+);
+
+pub(crate) const DRAIN: ApiOperation<'static> = ApiOperation::kong(
+    "POST",
+    "drain",
+    "Makes the node report that it is not ready while it continues to serve requests, or ends that.",
+    &[empty(204, "The drain has begun or ended."), json(409, "The node is stopping, so its drain cannot end.", ERROR)],
+)
+.body(Object(&[member("status", Word(&["draining", "ready"]), "The new state.")]));
+
+pub(crate) const TIMERS: PathOperations = &[ApiOperation::kong(
+    "GET",
+    "get_timers",
+    "Returns empty statistics, because tidegate has no Lua timers.",
+    &[json(
+        200,
+        "Zeros.",
+        Named("Timers", &Object(&[member("worker", Map(&Any), ""), member("stats", Map(&Any), "")])),
+    )],
+)];
+
+pub(crate) const CACHE: PathOperations = &[ApiOperation::kong(
+    "DELETE",
+    "clear_entity_cache",
+    "Does nothing, because all entities are in memory and none is cached.",
+    &[empty(204, "The only response.")],
+)];
+
+pub(crate) const CACHE_ENTRY: PathOperations = &[
+    ApiOperation::kong(
+        "GET",
+        "get_entity_cache_entry",
+        "Finds nothing, because all entities are in memory and none is cached.",
+        &[json(404, "The only response.", ERROR)],
+    ),
+    ApiOperation { id: "delete_entity_cache_entry", ..CACHE[0] },
+];
+
+pub(crate) const LOG_LEVEL: PathOperations = &[ApiOperation::kong(
+    "GET",
+    "get_log_level",
+    "Shows the log level of this node.",
+    &[json(200, "A message that ends with the level.", MESSAGE)],
+)];
+
+pub(crate) const SET_LOG_LEVEL: PathOperations = &[ApiOperation::kong(
+    "PUT",
+    "set_log_level",
+    "Sets the log level of this node for a time, to one of the values of the setting `log_level`.",
+    &[json(200, "The level is set.", MESSAGE)],
+)
+.query(&[optional("timeout", Integer, "The seconds after which the level is reset; 60 by default.")])];
+
+pub(crate) const SET_CLUSTER_LOG_LEVEL: PathOperations = &[ApiOperation {
+    id: "set_cluster_log_level",
+    summary: "Sets the log level for a time; unlike in Kong, only that of this node.",
+    ..SET_LOG_LEVEL[0]
+}];
+
+pub(crate) const EXPLAIN: PathOperations = &[ApiOperation::own(
+    "GET",
+    "explain_request",
+    "Shows the route, plugins and targets that a request would get, without sending it.",
+    &[json(200, "The explanation.", EXPLANATION)],
+)
+.query(&[
+    member("url", Text, "The URL of the request, or only its path."),
+    optional("method", Text, "The method of the request; `GET` by default."),
+    optional("header", List(&Text), "A header as `Name: value`; repeat the argument for several."),
+    optional("client_ip", Text, "The address of the client; `127.0.0.1` by default."),
+    optional("sni", Text, "The TLS server name; the host of an `https` URL by default."),
+    optional("consumer", Text, "The id or username of the consumer."),
+])];
+
+const NODE: JsonShape = Named(
+    "Node",
+    &Object(&[
+        member("tagline", Text, ""),
+        member("version", Text, "The version of Kong whose Admin API the node implements."),
+        member("edition", Text, ""),
+        member("hostname", Text, ""),
+        member("node_id", Uuid, "The id of the node, or a UUID that is derived from it."),
+        member("lua_version", Text, ""),
+        member("timers", Map(&Integer), "Always zeros."),
+        member(
+            "plugins",
+            Object(&[
+                member(
+                    "available_on_server",
+                    Map(&Named(
+                        "AvailablePlugin",
+                        &Object(&[member("version", Text, ""), member("priority", Integer, "")]),
+                    )),
+                    "The enabled plugins by name.",
+                ),
+                member("enabled_in_cluster", List(&Text), "The plugins that the configuration uses."),
+            ]),
+            "",
+        ),
+        member("pids", Object(&[member("master", Integer, ""), member("workers", List(&Integer), "")]), ""),
+        member("configuration", Map(&Any), "All settings, with masked secrets."),
+        member(
+            "tidegate",
+            Object(&[
+                member("version", Text, "The version of tidegate."),
+                member("node_id", Text, "The id of the node."),
+                member("database", Text, "The setting `database`."),
+            ]),
+            "",
+        ),
+        member("warnings", List(&Text), "Warnings about the settings and the configuration."),
+    ]),
+);
+
+const NODE_STATUS: JsonShape = Named(
+    "NodeStatus",
+    &Object(&[
+        member(
+            "memory",
+            Object(&[
+                member(
+                    "workers_lua_vms",
+                    List(&Object(&[member("pid", Integer, "The id of the process."), memory("http_allocated_gc")])),
+                    "One element, for the process.",
+                ),
+                member(
+                    "lua_shared_dicts",
+                    Map(&Object(&[
+                        memory("allocated_slabs"),
+                        member("capacity", MEMORY_SIZE, "The memory of the machine."),
+                    ])),
+                    "One member, `kong`.",
+                ),
+            ]),
+            "The memory of the process, in the members that Kong has.",
+        ),
+        member(
+            "server",
+            Object(&[
+                member("connections_accepted", Integer, "The connections accepted since the start."),
+                member("connections_active", Integer, "The open connections."),
+                member("connections_handled", Integer, "The connections served since the start."),
+                member("connections_reading", Integer, "The connections in the TLS handshake."),
+                member("connections_writing", Integer, "The connections with a request in progress."),
+                member("connections_waiting", Integer, "The idle connections."),
+                member("total_requests", Integer, "The requests since the start."),
+            ]),
+            "The connections of clients. An open stream counts as active and writing.",
+        ),
+        member(
+            "streams",
+            Map(&Object(&[
+                member("open", Integer, "The open streams."),
+                member("total", Integer, "The streams since the start."),
+                member("received_bytes", Integer, "The bytes forwarded from clients."),
+                member("sent_bytes", Integer, "The bytes forwarded to clients."),
+            ])),
+            "The streams of `stream_listen`, in the members `tcp`, which includes TLS, and `udp`.",
+        ),
+        optional(
+            "database",
+            Object(&[member("reachable", Boolean, "Whether the node can use the database.")]),
+            "Absent with `database = off`.",
+        ),
+        optional("configuration_hash", Text, "The hash of the configuration, only with `database = off`."),
+        member("limits", LIMIT_MODE, "How this node decides limits."),
+    ]),
+);
+
+/// Bytes as a number, or a text with a larger unit.
+const MEMORY_SIZE: JsonShape = Either(&[Integer, Text]);
+
+const fn memory(name: &'static str) -> JsonMember {
+    member(name, MEMORY_SIZE, "The resident memory: a number with `unit=b`, else a text with the unit.")
+}
+
+const EXPLANATION: JsonShape = Named(
+    "Explanation",
+    &Object(&[
+        member(
+            "request",
+            Object(&[
+                member("method", Text, "The method."),
+                member("host", Text, "The host; empty if the request has none."),
+                member("path", Text, "The normalised path."),
+                member("query", Nullable(&Text), "The query string."),
+            ]),
+            "The request as the router sees it.",
+        ),
+        member("route", Nullable(&ID_AND_NAME), "The route that matches."),
+        member("service", Nullable(&ID_AND_NAME), "The service of this route."),
+        member("result", Text, "Whether the request is forwarded, or else which status the client gets."),
+        member(
+            "candidates",
+            List(&Object(&[
+                member("route", ID_AND_NAME, "The route."),
+                member("lost", Text, "`priority` if the route matches too, else the field that does not match."),
+            ])),
+            "Up to 20 other routes that match, or would match but for one field.",
+        ),
+        member(
+            "plugins",
+            List(&Object(&[
+                member("name", Text, "The name of the plugin."),
+                member("id", Uuid, "The id of the plugin entity."),
+                member("priority", Integer, "Plugins with a higher priority run first."),
+                member("scope", Text, "`global`, or the scopes of the entity, such as `route and consumer`."),
+            ])),
+            "The plugins that run, in their order.",
+        ),
+        member("upstream", Nullable(&DESTINATION), "Where the request is sent."),
+    ]),
+);
+
+const DESTINATION: JsonShape = Named(
+    "ExplainedUpstream",
+    &Object(&[
+        member("uri", Text, "The path and query that the target receives."),
+        optional("id", Uuid, "The id of the upstream, if the host of the service names one."),
+        optional("name", Text, "The name of this upstream."),
+        member("selection", Text, "The rule by which a target is selected."),
+        member(
+            "targets",
+            List(&Either(&[
+                Text,
+                Named(
+                    "ExplainedTarget",
+                    &Object(&[
+                        member("target", Nullable(&Text), "The host and port of the target."),
+                        member("address", Text, "The address that the host resolves to."),
+                        member("weight", Nullable(&Integer), "The weight of the target."),
+                        member("region", Nullable(&Text), "The region of the target."),
+                    ]),
+                ),
+            ])),
+            "Up to 10 targets in the order of the tries, or the host and port of the service as a string.",
+        ),
+    ]),
+);

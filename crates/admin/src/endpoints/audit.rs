@@ -1,0 +1,132 @@
+//! The audit log: who changed what through the Admin API. `GET /audit` shows the last changes of all nodes, and each one
+//! is a line of the error log.
+//!
+//! Entries have the names of the fields in the request, but no values, because some are secrets. An entity that is
+//! addressed by its secret appears by its id. Requests that failed have no entry.
+//!
+//! A request to `/batch` or `/config` has one entry, which does not list the entities. The entries are in memory,
+//! so a restart of the node removes them; the log keeps them.
+
+use std::net::IpAddr;
+
+use http::Method;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tidegate_core::clock::unix_s;
+use uuid::Uuid;
+
+use crate::entities::address::EntityAddress;
+use crate::handles::AdminHandles;
+use crate::handles::audit_log::AuditEntry;
+use crate::handles::node_answers;
+use crate::handles::node_queries::Topic;
+use crate::message::query::QueryArguments;
+use crate::message::reply::{self, REVISION, Reply};
+use crate::paths::AdminEndpoint;
+use crate::redaction::exists;
+use tidegate_core::entity::Kind;
+use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_core::traffic::redaction::{ADDRESSED_BY_SECRET, admin_path};
+
+/// Maximum number of characters of a path or a name in an entry.
+const TEXT_LEN_MAX: usize = 200;
+
+/// What a request changes, without secrets.
+pub(crate) struct AuditSubject {
+    path: String,
+    kind: Option<Kind>,
+    /// The name or id of the entity, if the path has one.
+    key: Option<String>,
+}
+
+impl AuditSubject {
+    /// To be called before the request is executed, which may delete the entity.
+    pub(crate) fn of(handles: &AdminHandles, path: &str, endpoint: Option<&AdminEndpoint<'_>>) -> Self {
+        let (kind, mut key) = endpoint.and_then(entity_of).map_or((None, None), |(kind, key)| (Some(kind), key));
+        if let Some(kind) = kind.filter(|kind| ADDRESSED_BY_SECRET.contains(kind)) {
+            let address = key.and_then(|key| EntityAddress::parse(kind, &key).ok());
+            let entity = handles.ledger.read(|catalog| address?.find(kind, &Draft::new(catalog, unix_s())));
+            key = entity.map(|entity| entity.id().to_string());
+        }
+        Self { path: admin_path(path, |kind, id| exists(handles, kind, id)), kind, key }
+    }
+}
+
+/// Returns the entry for a successful request; `None` if the request failed.
+pub(crate) fn entry(
+    (node, client, time_ms): (&str, Option<IpAddr>, u64),
+    method: &Method,
+    AuditSubject { path, kind, key }: AuditSubject,
+    fields: Vec<String>,
+    reply: &Reply,
+) -> Option<AuditEntry> {
+    #[derive(Deserialize)]
+    struct WithId {
+        id: Option<String>,
+    }
+    if !reply.status().is_success() {
+        return None;
+    }
+    let shown = kind.and_then(|_| serde_json::from_slice::<WithId>(reply.body()).ok()?.id);
+    Some(AuditEntry {
+        time_ms,
+        node: node.to_owned(),
+        client,
+        method: method.to_string(),
+        path: shortened(&path),
+        kind: kind.map(|kind| kind.to_string()),
+        id: shown.or(key).map(|id| shortened(&id)),
+        fields,
+        revision: reply.headers().get(REVISION).and_then(|value| value.to_str().ok()).map(str::to_owned),
+    })
+}
+
+/// Returns the beginning of a text from a request. Without a bound, the entries would not fit into the answers to peers.
+fn shortened(text: &str) -> String {
+    text.chars().take(TEXT_LEN_MAX).collect()
+}
+
+/// Returns the kind of the entity that an endpoint writes, and its key in the path.
+fn entity_of(endpoint: &AdminEndpoint<'_>) -> Option<(Kind, Option<String>)> {
+    match endpoint {
+        AdminEndpoint::Collection(kind) => Some((*kind, None)),
+        AdminEndpoint::Single(kind, key) => Some((*kind, Some(key.to_string()))),
+        AdminEndpoint::Children(nested) => Some((nested.child, None)),
+        AdminEndpoint::Child(nested, key) => Some((nested.child, Some(key.to_string()))),
+        AdminEndpoint::Parent { parent, .. } => Some((*parent, None)),
+        AdminEndpoint::Extra(..) => None,
+    }
+}
+
+/// `GET /audit`: the last `size` changes of all nodes, newest first.
+pub(crate) async fn show(handles: &AdminHandles, query: &QueryArguments) -> Reply {
+    let size = match query.size() {
+        Ok(size) => size,
+        Err(rejection) => return reply::rejected(&rejection),
+    };
+    let answers = node_answers::collect(handles, Topic::Audit, &Value::Null).await;
+    let parts = answers.parts.into_iter().filter_map(|(_, part)| serde_json::from_value::<Vec<AuditEntry>>(part).ok());
+    let mut entries: Vec<AuditEntry> = parts.flatten().collect();
+    entries.sort_by(|a, b| (b.time_ms, &b.node).cmp(&(a.time_ms, &a.node)));
+    entries.truncate(size);
+    entries.iter_mut().for_each(redact_received);
+    reply::ok(&json!({ "data": entries, "missing": answers.missing }))
+}
+
+/// Removes the secrets from an entry. Nodes of earlier versions record paths as they were sent.
+fn redact_received(entry: &mut AuditEntry) {
+    entry.path = admin_path(&entry.path, |_, _| true);
+    if entry.kind.as_deref().and_then(Kind::named).is_some_and(|kind| ADDRESSED_BY_SECRET.contains(&kind)) {
+        entry.id.take_if(|id| id.parse::<Uuid>().is_err());
+    }
+}
+
+#[test]
+fn entries_of_earlier_versions_lose_their_secrets() {
+    let (kind, id) = (Some("keyauth_credentials".to_owned()), Some("hunter2".to_owned()));
+    let (node, method, path) = (String::new(), "DELETE".to_owned(), "/key-auths/hunter2".to_owned());
+    let mut entry =
+        AuditEntry { time_ms: 0, node, client: None, method, path, kind, id, fields: Vec::new(), revision: None };
+    redact_received(&mut entry);
+    assert_eq!((entry.path.as_str(), entry.id), ("/key-auths/REDACTED", None));
+}

@@ -1,0 +1,297 @@
+//! Endpoints that show the members of the cluster and their state, in tidegate's own format and in Kong's.
+//!
+//! Each response is built from a single `ClusterView`, so its parts are consistent.
+
+use std::collections::BTreeMap;
+
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use serde_json::{Value, json};
+use tidegate_core::version::split_build;
+use tidegate_plugins::bundled;
+use tidegate_plugins::lua::custom::registry;
+use uuid::Uuid;
+
+use crate::endpoints::info::uuid_of_node;
+use crate::endpoints::limits::LimitMode;
+use crate::entities::AdminRequest;
+use crate::handles::AdminHandles;
+use crate::message::query::{encode_offset, link};
+use crate::message::reply::{self, Reply};
+use crate::server::cross_site;
+use tidegate_cluster::core::databases::DatabaseRelation;
+use tidegate_cluster::core::plugin_lists::{self, PeerPluginLists};
+use tidegate_cluster::core::view::{ClusterView, Member, MemberState};
+use tidegate_core::entity::catalog::conflicts::{DanglingReference, KeyConflict};
+use tidegate_core::entity::{Doc, Kind};
+use tidegate_core::pace;
+
+/// Maximum number of missing plugins that a problem names.
+const MISSING_PLUGINS_MAX: usize = 5;
+
+const DEPRECATION: HeaderName = HeaderName::from_static("deprecation");
+
+/// `GET /cluster`: the members of the cluster as this node sees them.
+pub(crate) fn show(handles: &AdminHandles) -> Reply {
+    let view = handles.cluster.view();
+    let databases = handles.cluster.database_relations();
+    let shown = |member: &Member| node(member, member.node_id == view.me, databases.get(&member.node_id).copied());
+    let nodes: Vec<Value> = view.nodes.iter().map(shown).collect();
+    let problem = |(code, message): (&str, String)| json!({ "code": code, "message": message });
+    reply::ok(&json!({
+        "cluster_id": view.cluster_id,
+        "self": view.me,
+        "converged": view.converged,
+        "revision": view.vector.revision(),
+        "nodes": nodes,
+        "limits": LimitMode::new(&view, &handles.cluster.stats().limits).to_json(),
+        "problems": problems(handles, &view).into_iter().map(problem).collect::<Vec<_>>(),
+    }))
+}
+
+/// Returns the problems of this node as (code, sentence): dead members, an outage of the store, missing
+/// plugins, and those on the board.
+pub(crate) fn problems(handles: &AdminHandles, view: &ClusterView) -> Vec<(&'static str, String)> {
+    let dead = view.nodes.iter().filter(|member| member.state == MemberState::Dead);
+    let dead: Vec<&str> = dead.map(|member| member.node_id.as_str()).collect();
+    let sentence = match dead[..] {
+        [] => None,
+        [id] => Some(format!(
+            "the node {id} is dead: start it or repair its network; if it is gone for good, run 'tidegate cluster \
+             remove {id}'"
+        )),
+        _ => Some(format!(
+            "{} nodes are dead: start them or repair their network; run 'tidegate cluster remove NODE' for each that \
+             is gone for good",
+            dead.len()
+        )),
+    };
+    let outage = "the node cannot use its database, and serves the configuration that it has: its log names the cause";
+    let outage = (!handles.ledger.reachable()).then(|| ("database_unreachable", outage.to_owned()));
+    let dead = sentence.map(|sentence| ("nodes_dead", sentence));
+    let missing = missing_plugins(handles, view).map(|sentence| ("plugin_missing", sentence));
+    dead.into_iter().chain(outage).chain(missing).chain(handles.ledger.problems().list()).collect()
+}
+
+/// Returns a sentence about the custom plugins that have enabled instances, and that some nodes lack.
+fn missing_plugins(handles: &AdminHandles, view: &ClusterView) -> Option<String> {
+    let (snapshot, published) = (handles.live.load()?, handles.cluster.published(plugin_lists::KEY));
+    // Without a database, each node has a configuration of its own.
+    let peers = handles.ledger.store().writable().then(|| PeerPluginLists::new(view, &published));
+    let peers_with =
+        |name: &str, has_it| peers.as_ref().map(|peers| peers.with_custom(name, has_it)).unwrap_or_default();
+    let clauses = snapshot.plugin_names.iter().filter_map(|name| {
+        let (is_here, is_bundled) = (registry::named(name).is_some(), bundled::definition(name).is_some());
+        let is_custom = is_here || !peers_with(name, true).is_empty();
+        let mut lacking = if is_custom { peers_with(name, false) } else { Vec::new() };
+        // A name that is neither custom nor bundled can be that of a newer version's plugin, which peers have.
+        if !is_here && (is_custom || !is_bundled) {
+            lacking.insert(0, &view.me);
+        }
+        let nodes = plugin_lists::some_nodes(&lacking)?;
+        let effect = if is_bundled { "the bundled one runs instead" } else { "its requests fail with status 500" };
+        Some(format!("the plugin '{}' is missing on {nodes}, where {effect}", name.escape_debug()))
+    });
+    let clauses: Vec<String> = clauses.take(MISSING_PLUGINS_MAX).collect();
+    let way_out = "install the plugin there and add it to the setting 'plugins', disable its instances through a node \
+                   that has it, or delete them";
+    (!clauses.is_empty()).then(|| format!("{}: {way_out}", clauses.join("; ")))
+}
+
+/// `DELETE /cluster/nodes/{node_id}`: removes a node that has ended from the list of members, on all nodes. The id may
+/// also be the UUID that `GET /clustering/data-planes` shows.
+pub(crate) fn remove(handles: &AdminHandles, key: &str) -> Reply {
+    let ids = handles.cluster.view().nodes.into_iter().map(|member| member.node_id);
+    let mut ids = ids.chain(handles.cluster.removed().into_keys());
+    let found = ids.find(|id| id == key || key.eq_ignore_ascii_case(&uuid_of_node(id).to_string()));
+    let Some(node_id) = found.or_else(|| is_named_by_weights(handles, key).then(|| key.to_owned())) else {
+        let text = format!("cannot remove the node '{key}': it is not a member; 'tidegate cluster status' lists them");
+        return reply::message(StatusCode::NOT_FOUND, &text);
+    };
+    let Err(state) = handles.cluster.remove(&node_id) else {
+        tracing::info!(peer = node_id, "node removed from the cluster: requested by DELETE /cluster/nodes");
+        return reply::empty(StatusCode::NO_CONTENT);
+    };
+    let way_out = match state {
+        MemberState::Suspect => "try again in some seconds, when it counts as dead",
+        MemberState::Alive | MemberState::Dead | MemberState::Left => "run 'tidegate cluster leave' on that node",
+    };
+    let text = format!("cannot remove the node '{node_id}': it is {}; {way_out}", state.name());
+    reply::message(StatusCode::CONFLICT, &text)
+}
+
+/// Whether the weights of strict limits name a node. They may do so long after the members have dropped it.
+fn is_named_by_weights(handles: &AdminHandles, node_id: &str) -> bool {
+    [(Kind::STRICT_WEIGHTS, "weights"), (Kind::AUTOMATIC_WEIGHTS, "nodes")].into_iter().any(|(kind, field)| {
+        let entities: Vec<_> = handles.ledger.read(|catalog| catalog.all(kind).cloned().collect());
+        entities.iter().any(|entity| entity.doc().get(field).is_some_and(|nodes| nodes.get(node_id).is_some()))
+    })
+}
+
+/// `GET /cluster/conflicts`: entities that were written on different nodes at the same time and contradict each other:
+/// unique keys that several entities claim, and references to deleted entities. They occur only with `database =
+/// embedded`, where every node accepts writes. The search reads all documents, so it runs in the background.
+pub(crate) async fn conflicts(handles: &AdminHandles) -> Reply {
+    let ledger = handles.ledger.clone();
+    let find = move || ledger.read(|catalog| (catalog.conflicts(), catalog.dangling()));
+    let (conflicts, dangling) = match pace::run_in_background(find).await {
+        Ok(found) => found,
+        Err(panic) => return reply::unexpected(&panic),
+    };
+    let conflict = |conflict: &KeyConflict| {
+        json!({
+            "kind": conflict.kind.name,
+            "key": conflict.key,
+            "winner": conflict.winner,
+            "losers": conflict.losers,
+        })
+    };
+    let reference = |dangling: &DanglingReference| {
+        json!({
+            "kind": dangling.kind.name,
+            "id": dangling.id,
+            "field": dangling.field,
+            "to": { "kind": dangling.to_kind, "id": dangling.to_id },
+        })
+    };
+    reply::ok(&json!({
+        "conflicts": conflicts.iter().map(conflict).collect::<Vec<_>>(),
+        "dangling": dangling.iter().map(reference).collect::<Vec<_>>(),
+    }))
+}
+
+/// `POST /cluster/leave`: the node drains, leaves the cluster and exits. Repeated requests have no further effect.
+///
+/// A body must have the member `node_id` with the node's id, or with the UUID that `GET /` shows. This prevents a request
+/// that reaches the wrong node from stopping it. A browser must send this body.
+pub(crate) fn leave(handles: &AdminHandles, headers: &HeaderMap, body: &Doc) -> Reply {
+    let own_id = handles.cluster.view().me;
+    match body.get("node_id").and_then(Value::as_str) {
+        None if body.is_empty() && !cross_site::is_from_browser(headers) => {}
+        None => {
+            return reply::bad_request(
+                "cannot leave the cluster: node_id is missing: send {\"node_id\": \"…\"} with the id of this node",
+            );
+        }
+        Some(node_id) if node_id == own_id || node_id.eq_ignore_ascii_case(&uuid_of_node(&own_id).to_string()) => {}
+        Some(node_id) => {
+            let text =
+                format!("cannot leave the cluster: node_id {node_id} is not this node: send the request to that node");
+            return reply::bad_request(&text);
+        }
+    }
+    tracing::info!("leaving the cluster: requested by POST /cluster/leave");
+    handles.leave.cancel();
+    reply::message(StatusCode::ACCEPTED, "this node drains, leaves the cluster and stops")
+}
+
+/// `GET /clustering/data-planes`: a page of the cluster's nodes, sorted by id, in Kong's format. In Kong only the
+/// control plane responds. Tidegate has no control plane, so every node of a mesh responds and also lists itself.
+pub(crate) fn data_planes(handles: &AdminHandles, request: &AdminRequest<'_>, now_s: i64) -> Reply {
+    let (size, after) = match request.query.size().and_then(|size| Ok((size, request.query.offset::<[Uuid; 1]>()?))) {
+        Ok(page) => page,
+        Err(rejection) => return reply::rejected(&rejection),
+    };
+    let view = handles.cluster.view();
+    if !view.has_mesh() {
+        return no_control_plane();
+    }
+    let planes: BTreeMap<Uuid, &Member> = planes(&view).map(|member| (uuid_of_node(&member.node_id), member)).collect();
+    let mut rest = planes.into_iter().filter(|(id, _)| after.is_none_or(|[after]| *id > after));
+    let page: Vec<(Uuid, &Member)> = rest.by_ref().take(size).collect();
+    let last = page.last().map(|(id, _)| *id).filter(|_| rest.next().is_some());
+    let next = last.map(|id| {
+        let offset = encode_offset(&[id]);
+        let next = link(request.path, &[("offset", Some(&offset)), ("size", request.query.first("size"))]);
+        (offset, next)
+    });
+    reply::page(page.into_iter().map(|(id, member)| data_plane(id, member, now_s)).collect(), next)
+}
+
+/// `GET /clustering/status`: the same nodes as a map from id to node, in Kong's older, deprecated format.
+pub(crate) fn status(handles: &AdminHandles, now_s: i64) -> Reply {
+    let view = handles.cluster.view();
+    if !view.has_mesh() {
+        return no_control_plane();
+    }
+    let entry = |member: &Member| {
+        json!({
+            "config_hash": config_hash(member),
+            "hostname": member.hostname,
+            "ip": ip(member),
+            "last_seen": last_seen_s(member, now_s),
+        })
+    };
+    let nodes: BTreeMap<Uuid, Value> =
+        planes(&view).map(|member| (uuid_of_node(&member.node_id), entry(member))).collect();
+    let mut reply = reply::ok(&nodes);
+    reply.headers_mut().insert(DEPRECATION, HeaderValue::from_static("true"));
+    reply
+}
+
+/// Returns a node as `GET /cluster` shows it. `rtt_ms` is 0 for this node, and null for a peer whose round trip was not
+/// measured yet.
+fn node(member: &Member, is_me: bool, database: Option<DatabaseRelation>) -> Value {
+    let rtt_ms = if is_me { Some(0.0) } else { member.rtt_ms.map(|rtt_ms| (rtt_ms * 10.0).round() / 10.0) };
+    let (version, build) = split_build(&member.version);
+    json!({
+        "node_id": member.node_id,
+        "region": member.region,
+        "address": member.address,
+        "state": member.state.name(),
+        "incarnation": member.incarnation,
+        "version": version,
+        "build": build,
+        "revision": member.revision,
+        "rtt_ms": rtt_ms,
+        "last_heard_ms": member.since_last_heard_ms,
+        "reachable": member.reachable.name(),
+        "draining": member.draining,
+        "database": database.map(DatabaseRelation::name),
+    })
+}
+
+/// Returns the nodes that are shown as data planes: all that have not left the cluster. Kong, in contrast, removes a
+/// data plane after two weeks without contact.
+fn planes(view: &ClusterView) -> impl Iterator<Item = &Member> {
+    view.nodes.iter().filter(|member| member.state != MemberState::Left)
+}
+
+fn data_plane(id: Uuid, member: &Member, now_s: i64) -> Value {
+    let seen_s = last_seen_s(member, now_s);
+    json!({
+        "id": id,
+        "ip": ip(member),
+        "hostname": member.hostname,
+        "version": split_build(&member.version).0,
+        "config_hash": config_hash(member),
+        "last_seen": seen_s,
+        "updated_at": seen_s,
+        "sync_status": if member.state == MemberState::Alive { "normal" } else { "unknown" },
+        "labels": { "region": member.region, "node_id": member.node_id },
+        "cert_details": {},
+        "rpc_capabilities": [],
+    })
+}
+
+/// Returns an opaque text that is equal for nodes with the same configuration. It has 32 characters, as in Kong.
+fn config_hash(member: &Member) -> String {
+    format!("{:016x}{:016x}", member.revision.number, member.digest)
+}
+
+/// Returns the IP address of a node, without port and brackets.
+fn ip(member: &Member) -> &str {
+    let host = member.address.rsplit_once(':').map_or(member.address.as_str(), |(host, _)| host);
+    host.trim_start_matches('[').trim_end_matches(']')
+}
+
+/// Returns the Unix time in seconds at which this node last received a frame from the member.
+fn last_seen_s(member: &Member, now_s: i64) -> i64 {
+    now_s.saturating_sub(i64::try_from(member.since_last_heard_ms / 1000).unwrap_or(i64::MAX))
+}
+
+/// Returns Kong's response for a node that is not a control plane. It is used if this node has no mesh.
+fn no_control_plane() -> Reply {
+    reply::bad_request(
+        "this endpoint is only available when Kong is configured to run as Control Plane for the cluster",
+    )
+}

@@ -1,0 +1,272 @@
+//! `/config`: reads and replaces the whole configuration of a node that has no database (`database = off`).
+//!
+//! Only one configuration is loaded at a time; requests that arrive meanwhile get status 429. An invalid configuration
+//! changes nothing.
+
+use std::io;
+use std::sync::{Arc, Mutex};
+
+use aws_lc_rs::digest::{Context, SHA256};
+use bytes::Bytes;
+use http::header::{HeaderMap, HeaderValue, RETRY_AFTER};
+use http::{Method, Response, StatusCode};
+use serde_json::{Value, json};
+use tidegate_core::clock::unix_s;
+use tidegate_core::hex::hex;
+use tidegate_core::lock::Lock;
+use tidegate_proto::Revision;
+
+use crate::endpoints::config_reply;
+use crate::entities::AdminRequest;
+use crate::handles::AdminHandles;
+use crate::message::body::{BodyError, MediaType, ParsedBody};
+use crate::message::query::{QueryArguments, is_on};
+use crate::message::reply::{self, Reply};
+use tidegate_core::entity::Doc;
+use tidegate_core::entity::declarative::{self, JsonProblem, LoadedConfig, Outline};
+use tidegate_core::pace;
+use tidegate_store::StoreError;
+use tidegate_store::ledger::Ledger;
+
+/// Hash of a configuration without entities, as in Kong.
+const EMPTY_HASH: &str = "00000000000000000000000000000000";
+
+/// Value of `Retry-After` in seconds when another configuration is being loaded.
+const RETRY_AFTER_S: HeaderValue = HeaderValue::from_static("2");
+
+/// Loads declarative configurations, and caches the hash of the current one.
+#[derive(Default)]
+pub(crate) struct ConfigLoader {
+    /// Held while a configuration is being loaded.
+    load_lock: tokio::sync::Mutex<()>,
+    /// Hash of the configuration at the given revision. `None` until a hash is requested or a configuration is loaded.
+    cached_hash: Mutex<Option<(Revision, String)>>,
+}
+
+/// A configuration as the client sent it.
+enum Submission {
+    /// A declarative configuration that was the JSON body of the request.
+    Document(Outline),
+    /// A declarative configuration as YAML or JSON text.
+    Text(Bytes),
+}
+
+/// Options of `POST /config`, from the query string or the body.
+struct Arguments {
+    /// Respond with status 304 if the text is that of the current configuration.
+    check_hash: bool,
+    /// Add a list of errors by entity to the response if the configuration is invalid.
+    flatten_errors: bool,
+}
+
+/// Responds to a request for `/config`, which exists only if the node has no database. `GET /config?export=true`
+/// works with any database, for backups.
+pub(super) async fn respond(
+    loader: &Arc<ConfigLoader>,
+    handles: &AdminHandles,
+    headers: &HeaderMap,
+    request: AdminRequest<'_>,
+    (media, body): (MediaType, Bytes),
+) -> Reply {
+    if request.method == Method::GET && request.query.is_on("export") {
+        let (loader, handles) = (loader.clone(), handles.clone());
+        let export = pace::run_in_background(move || loader.export(&handles));
+        return export.await.unwrap_or_else(|panic| reply::unexpected(&panic));
+    }
+    if handles.ledger.store().writable() {
+        return reply::bad_request("this endpoint is only available when Kong is configured to not use a database");
+    }
+    if request.method == Method::GET {
+        return loader.export(handles);
+    }
+    let (loader, handles, headers, query) = (loader.clone(), handles.clone(), headers.clone(), request.query);
+    let load = async move { loader.load(&handles, media, &headers, &query, body, unix_s()).await };
+    pace::run_async_in_background(load).await.unwrap_or_else(|panic| reply::unexpected(&panic))
+}
+
+impl ConfigLoader {
+    /// Returns the hash of the current configuration: 32 hexadecimal characters, all zeros if there are no entities.
+    /// Kong returns the MD5 of the submitted text, tidegate the first half of a SHA-256. Clients only compare hashes.
+    pub(crate) fn hash(&self, ledger: &Ledger) -> String {
+        let revision = ledger.read(|catalog| catalog.revision());
+        let mut cached_hash = self.cached_hash.locked();
+        if let Some((_, hash)) = cached_hash.as_ref().filter(|(cached_revision, _)| *cached_revision == revision) {
+            return hash.clone();
+        }
+        let (entities, revision) = ledger.entities();
+        let hash = match entities.is_empty() {
+            true => EMPTY_HASH.to_owned(),
+            false => hash_of_parts(entities.iter().map(|entity| entity.text())),
+        };
+        *cached_hash = Some((revision, hash.clone()));
+        hash
+    }
+
+    /// Whether the current configuration has no entities.
+    pub(crate) fn is_empty(&self, ledger: &Ledger) -> bool {
+        ledger.read(|catalog| catalog.everything().next().is_none())
+    }
+
+    /// `GET /config`: the current configuration as declarative YAML.
+    pub(crate) fn export(&self, handles: &AdminHandles) -> Reply {
+        let (entities, _) = handles.ledger.entities();
+        reply::ok(&json!({ "config": declarative::export(&entities, &handles.plugins) }))
+    }
+
+    /// `POST /config`: replaces the configuration. Run this in the background, since a large configuration takes long
+    /// to parse, check and store.
+    pub(crate) async fn load(
+        &self,
+        handles: &AdminHandles,
+        media: MediaType,
+        headers: &HeaderMap,
+        query: &QueryArguments,
+        body: Bytes,
+        now_s: i64,
+    ) -> Reply {
+        let Ok(load_lock) = self.load_lock.try_lock() else { return busy() };
+        let (submission, arguments) = match submission(media, headers, query, body).await {
+            Ok(submission) => submission,
+            Err(reply) => return reply,
+        };
+        let hash = match &submission {
+            Submission::Document(outline) => hashed(|out| outline.write_content(out)),
+            Submission::Text(text) => hash_of_parts([text]),
+        };
+        // As in Kong, a parsed document is always loaded.
+        if arguments.check_hash && matches!(submission, Submission::Text(_)) && self.hash(&handles.ledger) == hash {
+            return reply::empty(StatusCode::NOT_MODIFIED);
+        }
+        let outline = match submission {
+            Submission::Document(outline) => Ok(outline),
+            Submission::Text(text) => Outline::of_file(&text),
+        };
+        match outline.and_then(|outline| outline.check(&handles.plugins, now_s)) {
+            Ok((loaded, mut warnings)) => {
+                warnings.iter().for_each(|warning| tracing::warn!("declarative configuration: {warning}"));
+                warnings.extend(loaded.warnings(&handles.plugins));
+                if query.is_on("dry_run") {
+                    let reply = config_reply::created(loaded.entities(), &handles.plugins);
+                    return reply::with_notices(reply::with_dry_run(reply), &warnings);
+                }
+                let replaced = self.replace(handles, &loaded, hash).await;
+                pace::drop_all(loaded.checked);
+                let (reply, revision) = match replaced {
+                    Ok(replaced) => replaced,
+                    Err(error) => return reply::store_failed(&error),
+                };
+                // The next configuration may be loaded while this request still waits for its snapshot.
+                drop(load_lock);
+                // Wait for the snapshot, so that requests which the client sends after this response use the new
+                // configuration.
+                handles.live.wait_for(revision).await;
+                reply::with_notices(reply::with_revision(reply, revision), &warnings)
+            }
+            Err(invalid) => reply::json(StatusCode::BAD_REQUEST, &invalid.body(arguments.flatten_errors)),
+        }
+    }
+
+    /// Stores a checked configuration in place of the current one. `hash` is the hash of the submitted text.
+    async fn replace(
+        &self,
+        handles: &AdminHandles,
+        loaded: &LoadedConfig,
+        hash: String,
+    ) -> Result<(Reply, Revision), StoreError> {
+        let hash = if loaded.checked.is_empty() { EMPTY_HASH.to_owned() } else { hash };
+        let revision = handles.ledger.replace_all(loaded.entities()).await?;
+        *self.cached_hash.locked() = Some((revision, hash));
+        // The response is prepared while another thread builds the snapshot.
+        let response = config_reply::created(loaded.entities(), &handles.plugins);
+        Ok((response, revision))
+    }
+}
+
+/// Extracts the configuration from a request. As in Kong, it is the body itself if that is a declarative document, else
+/// the argument `config`, else the text of the body.
+async fn submission(
+    media: MediaType,
+    headers: &HeaderMap,
+    query: &QueryArguments,
+    body: Bytes,
+) -> Result<(Submission, Arguments), Reply> {
+    let nothing = || reply::bad_request("expected a declarative configuration");
+    let mut arguments =
+        Arguments { check_hash: query.is_on("check_hash"), flatten_errors: query.is_on("flatten_errors") };
+    if media == MediaType::Yaml || body.is_empty() {
+        return if body.is_empty() { Err(nothing()) } else { Ok((Submission::Text(body), arguments)) };
+    }
+    let mut outline = match media {
+        MediaType::Json => match Outline::of_json(&body) {
+            Ok(outline) => outline,
+            // As in Kong, an empty array counts as an empty object.
+            Err(JsonProblem::NoObject) if body.trim_ascii() == b"[]" => Outline::default(),
+            Err(JsonProblem::Syntax | JsonProblem::NoObject) => {
+                let with_cause = |cause| reply::bad_request(&format!("Cannot parse JSON body: {cause}"));
+                return Err(Outline::stray_text_in_json(&body).map_or_else(|| BodyError::Json.reply(), with_cause));
+            }
+            Err(JsonProblem::TooManyValues) => return Err(BodyError::TooManyValues.reply()),
+        },
+        _ => {
+            let form = ParsedBody::read(media, headers, body.clone()).await.map_err(|error| error.reply())?;
+            Outline::of_doc(form.into_doc()).map_err(|invalid| reply::bad_request(&invalid.message()))?
+        }
+    };
+    arguments.check_hash |= take_flag(&mut outline.members, "check_hash");
+    arguments.flatten_errors |= take_flag(&mut outline.members, "flatten_errors");
+    let submission = match outline.members.remove("config") {
+        _ if outline.members.contains_key("_format_version") => Submission::Document(outline),
+        // The parser of forms has replaced the bytes that are not UTF-8.
+        Some(Value::String(text)) if media == MediaType::Form && text.contains(char::REPLACEMENT_CHARACTER) => {
+            return Err(reply::bad_request("the argument 'config' is not UTF-8 text: save the file as UTF-8"));
+        }
+        Some(Value::String(text)) => Submission::Text(Bytes::from(text)),
+        // The body itself is the text, also if it is a form.
+        _ => Submission::Text(body),
+    };
+    Ok((submission, arguments))
+}
+
+/// Removes a member from the document and returns whether its value means true, such as `1` or `"on"`.
+fn take_flag(doc: &mut Doc, name: &str) -> bool {
+    match doc.remove(name) {
+        Some(Value::Bool(flag)) => flag,
+        Some(Value::String(text)) => is_on(&text),
+        Some(Value::Number(number)) => number.as_i64() == Some(1),
+        _ => false,
+    }
+}
+
+fn busy() -> Reply {
+    let mut reply: Response<Bytes> =
+        reply::message(StatusCode::TOO_MANY_REQUESTS, "Currently loading previous configuration");
+    reply.headers_mut().insert(RETRY_AFTER, RETRY_AFTER_S);
+    reply
+}
+
+/// Returns the hash of all parts, joined without a separator.
+fn hash_of_parts(parts: impl IntoIterator<Item: AsRef<[u8]>>) -> String {
+    hashed(|out| parts.into_iter().try_for_each(|part| out.write_all(part.as_ref())))
+}
+
+/// Returns the hash of the bytes that `write` writes. Yields the CPU to requests at regular intervals.
+fn hashed(write: impl FnOnce(&mut dyn io::Write) -> io::Result<()>) -> String {
+    struct Hashing(Context);
+    impl io::Write for Hashing {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            self.0.update(bytes);
+            Ok(bytes.len())
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+    let mut hashing = Hashing(Context::new(&SHA256));
+    let mut out = pace::yielding_writer(&mut hashing);
+    // Writing to a hash cannot fail, and neither can the serialization of a JSON document.
+    let _ = write(&mut out);
+    let _ = io::Write::flush(&mut out);
+    drop(out);
+    hex(&hashing.0.finish().as_ref()[..16])
+}

@@ -1,0 +1,212 @@
+//! Consumer groups and their members, as in Kong's Enterprise edition.
+//!
+//! A membership is an entity that refers to one consumer and one group. The Admin API shows memberships from two sides:
+//! the consumers of a group, and the groups of a consumer.
+
+use std::sync::Arc;
+
+use http::{Method, StatusCode};
+use serde_json::{Value, json};
+use uuid::Uuid;
+
+use crate::entities::address::EntityAddress;
+use crate::entities::linked::linked_entities;
+use crate::entities::planned_write::PlanResult;
+use crate::entities::{AdminRequest, EntityApi};
+use crate::message::query::{encode_offset, link};
+use crate::message::reply::{self, Reply};
+use tidegate_core::entity::catalog::ListFilter;
+use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_core::entity::validate::rejection::Rejection;
+use tidegate_core::entity::validate::{foreign_id, foreign_key};
+use tidegate_core::entity::{Entity, Kind};
+
+const MEMBERSHIPS: Kind = Kind::CONSUMER_GROUP_CONSUMERS;
+
+/// Number of entities on a page if the query has no `size`. It is large because clients of these lists read only the
+/// first page.
+const PAGE_SIZE: usize = 1_000;
+
+/// One of the two sides from which the Admin API shows memberships.
+#[derive(Clone, Copy)]
+pub(crate) struct MembershipSide {
+    /// The kind of the first entity in the path, whose memberships the endpoint shows.
+    owner: Kind,
+    /// The foreign key of a membership that refers to the owner; also the owner's name in responses.
+    owner_field: &'static str,
+    /// The kind of the listed entities.
+    member: Kind,
+    /// The foreign key of a membership that refers to the listed entity.
+    member_field: &'static str,
+    /// JSON field in the body of a POST that has the id or name of the entity to add.
+    argument: &'static str,
+}
+
+impl MembershipSide {
+    /// `/consumer_groups/{group}/consumers`
+    pub(crate) const GROUP: Self = Self {
+        owner: Kind::CONSUMER_GROUPS,
+        owner_field: "consumer_group",
+        member: Kind::CONSUMERS,
+        member_field: "consumer",
+        argument: "consumer",
+    };
+    /// `/consumers/{consumer}/consumer_groups`
+    pub(crate) const CONSUMER: Self = Self {
+        owner: Kind::CONSUMERS,
+        owner_field: "consumer",
+        member: Kind::CONSUMER_GROUPS,
+        member_field: "consumer_group",
+        argument: "group",
+    };
+
+    /// GET of `/consumer_groups/{group}/consumers` or `/consumers/{consumer}/consumer_groups`. `owner` is the id or
+    /// name in the path.
+    pub(crate) fn collection(&self, entities: &EntityApi<'_>, owner: &str, request: &AdminRequest<'_>) -> Reply {
+        match EntityAddress::parse(self.owner, owner) {
+            Ok(address) => self.list(entities, &address, request),
+            Err(rejection) => reply::rejected(&rejection),
+        }
+    }
+
+    /// Returns the write of a POST, which adds a membership, or of a DELETE. A DELETE removes the membership of
+    /// `member`, or all memberships of `owner` if `member` is `None`. Both are ids or names from the path.
+    pub(crate) fn plan<'a>(
+        self,
+        entities: EntityApi<'a>,
+        owner: &str,
+        member: Option<&str>,
+        request: AdminRequest<'_>,
+    ) -> PlanResult<'a> {
+        let parse = |kind, key| EntityAddress::parse(kind, key).map_err(|rejection| reply::rejected(&rejection));
+        let owner = parse(self.owner, owner)?;
+        if request.method == Method::POST {
+            let body = request.body.into_doc();
+            let Some(name) = body.get(self.argument).and_then(Value::as_str) else {
+                return Err(reply::bad_request(&format!("{} must be an id or a name", self.argument)));
+            };
+            let member = parse(self.member, name)?;
+            return Ok(Box::new(move |draft| self.add(entities, &owner, &member, draft)));
+        }
+        let member = member.map(|member| parse(self.member, member)).transpose()?;
+        Ok(Box::new(move |draft| self.remove(entities, &owner, member.as_ref(), draft)))
+    }
+
+    /// GET of one listed entity, such as `/consumer_groups/{group}/consumers/{consumer}`.
+    pub(crate) fn single(&self, entities: &EntityApi<'_>, owner: &str, member: &str) -> Reply {
+        let parsed = EntityAddress::parse(self.owner, owner)
+            .and_then(|owner| Ok((owner, EntityAddress::parse(self.member, member)?)));
+        let (owner, member) = match parsed {
+            Ok(parsed) => parsed,
+            Err(rejection) => return reply::rejected(&rejection),
+        };
+        let found = entities.ledger.read(|catalog| {
+            let draft = Draft::new(catalog, entities.now_s);
+            let (owner, member) = (owner.find(self.owner, &draft)?, member.find(self.member, &draft)?);
+            self.membership(&draft, owner.id(), member.id()).map(|_| member)
+        });
+        found.map_or_else(reply::not_found, |member| reply::ok(&entities.show(&member)))
+    }
+
+    fn list(&self, entities: &EntityApi<'_>, owner: &EntityAddress, request: &AdminRequest<'_>) -> Reply {
+        let page_request = request.query.size().and_then(|size| Ok((size, request.query.offset::<[Uuid; 1]>()?)));
+        let (size, after) = match page_request {
+            Ok((size, after)) => (if request.query.first("size").is_some() { size } else { PAGE_SIZE }, after),
+            Err(rejection) => return reply::rejected(&rejection),
+        };
+        let found = entities.ledger.read(|catalog| {
+            let draft = Draft::new(catalog, entities.now_s);
+            let filter =
+                ListFilter { parent: Some((self.owner_field, owner.find(self.owner, &draft)?.id())), tags: None };
+            let page = catalog.page(MEMBERSHIPS, &filter, after.map(|[id]| id), size);
+            let members = page.entities.iter().filter_map(|membership| self.member_of(&draft, membership));
+            Some((members.collect::<Vec<_>>(), page.next))
+        });
+        let Some((members, next)) = found else { return reply::not_found() };
+        let next = next.map(|last| {
+            let offset = encode_offset(&[last]);
+            let next = link(request.path, &[("offset", Some(&offset))]);
+            (offset, next)
+        });
+        reply::page(members.iter().map(|member| entities.show(member)).collect(), next)
+    }
+
+    fn add(
+        self,
+        entities: EntityApi<'_>,
+        owner: &EntityAddress,
+        member: &EntityAddress,
+        draft: &mut Draft<'_>,
+    ) -> Result<Reply, Rejection> {
+        let found = owner.find(self.owner, draft).zip(member.find(self.member, draft));
+        let Some((owner, member)) = found else { return Ok(reply::not_found()) };
+        let keys = [(self.owner_field, owner.id()), (self.member_field, member.id())];
+        let membership = keys.map(|(name, id)| (name.to_owned(), foreign_key(id))).into_iter().collect();
+        entities.writer(MEMBERSHIPS).insert(draft, membership)?;
+        let members = [entities.show_in(&member, draft)];
+        let body = json!({ self.owner_field: entities.show_in(&owner, draft), self.member.name: members });
+        Ok(reply::json(StatusCode::CREATED, &body))
+    }
+
+    /// Removes one member, or all members if `member` is `None`.
+    fn remove(
+        self,
+        entities: EntityApi<'_>,
+        owner: &EntityAddress,
+        member: Option<&EntityAddress>,
+        draft: &mut Draft<'_>,
+    ) -> Result<Reply, Rejection> {
+        let Some(owner) = owner.find(self.owner, draft) else { return Ok(reply::not_found()) };
+        let memberships = match member {
+            Some(member) => {
+                let member = member.find(self.member, draft);
+                let membership = member.and_then(|member| self.membership(draft, owner.id(), member.id()));
+                let Some(membership) = membership else { return Ok(reply::not_found()) };
+                vec![membership]
+            }
+            None => Draft::children(draft, MEMBERSHIPS, self.owner_field, owner.id()),
+        };
+        let writer = entities.writer(MEMBERSHIPS);
+        for membership in memberships {
+            writer.remove(draft, &EntityAddress::Id(membership.id()))?;
+        }
+        Ok(reply::empty(StatusCode::NO_CONTENT))
+    }
+
+    /// Returns the membership that links the two entities with these ids, or `None` if there is none.
+    fn membership(&self, draft: &Draft<'_>, owner: Uuid, member: Uuid) -> Option<Arc<Entity>> {
+        let id_of = |field: &str| if field == self.owner_field { owner } else { member };
+        let fields = MEMBERSHIPS.unique_together.iter();
+        draft.by_unique_together(
+            MEMBERSHIPS,
+            &fields.map(|name| ((*name).to_owned(), foreign_key(id_of(name)))).collect(),
+        )
+    }
+
+    /// Returns the listed entity that a membership refers to.
+    fn member_of(&self, draft: &Draft<'_>, membership: &Entity) -> Option<Arc<Entity>> {
+        draft.get(self.member, foreign_id(membership.doc().get(self.member_field)?)?)
+    }
+}
+
+/// GET of `/consumer_groups/{group}`: as for other kinds, but with the consumers of the group, unless the query has
+/// `list_consumers=false`.
+pub(crate) fn single(entities: &EntityApi<'_>, group: &str, request: &AdminRequest<'_>) -> Reply {
+    let address = match EntityAddress::parse(Kind::CONSUMER_GROUPS, group) {
+        Ok(address) => address,
+        Err(rejection) => return reply::rejected(&rejection),
+    };
+    let with_consumers = request.query.first("list_consumers") != Some("false");
+    let found = entities.ledger.read(|catalog| {
+        let draft = Draft::new(catalog, entities.now_s);
+        let group = address.find(Kind::CONSUMER_GROUPS, &draft)?;
+        let consumers = if with_consumers { linked_entities(group.kind(), group.id(), &draft) } else { Vec::new() };
+        Some((group, consumers))
+    });
+    let Some((group, consumers)) = found else { return reply::not_found() };
+    let mut body = json!({ "consumer_group": entities.show(&group) });
+    if with_consumers {
+        body["consumers"] = consumers.iter().map(|consumer| entities.show(consumer)).collect();
+    }
+    reply::ok(&body)
+}

@@ -1,0 +1,243 @@
+//! `GET /debug/match`: explains what the gateway does with a request, without sending it. Kong has no such endpoint.
+//!
+//! The route, the plugins and the targets are determined by the code that serves requests. The response contains:
+//!
+//! - `route` and `service`, or null, and in `result` what the client gets if the request is not forwarded
+//! - `candidates`: other routes, in the order in which they are tried. `lost` is `priority` if the route matches too;
+//!   otherwise the one field that does not match. Routes with several such fields are left out.
+//! - `plugins`: the instance of each plugin that runs, with its scope, in the order of execution
+//! - `upstream`: the path, the rule for selecting a target, and the next targets of a worker thread without traffic
+
+mod request;
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use serde_json::{Value, json};
+use tidegate_core::clock::unix_s;
+use uuid::Uuid;
+
+use crate::endpoints::explain::request::ExplainedRequest;
+use crate::handles::AdminHandles;
+use crate::message::query::QueryArguments;
+use crate::message::reply::{self, Reply};
+use tidegate_core::balancer::pool::Algorithm;
+use tidegate_core::balancer::selector::{ChoiceInput, Selector};
+use tidegate_core::entity::Kind;
+use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_core::pace;
+use tidegate_core::plugin::directory::Principal;
+use tidegate_snapshot::affinity::{AffinityRequest, TargetKey, target_key};
+use tidegate_snapshot::compiled::{MatchedRoute, Snapshot};
+use tidegate_snapshot::plan::{Destination, RoutePlan, ServiceBackend};
+use tidegate_snapshot::upstream_group::{HashInput, UpstreamGroup};
+use tidegate_snapshot::upstream_path::{RequestPath, UpstreamPath};
+use tidegate_store::ledger::Ledger;
+
+/// Maximum number of other routes in the response.
+const CANDIDATES_MAX: usize = 20;
+/// Maximum number of targets in the response.
+const TARGETS_MAX: usize = 10;
+
+/// Responds to a request with these query arguments; see [`ExplainedRequest::parse`].
+pub(crate) async fn explain(handles: &AdminHandles, arguments: &QueryArguments) -> Reply {
+    let request = match ExplainedRequest::parse(arguments) {
+        Ok(request) => request,
+        Err(text) => return reply::bad_request(&text),
+    };
+    let Some(snapshot) = handles.live.load() else {
+        return reply::message(http::StatusCode::SERVICE_UNAVAILABLE, "the node has no configuration yet");
+    };
+    let ledger = Arc::clone(&handles.ledger);
+    let explained = pace::run_in_background(move || explanation(&snapshot, &ledger, &request)).await;
+    match explained {
+        Ok(Ok(document)) => reply::ok(&document),
+        Ok(Err(text)) => reply::bad_request(&text),
+        Err(panic) => reply::unexpected(&panic),
+    }
+}
+
+fn explanation(snapshot: &Snapshot, ledger: &Ledger, request: &ExplainedRequest) -> Result<Value, String> {
+    let consumer = match &request.consumer {
+        None => None,
+        Some(name) => {
+            let found = snapshot.directory.consumer(name);
+            Some(found.ok_or_else(|| format!("consumer: there is no consumer '{name}'"))?)
+        }
+    };
+    let query = request.route_query();
+    let found = snapshot.find(&query);
+    let plan = found.as_ref().map(|found| &**found.plan);
+    let chain = plan.map_or(&*snapshot.unmatched, |plan| &*plan.chain);
+    let service = plan.and_then(|plan| plan.service.as_ref());
+    let plugins = chain.applicable(consumer.map(|consumer| consumer.id));
+    let plugins = plugins.map(|instance| plugin((&instance.name, instance.id, instance.priority), ledger));
+    let target = found.as_ref().zip(service);
+    let upstream = target.map(|(found, service)| upstream(snapshot, found, service, consumer, request));
+    let result = match found.as_ref().and_then(|found| snapshot.evaded_route(&query, found)) {
+        Some(other) => format!("status 400: once it is decoded, the path belongs to the route {}", other.route_id),
+        None => result(plan, request),
+    };
+    Ok(json!({
+        "request": {
+            "method": request.method,
+            "host": request.host,
+            "path": String::from_utf8_lossy(&request.path),
+            "query": request.query,
+        },
+        "route": plan.map(route),
+        "service": service.map(|service| json!({ "id": service.id, "name": service.name })),
+        "result": result,
+        "candidates": candidates(snapshot, plan, request),
+        "plugins": plugins.collect::<Vec<_>>(),
+        "upstream": upstream,
+    }))
+}
+
+fn route(plan: &RoutePlan) -> Value {
+    json!({ "id": plan.route_id, "name": plan.route_name })
+}
+
+/// Returns what happens to the request after the plugins, in words.
+fn result(plan: Option<&RoutePlan>, request: &ExplainedRequest) -> String {
+    let Some(plan) = plan else { return "status 404: no Route matched with those values".to_owned() };
+    if let Some(reason) = &plan.build_error {
+        return format!("status 500: the route cannot be served: {reason}");
+    }
+    if plan.protocols.https_only() && !request.is_https {
+        return format!("status {}: the route needs HTTPS", plan.https_redirect_status_code.as_u16());
+    }
+    if plan.protocols.any_grpc() {
+        return "forwarded if it is a gRPC request, else status 415".to_owned();
+    }
+    match &plan.service {
+        None => "status 503: no Service found with those values, unless a plugin responds".to_owned(),
+        Some(_) => "forwarded, unless a plugin responds".to_owned(),
+    }
+}
+
+/// Returns the other routes that match, or would match but for one field.
+fn candidates(snapshot: &Snapshot, matched: Option<&RoutePlan>, request: &ExplainedRequest) -> Vec<Value> {
+    let explained = snapshot.explain(&request.route_query()).into_iter();
+    let others = explained.filter(|(plan, mismatches)| {
+        mismatches.len() <= 1 && matched.is_none_or(|matched| matched.route_id != plan.route_id)
+    });
+    let shown = others
+        .take(CANDIDATES_MAX)
+        .map(|(plan, mismatches)| json!({ "route": route(plan), "lost": mismatches.first().unwrap_or(&"priority") }));
+    shown.collect()
+}
+
+/// Returns a plugin instance with its scope, such as `route and consumer`.
+fn plugin((name, id, priority): (&str, Uuid, i32), ledger: &Ledger) -> Value {
+    let entity = ledger.read(|catalog| Draft::new(catalog, unix_s()).get(Kind::PLUGINS, id));
+    let doc = entity.map(|entity| entity.doc()).unwrap_or_default();
+    let is_set = |field: &&str| doc.get(*field).is_some_and(|reference| !reference.is_null());
+    let scope: Vec<_> = ["route", "service", "consumer", "consumer_group"].into_iter().filter(is_set).collect();
+    json!({
+        "name": name,
+        "id": id,
+        "priority": priority,
+        "scope": if scope.is_empty() { "global".to_owned() } else { scope.join(" and ") },
+    })
+}
+
+/// Returns where the request is sent.
+fn upstream(
+    snapshot: &Snapshot,
+    found: &MatchedRoute<'_>,
+    service: &Destination,
+    consumer: Option<&Principal>,
+    request: &ExplainedRequest,
+) -> Value {
+    let path = RequestPath {
+        path: &request.path,
+        matched_len: found.found.matched_len,
+        replaced: None,
+        query: request.query.as_deref().map(str::as_bytes),
+        is_query_replaced: false,
+    };
+    let mut uri = Vec::new();
+    if let Some(path) = UpstreamPath::new(service.path.as_deref(), found.plan.strips_path(), path) {
+        path.write(&mut uri);
+    }
+    let uri = String::from_utf8_lossy(&uri).into_owned();
+    let group = match &service.backend {
+        ServiceBackend::Host { host, port } => {
+            return json!({ "uri": uri, "selection": "the host of the service", "targets": [format!("{host}:{port}")] });
+        }
+        ServiceBackend::Group(group) => group,
+    };
+    let affinity = AffinityRequest {
+        headers: &request.headers,
+        path: &request.path,
+        query: request.query.as_deref().map(str::as_bytes),
+        client_ip: request.client_ip,
+        identity: consumer.map(|consumer| consumer.id),
+        snapshot,
+        matched: Some(found.found),
+    };
+    let (key, _) = target_key(&affinity, group);
+    json!({
+        "uri": uri,
+        "id": group.id,
+        "name": group.name,
+        "selection": selection(group),
+        "targets": targets(group, key),
+    })
+}
+
+/// Returns the rule by which an upstream selects a target.
+fn selection(group: &UpstreamGroup) -> String {
+    let settings = &group.settings;
+    match settings.pool.algorithm {
+        Algorithm::RoundRobin => "in turn by weight; each worker thread has its own turn".to_owned(),
+        Algorithm::LeastConnections => "fewest requests in progress".to_owned(),
+        Algorithm::Latency => "shortest response time".to_owned(),
+        Algorithm::StickySessions => "the target in the client's cookie, else in turn by weight".to_owned(),
+        Algorithm::ConsistentHashing => {
+            let fallback = match &settings.hash_fallback {
+                HashInput::None => String::new(),
+                fallback => format!(", else of {}", input_name(fallback)),
+            };
+            format!("by the hash of {}{fallback}", input_name(&settings.hash_on))
+        }
+    }
+}
+
+fn input_name(input: &HashInput) -> String {
+    match input {
+        HashInput::None => "nothing".to_owned(),
+        HashInput::Consumer => "the consumer".to_owned(),
+        HashInput::Ip => "the client's address".to_owned(),
+        HashInput::Header(name) => format!("the header {name}"),
+        HashInput::Cookie { name, .. } => format!("the cookie {name}"),
+        HashInput::Path => "the path".to_owned(),
+        HashInput::QueryArgument(name) => format!("the query argument {name}"),
+        HashInput::UriCapture(name) => format!("the capture group {name} of the route's path"),
+    }
+}
+
+/// Returns the targets of the tries of this request, as long as all of them fail.
+fn targets(group: &UpstreamGroup, key: TargetKey) -> Vec<Value> {
+    let mut selector = Selector::without_traffic(Arc::clone(&group.pool), Instant::now());
+    let mut tried = Vec::new();
+    while tried.len() < TARGETS_MAX {
+        let input = ChoiceInput { hash: key.hash, token: key.token, failed: &tried, now: None };
+        match selector.choose(&input) {
+            Some(address) if !tried.iter().any(|other| std::rc::Rc::ptr_eq(other, &address)) => tried.push(address),
+            _ => break,
+        }
+    }
+    let pool = selector.pool();
+    let shown = tried.iter().map(|address| {
+        let target = pool.targets.get(address.target());
+        json!({
+            "target": target.map(|target| format!("{}:{}", target.host, target.port)),
+            "address": address.socket,
+            "weight": target.map(|target| target.weight),
+            "region": target.and_then(|target| target.region.as_deref()),
+        })
+    });
+    shown.collect()
+}

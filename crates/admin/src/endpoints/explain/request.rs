@@ -1,0 +1,144 @@
+//! The request that `GET /debug/match` explains, from its query arguments.
+
+use std::net::{IpAddr, Ipv4Addr};
+
+use http::uri::Scheme;
+use http::{HeaderMap, HeaderName, HeaderValue, Uri};
+
+use crate::message::query::QueryArguments;
+use tidegate_core::entity::syntax::path;
+use tidegate_core::entity::syntax::path_readings::request_path;
+use tidegate_core::router::{RequestOrigin, RouteQuery};
+
+/// A request that nobody has sent.
+#[derive(Debug)]
+pub(super) struct ExplainedRequest {
+    pub method: String,
+    /// As in the Host header; empty if the URL has no host.
+    pub host: String,
+    /// The normalised path.
+    pub path: Vec<u8>,
+    pub query: Option<String>,
+    pub headers: HeaderMap,
+    pub client_ip: IpAddr,
+    pub is_https: bool,
+    /// TLS server name; `None` for HTTP.
+    pub server_name: Option<String>,
+    /// Id or username of the consumer; `None`: the request has none.
+    pub consumer: Option<String>,
+}
+
+impl ExplainedRequest {
+    /// Parses `url`, and optionally `method`, `header`, `client_ip`, `sni` and `consumer`. The error says what is wrong.
+    pub(super) fn parse(arguments: &QueryArguments) -> Result<Self, String> {
+        let url = arguments.first("url").ok_or("url: required, as in ?url=https://example.com/path")?;
+        let uri: Uri = url.parse().map_err(|error| format!("url: '{url}' is not valid: {error}"))?;
+        if let Some(scheme) = uri.scheme_str().filter(|scheme| ["tcp", "tls", "udp"].contains(scheme)) {
+            return Err(format!("url: streams ({scheme}://) cannot be explained: give the URL of an HTTP request"));
+        }
+        let is_https = uri.scheme() == Some(&Scheme::HTTPS);
+        let path = if uri.path().is_empty() { "/" } else { uri.path() };
+        if !path.starts_with('/') || path::is_rejected(path.as_bytes()) {
+            return Err(format!("url: the gateway rejects the path '{path}' with status 400"));
+        }
+        let mut headers = HeaderMap::new();
+        for line in arguments.all("header") {
+            let (name, value) = line.split_once(':').ok_or_else(|| format!("header: '{line}' has no colon"))?;
+            let name = HeaderName::try_from(name.trim()).map_err(|error| format!("header: '{name}': {error}"))?;
+            let value = HeaderValue::try_from(value.trim()).map_err(|error| format!("header: '{line}': {error}"))?;
+            headers.append(name, value);
+        }
+        let sent_host = headers.get("host").and_then(|host| host.to_str().ok()).map(str::to_owned);
+        let host = sent_host.unwrap_or_else(|| uri.authority().map(ToString::to_string).unwrap_or_default());
+        let client_ip = match arguments.first("client_ip") {
+            None => Ipv4Addr::LOCALHOST.into(),
+            Some(text) => text.parse().map_err(|_| format!("client_ip: '{text}' is not an IP address"))?,
+        };
+        let server_name = arguments.first("sni").or_else(|| uri.host()).unwrap_or_default().to_owned();
+        Ok(Self {
+            method: arguments.first("method").unwrap_or("GET").to_ascii_uppercase(),
+            path: request_path(path.as_bytes()).into_owned(),
+            query: uri.query().map(str::to_owned),
+            headers,
+            client_ip,
+            is_https,
+            server_name: is_https.then_some(server_name),
+            consumer: arguments.first("consumer").map(str::to_owned),
+            host,
+        })
+    }
+
+    /// Returns the parts that the router compares.
+    pub(super) fn route_query(&self) -> RouteQuery<'_> {
+        RouteQuery {
+            method: &self.method,
+            host: &self.host,
+            path: &self.path,
+            headers: &self.headers,
+            sni: self.server_name.as_deref(),
+            port: if self.is_https { 443 } else { 80 },
+            origin: Some(self),
+        }
+    }
+}
+
+/// The addresses of the connection are unknown, except that of the client.
+impl RequestOrigin for ExplainedRequest {
+    fn is_https(&self) -> bool {
+        self.is_https
+    }
+
+    fn source_address(&self) -> IpAddr {
+        self.client_ip
+    }
+
+    fn source_port(&self) -> u16 {
+        0
+    }
+
+    fn destination_address(&self) -> Option<IpAddr> {
+        None
+    }
+
+    fn query_string(&self) -> &[u8] {
+        self.query.as_deref().unwrap_or_default().as_bytes()
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    fn parse(query: &str) -> Result<ExplainedRequest, String> {
+        ExplainedRequest::parse(&QueryArguments::parse(Some(query)).unwrap())
+    }
+
+    #[test]
+    fn parts_have_defaults() {
+        let request = parse("url=https://a.test:8443/x/../y?z=1&header=X-A: 1&header=X-A:2").unwrap();
+        assert_eq!(
+            (request.host.as_str(), &request.path[..], request.method.as_str()),
+            ("a.test:8443", &b"/y"[..], "GET")
+        );
+        assert_eq!(
+            (request.server_name.as_deref(), request.headers.get_all("x-a").iter().count()),
+            (Some("a.test"), 2)
+        );
+        assert_eq!(parse("url=/x&method=post").unwrap().method, "POST");
+    }
+
+    #[test]
+    fn mistakes_are_named() {
+        let check = |query: &str, start: &str| {
+            let error = parse(query).unwrap_err();
+            assert!(error.starts_with(start), "{query}: {error}");
+        };
+        check("", "url: required");
+        check("url=http://", "url: 'http://' is not valid");
+        check("url=tcp://a:1", "url: streams (tcp://) cannot be explained");
+        check("url=/../..", "url: the gateway rejects the path");
+        check("url=/&header=x", "header: 'x' has no colon");
+        check("url=/&client_ip=x", "client_ip: 'x' is not an IP address");
+    }
+}

@@ -1,0 +1,180 @@
+//! `GET /cluster/limits`, and whether this node currently decides rate limits with the counts of all peers.
+//!
+//! Limits always work. When peers are unreachable, the node decides with its own counts, the last received ones and a
+//! forecast, and reports the mode "degraded". The status is no error then, or health checks would remove a node that
+//! serves requests normally.
+
+use serde_json::{Value, json};
+
+use crate::handles::AdminHandles;
+use crate::message::query::QueryArguments;
+use crate::message::reply::{self, Reply};
+use tidegate_cluster::core::view::{ClusterView, CounterUsage, LimitStats, Member, MemberState};
+use tidegate_limits::counter::{AnyPeriod, Window};
+
+/// Number of counters in the response of `GET /cluster/limits` if the query has no `size`.
+const SIZE_DEFAULT: usize = 20;
+/// Maximum number of unreachable peers that `LimitMode::Degraded` lists by name.
+const LISTED_MAX: usize = 10;
+
+/// Which nodes' counts this node uses to decide limits.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum LimitMode {
+    /// The node is not connected to other nodes and uses only its own counts.
+    Solo,
+    /// The node uses the counts of all members.
+    Whole,
+    /// The counts of some members are missing or out of date, for the given reason.
+    Degraded(String),
+}
+
+impl LimitMode {
+    pub(crate) fn new(view: &ClusterView, stats: &LimitStats) -> Self {
+        if !view.has_mesh() {
+            return Self::Solo;
+        }
+        let unreachable: Vec<&Member> = view
+            .nodes
+            .iter()
+            .filter(|member| matches!(member.state, MemberState::Suspect | MemberState::Dead))
+            .collect();
+        let mut reasons: Vec<String> = unreachable
+            .iter()
+            .take(LISTED_MAX)
+            .map(|Member { node_id, region, state, .. }| match node_id == region {
+                true => format!("{node_id} is {}", state.name()),
+                false => format!("{node_id} ({region}) is {}", state.name()),
+            })
+            .collect();
+        if unreachable.len() > LISTED_MAX {
+            reasons.push(format!("{} more are not alive", unreachable.len() - LISTED_MAX));
+        }
+        match stats.disconnected_peers {
+            0 => {}
+            1 => reasons.push("the counts of one peer are stale".to_owned()),
+            count => reasons.push(format!("the counts of {count} peers are stale")),
+        }
+        if reasons.is_empty() { Self::Whole } else { Self::Degraded(reasons.join(", ")) }
+    }
+
+    pub(crate) fn is_degraded(&self) -> bool {
+        matches!(self, Self::Degraded(_))
+    }
+
+    /// Returns the value of the JSON field `limits` of `/status` and `/cluster`.
+    pub(crate) fn to_json(&self) -> Value {
+        match self {
+            Self::Solo => json!({ "mode": "solo" }),
+            Self::Whole => json!({ "mode": "whole" }),
+            Self::Degraded(reason) => json!({ "mode": "degraded", "reason": reason }),
+        }
+    }
+}
+
+/// Returns the current mode of this node.
+pub(crate) fn current_mode(handles: &AdminHandles) -> LimitMode {
+    LimitMode::new(&handles.cluster.view(), &handles.cluster.stats().limits)
+}
+
+/// `GET /cluster/limits`: the `size` rate-limit counters that have used the largest part of their limit. Kong has no
+/// such endpoint. With `identifiers`, the response contains the consumer, address or header value that each counter
+/// belongs to.
+pub(crate) fn list(handles: &AdminHandles, query: &QueryArguments, identifiers: bool) -> Reply {
+    let size = match query.first("size").map_or(Ok(SIZE_DEFAULT), |_| query.size()) {
+        Ok(size) => size,
+        Err(rejection) => return reply::rejected(&rejection),
+    };
+    let view = handles.cluster.view();
+    let stats = handles.cluster.stats().limits;
+    let rows: Vec<Value> = handles.cluster.top_counters_any(size).iter().map(|usage| row(usage, identifiers)).collect();
+    let mut summary = LimitMode::new(&view, &stats).to_json();
+    summary["counters"] = stats.counters.into();
+    summary["tracked"] = stats.tracked.into();
+    summary["stale_peers"] = stats.disconnected_peers.into();
+    summary["offset_ms"] = stats.offset_ms.into();
+    reply::ok(&json!({ "self": view.me, "summary": summary, "data": rows }))
+}
+
+/// Returns a counter as JSON. Times are Unix seconds; the forecast is rounded to one decimal.
+fn row(row: &CounterUsage<AnyPeriod>, identifiers: bool) -> Value {
+    let window = Window::at(row.period, row.window_start_s);
+    let name = row.name.as_ref();
+    json!({
+        "limit": row.limit,
+        "period": row.period.to_string(),
+        "limit_by": name.map(|name| name.limit_by),
+        "identifier": name.filter(|_| identifiers).map(|name| name.identifier.as_str()),
+        "key": format!("{:016x}", row.key),
+        "route": name.and_then(|name| name.route).map(|id| json!({ "id": id })),
+        "service": name.and_then(|name| name.service).map(|id| json!({ "id": id })),
+        "window_start": row.window_start_s,
+        "window_end": window.end_s(),
+        "own": row.own,
+        "remote": row.remote,
+        "forecast": (row.forecast * 10.0).round() / 10.0,
+        "remaining": row.remaining,
+        "sources": row.sources,
+        "strict": row.strict,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use tidegate_proto::{Revision, VersionVector};
+
+    use super::*;
+    use tidegate_cluster::core::view::Reachability;
+
+    fn member(node_id: String, state: MemberState) -> Member {
+        Member {
+            node_id,
+            region: "syd".to_owned(),
+            address: "[fdaa::3]:8005".to_owned(),
+            state,
+            incarnation: 1,
+            version: String::new(),
+            revision: Revision::new(1, 0),
+            digest: 0,
+            rtt_ms: None,
+            since_last_heard_ms: 0,
+            reachable: Reachability::Direct,
+            hostname: String::new(),
+            draining: false,
+        }
+    }
+
+    #[test]
+    fn mode_is_degraded_while_members_are_unreachable() {
+        let check = |states: &[MemberState], stale_peers: u32, expected: LimitMode| {
+            let named = |(number, state): (usize, &MemberState)| member(format!("n{number}"), *state);
+            let view = ClusterView {
+                cluster_id: String::new(),
+                me: "n0".to_owned(),
+                vector: VersionVector::default(),
+                converged: true,
+                nodes: states.iter().enumerate().map(named).collect(),
+            };
+            let stats = LimitStats { disconnected_peers: stale_peers, ..LimitStats::default() };
+            assert_eq!(LimitMode::new(&view, &stats), expected);
+        };
+        use MemberState::{Alive, Dead, Left, Suspect};
+        let degraded = |reason: &str| LimitMode::Degraded(reason.to_owned());
+        check(&[Alive], 0, LimitMode::Whole);
+        check(&[Alive, Alive, Left], 0, LimitMode::Whole);
+        check(&[Alive, Suspect, Dead], 0, degraded("n1 (syd) is suspect, n2 (syd) is dead"));
+        check(&[Alive, Alive], 1, degraded("the counts of one peer are stale"));
+        check(&[Alive, Dead], 2, degraded("n1 (syd) is dead, the counts of 2 peers are stale"));
+        let names: Vec<String> = (1..=10).map(|number| format!("n{number} (syd) is dead")).collect();
+        let many: Vec<MemberState> = std::iter::once(Alive).chain([Dead; 13]).collect();
+        check(&many, 0, degraded(&format!("{}, 3 more are not alive", names.join(", "))));
+        let alone = member("n0".to_owned(), Alive);
+        let view = ClusterView {
+            cluster_id: String::new(),
+            me: "n0".to_owned(),
+            vector: VersionVector::default(),
+            converged: true,
+            nodes: vec![Member { address: String::new(), ..alone }],
+        };
+        assert_eq!(LimitMode::new(&view, &LimitStats::default()), LimitMode::Solo);
+    }
+}

@@ -1,0 +1,90 @@
+//! The two text formats of metrics: Prometheus' own, and OpenMetrics.
+
+use std::fmt::{Display, Write};
+
+use http::HeaderMap;
+use http::header::ACCEPT;
+
+use tidegate_core::plugin::tools::exchange_metrics::families::MetricSample;
+
+/// A format of metrics.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum MetricsFormat {
+    /// Version 0.0.4 of Prometheus' text format.
+    Prometheus,
+    /// Has exemplars. As Prometheus does, we accept two departures from the specification, so that series keep Kong's
+    /// names and labels: `le` is a whole number, and names of gauges may end in `_total`.
+    OpenMetrics,
+}
+
+/// A page of metrics, or a part of it.
+pub(super) struct MetricsPage {
+    pub text: String,
+    format: MetricsFormat,
+}
+
+impl MetricsFormat {
+    /// Returns OpenMetrics if the client accepts it, as Prometheus does.
+    pub(super) fn accepted(headers: &HeaderMap) -> Self {
+        let mut accepted = headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok());
+        match accepted.any(|value| value.contains("application/openmetrics-text")) {
+            true => Self::OpenMetrics,
+            false => Self::Prometheus,
+        }
+    }
+
+    pub(super) fn content_type(self) -> &'static str {
+        match self {
+            Self::Prometheus => "text/plain; charset=UTF-8",
+            Self::OpenMetrics => "application/openmetrics-text; version=1.0.0; charset=utf-8",
+        }
+    }
+}
+
+impl MetricsPage {
+    pub(super) fn new(format: MetricsFormat) -> Self {
+        Self { text: String::with_capacity(8192), format }
+    }
+
+    /// Begins a metric: name, type (`counter`, `gauge` or `histogram`) and description.
+    pub(super) fn family(&mut self, name: &str, metric_type: &str, help: &str) {
+        let (name, metric_type) = match (self.format, metric_type) {
+            // The names of counters are declared without the ending that their samples have.
+            (MetricsFormat::OpenMetrics, "counter") => match name.strip_suffix("_total") {
+                Some(declared) => (declared, metric_type),
+                None => (name, "unknown"),
+            },
+            _ => (name, metric_type),
+        };
+        let _ = writeln!(self.text, "# HELP {name} {help}\n# TYPE {name} {metric_type}");
+    }
+
+    /// Adds a sample. `labels` are given without braces.
+    pub(super) fn sample(&mut self, name: &str, labels: &str, value: impl Display) {
+        let (open, close) = if labels.is_empty() { ("", "") } else { ("{", "}") };
+        let _ = writeln!(self.text, "{name}{open}{labels}{close} {value}");
+    }
+
+    /// Adds a sample of the metric `name`, in OpenMetrics with its exemplar.
+    pub(super) fn exchange_sample(&mut self, name: &str, sample: &MetricSample) {
+        let _ = write!(self.text, "{name}{}{{{}}} {}", sample.suffix, sample.labels, sample.value);
+        if let Some(exemplar) = sample.exemplar.filter(|_| self.format == MetricsFormat::OpenMetrics) {
+            let (trace_id, seconds) = (exemplar.trace_id.hex(), exemplar.time_ms as f64 / 1e3);
+            let trace_id = str::from_utf8(&trace_id).unwrap_or_default();
+            let _ = write!(self.text, " # {{trace_id=\"{trace_id}\"}} {} {seconds:.3}", exemplar.value);
+        }
+        self.text.push('\n');
+    }
+
+    /// Ends the page.
+    pub(super) fn finish(&mut self) {
+        if self.format == MetricsFormat::OpenMetrics {
+            self.text.push_str("# EOF\n");
+        }
+    }
+}
+
+/// Escapes backslashes, quotes and line breaks in the value of a label.
+pub(super) fn escaped(label: &str) -> String {
+    label.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
+}

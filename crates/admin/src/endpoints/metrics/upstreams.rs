@@ -1,0 +1,17 @@
+//! The metric `tidegate_upstream_address_available`: which addresses of upstreams receive requests from this node.
+
+use crate::endpoints::metrics::page::{MetricsPage, escaped};
+use tidegate_snapshot::target_groups::TargetGroups;
+
+const AVAILABLE: &str = "tidegate_upstream_address_available";
+
+pub(crate) fn render(page: &mut MetricsPage, upstreams: &TargetGroups) {
+    page.family(AVAILABLE, "gauge", "Whether the address of an upstream is available: it is healthy and not paused.");
+    for group in upstreams.iter() {
+        let upstream = escaped(&group.name);
+        for address in &group.pool.current().addresses {
+            let labels = format!("upstream=\"{upstream}\",address=\"{}\"", address.socket);
+            page.sample(AVAILABLE, &labels, u64::from(address.health.state().is_available()));
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! `GET /cluster/models`: tokens and cost of the calls to language models by consumer and model, over all nodes.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+use tidegate_core::clock::unix_s;
+use uuid::Uuid;
+
+use crate::handles::node_queries::Topic;
+use crate::handles::{AdminHandles, node_answers};
+use crate::message::query::QueryArguments;
+use crate::message::reply::{self, Reply};
+use tidegate_core::entity::Kind;
+use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_core::traffic::models::{HOURS_MAX, ModelTotals, ModelUse};
+
+/// Responds with the calls of the last `hours` hours of the clock. `size`: maximum number of rows in each list.
+pub(crate) async fn show(handles: &AdminHandles, query: &QueryArguments) -> Reply {
+    let size = match query.size() {
+        Ok(size) => size,
+        Err(rejection) => return reply::rejected(&rejection),
+    };
+    let hours = query.first("hours").map_or(Some(HOURS_MAX), |text| text.parse().ok());
+    let Some(hours) = hours.filter(|hours| (1..=HOURS_MAX).contains(hours)) else {
+        return reply::bad_request(&format!("hours must be a number from 1 to {HOURS_MAX}"));
+    };
+    let answers = node_answers::collect(handles, Topic::Models, &json!(hours)).await;
+    let uses = answers
+        .parts
+        .into_iter()
+        .flat_map(|(_, part)| serde_json::from_value::<Vec<ModelUse>>(part).unwrap_or_default());
+    let mut total = ModelTotals::default();
+    let mut models = BTreeMap::<(String, String), ModelTotals>::new();
+    let mut consumers = BTreeMap::<(Option<Uuid>, String, String), ModelTotals>::new();
+    for ModelUse { consumer, provider, model, totals } in uses {
+        total.add(&totals);
+        models.entry((provider.clone(), model.clone())).or_default().add(&totals);
+        consumers.entry((consumer, provider, model)).or_default().add(&totals);
+    }
+    let of_model = |provider: String, model: String, totals: &ModelTotals| json!({ "provider": provider, "model": model, "usage": figures(totals) });
+    let models = ranked(models, size).map(|((provider, model), totals)| of_model(provider, model, &totals));
+    let consumers = ranked(consumers, size).map(|((consumer, provider, model), totals)| {
+        let mut row = of_model(provider, model, &totals);
+        row["consumer"] = consumer.map_or(Value::Null, |id| json!({ "id": id, "name": name(handles, id) }));
+        row
+    });
+    reply::ok(&json!({
+        "hours": hours,
+        "total": figures(&total),
+        "models": models.collect::<Vec<_>>(),
+        "consumers": consumers.collect::<Vec<_>>(),
+        "missing": answers.missing,
+    }))
+}
+
+/// Returns the `size` sums with the highest cost, and among equal ones those with the most tokens.
+fn ranked<K>(sums: BTreeMap<K, ModelTotals>, size: usize) -> impl Iterator<Item = (K, ModelTotals)> {
+    let mut sums: Vec<_> = sums.into_iter().collect();
+    // The bits of floats that are not negative have the same order as their values.
+    sums.sort_by_key(|(_, totals)| Reverse((totals.cost.to_bits(), totals.tokens.total())));
+    sums.into_iter().take(size)
+}
+
+fn figures(totals: &ModelTotals) -> Value {
+    json!({
+        "requests": totals.requests,
+        "prompt_tokens": totals.tokens.prompt,
+        "completion_tokens": totals.tokens.completion,
+        "cached_tokens": totals.tokens.cached,
+        "cache_write_tokens": totals.tokens.cache_written,
+        "reasoning_tokens": totals.tokens.reasoning,
+        "cost": totals.cost,
+    })
+}
+
+/// Returns the `username` of a consumer, or else its `custom_id`; `None` if it was deleted.
+fn name(handles: &AdminHandles, id: Uuid) -> Option<String> {
+    let consumer = handles.ledger.read(|catalog| Draft::new(catalog, unix_s()).get(Kind::CONSUMERS, id))?;
+    ["username", "custom_id"].into_iter().find_map(|field| Some(consumer.doc().get(field)?.as_str()?.to_owned()))
+}

@@ -1,0 +1,41 @@
+//! Executes the endpoints that plugins bring.
+
+use http::StatusCode;
+
+use crate::entities::AdminRequest;
+use crate::handles::AdminHandles;
+use crate::message::reply::{self, Reply};
+use crate::paths::PathKey;
+use tidegate_core::entity::write::{Intent, prepare};
+use tidegate_core::entity::{Doc, Kind};
+use tidegate_core::plugin::endpoint::{EndpointOutcome, PluginCall, PluginEndpoint};
+use tidegate_store::StoreError;
+use tidegate_store::ledger::WriteError;
+
+pub(crate) async fn respond(
+    endpoint: &PluginEndpoint,
+    handles: &AdminHandles,
+    keys: &[PathKey<'_>],
+    request: AdminRequest<'_>,
+    now_s: i64,
+) -> Reply {
+    let (method, body, response_cache) = (&request.method, &request.body.into_doc(), &*handles.response_cache);
+    let decide = |catalog: &_| (endpoint.handler)(&PluginCall { method, keys, body, now_s, catalog, response_cache });
+    match handles.ledger.read(decide) {
+        EndpointOutcome::Show(document) => reply::ok(&document),
+        EndpointOutcome::NotFound => reply::nginx_not_found(),
+        EndpointOutcome::Announce(kind, doc) => announce(handles, kind, doc, now_s).await,
+    }
+}
+
+async fn announce(handles: &AdminHandles, kind: Kind, doc: Doc, now_s: i64) -> Reply {
+    let written = handles.ledger.write_from_anywhere(now_s, |draft| {
+        let checked = prepare(kind, doc.clone(), Intent::Insert, draft, &handles.plugins, now_s)?;
+        draft.insert(checked).map(drop)
+    });
+    match written.await {
+        Ok(_) | Err(WriteError::Store(StoreError::ReadOnly)) => reply::empty(StatusCode::NO_CONTENT),
+        Err(WriteError::Store(error)) => reply::store_failed(&error),
+        Err(WriteError::Rejected(rejection)) => reply::rejected(&rejection),
+    }
+}

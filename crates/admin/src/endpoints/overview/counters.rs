@@ -1,0 +1,161 @@
+//! `GET /cluster/limits/fullest`: the fullest rate-limit counters of all nodes, each split by region.
+//!
+//! `GET /cluster/limits` shows the counters of one node, which has names only for the clients that it has served.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use uuid::Uuid;
+
+use crate::endpoints::overview::reports::{self, NodeReport};
+use crate::handles::AdminHandles;
+use crate::handles::node_queries::Topic;
+use crate::message::query::QueryArguments;
+use crate::message::reply::{self, Reply};
+use tidegate_cluster::core::view::{Cluster, CounterUsage};
+use tidegate_limits::counter::{AnyPeriod, Window};
+
+/// Maximum number of counters in the answer of a node, which then stays below 1 MB.
+const COUNTERS_MAX: usize = 1_000;
+
+/// A counter on one node.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct CounterRow {
+    key: u64,
+    period: String,
+    window_end: u64,
+    limit: u64,
+    is_strict: bool,
+    /// The requests that this node has admitted.
+    own: u64,
+    /// The requests of all nodes, as far as they were reported to this one.
+    counted: u64,
+    credit: u64,
+    name: Option<RowName>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+struct RowName {
+    limit_by: String,
+    identifier: String,
+    route: Option<Uuid>,
+    service: Option<Uuid>,
+}
+
+/// The rows of one counter and window together.
+struct CounterSum {
+    row: CounterRow,
+    regions: BTreeMap<String, u64>,
+}
+
+/// Returns this node's answer to `Topic::Counters`. It has twice as many counters as are asked for, because the nodes
+/// rank them a little differently.
+pub(super) fn answer(cluster: &dyn Cluster, size: usize) -> Vec<CounterRow> {
+    let row = |usage: CounterUsage<AnyPeriod>| {
+        let window = Window::at(usage.period, usage.window_start_s);
+        let credit = cluster.counters().map(|counters| counters.credits().in_window(usage.key, window).on_node(None));
+        CounterRow {
+            key: usage.key,
+            period: usage.period.to_string(),
+            window_end: window.end_s(),
+            limit: usage.limit,
+            is_strict: usage.strict,
+            own: usage.own,
+            counted: if usage.strict { usage.own } else { usage.own + usage.remote },
+            credit: credit.unwrap_or_default(),
+            name: usage.name.map(|name| RowName {
+                limit_by: name.limit_by.to_owned(),
+                identifier: name.identifier,
+                route: name.route,
+                service: name.service,
+            }),
+        }
+    };
+    cluster.top_counters_any(size.saturating_mul(2).min(COUNTERS_MAX)).into_iter().map(row).collect()
+}
+
+/// Responds with the `size` counters that have used the largest part of their limit.
+pub(crate) async fn list(handles: &AdminHandles, query: &QueryArguments) -> Reply {
+    let size = match query.size() {
+        Ok(size) => size,
+        Err(rejection) => return reply::rejected(&rejection),
+    };
+    let own = vec![answer(&*handles.cluster, size)];
+    let (reports, missing) = reports::collect(handles, Topic::Counters, &json!(size), own).await;
+    let rows: Vec<Value> = fullest(reports).iter().take(size).map(CounterSum::to_json).collect();
+    reply::ok(&json!({ "data": rows, "missing": missing }))
+}
+
+fn fullest(reports: Vec<NodeReport<Vec<CounterRow>>>) -> Vec<CounterSum> {
+    let mut sums = BTreeMap::<(u64, u64), CounterSum>::new();
+    for NodeReport { region, parts, .. } in reports {
+        for row in parts.into_iter().flatten() {
+            let sum = sums.entry((row.key, row.window_end));
+            let sum = sum
+                .or_insert_with(|| CounterSum { row: CounterRow { own: 0, ..row.clone() }, regions: BTreeMap::new() });
+            if row.own > 0 {
+                let in_region = sum.regions.entry(region.clone()).or_default();
+                *in_region = in_region.saturating_add(row.own);
+            }
+            let total = &mut sum.row;
+            total.own = total.own.saturating_add(row.own);
+            // Neither the sum of the own counts nor the total on a node is too high, so the greatest one is used.
+            total.counted = total.counted.max(row.counted).max(total.own);
+            total.credit = total.credit.max(row.credit);
+            total.name = total.name.take().or(row.name);
+        }
+    }
+    let mut sums: Vec<_> = sums.into_values().filter(|sum| sum.row.counted > 0).collect();
+    let part = |sum: &CounterSum| sum.used() as f64 / sum.row.limit.max(1) as f64;
+    sums.sort_by(|a, b| part(b).total_cmp(&part(a)).then(b.used().cmp(&a.used())));
+    sums
+}
+
+impl CounterSum {
+    fn used(&self) -> u64 {
+        self.row.counted.saturating_sub(self.row.credit)
+    }
+
+    fn to_json(&self) -> Value {
+        let (row, name) = (&self.row, self.row.name.as_ref());
+        json!({
+            "key": format!("{:016x}", row.key),
+            "limit_by": name.map(|name| &name.limit_by),
+            "identifier": name.map(|name| &name.identifier),
+            "route": name.and_then(|name| name.route).map(|id| json!({ "id": id })),
+            "service": name.and_then(|name| name.service).map(|id| json!({ "id": id })),
+            "period": row.period,
+            "window_end": row.window_end,
+            "strict": row.is_strict,
+            "limit": row.limit,
+            "counted": row.counted,
+            "used": self.used(),
+            "regions": self.regions,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn counters_are_summed_by_region_and_ranked_without_their_credits() {
+        let row = |key, own, counted, credit| {
+            let period = "minute".to_owned();
+            CounterRow { key, period, window_end: 60, limit: 10, is_strict: false, own, counted, credit, name: None }
+        };
+        let name = RowName { limit_by: "consumer".into(), identifier: "ann".into(), route: None, service: None };
+        let report = |region: &str, rows| NodeReport { node: String::new(), region: region.into(), parts: vec![rows] };
+        let sums = fullest(vec![
+            report("fra", vec![row(1, 0, 3, 0), row(2, 4, 9, 6)]),
+            report("syd", vec![CounterRow { name: Some(name), ..row(1, 3, 3, 0) }]),
+            report("syd", vec![row(1, 2, 2, 0), row(3, 0, 0, 0)]),
+        ]);
+        let shown =
+            |sum: &CounterSum| ["identifier", "counted", "used", "regions"].map(|name| sum.to_json()[name].clone());
+        let expected = json!([["ann", 5, 5, { "syd": 5 }], [null, 9, 3, { "fra": 4 }]]);
+        assert_eq!(json!(sums.iter().map(shown).collect::<Vec<_>>()), expected);
+    }
+}

@@ -1,0 +1,67 @@
+//! `GET /cluster/traffic/timeline`: the course of the traffic with its statuses and latencies, over all nodes.
+//!
+//! Unlike those of `GET /cluster/traffic`, the answers of the nodes do not grow with the number of routes.
+
+use std::num::NonZeroU64;
+
+use serde_json::{Value, json};
+use tidegate_core::clock::unix_s;
+
+use crate::endpoints::overview::reports::{self, NodeReport};
+use crate::endpoints::traffic;
+use crate::handles::AdminHandles;
+use crate::handles::node_queries::{Topic, TrafficQuery};
+use crate::message::query::QueryArguments;
+use crate::message::reply::{self, Reply};
+use tidegate_core::traffic::Traffic;
+use tidegate_core::traffic::history::{Timeline, TimelineStep};
+
+/// Maximum number of steps. Nodes derive the length of a step from it, so it is part of the protocol.
+const STEPS_MAX: u64 = 180;
+
+/// Returns this node's answer to `Topic::Timeline`.
+pub(super) fn answer(traffic: &Traffic, query: &TrafficQuery) -> Timeline {
+    traffic.history.timeline(unix_s().unsigned_abs(), query.window_s, step_s(query), query.route)
+}
+
+/// Responds with the traffic of the last `window` seconds. `route` and `region` select a part of it.
+pub(crate) async fn show(handles: &AdminHandles, query: &QueryArguments) -> Reply {
+    let selection = match traffic::selection(handles, query) {
+        Ok(selection) => selection,
+        Err(refusal) => return *refusal,
+    };
+    let (end, own) = (unix_s(), answer(&handles.queries.traffic, &selection));
+    let mut sum = Timeline::default();
+    sum.steps.resize(own.steps.len(), TimelineStep::default());
+    let (mut reports, missing) = reports::collect(handles, Topic::Timeline, &json!(selection), vec![own]).await;
+    reports.retain(|report| query.first("region").is_none_or(|region| region == report.region));
+    let mut nodes = Vec::new();
+    for NodeReport { node, region, parts } in reports {
+        let Some(timeline) = parts.first().filter(|timeline| timeline.steps.len() == sum.steps.len()) else { continue };
+        sum.merge(timeline);
+        nodes.push(json!({ "node": node, "region": region, "requests": timeline.total()[0] }));
+    }
+    let bucket = |(below_ms, requests): (f64, u64)| json!({ "below_ms": below_ms, "requests": requests });
+    reply::ok(&json!({
+        "window_s": selection.window_s,
+        "recorded_s": sum.recorded_s.min(selection.window_s),
+        "step_s": step_s(&selection),
+        "end": end,
+        "total": counts(sum.total()),
+        "p50_ms": sum.durations.percentile(0.5),
+        "p99_ms": sum.durations.percentile(0.99),
+        "steps": Value::from_iter(sum.steps.iter().copied().map(counts)),
+        "statuses": sum.statuses,
+        "latencies": Value::from_iter(sum.durations.histogram().into_iter().map(bucket)),
+        "nodes": nodes,
+        "missing": missing,
+    }))
+}
+
+fn step_s(query: &TrafficQuery) -> NonZeroU64 {
+    NonZeroU64::new(query.window_s.div_ceil(STEPS_MAX)).unwrap_or(NonZeroU64::MIN)
+}
+
+fn counts([requests, client_errors, server_errors, refused]: TimelineStep) -> Value {
+    json!({ "requests": requests, "client_errors": client_errors, "server_errors": server_errors, "refused": refused })
+}

@@ -1,0 +1,121 @@
+//! The first weights of strict limits: the request for them that the embedded store needs, and what the response to a
+//! write of a strict limit says while there are none, or while the node has lost its rights.
+
+use std::time::Duration;
+
+use http::StatusCode;
+use serde_json::Value;
+use tidegate_plugins::bundled::strict_limits;
+
+use crate::handles::AdminHandles;
+use crate::message::reply::{self, Reply};
+use tidegate_cluster::core::view::MemberState;
+use tidegate_cluster::core::weights_entity;
+use tidegate_core::entity::Kind;
+use tidegate_core::entity::catalog::Catalog;
+use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_core::entity::declare::EntityLookup;
+use tidegate_core::entity::kinds::automatic_weights::AutomaticWeights;
+use tidegate_limits::counter::Window;
+use tidegate_store::ledger::WriteError;
+
+/// Time for which a response waits for the first weights, so that the client's next request is admitted.
+const WEIGHTS_WAIT: Duration = Duration::from_secs(3);
+
+/// `POST /cluster/strict`: lets this node write the first automatic weights. Further requests change nothing.
+pub(crate) async fn begin(handles: &AdminHandles, now_s: i64) -> Reply {
+    if handles.ledger.read(has_weights) {
+        return reply::message(StatusCode::OK, "strict limits have weights: nothing was changed");
+    }
+    if !handles.ledger.store().writable() {
+        return reply::bad_request(
+            "cannot create automatic weights without a database: add strict_weights to the declarative configuration",
+        );
+    }
+    let view = handles.cluster.view();
+    // An unreachable node may have written first weights of its own.
+    if let Some(node) = view.nodes.iter().find(|node| matches!(node.state, MemberState::Suspect | MemberState::Dead)) {
+        let text = format!(
+            "cannot create automatic weights: the node {} is {}; start it, or run 'tidegate cluster remove'",
+            node.node_id,
+            node.state.name()
+        );
+        return reply::message(StatusCode::CONFLICT, &text);
+    }
+    let request = AutomaticWeights { nodes: [(view.me, 0)].into(), ..AutomaticWeights::default() };
+    let written = handles.ledger.write_from_anywhere(now_s, |draft| match has_weights_in(draft) {
+        true => Ok(()),
+        false => weights_entity::write(draft, &request, now_s),
+    });
+    match written.await {
+        Err(WriteError::Rejected(rejection)) => reply::rejected(&rejection),
+        Err(WriteError::Store(error)) => reply::store_failed(&error),
+        Ok(_) if wait_for_weights(handles).await => {
+            reply::message(StatusCode::CREATED, "the nodes share strict limits equally, and keep the weights current")
+        }
+        Ok(_) => reply::message(
+            StatusCode::ACCEPTED,
+            "the weights are written when all nodes that share the limits run, with this version",
+        ),
+    }
+}
+
+/// Whether the body of a write may make a limit strict.
+pub(crate) fn is_mentioned(body: &[u8]) -> bool {
+    body.windows(6).any(|part| part == b"strict")
+}
+
+/// Returns the response to a write once strict limits have weights, or with a warning if they do not get any or have
+/// lost rights. `began_s` is the Unix time at which the write began.
+pub(crate) async fn after_write(handles: &AdminHandles, reply: Reply, began_s: i64) -> Reply {
+    let (ledger, view) = (&handles.ledger, handles.cluster.view());
+    let mut plugins: Vec<_> = ledger.read(|catalog| catalog.all(Kind::PLUGINS).cloned().collect());
+    plugins.retain(|plugin| !strict_limits(plugin).is_empty());
+    if !reply.status().is_success() || plugins.is_empty() {
+        return reply;
+    }
+    let written =
+        plugins.iter().filter(|plugin| plugin.doc().get("updated_at").and_then(Value::as_i64) >= Some(began_s));
+    let is_lost = |family, window| handles.cluster.counters().is_some_and(|it| it.strict().is_lost(family, window));
+    let windows = written
+        .flat_map(|plugin| strict_limits(plugin))
+        .map(|it| (it.family, Window::at(it.period, began_s.unsigned_abs())));
+    let lost = windows.filter(|(family, window)| is_lost(*family, *window)).map(|(_, window)| window.period);
+    if let Some(period) = lost.max_by_key(|period| period.length_s()) {
+        let text = format!(
+            "this node has no rights of the strict limit per {period} until the window ends, because an earlier process \
+             may have spent them: see 'tidegate cluster status'"
+        );
+        return reply::with_notices(reply, &[text]);
+    }
+    if ledger.read(has_weights) {
+        return reply;
+    }
+    let warning = match ledger.store().name() {
+        "off" if view.has_mesh() => "the declarative configuration has strict_weights",
+        "off" => return reply,
+        "postgres" => "the nodes have written their weights: 'tidegate cluster status' says why they have not",
+        _ => "you send POST /cluster/strict to one node, once: curl -X POST localhost:8001/cluster/strict",
+    };
+    let may_come = ledger.store().name() == "postgres" || ledger.store().writable() && view.nodes.len() == 1;
+    if may_come && wait_for_weights(handles).await || !view.has_mesh() {
+        return reply;
+    }
+    reply::with_notices(reply, &[format!("strict limits refuse all requests until {warning}")])
+}
+
+/// Returns whether there are weights within `WEIGHTS_WAIT`.
+async fn wait_for_weights(handles: &AdminHandles) -> bool {
+    let mut revisions = handles.ledger.revisions();
+    let written = async { while !handles.ledger.read(has_weights) && revisions.changed().await.is_ok() {} };
+    tokio::time::timeout(WEIGHTS_WAIT, written).await.is_ok()
+}
+
+fn has_weights(catalog: &Catalog) -> bool {
+    has_weights_in(&Draft::new(catalog, 0))
+}
+
+fn has_weights_in(draft: &Draft<'_>) -> bool {
+    weights_entity::read(draft).is_some_and(|weights| weights.number > 0)
+        || !draft.entities(Kind::STRICT_WEIGHTS.name).is_empty()
+}

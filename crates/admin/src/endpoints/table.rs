@@ -1,0 +1,311 @@
+//! The endpoints with fixed paths: one row for each, with its path, operations and handler. The dispatch, the header
+//! `Allow`, `GET /endpoints` and the OpenAPI description all follow from this table. The paths of entities follow from
+//! their kinds (`paths`).
+
+use std::sync::{Arc, LazyLock};
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use http::{HeaderMap, Method, StatusCode};
+use serde_json::json;
+use tidegate_plugins::bundled;
+
+use crate::contract::operation::{PathOperations, allowed_methods};
+use crate::contract::{
+    acme as of_acme, cluster as of_cluster, configuration, node, overview as of_overview, usage as of_usage,
+};
+use crate::endpoints::config::{self, ConfigLoader};
+use crate::endpoints::info::{self, NodeInfo};
+use crate::endpoints::usage::{self, UsageAction};
+use crate::endpoints::{
+    acme, audit, batch, cluster, explain, kind_endpoints, limits, log_level, metrics, models, of_plugins, overview,
+    schemas, shadow, strict, tags, tail, traffic,
+};
+use crate::entities::{AdminRequest, EntityApi};
+use crate::handles::AdminHandles;
+use crate::message::body::MediaType;
+use crate::message::reply::{self, Reply};
+use crate::openapi;
+use crate::paths::{self, PathKey};
+use tidegate_core::plugin::endpoint::PluginEndpoint;
+
+/// If the paths of several rows match, the first one counts.
+static TABLE: &[FixedEndpoint] = &[
+    direct("/", node::ROOT, root),
+    awaited("/acme", of_acme::ACT, |call| acme::act(call.handles, call.request).boxed()),
+    awaited("/acme/certificates", of_acme::CERTIFICATES, |call| {
+        async move { acme::certificates(call.handles, &call.request.query, call.entities.now_s).await }.boxed()
+    }),
+    awaited("/acme/certificates/{certificates}", of_acme::CERTIFICATE, |call| {
+        async move { acme::certificate(call.handles, &call.keys[0], call.entities.now_s).await }.boxed()
+    }),
+    awaited("/acme/names", of_acme::NAMES, |call| acme::names(call.handles).boxed()),
+    awaited("/audit", configuration::AUDIT, |call| {
+        async move { audit::show(call.handles, &call.request.query).await }.boxed()
+    }),
+    awaited("/batch", configuration::BATCH, write_batch).with(BodyUse::Raw, WriteEffect::ChangesUnlessDryRun),
+    direct("/cache", node::CACHE, cache),
+    direct("/cache/{key}", node::CACHE_ENTRY, cache),
+    direct("/cluster", &[of_cluster::SHOW], |call| cluster::show(call.handles)),
+    awaited("/cluster/conflicts", of_cluster::CONFLICTS, |call| cluster::conflicts(call.handles).boxed()),
+    direct("/cluster/leave", of_cluster::LEAVE, |call| {
+        cluster::leave(call.handles, call.headers, &call.request.body.into_doc())
+    }),
+    direct("/cluster/limits", &[of_cluster::LIMITS], |call| limits::list(call.handles, &call.request.query, true)),
+    awaited("/cluster/limits/fullest", of_overview::FULLEST, |call| {
+        async move { overview::counters::list(call.handles, &call.request.query).await }.boxed()
+    }),
+    awaited("/cluster/limits/shadow", of_cluster::SHADOW, |call| {
+        async move { shadow::list(call.handles, &call.request.query).await }.boxed()
+    }),
+    awaited("/cluster/models", of_cluster::MODELS, |call| {
+        async move { models::show(call.handles, &call.request.query).await }.boxed()
+    }),
+    direct("/cluster/nodes/{node_id}", of_cluster::REMOVE, |call| cluster::remove(call.handles, call.key())),
+    awaited("/cluster/strict", of_cluster::BEGIN_STRICT, |call| {
+        strict::begin(call.handles, call.entities.now_s).boxed()
+    }),
+    direct("/cluster/tail", of_cluster::TAIL, |call| tail::follow(call.handles, &call.request.query)),
+    awaited("/cluster/traffic", of_cluster::TRAFFIC, |call| {
+        async move { traffic::show(call.handles, &call.request.query).await }.boxed()
+    }),
+    awaited("/cluster/traffic/timeline", of_overview::TIMELINE, |call| {
+        async move { overview::timeline::show(call.handles, &call.request.query).await }.boxed()
+    }),
+    awaited("/cluster/upstreams", of_overview::UPSTREAMS, |call| {
+        async move { overview::upstreams::list(call.handles, &call.request.query).await }.boxed()
+    }),
+    direct("/clustering/data-planes", of_cluster::DATA_PLANES, |call| {
+        cluster::data_planes(call.handles, &call.request, call.entities.now_s)
+    }),
+    direct("/clustering/status", of_cluster::DATA_PLANES_BY_ID, |call| {
+        cluster::status(call.handles, call.entities.now_s)
+    }),
+    awaited("/config", configuration::CONFIG, declarative)
+        .with(BodyUse::Configuration, WriteEffect::ChangesUnlessDryRun),
+    awaited("/consumers/{consumers}/usage", of_usage::SHOW_OF_CONSUMER, |call| usage_of(call, UsageAction::Show)),
+    awaited("/consumers/{consumers}/usage/credit", of_usage::CREDIT_OF_CONSUMER, |call| {
+        usage_of(call, UsageAction::Credit)
+    }),
+    awaited("/consumers/{consumers}/usage/reset", of_usage::RESET_OF_CONSUMER, |call| {
+        usage_of(call, UsageAction::Reset)
+    }),
+    direct("/debug/cluster/log-level/{log_level}", node::SET_CLUSTER_LOG_LEVEL, set_log_level),
+    awaited("/debug/match", node::EXPLAIN, |call| {
+        async move { explain::explain(call.handles, &call.request.query).await }.boxed()
+    }),
+    direct("/debug/node/log-level", node::LOG_LEVEL, |call| log_level::show(call.handles)),
+    direct("/debug/node/log-level/{log_level}", node::SET_LOG_LEVEL, set_log_level),
+    direct("/default/kong", node::ROOT_OF_WORKSPACE, root),
+    direct("/default/workspaces/default", node::WORKSPACE, |_| reply::ok(&json!({ "name": "default" }))),
+    direct("/endpoints", node::ENDPOINTS, endpoints),
+    direct("/metrics", &[node::METRICS], |call| metrics::reply(call.node_info, call.handles, call.headers)),
+    direct("/openapi.json", node::OPENAPI, description),
+    direct("/robots.txt", node::ROBOTS, |_| reply::text("User-agent: *\nDisallow: /")),
+    direct("/schemas/{name}", configuration::KIND_SCHEMA, |call| schemas::of_kind(call.key(), &call.handles.plugins)),
+    direct("/schemas/plugins/validate", configuration::VALIDATE_PLUGIN, validate)
+        .with(BodyUse::Parsed, WriteEffect::ChangesNothing),
+    direct("/schemas/{db_entity_name}/validate", configuration::VALIDATE, validate)
+        .with(BodyUse::Parsed, WriteEffect::ChangesNothing),
+    direct("/schemas/filters/{name}", configuration::FILTER_SCHEMA, |call| {
+        reply::message(StatusCode::NOT_FOUND, &format!("Filter '{}' not found", call.key()))
+    }),
+    direct("/schemas/plugins/{name}", configuration::PLUGIN_SCHEMA, |call| {
+        schemas::of_plugin(call.key(), &call.handles.plugins)
+    }),
+    direct("/schemas/vaults/{name}", configuration::VAULT_SCHEMA, |call| schemas::of_vault(call.key())),
+    direct("/status", &[node::STATUS], |call| info::status(call.handles, call.loader, &call.request.query)),
+    direct("/status/dns", &[node::DNS_STATUS], |_| info::status_dns()),
+    direct("/tags", configuration::TAGS, all_tags),
+    direct("/tags/{tags}", configuration::TAG, |call| {
+        tags::list(&call.handles.ledger, Some(call.key()), &call.request)
+    }),
+    direct("/timers", node::TIMERS, |_| reply::ok(&info::timers())),
+    awaited("/usage", of_usage::SHOW, |call| usage_of(call, UsageAction::Show)),
+    awaited("/usage/credit", of_usage::CREDIT, |call| usage_of(call, UsageAction::Credit)),
+    awaited("/usage/reset", of_usage::RESET, |call| usage_of(call, UsageAction::Reset)),
+];
+
+static OF_PLUGINS: LazyLock<Vec<FixedEndpoint>> =
+    LazyLock::new(|| bundled::ENDPOINTS.iter().copied().map(of_plugin).collect());
+
+/// An endpoint with a fixed path.
+pub(crate) struct FixedEndpoint {
+    /// A segment in braces matches any key.
+    path: &'static str,
+    /// Empty for the endpoint of a plugin, which declares its methods itself.
+    operations: PathOperations,
+    handler: Handler,
+    pub body: BodyUse,
+    pub effect: WriteEffect,
+}
+
+/// What an endpoint needs of the body of a request.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum BodyUse {
+    /// The arguments in JSON or a form.
+    Parsed,
+    /// The bytes, which it parses itself.
+    Raw,
+    /// The bytes of a declarative configuration, which may be YAML. The endpoint limits the memory that they take.
+    Configuration,
+}
+
+/// What a request with another method than GET does.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum WriteEffect {
+    Changes,
+    /// It changes something, unless the request has `dry_run`.
+    ChangesUnlessDryRun,
+    ChangesNothing,
+}
+
+/// A request to an endpoint, and the parts of the node that handlers use.
+pub(crate) struct EndpointCall<'a> {
+    pub node_info: &'a NodeInfo,
+    pub handles: &'a AdminHandles,
+    pub loader: &'a Arc<ConfigLoader>,
+    pub entities: EntityApi<'a>,
+    /// The keys in the path, one for each segment in braces.
+    pub keys: &'a [PathKey<'a>],
+    pub headers: &'a HeaderMap,
+    /// Its body is empty unless the endpoint has `BodyUse::Parsed`.
+    pub request: AdminRequest<'a>,
+    pub raw_body: (MediaType, Bytes),
+}
+
+enum Handler {
+    Direct(fn(EndpointCall<'_>) -> Reply),
+    Awaited(fn(EndpointCall<'_>) -> BoxFuture<'_, Reply>),
+    Plugin(&'static PluginEndpoint),
+}
+
+impl FixedEndpoint {
+    /// Returns the methods in alphabetical order, as in the header `Allow`.
+    pub(crate) fn methods(&self) -> String {
+        match self.handler {
+            Handler::Direct(_) | Handler::Awaited(_) => allowed_methods(self.operations),
+            Handler::Plugin(endpoint) => endpoint.methods.to_owned(),
+        }
+    }
+
+    pub(crate) async fn respond(&self, call: EndpointCall<'_>) -> Reply {
+        match self.handler {
+            Handler::Direct(handler) => handler(call),
+            Handler::Awaited(handler) => handler(call).await,
+            Handler::Plugin(endpoint) => {
+                of_plugins::respond(endpoint, call.handles, call.keys, call.request, call.entities.now_s).await
+            }
+        }
+    }
+
+    const fn with(mut self, body: BodyUse, effect: WriteEffect) -> Self {
+        (self.body, self.effect) = (body, effect);
+        self
+    }
+}
+
+impl EndpointCall<'_> {
+    /// Returns the last key in the path.
+    fn key(&self) -> &str {
+        self.keys.last().map_or("", |key| key)
+    }
+}
+
+/// Returns the rows of the table and the endpoints of plugins.
+fn all() -> impl Iterator<Item = &'static FixedEndpoint> {
+    TABLE.iter().chain(&*OF_PLUGINS)
+}
+
+/// Returns the path and the operations of each endpoint that does not follow from the fields of a kind.
+pub(crate) fn declared() -> impl Iterator<Item = (&'static str, PathOperations)> {
+    all().map(|endpoint| (endpoint.path, endpoint.operations)).chain(kind_endpoints::declared())
+}
+
+/// Returns the endpoint of a request's path, and the keys in the path.
+pub(crate) fn find(path: &str) -> Option<(&'static FixedEndpoint, Vec<PathKey<'_>>)> {
+    let matching = |segments: Vec<_>| {
+        all().find_map(|endpoint| {
+            let pattern: Vec<&str> = endpoint.path.split('/').skip(1).collect();
+            Some((endpoint, paths::keys(&pattern, &segments)?))
+        })
+    };
+    matching(paths::segments(path)?).or_else(|| matching(paths::segments_in_workspace(path)?))
+}
+
+const fn direct(
+    path: &'static str,
+    operations: PathOperations,
+    handler: fn(EndpointCall<'_>) -> Reply,
+) -> FixedEndpoint {
+    let handler = Handler::Direct(handler);
+    FixedEndpoint { path, operations, handler, body: BodyUse::Parsed, effect: WriteEffect::Changes }
+}
+
+const fn awaited(
+    path: &'static str,
+    operations: PathOperations,
+    handler: fn(EndpointCall<'_>) -> BoxFuture<'_, Reply>,
+) -> FixedEndpoint {
+    let handler = Handler::Awaited(handler);
+    FixedEndpoint { path, operations, handler, body: BodyUse::Parsed, effect: WriteEffect::Changes }
+}
+
+fn of_plugin(endpoint: &'static PluginEndpoint) -> FixedEndpoint {
+    let (path, handler) = (endpoint.path, Handler::Plugin(endpoint));
+    FixedEndpoint { path, operations: &[], handler, body: BodyUse::Parsed, effect: WriteEffect::Changes }
+}
+
+fn root(call: EndpointCall<'_>) -> Reply {
+    reply::ok(&call.node_info.root(call.handles))
+}
+
+fn endpoints(call: EndpointCall<'_>) -> Reply {
+    let paths = declared().map(|(path, _)| path).filter(|path| !path.starts_with(paths::WORKSPACE));
+    reply::ok(&info::endpoints(paths, &call.handles.plugins))
+}
+
+fn description(call: EndpointCall<'_>) -> Reply {
+    let generate = || Bytes::from(openapi::document(declared(), bundled::ENDPOINTS, &call.handles.plugins).to_string());
+    reply::serialised(call.node_info.openapi.get_or_init(generate).clone())
+}
+
+fn validate(call: EndpointCall<'_>) -> Reply {
+    let kind = call.keys.first().map_or("plugins", |kind| kind);
+    schemas::validate(kind, call.request.body.into_doc(), &call.handles.plugins, call.entities.now_s)
+}
+
+fn all_tags(call: EndpointCall<'_>) -> Reply {
+    match call.request.method {
+        Method::POST => tags::refuse_write(),
+        _ => tags::list(&call.handles.ledger, None, &call.request),
+    }
+}
+
+/// All entities are in memory, so there is no cache that could have an entry or be emptied.
+fn cache(call: EndpointCall<'_>) -> Reply {
+    if call.request.method == Method::DELETE { reply::empty(StatusCode::NO_CONTENT) } else { reply::not_found() }
+}
+
+fn set_log_level(call: EndpointCall<'_>) -> Reply {
+    log_level::set(call.handles, call.key(), &call.request.query)
+}
+
+fn declarative(call: EndpointCall<'_>) -> BoxFuture<'_, Reply> {
+    config::respond(call.loader, call.handles, call.headers, call.request, call.raw_body).boxed()
+}
+
+fn usage_of(call: EndpointCall<'_>, action: UsageAction) -> BoxFuture<'_, Reply> {
+    usage::respond(call.handles, action, call.keys.first().map(|key| &**key), call.request).boxed()
+}
+
+fn write_batch(call: EndpointCall<'_>) -> BoxFuture<'_, Reply> {
+    let methods_of = |path: &str| find(path).map(|(endpoint, _)| endpoint.methods());
+    Box::pin(async move {
+        match batch::plan(call.entities, &call.raw_body.1, methods_of) {
+            Ok(write) => call.entities.execute(write, call.request.query.is_on("dry_run")).await,
+            Err(reply) => reply,
+        }
+    })
+}

@@ -1,0 +1,72 @@
+//! `GET /cluster/tail`: the requests of all nodes as they end, as server-sent events.
+//!
+//! The arguments `route`, `service`, `consumer`, `status`, `min_latency_ms` and `sample` select requests on their node,
+//! so that no others are sent between nodes; `region` selects nodes. Each event is a JSON object: a request, or the
+//! number of requests that a node left out because there were too many. A comment is sent every few seconds, so that
+//! proxies keep the connection open.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::StreamExt;
+use futures_util::stream;
+use http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
+use http::{Response, StatusCode};
+use serde_json::json;
+
+use crate::handles::AdminHandles;
+use crate::handles::node_answers;
+use crate::handles::node_queries::Topic;
+use crate::message::query::QueryArguments;
+use crate::message::reply::{self, Reply};
+use crate::message::reply_stream::ReplyStream;
+use tidegate_core::traffic::requests::RequestFilter;
+
+/// Interval of the comments.
+const COMMENT_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Responds with an endless stream of events.
+pub(crate) fn follow(handles: &AdminHandles, query: &QueryArguments) -> Reply {
+    let filter = match filter(query) {
+        Ok(filter) => filter,
+        Err(text) => return reply::bad_request(&text),
+    };
+    let region = query.first("region").map(str::to_owned);
+    let requests = node_answers::ask(handles, Topic::Requests, &json!(filter)).filter_map(move |(_, event)| {
+        let wanted = event.filter(|event| region.as_deref().is_none_or(|region| event["region"] == region));
+        std::future::ready(wanted.map(|event| Bytes::from(format!("data: {event}\n\n"))))
+    });
+    let comments = stream::unfold((), |()| async {
+        tokio::time::sleep(COMMENT_INTERVAL).await;
+        Some((Bytes::from_static(b":\n\n"), ()))
+    });
+    let begin = stream::once(std::future::ready(Bytes::from_static(b":\n\n")));
+    let events = begin.chain(stream::select(requests, comments));
+    let mut reply = Response::new(Bytes::new());
+    *reply.status_mut() = StatusCode::OK;
+    reply.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
+    reply.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    reply.extensions_mut().insert(ReplyStream::new(events.boxed()));
+    reply
+}
+
+fn filter(query: &QueryArguments) -> Result<RequestFilter, String> {
+    let text = |name: &str| query.first(name).map(str::to_owned);
+    let status = text("status");
+    if status.as_deref().is_some_and(|status| status.strip_suffix("xx").unwrap_or(status).parse::<u16>().is_err()) {
+        return Err("status must be a number such as 404, or a class such as 5xx".to_owned());
+    }
+    let latency = text("min_latency_ms").map(|text| text.parse());
+    let sample = text("sample").map(|text| text.parse::<f64>());
+    Ok(RequestFilter {
+        route: text("route"),
+        service: text("service"),
+        consumer: text("consumer"),
+        status,
+        min_latency_ms: latency.transpose().map_err(|_| "min_latency_ms must be a whole number")?,
+        sample: match sample.transpose() {
+            Ok(sample) if sample.is_none_or(|sample| (0.0..=1.0).contains(&sample)) => sample,
+            _ => return Err("sample must be a number from 0 to 1".to_owned()),
+        },
+    })
+}

@@ -1,0 +1,136 @@
+//! `GET /cluster/traffic`: requests, errors and durations by route and region, over all nodes.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tidegate_core::clock::unix_s;
+use uuid::Uuid;
+
+use crate::handles::AdminHandles;
+use crate::handles::node_answers;
+use crate::handles::node_queries::{Topic, TrafficQuery};
+use crate::message::query::QueryArguments;
+use crate::message::reply::{self, Reply};
+use tidegate_core::entity::Kind;
+use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_core::traffic::history::{RouteTraffic, SECONDS_MAX};
+
+/// Default length of the period in seconds.
+const WINDOW_S: u64 = 60;
+
+/// A part of a node's answer.
+#[derive(Deserialize)]
+struct NodeTraffic {
+    region: String,
+    routes: Vec<RouteTraffic>,
+}
+
+/// The traffic of a route, in total and by region.
+#[derive(Default)]
+struct RouteSum {
+    total: RouteTraffic,
+    regions: BTreeMap<String, RouteTraffic>,
+}
+
+/// Returns the number by which a route is ranked, the greatest first.
+type Rank = fn(&RouteTraffic) -> f64;
+
+/// The values of the argument `sort`; the first is the default.
+const ORDERS: [(&str, Rank); 4] = [
+    ("requests", |traffic| traffic.requests as f64),
+    ("errors", |traffic| traffic.server_errors as f64),
+    ("p50", |traffic| traffic.durations.percentile(0.5).unwrap_or_default()),
+    ("p99", |traffic| traffic.durations.percentile(0.99).unwrap_or_default()),
+];
+
+/// Responds with the traffic of the last `window` seconds, at most 900. `route`: id or name of the only route to show;
+/// `region`: the only region to count; `sort`: one of `ORDERS`; `size`: maximum number of routes.
+pub(crate) async fn show(handles: &AdminHandles, query: &QueryArguments) -> Reply {
+    let selection = match selection(handles, query) {
+        Ok(selection) => selection,
+        Err(refusal) => return *refusal,
+    };
+    let size = match query.size() {
+        Ok(size) => size,
+        Err(rejection) => return reply::rejected(&rejection),
+    };
+    let Some((_, rank)) = ORDERS.iter().find(|(name, _)| query.first("sort").is_none_or(|sort| sort == *name)) else {
+        return reply::bad_request("sort must be requests, errors, p50 or p99");
+    };
+    let (window_s, region) = (selection.window_s, query.first("region"));
+    let answers = node_answers::collect(handles, Topic::Traffic, &json!(selection)).await;
+    let parts = answers.parts.into_iter().filter_map(|(_, part)| serde_json::from_value::<NodeTraffic>(part).ok());
+    let parts = parts.filter(|part| region.is_none_or(|region| region == part.region));
+    let mut sums: Vec<_> = sums(parts).into_iter().collect();
+    // The bits of floats that are not negative have the same order as their values.
+    sums.sort_by_cached_key(|(route, sum)| (Reverse((rank(&sum.total).to_bits(), sum.total.requests)), *route));
+    let rows = sums.into_iter().take(size).map(|(route, sum)| {
+        let regions = sum.regions.iter().map(|(region, traffic)| with(figures(traffic, window_s), "region", region));
+        let regions: Vec<Value> = regions.collect();
+        let mut row = figures(&sum.total, window_s);
+        row["route"] = route.map_or(Value::Null, |id| json!({ "id": id, "name": name(handles, id) }));
+        row["regions"] = regions.into();
+        row
+    });
+    reply::ok(&json!({ "window_s": window_s, "data": rows.collect::<Vec<_>>(), "missing": answers.missing }))
+}
+
+/// Reads the arguments `window` and `route`.
+pub(super) fn selection(handles: &AdminHandles, query: &QueryArguments) -> Result<TrafficQuery, Box<Reply>> {
+    let window_s = query.first("window").map_or(Some(WINDOW_S), |text| text.parse().ok());
+    let window_s = window_s.filter(|window_s| (1..=SECONDS_MAX).contains(window_s)).ok_or_else(|| {
+        Box::new(reply::bad_request(&format!("window must be a number of seconds from 1 to {SECONDS_MAX}")))
+    })?;
+    let route = query.first("route").map(|key| route_id(handles, key).ok_or_else(|| Box::new(reply::not_found())));
+    Ok(TrafficQuery { window_s, route: route.transpose()? })
+}
+
+fn sums(parts: impl Iterator<Item = NodeTraffic>) -> BTreeMap<Option<Uuid>, RouteSum> {
+    let mut sums = BTreeMap::<_, RouteSum>::new();
+    for NodeTraffic { region, routes } in parts {
+        for traffic in routes {
+            let sum = sums.entry(traffic.route).or_default();
+            sum.total.merge(&traffic);
+            sum.regions.entry(region.clone()).or_default().merge(&traffic);
+        }
+    }
+    sums
+}
+
+/// Returns rates per second, and percentiles of the durations in milliseconds.
+fn figures(traffic: &RouteTraffic, window_s: u64) -> Value {
+    let rate = |count: u64| (count as f64 / window_s as f64 * 100.0).round() / 100.0;
+    let percentile = |part| traffic.durations.percentile(part);
+    json!({
+        "requests": traffic.requests,
+        "client_errors": traffic.client_errors,
+        "server_errors": traffic.server_errors,
+        "requests_per_s": rate(traffic.requests),
+        "client_errors_per_s": rate(traffic.client_errors),
+        "server_errors_per_s": rate(traffic.server_errors),
+        "p50_ms": percentile(0.5),
+        "p95_ms": percentile(0.95),
+        "p99_ms": percentile(0.99),
+    })
+}
+
+fn with(mut object: Value, name: &str, value: &str) -> Value {
+    object[name] = value.into();
+    object
+}
+
+/// Returns the id of a route, given its id or name.
+fn route_id(handles: &AdminHandles, key: &str) -> Option<Uuid> {
+    if let Ok(id) = key.parse() {
+        return Some(id);
+    }
+    handles.ledger.read(|catalog| Some(Draft::new(catalog, unix_s()).by_key(Kind::ROUTES, "name", key)?.id()))
+}
+
+/// Returns the name of a route; `None` if it has none or was deleted.
+fn name(handles: &AdminHandles, id: Uuid) -> Option<String> {
+    let route = handles.ledger.read(|catalog| Draft::new(catalog, unix_s()).get(Kind::ROUTES, id))?;
+    Some(route.doc().get("name")?.as_str()?.to_owned())
+}

@@ -1,0 +1,164 @@
+//! Collects the counts of all nodes for some counters, and combines them with the credits.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::future::join_all;
+use serde_json::{Value, json};
+use tokio::time::timeout;
+
+use crate::endpoints::usage::probe::FoundMeter;
+use tidegate_cluster::core::view::{Cluster, MemberState, PeerAnswer, USAGE_TOPIC};
+use tidegate_limits::counter::usage::credits::{Credit, Credits};
+use tidegate_limits::counter::usage::{NodeUsage, UsageQuery};
+use tidegate_limits::counter::{AnyWindow, Consistency, Counters, WindowCounts};
+
+/// Time limit for the answers of peers.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum number of counters in one query, which then fits the 4 KiB that nodes of all versions accept.
+const QUERY_LEN: usize = 80;
+
+/// The counts of all nodes for one counter.
+pub(super) struct UsageReading {
+    pub found: FoundMeter,
+    /// Cluster time of the reading in Unix ms.
+    at_ms: u64,
+    by_node: BTreeMap<String, NodeUsage>,
+}
+
+/// Asks all nodes. Also returns the members that did not answer.
+pub(super) async fn read(
+    cluster: &dyn Cluster,
+    counters: &Counters,
+    meters: Vec<FoundMeter>,
+    unix_ms: u64,
+) -> (Vec<UsageReading>, BTreeSet<String>) {
+    let (view, at_ms) = (cluster.view(), counters.cluster_ms(unix_ms));
+    let mut readings: Vec<_> =
+        meters.into_iter().map(|found| UsageReading { found, at_ms, by_node: BTreeMap::new() }).collect();
+    let mut queries = Vec::new();
+    for part in readings.chunks_mut(QUERY_LEN) {
+        let query = UsageQuery::new(part.iter().map(|reading| &reading.found.meter), at_ms);
+        let own = (view.me.clone(), counters.node_usage(&query));
+        let peers =
+            join_all(cluster.query(USAGE_TOPIC, json!(query).to_string().into_bytes()).into_iter().map(receive));
+        queries.push(async move {
+            for (node, usages) in peers.await.into_iter().flatten().chain([own]) {
+                for (reading, usage) in part.iter_mut().zip(usages) {
+                    reading.by_node.insert(node.clone(), usage);
+                }
+            }
+        });
+    }
+    join_all(queries).await;
+    let members = view.nodes.into_iter().filter(|member| member.state != MemberState::Left);
+    let is_missing = |node: &String| readings.iter().any(|reading| !reading.by_node.contains_key(node));
+    let missing = members.map(|member| member.node_id).filter(is_missing).collect();
+    (readings, missing)
+}
+
+async fn receive((node, mut parts): PeerAnswer) -> Option<(String, Vec<NodeUsage>)> {
+    let part = timeout(ANSWER_TIMEOUT, parts.next()).await.ok()??;
+    Some((node, serde_json::from_slice(&part).ok()?))
+}
+
+impl UsageReading {
+    /// Returns the key of the counter and its current window; `None` for requests in progress.
+    pub(super) fn counter(&self) -> Option<(u64, AnyWindow)> {
+        let (subject, period) = (self.found.meter.subject, self.found.meter.period?);
+        Some((Counters::key(subject, period), AnyWindow::at(period, self.at_ms / 1000)))
+    }
+
+    /// Returns the resets after which nothing is used. If nodes count alone, one that has nothing to reset gets a reset
+    /// too, so that it does not take over that of another node when it starts again.
+    pub(super) fn resets(&self, credits: &Credits) -> Vec<Credit> {
+        let Some((key, current)) = self.counter() else { return Vec::new() };
+        let (by_node, mut resets) = (self.counts(), Vec::new());
+        for (at, window) in windows(current).enumerate() {
+            let given = credits.in_window(key, window);
+            if by_node.iter().any(|(node, counts)| counts[at] > given.on_node(*node)) {
+                resets.extend(by_node.iter().map(|(node, counts)| Credit {
+                    is_reset: true,
+                    node: node.map(str::to_owned),
+                    ..Credit::new(key, window, counts[at].saturating_sub(given.granted))
+                }));
+            }
+        }
+        resets
+    }
+
+    /// Returns the counter as JSON. `plugin` is the document of its plugin entity.
+    pub(super) fn row(&self, credits: &Credits, plugin: &Value) -> Value {
+        let (FoundMeter { plugin_id, plugin_name, meter }, counter) = (&self.found, self.counter());
+        let totals = self.counts().into_iter().map(|(node, counts)| {
+            let Some((key, window)) = counter else { return (node, counts[0], 0) };
+            let weighted =
+                |[current, previous]: [u64; 2]| WindowCounts { window, current, previous, at_ms: self.at_ms }.usage();
+            let mut given = windows(window).map(|window| credits.in_window(key, window).on_node(node));
+            (node, weighted(counts), weighted(std::array::from_fn(|_| given.next().unwrap_or(0))))
+        });
+        let totals: Vec<_> = totals.collect();
+        let by_node =
+            totals.iter().filter_map(|(node, counted, credit)| Some(((*node)?, counted.saturating_sub(*credit))));
+        let most_used = totals.iter().max_by_key(|(_, counted, credit)| i128::from(*counted) - i128::from(*credit));
+        let (_, counted, credit) = most_used.copied().unwrap_or_default();
+        // Only the unspent rights of a strict limit outlast the nodes that leave.
+        let (used, remaining) = if meter.consistency == Consistency::Strict {
+            let used = counted.saturating_sub(credit);
+            let spare = self.sum(|usage| usage.spare).min(meter.limit.saturating_sub(used));
+            ((meter.limit - spare).max(used), spare)
+        } else {
+            (counted.saturating_sub(credit), meter.limit.saturating_add(credit).saturating_sub(counted))
+        };
+        let policy = match meter.consistency {
+            Consistency::Local => "local",
+            Consistency::Cluster => "cluster",
+            Consistency::Strict => "strict",
+        };
+        json!({
+            "plugin": { "id": plugin_id, "name": plugin_name, "instance_name": plugin["instance_name"] },
+            "route": plugin["route"],
+            "service": plugin["service"],
+            "limit_by": meter.limit_by.join("+"),
+            "identifier": meter.identifier,
+            "unit": meter.unit,
+            "policy": policy,
+            "period": meter.period.map(|period| period.to_string()),
+            "window_start": counter.map(|(_, window)| window.start_s()),
+            "window_end": counter.map(|(_, window)| window.end_s()),
+            "limit": meter.limit,
+            "counted": counted,
+            "credit": credit,
+            "used": used,
+            "remaining": remaining,
+            "waiting": counter.is_none().then(|| self.sum(|usage| usage.waiting)),
+            "nodes": (meter.consistency == Consistency::Local).then(|| BTreeMap::from_iter(by_node)),
+        })
+    }
+
+    /// Returns the counts of the current and the previous window: those of each node if nodes count alone, and else
+    /// those of the cluster, without a node.
+    ///
+    /// The sum of the nodes' own counts lacks processes that have ended, and the total on one node lacks counts that
+    /// were not reported to it. Neither is too high, so the greater one is used.
+    fn counts(&self) -> Vec<(Option<&str>, [u64; 2])> {
+        if self.found.meter.consistency == Consistency::Local {
+            return self.by_node.iter().map(|(node, usage)| (Some(node.as_str()), usage.own)).collect();
+        }
+        let count = |at: usize| {
+            let totals = self.by_node.values().map(|usage| usage.total[at]);
+            totals.fold(self.sum(|usage| usage.own[at]), u64::max)
+        };
+        vec![(None, [count(0), count(1)])]
+    }
+
+    fn sum(&self, number: impl Fn(&NodeUsage) -> u64) -> u64 {
+        self.by_node.values().map(number).fold(0, u64::saturating_add)
+    }
+}
+
+/// Returns the windows whose counts decide: the current one, and for a sliding limit the previous one.
+fn windows(current: AnyWindow) -> impl Iterator<Item = AnyWindow> {
+    std::iter::once(current).chain(current.period.is_sliding().then(|| current.previous()))
+}

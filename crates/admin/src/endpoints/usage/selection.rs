@@ -1,0 +1,179 @@
+//! The arguments of the endpoints for usage: whose counters they are about.
+
+use std::net::IpAddr;
+
+use http::{HeaderMap, HeaderName, HeaderValue};
+use serde_json::Value;
+use tidegate_plugins::bundled;
+use uuid::Uuid;
+
+use crate::entities::AdminRequest;
+use crate::entities::address::EntityAddress;
+use tidegate_core::entity::Kind;
+use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_core::entity::syntax::path;
+use tidegate_core::entity::validate::foreign_id;
+use tidegate_limits::counter::{AnyPeriod, Period};
+
+/// The arguments that identify counters; at least one is required.
+const IDENTIFIERS: [&str; 7] = ["consumer", "credential", "ip", "header", "path", "service", "route"];
+/// The arguments that leave out some of these counters.
+const FILTERS: [&str; 3] = ["plugin", "period", "unit"];
+/// The arguments that the Admin API handles for every path.
+const GENERAL: [&str; 3] = ["wait", "timeout_ms", "dry_run"];
+
+/// The message of a response with status 400 or 404.
+pub(super) enum UsageError {
+    Invalid(String),
+    Missing(String),
+}
+
+/// The arguments in the query and the body of a request.
+pub(super) struct UsageArguments(Vec<(String, String)>);
+
+/// A client, or without one a route or service, and the filters.
+pub(super) struct UsageSelection {
+    pub consumer: Option<Uuid>,
+    /// The credential that was named, or else all credentials of the consumer.
+    pub credentials: Vec<Uuid>,
+    pub ip: Option<IpAddr>,
+    pub headers: HeaderMap,
+    /// The normalised path.
+    pub path: Option<Vec<u8>>,
+    pub service: Option<Uuid>,
+    pub route: Option<Uuid>,
+    /// The id of a plugin entity, or the name of a plugin.
+    pub plugin: Option<String>,
+    pub period: Option<AnyPeriod>,
+    pub unit: Option<String>,
+}
+
+impl UsageArguments {
+    /// Rejects unknown and repeated arguments, because a correction would otherwise apply to other counters than were
+    /// meant. `consumer` is from the path, and `extra` names the further arguments of the endpoint.
+    pub(super) fn new(request: AdminRequest<'_>, consumer: Option<&str>, extra: &[&str]) -> Result<Self, UsageError> {
+        let mut pairs = request.query.pairs().to_vec();
+        pairs.retain(|(name, _)| !GENERAL.contains(&name.as_str()));
+        pairs.extend(consumer.map(|consumer| ("consumer".to_owned(), consumer.to_owned())));
+        for (name, value) in request.body.into_doc() {
+            let values = if let Value::Array(values) = value { values } else { vec![value] };
+            for value in values {
+                match value {
+                    Value::String(text) => pairs.push((name.clone(), text)),
+                    Value::Number(number) => pairs.push((name.clone(), number.to_string())),
+                    _ => return Err(UsageError::Invalid(format!("{name}: expected a string or a number"))),
+                }
+            }
+        }
+        let (arguments, known) = (Self(pairs), [&IDENTIFIERS[..], &FILTERS, extra].concat());
+        if let Some((name, _)) = arguments.0.iter().find(|(name, _)| !known.contains(&name.as_str())) {
+            return Err(UsageError::Invalid(format!("unknown argument '{name}': use {}", known.join(", "))));
+        }
+        if let Some(name) = known.iter().find(|name| **name != "header" && arguments.all(name).count() > 1) {
+            return Err(UsageError::Invalid(format!("{name}: give it only once")));
+        }
+        Ok(arguments)
+    }
+
+    pub(super) fn first(&self, name: &str) -> Option<&str> {
+        self.0.iter().find(|(other, _)| other == name).map(|(_, value)| value.as_str())
+    }
+
+    fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
+        self.0.iter().filter(move |(other, _)| other == name).map(|(_, value)| value.as_str())
+    }
+
+    /// Looks up the entities that the arguments name.
+    pub(super) fn select(&self, draft: &Draft<'_>) -> Result<UsageSelection, UsageError> {
+        if !IDENTIFIERS.iter().any(|name| self.first(name).is_some()) {
+            return Err(UsageError::Invalid(format!("name at least one of: {}", IDENTIFIERS.join(", "))));
+        }
+        let find = |kind: Kind, key: &str| Some(EntityAddress::parse(kind, key).ok()?.find(kind, draft)?.id());
+        let entity = |kind: Kind, name: &str| {
+            let missing = |key: &str| UsageError::Missing(format!("{name}: none has the id or name '{key}'"));
+            self.first(name).map(|key| find(kind, key).ok_or_else(|| missing(key))).transpose()
+        };
+        let invalid_ip = |text: &str| UsageError::Invalid(format!("ip: '{text}' is not an IP address"));
+        let (consumer, credentials) = self.identity(entity(Kind::CONSUMERS, "consumer")?, draft)?;
+        let plugin = match self.first("plugin") {
+            Some(name) if bundled::definition(name).is_some() => Some(name.to_owned()),
+            _ => entity(Kind::PLUGINS, "plugin")?.map(|id| id.to_string()),
+        };
+        Ok(UsageSelection {
+            consumer,
+            credentials,
+            ip: self.first("ip").map(|text| text.parse().map_err(|_| invalid_ip(text))).transpose()?,
+            headers: self.all("header").map(header).collect::<Result<_, _>>()?,
+            path: self.first("path").map(|text| path::normalise(text.as_bytes()).into_owned()),
+            service: entity(Kind::SERVICES, "service")?,
+            route: entity(Kind::ROUTES, "route")?,
+            plugin,
+            period: self.first("period").map(period).transpose()?,
+            unit: self.first("unit").map(str::to_owned),
+        })
+    }
+
+    /// Returns the consumer and the credentials of the client. A credential without an entity, such as one of LDAP, has
+    /// no consumer.
+    fn identity(&self, consumer: Option<Uuid>, draft: &Draft<'_>) -> Result<(Option<Uuid>, Vec<Uuid>), UsageError> {
+        let mut kinds = bundled::PLUGINS.iter().filter_map(|plugin| Some(plugin.credentials?.kind));
+        let Some(text) = self.first("credential") else {
+            let entities =
+                kinds.flat_map(|kind| consumer.map_or(Vec::new(), |id| draft.children(kind, "consumer", id)));
+            return Ok((consumer, entities.map(|entity| entity.id()).collect()));
+        };
+        // The text is not repeated, because it may be a key.
+        let id: Uuid =
+            text.parse().map_err(|_| UsageError::Invalid("credential: expected the id of a credential".into()))?;
+        let owner = kinds.find_map(|kind| foreign_id(draft.get(kind, id)?.doc().get("consumer")?));
+        if consumer.is_some() && owner.is_some() && consumer != owner {
+            return Err(UsageError::Invalid(format!("credential: {id} belongs to another consumer")));
+        }
+        Ok((consumer.or(owner), vec![id]))
+    }
+}
+
+impl UsageSelection {
+    /// Whether a counter belongs to the selected client. `limit_by`: the attributes that identify the counter.
+    ///
+    /// The counter of a whole route or service does not belong to any of its clients.
+    pub(super) fn owns(&self, limit_by: &[&str]) -> bool {
+        let has = |attribute: &str| match attribute {
+            "credential" => !self.credentials.is_empty(),
+            "ip" => self.ip.is_some(),
+            "header" => !self.headers.is_empty(),
+            "path" => self.path.is_some(),
+            "service" => self.service.is_some(),
+            "route" => self.route.is_some(),
+            // The other attributes, such as a consumer's group, follow from the consumer.
+            _ => self.consumer.is_some(),
+        };
+        let is_of_client = |attribute: &&str| !["service", "route"].contains(attribute);
+        if limit_by.iter().any(is_of_client) {
+            return limit_by.iter().copied().filter(is_of_client).all(has);
+        }
+        !IDENTIFIERS.into_iter().filter(is_of_client).any(has) && limit_by.iter().copied().any(has)
+    }
+}
+
+/// Parses a period in the form in which responses show it.
+fn period(text: &str) -> Result<AnyPeriod, UsageError> {
+    let of_length =
+        |suffix: &str, period: fn(u64) -> Option<AnyPeriod>| period(text.strip_suffix(suffix)?.parse().ok()?);
+    let calendar = Period::ALL.into_iter().find(|period| period.name() == text).map(AnyPeriod::from);
+    let period = calendar.or(of_length("s", AnyPeriod::fixed)).or(of_length("s sliding", AnyPeriod::sliding));
+    period.ok_or_else(|| {
+        let names = Period::ALL.map(Period::name).join(", ");
+        UsageError::Invalid(format!(
+            "period: '{text}' is not one of {names}, or a length such as '30s' or '30s sliding'"
+        ))
+    })
+}
+
+/// Parses `NAME:VALUE`. The error does not repeat the value, which may be a key.
+fn header(line: &str) -> Result<(HeaderName, HeaderValue), UsageError> {
+    let parsed = line.split_once(':').and_then(|(name, value)| {
+        Some((HeaderName::try_from(name.trim()).ok()?, HeaderValue::try_from(value.trim()).ok()?))
+    });
+    parsed.ok_or_else(|| UsageError::Invalid("header: expected NAME:VALUE, as in X-Tenant:acme".into()))
+}

@@ -1,0 +1,91 @@
+//! `?wait=all&timeout_ms=N`: delays the response to a write until every alive node has applied it.
+//!
+//! The write is committed before the wait begins, and stays committed if the wait times out. The response itself waits,
+//! so that clients do not have to poll.
+
+use std::time::Duration;
+
+use http::StatusCode;
+use serde_json::json;
+
+use crate::handles::AdminHandles;
+use crate::message::query::QueryArguments;
+use crate::message::reply::{self, REVISION, Reply};
+use tidegate_cluster::core::databases::DatabaseRelation;
+
+const TIMEOUT_MS_DEFAULT: u64 = 5_000;
+const TIMEOUT_MS_MAX: u64 = 60_000;
+
+/// Maximum time to wait until all alive nodes have applied a write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct WaitForAll(Duration);
+
+impl WaitForAll {
+    /// Parses the query arguments. Returns `None` if the query has no `wait`. The error is the message for the client.
+    pub(crate) fn parse(query: &QueryArguments) -> Result<Option<Self>, String> {
+        let timeout_ms = match query.first("timeout_ms") {
+            None => TIMEOUT_MS_DEFAULT,
+            Some(text) => timeout_ms(text)
+                .ok_or_else(|| format!("timeout_ms must be an integer between 1 and {TIMEOUT_MS_MAX}, not '{text}'"))?,
+        };
+        match query.first("wait") {
+            None => Ok(None),
+            Some("all") => Ok(Some(Self(Duration::from_millis(timeout_ms)))),
+            Some(other) => Err(format!("wait must be 'all', not '{other}'")),
+        }
+    }
+
+    /// Returns `reply` once every alive node has applied all changes that this node has now, or a response with status
+    /// 504 after the time limit or if nodes use another database. Returns at once if the write was rejected.
+    pub(crate) async fn hold(self, reply: Reply, handles: &AdminHandles) -> Reply {
+        let Some(revision) = reply.headers().get(REVISION).cloned() else { return reply };
+        let Err(missing) = handles.cluster.wait_until_applied(handles.ledger.vector(), self.0).await else {
+            return reply;
+        };
+        let databases = handles.cluster.database_relations();
+        let text = if missing.iter().any(|node| databases.get(node) == Some(&DatabaseRelation::Other)) {
+            "the write stands, but nodes that use another database do not apply it"
+        } else {
+            "the write stands, and was not yet applied by every node when time was up"
+        };
+        let body = json!({ "message": text, "missing": missing });
+        let mut late = reply::json(StatusCode::GATEWAY_TIMEOUT, &body);
+        late.headers_mut().insert(REVISION, revision);
+        late
+    }
+}
+
+fn timeout_ms(text: &str) -> Option<u64> {
+    let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+    let timeout_ms: u64 = if digits { text.parse().ok()? } else { return None };
+    (1..=TIMEOUT_MS_MAX).contains(&timeout_ms).then_some(timeout_ms)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn wait_and_timeout_are_parsed() {
+        let check = |text: &str, expected: Result<Option<u64>, ()>| {
+            let got = WaitForAll::parse(&QueryArguments::parse(Some(text)).unwrap());
+            let got = got.map(|wait| wait.map(|WaitForAll(limit)| limit.as_millis() as u64)).map_err(|_| ());
+            assert_eq!(got, expected, "{text}");
+        };
+        check("", Ok(None));
+        check("size=3", Ok(None));
+        check("wait=all", Ok(Some(5_000)));
+        check("wait=all&timeout_ms=1", Ok(Some(1)));
+        check("wait=all&timeout_ms=60000", Ok(Some(60_000)));
+        check("timeout_ms=100", Ok(None));
+        for bad in ["wait=some", "wait=", "wait", "wait=ALL", "wait=all&timeout_ms=0", "wait=all&timeout_ms=60001"] {
+            check(bad, Err(()));
+        }
+        for bad in ["timeout_ms=", "timeout_ms=1.5", "timeout_ms=%2B5", "timeout_ms=-1", "timeout_ms=x"] {
+            check(bad, Err(()));
+        }
+        check(&format!("wait=all&timeout_ms={}", u64::MAX), Err(()));
+        check("wait=all&timeout_ms=99999999999999999999999", Err(()));
+    }
+}

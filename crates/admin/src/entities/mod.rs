@@ -1,0 +1,231 @@
+//! The CRUD endpoints of all entity kinds.
+//!
+//! One generic implementation serves every kind, based on the kind's declaration. Reads are answered from the catalog
+//! in memory. Writes are in `planned_write`; each request that writes is one transaction of the store.
+//!
+//! With a handler per kind, kinds would respond differently in details.
+
+pub(crate) mod address;
+pub(crate) mod conditional;
+pub(crate) mod linked;
+pub(crate) mod list;
+pub(crate) mod planned_write;
+pub(crate) mod writer;
+
+use std::cmp::Ordering;
+use std::sync::Arc;
+
+use http::{Method, StatusCode};
+use serde_json::{Value, json};
+
+use crate::entities::address::{EntityAddress, addressing_list};
+use crate::entities::list::{NextPage, PageRequest};
+use crate::entities::writer::{ChildInPath, DraftWriter, ParentInPath};
+use crate::message::body::ParsedBody;
+use crate::message::query::QueryArguments;
+use crate::message::reply::{self, Reply};
+use crate::paths::NestedCollection;
+use tidegate_core::entity::catalog::ListFilter;
+use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_core::entity::declare::Nesting;
+use tidegate_core::entity::kind::plugin_declaration::Plugins;
+use tidegate_core::entity::stored::checked::expired;
+use tidegate_core::entity::validate::rejection::Rejection;
+use tidegate_core::entity::write::child_list;
+use tidegate_core::entity::write::present;
+use tidegate_core::entity::{Entity, Kind};
+use tidegate_snapshot::live::LiveSnapshot;
+use tidegate_store::ledger::Ledger;
+
+/// Implements the endpoints for entities. Created for each request.
+#[derive(Clone, Copy)]
+pub(crate) struct EntityApi<'a> {
+    /// The catalog of all entities, with the store behind it.
+    pub ledger: &'a Ledger,
+    /// The configuration that the proxy uses. Writes wait until it contains their changes.
+    pub live: &'a LiveSnapshot,
+    pub plugins: &'a Plugins,
+    /// Unix time in seconds at which the request arrived.
+    pub now_s: i64,
+}
+
+/// Entities in the order of a list, and the link to the next page.
+pub(crate) type EntityPage = (Vec<Arc<Entity>>, Option<NextPage>);
+
+/// A request to the Admin API after its query string and body were parsed.
+pub(crate) struct AdminRequest<'a> {
+    /// One of GET, POST, PUT, PATCH and DELETE, and supported by the endpoint.
+    pub method: Method,
+    pub path: &'a str,
+    pub query: QueryArguments,
+    pub body: ParsedBody,
+}
+
+impl<'a> EntityApi<'a> {
+    /// GET of `/services`.
+    pub(crate) fn collection(&self, kind: Kind, request: &AdminRequest<'_>) -> Reply {
+        match list::lookup(kind, &request.query) {
+            Some((field, "")) => reply::bad_request(&format!("{field} must be an unempty string")),
+            Some((field, value)) => self.list_by_key(kind, field, value),
+            None => self.list(kind, request),
+        }
+    }
+
+    /// GET of `/services/{service}`.
+    pub(crate) fn single(&self, kind: Kind, key: &str) -> Reply {
+        let address = match EntityAddress::parse(kind, key) {
+            Ok(address) => address,
+            Err(rejection) => return reply::rejected(&rejection),
+        };
+        match (self.find(kind, &address), &address) {
+            (Some(entity), _) => reply::ok(&self.show(&entity)),
+            (None, EntityAddress::Listed { list, .. }) => {
+                reply::message(StatusCode::NOT_FOUND, list.not_found.unwrap_or_default())
+            }
+            // For kinds with such a list, such as certificates: as in Kong, GET reports the same error as PATCH.
+            (None, _) if addressing_list(kind).is_some() => {
+                reply::rejected(&Rejection::NotFound { key: address.doc() })
+            }
+            (None, _) => reply::not_found(),
+        }
+    }
+
+    /// GET of `/services/{service}/routes`.
+    pub(crate) fn children(&self, nested: &NestedCollection<'_>, request: &AdminRequest<'_>) -> Reply {
+        let parent_in_path = match ParentInPath::parse(nested) {
+            Ok(parent) => parent,
+            Err(rejection) => return reply::rejected(&rejection),
+        };
+        let kind = nested.child;
+        match kind.nesting {
+            Nesting::Ordinary => self.list_children(kind, &parent_in_path, request),
+            Nesting::NewestFirst => match self.newest_children(kind, &parent_in_path, request) {
+                Ok(Some((page, next))) => reply::page(self.show_all(&page), next),
+                Ok(None) => reply::not_found(),
+                Err(rejection) => reply::rejected(&rejection),
+            },
+        }
+    }
+
+    /// GET of `/services/{service}/routes/{route}`.
+    pub(crate) fn child(&self, nested: &NestedCollection<'_>, key: &str) -> Reply {
+        match ParentInPath::parse_with_child(nested, key) {
+            Ok((parent_in_path, address)) => {
+                let found = self
+                    .ledger
+                    .read(|catalog| parent_in_path.child(nested.child, &address, &Draft::new(catalog, self.now_s)));
+                self.entity_response(found.as_deref())
+            }
+            Err(rejection) => reply::rejected(&rejection),
+        }
+    }
+
+    /// GET of `/routes/{route}/service`: the entity that the foreign field `field` of a child refers to.
+    pub(crate) fn parent(&self, child: Kind, key: &str, field: &'static str, kind: Kind) -> Reply {
+        let child_in_path = match EntityAddress::parse(child, key) {
+            Ok(address) => ChildInPath { kind: child, address, field },
+            Err(rejection) => return reply::rejected(&rejection),
+        };
+        let found = self.ledger.read(|catalog| {
+            let draft = Draft::new(catalog, self.now_s);
+            draft.get(kind, child_in_path.parent(&draft)?)
+        });
+        self.entity_response(found.as_deref())
+    }
+
+    /// Lists the entities below a parent in order of id, even if the kind declares another order.
+    pub(crate) fn children_by_id(&self, nested: &NestedCollection<'_>, request: &AdminRequest<'_>) -> Reply {
+        match ParentInPath::parse(nested) {
+            Ok(parent_in_path) => self.list_children(nested.child, &parent_in_path, request),
+            Err(rejection) => reply::rejected(&rejection),
+        }
+    }
+
+    pub(crate) fn find(&self, kind: Kind, address: &EntityAddress) -> Option<Arc<Entity>> {
+        self.ledger.read(|catalog| address.find(kind, &Draft::new(catalog, self.now_s)))
+    }
+
+    pub(crate) fn writer(&self, kind: Kind) -> DraftWriter<'a> {
+        DraftWriter { kind, plugins: self.plugins, now_s: self.now_s, writable: self.ledger.store().writable() }
+    }
+
+    fn entity_response(&self, entity: Option<&Entity>) -> Reply {
+        entity.map_or_else(reply::not_found, |entity| reply::ok(&self.show(entity)))
+    }
+
+    fn list(&self, kind: Kind, request: &AdminRequest<'_>) -> Reply {
+        let page_request = match PageRequest::parse(kind, &request.query) {
+            Ok(page_request) => page_request,
+            Err(rejection) => return reply::rejected(&rejection),
+        };
+        let filter = ListFilter { parent: None, tags: page_request.tags.clone() };
+        let page = self.ledger.read(|catalog| catalog.page(kind, &filter, page_request.after, page_request.size));
+        reply::page(self.show_all(&page.entities), page_request.next(request.path, page.next))
+    }
+
+    /// Responds with the entities below a parent. As in Kong, the tag filter is validated but not applied.
+    fn list_children(&self, kind: Kind, parent_in_path: &ParentInPath, request: &AdminRequest<'_>) -> Reply {
+        let page_request = match PageRequest::parse(kind, &request.query) {
+            Ok(page_request) => page_request,
+            Err(rejection) => return reply::rejected(&rejection),
+        };
+        let found = self.ledger.read(|catalog| {
+            let parent = parent_in_path.find(&Draft::new(catalog, self.now_s))?;
+            let filter = ListFilter { parent: Some((parent_in_path.field, parent)), tags: None };
+            Some(catalog.page(kind, &filter, page_request.after, page_request.size))
+        });
+        match found {
+            Some(page) => reply::page(self.show_all(&page.entities), list::next_of_children(request.path, page.next)),
+            None => reply::not_found(),
+        }
+    }
+
+    /// Returns a page of the entities below a parent, newest first, and the link to the next page. As in Kong, the
+    /// offset of these lists is a number. `Ok(None)`: there is no such parent.
+    pub(crate) fn newest_children(
+        &self,
+        kind: Kind,
+        parent_in_path: &ParentInPath,
+        request: &AdminRequest<'_>,
+    ) -> Result<Option<EntityPage>, Rejection> {
+        let (size, first) = list::numbered_page(kind, &request.query)?;
+        let children = self.ledger.read(|catalog| {
+            let draft = Draft::new(catalog, self.now_s);
+            Some(Draft::children(&draft, kind, parent_in_path.field, parent_in_path.find(&draft)?))
+        });
+        let Some(children) = children else { return Ok(None) };
+        let created_at = |entity: &Arc<Entity>| entity.doc().get("created_at").and_then(Value::as_f64);
+        let mut children: Vec<_> = children.into_iter().map(|entity| (created_at(&entity), entity)).collect();
+        children.sort_by(|(time, _), (other, _)| other.partial_cmp(time).unwrap_or(Ordering::Equal));
+        let has_more = children.len() > first.saturating_add(size);
+        let page = children.into_iter().skip(first).take(size).map(|(_, entity)| entity).collect();
+        Ok(Some((page, has_more.then(|| list::next_numbered_page(request.path, first + size)))))
+    }
+
+    /// Responds with a page that has the entity with this unique key, or no entity.
+    fn list_by_key(&self, kind: Kind, field: &str, value: &str) -> Reply {
+        let found = self.ledger.read(|catalog| Draft::new(catalog, self.now_s).by_key(kind, field, value));
+        reply::page(found.iter().map(|entity| self.show(entity)).collect(), None)
+    }
+
+    /// Converts a page to JSON. Expired entities are left out, so a page may be shorter than requested.
+    fn show_all(&self, entities: &[Arc<Entity>]) -> Vec<Value> {
+        let is_valid = |entity: &&Arc<Entity>| !entity.kind().ttl || !expired(entity.kind(), &entity.doc(), self.now_s);
+        entities.iter().filter(is_valid).map(|entity| self.show(entity)).collect()
+    }
+
+    /// Converts an entity to JSON, with its current child entities.
+    pub(crate) fn show(&self, entity: &Entity) -> Value {
+        match entity.kind().declaration().child_lists {
+            [] => json!(present(entity.kind(), entity.doc(), self.plugins, self.now_s)),
+            _ => self.ledger.read(|catalog| self.show_in(entity, &Draft::new(catalog, self.now_s))),
+        }
+    }
+
+    /// Converts an entity to JSON, with the child entities in `draft`.
+    pub(crate) fn show_in(&self, entity: &Entity, draft: &Draft<'_>) -> Value {
+        let (kind, mut doc) = (entity.kind(), entity.doc());
+        child_list::show(kind, &mut doc, draft);
+        json!(present(kind, doc, self.plugins, self.now_s))
+    }
+}

@@ -1,0 +1,198 @@
+//! Writes of the Admin API as functions on a draft.
+//!
+//! Such a function is created before the transaction begins, and called within it. So the same code commits a single
+//! write, tries it out (`?dry_run=1`), and combines several writes (`POST /batch`).
+
+use http::{Method, StatusCode};
+
+use crate::entities::address::EntityAddress;
+use crate::entities::conditional;
+use crate::entities::writer::{ChildInPath, DraftWriter, ParentInPath, WriteOutcome};
+use crate::entities::{AdminRequest, EntityApi};
+use crate::message::body::ParsedBody;
+use crate::message::reply::{self, Reply};
+use crate::paths::{AdminEndpoint, NestedCollection};
+use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_core::entity::declare::Nesting;
+use tidegate_core::entity::validate::rejection::Rejection;
+use tidegate_core::entity::write::{link_warning, may_have_warnings, warnings};
+use tidegate_core::entity::{Doc, Kind};
+use tidegate_store::ledger::WriteError;
+
+/// Executes a write on a draft and returns the response. After an error response, the draft has no changes of this
+/// write. After a `Rejection` it may have some, so the draft must be dropped. A forwarded write may be
+/// executed several times, on different drafts.
+pub(crate) type PlannedWrite<'a> = Box<dyn Fn(&mut Draft<'_>) -> Result<Reply, Rejection> + Send + Sync + 'a>;
+
+/// The write of a request, or the error response if the request is invalid whatever the stored entities are.
+pub(crate) type PlanResult<'a> = Result<PlannedWrite<'a>, Reply>;
+
+impl<'a> EntityApi<'a> {
+    /// Commits a write, or executes it without storing anything for `?dry_run=1`.
+    pub(crate) async fn execute(self, write: PlannedWrite<'_>, is_dry_run: bool) -> Reply {
+        if is_dry_run { reply::with_dry_run(self.try_out(write)) } else { self.commit(write).await }
+    }
+
+    /// Returns the write of a request. `None` if the endpoint is not one of the generic endpoints for entities.
+    pub(crate) fn plan(self, endpoint: &AdminEndpoint<'_>, request: AdminRequest<'_>) -> Option<PlanResult<'a>> {
+        Some(match endpoint {
+            AdminEndpoint::Collection(kind) => Ok(self.plan_insert(*kind, request.body)),
+            AdminEndpoint::Single(kind, key) => self.plan_single(*kind, key, request),
+            AdminEndpoint::Children(nested) => self.plan_insert_child(nested, request.body),
+            AdminEndpoint::Child(nested, key) => self.plan_child(nested, key, request),
+            AdminEndpoint::Parent { child, key, field, parent } => {
+                self.plan_parent(*child, key, field, *parent, request)
+            }
+            AdminEndpoint::Extra(..) => return None,
+        })
+    }
+
+    fn plan_insert(self, kind: Kind, body: ParsedBody) -> PlannedWrite<'a> {
+        let writer = self.writer(kind);
+        let of_body = body.warnings(kind);
+        let input = body.into_entity_doc(kind, self.plugins, None);
+        self.planned(kind, of_body, move |draft| writer.insert(draft, input.clone()))
+    }
+
+    /// PUT, PATCH and DELETE of `/services/{service}`.
+    pub(crate) fn plan_single(self, kind: Kind, key: &str, request: AdminRequest<'_>) -> PlanResult<'a> {
+        let address = EntityAddress::parse(kind, key).map_err(|rejection| reply::rejected(&rejection))?;
+        let writer = self.writer(kind);
+        let (method, body) = (request.method, request.body);
+        Ok(self.planned(kind, body.warnings(kind), move |draft| {
+            if let EntityAddress::Listed { list, .. } = &address
+                && method != Method::PUT
+                && address.find(kind, draft).is_none()
+            {
+                return Ok(WriteOutcome::Unlisted(list.not_found.unwrap_or_default()));
+            }
+            let body = body.clone();
+            match method {
+                Method::PUT => writer.replace(draft, &address, body.into_entity_doc(kind, self.plugins, None)),
+                Method::PATCH => {
+                    let input = match patch(&writer, draft, &address, body) {
+                        Some(input) => input,
+                        None => return Ok(WriteOutcome::Missing),
+                    };
+                    writer.update(draft, &address, input)
+                }
+                _ => writer.remove(draft, &address),
+            }
+        }))
+    }
+
+    fn plan_insert_child(self, nested: &NestedCollection<'_>, body: ParsedBody) -> PlanResult<'a> {
+        let kind = nested.child;
+        let parent_in_path = ParentInPath::parse(nested).map_err(|rejection| reply::rejected(&rejection))?;
+        let writer = self.writer(kind);
+        let of_body = body.warnings(kind);
+        let input = body.into_entity_doc(kind, self.plugins, None);
+        Ok(self.planned(kind, of_body, move |draft| writer.insert_child(draft, &parent_in_path, input.clone())))
+    }
+
+    /// PUT, PATCH and DELETE of `/services/{service}/routes/{route}`.
+    fn plan_child(self, nested: &NestedCollection<'_>, key: &str, request: AdminRequest<'_>) -> PlanResult<'a> {
+        let kind = nested.child;
+        let (parent_in_path, address) =
+            ParentInPath::parse_with_child(nested, key).map_err(|rejection| reply::rejected(&rejection))?;
+        let writer = self.writer(kind);
+        let (method, body) = (request.method, request.body);
+        Ok(self.planned(kind, body.warnings(kind), move |draft| match method {
+            Method::PUT if kind.nesting == Nesting::Ordinary => {
+                let input = body.clone().into_entity_doc(kind, self.plugins, None);
+                writer.replace_child(draft, &parent_in_path, &address, input)
+            }
+            Method::PUT | Method::PATCH => {
+                let plugin = writer.plugin_name(draft, &address);
+                let input = body.clone().into_entity_doc(kind, self.plugins, plugin.as_deref());
+                writer.update_child(draft, &parent_in_path, &address, input)
+            }
+            _ => writer.remove_child(draft, &parent_in_path, &address),
+        }))
+    }
+
+    /// PUT, PATCH and DELETE of `/routes/{route}/service`.
+    fn plan_parent(
+        self,
+        child: Kind,
+        key: &str,
+        field: &'static str,
+        kind: Kind,
+        request: AdminRequest<'_>,
+    ) -> PlanResult<'a> {
+        let address = EntityAddress::parse(child, key).map_err(|rejection| reply::rejected(&rejection))?;
+        let child_in_path = ChildInPath { kind: child, address, field };
+        let writer = self.writer(kind);
+        let (method, of_body) = (request.method, request.body.warnings(kind));
+        let input = request.body.into_entity_doc(kind, self.plugins, None);
+        Ok(self.planned(kind, of_body, move |draft| match method {
+            Method::PUT => writer.replace_parent(draft, &child_in_path, input.clone()),
+            Method::PATCH => writer.update_parent(draft, &child_in_path, input.clone()),
+            _ if child_in_path.parent(draft).is_some() => Ok(WriteOutcome::NotAllowed),
+            _ => Ok(WriteOutcome::Missing),
+        }))
+    }
+
+    /// Executes a write in a transaction of the store, and waits until the proxy uses the change. If the store is
+    /// read-only, the write is only tried out, so that an invalid request still gets its specific error.
+    pub(crate) async fn commit(&self, write: PlannedWrite<'_>) -> Reply {
+        if !self.ledger.store().writable() {
+            return self.try_out(write);
+        }
+        match self.ledger.write_from_anywhere(self.now_s, write).await {
+            // After an error response, nothing was written.
+            Ok((reply, _)) if !reply.status().is_success() => reply,
+            Ok((reply, revision)) => {
+                // Wait for the snapshot, so that requests which the client sends after this response use the change.
+                self.live.wait_for(revision).await;
+                reply::with_revision(reply, revision)
+            }
+            Err(WriteError::Rejected(rejection)) => reply::rejected(&rejection),
+            Err(WriteError::Store(error)) => reply::store_failed(&error),
+        }
+    }
+
+    /// Executes a write on a draft that is not committed.
+    pub(crate) fn try_out(&self, write: PlannedWrite<'_>) -> Reply {
+        let tried = self.ledger.read(|catalog| write(&mut Draft::new(catalog, self.now_s)));
+        tried.unwrap_or_else(|rejection| reply::rejected(&rejection))
+    }
+
+    /// Returns the planned write that executes `decide` and responds with its outcome. `of_body`: the warnings about the
+    /// request's body.
+    fn planned(
+        self,
+        kind: Kind,
+        of_body: Vec<String>,
+        decide: impl Fn(&mut Draft<'_>) -> Result<WriteOutcome, Rejection> + Send + Sync + 'a,
+    ) -> PlannedWrite<'a> {
+        Box::new(move |draft| decide(draft).map(|outcome| self.write_response(kind, &outcome, draft, of_body.clone())))
+    }
+
+    fn write_response(&self, kind: Kind, outcome: &WriteOutcome, draft: &Draft<'_>, mut notices: Vec<String>) -> Reply {
+        let (status, entity) = match outcome {
+            WriteOutcome::Created(entity) => (StatusCode::CREATED, entity),
+            WriteOutcome::Stored(entity) => (StatusCode::OK, entity),
+            WriteOutcome::Deleted => return reply::empty(StatusCode::NO_CONTENT),
+            WriteOutcome::Missing => return reply::not_found(),
+            WriteOutcome::Unlisted(text) => return reply::message(StatusCode::NOT_FOUND, text),
+            WriteOutcome::NotAllowed => return reply::method_not_allowed(),
+        };
+        debug_assert_eq!(entity.kind(), kind);
+        if may_have_warnings(kind) {
+            notices.extend(warnings(kind, &entity.doc(), self.plugins).into_iter().chain(link_warning(entity, draft)));
+            notices.dedup();
+        }
+        let reply = reply::with_notices(reply::json(status, &self.show_in(entity, draft)), &notices);
+        conditional::with_tag(reply, &conditional::entity_tag(entity, draft))
+    }
+}
+
+/// Returns the body of a PATCH as a document. `None` if the name of the plugin is unknown, because the body has none
+/// and the plugin entity does not exist. Kong then responds with a plain 404.
+fn patch(writer: &DraftWriter<'_>, draft: &Draft<'_>, address: &EntityAddress, body: ParsedBody) -> Option<Doc> {
+    let kind = writer.kind;
+    let stored = writer.plugin_name(draft, address);
+    let has_type = kind.plugin_fields().is_none_or(|fields| body.has(fields.name) || stored.is_some());
+    has_type.then(|| body.into_entity_doc(kind, writer.plugins, stored.as_deref()))
+}

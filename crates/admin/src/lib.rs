@@ -1,0 +1,234 @@
+//! The Admin API, the console and the status listener.
+//!
+//! A request passes three layers: `server` accepts connections and reads requests, `service` checks tokens and adds the
+//! headers that all responses have, and `api` (Admin API) or `status` (status listener) computes the response. Only
+//! `server` uses sockets, so tests call the other layers directly. A web framework would add a second server stack for
+//! a small table of fixed paths.
+
+mod api;
+mod console;
+mod contract;
+pub mod endpoints;
+mod entities;
+pub mod handles;
+mod message;
+mod openapi;
+mod paths;
+pub mod readiness;
+mod redaction;
+mod server;
+pub mod status;
+
+// Paths of earlier releases.
+#[doc(hidden)]
+pub use crate::handles::{audit_log, node_queries};
+
+#[cfg(test)]
+mod tests;
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
+
+use http::HeaderValue;
+use rustls::server::danger::ClientCertVerifier;
+use tokio::sync::Semaphore;
+
+pub use crate::handles::{AdminHandles, LogLevel};
+pub use crate::server::cross_site::web_origin;
+
+use crate::api::AdminApi;
+use crate::console::listeners::{ApiListener, ConsoleListener};
+use crate::console::service::Console;
+use crate::endpoints::config::ConfigLoader;
+use crate::endpoints::info::NodeInfo;
+use crate::readiness::Readiness;
+use crate::server::cross_site::SitePolicy;
+use crate::server::memory::MemoryBudget;
+use crate::server::service::AdminHeaderOptions;
+use crate::server::token::TokenAuth;
+use crate::server::unsent_responses::UnsentResponses;
+use crate::server::{ConnectionLimits, ServerContext, ServerShutdown, listen};
+use crate::status::StatusApi;
+use tidegate_core::listen::access_log::AccessLog;
+use tidegate_core::listen::bind::ListenAddress;
+use tidegate_core::listen::tls::Certificates;
+
+/// Maximum size of a request body on the status listener, in bytes. Its longest body is `{"status":"draining"}`.
+const STATUS_BODY_BYTES: usize = 4096;
+
+/// Minimum memory for the heads and bodies of the requests to a listener in bytes, and for the responses that clients
+/// have not read yet. The Admin API's budgets also have room for four request bodies of the maximum size.
+const BUDGET_BYTES_MIN: usize = 32 << 20;
+
+/// Configuration of the Admin API and of the status listener, derived from the settings.
+pub struct AdminOptions {
+    pub admin_listen: Vec<ListenAddress>,
+    pub status_listen: Vec<ListenAddress>,
+    pub admin_certificates: Option<Arc<Certificates>>,
+    pub status_certificates: Option<Arc<Certificates>>,
+    /// Verifies the certificates of clients on the TLS listeners of the Admin API. `None`: clients need no certificate.
+    pub admin_clients: Option<Arc<dyn ClientCertVerifier>>,
+    pub admin_access_log: AccessLog,
+    pub status_access_log: AccessLog,
+    /// Token that requests must send in `Kong-Admin-Token` or `Authorization: Bearer`. `None`: no token is required,
+    /// unless `token_readonly` is set.
+    pub token: Option<String>,
+    /// Token that permits only GET, HEAD and OPTIONS.
+    pub token_readonly: Option<String>,
+    /// Whether responses have the header `Server`.
+    pub server_header: bool,
+    /// Whether responses have the header `X-Kong-Admin-Latency`.
+    pub latency_header: bool,
+    /// Maximum size of a request body in bytes; larger ones get status 413.
+    pub max_body_size: usize,
+    /// Origins in `admin_gui_url`, as returned by [`web_origin`]. Only their pages may use the Admin API in a browser.
+    pub gui_origins: Vec<String>,
+    /// Names that `Host` can have on loopback listeners, in addition to `localhost` and `hostname`.
+    pub hosts: Vec<String>,
+    /// All settings with secrets masked, for the JSON field `configuration` of `GET /`.
+    pub configuration: serde_json::Value,
+    pub node_id: String,
+    pub hostname: String,
+    /// Warnings about the settings, for the JSON field `warnings` of `GET /`.
+    pub warnings: Vec<String>,
+}
+
+/// Configuration of the listeners that serve only the console.
+pub struct ConsoleOptions {
+    pub listen: Vec<ListenAddress>,
+    pub certificates: Option<Arc<Certificates>>,
+    pub access_log: AccessLog,
+}
+
+/// The running listeners of the Admin API, of the console and of the status API.
+pub struct Admin {
+    /// Bound addresses of the Admin API.
+    admin: Vec<SocketAddr>,
+    /// Bound addresses of the status listener.
+    status: Vec<SocketAddr>,
+    pub readiness: Arc<Readiness>,
+    stop: ServerShutdown,
+}
+
+impl Admin {
+    /// Binds the listeners and serves them on the current tokio runtime.
+    pub fn start(options: AdminOptions, handles: AdminHandles) -> io::Result<Self> {
+        let access_log = options.admin_access_log.clone();
+        Self::start_with(options, ConsoleOptions { listen: Vec::new(), certificates: None, access_log }, handles)
+    }
+
+    /// As `start`, with listeners for the console.
+    pub fn start_with(options: AdminOptions, gui: ConsoleOptions, handles: AdminHandles) -> io::Result<Self> {
+        let stop = ServerShutdown::default();
+        let (console, status) = services(&options, handles);
+        let is_api_guarded = options.admin_listen.is_empty() || options.admin_clients.is_some();
+        let admin = server(ApiListener(console.clone()), &options.admin_access_log, options.max_body_size);
+        let console = server(ConsoleListener { console, is_api_guarded }, &gui.access_log, options.max_body_size);
+        let status = server(status, &options.status_access_log, STATUS_BODY_BYTES);
+        let on_admin = |address| {
+            listen(address, options.admin_certificates.as_ref(), options.admin_clients.as_ref(), &admin, &stop)
+        };
+        let on_status = |address| listen(address, options.status_certificates.as_ref(), None, &status, &stop);
+        let on_console =
+            |address| listen(address, gui.certificates.as_ref(), options.admin_clients.as_ref(), &console, &stop);
+        let bound = |addresses: io::Result<Vec<_>>| addresses.inspect_err(|_| stop.token.cancel());
+        bound(gui.listen.iter().map(on_console).collect())?;
+        Ok(Self {
+            admin: bound(options.admin_listen.iter().map(on_admin).collect())?,
+            status: bound(options.status_listen.iter().map(on_status).collect())?,
+            readiness: status.service.readiness.clone(),
+            stop: stop.clone(),
+        })
+    }
+
+    /// Returns the bound addresses of the Admin API, in the order of `AdminOptions::admin_listen`.
+    pub fn admin_addresses(&self) -> &[SocketAddr] {
+        &self.admin
+    }
+
+    /// Returns the bound addresses of the status listener, in the order of `AdminOptions::status_listen`.
+    pub fn status_addresses(&self) -> &[SocketAddr] {
+        &self.status
+    }
+
+    /// Stops accepting connections and waits up to `limit` for requests in progress. Requests that take longer are
+    /// aborted when the runtime shuts down.
+    pub async fn drain(self, limit: Duration) {
+        self.stop.token.cancel();
+        self.stop.tasks.close();
+        if tokio::time::timeout(limit, self.stop.tasks.wait()).await.is_err() {
+            tracing::warn!(
+                limit_s = limit.as_secs(),
+                "Admin API: requests were still running after the time limit and are aborted"
+            );
+        }
+    }
+}
+
+fn node_info(options: &AdminOptions) -> NodeInfo {
+    let beyond_loopback = options.admin_listen.iter().any(|address| !address.socket.ip().is_loopback());
+    NodeInfo {
+        node_id: options.node_id.clone(),
+        hostname: options.hostname.clone(),
+        configuration: options.configuration.clone(),
+        warnings: options.warnings.clone(),
+        exposed: beyond_loopback && options.token.is_none() && options.token_readonly.is_none(),
+        logs: vec![options.admin_access_log.clone(), options.status_access_log.clone()],
+        cached_plugins: Mutex::default(),
+        openapi: OnceLock::new(),
+    }
+}
+
+/// Returns the console, which contains the Admin API, and the service of the status listener.
+fn services(options: &AdminOptions, handles: AdminHandles) -> (Arc<Console>, StatusApi) {
+    let (node_info, loader) = (Arc::new(node_info(options)), Arc::new(ConfigLoader::default()));
+    let api = AdminApi {
+        node_info: node_info.clone(),
+        handles: handles.clone(),
+        auth: auth(options),
+        header_options: header_options(options, true),
+        loader: loader.clone(),
+        large_bodies: Semaphore::new(1),
+    };
+    let console = Arc::new(Console::new(api, options.token.as_deref(), options.token_readonly.as_deref()));
+    let status = StatusApi {
+        readiness: Arc::default(),
+        node_info,
+        handles,
+        loader,
+        header_options: header_options(options, false),
+        console: console.clone(),
+        admin_auth: auth(options),
+        is_private: options.status_listen.iter().all(|address| address.socket.ip().to_canonical().is_loopback()),
+    };
+    (console, status)
+}
+
+fn server<S>(service: S, access_log: &AccessLog, max_body_size: usize) -> Arc<ServerContext<S>> {
+    let budget_bytes = max_body_size.saturating_mul(4).max(BUDGET_BYTES_MIN);
+    Arc::new(ServerContext {
+        service,
+        access_log: access_log.clone(),
+        max_body_size,
+        memory: MemoryBudget::new(budget_bytes),
+        responses: UnsentResponses::new(budget_bytes),
+        limits: ConnectionLimits::default(),
+    })
+}
+
+fn auth(options: &AdminOptions) -> TokenAuth {
+    TokenAuth::new(options.token.as_deref(), options.token_readonly.as_deref())
+}
+
+fn header_options(options: &AdminOptions, credentials: bool) -> AdminHeaderOptions {
+    let gui_origins = options.gui_origins.iter().filter_map(|origin| HeaderValue::try_from(origin).ok()).collect();
+    let hosts = options.hosts.iter().chain([&options.hostname]).cloned().collect();
+    AdminHeaderOptions {
+        server_header: options.server_header,
+        latency_header: options.latency_header,
+        credentials,
+        sites: SitePolicy { gui_origins, hosts },
+    }
+}

@@ -1,0 +1,27 @@
+//! Protocols between nodes, as state machines without IO: membership, and replication of the configuration. Those of
+//! limits are in `tidegate-limits`.
+//!
+//! Events, frames and the current time are arguments; frames to send and other actions are results. `cluster::driver`
+//! runs the state machines, and connects them to the network, the storage and the clock.
+
+pub mod clock_sync;
+pub mod cluster_id;
+pub mod database_distance;
+pub mod databases;
+pub mod hybrid_clock;
+pub mod members;
+pub mod plausibility;
+pub mod plugin_lists;
+pub mod problems;
+pub mod refusal;
+pub mod registers;
+pub mod replica;
+pub mod replica_storage;
+pub mod retired_origins;
+pub mod single_node;
+pub mod view;
+pub mod weights_entity;
+pub mod writer;
+
+#[doc(hidden)]
+pub use tidegate_limits::{books as count_book, rights, tally};

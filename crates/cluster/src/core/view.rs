@@ -1,0 +1,243 @@
+//! The cluster as this node sees it, in plain values for the Admin API and metrics: members, usage of limits,
+//! statistics. The `Cluster` trait provides them.
+
+use std::collections::BTreeMap;
+
+use futures_util::stream::BoxStream;
+use tidegate_proto::{Revision, VersionVector};
+use uuid::Uuid;
+
+use crate::core::databases::DatabaseRelation;
+use crate::core::refusal::HandshakeRefusal;
+use tidegate_core::balancer::manual_health::ManualHealth;
+use tidegate_limits::books::CountBook;
+use tidegate_limits::counter::{self, AnyPeriod};
+
+#[doc(hidden)]
+pub use tidegate_limits::report::{CounterUsage, LimitStats, keep_most_used};
+
+/// Extension number in `Hello::extensions` of the machine's host name, UTF-8.
+pub const HOSTNAME: u16 = 1;
+
+/// Topic of the query for a node's requests in progress. Its answer has no end.
+pub const IN_PROGRESS_TOPIC: &str = "in_progress";
+/// Topic of the query for a node's counts of some counters.
+pub const USAGE_TOPIC: &str = "usage";
+
+/// A node of the cluster, as this node sees it.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Member {
+    pub node_id: String,
+    pub region: String,
+    /// Address at which peers connect, `IP:PORT`; empty for a node that is not configured to have peers.
+    pub address: String,
+    pub state: MemberState,
+    /// Number of the node's process: greater after each restart.
+    pub incarnation: u64,
+    /// Version of tidegate that the node runs.
+    pub version: String,
+    pub revision: Revision,
+    /// Digest of the node's version vector. Nodes with equal digests have applied the same transactions.
+    pub digest: u64,
+    /// Round-trip time; `None` before the first measurement, and for this node itself.
+    pub rtt_ms: Option<f64>,
+    /// Time in ms since this node or another member last received a frame from the node, or since its discovery if
+    /// there was none; 0 for this node itself.
+    pub since_last_heard_ms: u64,
+    pub reachable: Reachability,
+    pub hostname: String,
+    /// Whether the node is draining: it reports that it is not ready, but still serves the requests that arrive.
+    pub draining: bool,
+}
+
+/// Liveness of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum MemberState {
+    Alive,
+    /// No frame has arrived for some seconds, or the node has not connected yet.
+    Suspect,
+    /// No frame has arrived for so long that the node is assumed to have failed.
+    Dead,
+    /// The node announced that it leaves the cluster.
+    Left,
+}
+
+/// Whether frames from a node arrive at this node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reachability {
+    Direct,
+    /// Only other members receive frames from the node. Its configuration and its counts arrive through them.
+    Indirect,
+    None,
+}
+
+impl Reachability {
+    /// Returns the name used in `GET /cluster`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Direct => "direct",
+            Self::Indirect => "indirect",
+            Self::None => "none",
+        }
+    }
+}
+
+impl MemberState {
+    /// Returns the name used in `GET /cluster` and as a metric label.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Alive => "alive",
+            Self::Suspect => "suspect",
+            Self::Dead => "dead",
+            Self::Left => "left",
+        }
+    }
+}
+
+/// All members of the cluster at one moment.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ClusterView {
+    pub cluster_id: String,
+    /// Node id of this node.
+    pub me: String,
+    /// Transactions that this node has applied.
+    pub vector: VersionVector,
+    /// Whether all alive nodes have applied the same transactions, as far as this node knows. If the database is the
+    /// only writer, peers may also be ahead of this node, but have to use the same database.
+    pub converged: bool,
+    /// This node first, then its peers in order of their node ids.
+    pub nodes: Vec<Member>,
+}
+
+impl ClusterView {
+    /// Whether this node is configured to have peers, even if none is known now.
+    pub fn has_mesh(&self) -> bool {
+        self.nodes.first().is_some_and(|me| !me.address.is_empty())
+    }
+}
+
+/// Statistics of the cluster layer since the start of the process.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ClusterStats {
+    /// By kind of frame: (kind, frames sent, bytes sent, frames received, bytes received).
+    pub frames: Vec<(&'static str, u64, u64, u64, u64)>,
+    /// (reason, number of refused handshakes)
+    pub refused_handshakes: Vec<(&'static str, u64)>,
+    /// (reason, number of times that a peer violated the protocol). Most violations close the connection.
+    pub protocol_violations: Vec<(&'static str, u64)>,
+    /// Number of open connections.
+    pub connections: u64,
+    /// Requests for missing transactions.
+    pub pulls_sent: u64,
+    /// Complete configurations received from a peer.
+    pub full_transfers: u64,
+    /// Number of times that a peer's history of the configuration, with a greater epoch, replaced this node's.
+    pub epochs_adopted: u64,
+    /// UDP payload bytes to and from all peers.
+    pub bytes_sent: u64,
+    pub bytes_received: u64,
+    pub limits: LimitStats,
+}
+
+/// Answers the queries of peers for data that only this node has, such as its traffic.
+pub trait QueryResponder: Send + Sync {
+    /// Returns the parts of the answer: JSON texts of at most 1 MB. `topic` and `arguments` come from a peer. An unknown
+    /// topic gets no parts.
+    fn answer(&self, topic: &str, arguments: &[u8]) -> BoxStream<'static, Vec<u8>>;
+}
+
+/// The answer of a peer to a query: its node id, and the parts as they arrive. Dropping the stream cancels the query.
+pub type PeerAnswer = (String, BoxStream<'static, Vec<u8>>);
+
+/// What the other parts of the node, such as the Admin API, can read of the cluster and ask of it. A node without peers
+/// implements it as well (`SingleNodeCluster`).
+pub trait Cluster: Send + Sync {
+    fn view(&self) -> ClusterView;
+    /// Waits until the id of the cluster differs from `known`, and returns it. By default, the id never changes.
+    fn next_cluster_id<'a>(&'a self, known: &'a str) -> futures_util::future::BoxFuture<'a, String> {
+        let id = self.view().cluster_id;
+        Box::pin(async move { if id == known { std::future::pending().await } else { id } })
+    }
+    fn stats(&self) -> ClusterStats;
+    /// Returns for each member, by node id, whether it uses the same database as this node. Empty without PostgreSQL,
+    /// and without a mesh.
+    fn database_relations(&self) -> std::collections::BTreeMap<String, DatabaseRelation> {
+        std::collections::BTreeMap::new()
+    }
+    /// Returns those of `top_counters_any` whose period is one of the calendar.
+    fn top_counters(&self, max: usize) -> Vec<CounterUsage>;
+    /// Returns the counters that have used the largest part of their limit, at most `max`.
+    fn top_counters_any(&self, max: usize) -> Vec<CounterUsage<AnyPeriod>> {
+        let any = |row: CounterUsage| {
+            let period = row.period.into();
+            row.with_period(period)
+        };
+        self.top_counters(max).into_iter().map(any).collect()
+    }
+    /// Returns the counters of this node.
+    fn counters(&self) -> Option<&std::sync::Arc<counter::Counters>> {
+        None
+    }
+    /// Waits until every alive node has applied the transactions in `vector`. `Err` after `timeout`: the ids of the
+    /// nodes that have not. Nodes that use another database are not awaited, but are part of the `Err`.
+    fn wait_until_applied(
+        &self,
+        vector: VersionVector,
+        timeout: std::time::Duration,
+    ) -> futures_util::future::BoxFuture<'_, Result<(), Vec<String>>>;
+    /// Sends a manual change of a target's health to all peers. `upstream`: id of the target's upstream.
+    fn send_health_change(&self, upstream: Uuid, change: ManualHealth);
+    /// Asks all connected peers for data that only they have; see [`QueryResponder`].
+    fn query(&self, topic: &str, arguments: Vec<u8>) -> Vec<PeerAnswer> {
+        let _ = (topic, arguments);
+        Vec::new()
+    }
+    /// Returns the addresses at which this node's attempts to connect are refused, the oldest first.
+    fn refusals(&self) -> Vec<HandshakeRefusal> {
+        Vec::new()
+    }
+    /// Reports to all peers that an operator has begun or ended a drain of this node.
+    fn set_drain_requested(&self, is_requested: bool) {
+        let _ = is_requested;
+    }
+    /// Removes a node from the list of members on all nodes, because an operator states that it has ended. The error is
+    /// the state of a node that may run.
+    fn remove(&self, node_id: &str) -> Result<(), MemberState> {
+        if node_id == self.view().me { Err(MemberState::Alive) } else { Ok(()) }
+    }
+    /// Returns the nodes that an operator removed within the last day and that have not returned, each with its greatest
+    /// removed incarnation.
+    fn removed(&self) -> BTreeMap<String, u64> {
+        BTreeMap::new()
+    }
+    /// Like `query`, for one peer. `None` if it is not connected, so that nothing was sent.
+    fn query_peer(&self, peer: &str, topic: &str, arguments: Vec<u8>) -> Option<BoxStream<'static, Vec<u8>>> {
+        let _ = (peer, topic, arguments);
+        None
+    }
+    /// Tells all nodes a fact about this one, of at most 4 KiB. It travels by gossip and may arrive late. Every change is
+    /// copied to all nodes, so the value should rarely change.
+    fn publish(&self, key: &'static str, value: String) {
+        let _ = (key, value);
+    }
+    /// Returns what the latest process of each peer has published under `key`, by node id.
+    fn published(&self, key: &str) -> BTreeMap<String, String> {
+        let _ = key;
+        BTreeMap::new()
+    }
+    /// Lets the counters that are shared with peers use the stored counts in `book`. `changed` has those of its totals
+    /// that come from elsewhere than the reports of peers.
+    fn use_count_book(&self, book: std::sync::Arc<CountBook>, changed: &CountBook) {
+        let _ = (book, changed);
+    }
+    /// Returns the counts of long windows that peers have reported since the last call.
+    fn take_received_counts(&self) -> CountBook {
+        CountBook::default()
+    }
+    /// Whether this process has received what its connected peers and their predecessors have counted.
+    fn has_peer_slots(&self) -> bool {
+        true
+    }
+    /// Announces to all peers that this node leaves the cluster, and closes the connections.
+    fn leave(&self) -> futures_util::future::BoxFuture<'_, ()>;
+}

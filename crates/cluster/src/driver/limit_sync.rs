@@ -1,0 +1,114 @@
+//! State of the rate limits that this node shares with its peers.
+//!
+//! `LimitSyncTask` updates the state, and the Admin API and the metrics read it. Each access takes a lock for a short
+//! time. Requests to the proxy never take these locks; they only use `Counters`.
+
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, Mutex};
+
+use tidegate_core::clock::unix_ms;
+use tidegate_core::lock::Lock;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use crate::core::view::{CounterUsage, LimitStats, keep_most_used};
+use crate::driver::strict;
+use tidegate_limits::counter::{AnyPeriod, Counters};
+use tidegate_limits::rights;
+use tidegate_limits::rights::{Now, PersistedShares, Promise, Rights};
+use tidegate_limits::tally::{Tally, TallyIdentity, TallyInput, TallyOptions};
+
+/// Shared state of the exchange of counts (`tally`) and of the strict limits (`rights`).
+pub struct LimitSync {
+    tally: Mutex<Tally>,
+    rights: Mutex<Rights>,
+    started: Instant,
+    pub(super) counters: Arc<Counters>,
+    /// Cluster time minus the time of this machine's clock, in ms.
+    pub(super) offset_ms: AtomicI64,
+    /// Wakes `LimitSyncTask`.
+    pub(super) wake: Arc<Notify>,
+    /// Makes `LimitSyncTask` poll at once, because another task has changed the rights.
+    pub(super) rights_changed: Notify,
+}
+
+impl LimitSync {
+    pub fn new(
+        me: TallyIdentity,
+        counters: Arc<Counters>,
+        options: TallyOptions,
+        persisted: Option<PersistedShares>,
+    ) -> Self {
+        let wake = Arc::new(Notify::new());
+        let notify = wake.clone();
+        counters.on_wakeup(Arc::new(move || notify.notify_one()));
+        let started = Instant::now();
+        let rights = {
+            let me =
+                rights::RightsIdentity { node_id: me.node_id.clone(), incarnation: me.incarnation, standalone: false };
+            let now = Now { mono_ms: 0, cluster_ms: unix_ms() };
+            Mutex::new(Rights::new(me, counters.clone(), persisted, now))
+        };
+        let tally = Mutex::new(Tally::new(me, counters.clone(), options, unix_ms()));
+        Self { tally, rights, started, counters, offset_ms: AtomicI64::new(0), wake, rights_changed: Notify::new() }
+    }
+
+    /// Returns the `max` counters that have used the greatest part of their limits.
+    pub fn most_used(&self, max: usize) -> Vec<CounterUsage<AnyPeriod>> {
+        let mut rows = self.with_tally(|tally| tally.most_used_any(max, self.now_ms()));
+        rows.retain(|row| self.counters.strict().counted_by(row.key, row.period).is_none());
+        rows.extend(self.with_rights(|rights| rights.most_used_any(max, self.now())));
+        keep_most_used(&mut rows, max);
+        rows
+    }
+
+    pub fn stats(&self) -> LimitStats {
+        let offset_ms = self.offset_ms.load(Ordering::Relaxed);
+        let (moved, status, share) =
+            self.with_rights(|rights| (rights.stats(), rights.status().name(), rights.share(self.now())));
+        LimitStats {
+            offset_ms,
+            rights_given: moved.given,
+            rights_received: moved.received,
+            strict_status: status,
+            strict_share: share,
+            ..self.with_tally(|tally| tally.stats())
+        }
+    }
+
+    /// Returns the cluster time as Unix time in ms.
+    pub(super) fn now_ms(&self) -> u64 {
+        unix_ms().saturating_add_signed(self.offset_ms.load(Ordering::Relaxed))
+    }
+
+    /// Processes the promise about strict limits in a heartbeat of `peer`.
+    pub fn on_promise(&self, peer: &str, promise: Promise) {
+        let peer = peer.to_owned();
+        self.with_rights(|rights| rights.on(rights::RightsInput::Promise { peer, promise }, self.now()));
+        self.wake.notify_one();
+    }
+
+    /// Records the nodes whose counts `peer` wants from this node, because it hears nothing from them.
+    pub fn on_unheard(&self, peer: &str, nodes: Vec<String>) {
+        let has_counts = self.with_tally(|tally| {
+            tally.on(TallyInput::Unheard { peer: peer.to_owned(), nodes }, self.now_ms());
+            tally.is_forwarding()
+        });
+        if has_counts {
+            self.wake.notify_one();
+        }
+    }
+
+    /// Returns the time since the start and the cluster time.
+    pub(super) fn now(&self) -> Now {
+        Now { mono_ms: strict::as_millis(self.started.elapsed()), cluster_ms: self.now_ms() }
+    }
+
+    pub(super) fn with_rights<T>(&self, f: impl FnOnce(&mut Rights) -> T) -> T {
+        f(&mut self.rights.locked())
+    }
+
+    pub(super) fn with_tally<T>(&self, f: impl FnOnce(&mut Tally) -> T) -> T {
+        f(&mut self.tally.locked())
+    }
+}

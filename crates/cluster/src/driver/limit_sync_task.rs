@@ -1,0 +1,293 @@
+//! The task that exchanges the counts of rate limits, and the rights of strict limits, with peers. A right permits one
+//! request under a strict limit. The state machine `Tally` decides which counts are sent, and `Rights` which rights.
+//!
+//! It is separate from `ClusterTask`, so that counts never wait for the replication of the configuration. While there
+//! are no requests, the task sleeps and sends nothing. A hit on a counter that peers need wakes it through
+//! `LimitSync::wake`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use tidegate_core::clock::{unix_ms, until_next};
+use tidegate_proto::frame::Frame;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use crate::core::members::MemberEvent;
+use crate::core::view::{Cluster, MemberState};
+use crate::driver::handle::ClusterHandle;
+use crate::driver::limit_sync::LimitSync;
+use crate::driver::strict;
+use crate::transport::{Mesh, MeshEvent};
+use tidegate_limits::rights;
+use tidegate_limits::tally::{TallyInput, TallyOutput};
+
+/// Interval at which the clock correction, the round-trip times and the list of peers are updated.
+const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval at which round-trip times are updated while no counts are exchanged.
+const IDLE_RTT_INTERVAL: Duration = Duration::from_secs(5);
+/// Maximum number of waiting events that are processed together before the state machines are polled.
+const EVENTS_PER_TURN: usize = 64;
+
+/// Receivers of the events that `LimitSyncTask` processes.
+pub struct LimitSyncInputs {
+    pub events: mpsc::Receiver<MeshEvent>,
+    /// Request to send all counts before shutdown; confirmed over the enclosed channel.
+    pub drain: mpsc::Receiver<oneshot::Sender<()>>,
+}
+
+/// State of the task.
+pub struct LimitSyncTask {
+    limit_sync: Arc<LimitSync>,
+    handle: Arc<ClusterHandle>,
+    /// Peers by node id, with whether a connection is open. Disconnected peers are removed when they are dead or have
+    /// left.
+    peers: BTreeMap<String, bool>,
+    strict: strict::StrictOptions,
+    /// Whether the configuration contains strict limits.
+    in_use: bool,
+    /// Whether the clock of this node differs too much from those of the peers for strict limits.
+    skewed: bool,
+    /// Channel for the results of writes to the strict-limit file.
+    persist_results: (mpsc::Sender<rights::RightsInput>, mpsc::Receiver<rights::RightsInput>),
+    last_poll: Instant,
+    /// Whether the task was woken since the last poll.
+    woken: bool,
+    next_measurement: Instant,
+    /// Time of the last update of all round-trip times.
+    rtts_updated: Instant,
+}
+
+impl LimitSyncTask {
+    pub fn new(handle: Arc<ClusterHandle>, strict: strict::StrictOptions) -> Self {
+        let (limit_sync, now) = (handle.limit_sync.clone(), Instant::now());
+        let persist_results = mpsc::channel(1);
+        let peers = BTreeMap::new();
+        Self {
+            limit_sync,
+            handle,
+            peers,
+            strict,
+            in_use: false,
+            skewed: false,
+            persist_results,
+            last_poll: now,
+            woken: false,
+            next_measurement: now,
+            rtts_updated: now,
+        }
+    }
+
+    /// Runs until `stop` is cancelled.
+    pub async fn run(mut self, mut inputs: LimitSyncInputs, stop: CancellationToken) {
+        loop {
+            let limit_sync = self.limit_sync.clone();
+            let wait = self.time_until_wake();
+            tokio::select! {
+                biased;
+                () = stop.cancelled() => return,
+                Some(drained) = inputs.drain.recv() => self.drain(drained),
+                Some(event) = inputs.events.recv() => {
+                    self.on_event(event);
+                    for _ in 1..EVENTS_PER_TURN {
+                        let Ok(event) = inputs.events.try_recv() else { break };
+                        self.on_event(event);
+                    }
+                }
+                () = limit_sync.wake.notified() => self.woken = true,
+                () = limit_sync.rights_changed.notified() => self.poll(),
+                Ok(()) = self.strict.config.changed() => {
+                    let config = self.strict.config.borrow_and_update().clone();
+                    self.in_use = config.as_ref().is_some_and(|(_, in_use)| *in_use);
+                    strict::config_inputs(&config).into_iter().for_each(|input| self.step_rights(input));
+                    self.poll();
+                }
+                Some(input) = self.persist_results.1.recv() => {
+                    self.step_rights(input);
+                    self.poll();
+                }
+                () = tokio::time::sleep(wait) => {}
+            }
+            if Instant::now() >= self.next_measurement {
+                self.measure();
+            }
+            let rights_ms = self.limit_sync.with_rights(|rights| rights.wake_ms(self.limit_sync.now()));
+            let poll_due = self.woken && self.poll_at() <= Instant::now();
+            if poll_due
+                || self.tally_wake_ms() <= self.limit_sync.now_ms()
+                || rights_ms <= self.limit_sync.now().mono_ms
+            {
+                self.poll();
+            }
+        }
+    }
+
+    /// Returns the time until the state machines or the measurements are due. `Tally::wake_ms` also enables the
+    /// callback by which the next hit wakes this task.
+    fn time_until_wake(&self) -> Duration {
+        let tally_due = Duration::from_millis(self.tally_wake_ms().saturating_sub(self.limit_sync.now_ms()));
+        let now = self.limit_sync.now();
+        let rights_ms = self.limit_sync.with_rights(|rights| rights.wake_ms(now)).saturating_sub(now.mono_ms);
+        let at = if self.woken { self.next_measurement.min(self.poll_at()) } else { self.next_measurement };
+        tally_due.min(Duration::from_millis(rights_ms)).min(at.saturating_duration_since(Instant::now()))
+    }
+
+    /// Returns the earliest time for a poll after a hit. The delay lets one poll process several hits.
+    fn poll_at(&self) -> Instant {
+        self.last_poll + Duration::from_millis(self.limit_sync.with_tally(|tally| tally.scan_interval_ms()))
+    }
+
+    /// Returns the cluster time in ms at which `Tally` has to be polled.
+    fn tally_wake_ms(&self) -> u64 {
+        self.limit_sync.with_tally(|tally| tally.wake_ms())
+    }
+
+    /// Polls both state machines and executes their outputs.
+    fn poll(&mut self) {
+        (self.last_poll, self.woken) = (Instant::now(), false);
+        let outputs = self.limit_sync.with_tally(|tally| tally.poll(self.limit_sync.now_ms()));
+        outputs.into_iter().for_each(|output| self.perform(output));
+        let outputs = self.limit_sync.with_rights(|rights| rights.poll(self.limit_sync.now()));
+        outputs.into_iter().for_each(|output| self.perform_rights(output));
+    }
+
+    fn perform(&self, output: TallyOutput) {
+        let TallyOutput::Send { peers, frame, urgent } = output;
+        if let Frame::Counts(counts) = &frame {
+            for peer in self.mesh().send_counts(&peers, counts, urgent) {
+                self.step_tally(TallyInput::Congested { peer });
+            }
+            return;
+        }
+        for peer in peers {
+            self.mesh().send(&peer, &frame);
+        }
+    }
+
+    fn step_rights(&self, input: rights::RightsInput) {
+        let outputs = self.limit_sync.with_rights(|rights| rights.on(input, self.limit_sync.now()));
+        outputs.into_iter().for_each(|output| self.perform_rights(output));
+    }
+
+    fn perform_rights(&self, output: rights::RightsOutput) {
+        match output {
+            rights::RightsOutput::Send { peer, frame } => {
+                // If the send queue is full, the frame is dropped; the state machines tolerate the loss.
+                self.mesh().send(&peer, &frame);
+            }
+            rights::RightsOutput::Persist(persisted) => {
+                let (sender, file) = (self.persist_results.0.clone(), self.strict.file.clone());
+                tokio::spawn(async move {
+                    let _ = sender.send(strict::persist(file, persisted).await).await;
+                });
+            }
+            rights::RightsOutput::Promise(promise) => {
+                let now_ms = self.handle.now_ms();
+                self.handle.with_state(|state| state.members.on(MemberEvent::Promise(promise), now_ms));
+            }
+            rights::RightsOutput::Status(status) => strict::log_status(&status, self.in_use),
+        }
+    }
+
+    fn on_event(&mut self, event: MeshEvent) {
+        match event {
+            MeshEvent::Connected(hello) => {
+                self.peers.insert(hello.node_id.clone(), true);
+                let (peer, incarnation) = (hello.node_id.clone(), hello.incarnation);
+                self.step_rights(rights::RightsInput::Connected { peer, incarnation });
+                self.step_tally(TallyInput::Connected { peer: hello.node_id.clone(), incarnation: hello.incarnation });
+                self.report_rtt(&hello.node_id);
+            }
+            MeshEvent::Closed { peer, .. } => {
+                self.peers.insert(peer.clone(), false);
+                self.step_rights(rights::RightsInput::Disconnected { peer: peer.clone() });
+                self.step_tally(TallyInput::Disconnected { peer });
+            }
+            MeshEvent::Frame { peer, frame } => match frame {
+                Frame::Counts(counts) => self.step_tally(TallyInput::Counts { peer, counts }),
+                Frame::CountsPull(_) => self.step_tally(TallyInput::CountsPull { peer }),
+                Frame::RightsRequest(request) => self.step_rights(rights::RightsInput::RightsRequest { peer, request }),
+                Frame::RightsGrant(grant) => self.step_rights(rights::RightsInput::RightsGrant { peer, grant }),
+                Frame::Hello(_)
+                | Frame::Heartbeat(_)
+                | Frame::Spans(_)
+                | Frame::Pull(_)
+                | Frame::FullSyncRequired(_)
+                | Frame::Fetch(_)
+                | Frame::Chunk(_)
+                | Frame::Gossip(_)
+                | Frame::Leave(_)
+                | Frame::Busy(_)
+                | Frame::TargetHealth(_)
+                | Frame::ProbeFailures(_)
+                | Frame::Query(_)
+                | Frame::Report(_) => self.mesh().disconnect(&peer, "unexpected"),
+            },
+        }
+    }
+
+    /// Updates the clock correction, the round-trip times and the list of peers.
+    fn measure(&mut self) {
+        self.next_measurement = Instant::now() + until_next(MEASURE_INTERVAL);
+        let (offset_ms, skewed) =
+            self.handle.with_state(|state| (state.clock.offset_ms(unix_ms()), state.clock.is_skewed(self.skewed)));
+        self.limit_sync.offset_ms.store(offset_ms, Ordering::Relaxed);
+        self.limit_sync.counters.set_offset_ms(offset_ms);
+        if std::mem::replace(&mut self.skewed, skewed) != skewed {
+            self.step_rights(rights::RightsInput::Skewed(skewed));
+            self.poll();
+        }
+        if self.in_use || self.tally_wake_ms() != u64::MAX || self.rtts_updated.elapsed() >= IDLE_RTT_INTERVAL {
+            self.rtts_updated = Instant::now();
+            self.peers.iter().filter(|(_, connected)| **connected).for_each(|(peer, _)| self.report_rtt(peer));
+        }
+        self.remove_departed_peers();
+    }
+
+    fn report_rtt(&self, peer: &str) {
+        if let Some(rtt) = self.mesh().rtt(peer) {
+            let rtt_ms = u64::try_from(rtt.as_millis()).unwrap_or(u64::MAX);
+            let exact_ms = rtt.as_secs_f64() * 1000.0;
+            self.step_rights(rights::RightsInput::Rtt { peer: peer.to_owned(), rtt_ms: exact_ms });
+            self.step_tally(TallyInput::Rtt { peer: peer.to_owned(), rtt_ms });
+        }
+    }
+
+    /// Removes disconnected peers that are dead, have left, or are no longer members, and reports them to `Tally`.
+    fn remove_departed_peers(&mut self) {
+        let lost: Vec<String> = self.peers.iter().filter(|(_, up)| !**up).map(|(peer, _)| peer.clone()).collect();
+        if lost.is_empty() {
+            return;
+        }
+        let view = self.handle.view();
+        for peer in lost {
+            match view.nodes.iter().find(|node| node.node_id == peer).map(|node| node.state) {
+                Some(MemberState::Alive | MemberState::Suspect) => continue,
+                Some(MemberState::Left) => {
+                    self.limit_sync.with_tally(|tally| tally.on_left(&peer, self.limit_sync.now_ms()));
+                }
+                Some(MemberState::Dead) | None => self.step_tally(TallyInput::Departed { peer: peer.clone() }),
+            }
+            self.peers.remove(&peer);
+        }
+    }
+
+    /// Sends all counts to the peers, and hands over the rights of strict limits.
+    fn drain(&mut self, drained: oneshot::Sender<()>) {
+        self.step_tally(TallyInput::Drain);
+        self.poll();
+        self.step_rights(rights::RightsInput::Leaving);
+        let _ = drained.send(());
+    }
+
+    fn step_tally(&self, input: TallyInput) {
+        self.limit_sync.with_tally(|tally| tally.on(input, self.limit_sync.now_ms()));
+    }
+
+    fn mesh(&self) -> &Mesh {
+        &self.handle.mesh
+    }
+}

@@ -1,0 +1,184 @@
+//! Runs the state machines of `cluster::core` with the transport, the storage and the clock.
+//!
+//! `start` spawns two tasks: `ClusterTask` for membership and replication, and `LimitSyncTask` for rate limits.
+//! `ClusterHandle` gives the rest of the program access to their state.
+
+mod announced_vector;
+mod cluster_task;
+mod config_transfer;
+mod database_watch;
+mod handle;
+mod limit_sync;
+mod limit_sync_task;
+mod peer_positions;
+pub mod rights_handle;
+mod storage_queue;
+pub mod strict;
+mod target_health;
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidegate_proto::frame::Span;
+use tokio::sync::{broadcast, mpsc};
+use tokio_util::sync::CancellationToken;
+
+use crate::core::clock_sync::ClockSync;
+use crate::core::databases::add_address;
+use crate::core::members::Members;
+use crate::core::replica::Replica;
+use crate::core::replica_storage::ReplicaStorage;
+use crate::core::view::{Cluster, HOSTNAME, QueryResponder};
+use crate::driver::announced_vector::AnnouncedVector;
+use crate::driver::cluster_task::{ClusterTask, ClusterTaskInputs};
+use crate::driver::config_transfer::ConfigTransfers;
+use crate::driver::database_watch::DatabaseWatch;
+use crate::driver::handle::{ClusterHandle, ClusterState, ShutdownSenders};
+use crate::driver::limit_sync::LimitSync;
+use crate::driver::peer_positions::PeerPositions;
+use crate::driver::rights_handle::RightsHandle;
+use crate::driver::storage_queue::StorageQueue;
+use crate::driver::target_health::HealthExchange;
+use crate::membership::Membership;
+use crate::membership::seeds::Seeds;
+use crate::transport;
+use crate::transport::{EventSenders, Mesh};
+use tidegate_core::balancer::probe_sharing::ProbeSharing;
+use tidegate_limits::counter::Counters;
+use tidegate_limits::tally;
+use tidegate_snapshot::live::LiveSnapshot;
+
+/// Maximum number of events from the transport that wait for `ClusterTask`. At the bound, the transport stops reading
+/// from peers.
+const EVENTS_MAX: usize = 1024;
+/// Maximum number of events that wait for `LimitSyncTask`. Smaller, because counts are soon outdated.
+const LIMIT_EVENTS_MAX: usize = 128;
+/// Maximum number of membership reports that wait for `ClusterTask`. At the bound, the next report waits.
+const HINTS_MAX: usize = 4;
+
+/// Options of the cluster layer.
+pub struct ClusterOptions {
+    pub transport: transport::MeshOptions,
+    /// Addresses of the first peers, `HOST:PORT`. Host names are resolved repeatedly, and all their addresses are used.
+    pub seeds: Vec<String>,
+    pub hostname: String,
+    /// Rate-limit counters of this node.
+    pub counters: Arc<Counters>,
+    /// Options for the exchange of counts with peers.
+    pub limits: tally::TallyOptions,
+    pub strict: strict::StrictOptions,
+    /// The upstreams whose manual health changes are exchanged with peers.
+    pub live: Arc<LiveSnapshot>,
+    /// Health checks that the nodes of a region share.
+    pub probe_sharing: Arc<ProbeSharing>,
+    /// Answers the queries of peers.
+    pub queries: Arc<dyn QueryResponder>,
+    /// Cancelled when this node shuts down and takes no new traffic; heartbeats then report that to peers.
+    pub draining: CancellationToken,
+}
+
+/// Starts the transport and all tasks of the cluster layer.
+///
+/// `spans` receives the transactions that this node committed or read from its store.
+pub async fn start(
+    options: ClusterOptions,
+    storage: Arc<dyn ReplicaStorage>,
+    spans: broadcast::Receiver<Arc<Span>>,
+) -> std::io::Result<Arc<dyn Cluster>> {
+    start_with_rights(options, storage, spans).map(|(cluster, _)| cluster)
+}
+
+/// Like `start`, and also returns the rights of strict limits.
+pub fn start_with_rights(
+    options: ClusterOptions,
+    storage: Arc<dyn ReplicaStorage>,
+    spans: broadcast::Receiver<Arc<Span>>,
+) -> std::io::Result<(Arc<dyn Cluster>, RightsHandle)> {
+    let ClusterOptions {
+        mut transport,
+        seeds,
+        hostname,
+        draining,
+        counters,
+        limits,
+        strict,
+        live,
+        probe_sharing,
+        queries,
+    } = options;
+    let (advertise, listen) = (transport.advertise, transport.listen);
+    transport.hello.extensions.push((HOSTNAME, hostname.into_bytes()));
+    if let Some(own) = storage.database() {
+        add_address(own.borrow().address, &mut transport.hello.extensions);
+    }
+    let (database, databases) = storage.database().map(DatabaseWatch::new).unzip();
+    let (event_sender, events) = mpsc::channel(EVENTS_MAX);
+    let (limit_event_sender, limit_events) = mpsc::channel(LIMIT_EVENTS_MAX);
+    let mesh = Mesh::start(
+        transport,
+        storage.clone(),
+        queries,
+        EventSenders { cluster: event_sender, limits: limit_event_sender },
+    )?;
+
+    let vector = storage.vector();
+    let me = mesh.hello().clone();
+    let state = ClusterState {
+        members: Members::new(&me, vector.clone()),
+        positions: PeerPositions::new(&me.node_id, me.store == "postgres"),
+        clock: ClockSync::default(),
+        databases,
+    };
+    let limit_sync = {
+        let me = tally::TallyIdentity { node_id: me.node_id.clone(), incarnation: me.incarnation };
+        Arc::new(LimitSync::new(me, counters, limits, strict::load_at_start(&strict.file)))
+    };
+    let ((leave_sender, leave), (drain_sender, drain)) = (mpsc::channel(1), mpsc::channel(1));
+    let shutdown = ShutdownSenders { leave: leave_sender, drain: drain_sender };
+    let handle = Arc::new(ClusterHandle::new(state, mesh.clone(), limit_sync, storage.problems(), shutdown));
+
+    let (hint_sender, hints) = mpsc::channel(HINTS_MAX);
+    let stop = CancellationToken::new();
+    let facts = handle.facts.clone();
+    let membership = Membership::start_with_facts(me.clone(), advertise, mesh, hint_sender, facts, stop.clone());
+    let (storage_queue, stored) = StorageQueue::start(storage.clone());
+    let (transfer_sender, transfers) = mpsc::channel(1);
+    let (seed_address_sender, seed_addresses) = mpsc::channel(1);
+    tokio::spawn({
+        let task = limit_sync_task::LimitSyncTask::new(handle.clone(), strict);
+        task.run(limit_sync_task::LimitSyncInputs { events: limit_events, drain }, stop.clone())
+    });
+    let task = ClusterTask {
+        store: me.store,
+        replica: Replica::new(vector.clone()),
+        handle: handle.clone(),
+        storage,
+        spans,
+        storage_queue,
+        database,
+        membership,
+        seeds: Seeds::new(seeds, BTreeSet::from([advertise, listen])),
+        transfers: ConfigTransfers::new(transfer_sender),
+        seed_addresses: seed_address_sender,
+        draining,
+        announced: AnnouncedVector::new(live.clone(), vector),
+        connected: BTreeSet::new(),
+        last_tick: Duration::ZERO,
+        next_tick: Duration::ZERO,
+        next_heartbeat: Duration::ZERO,
+        health_exchange: HealthExchange::new(live, probe_sharing),
+        contested_origin: None,
+        next_future_log: Duration::ZERO,
+    };
+    let inputs = ClusterTaskInputs { events, hints, stored, transfers, seed_addresses, leave };
+    tokio::spawn(async move {
+        task.run(inputs).await;
+        stop.cancel();
+    });
+    let rights = RightsHandle::of_cluster(handle.limit_sync.clone());
+    Ok((handle, rights))
+}

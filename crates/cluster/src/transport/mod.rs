@@ -1,0 +1,189 @@
+//! Sends and receives frames between the nodes of a cluster, over QUIC with mutual TLS.
+//!
+//! A node has one endpoint, which both dials and accepts connections, and one connection to each peer. A peer is
+//! identified by its certificate and its `Hello` frame, never by its address. Clients that do not know the cluster's
+//! secret learn nothing from which it could be guessed (`proof`). All queues are bounded. `proto/README.md`
+//! specifies the protocol.
+
+mod answer;
+pub mod auth;
+mod channels;
+mod connection_lifecycle;
+mod connections;
+mod dial_window;
+mod dials;
+mod endpoint;
+mod events;
+mod framing;
+mod handshake;
+mod inbound;
+mod liveness;
+mod metrics;
+mod multicast;
+mod options;
+mod outbox;
+mod proof;
+mod queries;
+mod refusals;
+mod reload;
+mod requests;
+mod runtime;
+mod state;
+mod transfers;
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use quinn::VarInt;
+use tidegate_proto::close::CloseReason;
+use tidegate_proto::frame::{Chunk, Counts, Fetch, Frame, Hello, Query};
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+
+use crate::core::refusal::HandshakeRefusal;
+use crate::core::replica_storage::ReplicaStorage;
+use crate::core::view::{ClusterStats, QueryResponder};
+use crate::transport::connections::PeerLink;
+use crate::transport::state::MeshState;
+
+pub use crate::transport::auth::identity::Identity;
+pub use crate::transport::events::{EventSenders, MeshEvent};
+pub use crate::transport::options::MeshOptions;
+
+// Paths of earlier releases.
+#[doc(hidden)]
+pub use crate::transport::auth::{identity, secret};
+
+/// Maximum time for each of the two steps of `Mesh::close`: sending the queued frames, and closing the connections.
+const CLOSE_STEP_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Handle to the QUIC endpoint and the connections to all peers.
+#[derive(Clone)]
+pub struct Mesh {
+    state: Arc<MeshState>,
+}
+
+impl Mesh {
+    /// Binds the endpoint and starts accepting connections. Peers that send a `Fetch` receive the configuration in
+    /// `storage`, and `queries` answers their queries.
+    pub fn start(
+        options: MeshOptions,
+        storage: Arc<dyn ReplicaStorage>,
+        queries: Arc<dyn QueryResponder>,
+        events: EventSenders,
+    ) -> io::Result<Self> {
+        let identity = options.identity.clone();
+        let state = MeshState::bind(options, storage, queries, events)?;
+        state.tasks.spawn(connection_lifecycle::accept(state.clone()));
+        state.tasks.spawn(reload::reload_changed(state.clone(), identity));
+        Ok(Self { state })
+    }
+
+    /// Returns the `Hello` of this node.
+    pub fn hello(&self) -> &Hello {
+        &self.state.hello
+    }
+
+    /// Returns the address that the endpoint is bound to.
+    pub fn listen(&self) -> io::Result<SocketAddr> {
+        self.state.endpoint.local_addr()
+    }
+
+    /// Starts to connect to the node at `address`, without waiting for the result. Does nothing if a connection exists
+    /// or if enough attempts are running.
+    pub fn dial(&self, address: SocketAddr) {
+        connection_lifecycle::dial(&self.state, address);
+    }
+
+    /// Returns the number of nodes that should be dialled now. More handshakes at the same time would slow each other
+    /// down.
+    pub fn dial_vacancies(&self) -> usize {
+        self.state.dials().vacancies(Instant::now())
+    }
+
+    /// Returns the addresses at which this node's attempts to connect are refused, the oldest first.
+    pub(crate) fn refusals(&self) -> Vec<HandshakeRefusal> {
+        self.state.refusals.of_dials()
+    }
+
+    /// Queues a frame for `peer`. Returns `false` if there is no connection or if the queue for this kind of frame is
+    /// full.
+    pub fn send(&self, peer: &str, frame: &Frame) -> bool {
+        let link = self.state.table().link(peer);
+        link.is_some_and(|link| channels::queue(&self.state, &link, frame))
+    }
+
+    /// Queues a frame for all peers. Peers whose queue for this kind of frame is full miss it.
+    pub fn broadcast(&self, frame: &Frame) {
+        let links: Vec<_> = self.state.table().open_links().cloned().collect();
+        for link in links {
+            channels::queue(&self.state, &link, frame);
+        }
+    }
+
+    /// Sends counts to several peers; urgent counts as datagrams, where the connection supports them. Returns the peers
+    /// whose queue is full. They have missed counts and need all slots again later.
+    pub fn send_counts(&self, peers: &[String], counts: &Counts, urgent: bool) -> Vec<String> {
+        multicast::send_counts(&self.state, peers, counts, urgent)
+    }
+
+    /// Requests the full configuration from `peer`. The receiver gets the chunks in order, up to the one marked `last`.
+    /// It closes earlier if the peer is busy or the connection breaks; the transfer can then be resumed with another
+    /// peer.
+    pub fn fetch(&self, peer: &str, fetch: Fetch) -> mpsc::Receiver<Chunk> {
+        let link = self.state.table().link(peer);
+        link.map_or_else(|| mpsc::channel(1).1, |link| transfers::fetch(&self.state, link, fetch))
+    }
+
+    /// Asks all connected peers. Returns the node id of each, with a receiver for the parts of its answer, which closes
+    /// after the last part. Dropping a receiver cancels the query.
+    pub fn query(&self, query: &Query) -> Vec<(String, mpsc::Receiver<Vec<u8>>)> {
+        let links: Vec<_> = self.state.table().links_in_use().cloned().collect();
+        let ask = |link: Arc<PeerLink>| (link.hello.node_id.clone(), queries::ask(&self.state, link, query.clone()));
+        links.into_iter().map(ask).collect()
+    }
+
+    /// Like `query`, for one peer. `None` if it is not connected.
+    pub fn query_peer(&self, peer: &str, query: Query) -> Option<mpsc::Receiver<Vec<u8>>> {
+        let link = self.state.table().link(peer);
+        link.map(|link| queries::ask(&self.state, link, query))
+    }
+
+    /// Returns the round-trip time of the connection to `peer`, as measured by QUIC.
+    pub fn rtt(&self, peer: &str) -> Option<Duration> {
+        self.state.table().link(peer).map(|link| link.connection.rtt())
+    }
+
+    /// Closes the connection to a peer that violated the protocol. `reason` becomes a label in the metrics.
+    pub fn disconnect(&self, peer: &str, reason: &'static str) {
+        let link = self.state.table().link(peer);
+        if let Some(link) = link {
+            self.state.close_for_violation(&link, CloseReason::Misbehaved, reason);
+        }
+    }
+
+    /// Counts frames or parts of frames that were ignored because they violate the protocol, although the peer stays
+    /// connected. `reason` becomes a label in the metrics.
+    pub fn count_violation(&self, reason: &'static str) {
+        self.state.metrics.count_violation(reason);
+    }
+
+    /// Returns the statistics of the transport. The other fields are 0.
+    pub fn stats(&self) -> ClusterStats {
+        let table = self.state.table();
+        self.state.metrics.stats(table.open_links().map(|link| link.connection.stats()))
+    }
+
+    /// Sends all queued frames, then closes all connections. Takes at most two seconds.
+    pub async fn close(&self) {
+        let state = &self.state;
+        state.stop.cancel();
+        state.table().open_links().for_each(|link| link.outbox.finish());
+        state.tasks.close();
+        let _ = timeout(CLOSE_STEP_TIMEOUT, state.tasks.wait()).await;
+        state.endpoint.close(VarInt::from_u32(CloseReason::Stopping.code()), CloseReason::Stopping.name().as_bytes());
+        let _ = timeout(CLOSE_STEP_TIMEOUT, state.endpoint.wait_idle()).await;
+    }
+}

@@ -1,0 +1,123 @@
+//! What the Admin API needs to show and correct usage: where a plugin counts a client, and the counts of each node.
+
+pub mod credits;
+
+use serde::{Deserialize, Serialize};
+
+use crate::counter::any_period::AnyPeriod;
+use crate::counter::estimated::EstimatedCounters;
+use crate::counter::limit::Limit;
+use crate::counter::period::Consistency;
+use crate::counter::strict::{CounterFamily, StrictCounters, StrictSubject};
+use crate::places::InProgress;
+
+/// One counter in which a plugin counts the requests of a client, with its limit.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Meter {
+    /// The attributes of a request that select the counter, such as `consumer`.
+    pub limit_by: Vec<&'static str>,
+    /// The values of these attributes, as far as they may be shown.
+    pub identifier: String,
+    /// What is counted, if not requests.
+    pub unit: Option<String>,
+    pub subject: u64,
+    /// Known for strict limits.
+    pub family: CounterFamily,
+    pub consistency: Consistency,
+    /// `None`: requests in progress.
+    pub period: Option<AnyPeriod>,
+    pub limit: u64,
+}
+
+/// The question to a node for its counts.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct UsageQuery {
+    /// Cluster time in Unix ms, so that all nodes read the same windows.
+    at_ms: u64,
+    counters: Vec<QueriedCounter>,
+}
+
+/// The subject, `AnyPeriod::code`, and for a strict limit its number and its family.
+type QueriedCounter = (u64, Option<u32>, Option<(u64, CounterFamily)>);
+
+/// The counts of one node for one counter. The arrays have the current and the previous window.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeUsage {
+    /// The requests to this node.
+    pub own: [u64; 2],
+    /// The requests to all nodes, as far as they were reported to this one.
+    pub total: [u64; 2],
+    /// The requests that wait for a place.
+    pub waiting: u64,
+    /// The unspent rights of a strict limit.
+    pub spare: u64,
+}
+
+impl Meter {
+    /// Returns the meter of a subject's requests in progress, from which `for_limits` derives those of windows. `name`:
+    /// the attribute that identifies the subject, and its value.
+    pub fn new(subject: u64, name: (&'static str, String), consistency: Consistency, limit: u64) -> Self {
+        let family = CounterFamily::UNKNOWN;
+        Self {
+            limit_by: vec![name.0],
+            identifier: name.1,
+            unit: None,
+            subject,
+            family,
+            consistency,
+            period: None,
+            limit,
+        }
+    }
+
+    /// Returns one meter of the same subject for each limit.
+    pub fn for_limits<P: Copy + Into<AnyPeriod>>(&self, limits: &[Limit<P>]) -> Vec<Self> {
+        let meter =
+            |limit: &Limit<P>| Self { period: Some(limit.period.into()), limit: limit.max_requests(), ..self.clone() };
+        limits.iter().map(meter).collect()
+    }
+}
+
+impl UsageQuery {
+    /// `at_ms` is cluster time.
+    pub fn new<'a>(meters: impl Iterator<Item = &'a Meter>, at_ms: u64) -> Self {
+        let counter = |meter: &Meter| {
+            (
+                meter.subject,
+                meter.period.map(AnyPeriod::code),
+                (meter.consistency == Consistency::Strict).then_some((meter.limit, meter.family)),
+            )
+        };
+        Self { at_ms, counters: meters.map(counter).collect() }
+    }
+
+    /// Returns the counts of this node, in the order of the query.
+    pub(crate) fn answer(
+        &self,
+        estimated: &EstimatedCounters,
+        strict: &StrictCounters,
+        in_progress: &InProgress,
+    ) -> Vec<NodeUsage> {
+        let unix_ms = estimated.parameters.unix_ms(self.at_ms);
+        let usage = |&(subject, code, strict_limit): &QueriedCounter| {
+            let Some(code) = code else {
+                let (held, waiting) = in_progress.read(subject);
+                return Some(NodeUsage { own: [held, 0], waiting, ..NodeUsage::default() });
+            };
+            let period = AnyPeriod::from_code(code)?;
+            let available =
+                |(limit, family)| strict.available(StrictSubject { hash: subject, family }, period, limit, unix_ms);
+            let (admitted, spare) = strict_limit.map(available).map_or((0, 0), |it| (it.admitted, it.spare()));
+            let [own, total] = [Consistency::Local, Consistency::Cluster].map(|consistency| {
+                let counts = estimated.counts(subject, consistency, period, unix_ms);
+                let strict_count = strict.carryover.strict_count(subject, consistency, period, unix_ms);
+                [counts.current + strict_count.max(admitted), counts.previous]
+            });
+            Some(NodeUsage { own, total, waiting: 0, spare })
+        };
+        self.counters.iter().map(|counter| usage(counter).unwrap_or_default()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,13 @@
+//! All that decides about a limit or a count. Nothing here uses a socket, a file or a clock: frames and the time are
+//! arguments, and `tidegate-cluster` drives the state machines.
+//!
+//! `counter` decides on the request path. `tally` shares its counts with peers, `rights` does the same for strict limits,
+//! `books` is the stored form of counts, and `places` counts requests in progress.
+
+pub mod books;
+pub mod counter;
+pub mod lock;
+pub mod places;
+pub mod report;
+pub mod rights;
+pub mod tally;

@@ -1,0 +1,141 @@
+//! The usage of limits and their statistics, in plain values for the Admin API and metrics.
+
+use crate::counter::{self, AnyPeriod, Consistency, CounterName, CounterReading, Period};
+
+/// Usage of one limit by one subject in the current window.
+#[derive(Clone, Debug, PartialEq)]
+pub struct CounterUsage<P = Period> {
+    /// Keyed hash that identifies the counter in frames between nodes.
+    pub key: u64,
+    pub period: P,
+    /// Unix time in seconds.
+    pub window_start_s: u64,
+    /// Number of hits that the limit admits per window.
+    pub limit: u64,
+    /// Hits admitted by this node.
+    pub own: u64,
+    /// Hits that peers reported as admitted. For strict limits: rights given to peers.
+    pub remote: u64,
+    /// Hits that peers are expected to have admitted since their reports.
+    pub forecast: f64,
+    /// Hits that the limit still admits in the window; 0 after this node has refused one. For strict limits: rights of
+    /// this node that are not spent.
+    pub remaining: u64,
+    /// Number of processes that admitted hits, including this one. For strict limits: this process and those with which
+    /// it exchanged rights.
+    pub sources: u32,
+    pub strict: bool,
+    /// `None` if this node has no name for the counter: it admitted too few hits itself, or already keeps the maximum
+    /// number of names.
+    pub name: Option<CounterName>,
+}
+
+impl<P: Copy + Into<AnyPeriod>> CounterUsage<P> {
+    /// Returns the usage by this node alone, without the counts of peers.
+    pub fn from_reading(reading: &CounterReading<P>, name: Option<CounterName>) -> Self {
+        let remaining = if reading.has_refusals { 0 } else { reading.limit.saturating_sub(reading.own) };
+        Self {
+            key: reading.key,
+            period: reading.window.period,
+            window_start_s: reading.window.start_s(),
+            limit: reading.limit,
+            own: reading.own,
+            remote: 0,
+            forecast: 0.0,
+            remaining,
+            sources: 1,
+            strict: reading.consistency == Consistency::Strict,
+            name,
+        }
+    }
+
+    /// Returns the used part of the limit; above 1 after an overshoot.
+    #[expect(clippy::cast_precision_loss, reason = "counts are far below 2^53")]
+    pub fn used_fraction(&self) -> f64 {
+        (self.own + self.remote) as f64 / self.limit.max(1) as f64
+    }
+
+    pub fn with_period<Q>(self, period: Q) -> CounterUsage<Q> {
+        let Self { key, period: _, window_start_s, limit, own, remote, forecast, remaining, sources, strict, name } =
+            self;
+        CounterUsage { key, period, window_start_s, limit, own, remote, forecast, remaining, sources, strict, name }
+    }
+}
+
+/// Returns the counters whose period is one of the calendar.
+pub fn of_calendar(rows: Vec<CounterUsage<AnyPeriod>>) -> Vec<CounterUsage> {
+    rows.into_iter().filter_map(|row| row.period.calendar().map(|period| row.with_period(period))).collect()
+}
+
+/// Sorts counters by the used fraction of their limit, largest first, and keeps the first `max`. Counters with the same
+/// fraction are sorted by their number of requests, largest first.
+pub fn keep_most_used<P: Copy + Into<AnyPeriod>>(rows: &mut Vec<CounterUsage<P>>, max: usize) {
+    let by_fraction = |a: &CounterUsage<P>, b: &CounterUsage<P>| b.used_fraction().total_cmp(&a.used_fraction());
+    let by_hits = |a: &CounterUsage<P>, b: &CounterUsage<P>| (b.own + b.remote).cmp(&(a.own + a.remote));
+    rows.sort_by(|a, b| by_fraction(a, b).then(by_hits(a, b)).then(a.key.cmp(&b.key)));
+    rows.truncate(max);
+}
+
+/// Statistics of rate limits. Totals since the start of the process, unless a field says "now". A slot is the number of
+/// hits that one process admitted for one counter in one window. A right permits one hit under a strict limit.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct LimitStats {
+    pub admitted: u64,
+    pub refused: u64,
+    /// Hits refused although the reported counts were below the limit: the forecast, or a cap on this node's own count,
+    /// was the reason.
+    pub refused_by_forecast: u64,
+    /// Number of counters now for which this node uses the counts of peers.
+    pub tracked: u64,
+    /// Number of counters now.
+    pub counters: u64,
+    /// Counters evicted to make room for others.
+    pub evicted: u64,
+    /// Hits decided by the approximate sketch, because the table was full and no counter could be evicted.
+    pub sketched: u64,
+    /// Times that a counter was not shared with peers: its count was too small to be sent, or `tracked` was at its
+    /// maximum.
+    pub withheld: u64,
+    /// Times that slots had to wait because the byte budget was used up.
+    pub over_budget: u64,
+    /// Slots sent, counted once per receiving peer.
+    pub entries_sent: u64,
+    /// Slots received, without those in `foreign_windows`.
+    pub entries_received: u64,
+    /// Received slots that were dropped because their window is neither the current one nor adjacent to it.
+    pub foreign_windows: u64,
+    /// Hits admitted beyond limits, measured after each window when all reports have arrived.
+    pub overshoot: f64,
+    /// Number of times that a counter admitted more hits in a window than its limit.
+    pub overshoot_windows: u64,
+    /// Number of peers now that have no connection and are not yet considered dead. Their counts are out of date.
+    pub disconnected_peers: u32,
+    /// Correction of this node's clock now, in ms: cluster time minus Unix time.
+    pub offset_ms: i64,
+    /// Rights given to peers.
+    pub rights_given: u64,
+    /// Rights received from peers.
+    pub rights_received: u64,
+    /// Hits under strict limits that were refused, because this node had no rights left.
+    pub strict_refused: u64,
+    /// State of strict limits on this node now, one of `StrictStatus::NAMES`.
+    pub strict_status: &'static str,
+    /// This node's share of every strict limit in windows that start now, 0 to 1.
+    pub strict_share: f64,
+}
+
+impl LimitStats {
+    /// Returns the statistics that the counters themselves keep; all other fields are 0.
+    pub fn from_counters(stats: &counter::CounterStats) -> Self {
+        Self {
+            admitted: stats.admitted,
+            refused: stats.refused,
+            refused_by_forecast: stats.forecast_refused,
+            counters: stats.counters,
+            evicted: stats.evicted,
+            sketched: stats.sketched,
+            strict_refused: stats.strict_refused,
+            ..Self::default()
+        }
+    }
+}

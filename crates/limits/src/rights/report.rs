@@ -1,0 +1,96 @@
+//! What peers and operators see of the rights of this process.
+
+use std::collections::BTreeMap;
+
+use crate::counter::strict::share::SHARE_PLACES;
+use crate::counter::strict::{CounterFamily, WindowRights};
+use crate::counter::{AnyPeriod, Counters, Window};
+use crate::report::{CounterUsage, keep_most_used, of_calendar};
+use crate::rights::Rights;
+use crate::rights::assignment::ShareAssignment;
+use crate::rights::events::Now;
+use crate::rights::problems::{StrictCondition, StrictFacts};
+
+impl Rights {
+    /// Returns what peers need to know about this node.
+    pub fn facts(&self, now: Now) -> StrictFacts {
+        let (lost, inherited) = (self.counters.strict().lost(), self.counters.strict().inherited());
+        let recorded = &self.shares.persisted().history.families;
+        let held = |(period, families): (&AnyPeriod, &BTreeMap<CounterFamily, u64>)| {
+            let window = Window::at(*period, now.cluster_ms / 1000);
+            let is_lost = lost.contains(window) || families.keys().any(|family| recorded.is_lost(*family, window));
+            let own = Some(self.shares.share(window.start_s())).filter(|_| !is_lost);
+            let shares = inherited.iter().map(|share| share.in_window(window)).chain(own);
+            (period.code(), shares.map(|share| share.bounds().1 - share.bounds().0).fold(0, u32::saturating_add))
+        };
+        let term = Some(self.shares.persisted().history.term);
+        StrictFacts { term, held: self.transfers.history.families.iter().map(held).collect() }
+    }
+
+    /// Returns the state from which the problems follow.
+    pub fn condition(&self, now: Now) -> StrictCondition {
+        let (assignment, persisted) = (self.shares.assignment(), self.shares.persisted());
+        let assigned = |assignment: &ShareAssignment| match assignment.is_automatic() {
+            true => SHARE_PLACES,
+            false => assignment.places(),
+        };
+        StrictCondition {
+            status: self.shares.status(),
+            is_automatic: assignment.is_none_or(ShareAssignment::is_automatic),
+            facts: self.facts(now),
+            periods: self.transfers.history.families.keys().copied().collect(),
+            assigned: if persisted.standalone { SHARE_PLACES } else { assignment.map_or(0, assigned) },
+            listed: assignment.into_iter().flat_map(ShareAssignment::nodes).cloned().collect(),
+            is_unconfirmed: self.needs_confirmation(),
+            has_disk_failed: self.has_disk_failed,
+        }
+    }
+
+    /// Returns those of `most_used_any` whose period is one of the calendar.
+    pub fn most_used(&self, max: usize, now: Now) -> Vec<CounterUsage> {
+        of_calendar(self.most_used_any(max, now))
+    }
+
+    /// Returns the strict counters that have used the largest part of their limit, at most `max`.
+    pub fn most_used_any(&self, max: usize, now: Now) -> Vec<CounterUsage<AnyPeriod>> {
+        let mut rows = strict_usage(&self.counters, max, now.cluster_ms);
+        for row in &mut rows {
+            let window = Window::at(row.period, row.window_start_s);
+            row.sources = u32::try_from(self.transfers.partners(row.key, window)).unwrap_or(u32::MAX);
+        }
+        rows
+    }
+}
+
+/// Returns the usage of strict counters in current windows: those that have used the largest part of their limit, at
+/// most `max`. `own` is the number of requests admitted here, `remote` the rights given to peers, and `remaining` the
+/// unspent rights of this node.
+fn strict_usage(counters: &Counters, max: usize, now_ms: u64) -> Vec<CounterUsage<AnyPeriod>> {
+    let mut rows = Vec::new();
+    counters.strict().for_each_any(|reading| {
+        let is_current =
+            |rights: &&WindowRights<AnyPeriod>| rights.window == Window::at(rights.window.period, now_ms / 1000);
+        if let Some(rights) = reading.windows.iter().find(is_current) {
+            rows.push(CounterUsage {
+                key: reading.key,
+                period: rights.window.period,
+                window_start_s: rights.window.start_s(),
+                limit: rights.limit,
+                own: rights.admitted,
+                remote: rights.given,
+                forecast: 0.0,
+                remaining: rights.spare(),
+                sources: 1,
+                strict: true,
+                name: reading.name.clone(),
+            });
+        }
+        // Bounds the memory, however many counters there are.
+        if rows.len() >= max.saturating_mul(2).max(1_024) {
+            keep_most_used(&mut rows, max);
+        }
+        true
+    });
+    keep_most_used(&mut rows, max);
+    rows
+}

@@ -1,0 +1,454 @@
+//! Decides which share of strict limits this node has in which windows, and up to which start windows may be opened.
+//!
+//! A share is a part of every limit, which the node may use without asking its peers. The *base rights* of a window are
+//! the requests that this part permits in it. The module page of `rights` has the rules and the proof. Each decision is
+//! written to the disk before it takes effect.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::counter::AnyPeriod;
+use crate::counter::strict::share::Share;
+use crate::counter::strict::{CounterFamily, LostWindows};
+use crate::rights::assignment::{AssignmentVersion, Promise, ShareAssignment};
+use crate::rights::automatic::LEAD_S;
+use crate::rights::persisted::{AHEAD_S, Estate, PersistedShares};
+
+/// The file is written again when less than this many seconds of the permitted time remain: every 10 s while strict
+/// limits are in use.
+const RENEWAL_S: u64 = 5;
+/// An assignment that is found within this many seconds after the start of the process counts as older than the
+/// process. For as long, a node that is the only one in its weights waits for news of its removal.
+const DISCOVERY_S: u64 = 3;
+/// Maximum number of peers whose promises are remembered.
+const PROMISES_MAX: usize = 2_000;
+
+/// State of strict limits on this node, for logs and metrics. `epoch` is that of the configured weights; it increases
+/// with each change of them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum StrictStatus {
+    /// The node runs without peers and has the whole of every limit.
+    Standalone,
+    /// The clock of this node differs too much from those of its peers. All hits are refused.
+    Skewed,
+    /// The configuration contains no weights, so this node has no share.
+    NoWeights,
+    /// The disk of this node is new, and the assignment may be older. A greater epoch is needed.
+    NewDisk { epoch: u64 },
+    /// The assignment does not list `node`, which an earlier one lists. It is not applied.
+    MissingNode { epoch: u64, node: String },
+    /// `nodes` have not promised the assignment yet.
+    Waiting { epoch: u64, nodes: Vec<String> },
+    /// All nodes have promised the assignment.
+    Active { epoch: u64 },
+}
+
+impl StrictStatus {
+    /// All values of `name`, for metrics.
+    pub const NAMES: [&str; 7] = ["alone", "skewed", "unsaid", "new_disk", "forgets", "waits", "settled"];
+
+    /// Returns the name that metrics use.
+    pub fn name(&self) -> &'static str {
+        match self {
+            StrictStatus::Standalone => "alone",
+            StrictStatus::Skewed => "skewed",
+            StrictStatus::NoWeights => "unsaid",
+            StrictStatus::NewDisk { .. } => "new_disk",
+            StrictStatus::MissingNode { .. } => "forgets",
+            StrictStatus::Waiting { .. } => "waits",
+            StrictStatus::Active { .. } => "settled",
+        }
+    }
+}
+
+/// State machine for changes of this node's share.
+#[derive(Debug)]
+pub struct ShareProtocol {
+    me: String,
+    incarnation: u64,
+    /// Time of the start of the process, Unix s.
+    started_s: u64,
+    /// Whether the configuration has been loaded.
+    is_config_loaded: bool,
+    /// `DiskHistory::initial_epoch`, also before it is written.
+    initial_epoch: Option<u64>,
+    /// Content of the file, without saved rights. Until the first write, as `PersistedShares::at_start` changed it.
+    persisted: PersistedShares,
+    has_file: bool,
+    /// Whether the file still contains the saved rights of the previous process.
+    has_old_rights: bool,
+    /// Content that is being written, without saved rights.
+    pending: Option<PersistedShares>,
+    /// Known assignment with the greatest version.
+    assignment: Option<ShareAssignment>,
+    /// Last promise of each peer.
+    promises: BTreeMap<String, Promise>,
+    /// Length in seconds of the longest window of a strict limit; 0 if there is none.
+    longest_s: u64,
+    /// The families that the next write has to record.
+    unrecorded: BTreeSet<(CounterFamily, AnyPeriod)>,
+    skewed: bool,
+    /// Whether it is known that no operator removed this node before the process started.
+    is_confirmed: bool,
+    /// Whether it is known that no other disk has had rights of the current windows.
+    is_first_disk: bool,
+    /// Set when the node leaves the weights: whether it also gives up its shares in the windows that have begun.
+    departure: Option<bool>,
+    /// Set when the process stops: its rights, the windows in which it has lost its shares, and whether both are on the
+    /// disk.
+    stop: Option<(Estate, LostWindows, bool)>,
+}
+
+impl ShareProtocol {
+    /// Creates the state at the start of the process from `PersistedShares::at_start`.
+    pub fn new(me: &str, incarnation: u64, state: PersistedShares, has_file: bool, now_s: u64) -> ShareProtocol {
+        ShareProtocol {
+            me: me.to_owned(),
+            incarnation,
+            started_s: now_s,
+            is_config_loaded: false,
+            initial_epoch: state.history.initial_epoch,
+            has_file,
+            has_old_rights: state.saved.is_some(),
+            is_confirmed: state.standalone || !state.history.is_automatic,
+            persisted: PersistedShares { saved: None, ..state },
+            pending: None,
+            assignment: None,
+            promises: BTreeMap::new(),
+            longest_s: 0,
+            unrecorded: BTreeSet::new(),
+            skewed: false,
+            is_first_disk: false,
+            departure: None,
+            stop: None,
+        }
+    }
+
+    /// Applies the assignment of the current configuration, unless a greater version is known.
+    pub fn set_assignment(&mut self, assignment: Option<ShareAssignment>, now_s: u64) {
+        self.is_config_loaded = true;
+        let Some(assignment) = assignment else { return };
+        self.is_first_disk |= self.is_founder(&assignment);
+        if self.persisted.standalone {
+            return;
+        }
+        self.end_discovery(now_s);
+        self.initial_epoch.get_or_insert(assignment.version().epoch);
+        if self.assignment.as_ref().is_none_or(|current| current.version() < assignment.version()) {
+            self.assignment = Some(assignment);
+        }
+    }
+
+    /// Records a peer's promise, unless a later one is known.
+    pub fn receive_promise(&mut self, peer: &str, promise: Promise) {
+        let known = self.promises.get(peer);
+        if known.is_none() && self.promises.len() >= PROMISES_MAX {
+            return;
+        }
+        if known.is_none_or(|known| (known.version, known.from_s) < (promise.version, promise.from_s)) {
+            self.promises.insert(peer.to_owned(), promise);
+        }
+    }
+
+    /// Sets the length of the longest window of a strict limit. While it is 0, `until_s` is not renewed.
+    pub fn set_longest(&mut self, longest_s: u64) {
+        self.longest_s = longest_s;
+    }
+
+    /// Has a family written to the disk. Returns whether it is there already.
+    pub fn record_family(&mut self, family: CounterFamily, period: AnyPeriod) -> bool {
+        let is_recorded = self.persisted.history.families.contains(family, period);
+        if !is_recorded {
+            self.unrecorded.insert((family, period));
+        }
+        is_recorded
+    }
+
+    /// Sets whether this node's clock differs too much from those of its peers. While it does, `until_s` does not
+    /// advance, so that a wrong time far in the future is never written to the disk.
+    pub fn set_skewed(&mut self, skewed: bool) {
+        self.skewed = skewed;
+    }
+
+    /// Records that the last assignment was read from the database after the start of the process.
+    pub fn confirm(&mut self) {
+        self.is_confirmed = true;
+    }
+
+    pub fn is_confirmed(&self) -> bool {
+        self.is_confirmed
+    }
+
+    /// Records that the limits were created together with this disk.
+    pub fn confirm_first_disk(&mut self) {
+        self.is_first_disk = true;
+    }
+
+    /// Ends the term of this node. Returns `false`, and changes nothing, unless it follows automatic weights.
+    pub fn depart(&mut self, gives_up_all: bool) -> bool {
+        let is_automatic = self.assignment.as_ref().is_some_and(ShareAssignment::is_automatic);
+        let may_depart = is_automatic && self.is_confirmed && !self.skewed && !self.has_old_rights;
+        if may_depart {
+            self.departure.get_or_insert(gives_up_all);
+        }
+        may_depart
+    }
+
+    /// Writes the rights of the process, which has closed its counters, with the last content of the file.
+    pub fn save(&mut self, estate: Estate, lost: LostWindows) {
+        self.stop.get_or_insert((estate, lost, false));
+    }
+
+    /// Whether the file has its last content.
+    pub fn is_saved(&self) -> bool {
+        self.stop.as_ref().is_some_and(|(.., is_written)| *is_written) && self.pending.is_none()
+    }
+
+    /// Returns the content of the file.
+    pub fn persisted(&self) -> &PersistedShares {
+        &self.persisted
+    }
+
+    /// Whether the saved rights of the previous process may not be used yet, because they are still on the disk.
+    pub fn has_old_rights(&self) -> bool {
+        self.has_old_rights
+    }
+
+    pub fn assignment(&self) -> Option<&ShareAssignment> {
+        self.assignment.as_ref()
+    }
+
+    pub fn has_peer_promise(&self) -> bool {
+        !self.promises.is_empty()
+    }
+
+    /// Returns the promise to send to all peers. It is on the disk. That of an earlier term is not sent, because it would
+    /// confirm a peer in weights that this node has left.
+    pub fn promise(&self) -> Option<Promise> {
+        let history = &self.persisted.history;
+        let has_left = history.is_automatic && history.terms.get(&self.me).is_some_and(|term| *term != history.term);
+        self.persisted.promised.filter(|_| !self.persisted.standalone && !has_left)
+    }
+
+    /// Returns the content to write to the file next. The caller then calls `write_finished` or `write_failed`; until
+    /// then, this returns `None`.
+    pub fn poll(&mut self, now_s: u64) -> Option<PersistedShares> {
+        if self.pending.is_some() {
+            return None;
+        }
+        if self.stop.is_some() {
+            return self.last_content();
+        }
+        self.end_discovery(now_s);
+        self.is_confirmed = self.is_confirmed || self.is_confirmed_by_peers(now_s);
+        let mut next = self.persisted.clone();
+        match self.departure {
+            Some(gives_up_all) => end_term(&mut next, gives_up_all, now_s),
+            None if next.standalone => self.take_whole_limit(&mut next),
+            None => {
+                self.promise_assignment(&mut next, now_s);
+                self.grow_share(&mut next);
+            }
+        }
+        if self.renewal_s() < now_s {
+            next.until_s = next.until_s.max(now_s + AHEAD_S);
+        }
+        next.history.longest_s = next.history.longest_s.max(self.longest_s);
+        self.unrecorded.retain(|(family, period)| !self.persisted.history.families.contains(*family, *period));
+        self.unrecorded.iter().for_each(|(family, period)| next.history.families.insert(*family, *period));
+        if self.has_file || next != self.persisted {
+            next.history.initial_epoch = self.initial_epoch.filter(|_| next.history.new_since_s.is_some());
+        }
+        if next == self.persisted && !self.has_old_rights {
+            return None;
+        }
+        next.prune(now_s);
+        self.pending = Some(next.clone());
+        Some(next)
+    }
+
+    /// Applies the content that was written.
+    pub fn write_finished(&mut self) {
+        if let Some(next) = self.pending.take() {
+            (self.persisted, self.has_file, self.has_old_rights) = (next, true, false);
+        }
+    }
+
+    pub fn write_failed(&mut self) {
+        self.pending = None;
+        self.stop.iter_mut().for_each(|(.., is_written)| *is_written = false);
+    }
+
+    /// Returns the Unix time in seconds after which `until_s` has to be renewed.
+    pub fn renewal_s(&self) -> u64 {
+        let is_ready = self.is_confirmed && !self.skewed && self.stop.is_none() && self.pending.is_none();
+        if self.longest_s > 0 && is_ready { self.persisted.until_s.saturating_sub(RENEWAL_S) } else { u64::MAX }
+    }
+
+    pub fn status(&self) -> StrictStatus {
+        if self.skewed {
+            return StrictStatus::Skewed;
+        }
+        let Some(assignment) = &self.assignment else {
+            return if self.persisted.standalone { StrictStatus::Standalone } else { StrictStatus::NoWeights };
+        };
+        let version = assignment.version();
+        let epoch = version.epoch;
+        if self.persisted.promised.is_none_or(|promised| promised.version < version) {
+            if self.may_predate_disk(assignment) {
+                return StrictStatus::NewDisk { epoch };
+            }
+            if let Err(node) = self.omitted_from_s(assignment) {
+                return StrictStatus::MissingNode { epoch, node: node.clone() };
+            }
+        }
+        let has_promised = |node: &&String| self.promised_from(node, version).is_some();
+        let nodes: Vec<String> = assignment.nodes().filter(|node| !has_promised(node)).cloned().collect();
+        if nodes.is_empty() { StrictStatus::Active { epoch } } else { StrictStatus::Waiting { epoch, nodes } }
+    }
+
+    /// Returns this node's share in windows that start at `start_s`.
+    pub fn share(&self, start_s: u64) -> Share {
+        self.persisted.schedule().share(start_s)
+    }
+
+    /// Returns the content with the rights of the stopped process, once. Without a file, no window was opened, and with
+    /// the rights of the previous process in it, the file is right as it is.
+    fn last_content(&mut self) -> Option<PersistedShares> {
+        let (estate, lost, is_written) = self.stop.as_mut()?;
+        if std::mem::replace(is_written, true) || !self.has_file || self.has_old_rights {
+            return None;
+        }
+        let mut next = self.persisted.clone();
+        next.history.lost = next.history.lost.union(*lost);
+        self.pending = Some(next.clone());
+        Some(PersistedShares { saved: Some(estate.clone()), ..next })
+    }
+
+    /// Records that there was no assignment within `DISCOVERY_S` after the start, so that any later one is new.
+    fn end_discovery(&mut self, now_s: u64) {
+        if self.is_config_loaded && self.assignment.is_none() && now_s >= self.started_s + DISCOVERY_S {
+            self.initial_epoch.get_or_insert(0);
+        }
+    }
+
+    /// Whether this node has no share in further windows, or most nodes of its weights have promised no later ones.
+    fn is_confirmed_by_peers(&self, now_s: u64) -> bool {
+        if self.persisted.spans().all(|(_, end_s, _)| end_s <= self.persisted.until_s) {
+            return true;
+        }
+        let Some(promised) = self.persisted.promised else { return true };
+        let nodes = &self.persisted.nodes;
+        let agreeing = nodes.iter().filter(|node| self.promised_from(node, promised.version).is_some()).count();
+        let is_latest = self.assignment.as_ref().is_some_and(|assignment| assignment.version() <= promised.version);
+        is_latest && agreeing * 2 > nodes.len() && (agreeing > 1 || now_s >= self.started_s + DISCOVERY_S)
+    }
+
+    /// Gives a node without peers the whole limit in the windows that began before its disk, if they are unused.
+    fn take_whole_limit(&self, next: &mut PersistedShares) {
+        if self.is_first_disk && self.longest_s > 0 && std::mem::take(&mut next.history.is_unused) {
+            next.history.floor_s = 0;
+            next.change_share(0, |_| Share::WHOLE);
+        }
+    }
+
+    /// Promises a new assignment. The share shrinks at once, for windows that have not been opened yet.
+    fn promise_assignment(&self, next: &mut PersistedShares, now_s: u64) {
+        let Some(assignment) = &self.assignment else { return };
+        let automatic = assignment.automatic_weights();
+        if let Some(gone) = automatic.gone.get(&self.me).filter(|gone| **gone >= next.history.term) {
+            next.history.term = self.incarnation.max(gone + 1);
+        }
+        let is_promised = next.promised.is_some_and(|promised| promised.version >= assignment.version());
+        let is_listed = assignment.has_share(&self.me);
+        let is_for_other_term = assignment.is_automatic() && is_listed && !self.has_my_term(assignment);
+        if is_promised || is_for_other_term || self.may_predate_disk(assignment) {
+            return;
+        }
+        let Ok(omitted_from_s) = self.omitted_from_s(assignment) else { return };
+        let share = assignment.share(&self.me);
+        let shrink_s = if is_listed && assignment.is_automatic() { automatic.from_s } else { 0 };
+        next.change_share(shrink_s.max(next.until_s), |current| current.intersection(share));
+        let history = &mut next.history;
+        if std::mem::take(&mut history.is_unused) && self.is_founder(assignment) {
+            history.floor_s = 0;
+        }
+        // An operator does not say until when the nodes that are gone have run.
+        let gone_s = if assignment.is_automatic() { 0 } else { next.until_s.max(now_s) };
+        history.floor_s = history.floor_s.max(automatic.floor_s).max(gone_s);
+        (history.is_automatic, history.new_since_s) = (assignment.is_automatic(), None);
+        for (node, term) in &automatic.nodes {
+            let known = history.terms.entry(node.clone()).or_default();
+            *known = (*known).max(*term);
+        }
+        next.nodes.extend(assignment.nodes().chain(automatic.nodes.keys()).cloned());
+        next.nodes.retain(|node| !assignment.retires(node, history.terms.get(node).copied().unwrap_or(0)));
+        history.terms.retain(|node, _| next.nodes.contains(node));
+        let from_s = next.within_from_s(share).max(omitted_from_s);
+        next.promised = Some(Promise { version: assignment.version(), from_s });
+    }
+
+    /// Grows the share to that of the assignment once all nodes have promised it, for windows to which all promises
+    /// apply.
+    fn grow_share(&self, next: &mut PersistedShares) {
+        let Some(assignment) = &self.assignment else { return };
+        let promised = |node: &String| self.promised_from(node, assignment.version());
+        let starts: Option<Vec<u64>> = assignment.nodes().chain([&self.me]).map(promised).collect();
+        let Some(latest_s) = starts.and_then(|starts| starts.into_iter().max()) else { return };
+        // This node's own promise has to be on the disk first.
+        if next.promised == self.persisted.promised && (!assignment.is_automatic() || self.has_my_term(assignment)) {
+            let share = assignment.share(&self.me);
+            next.change_share(latest_s.max(next.history.floor_s), |_| share);
+        }
+    }
+
+    /// Returns the start of the windows for which a node has promised this version; `None` if it has not.
+    fn promised_from(&self, node: &str, version: AssignmentVersion) -> Option<u64> {
+        let promise = if node == self.me { self.persisted.promised } else { self.promises.get(node).copied() };
+        promise.filter(|promise| promise.version == version).map(|promise| promise.from_s)
+    }
+
+    fn has_my_term(&self, assignment: &ShareAssignment) -> bool {
+        assignment.automatic_weights().nodes.get(&self.me) == Some(&self.persisted.history.term)
+    }
+
+    /// Whether these are the first weights of the cluster, and this disk is one of those that they were written for.
+    fn is_founder(&self, assignment: &ShareAssignment) -> bool {
+        assignment.is_automatic() && assignment.automatic_weights().from_s == 0 && self.has_my_term(assignment)
+    }
+
+    /// Whether this node may have promised an operator's assignment, or a later one, before its old disk was lost.
+    fn may_predate_disk(&self, assignment: &ShareAssignment) -> bool {
+        let is_initial = self.initial_epoch.is_some_and(|epoch| assignment.version().epoch <= epoch);
+        let is_older = self.persisted.history.new_since_s.is_some_and(|since_s| assignment.written_s() < since_s);
+        is_initial && is_older && !assignment.is_automatic()
+    }
+
+    /// Returns the start of the windows from which on the nodes that earlier assignments list and this one omits have
+    /// no share. The error is one that has not promised this assignment. A node that the assignment omits itself need
+    /// not wait for any, because no share grows by its promise.
+    fn omitted_from_s<'a>(&'a self, assignment: &'a ShareAssignment) -> Result<u64, &'a String> {
+        if !assignment.has_share(&self.me) {
+            return Ok(0);
+        }
+        let replaced = &assignment.automatic_weights().nodes;
+        let term = |node: &String| self.persisted.history.terms.get(node).max(replaced.get(node)).copied().unwrap_or(0);
+        let earlier = self.persisted.nodes.iter().chain(replaced.keys());
+        let mut omitted = earlier.filter(|node| !assignment.has_share(node) && !assignment.retires(node, term(node)));
+        omitted.try_fold(0, |latest_s: u64, node| {
+            self.promised_from(node, assignment.version()).map(|from_s| from_s.max(latest_s)).ok_or(node)
+        })
+    }
+}
+
+/// Empties the share in the windows that start after `LEAD_S`, unless that was done.
+fn end_term(next: &mut PersistedShares, gives_up_all: bool, now_s: u64) {
+    if next.history.departure_s.is_some() {
+        return;
+    }
+    let until_s = next.until_s.max(now_s + LEAD_S);
+    next.change_share(until_s, |_| Share::EMPTY);
+    (next.until_s, next.history.departure_s) = (until_s, Some(until_s));
+    if gives_up_all {
+        next.history.lost = next.history.lost.union(LostWindows { length_s: u64::MAX, until_s });
+    }
+}

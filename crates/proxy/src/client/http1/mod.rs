@@ -1,0 +1,54 @@
+//! HTTP/1 client connections.
+//!
+//! One task per connection reads a request head, runs the exchange, sends the response, and repeats.
+
+mod codec;
+mod relay;
+mod respond;
+
+use std::future::Future;
+use std::pin::pin;
+use std::rc::Rc;
+use std::task::Context;
+
+use bytes::Bytes;
+
+use crate::client::client_stream::{ClientStream, Transport};
+use crate::client::http1::codec::{AfterResponse, Http1Client, NextRequest};
+use crate::exchange::connection::ClientConnection;
+use crate::exchange::request::admission::InvalidRequest;
+use crate::exchange::{self, ReceivedRequest};
+
+/// Serves requests until the connection closes. `prefix`: bytes that were already read from `stream`; `rejection`: if
+/// set, every request gets the error response for this reason.
+pub async fn serve<S>(connection: Rc<ClientConnection>, stream: S, prefix: Bytes, rejection: Option<InvalidRequest>)
+where
+    S: Transport,
+{
+    let (mut shutdown, mut is_registered) = (pin!(connection.worker.shutdown.requested()), false);
+    // Polled once, when the connection is first idle: this registers the task to be woken at shutdown. `next_request`
+    // then reads the shutdown flag.
+    let mut register = |cx: &mut Context<'_>| {
+        if !std::mem::replace(&mut is_registered, true) {
+            let _ = shutdown.as_mut().poll(cx);
+        }
+    };
+    let stream = ClientStream::new(stream, prefix, connection.worker.options.client_timeouts.send);
+    let mut client = Http1Client::new(Rc::clone(&connection), stream);
+    loop {
+        let after_response = match client.next_request(&mut register).await {
+            NextRequest::Received(ReceivedRequest { head, fields }) => {
+                let fields = rejection.map_or(fields, Err);
+                exchange::serve(&mut client, &connection, ReceivedRequest { head, fields }).await;
+                client.after_response()
+            }
+            NextRequest::Close => AfterResponse::Close,
+            NextRequest::Abort => AfterResponse::Abort,
+        };
+        match after_response {
+            AfterResponse::KeepAlive => client.release_memory(),
+            AfterResponse::Close => return client.close().await,
+            AfterResponse::Abort => return,
+        }
+    }
+}

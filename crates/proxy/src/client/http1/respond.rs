@@ -1,0 +1,152 @@
+//! Implements `ClientExchange` for HTTP/1: hands over the request's body and sends the response.
+
+use std::future::poll_fn;
+
+use http::header::{CONNECTION, DATE};
+use http::{StatusCode, Version};
+use tokio::io::AsyncWriteExt;
+
+use crate::client::client_stream::Transport;
+use crate::client::date::write_date;
+use crate::client::http1::codec::{AfterResponse, Http1Client, READ_BYTES_MIN};
+use crate::client::http1::relay;
+use crate::client::tunnel::{self, TunnelSide};
+use crate::exchange::buffered_body::BufferedBody;
+use crate::exchange::client::{ClientExchange, ResponseParams};
+use crate::exchange::record::ExchangeRecord;
+use crate::exchange::response_body::ResponseBody;
+use crate::io::scratch::Scratch;
+use crate::io::socket::reset_on_close;
+use crate::upstream::body_source::{BodySource, ClientFault};
+use tidegate_core::http1::body::Segments;
+use tidegate_core::http1::framing::Framing;
+use tidegate_core::http1::response::ResponseHead;
+use tidegate_core::http1::write::{write_line, write_response_head};
+
+impl<S: Transport> ClientExchange for Http1Client<S> {
+    fn framing(&self) -> Framing {
+        self.framing
+    }
+
+    async fn read_ahead(&mut self, at_most: usize) -> Result<bool, ClientFault> {
+        poll_fn(|cx| self.poll_read_ahead(cx, at_most)).await
+    }
+
+    fn received_bytes(&self) -> u64 {
+        self.body_allowance.received()
+    }
+
+    fn limit_body(&mut self, bytes_max: u64) -> Result<(), ClientFault> {
+        self.body_allowance.lower(bytes_max)
+    }
+
+    fn withhold_trailers(&mut self) {
+        self.body_allowance.withholds_trailers = true;
+    }
+
+    fn take_body(&mut self) -> BufferedBody {
+        if self.ready() == 0 {
+            return BufferedBody::Empty;
+        }
+        if !self.copied.is_empty() {
+            self.copy_decoded();
+            let body = std::mem::take(&mut self.copied);
+            let all = Segments::from_slice(&[(0, body.len() as u32)]);
+            self.report_memory(body.capacity());
+            return BufferedBody::Buffer(body, all);
+        }
+        // The body keeps its buffer without a copy. Bytes of the next request move to a new buffer.
+        let (segments, decoded) = self.decoder.take_segments();
+        let body = std::mem::take(&mut self.input);
+        if body.len() > decoded {
+            self.connection.worker.buffers.make_room(&mut self.input, READ_BYTES_MIN);
+            self.input.push(&body.filled()[decoded..]);
+        }
+        self.report_memory(body.capacity());
+        BufferedBody::Buffer(body, segments)
+    }
+
+    fn recycle_body(&mut self, body: BufferedBody) {
+        if let BufferedBody::Buffer(buffer, _) = body {
+            self.connection.worker.buffers.put(buffer);
+        }
+    }
+
+    fn lend_scratch(&mut self) -> Scratch {
+        Scratch { output: std::mem::take(&mut self.output), deadline: std::mem::take(&mut self.deadline) }
+    }
+
+    fn return_scratch(&mut self, scratch: Scratch) {
+        (self.output, self.deadline) = (scratch.output, scratch.deadline);
+    }
+
+    fn send_head(&mut self, record: &ExchangeRecord, head: &mut ResponseHead, params: ResponseParams<'_, '_>) {
+        let version = record.facts.version;
+        // HTTP/1.0 has no chunks, so a body of unknown length is ended by closing the connection.
+        let until_close = params.framing == Framing::Chunked && version < Version::HTTP_11;
+        self.is_chunked = params.framing == Framing::Chunked && !until_close;
+        let has_unread_body = !params.is_uploading && !self.skip_body();
+        if has_unread_body {
+            self.stream.linger();
+        }
+        let closes = params.closes || until_close || has_unread_body;
+        self.after_response = if closes { AfterResponse::Close } else { AfterResponse::KeepAlive };
+        let out = &mut self.output.bytes;
+        write_response_head(out, head, params.added);
+        if self.is_chunked {
+            write_line(out, b"Transfer-Encoding", b"chunked");
+        }
+        if head.status == StatusCode::SWITCHING_PROTOCOLS {
+            // Without this header, a WebSocket client must fail the connection (RFC 6455 §4.1).
+            write_line(out, b"Connection", b"upgrade");
+        } else if !params.is_local || !head.fields().has(&CONNECTION) {
+            if closes {
+                write_line(out, b"Connection", b"close");
+            } else if version < Version::HTTP_11 {
+                write_line(out, b"Connection", b"keep-alive");
+            }
+        }
+        if !head.fields().has(&DATE) {
+            write_date(out, record.facts.now_ms / 1_000);
+        }
+        out.extend_from_slice(b"\r\n");
+    }
+
+    async fn send_body(&mut self, body: ResponseBody, record: &mut Option<ExchangeRecord>) {
+        if let Some(record) = record {
+            relay::send(self, body, record).await;
+            // For HTTP/1.0, an orderly end of the connection can mean that the body is complete.
+            if !record.is_complete && record.facts.version < Version::HTTP_11 {
+                self.stream.transport().reset_on_close(true);
+            }
+        }
+    }
+
+    async fn tunnel(&mut self, body: ResponseBody, record: &mut Option<ExchangeRecord>) {
+        self.after_response = AfterResponse::Abort;
+        let Some(download) = body.into_download() else { return };
+        let idle_timeout = download.idle_timeout();
+        let Some((mut upstream, upstream_prefix, _permit)) = download.into_tunnel() else { return };
+        let head = std::mem::take(&mut self.output.bytes);
+        if self.stream.write_all(&head).await.is_err() || self.stream.flush().await.is_err() {
+            return;
+        }
+        self.stream.allow_half_close();
+        // Set beforehand, because a limit or the node's stop can end this task at any time.
+        self.stream.transport().reset_on_close(true);
+        reset_on_close(upstream.tcp(), true);
+        let client = TunnelSide { stream: &mut self.stream, prefix: self.input.filled() };
+        let service = TunnelSide { stream: &mut upstream, prefix: upstream_prefix.filled() };
+        let end = Box::pin(tunnel::run(client, service, idle_timeout)).await;
+        self.stream.transport().reset_on_close(!end.is_download_complete);
+        reset_on_close(upstream.tcp(), !end.is_upload_complete);
+        if let Some(record) = record {
+            record.add_response_bytes(end.bytes_to_client);
+            record.is_complete = end.is_download_complete;
+        }
+    }
+
+    fn abort(&mut self) {
+        self.after_response = AfterResponse::Abort;
+    }
+}

@@ -1,0 +1,136 @@
+//! Passes the bytes of a client's HTTP/2 connection through. Records how many fields each trailer section has. Delays
+//! connections that send many header fields, so that they do not slow down others. While many connections do that,
+//! closes those with the most expensive requests before they are decoded.
+
+use std::cell::RefCell;
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::rc::Rc;
+use std::task::{Context, Poll, ready};
+
+use h2::StreamId;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use crate::client::client_stream::{ClientStream, Transport};
+use crate::client::http2::trailer_fields::FieldCounter;
+use crate::exchange::connection::context::WorkerContext;
+use crate::io::slow_lane::SlowLaneTurn;
+
+/// Maximum number of entries in `TrailerCounts`; then the oldest is removed. Entries of refused requests are never
+/// taken.
+const COUNTS_MAX: usize = 256;
+
+/// Number of bytes of header fields after which a connection waits for its turn in the `SlowLane`. Some tens of usual
+/// requests fit. It is also the maximum length of one read, except within the data of a body, because h2 decodes
+/// everything that was read at once.
+const BYTES_PER_TURN: usize = 1024;
+/// The same while many connections wait.
+const CROWDED_BYTES_PER_TURN: usize = 256;
+/// Maximum number of fields of a request while many connections wait. Usual requests have fewer than 40.
+const CROWDED_FIELDS_MAX: usize = 100;
+
+/// Number of DATA frames after which reading pauses, so that the streams can take them. h2 closes a connection that
+/// holds some thousand small frames.
+const DATA_FRAMES_PER_POLL: usize = 512;
+
+/// For each received trailer section, the stream identifier and the number of fields. `take` removes the entry.
+#[derive(Default)]
+pub(super) struct TrailerCounts(RefCell<Vec<(u32, usize)>>);
+
+/// A client's byte stream, with a count of the fields in its trailer sections.
+pub(super) struct TrailerWatch<S> {
+    stream: ClientStream<S>,
+    counter: FieldCounter,
+    trailers: Rc<TrailerCounts>,
+    worker: Rc<WorkerContext>,
+    turn: SlowLaneTurn,
+    /// Whether the first bytes were read. They wait for a turn too, because many clients may connect at once.
+    has_begun: bool,
+}
+
+impl TrailerCounts {
+    fn add(&self, stream: u32, fields: usize) {
+        let mut counts = self.0.borrow_mut();
+        if counts.len() == COUNTS_MAX {
+            counts.remove(0);
+        }
+        counts.push((stream, fields));
+    }
+
+    /// Removes and returns the number of trailer fields that the client sent on a stream.
+    pub(super) fn take(&self, stream: StreamId) -> Option<usize> {
+        let mut counts = self.0.borrow_mut();
+        let found = counts.iter().position(|(other, _)| *other == stream.as_u32())?;
+        Some(counts.swap_remove(found).1)
+    }
+}
+
+impl<S> TrailerWatch<S> {
+    pub(super) fn new(stream: ClientStream<S>, trailers: Rc<TrailerCounts>, worker: Rc<WorkerContext>) -> Self {
+        let counter = FieldCounter::new(worker.options.head.head_bytes);
+        Self { stream, counter, trailers, worker, turn: SlowLaneTurn::default(), has_begun: false }
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for TrailerWatch<S> {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let Self { stream, counter, trailers, worker, turn, has_begun } = &mut *self;
+        if counter.take_data_frames(DATA_FRAMES_PER_POLL) {
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        let is_crowded = worker.slow_lane.is_crowded();
+        let bytes_max = if is_crowded { CROWDED_BYTES_PER_TURN } else { BYTES_PER_TURN };
+        if counter.field_bytes() >= bytes_max || !*has_begun {
+            ready!(turn.poll(cx, &worker.slow_lane));
+            *has_begun = true;
+            counter.reset_field_bytes();
+        }
+        let before = buffer.filled().len();
+        if counter.is_within_data() || buffer.remaining() <= bytes_max {
+            ready!(Pin::new(stream).poll_read(cx, buffer))?;
+        } else {
+            let mut part = ReadBuf::new(buffer.initialize_unfilled_to(bytes_max));
+            ready!(Pin::new(stream).poll_read(cx, &mut part))?;
+            let length = part.filled().len();
+            buffer.advance(length);
+        }
+        counter.count_requests(is_crowded);
+        let mut is_too_expensive = false;
+        counter.read(&buffer.filled()[before..], &mut |section| match section.fields {
+            Some(fields) if section.is_trailers => trailers.add(section.stream, fields),
+            fields => is_too_expensive |= is_crowded && fields.is_none_or(|fields| fields > CROWDED_FIELDS_MAX),
+        });
+        if is_too_expensive {
+            worker.open_connections.report_many_fields();
+            return Poll::Ready(Err(io::Error::other("too many header fields while many clients wait")));
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl<S: Transport> AsyncWrite for TrailerWatch<S> {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(cx, bytes)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write_vectored(cx, slices)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}

@@ -1,0 +1,41 @@
+//! Request bodies that are received whole before the upstream is contacted, so that the request can be retried.
+//!
+//! A small body is kept in memory. A larger one of known length is streamed, and its request is not retried once a part
+//! of the body was sent. These bodies do not go to temporary files as in Kong, because each upload would then be
+//! delayed until its last byte. Only a larger body of unknown length goes to a file; see `spooling`.
+
+use std::rc::Rc;
+
+use bytes::Bytes;
+
+use crate::exchange::held_memory::HeldMemory;
+use crate::io::buffer::Buffer;
+use crate::upstream::spooled_body::SpooledBody;
+use tidegate_core::http1::body::{Segments, Slices, slices_at};
+
+/// Maximum size in bytes of a body that is buffered.
+pub const BUFFERED_BODY_BYTES_MAX: usize = 64 * 1024;
+
+/// The whole body of a request.
+#[derive(Default)]
+pub enum BufferedBody {
+    #[default]
+    Empty,
+    /// The connection's read buffer, and the segments in it that hold the data. Between them is the framing of chunks.
+    Buffer(Buffer, Segments),
+    /// A body that was received by HTTP/2 or set by a plugin.
+    Bytes(Bytes),
+    /// A body in a file, and the memory through which it is read.
+    Spooled { body: Rc<SpooledBody>, _memory: HeldMemory },
+}
+
+impl BufferedBody {
+    /// Appends the data that is in memory to `into`.
+    pub fn slices<'a>(&'a self, into: &mut Slices<'a>) {
+        match self {
+            Self::Empty | Self::Spooled { .. } => {}
+            Self::Buffer(buffer, segments) => slices_at(segments, buffer.filled(), into),
+            Self::Bytes(bytes) => into.push(bytes),
+        }
+    }
+}

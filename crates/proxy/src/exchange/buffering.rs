@@ -1,0 +1,210 @@
+//! Receives the whole response of an upstream for plugins that have requested `ResponseBuffering`, and runs the phase
+//! `response`.
+
+use std::future::poll_fn;
+use std::task::Poll;
+
+use bytes::Bytes;
+use http::header::{CONTENT_LENGTH, HeaderMap, SET_COOKIE};
+use http::{Method, StatusCode};
+
+use crate::exchange::client::ClientExchange;
+use crate::exchange::early_end::EarlyEnd;
+use crate::exchange::held_memory::HeldMemory;
+use crate::exchange::local_response::{LocalOrigin, LocalResponse};
+use crate::exchange::record::ExchangeRecord;
+use crate::exchange::response_headers;
+use crate::exchange::steps::{phase_result, wait_for_plugin};
+use crate::io::deadline::Deadline;
+use crate::representation;
+use crate::upstream::failure::{ResponseFault, UpstreamFailure, UpstreamTiming};
+use crate::upstream::tries::UpstreamResponse;
+use tidegate_core::http1::body::Slices;
+use tidegate_core::http1::framing::Framing;
+use tidegate_core::http1::head_fields::HeadFieldsMut;
+use tidegate_core::plugin::exchange::response_control::{
+    BUFFERED_RESPONSE_BYTES_MAX, BufferedResponse, BufferedTrailers, ResponseBuffering, ResponseInPhase,
+};
+use tidegate_core::plugin::{BodyFilter, PluginResponse, Step};
+
+/// Initial and maximum size in bytes of one read from the upstream.
+const READ_BYTES: (usize, usize) = (16 * 1024, 128 * 1024);
+
+/// The beginning of a body, or all of it, which was taken from its download. As the first filter of the body, it
+/// precedes the rest.
+pub(super) struct ReceivedPart {
+    /// The framing of the upstream's response, whose head plugins may have changed since.
+    pub(super) framing: Framing,
+    bytes: Bytes,
+    trailers: Option<HeaderMap>,
+}
+
+impl ReceivedPart {
+    /// Returns the end of a body that has these trailers.
+    pub(super) fn of_trailers(trailers: HeaderMap) -> Self {
+        Self { framing: Framing::Chunked, bytes: Bytes::new(), trailers: Some(trailers) }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.bytes.is_empty() && self.trailers.is_none()
+    }
+}
+
+impl BodyFilter for ReceivedPart {
+    fn filter(&mut self, chunk: &[u8], _: bool, out: &mut Vec<u8>) {
+        out.extend_from_slice(&std::mem::take(&mut self.bytes));
+        out.extend_from_slice(chunk);
+    }
+
+    fn trailers(&mut self, trailers: &mut Option<HeaderMap>) {
+        *trailers = self.trailers.take().or(trailers.take());
+    }
+
+    fn keeps_length(&self) -> bool {
+        true
+    }
+
+    fn buffered_bytes(&self) -> usize {
+        self.bytes.len()
+    }
+}
+
+/// Buffers a response, and leaves its `ReceivedPart` with the plugins' data.
+pub(super) async fn buffer<C: ClientExchange>(
+    client: &mut C,
+    record: &mut ExchangeRecord,
+    response: &mut UpstreamResponse,
+    buffering: ResponseBuffering,
+) -> Result<(), EarlyEnd> {
+    if response.head.status == StatusCode::SWITCHING_PROTOCOLS {
+        return Ok(());
+    }
+    // `respond` reports an invalid framing.
+    let Ok(framing) = Framing::of_response(&response.head, is_sent_as_head(record)) else { return Ok(()) };
+    // The plugins read the map.
+    response.head.header_map();
+    response.download.begin(framing, READ_BYTES);
+    let bytes = Bytes::from(receive(client, record, response).await?);
+    let _memory = HeldMemory::new(&record.facts.connection, bytes.len());
+    let is_whole = response.download.is_ended();
+    let trailers = if is_whole { response.download.take_trailers() } else { None };
+    if let Some(trailers) = &trailers {
+        record.plugins.keep(BufferedTrailers(trailers.clone()));
+    }
+    record.plugins.keep(ReceivedPart { framing, bytes: bytes.clone(), trailers });
+    if is_whole {
+        let head = &mut response.head;
+        record.plugins.keep(BufferedResponse { status: head.status, headers: head.header_map().clone(), body: bytes });
+    }
+    match buffering {
+        ResponseBuffering::IfPossible => Ok(()),
+        ResponseBuffering::ForResponsePhase if is_whole => run_phase(client, record, response, framing).await,
+        ResponseBuffering::ForResponsePhase => {
+            let reason = format!(
+                "the response is longer than the {} MiB that the phase 'response' of a plugin can hold",
+                BUFFERED_RESPONSE_BYTES_MAX >> 20
+            );
+            tracing::error!(reason, request_id = record.facts.id.as_str(), "responding with status 502");
+            Err(EarlyEnd::Respond(
+                UpstreamFailure::BadResponse { reason: reason.into(), timing: response.timing }.into(),
+            ))
+        }
+    }
+}
+
+/// Whether the upstream has received a HEAD request. Plugins may have changed the client's method.
+#[inline]
+pub(super) fn is_sent_as_head(record: &ExchangeRecord) -> bool {
+    record.plugins.request_edits().method.as_ref().map_or(record.facts.is_head_request, |sent| sent == Method::HEAD)
+}
+
+/// Takes the body from its download, until it ends or is known to be too long.
+async fn receive<C: ClientExchange>(
+    client: &mut C,
+    record: &ExchangeRecord,
+    UpstreamResponse { download, timing, .. }: &mut UpstreamResponse,
+) -> Result<Vec<u8>, EarlyEnd> {
+    let (mut body, mut deadline) = (Vec::new(), Deadline::default());
+    let mut _memory = None;
+    if download.remaining().is_some_and(|length| length > BUFFERED_RESPONSE_BYTES_MAX as u64) {
+        return Ok(body);
+    }
+    while !download.is_ended() {
+        let ready = poll_fn(|cx| match download.poll_data(cx, client, &mut deadline) {
+            Poll::Pending if download.is_upload_finished() => {
+                client.poll_disconnect(cx).map(|()| Err(EarlyEnd::ClientGone))
+            }
+            polled => polled.map_err(|fault| incomplete(fault, *timing, record)),
+        });
+        ready.await?;
+        let (length, mut slices) = (download.ready(), Slices::new());
+        if body.len() + length > BUFFERED_RESPONSE_BYTES_MAX {
+            break;
+        }
+        download.slices(&mut slices);
+        slices.into_iter().for_each(|slice| body.extend_from_slice(slice));
+        download.consume(length);
+        _memory = Some(HeldMemory::new(&record.facts.connection, body.capacity()));
+    }
+    Ok(body)
+}
+
+/// Returns the end of an exchange whose response body did not arrive.
+fn incomplete(fault: ResponseFault, timing: UpstreamTiming, record: &ExchangeRecord) -> EarlyEnd {
+    tracing::info!(%fault, request_id = record.facts.id.as_str(), "response body is incomplete");
+    match fault {
+        ResponseFault::Client(fault) => fault.into(),
+        ResponseFault::Timeout => EarlyEnd::Respond(UpstreamFailure::Timeout { timing }.into()),
+        ResponseFault::Broken(reason) | ResponseFault::Plugin(reason) => {
+            EarlyEnd::Respond(UpstreamFailure::BadResponse { reason, timing }.into())
+        }
+    }
+}
+
+/// Runs the phase `response` of the plugins.
+async fn run_phase<C: ClientExchange>(
+    client: &mut C,
+    record: &mut ExchangeRecord,
+    response: &mut UpstreamResponse,
+    framing: Framing,
+) -> Result<(), EarlyEnd> {
+    record.timing = Some(response.timing);
+    record.plugins.keep(ResponseInPhase(std::mem::take(&mut response.head)));
+    let (mut next, mut resume) = (0, None);
+    let step = loop {
+        let (plugins, request) = record.plugins_and_request();
+        match plugins.response(request, &mut next, resume) {
+            Step::Wait(wait) => match wait_for_plugin(client, record, wait).await {
+                Ok(resumed) => resume = Some(resumed),
+                Err(end) => break Err(end),
+            },
+            step => break Ok(step),
+        }
+    };
+    if let Some(ResponseInPhase(head)) = record.plugins.take() {
+        response.head = head;
+    }
+    if let Framing::Length(length) = framing {
+        response.head.header_map().insert(CONTENT_LENGTH, length.into());
+    }
+    match step? {
+        Step::Respond(exit @ PluginResponse::Exit { .. }) => Err(replacement(exit.into(), response, record).into()),
+        step => phase_result(step, record),
+    }
+}
+
+/// Completes the response with which a plugin replaces that of the upstream. As in Kong, the headers of the upstream
+/// remain unless the plugin sets others.
+fn replacement(mut local: LocalResponse, response: &mut UpstreamResponse, record: &ExchangeRecord) -> LocalResponse {
+    let mut inherited: HeaderMap = std::mem::take(response.head.header_map());
+    response_headers::remove_hop_by_hop(HeadFieldsMut::Mapped(&mut inherited), false, false);
+    let allow_fly_replay = record.facts.connection.worker.options.allow_fly_replay;
+    response_headers::remove_proxy_instructions(HeadFieldsMut::Mapped(&mut inherited), allow_fly_replay);
+    representation::mark_changed(&mut inherited, None);
+    for (name, _) in &local.headers {
+        inherited.remove(name);
+    }
+    local.headers.extend(inherited.iter().map(|(name, value)| (name.clone(), value.clone())));
+    local.headers.extend(response.target.cookie.take().map(|cookie| (SET_COOKIE, *cookie)));
+    LocalResponse { origin: LocalOrigin::Upstream(response.timing), ..local }
+}

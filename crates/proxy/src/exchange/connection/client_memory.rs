@@ -1,0 +1,80 @@
+//! The memory limit for the client connections of all workers.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+
+use crate::io::receive_window::WindowBudget;
+use tidegate_core::listen::log_interval::LogInterval;
+
+/// The node's memory limit for client connections, of which each worker claims a part.
+#[derive(Debug)]
+pub struct ClientMemory {
+    pub limit_bytes: usize,
+    workers: usize,
+    /// Sum of all workers' claims in bytes.
+    claimed_bytes: AtomicUsize,
+    /// The part of the limit that widened HTTP/2 windows for request bodies may take.
+    pub request_windows: Arc<WindowBudget>,
+    /// The same for the responses of upstreams.
+    pub response_windows: Arc<WindowBudget>,
+    /// Limits the log lines about connections that are closed because of this limit.
+    pub report_memory: LogInterval,
+    /// Limits the log lines about connections that are closed because too many are open.
+    pub report_full: LogInterval,
+    /// Limits the log lines about connections that are closed because they use up the connections to upstreams.
+    pub report_upstreams: LogInterval,
+    /// Limits the log lines about connections that are closed because of requests with very many fields.
+    pub report_fields: LogInterval,
+}
+
+impl ClientMemory {
+    pub fn new(limit_bytes: usize, workers: usize) -> Self {
+        Self {
+            limit_bytes,
+            workers: workers.max(1),
+            claimed_bytes: AtomicUsize::new(0),
+            request_windows: WindowBudget::new(limit_bytes / 4),
+            response_windows: WindowBudget::new(limit_bytes / 4),
+            report_memory: LogInterval::default(),
+            report_full: LogInterval::default(),
+            report_upstreams: LogInterval::default(),
+            report_fields: LogInterval::default(),
+        }
+    }
+
+    /// Returns one worker's equal share of the limit.
+    pub fn share_bytes(&self) -> usize {
+        self.limit_bytes / self.workers
+    }
+
+    /// Replaces one worker's claim. Returns the number of bytes that this worker must free.
+    ///
+    /// A worker frees memory only when all claims together exceed the limit and its own claim exceeds an equal share.
+    /// So an attack on one worker does not close cheap connections of the others, and the claims never exceed twice the
+    /// limit.
+    pub fn update_claim_and_excess(&self, before: usize, now: usize) -> usize {
+        let claimed = if now >= before {
+            self.claimed_bytes.fetch_add(now - before, Relaxed).saturating_add(now - before)
+        } else {
+            self.claimed_bytes.fetch_sub(before - now, Relaxed).saturating_sub(before - now)
+        };
+        claimed.saturating_sub(self.limit_bytes).min(now.saturating_sub(self.share_bytes()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_worker_over_its_share_frees_memory() {
+        let memory = ClientMemory::new(100, 4);
+        assert_eq!(memory.update_claim_and_excess(0, 90), 0, "a worker may use what the others do not need");
+        assert_eq!(memory.update_claim_and_excess(0, 25), 0, "within its share");
+        assert_eq!(memory.update_claim_and_excess(25, 30), 5, "over its share, and over the limit");
+        assert_eq!(memory.update_claim_and_excess(90, 95), 25);
+        assert_eq!(memory.update_claim_and_excess(95, 0), 0);
+        assert_eq!(memory.update_claim_and_excess(30, 100), 0);
+    }
+}

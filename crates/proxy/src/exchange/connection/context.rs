@@ -1,0 +1,232 @@
+//! State shared by all exchanges of one worker.
+//!
+//! Only the worker's thread uses this state, so it needs no locks, and tasks need not be `Send`. Tasks never move
+//! between threads: that would cost more per request, and all pools would have to be thread-safe.
+
+use std::cell::{Cell, RefCell};
+use std::io;
+use std::net::IpAddr;
+use std::pin::pin;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use http::HeaderValue;
+use tokio::sync::Notify;
+use tokio_rustls::TlsAcceptor;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use crate::exchange::connection::client_memory::ClientMemory;
+use crate::exchange::connection::open_connections::OpenConnections;
+use crate::exchange::phase_state::PhaseStateCell;
+use crate::exchange::request::client_address::RealIp;
+use crate::exchange::request::fly_proxy;
+use crate::exchange::request::identity_headers::IdentityHeaders;
+use crate::exchange::request::request_id::RequestIdGenerator;
+use crate::gzip::GzipOptions;
+use crate::io::buffer::BufferPool;
+use crate::io::receive_window::WindowBudget;
+use crate::io::scratch::ScratchPool;
+use crate::io::slow_lane::SlowLane;
+use crate::io::spool::Spool;
+use crate::io::task_memory::TaskMemory;
+use crate::options::ProxyOptions;
+use crate::upstream::SharedNameCache;
+use crate::upstream::connector::UpstreamConnector;
+use crate::upstream::edited_destinations::EditedDestinations;
+use crate::upstream::origin::OriginCache;
+use tidegate_core::http1::request::RequestHead;
+use tidegate_core::listen::access_log::AccessLog;
+use tidegate_core::traffic::Traffic;
+use tidegate_core::traffic::history::HistoryRecorder;
+use tidegate_limits::counter::Counters;
+use tidegate_snapshot::live::{LiveSnapshot, SnapshotHandle, SnapshotReader};
+
+/// Maximum number of open client connections per worker, whatever the limit of open files is.
+const CONNECTIONS_MAX: usize = 16_384;
+/// Maximum number of values in one `ObjectPool`; further ones are freed.
+const POOLED_MAX: usize = 64;
+
+/// Shared state of the exchanges of one worker.
+pub struct WorkerContext {
+    pub options: Arc<ProxyOptions>,
+    /// The log of `options`, with a batch for this worker.
+    pub access_log: AccessLog,
+    pub real_ip: RealIp,
+    /// Whether the trusted peers are the proxy of Fly.io.
+    pub is_behind_fly: bool,
+    pub counters: Arc<Counters>,
+    pub traffic: Arc<Traffic>,
+    /// Records the exchanges of this worker in `traffic`.
+    pub history: HistoryRecorder,
+    pub buffers: Rc<BufferPool>,
+    pub connector: UpstreamConnector,
+    pub origins: OriginCache,
+    pub edited_destinations: EditedDestinations,
+    pub request_ids: RequestIdGenerator,
+    pub identity_headers: IdentityHeaders,
+    pub open_connections: Rc<OpenConnections>,
+    /// Limits the widened flow-control windows of HTTP/2 clients.
+    pub window_budget: Arc<WindowBudget>,
+    /// The tasks of all client connections.
+    pub tasks: TaskTracker,
+    pub task_memory: Rc<TaskMemory>,
+    pub shutdown: WorkerShutdown,
+    /// Cancelled when the time for the shutdown is over. Exchanges that wait for a plugin are refused then.
+    pub drain_end: CancellationToken,
+    pub request_heads: ObjectPool<RequestHead>,
+    pub phase_states: ObjectPool<PhaseStateCell>,
+    pub scratch_pool: ScratchPool,
+    pub slow_lane: Rc<SlowLane>,
+    pub spool: Arc<Spool>,
+    /// `None`: responses are not compressed.
+    pub gzip: Option<Arc<GzipOptions>>,
+    reader: RefCell<SnapshotReader>,
+}
+
+/// The resources for clients and their bodies that all workers share.
+#[derive(Clone)]
+pub struct SharedResources {
+    pub client_memory: Arc<ClientMemory>,
+    pub spool: Arc<Spool>,
+    pub gzip: Option<Arc<GzipOptions>>,
+}
+
+/// Properties of one listening address that its connections use.
+pub struct Listener {
+    /// The address to which the listener is bound; `None` for a wildcard address such as `0.0.0.0`.
+    pub ip: Option<IpAddr>,
+    /// The external port, after `port_maps` is applied.
+    pub port: u16,
+    /// `port` as the value of `X-Forwarded-Port`.
+    pub port_value: HeaderValue,
+    pub tls: Option<TlsAcceptor>,
+    /// Whether clients may use HTTP/2.
+    pub http2: bool,
+    /// Whether each connection begins with a PROXY protocol header.
+    pub proxy_protocol: bool,
+}
+
+/// Shutdown signal for the tasks of one worker.
+#[derive(Default)]
+pub struct WorkerShutdown {
+    is_requested: Cell<bool>,
+    notify: Notify,
+}
+
+impl WorkerShutdown {
+    pub fn is_requested(&self) -> bool {
+        self.is_requested.get()
+    }
+
+    /// Returns once the shutdown is requested.
+    pub async fn requested(&self) {
+        let mut notified = pin!(self.notify.notified());
+        // Registers for the notification before the flag is read, so that a request in between is not missed.
+        notified.as_mut().enable();
+        if !self.is_requested() {
+            notified.await;
+        }
+    }
+
+    /// Requests the shutdown.
+    pub fn request(&self) {
+        self.is_requested.set(true);
+        self.notify.notify_waiters();
+    }
+}
+
+impl WorkerContext {
+    /// Must be called on the worker's runtime.
+    pub fn new(
+        options: Arc<ProxyOptions>,
+        names: SharedNameCache,
+        live: &LiveSnapshot,
+        counters: Arc<Counters>,
+        traffic: Arc<Traffic>,
+        shared: SharedResources,
+    ) -> io::Result<Self> {
+        let SharedResources { client_memory, spool, gzip } = shared;
+        let connections_max = (options.client_limits.connections_max / options.workers.max(1)).min(CONNECTIONS_MAX);
+        let buffers = Rc::new(BufferPool::default());
+        let open_connections = OpenConnections::new(connections_max, Arc::clone(&client_memory), Arc::clone(&traffic));
+        let clients = Rc::clone(&open_connections);
+        let connector = UpstreamConnector::new(&options.upstream, names, buffers.clone())?
+            .widening_from(Arc::clone(&client_memory.response_windows));
+        Ok(Self {
+            access_log: options.access_log.for_worker(),
+            real_ip: RealIp {
+                trusted: options.trusted_ips.clone(),
+                header: options.real_ip_header.clone(),
+                recursive: options.real_ip_recursive,
+                from_proxy_protocol: options.real_ip_from_proxy_protocol,
+            },
+            is_behind_fly: fly_proxy::is_selected_by(&options.real_ip_header),
+            connector: connector.when_full(move || clients.close_for_upstreams()).counted_in(traffic.clone()),
+            buffers,
+            open_connections,
+            window_budget: Arc::clone(&client_memory.request_windows),
+            options,
+            counters,
+            history: traffic.history.recorder(),
+            traffic,
+            origins: OriginCache::default(),
+            edited_destinations: EditedDestinations::default(),
+            request_ids: RequestIdGenerator::default(),
+            identity_headers: IdentityHeaders::new(),
+            tasks: TaskTracker::new(),
+            task_memory: Rc::default(),
+            shutdown: WorkerShutdown::default(),
+            drain_end: CancellationToken::new(),
+            request_heads: ObjectPool::default(),
+            phase_states: ObjectPool::default(),
+            scratch_pool: ScratchPool::default(),
+            slow_lane: Rc::default(),
+            spool,
+            gzip,
+            reader: RefCell::new(live.reader()),
+        })
+    }
+
+    /// Returns the current configuration snapshot, or `None` before the first one is published.
+    pub fn snapshot(&self) -> Option<SnapshotHandle> {
+        self.reader.borrow_mut().load()
+    }
+
+    /// Whether the configuration has a gRPC service.
+    pub fn serves_grpc(&self) -> bool {
+        self.snapshot().is_some_and(|snapshot| snapshot.has_grpc_services)
+    }
+}
+
+/// Pool of unused values. Clearing a pooled value is cheaper than allocating and moving a new one.
+pub struct ObjectPool<T>(RefCell<Vec<Rc<T>>>);
+
+impl<T> Default for ObjectPool<T> {
+    fn default() -> Self {
+        Self(RefCell::default())
+    }
+}
+
+impl<T: Default> ObjectPool<T> {
+    /// Returns a cleared or new value with a reference count of 1.
+    pub fn take(&self, clear: fn(&mut T)) -> Rc<T> {
+        let Some(mut pooled) = self.0.borrow_mut().pop() else { return Rc::default() };
+        match Rc::get_mut(&mut pooled) {
+            Some(value) => {
+                clear(value);
+                pooled
+            }
+            None => Rc::default(),
+        }
+    }
+
+    /// Adds a value to the pool. The caller must drop its own reference soon; `take` discards values that are still
+    /// referenced.
+    pub fn put(&self, value: &Rc<T>) {
+        let mut pooled = self.0.borrow_mut();
+        if pooled.len() < POOLED_MAX {
+            pooled.push(Rc::clone(value));
+        }
+    }
+}

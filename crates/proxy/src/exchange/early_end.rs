@@ -1,0 +1,34 @@
+//! The ends of an exchange before an upstream has responded.
+
+use crate::exchange::local_response::LocalResponse;
+use crate::exchange::request::admission::InvalidRequest;
+use crate::upstream::body_source::ClientFault;
+
+/// Why an exchange ended without a response from an upstream.
+pub(super) enum EarlyEnd {
+    /// The client gets this response, which the gateway generated.
+    Respond(LocalResponse),
+    /// The client has closed the connection, so no response is sent.
+    ClientGone,
+}
+
+impl From<LocalResponse> for EarlyEnd {
+    fn from(local: LocalResponse) -> Self {
+        Self::Respond(local)
+    }
+}
+
+impl From<InvalidRequest> for EarlyEnd {
+    fn from(reason: InvalidRequest) -> Self {
+        Self::Respond(reason.into())
+    }
+}
+
+impl From<ClientFault> for EarlyEnd {
+    fn from(fault: ClientFault) -> Self {
+        match fault {
+            ClientFault::Disconnected => Self::ClientGone,
+            fault => Self::Respond(fault.into()),
+        }
+    }
+}

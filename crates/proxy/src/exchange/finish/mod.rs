@@ -1,0 +1,118 @@
+//! Ends an exchange when its record is dropped: runs the phases `trace`, `measure` and `log` of the plugins, writes the
+//! access-log line, and returns memory to the worker's pools. This also happens if the client closed the connection
+//! early.
+
+pub(super) mod access_line;
+mod access_values;
+pub mod log_entry;
+mod plugin_variables;
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use crate::exchange::finish::access_line::write_access_line;
+use crate::exchange::finish::log_entry::{entry, milliseconds, redaction, summary};
+use crate::exchange::record::ExchangeRecord;
+use crate::exchange::request_view::host_name;
+use tidegate_core::plugin::exchange::model_calls::ModelCalls;
+use tidegate_core::plugin::trace::report::TraceReport;
+use tidegate_core::traffic::requests::{FinishedRequest, NamedId};
+
+impl Drop for ExchangeRecord {
+    fn drop(&mut self) {
+        self.facts.connection.end_exchange();
+        let ended_at = Instant::now();
+        if let Some(calls) = self.plugins.take() {
+            finish_model_calls(self, calls, ended_at);
+        }
+        // `head` is captured whenever a plugin has one of the phases `trace`, `measure` and `log`.
+        if self.capture_needs().head {
+            run_plugins(self, ended_at);
+        }
+        record_traffic(self, ended_at);
+        let worker = &self.facts.connection.worker;
+        if !worker.access_log.is_off() {
+            write_access_line(self, ended_at, &worker.access_log);
+        }
+        self.plugins.drop_extensions();
+        if self.head.is_small() {
+            worker.request_heads.put(&self.head);
+        }
+        worker.phase_states.put(self.plugins.state_cell());
+    }
+}
+
+/// Ends the calls to language models, and records what they have used.
+#[cold]
+fn finish_model_calls(record: &ExchangeRecord, ModelCalls(calls): ModelCalls, ended_at: Instant) {
+    let (facts, consumer) = (&record.facts, record.consumer());
+    let now_s = (facts.now_ms + milliseconds(ended_at.saturating_duration_since(facts.started))) / 1_000;
+    for call in calls.iter().filter_map(|call| record.plugins.finish_model_call(&**call, consumer)) {
+        facts.connection.worker.traffic.models().record(consumer.map(|consumer| consumer.id), &call, now_s);
+    }
+}
+
+fn run_plugins(record: &mut ExchangeRecord, ended_at: Instant) {
+    let phases = record.plugins.phases();
+    if record.plugins.is_traced() {
+        report_trace(record, ended_at);
+    }
+    if phases.measure {
+        record.plugins.measure(&summary(record, ended_at));
+    }
+    if phases.log {
+        let format = record.facts.connection.worker.access_log.format();
+        let is_read_later = format.needs.sent_headers || record.plugins.reads_response_variables();
+        let headers = record.capture.log.as_mut().map(|capture| &mut capture.headers);
+        let headers = headers.map(|headers| if is_read_later { headers.clone() } else { std::mem::take(headers) });
+        let mut entry = Arc::new(entry(record, ended_at, headers.unwrap_or_default()));
+        let (plugins, request) = record.plugins_and_request();
+        plugins.log(request, &mut entry);
+    }
+}
+
+/// Records the exchange in the traffic of the node, and shows it to operators who watch requests.
+fn record_traffic(record: &ExchangeRecord, ended_at: Instant) {
+    let (facts, worker, plan) = (&record.facts, &record.facts.connection.worker, record.plugins.plan());
+    let duration = ended_at.saturating_duration_since(facts.started);
+    let now_s = (facts.now_ms + milliseconds(duration)) / 1_000;
+    worker.history.record(plan.map(|plan| plan.route_id), record.outcome(), duration, now_s);
+    if worker.traffic.feed.is_watched() {
+        show_request(record, ended_at);
+    }
+}
+
+fn show_request(record: &ExchangeRecord, ended_at: Instant) {
+    let (facts, plan, consumer) = (&record.facts, record.plugins.plan(), record.consumer());
+    let tries = record.capture.log.iter().flat_map(|capture| &capture.tries);
+    let request = FinishedRequest {
+        time_ms: facts.now_ms,
+        method: record.head.method.as_str(),
+        host: &host_name(&record.head),
+        target: &redaction(record).target(&record.head.target),
+        status: record.outcome(),
+        duration: ended_at.saturating_duration_since(facts.started),
+        client_ip: facts.client_ip,
+        route: plan.map(|plan| NamedId { id: plan.route_id, name: plan.route_name.as_deref() }),
+        service: plan
+            .and_then(|plan| plan.service.as_ref())
+            .map(|service| NamedId { id: service.id, name: service.name.as_deref() }),
+        consumer: consumer.map(|consumer| NamedId { id: consumer.id, name: consumer.username.as_deref() }),
+        upstream: tries.last().map(|tried| tried.address),
+        request_id: facts.id.as_str(),
+    };
+    facts.connection.worker.traffic.feed.publish(&request);
+}
+
+fn report_trace(record: &ExchangeRecord, ended_at: Instant) {
+    let (summary, capture) = (summary(record, ended_at), &record.capture);
+    let report = TraceReport {
+        summary: &summary,
+        clock: record.facts.clock(),
+        ended: ended_at,
+        response_started: capture.sent_head.map(|sent| sent.started_at),
+        steps: Vec::new(),
+        tries: capture.log.as_ref().map_or(&[], |capture| &capture.tries),
+    };
+    record.plugins.trace(record.request_view(), report);
+}

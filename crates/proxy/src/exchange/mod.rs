@@ -1,0 +1,97 @@
+//! Runs one exchange: from the head of a request to the last byte of its response.
+//!
+//! `steps` runs the steps up to the upstream's response, in Kong's order. A step can end the exchange early with a
+//! response of the gateway. `respond` then passes the response, from either source, through the response phases of the
+//! plugins and sends it to the client. No other module runs plugin chains for requests.
+
+pub mod buffered_body;
+mod buffering;
+pub mod client;
+mod compressor;
+pub mod connection;
+mod diverted;
+mod early_end;
+mod error_body;
+pub mod facts;
+pub mod finish;
+mod held_memory;
+mod local_response;
+pub mod log_capture;
+pub mod phase_state;
+mod plugin_run;
+pub mod record;
+pub mod request;
+mod request_view;
+mod respond;
+pub mod response_body;
+mod response_headers;
+mod spooling;
+mod steps;
+
+use std::rc::Rc;
+
+use crate::exchange::client::ClientExchange;
+use crate::exchange::connection::ClientConnection;
+use crate::exchange::early_end::EarlyEnd;
+use crate::exchange::record::ExchangeRecord;
+use crate::exchange::request::admission::InvalidRequest;
+use crate::exchange::respond::StartedResponse;
+use tidegate_core::http1::fields::RequestFields;
+use tidegate_core::http1::request::RequestHead;
+
+/// A request whose head was received.
+pub struct ReceivedRequest {
+    /// For an invalid request: the part that could be parsed.
+    pub head: Rc<RequestHead>,
+    /// The parsed header fields, or the reason why the request is invalid.
+    pub fields: Result<RequestFields, InvalidRequest>,
+}
+
+/// Runs the exchange for one request.
+pub async fn serve<C: ClientExchange>(client: &mut C, connection: &Rc<ClientConnection>, request: ReceivedRequest) {
+    let Some(snapshot) = connection.worker.snapshot() else {
+        // Not expected: listeners open after the first snapshot is published.
+        return tracing::error!("cannot serve request: no configuration snapshot is published");
+    };
+    let ReceivedRequest { head, fields } = request;
+    let (invalid, fields) = match fields {
+        Ok(fields) => (None, fields),
+        Err(reason) => (Some(reason), RequestFields { close: true, ..RequestFields::default() }),
+    };
+    let mut slot = Some(ExchangeRecord::start(connection, head, fields, snapshot));
+    let Some(record) = &mut slot else { return };
+    let mut outcome = match invalid {
+        Some(reason) => Err(EarlyEnd::from(reason)),
+        None => steps::run(client, record).await,
+    };
+    if let Ok(response) = &outcome
+        && let Some(refusal) = respond::handover_refusal(record, response.head.fields(), response.timing)
+    {
+        outcome = Err(refusal.into());
+    }
+    if let Ok(response) = &mut outcome
+        && let Some(buffering) = record.plugins.buffering()
+        // Boxed, because this future is rarely needed and would enlarge that of every exchange.
+        && let Err(end) = Box::pin(buffering::buffer(client, record, response, buffering)).await
+    {
+        outcome = Err(end);
+    }
+    record.request_body_bytes = client.received_bytes();
+    let started = match outcome {
+        Ok(response) => respond::start_upstream_response(client, record, response),
+        Err(EarlyEnd::Respond(local)) if local.is_withheld() => {
+            record.set_status(local.status);
+            return client.abort();
+        }
+        Err(EarlyEnd::Respond(local)) => respond::start_local_response(client, record, local),
+        Err(EarlyEnd::ClientGone) => return client.abort(),
+    };
+    match started {
+        StartedResponse::Body(body) => client.send_body(body, &mut slot).await,
+        StartedResponse::Tunnel(body) => client.tunnel(body, &mut slot).await,
+        StartedResponse::Aborted => client.abort(),
+    }
+    if let Some(record) = &mut slot {
+        record.request_body_bytes = client.received_bytes();
+    }
+}

@@ -1,0 +1,360 @@
+//! Runs the plugin phases of one exchange.
+//!
+//! Between two phases, the state of an exchange contains no references into the snapshot. It keeps the snapshot alive
+//! by its reference count, and stores the position of the route's plan, the id of the consumer, and the positions of
+//! plugin instances in the chain.
+
+use std::cell::{Cell, Ref};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use crate::exchange::phase_state::{PhaseState, PhaseStateCell};
+use crate::exchange::request_view::{RequestDetails, RequestView};
+use bytes::Bytes;
+use tidegate_core::http1::added::{AddedHeaders, AddedValue};
+use tidegate_core::http1::response::ResponseHead;
+use tidegate_core::plugin::chain::{BodyFilters, ChainRun, PluginChain};
+use tidegate_core::plugin::directory::Principal;
+use tidegate_core::plugin::entry::LogEntry;
+use tidegate_core::plugin::exchange::details::ResponseSource;
+use tidegate_core::plugin::exchange::model_calls::OpenModelCall;
+use tidegate_core::plugin::exchange::request_edits::RequestEdits;
+use tidegate_core::plugin::exchange::response_control::ResponseBuffering;
+use tidegate_core::plugin::exchange::summary::ExchangeSummary;
+use tidegate_core::plugin::trace::recorder::{ExchangePart, TracedPhase};
+use tidegate_core::plugin::trace::report::TraceReport;
+use tidegate_core::plugin::{Exchange, Phases, Resume, Step};
+use tidegate_core::router::RouteMatch;
+use tidegate_core::traffic::models::ModelCall;
+use tidegate_snapshot::compiled::{MatchedRoute, Snapshot};
+use tidegate_snapshot::live::SnapshotHandle;
+use tidegate_snapshot::plan::RoutePlan;
+
+/// The plugin phases of one exchange.
+pub struct PluginRun {
+    snapshot: SnapshotHandle,
+    /// The matched route; `None` before a route has matched.
+    matched: Option<RouteMatch>,
+    /// Whether the phase `access` has started. If the exchange ends earlier, only global plugins process the response.
+    has_run_access: Cell<bool>,
+    /// The origin of the response; `None` before there is one.
+    response_source: Cell<Option<ResponseSource>>,
+    state: Rc<PhaseStateCell>,
+}
+
+impl PluginRun {
+    pub fn new(snapshot: SnapshotHandle, state: Rc<PhaseStateCell>) -> Self {
+        if snapshot.is_traced {
+            state.borrow_mut().trace.start();
+        }
+        Self { snapshot, matched: None, has_run_access: Cell::new(false), response_source: Cell::new(None), state }
+    }
+
+    pub fn snapshot(&self) -> &SnapshotHandle {
+        &self.snapshot
+    }
+
+    /// Sets the matched route, whose plugins run in the following phases.
+    pub fn set_route(&mut self, found: &MatchedRoute<'_>) {
+        self.matched = Some(found.found);
+        if self.snapshot.is_traced && !found.plan.chain.phases().trace {
+            self.state.borrow_mut().trace.stop();
+        }
+    }
+
+    /// Records the start of a part of the exchange, if a plugin reports traces.
+    pub fn begin(&self, part: ExchangePart<usize>) {
+        if self.snapshot.is_traced {
+            self.state.borrow_mut().trace.begin(part);
+        }
+    }
+
+    /// Records the end of the part that was begun last.
+    pub fn end(&self) {
+        if self.snapshot.is_traced {
+            self.state.borrow_mut().trace.end();
+        }
+    }
+
+    /// Whether the times of the exchange are recorded.
+    pub fn is_traced(&self) -> bool {
+        self.snapshot.is_traced && self.state.borrow().trace.is_recording()
+    }
+
+    /// Returns the length in bytes of the part of the normalised path that the route's path matched.
+    pub fn matched_len(&self) -> usize {
+        self.matched.map_or(0, |matched| matched.matched_len)
+    }
+
+    /// Returns the plan of the matched route.
+    pub fn plan(&self) -> Option<&RoutePlan> {
+        self.snapshot.plan(self.matched.as_ref()?)
+    }
+
+    /// Returns the matched route.
+    pub fn matched(&self) -> Option<RouteMatch> {
+        self.matched
+    }
+
+    /// Makes the request's body available to plugins.
+    pub fn set_body(&self, body: Bytes) {
+        self.state.borrow_mut().body = Some(body);
+    }
+
+    /// Returns the results of the phases that have run.
+    pub fn state(&self) -> Ref<'_, PhaseState> {
+        self.state.borrow()
+    }
+
+    /// Returns the changes that plugins made to the request.
+    pub fn request_edits(&self) -> Ref<'_, RequestEdits> {
+        Ref::map(self.state.borrow(), |state| &state.request_edits)
+    }
+
+    /// Returns the body with which a plugin replaced the request's body, if any.
+    pub fn take_body(&mut self) -> Option<Bytes> {
+        self.state.borrow_mut().request_edits.body.take()
+    }
+
+    /// Runs the phase `rewrite` of the global plugins from position `next` on. `resume`: continues a plugin that
+    /// returned `Step::Wait`.
+    pub fn rewrite(&self, request: RequestView<'_>, next: &mut usize, resume: Option<Resume>) -> Step {
+        let Self { snapshot, state, .. } = self;
+        phase(&mut state.borrow_mut(), &PhaseScope::new(snapshot, None), request, |exchange, _| {
+            match resume.map_or(Step::Continue, |resume| resume(exchange)) {
+                Step::Continue => snapshot.unmatched.rewrite(exchange, next),
+                step => step,
+            }
+        })
+    }
+
+    /// Runs the phase `access` of the route's plugins. `resume`: continues a plugin that returned `Step::Wait`.
+    pub fn access(&self, request: RequestView<'_>, resume: Option<Resume>) -> Step {
+        self.has_run_access.set(true);
+        let scope = PhaseScope::new(&self.snapshot, self.matched);
+        if scope.chain.is_empty() {
+            return Step::Continue;
+        }
+        if scope.chain.phases().skips_access {
+            self.state.borrow_mut().run = scope.chain.select_without_access();
+            return Step::Continue;
+        }
+        let step = phase(&mut self.state.borrow_mut(), &scope, request, |exchange, run| {
+            // Limits must not count in a window that ended while the exchange waited for a plugin or for its body.
+            if resume.is_some() || exchange.body.is_some() {
+                exchange.now_ms += request.facts.started.elapsed().as_millis() as u64;
+                exchange.now_s = exchange.now_ms / 1_000;
+            }
+            match resume {
+                None => scope.chain.access(exchange, run),
+                Some(resume) => scope.chain.resume(resume, exchange, run),
+            }
+        });
+        if self.snapshot.is_traced && !matches!(step, Step::Wait(_)) {
+            self.state.borrow_mut().trace.stop_unless_kept();
+        }
+        step
+    }
+
+    /// Returns how the plugins have requested the upstream's response to be buffered.
+    pub fn buffering(&self) -> Option<ResponseBuffering> {
+        self.state.borrow().extensions.find().copied()
+    }
+
+    /// Adds a value to the data that plugins keep for later phases.
+    pub fn keep<T: 'static>(&self, value: T) {
+        self.state.borrow_mut().extensions.insert(value);
+    }
+
+    /// Removes a value from the data that plugins keep for later phases.
+    pub fn take<T: 'static>(&self) -> Option<T> {
+        self.state.borrow_mut().extensions.remove()
+    }
+
+    /// Calls a function that a plugin has left for the time after `access`.
+    pub fn call(&self, request: RequestView<'_>, function: impl FnOnce(&mut Exchange<'_>) -> Step) -> Step {
+        phase(&mut self.state.borrow_mut(), &self.scope(), request, |exchange, _| function(exchange))
+    }
+
+    /// Frees the request's body, which later phases then lack.
+    pub fn drop_body(&self) {
+        self.state.borrow_mut().body = None;
+    }
+
+    /// Ends a call to a language model, and passes it to the plugins that count it.
+    pub fn finish_model_call(&self, call: &dyn OpenModelCall, consumer: Option<&Principal>) -> Option<ModelCall> {
+        let (chain, state) = (self.scope().chain, &mut *self.state.borrow_mut());
+        let call = call.finish(chain.phases().log.then_some(&mut state.log_members))?;
+        chain.measure_model_call(&state.run, &call, consumer);
+        Some(call)
+    }
+
+    /// Runs the phase `response` of the selected plugins from number `next` on. `resume`: continues a plugin that
+    /// returned `Step::Wait`.
+    pub fn response(&self, request: RequestView<'_>, next: &mut usize, resume: Option<Resume>) -> Step {
+        let scope = PhaseScope { response_source: Some(ResponseSource::Service), ..self.scope() };
+        phase(&mut self.state.borrow_mut(), &scope, request, |exchange, run| {
+            match resume.map_or(Step::Continue, |resume| resume(exchange)) {
+                Step::Continue => scope.chain.response(run, exchange, next),
+                step => step,
+            }
+        })
+    }
+
+    /// Sets the response headers that plugins requested in earlier phases, runs the phase `header_filter`, and returns
+    /// the filters for the response's body.
+    ///
+    /// If no later phase reads the head, the requested headers go to `added`, which is cheaper than inserting them into
+    /// the map.
+    pub fn filter_head(
+        &self,
+        request: RequestView<'_>,
+        source: ResponseSource,
+        head: &mut ResponseHead,
+        added: &mut AddedHeaders<'_>,
+    ) -> BodyFilters {
+        self.response_source.set(Some(source));
+        let scope = self.scope();
+        let chain = scope.chain;
+        if chain.is_empty() {
+            return BodyFilters::new();
+        }
+        let state = &mut *self.state.borrow_mut();
+        if !self.has_run_access.get() {
+            state.run = chain.select_without_access();
+        }
+        let phases = chain.phases();
+        if phases.header_filter {
+            state.trace.begin(ExchangePart::Phase(TracedPhase::HeaderFilter));
+            phase(state, &scope, request, |exchange, run| chain.header_filter(run, exchange, head));
+            state.trace.end();
+        }
+        for (name, value) in state.response_headers.drain(..) {
+            // Only the map tells logs that a value is a secret.
+            if phases.body_filter || (phases.log && value.is_sensitive()) {
+                head.header_map().insert(&name.header, value);
+            } else {
+                added.set(name, AddedValue::Owned(value));
+            }
+        }
+        if !phases.body_filter {
+            return BodyFilters::new();
+        }
+        head.header_map();
+        phase(state, &scope, request, |exchange, run| chain.body_filters(run, exchange, head))
+    }
+
+    /// Returns the state's memory, so that it can be reused for another exchange.
+    pub fn state_cell(&self) -> &Rc<PhaseStateCell> {
+        &self.state
+    }
+
+    /// Drops the data that plugins kept for later phases. Other exchanges may wait for that.
+    pub fn drop_extensions(&self) {
+        self.state.borrow_mut().extensions.clear();
+    }
+
+    /// Returns the phases that at least one plugin of the phases after `access` implements.
+    pub fn phases(&self) -> Phases {
+        self.scope().chain.phases()
+    }
+
+    /// Whether a plugin of the phases after `access` reads variables of the response.
+    pub fn reads_response_variables(&self) -> bool {
+        self.scope().chain.reads_response_variables()
+    }
+
+    /// Runs the phase `trace`. If `access` has not run, the global plugins are selected here.
+    pub fn trace<'a>(&'a self, request: RequestView<'a>, mut report: TraceReport<'a>) {
+        let (scope, state) = (self.scope(), &mut *self.state.borrow_mut());
+        if !self.has_run_access.get() {
+            state.run = scope.chain.select_without_access();
+        }
+        let named = state.trace.steps().iter().map(|step| {
+            step.named(|phase, position| match phase {
+                TracedPhase::Rewrite => self.snapshot.unmatched.plugin_name(position),
+                TracedPhase::Access | TracedPhase::HeaderFilter => scope.chain.plugin_name(position),
+            })
+        });
+        report.steps = named.collect();
+        phase(state, &scope, request, |exchange, run| scope.chain.trace(run, exchange, &report));
+    }
+
+    /// Runs the phase `measure`. If `access` has not run, the global plugins are selected here.
+    pub fn measure(&self, summary: &ExchangeSummary<'_>) {
+        let (chain, state) = (self.scope().chain, &mut *self.state.borrow_mut());
+        if !self.has_run_access.get() {
+            state.run = chain.select_without_access();
+        }
+        chain.measure(&state.run, summary);
+    }
+
+    /// Runs the phase `log`. If `access` has not run, the global plugins are selected here.
+    pub fn log(&self, request: RequestView<'_>, entry: &mut Arc<LogEntry>) {
+        let (scope, state) = (self.scope(), &mut *self.state.borrow_mut());
+        if !self.has_run_access.get() {
+            state.run = scope.chain.select_without_access();
+        }
+        phase(state, &scope, request, |exchange, run| scope.chain.log(run, exchange, entry));
+    }
+
+    /// Returns the plugins of the phases after `access`.
+    fn scope(&self) -> PhaseScope<'_> {
+        let scope = PhaseScope::new(&self.snapshot, self.matched.filter(|_| self.has_run_access.get()));
+        PhaseScope { response_source: self.response_source.get(), ..scope }
+    }
+}
+
+/// The matched route and its plugins. Without a matched route, and in later phases if `access` has not run, the global
+/// plugins.
+struct PhaseScope<'a> {
+    snapshot: &'a Snapshot,
+    matched: Option<RouteMatch>,
+    plan: Option<&'a RoutePlan>,
+    chain: &'a PluginChain,
+    response_source: Option<ResponseSource>,
+}
+
+impl<'a> PhaseScope<'a> {
+    fn new(snapshot: &'a Snapshot, matched: Option<RouteMatch>) -> Self {
+        let plan = matched.and_then(|matched| snapshot.plan(&matched));
+        let chain = plan.map_or(&*snapshot.unmatched, |plan| &*plan.chain);
+        Self { snapshot, matched, plan, chain, response_source: None }
+    }
+}
+
+/// Runs one phase: builds the `Exchange` that plugins receive, and stores the consumer and credential they set.
+fn phase<T>(
+    state: &mut PhaseState,
+    scope: &PhaseScope<'_>,
+    request: RequestView<'_>,
+    run: impl FnOnce(&mut Exchange<'_>, &mut ChainRun) -> T,
+) -> T {
+    let RequestView { facts, head, path, .. } = request;
+    let PhaseScope { snapshot, matched, plan, chain, response_source } = *scope;
+    let directory = &*snapshot.directory;
+    let mut exchange = Exchange {
+        request: head,
+        path,
+        body: state.body.clone(),
+        route_id: plan.map(|plan| plan.route_id),
+        service_id: plan.and_then(|plan| Some(plan.service.as_ref()?.id)),
+        client_ip: facts.client_ip,
+        now_s: facts.now_ms / 1_000,
+        now_ms: facts.now_ms,
+        consumer: state.consumer.and_then(|id| facts.consumer(directory, id)),
+        credential: state.credential,
+        request_edits: &mut state.request_edits,
+        response_headers: &mut state.response_headers,
+        extensions: &mut state.extensions,
+        trace: &mut state.trace,
+        log_members: &mut state.log_members,
+        is_logged: chain.phases().log,
+        directory,
+        counters: &facts.connection.worker.counters,
+        details: &RequestDetails { request, snapshot, matched, plan, response_source },
+    };
+    let outcome = run(&mut exchange, &mut state.run);
+    (state.consumer, state.credential) = (exchange.consumer.map(|consumer| consumer.id), exchange.credential);
+    outcome
+}

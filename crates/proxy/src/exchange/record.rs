@@ -1,0 +1,223 @@
+//! The state of one exchange: the request, the run of its plugins, and data about the response.
+//!
+//! The record is dropped when the exchange ends: after the last byte of the response, or when the client closes the
+//! connection. Its `Drop` implementation in `finish` runs the log plugins and writes the access-log line. The status is
+//! 499 until a response is started.
+
+use std::borrow::Cow;
+use std::rc::Rc;
+
+use http::StatusCode;
+
+use crate::exchange::connection::ClientConnection;
+use crate::exchange::facts::ExchangeFacts;
+use crate::exchange::log_capture::{CaptureNeeds, ResponseCapture};
+use crate::exchange::phase_state::PhaseStateCell;
+use crate::exchange::plugin_run::PluginRun;
+use crate::exchange::request::admission::RequestHost;
+use crate::exchange::request::fly_proxy;
+use crate::exchange::request::forwarded::ForwardedFacts;
+use crate::exchange::request_view::RequestView;
+use crate::grpc::GrpcStatus;
+use crate::upstream::failure::UpstreamTiming;
+use tidegate_core::balancer::selector::TargetLease;
+use tidegate_core::entity::syntax::path_readings::request_path;
+use tidegate_core::http1::fields::{HopByHop, RequestFields};
+use tidegate_core::http1::request::RequestHead;
+use tidegate_core::plugin::directory::Principal;
+use tidegate_core::plugin::exchange::request_edits::RequestEdits;
+use tidegate_snapshot::affinity::AffinityRequest;
+use tidegate_snapshot::compiled::MatchedRoute;
+use tidegate_snapshot::live::SnapshotHandle;
+use tidegate_snapshot::plan::{Destination, RoutePlan};
+use tidegate_snapshot::upstream_path::{RequestPath, UpstreamPath, stripped_prefix};
+
+/// Status that nginx logs when the client closes the connection before a response.
+const CLIENT_CLOSED_REQUEST: u16 = 499;
+
+/// The state of one exchange.
+pub struct ExchangeRecord {
+    pub facts: ExchangeFacts,
+    /// The request's head as the client sent it.
+    pub head: Rc<RequestHead>,
+    /// The normalised path, if it differs from the one that the client sent.
+    changed_path: Option<Box<[u8]>>,
+    pub plugins: PluginRun,
+    status: u16,
+    /// The status with which a gRPC server has ended the call.
+    pub grpc_status: Option<GrpcStatus>,
+    response_body_bytes: u64,
+    /// Whether the whole response was passed to the client's connection.
+    pub(crate) is_complete: bool,
+    /// Set if an upstream was tried.
+    pub timing: Option<UpstreamTiming>,
+    /// Number of received bytes of the request's body.
+    pub request_body_bytes: u64,
+    pub capture: ResponseCapture,
+    /// Counts the request as in progress at the target of an upstream.
+    pub target_lease: Option<TargetLease>,
+}
+
+impl ExchangeRecord {
+    /// Starts the record of a request whose head was just received. `fields`: the parsed fields of `head`.
+    pub fn start(
+        connection: &Rc<ClientConnection>,
+        mut head: Rc<RequestHead>,
+        mut fields: RequestFields,
+        snapshot: SnapshotHandle,
+    ) -> Self {
+        connection.begin_exchange();
+        // Copies nothing, because this is the only reference.
+        let own = Rc::make_mut(&mut head);
+        if connection.worker.is_behind_fly && connection.worker.real_ip.trusts(connection.peer_ip) {
+            fly_proxy::correct_headers(&mut own.fields_mut(), &mut fields);
+        }
+        if snapshot.unmatched.reads_request_map() {
+            own.fill_map();
+        }
+        Self {
+            facts: ExchangeFacts::new(Rc::clone(connection), &head, fields),
+            changed_path: match request_path(head.target.path()) {
+                Cow::Borrowed(_) => None,
+                Cow::Owned(path) => Some(path.into()),
+            },
+            head,
+            plugins: PluginRun::new(snapshot, connection.worker.phase_states.take(PhaseStateCell::clear)),
+            status: CLIENT_CLOSED_REQUEST,
+            grpc_status: None,
+            response_body_bytes: 0,
+            is_complete: false,
+            timing: None,
+            request_body_bytes: 0,
+            capture: ResponseCapture::default(),
+            target_lease: None,
+        }
+    }
+
+    /// Returns the normalised path.
+    pub fn path(&self) -> &[u8] {
+        self.changed_path.as_deref().unwrap_or_else(|| self.head.target.path())
+    }
+
+    /// Sets the matched route, whose plugins run in the following phases.
+    pub fn set_route(&mut self, found: &MatchedRoute<'_>) {
+        if found.plan.chain.reads_request_map() {
+            Rc::make_mut(&mut self.head).fill_map();
+        }
+        self.plugins.set_route(found);
+    }
+
+    /// Returns the plugin run and the view of the request that its methods take.
+    pub fn plugins_and_request(&self) -> (&PluginRun, RequestView<'_>) {
+        (&self.plugins, self.request_view())
+    }
+
+    /// Returns the view of the request for plugins.
+    pub fn request_view(&self) -> RequestView<'_> {
+        RequestView { facts: &self.facts, head: &self.head, path: self.path(), variables: self }
+    }
+
+    /// Returns the parts of the request that can determine its target.
+    pub fn affinity_request(&self) -> AffinityRequest<'_> {
+        let state = self.plugins.state();
+        AffinityRequest {
+            headers: self.head.header_map(),
+            path: self.path(),
+            query: self.head.target.query(),
+            client_ip: self.facts.client_ip,
+            identity: state.consumer.or(state.credential.map(|credential| credential.id)),
+            snapshot: self.plugins.snapshot(),
+            matched: self.plugins.matched(),
+        }
+    }
+
+    /// Returns the consumer that a plugin identified.
+    pub fn consumer(&self) -> Option<&Principal> {
+        let id = self.plugins.state().consumer?;
+        self.facts.consumer(&self.plugins.snapshot().directory, id)
+    }
+
+    /// Returns the data that plugins and the access log need of this exchange. Call it after the route is determined.
+    pub fn capture_needs(&mut self) -> CaptureNeeds {
+        self.capture.needs.unwrap_or_else(|| self.determine_needs())
+    }
+
+    fn determine_needs(&mut self) -> CaptureNeeds {
+        let (phases, is_traced) = (self.plugins.phases(), self.plugins.is_traced());
+        let worker = &self.facts.connection.worker;
+        let access_log = &worker.options.access_log;
+        let has_details = access_log.needs_details();
+        let variables = self.plugins.reads_response_variables();
+        let needs = CaptureNeeds {
+            head: variables || phases.measure || phases.log || is_traced || has_details,
+            headers: phases.log || (has_details && access_log.format().needs.sent_headers),
+            body_sizes: has_details && access_log.format().needs.body_sizes,
+            variables,
+            tries: variables || phases.log || is_traced || worker.traffic.feed.is_watched() || access_log.needs_tries(),
+        };
+        self.capture.needs = Some(needs);
+        needs
+    }
+
+    pub fn status(&self) -> u16 {
+        self.status
+    }
+
+    /// Returns the status for statistics. A failed gRPC call has the HTTP status 200, and counts as the one that means
+    /// the same.
+    pub fn outcome(&self) -> u16 {
+        self.grpc_status.filter(|_| self.status == 200).map_or(self.status, GrpcStatus::http_status)
+    }
+
+    pub fn response_body_bytes(&self) -> u64 {
+        self.response_body_bytes
+    }
+
+    pub fn set_status(&mut self, status: StatusCode) {
+        self.status = status.as_u16();
+    }
+
+    /// Counts bytes of the response's body that were passed to the client's connection.
+    pub fn add_response_bytes(&mut self, length: usize) {
+        self.response_body_bytes += length as u64;
+    }
+
+    /// Returns the data from which the headers `X-Forwarded-*` are built.
+    #[inline(always)]
+    pub fn forwarded_facts<'a>(&'a self, plan: &RoutePlan, hop_by_hop: &'a HopByHop) -> ForwardedFacts<'a> {
+        let (facts, connection) = (&self.facts, &self.facts.connection);
+        ForwardedFacts {
+            is_peer_trusted: facts.is_peer_trusted,
+            peer_text: &connection.peer_text,
+            peer_ip: connection.peer_ip,
+            client_ip: facts.client_ip,
+            is_tls: connection.is_tls(),
+            port: &connection.listener.port_value,
+            host: RequestHost::of(&self.head).0,
+            path: self.head.target.path(),
+            prefix: stripped_prefix(plan.strips_path(), self.path(), self.plugins.matched_len()),
+            via: connection.worker.identity_headers.via(facts.version),
+            request_id: connection.worker.options.request_id_upstream.then_some(&facts.id),
+            fields: facts.fields,
+            hop_by_hop,
+        }
+    }
+
+    /// Returns the path and query of the request to the upstream, or `None` if a plugin set one with invalid
+    /// characters.
+    pub fn upstream_path<'a>(
+        &'a self,
+        plan: &RoutePlan,
+        destination: &'a Destination,
+        request_edits: &'a RequestEdits,
+    ) -> Option<UpstreamPath<'a>> {
+        let request_path = RequestPath {
+            path: self.path(),
+            matched_len: self.plugins.matched_len(),
+            replaced: request_edits.path.as_deref(),
+            query: request_edits.query.as_deref().map(str::as_bytes).or(self.head.target.query()),
+            is_query_replaced: request_edits.query.is_some(),
+        };
+        UpstreamPath::new(destination.path.as_deref(), plan.strips_path(), request_path)
+    }
+}

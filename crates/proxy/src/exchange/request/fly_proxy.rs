@@ -1,0 +1,53 @@
+//! Corrects the `X-Forwarded-*` headers of requests that come through the proxy of Fly.io.
+//!
+//! Fly's proxy has to be in `trusted_ips`, but it passes on the `X-Forwarded-*` headers of its clients. Only its own
+//! headers, such as `Fly-Forwarded-Port`, are reliable. The head is corrected before the exchange starts, so the router,
+//! plugins, logs and services all get the same values.
+
+use http::{HeaderName, HeaderValue};
+
+use crate::header_names::{
+    FLY_CLIENT_IP, FLY_FORWARDED_PORT, FLY_FORWARDED_PROTO, FLY_FORWARDED_SSL, X_FORWARDED_HOST, X_FORWARDED_PATH,
+    X_FORWARDED_PORT, X_FORWARDED_PREFIX, X_FORWARDED_PROTO, X_FORWARDED_SSL,
+};
+use tidegate_core::http1::fields::RequestFields;
+use tidegate_core::http1::head_fields::HeadFieldsMut;
+use tidegate_core::http1::header_name::StaticHeaderName;
+
+/// Whether this value of the setting `real_ip_header` means that the trusted peers are Fly's proxy, and that clients
+/// connect to it directly. Behind a further proxy, `Fly-Client-IP` is the address of that proxy.
+pub fn is_selected_by(real_ip_header: &HeaderName) -> bool {
+    *real_ip_header == FLY_CLIENT_IP.header
+}
+
+/// Removes or replaces the headers that a client of Fly's proxy can choose. `fields`: the parsed fields of `headers`.
+#[inline(never)]
+pub fn correct_headers(headers: &mut HeadFieldsMut<'_>, fields: &mut RequestFields) {
+    for name in [&X_FORWARDED_HOST, &X_FORWARDED_PATH, &X_FORWARDED_PREFIX] {
+        if fields.may_have(name) {
+            headers.remove(&name.header);
+        }
+    }
+    if !copy(headers, fields, &FLY_FORWARDED_PORT, &X_FORWARDED_PORT) {
+        headers.remove(&X_FORWARDED_PORT.header);
+    }
+    // Fly documents the targets of these two as its own, but not the sources. So a target without a source stays.
+    copy(headers, fields, &FLY_FORWARDED_PROTO, &X_FORWARDED_PROTO);
+    copy(headers, fields, &FLY_FORWARDED_SSL, &X_FORWARDED_SSL);
+}
+
+/// Makes the value of `from` the only value of `to`. Returns whether the request has `from`.
+fn copy(
+    headers: &mut HeadFieldsMut<'_>,
+    fields: &mut RequestFields,
+    from: &StaticHeaderName,
+    to: &StaticHeaderName,
+) -> bool {
+    let Some(value) = headers.get().first(&from.header) else { return false };
+    if !headers.get().values(&to.header).eq([value]) {
+        let Ok(value) = HeaderValue::from_bytes(value) else { return false };
+        headers.set(&to.header, &value);
+        fields.bloom_filter |= to.bloom_bit;
+    }
+    true
+}

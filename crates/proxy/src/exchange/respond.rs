@@ -1,0 +1,379 @@
+//! Starts the response to the client: runs the response phases of the plugins, adds the gateway's headers, determines
+//! the framing, and sends the head.
+
+use bytes::Bytes;
+use http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderValue, SET_COOKIE};
+use http::{StatusCode, Version};
+use uuid::Uuid;
+
+use crate::exchange::buffering::{ReceivedPart, is_sent_as_head};
+use crate::exchange::client::{ClientExchange, ResponseParams};
+use crate::exchange::compressor::Compressor;
+use crate::exchange::facts::ExchangeFacts;
+use crate::exchange::local_response::{LocalBody, LocalOrigin, LocalResponse};
+use crate::exchange::record::ExchangeRecord;
+use crate::exchange::response_body::{ResponseBody, ResponseBodySource};
+use crate::exchange::response_headers::{self, ProxiedResponse};
+use crate::grpc;
+use crate::gzip::{self, GzipOptions};
+use crate::header_names::{REQUEST_ID, ROUTE_ID, ROUTE_NAME, SERVICE_ID, SERVICE_NAME};
+use crate::representation;
+use crate::upstream::failure::{UpstreamFailure, UpstreamTiming};
+use crate::upstream::tries::UpstreamResponse;
+use tidegate_core::http1::added::{AddedHeaders, AddedValue};
+use tidegate_core::http1::framing::{Framing, is_bodiless};
+use tidegate_core::http1::head_fields::HeadFields;
+use tidegate_core::http1::parse_decimal;
+use tidegate_core::http1::response::ResponseHead;
+use tidegate_core::plugin::chain::BodyFilters;
+use tidegate_core::plugin::entry::LogSource;
+use tidegate_core::plugin::exchange::details::ResponseSource;
+use tidegate_core::plugin::exchange::response_control::{BufferedTrailers, ReplayedResponse, ResponseOverride};
+use tidegate_snapshot::plan::RoutePlan;
+
+/// Initial and maximum size in bytes of one read of a long response body for an HTTP/1 client. This many bytes stay in
+/// memory while the client is slow. Smaller reads cost more CPU time per MiB.
+const HTTP1_READ_BYTES: (usize, usize) = (128 * 1024, 256 * 1024);
+/// Initial and maximum size in bytes of one read of a long response body for an HTTP/2 stream. It is small, because a
+/// connection can have many streams.
+const HTTP2_READ_BYTES: (usize, usize) = (16 * 1024, 16 * 1024);
+/// Initial and maximum size in bytes of one read of a stream of events, which are short and keep their buffer for long.
+const EVENT_READ_BYTES: (usize, usize) = (8 * 1024, 8 * 1024);
+
+/// A response whose head was passed to the client's connection, and whose body is still to be sent.
+pub(super) enum StartedResponse {
+    Body(ResponseBody),
+    /// The upstream has accepted a protocol upgrade (status 101).
+    Tunnel(ResponseBody),
+    /// A plugin has failed in `header_filter`. No head was passed to the connection.
+    Aborted,
+}
+
+/// Starts the response that an upstream sent.
+pub(super) fn start_upstream_response<C: ClientExchange>(
+    client: &mut C,
+    record: &mut ExchangeRecord,
+    response: UpstreamResponse,
+) -> StartedResponse {
+    let UpstreamResponse { mut head, mut download, timing, target } = response;
+    let received = record.plugins.take::<ReceivedPart>();
+    let mut is_upgrade = head.status == StatusCode::SWITCHING_PROTOCOLS && received.is_none();
+    let of_head = || Framing::of_response(&head, is_upgrade || is_sent_as_head(record));
+    let mut framing = match received.as_ref().map_or_else(of_head, |received| Ok(received.framing)) {
+        Ok(framing) => framing,
+        Err(reason) => {
+            tracing::info!(reason, request_id = record.facts.id.as_str(), "invalid response head from upstream");
+            drop(download);
+            let failure = UpstreamFailure::BadResponse { reason: reason.into(), timing };
+            return start_local_response(client, record, failure.into());
+        }
+    };
+    (record.timing, record.target_lease) = (Some(timing), target.lease);
+    if let Some(capture) = &mut record.capture.log
+        && (record.capture.needs.is_some_and(|needs| needs.variables)
+            || record.facts.connection.worker.options.access_log.format().needs.upstream_headers)
+    {
+        capture.upstream_headers = Some(head.header_map().clone());
+    }
+    let version = std::mem::replace(&mut head.version, Version::HTTP_11);
+    let mut added = AddedHeaders::default();
+    response_headers::remove_hop_by_hop(head.fields_mut(), is_upgrade, record.facts.fields.accepts_trailers);
+    let allow_fly_replay = record.facts.connection.worker.options.allow_fly_replay;
+    response_headers::remove_proxy_instructions(head.fields_mut(), allow_fly_replay);
+    let (plugins, request) = record.plugins_and_request();
+    let mut filters = plugins.filter_head(request, ResponseSource::Service, &mut head, &mut added);
+    let replacement = match record.plugins.take() {
+        // A plugin has changed the method or the status, so that the client expects a body which the upstream lacks.
+        None if framing == Framing::None && expects_body(head.status, &record.facts) => Some(Bytes::new()),
+        None if is_upgrade && head.status != StatusCode::SWITCHING_PROTOCOLS => Some(Bytes::new()),
+        None => None,
+        Some(ResponseOverride::Abort) => return abort(record),
+        Some(ResponseOverride::Body(body)) => Some(body),
+    };
+    let unread_framing = (!is_upgrade && received.is_none()).then_some(framing);
+    if let Some(body) = &replacement {
+        head.header_map().insert(CONTENT_LENGTH, body.len().into());
+        (framing, is_upgrade) = (Framing::Length(body.len() as u64), false);
+    }
+    let has_source = framing != Framing::None;
+    drop_filters_of_ended_call(&record.facts, &mut head, &mut filters);
+    if replacement.is_some() || !filters.is_empty() {
+        let capture = record.capture.log.as_ref().filter(|_| record.plugins.reads_response_variables());
+        let original = capture.and_then(|capture| capture.upstream_headers.as_ref());
+        describe_filtered_body(&mut head, original, replacement.is_some(), &filters);
+    }
+    response_headers::add_charset(head.status, head.fields_mut());
+    if let Some(cookie) = target.cookie {
+        head.header_map().append(SET_COOKIE, *cookie);
+    }
+    record.set_status(head.status);
+    let compressor = match &record.facts.connection.worker.gzip {
+        Some(options) => start_compression(options, record, &mut head, &mut added, (framing, &filters)),
+        None => None,
+    };
+
+    let needs = record.capture_needs();
+    let (facts, worker) = (&record.facts, &record.facts.connection.worker);
+    let proxied = ProxiedResponse { version, started: facts.started, timing: &timing, status: Some(head.status) };
+    let enabled = &worker.options.response_headers;
+    response_headers::add_proxied_headers(&mut added, head.fields(), enabled, &worker.identity_headers, &proxied);
+    add_common_headers(facts, record.plugins.plan(), &mut added);
+    if let Some(framing) = unread_framing {
+        let read_bytes = match framing {
+            Framing::Chunked | Framing::UntilClose if is_event_stream(&head) => EVENT_READ_BYTES,
+            _ if facts.version == Version::HTTP_2 => HTTP2_READ_BYTES,
+            _ => HTTP1_READ_BYTES,
+        };
+        download.begin(framing, read_bytes);
+    }
+    let framing = if compressor.is_some() { Framing::Chunked } else { framing };
+    let framing = client_framing(framing, head.status, facts, &filters);
+    if framing == Framing::None {
+        // A filter could write a body, although it gets none.
+        filters.clear();
+    }
+    if needs.body_sizes {
+        record.capture.count_body(&mut filters, compressor.is_some());
+    }
+    framing.correct_length_field(head.status, head.fields_mut());
+    let closes = (facts.is_last() || head.status.is_informational()) && !is_upgrade;
+    let mut body = if has_source && framing == Framing::None {
+        // For example, a plugin has set a status that forbids a body.
+        drop(download);
+        ResponseBody::empty()
+    } else if let Some(body) = replacement {
+        drop(download);
+        ResponseBody::new(ResponseBodySource::Bytes(body), filters, compressor)
+    } else {
+        if let Some(received) = received.filter(|received| !received.is_empty()) {
+            filters.insert(0, Box::new(received));
+        }
+        ResponseBody::new(ResponseBodySource::Upstream(download), filters, compressor)
+    };
+    let is_uploading = !body.is_upload_finished();
+    record.capture.capture_head(needs, LogSource::Upstream, head.fields(), &added, framing);
+    let params = ResponseParams { added: &mut added, framing, closes, is_local: false, is_uploading };
+    client.send_head(record, &mut head, params);
+    if is_upgrade {
+        return StartedResponse::Tunnel(body);
+    }
+    body.recycle(head);
+    StartedResponse::Body(body)
+}
+
+/// Starts a response that is not streamed from an upstream.
+pub(super) fn start_local_response<C: ClientExchange>(
+    client: &mut C,
+    record: &mut ExchangeRecord,
+    local: LocalResponse,
+) -> StartedResponse {
+    let mut head = Box::<ResponseHead>::default();
+    let replayed = record.plugins.state().extensions.find::<ReplayedResponse>().map(|replayed| replayed.0);
+    let (origin, source, closes_connection) = (local.origin, replayed.unwrap_or(local.source()), local.closes());
+    head.status = local.status;
+    let (facts, options) = (&record.facts, &record.facts.connection.worker.options);
+    let mut body = local.render(
+        record.head.header_map(),
+        &options.error_default_type,
+        facts.is_grpc && replayed.is_none(),
+        &facts.id,
+        head.header_map(),
+    );
+    if let LocalOrigin::Function(timing) = origin {
+        if let Some(refusal) = handover_refusal(record, head.fields(), timing) {
+            return start_local_response(client, record, refusal);
+        }
+        response_headers::remove_proxy_instructions(head.fields_mut(), options.allow_fly_replay);
+    }
+    let mut added = AddedHeaders::default();
+    let (plugins, request) = record.plugins_and_request();
+    let original = replayed.filter(|_| plugins.reads_response_variables()).map(|_| head.header_map().clone());
+    let mut filters = plugins.filter_head(request, source, &mut head, &mut added);
+    let mut is_replaced = false;
+    let mut trailers = replayed.and_then(|_| record.plugins.take::<BufferedTrailers>());
+    match record.plugins.take() {
+        None => {}
+        Some(ResponseOverride::Abort) => return abort(record),
+        Some(ResponseOverride::Body(replacement)) => {
+            head.header_map().insert(CONTENT_LENGTH, replacement.len().into());
+            (body, trailers, is_replaced) = (LocalBody::Bytes(replacement), None, true);
+        }
+    }
+    drop_filters_of_ended_call(&record.facts, &mut head, &mut filters);
+    describe_filtered_body(&mut head, original.as_ref(), is_replaced, &filters);
+    response_headers::add_charset(head.status, head.fields_mut());
+    record.set_status(head.status);
+    record.timing = origin.timing();
+    let (body, framing) = match body {
+        LocalBody::Bytes(bytes) => {
+            let framing = if trailers.is_some() { Framing::Chunked } else { Framing::Length(bytes.len() as u64) };
+            (ResponseBodySource::Bytes(bytes), framing)
+        }
+        LocalBody::Stream(stream) => (ResponseBodySource::Stream(Some(stream), Bytes::new()), Framing::Chunked),
+    };
+    if let Some(BufferedTrailers(trailers)) = trailers {
+        filters.insert(0, Box::new(ReceivedPart::of_trailers(trailers)));
+    }
+    let gzip = record.facts.connection.worker.gzip.as_ref();
+    let compressor =
+        gzip.and_then(|options| start_compression(options, record, &mut head, &mut added, (framing, &filters)));
+
+    let needs = record.capture_needs();
+    let (facts, worker) = (&record.facts, &record.facts.connection.worker);
+    let (enabled, identity) = (&worker.options.response_headers, &worker.identity_headers);
+    match &origin {
+        LocalOrigin::Upstream(timing) => {
+            let proxied = ProxiedResponse { version: Version::HTTP_11, started: facts.started, timing, status: None };
+            response_headers::add_proxied_headers(&mut added, head.fields(), enabled, identity, &proxied);
+        }
+        LocalOrigin::Gateway => {
+            response_headers::add_local_headers(&mut added, enabled, identity, facts.started.elapsed());
+        }
+        LocalOrigin::Function(timing) => {
+            response_headers::add_function_via(&mut added, head.fields(), enabled, identity);
+            let latency = facts.started.elapsed().saturating_sub(timing.responded_at - timing.target_chosen_at);
+            response_headers::add_local_headers(&mut added, enabled, identity, latency);
+        }
+    }
+    add_common_headers(facts, record.plugins.plan(), &mut added);
+    let framing = if compressor.is_some() { Framing::Chunked } else { framing };
+    let framing = client_framing(framing, head.status, facts, &filters);
+    if needs.body_sizes {
+        record.capture.count_body(&mut filters, compressor.is_some());
+    }
+    framing.correct_length_field(head.status, head.fields_mut());
+    // After an interim status, the client would wait for a final one.
+    let closes = closes_connection
+        || facts.is_last()
+        || head.status.is_informational()
+        || head.fields().first(&CONNECTION) == Some(b"close");
+    let body = match framing {
+        Framing::None => ResponseBody::empty(),
+        _ => ResponseBody::new(body, filters, compressor),
+    };
+    record.capture.capture_head(needs, LogSource::Kong, head.fields(), &added, framing);
+    let params = ResponseParams { added: &mut added, framing, closes, is_local: true, is_uploading: false };
+    client.send_head(record, &mut head, params);
+    StartedResponse::Body(body)
+}
+
+/// Returns the error that replaces a response with these headers, if it passes the request on to a proxy.
+#[inline]
+pub(super) fn handover_refusal(
+    record: &ExchangeRecord,
+    headers: HeadFields<'_>,
+    timing: UpstreamTiming,
+) -> Option<LocalResponse> {
+    let reason = response_headers::refused_handover(headers, record.facts.connection.worker.options.allow_fly_replay)?;
+    let route = record.plugins.plan().map(|plan| tracing::field::display(plan.route_id));
+    tracing::warn!(reason, request_id = record.facts.id.as_str(), route, "responding with status 502");
+    Some(UpstreamFailure::BadResponse { reason: reason.into(), timing }.into())
+}
+
+fn is_event_stream(head: &ResponseHead) -> bool {
+    let media_type = head.fields().first(&CONTENT_TYPE).unwrap_or_default();
+    media_type.starts_with(b"text/event-stream") || media_type == b"application/vnd.amazon.eventstream"
+}
+
+/// Ends an exchange whose plugin has failed in `header_filter`.
+fn abort(record: &mut ExchangeRecord) -> StartedResponse {
+    record.set_status(StatusCode::INTERNAL_SERVER_ERROR);
+    StartedResponse::Aborted
+}
+
+/// Removes the body filters if the head has the status of a gRPC call. The head must then end the stream.
+fn drop_filters_of_ended_call(facts: &ExchangeFacts, head: &mut ResponseHead, filters: &mut BodyFilters) {
+    if facts.is_grpc && !filters.is_empty() && grpc::is_trailers_only(head.header_map()) {
+        filters.clear();
+    }
+}
+
+/// Decides whether a response is compressed, and changes its head accordingly. `framing`: that of the body's source.
+/// Returns the compressor if there is a body for it.
+#[inline(never)]
+fn start_compression(
+    options: &GzipOptions,
+    record: &ExchangeRecord,
+    head: &mut ResponseHead,
+    added: &mut AddedHeaders<'_>,
+    (framing, filters): (Framing, &BodyFilters),
+) -> Option<Box<Compressor>> {
+    let (facts, status, headers) = (&record.facts, head.status, head.header_map());
+    // The decision depends on headers that plugins can have set, and `Vary` is added to theirs.
+    added.drain_into(headers);
+    let length = match framing {
+        _ if !filters.iter().all(|filter| filter.keeps_length()) => None,
+        Framing::Length(length) => Some(length),
+        Framing::None => headers.get(CONTENT_LENGTH).and_then(|length| parse_decimal(length.as_bytes())),
+        Framing::Chunked | Framing::UntilClose => None,
+    };
+    if facts.is_grpc || !options.applies_to(status, headers, length) {
+        return None;
+    }
+    options.add_vary(headers);
+    if !options.is_accepted(&record.head, headers, facts.started_at) {
+        return None;
+    }
+    let compressor =
+        if facts.is_head_request { None } else { Some(Box::new(Compressor::new(options.level, &facts.connection)?)) };
+    gzip::mark_compressed(headers);
+    compressor
+}
+
+/// Corrects the headers that describe the body, if plugins change it. `original`: the headers before the plugins, if
+/// Lua code may have set its own. A response to HEAD, and a 304, must not state the length of the unchanged body.
+#[inline(never)]
+fn describe_filtered_body(
+    head: &mut ResponseHead,
+    original: Option<&HeaderMap>,
+    is_replaced: bool,
+    filters: &BodyFilters,
+) {
+    let keeps_length = filters.iter().all(|filter| filter.keeps_length());
+    if !keeps_length {
+        head.header_map().remove(CONTENT_LENGTH);
+    }
+    if is_replaced || !keeps_length {
+        representation::mark_changed(head.header_map(), original);
+    }
+}
+
+/// Whether the client reads a body after a head with this status (RFC 9112 §6.3).
+#[inline]
+fn expects_body(status: StatusCode, facts: &ExchangeFacts) -> bool {
+    !(facts.is_head_request || is_bodiless(status) || status.is_informational())
+}
+
+/// Returns the framing of the response to the client. `framing`: the framing of the body's source. With body filters
+/// that change the length, it is unknown until the body ends, so the body is sent in chunks.
+fn client_framing(framing: Framing, status: StatusCode, facts: &ExchangeFacts, filters: &BodyFilters) -> Framing {
+    let keeps_length = filters.iter().all(|filter| filter.keeps_length());
+    match framing {
+        _ if !expects_body(status, facts) => Framing::None,
+        Framing::Length(_) if keeps_length => framing,
+        Framing::None | Framing::Length(_) | Framing::Chunked | Framing::UntilClose => Framing::Chunked,
+    }
+}
+
+/// Adds the headers that both kinds of responses get: the request id and, for requests with `Kong-Debug`, ids and names
+/// of the route and its service.
+fn add_common_headers<'a>(facts: &'a ExchangeFacts, plan: Option<&'a RoutePlan>, added: &mut AddedHeaders<'a>) {
+    if facts.connection.worker.options.response_headers.request_id {
+        added.push(&REQUEST_ID, facts.id.value());
+    }
+    let Some(plan) = plan.filter(|_| facts.sends_debug_headers) else { return };
+    let id = |id: Uuid| HeaderValue::try_from(id.to_string()).ok().map(AddedValue::Owned);
+    let name = |name: &'a Option<Box<str>>| name.as_ref().and_then(|name| AddedValue::text(name.as_bytes()));
+    let service = plan.service.as_ref();
+    let headers = [
+        (&ROUTE_ID, id(plan.route_id)),
+        (&ROUTE_NAME, name(&plan.route_name)),
+        (&SERVICE_ID, service.and_then(|service| id(service.id))),
+        (&SERVICE_NAME, service.and_then(|service| name(&service.name))),
+    ];
+    for (name, value) in headers {
+        if let Some(value) = value {
+            added.push(name, value);
+        }
+    }
+}

@@ -1,0 +1,317 @@
+//! The body of a response to a client: reads it from its source, passes it through the body filters of plugins, and
+//! compresses it.
+
+use std::borrow::Cow;
+use std::task::{Context, Poll, ready};
+
+use bytes::{Buf, Bytes};
+use http::HeaderMap;
+
+use crate::exchange::compressor::{Compressor, STEP_BYTES_MAX};
+use crate::grpc::GrpcStatus;
+use crate::io::deadline::Deadline;
+use crate::representation;
+use crate::upstream::body_source::BodySource;
+use crate::upstream::download::Download;
+use crate::upstream::failure::ResponseFault;
+use tidegate_core::http1::body::Slices;
+use tidegate_core::http1::response::ResponseHead;
+use tidegate_core::plugin::BodyFilter;
+use tidegate_core::plugin::ResponseStream;
+use tidegate_core::plugin::chain::BodyFilters;
+
+/// The body of one response.
+pub struct ResponseBody {
+    source: ResponseBodySource,
+    filters: BodyFilters,
+    /// Follows the filters; `None` after the end of the body, too.
+    compressor: Option<Box<Compressor>>,
+    /// Whether the data passes filters or a compressor.
+    is_filtered: bool,
+    /// Output of the filters and the compressor.
+    filtered: Vec<u8>,
+    /// Number of bytes of `filtered` that were consumed.
+    consumed: usize,
+    /// Whether the filters have received the end of the body.
+    is_flushed: bool,
+    /// The trailers that have passed the filters.
+    trailers: Option<Box<HeaderMap>>,
+}
+
+/// The source of a response body.
+pub enum ResponseBodySource {
+    Bytes(Bytes),
+    Upstream(Download),
+    /// A stream that a plugin generates, or `None` after its end, and the current piece.
+    Stream(Option<ResponseStream>, Bytes),
+}
+
+impl ResponseBody {
+    pub fn new(source: ResponseBodySource, filters: BodyFilters, compressor: Option<Box<Compressor>>) -> Self {
+        let is_filtered = !filters.is_empty() || compressor.is_some();
+        Self {
+            source,
+            filters,
+            compressor,
+            is_filtered,
+            filtered: Vec::new(),
+            consumed: 0,
+            is_flushed: !is_filtered,
+            trailers: None,
+        }
+    }
+
+    pub fn empty() -> Self {
+        Self::new(ResponseBodySource::Bytes(Bytes::new()), BodyFilters::new(), None)
+    }
+
+    /// Waits until data is ready, or the body has ended.
+    pub fn poll_data<B: BodySource>(
+        &mut self,
+        cx: &mut Context<'_>,
+        client: &mut B,
+        deadline: &mut Deadline,
+    ) -> Poll<Result<(), ResponseFault>> {
+        loop {
+            if self.ready() > 0 || self.is_ended() {
+                return Poll::Ready(Ok(()));
+            }
+            let polled = self.source.poll_data(cx, client, deadline)?;
+            if !self.is_filtered {
+                return polled.map(Ok);
+            }
+            match (polled, &mut self.compressor) {
+                // A stream of events must not wait in the compressor for the next event.
+                (Poll::Pending, Some(compressor)) if compressor.holds_data() => {
+                    (self.consumed, self.filtered) = (0, compressor.flush()?);
+                }
+                (Poll::Pending, _) => return Poll::Pending,
+                (Poll::Ready(()), Some(compressor)) => {
+                    ready!(compressor.poll_turn(cx));
+                    self.filter(STEP_BYTES_MAX)?;
+                    self.compress()?;
+                }
+                (Poll::Ready(()), None) => self.filter(usize::MAX)?,
+            }
+        }
+    }
+
+    /// Does the work that must not wait for a slow client. Call it whenever the transfer of the body is pending.
+    pub fn keep_moving<B: BodySource>(&mut self, cx: &mut Context<'_>, client: &mut B) {
+        if let ResponseBodySource::Upstream(download) = &mut self.source {
+            download.keep_moving(cx, client);
+        }
+    }
+
+    /// Returns the status with which a gRPC call has ended.
+    pub fn grpc_status(&self) -> Option<GrpcStatus> {
+        match &self.source {
+            ResponseBodySource::Upstream(download) => download.grpc_status(),
+            ResponseBodySource::Bytes(_) | ResponseBodySource::Stream(..) => None,
+        }
+    }
+
+    /// Replaces the output of the filters by its compressed form.
+    fn compress(&mut self) -> Result<(), ResponseFault> {
+        if let Some(compressor) = &mut self.compressor {
+            self.filtered = compressor.compress(&self.filtered, self.is_flushed)?;
+        }
+        if self.is_flushed {
+            self.compressor = None;
+        }
+        Ok(())
+    }
+
+    /// Passes at most `bytes_max` bytes of the data that the source has ready through the filters.
+    fn filter(&mut self, bytes_max: usize) -> Result<(), ResponseFault> {
+        let mut slices = Slices::new();
+        self.source.slices(&mut slices);
+        let length = slices.iter().map(|piece| piece.len()).sum::<usize>().min(bytes_max);
+        (self.consumed, self.filtered) = (0, Vec::with_capacity(length));
+        let mut left = length;
+        for piece in &slices {
+            let piece = &piece[..piece.len().min(left)];
+            run_filters(&mut self.filters, piece, false, &mut self.filtered)?;
+            left -= piece.len();
+        }
+        drop(slices);
+        self.source.consume(length);
+        if self.source.is_ended() {
+            let mut trailers = self.take_trailers();
+            self.filters.iter_mut().for_each(|filter| filter.trailers(&mut trailers));
+            if let Some(trailers) = &mut trailers
+                && (self.compressor.is_some() || !self.filters.iter().all(|filter| filter.keeps_length()))
+            {
+                representation::mark_changed(trailers, None);
+            }
+            self.trailers = trailers.map(Box::new);
+            run_filters(&mut self.filters, &[], true, &mut self.filtered)?;
+            self.is_flushed = true;
+        }
+        Ok(())
+    }
+
+    /// Returns the number of bytes that are ready.
+    pub fn ready(&self) -> usize {
+        if self.is_filtered { self.filtered.len() - self.consumed } else { self.source.ready() }
+    }
+
+    /// Adds the data that is ready to `into`.
+    pub fn slices<'a>(&'a self, into: &mut Slices<'a>) {
+        if self.is_filtered {
+            into.push(&self.filtered[self.consumed..]);
+        } else {
+            self.source.slices(into);
+        }
+    }
+
+    /// Removes the first `length` bytes of the data that is ready.
+    pub fn consume(&mut self, length: usize) {
+        if self.is_filtered {
+            self.consumed += length;
+        } else {
+            self.source.consume(length);
+        }
+    }
+
+    /// Whether nothing follows the data that is ready: no data, and no trailers.
+    pub fn is_last(&self) -> bool {
+        match &self.source {
+            _ if self.is_filtered => self.is_flushed && self.trailers.is_none(),
+            ResponseBodySource::Bytes(_) => true,
+            ResponseBodySource::Upstream(download) => download.is_last(),
+            ResponseBodySource::Stream(stream, _) => stream.is_none(),
+        }
+    }
+
+    /// Whether the whole body was received and consumed.
+    pub fn is_ended(&self) -> bool {
+        self.is_flushed && self.filtered.len() == self.consumed && self.source.is_ended()
+    }
+
+    /// Returns the number of bytes that were not consumed, including those not yet received. `None` if the length is
+    /// unknown.
+    pub fn remaining(&self) -> Option<u64> {
+        match &self.source {
+            _ if self.is_filtered => (self.is_ended() && self.trailers.is_none()).then_some(0),
+            ResponseBodySource::Bytes(bytes) => Some(bytes.len() as u64),
+            ResponseBodySource::Upstream(download) => download.remaining(),
+            ResponseBodySource::Stream(..) => None,
+        }
+    }
+
+    /// Whether the request was sent to the upstream completely, or sending it failed.
+    pub fn is_upload_finished(&self) -> bool {
+        match &self.source {
+            ResponseBodySource::Upstream(download) => download.is_upload_finished(),
+            ResponseBodySource::Bytes(_) | ResponseBodySource::Stream(..) => true,
+        }
+    }
+
+    /// Returns the size in bytes of the buffers that hold the body's data.
+    pub fn buffer_bytes(&self) -> usize {
+        self.filtered.capacity()
+            + self.filters.iter().map(|filter| filter.buffered_bytes()).sum::<usize>()
+            + match &self.source {
+                ResponseBodySource::Upstream(download) => download.buffer_bytes(),
+                ResponseBodySource::Bytes(bytes) | ResponseBodySource::Stream(_, bytes) => bytes.len(),
+            }
+    }
+
+    /// Returns the trailers. Call it once, after the end of the body.
+    pub fn take_trailers(&mut self) -> Option<HeaderMap> {
+        match &mut self.source {
+            _ if self.trailers.is_some() => self.trailers.take().map(|trailers| *trailers),
+            ResponseBodySource::Upstream(download) => download.take_trailers(),
+            ResponseBodySource::Bytes(_) | ResponseBodySource::Stream(..) => None,
+        }
+    }
+
+    /// Gives the memory of the response's head back to the upstream connection.
+    pub fn recycle(&mut self, head: Box<ResponseHead>) {
+        if let ResponseBodySource::Upstream(download) = &mut self.source {
+            download.recycle(head);
+        }
+    }
+
+    /// Returns the upstream's part of the body, which gives access to the connection for a tunnel.
+    pub fn into_download(self) -> Option<Download> {
+        match self.source {
+            ResponseBodySource::Upstream(download) => Some(download),
+            ResponseBodySource::Bytes(_) | ResponseBodySource::Stream(..) => None,
+        }
+    }
+}
+
+/// Passes one piece of the body through all filters in order. If one withholds the rest of the body, later ones get
+/// nothing, so that none takes the body for complete.
+fn run_filters(filters: &mut BodyFilters, piece: &[u8], last: bool, out: &mut Vec<u8>) -> Result<(), ResponseFault> {
+    let run = |filter: &mut dyn BodyFilter, piece: &[u8], out: &mut Vec<u8>| {
+        filter.filter(piece, last, out);
+        filter.failure().map_or(Ok(()), |reason| Err(ResponseFault::Plugin(reason.into())))
+    };
+    let Some((final_filter, earlier)) = filters.split_last_mut() else {
+        out.extend_from_slice(piece);
+        return Ok(());
+    };
+    let mut passed = Cow::Borrowed(piece);
+    for filter in earlier {
+        let mut next = Vec::with_capacity(passed.len());
+        run(&mut **filter, &passed, &mut next)?;
+        passed = next.into();
+    }
+    run(&mut **final_filter, &passed, out)
+}
+
+impl ResponseBodySource {
+    fn poll_data<B: BodySource>(
+        &mut self,
+        cx: &mut Context<'_>,
+        client: &mut B,
+        deadline: &mut Deadline,
+    ) -> Poll<Result<(), ResponseFault>> {
+        match self {
+            Self::Bytes(_) => Poll::Ready(Ok(())),
+            Self::Upstream(download) => download.poll_data(cx, client, deadline),
+            Self::Stream(stream, piece) => {
+                while let Some(running) = stream.as_mut().filter(|_| piece.is_empty()) {
+                    match ready!(running.as_mut().poll_next(cx)) {
+                        Some(Ok(next)) => *piece = next,
+                        Some(Err(reason)) => return Poll::Ready(Err(ResponseFault::Plugin(reason))),
+                        None => *stream = None,
+                    }
+                }
+                Poll::Ready(Ok(()))
+            }
+        }
+    }
+
+    fn ready(&self) -> usize {
+        match self {
+            Self::Bytes(bytes) | Self::Stream(_, bytes) => bytes.len(),
+            Self::Upstream(download) => download.ready(),
+        }
+    }
+
+    fn slices<'a>(&'a self, into: &mut Slices<'a>) {
+        match self {
+            Self::Bytes(bytes) | Self::Stream(_, bytes) => into.push(bytes),
+            Self::Upstream(download) => download.slices(into),
+        }
+    }
+
+    fn consume(&mut self, length: usize) {
+        match self {
+            Self::Bytes(bytes) | Self::Stream(_, bytes) => bytes.advance(length.min(bytes.len())),
+            Self::Upstream(download) => download.consume(length),
+        }
+    }
+
+    fn is_ended(&self) -> bool {
+        match self {
+            Self::Bytes(bytes) => bytes.is_empty(),
+            Self::Upstream(download) => download.is_ended(),
+            Self::Stream(stream, piece) => stream.is_none() && piece.is_empty(),
+        }
+    }
+}

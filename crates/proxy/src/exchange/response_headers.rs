@@ -1,0 +1,311 @@
+//! Changes the headers of responses before they are sent to the client.
+//!
+//! From the response of an upstream, hop-by-hop headers and instructions to proxies in front of the gateway are
+//! removed, and the headers `Via` and `X-Kong-*` are added. A response that the gateway generated gets `Server` and
+//! `X-Kong-Response-Latency`.
+
+use std::time::{Duration, Instant};
+
+use http::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderName, HeaderValue};
+use http::{StatusCode, Version};
+
+use crate::exchange::request::identity_headers::IdentityHeaders;
+use crate::header_names::{
+    CONNECTION, PROXY_LATENCY, RESPONSE_LATENCY, SERVER, UPSTREAM_LATENCY, UPSTREAM_STATUS, VIA,
+};
+use crate::options::EnabledHeaders;
+use crate::upstream::failure::UpstreamTiming;
+use tidegate_core::http1::added::{AddedHeaders, AddedValue, append_to_values};
+use tidegate_core::http1::field_list::FieldLine;
+use tidegate_core::http1::fields::members;
+use tidegate_core::http1::head_fields::{HeadFields, HeadFieldsMut};
+use tidegate_core::http1::header_name::{NameSet, is_spelling_of};
+
+/// The fields of a response that concern only one connection.
+const HOP_BY_HOP: NameSet =
+    NameSet::new(&["connection", "keep-alive", "proxy-connection", "trailer", "transfer-encoding", "upgrade"]);
+
+/// The headers with which a service passes a request on to a proxy in front of it, and does not answer it.
+const HANDOVERS: NameSet = NameSet::new(&["fly-replay", "x-accel-redirect"]);
+
+/// Removes hop-by-hop headers. `is_upgrade`: the response is a protocol upgrade, so `Upgrade` is kept.
+pub fn remove_hop_by_hop(mut headers: HeadFieldsMut<'_>, is_upgrade: bool, client_takes_trailers: bool) {
+    if !headers.get().may_have_any(&HOP_BY_HOP) {
+        return;
+    }
+    // `Connection` lists further fields to remove. The first three of these words name none, and `Content-Length` must
+    // stay, because it frames the body.
+    let options: [&[u8]; 4] = [b"keep-alive", b"close", b"upgrade", b"content-length"];
+    let listed = headers.get().values(&CONNECTION.header).flat_map(members);
+    let listed = listed.filter(|name| !options.iter().any(|option| name.eq_ignore_ascii_case(option)));
+    let mut listed: Vec<_> = listed.filter_map(|name| HeaderName::from_bytes(name).ok()).collect();
+    // Sorted, so that a long list and many fields do not take quadratic time.
+    listed.sort_unstable_by(|one, other| one.as_str().cmp(other.as_str()));
+    headers.remove_if(|line| {
+        let lower = || line.name.iter().map(u8::to_ascii_lowercase);
+        let is_kept = (is_upgrade && line.is("upgrade")) || (client_takes_trailers && line.is("trailer"));
+        (HOP_BY_HOP.contains(line.name, line.bloom_bit) && !is_kept)
+            || listed.binary_search_by(|name| name.as_str().bytes().cmp(lower())).is_ok()
+    });
+}
+
+/// Returns why a response cannot be sent, if it only tells a proxy where to get the real one. Without that instruction,
+/// its status would report a request as handled. With `fly-replay`, an upstream could make Fly.io's proxy repeat a
+/// client's request to another app of the organization.
+#[inline]
+pub fn refused_handover(headers: HeadFields<'_>, allow_fly_replay: bool) -> Option<&'static str> {
+    let has = |name: &str| headers.may_have_any(&HANDOVERS) && headers.lines().any(|line| line.is(name));
+    if !allow_fly_replay && (has("fly-replay") || headers.values(&CONTENT_TYPE).any(is_fly_replay)) {
+        return Some("the service did not handle the request but asked Fly.io for a replay: set allow_fly_replay = on");
+    }
+    has("x-accel-redirect").then_some(
+        "the service did not handle the request but sent X-Accel-Redirect, which only nginx follows: make the service \
+         send the content, or put nginx between it and the gateway",
+    )
+}
+
+/// Removes instructions to proxies in front of the gateway: `X-Accel-*` headers, which nginx obeys, and, unless
+/// allowed, `fly-replay` headers.
+pub fn remove_proxy_instructions(mut headers: HeadFieldsMut<'_>, allow_fly_replay: bool) {
+    let is_instruction = |line: FieldLine<'_>| {
+        matches!(line.name.first(), Some(b'x' | b'X' | b'f' | b'F'))
+            && (line.begins_with("x-accel-")
+                || (!allow_fly_replay && (line.is("fly-replay") || line.begins_with("fly-replay-cache"))))
+    };
+    if headers.get().lines().any(is_instruction) {
+        headers.remove_if(is_instruction);
+    }
+}
+
+/// Adds `charset=UTF-8` to the content type of text responses without a charset, as nginx does with `charset UTF-8`.
+/// Redirects with status 301 and 302 and compressed bodies are not changed.
+pub fn add_charset(status: StatusCode, mut headers: HeadFieldsMut<'_>) {
+    static TEXTS: [(&str, HeaderValue); 5] = [
+        ("text/html", HeaderValue::from_static("text/html; charset=UTF-8")),
+        ("text/xml", HeaderValue::from_static("text/xml; charset=UTF-8")),
+        ("text/plain", HeaderValue::from_static("text/plain; charset=UTF-8")),
+        ("application/javascript", HeaderValue::from_static("application/javascript; charset=UTF-8")),
+        ("application/rss+xml", HeaderValue::from_static("application/rss+xml; charset=UTF-8")),
+    ];
+    let Some(stated) = headers.get().first(&CONTENT_TYPE) else { return };
+    if let Some((_, with_charset)) = TEXTS.iter().find(|(text, _)| is_spelling_of(stated, text.as_bytes()))
+        && !matches!(status, StatusCode::MOVED_PERMANENTLY | StatusCode::FOUND)
+        && !headers.get().has(&CONTENT_ENCODING)
+    {
+        headers.set_first(&CONTENT_TYPE, with_charset);
+    }
+}
+
+/// Data for the headers of a proxied response.
+pub struct ProxiedResponse<'a> {
+    /// HTTP version of the upstream's response.
+    pub version: Version,
+    /// Time at which the request was received.
+    pub started: Instant,
+    pub timing: &'a UpstreamTiming,
+    /// Status that the upstream sent. `None` for a 502 or 504 that the gateway generated after failed tries.
+    pub status: Option<StatusCode>,
+}
+
+/// Adds `Via`, `Server`, the latencies and the upstream's status to a proxied response, or to an error response after
+/// failed tries.
+pub fn add_proxied_headers<'a>(
+    added: &mut AddedHeaders<'a>,
+    headers: HeadFields<'_>,
+    enabled: &EnabledHeaders,
+    identity: &'a IdentityHeaders,
+    response: &ProxiedResponse<'_>,
+) {
+    let ProxiedResponse { version, started, timing, status } = response;
+    if enabled.via {
+        added.push(&VIA, append_to_values(headers.values(&VIA.header), identity.via(*version)));
+    }
+    if enabled.server && !headers.has(&SERVER.header) {
+        added.push(&SERVER, AddedValue::Borrowed(&identity.server));
+    }
+    if enabled.upstream_latency {
+        added.push(&UPSTREAM_LATENCY, milliseconds(timing.responded_at - timing.target_chosen_at));
+    }
+    if enabled.proxy_latency {
+        added.push(&PROXY_LATENCY, milliseconds(timing.target_chosen_at - *started));
+    }
+    if let Some(status) = status.filter(|_| enabled.upstream_status) {
+        added.push(&UPSTREAM_STATUS, AddedValue::Owned(HeaderValue::from(status.as_u16())));
+    }
+}
+
+/// Adds the gateway to the header `Via` of a response that a plugin got from a cloud function, such as AWS Lambda. As
+/// in Kong, the HTTP version there is always 2.
+pub fn add_function_via<'a>(
+    added: &mut AddedHeaders<'a>,
+    headers: HeadFields<'_>,
+    enabled: &EnabledHeaders,
+    identity: &'a IdentityHeaders,
+) {
+    if enabled.via {
+        added.push(&VIA, append_to_values(headers.values(&VIA.header), identity.via(Version::HTTP_2)));
+    }
+}
+
+/// Adds the headers of a response that the gateway generated or received from a cloud function. `latency`: time since
+/// the request was received, without the function's time.
+pub fn add_local_headers<'a>(
+    added: &mut AddedHeaders<'a>,
+    enabled: &EnabledHeaders,
+    identity: &'a IdentityHeaders,
+    latency: Duration,
+) {
+    added.push(&SERVER, if enabled.server { AddedValue::Borrowed(&identity.server) } else { AddedValue::Removed });
+    if enabled.response_latency {
+        added.push(&RESPONSE_LATENCY, milliseconds(latency));
+    }
+}
+
+/// Whether the content type marks a body as an instruction to Fly.io's proxy.
+fn is_fly_replay(content_type: &[u8]) -> bool {
+    const REPLAY: &[u8] = b"application/vnd.fly.replay+json";
+    let bare = || content_type.split(|&byte| byte == b';').next().unwrap_or_default();
+    content_type.len() >= REPLAY.len() && bare().trim_ascii().eq_ignore_ascii_case(REPLAY)
+}
+
+/// Returns a duration in whole milliseconds as a header value. Values below 16 are static, which saves an allocation.
+fn milliseconds(duration: Duration) -> AddedValue<'static> {
+    const SMALL: [&str; 16] = ["0", "1", "2", "3", "4", "5", "6", "7", "8", "9", "10", "11", "12", "13", "14", "15"];
+    let whole = duration.as_secs().saturating_mul(1_000).saturating_add(duration.subsec_millis().into());
+    match usize::try_from(whole).ok().and_then(|whole| SMALL.get(whole)) {
+        Some(text) => AddedValue::Static(text),
+        None => AddedValue::Owned(HeaderValue::from(whole)),
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use http::HeaderMap;
+
+    use super::*;
+
+    fn map(lines: &[(&str, &str)]) -> HeaderMap {
+        let mut headers = HeaderMap::new();
+        for (name, value) in lines {
+            headers.append(HeaderName::from_bytes(name.as_bytes()).unwrap(), value.parse().unwrap());
+        }
+        headers
+    }
+
+    const ALL: EnabledHeaders = EnabledHeaders {
+        server: true,
+        via: true,
+        proxy_latency: true,
+        response_latency: true,
+        upstream_latency: true,
+        admin_latency: true,
+        upstream_status: true,
+        request_id: true,
+    };
+
+    fn timing(started: Instant) -> UpstreamTiming {
+        let target_chosen_at = started + Duration::from_millis(3);
+        UpstreamTiming { target_chosen_at, responded_at: target_chosen_at + Duration::from_millis(1234), tries: 1 }
+    }
+
+    fn add_proxied(headers: &mut HeaderMap, enabled: &EnabledHeaders, started: Instant) {
+        let (identity, mut added) = (IdentityHeaders::new(), AddedHeaders::default());
+        let timing = timing(started);
+        let status = Some(StatusCode::OK);
+        let response = ProxiedResponse { version: Version::HTTP_11, started, timing: &timing, status };
+        add_proxied_headers(&mut added, HeadFields::Mapped(headers), enabled, &identity, &response);
+        added.drain_into(headers);
+    }
+
+    #[test]
+    fn proxied_response_has_via_and_two_latencies() {
+        let started = Instant::now();
+        let mut headers = map(&[("via", "1.1 origin"), ("server", "theirs")]);
+        add_proxied(&mut headers, &ALL, started);
+        assert_eq!(headers["via"], format!("1.1 origin, 1.1 tidegate/{}", tidegate_core::version::VERSION));
+        assert_eq!(headers["server"], "theirs");
+        assert_eq!(headers["x-kong-proxy-latency"], "3");
+        assert_eq!(headers["x-kong-upstream-latency"], "1234");
+        assert_eq!(headers["x-kong-upstream-status"], "200");
+        assert!(!headers.contains_key("x-kong-response-latency"));
+    }
+
+    #[test]
+    fn local_response_has_server_and_one_latency() {
+        let mut headers = HeaderMap::new();
+        let (identity, mut added) = (IdentityHeaders::new(), AddedHeaders::default());
+        add_local_headers(&mut added, &ALL, &identity, Duration::from_millis(15));
+        added.drain_into(&mut headers);
+        assert_eq!(headers["server"], format!("tidegate/{}", tidegate_core::version::VERSION));
+        assert_eq!(headers["x-kong-response-latency"], "15");
+        assert!(!headers.contains_key("via"));
+    }
+
+    #[test]
+    fn disabled_headers_are_not_added() {
+        let off = EnabledHeaders {
+            server: false,
+            via: false,
+            proxy_latency: false,
+            response_latency: false,
+            upstream_latency: false,
+            admin_latency: false,
+            upstream_status: false,
+            request_id: false,
+        };
+        let started = Instant::now();
+        let mut headers = HeaderMap::new();
+        add_proxied(&mut headers, &off, started);
+        let (identity, mut added) = (IdentityHeaders::new(), AddedHeaders::default());
+        add_local_headers(&mut added, &off, &identity, Duration::ZERO);
+        added.drain_into(&mut headers);
+        assert!(headers.is_empty());
+    }
+
+    #[test]
+    fn charset_is_added_to_text_types_without_one() {
+        let check = |status, lines: &[(&str, &str)], expected: &str| {
+            let mut headers = map(lines);
+            add_charset(status, HeadFieldsMut::Mapped(&mut headers));
+            assert_eq!(headers["content-type"], expected);
+        };
+        let ok = StatusCode::OK;
+        check(ok, &[("content-type", "text/html")], "text/html; charset=UTF-8");
+        check(ok, &[("content-type", "Text/Plain")], "text/plain; charset=UTF-8");
+        check(ok, &[("content-type", "application/rss+xml")], "application/rss+xml; charset=UTF-8");
+        check(ok, &[("content-type", "text/html; charset=latin1")], "text/html; charset=latin1");
+        check(ok, &[("content-type", "application/json")], "application/json");
+        check(ok, &[("content-type", "text/css")], "text/css");
+        check(StatusCode::FOUND, &[("content-type", "text/html")], "text/html");
+        check(ok, &[("content-type", "text/html"), ("content-encoding", "gzip")], "text/html");
+    }
+
+    #[test]
+    fn instructions_to_proxies_are_removed_unless_allowed() {
+        let lines = [
+            ("fly-replay", "app=other"),
+            ("Fly-Replay-Cache", "x"),
+            ("fly-replay-cache-control", "y"),
+            ("X-Accel-Redirect", "/z"),
+            ("x-b", "1"),
+        ];
+        for (is_allowed, kept) in [(false, 1), (true, 4)] {
+            let mut headers = map(&lines);
+            remove_proxy_instructions(HeadFieldsMut::Mapped(&mut headers), is_allowed);
+            assert_eq!(headers.len(), kept);
+        }
+    }
+
+    #[test]
+    fn responses_that_pass_the_request_on_are_refused_unless_allowed() {
+        let check = |lines: &[(&str, &str)], expected: [bool; 2]| {
+            let is_refused = |is_allowed| refused_handover(HeadFields::Mapped(&map(lines)), is_allowed).is_some();
+            assert_eq!([false, true].map(is_refused), expected, "{lines:?}");
+        };
+        check(&[("fly-replay", "region=iad")], [true, false]);
+        check(&[("content-type", "a/b"), ("content-type", "Application/vnd.fly.replay+json; v=1")], [true, false]);
+        check(&[("x-accel-redirect", "/files/1")], [true, true]);
+        check(&[("fly-replay-cache", "/*"), ("x-accel-buffering", "no"), ("content-type", "a/b")], [false, false]);
+    }
+}

@@ -1,0 +1,30 @@
+//! Options of the listeners for streams, read from the node's settings.
+
+use std::path::PathBuf;
+
+use socket2::TcpKeepalive;
+
+use crate::upstream::options::UpstreamTlsDefaults;
+use tidegate_core::entity::kinds::streams::ProxyProtocol;
+use tidegate_core::listen::access_log::AccessLog;
+use tidegate_core::listen::bind::ListenAddress;
+
+/// Options of a node that has listeners for streams.
+pub struct StreamOptions {
+    pub listen: Vec<StreamAddress>,
+    /// The header for services without the tag `proxy-protocol`.
+    pub proxy_protocol: ProxyProtocol,
+    /// PEM files with CA certificates that are trusted in addition to the system's.
+    pub trusted_certificates: Vec<PathBuf>,
+    pub upstream_tls: UpstreamTlsDefaults,
+    pub access_log: AccessLog,
+}
+
+/// One address of `stream_listen`, with its flags.
+#[derive(Clone, Debug)]
+pub struct StreamAddress {
+    pub address: ListenAddress,
+    pub is_udp: bool,
+    /// `None`: idle connections are not probed.
+    pub keepalive: Option<TcpKeepalive>,
+}

@@ -1,0 +1,89 @@
+//! Opens connections to upstreams: TCP, then TLS. The connect timeout covers both.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use rustls::pki_types::ServerName;
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+
+use crate::upstream::connection_key::{ConnectionKey, TlsParameters};
+use crate::upstream::stream::UpstreamStream;
+use crate::upstream::tls::TlsClientConfigs;
+
+/// Why a connection could not be opened.
+#[derive(Clone)]
+pub(super) struct ConnectError {
+    pub(super) reason: String,
+    /// Whether the connect timeout has expired.
+    pub(super) timeout: bool,
+}
+
+impl ConnectError {
+    pub(super) fn timed_out() -> Self {
+        Self { reason: "connect timeout".to_owned(), timeout: true }
+    }
+}
+
+/// Opens a connection with the address and TLS parameters of `key`.
+pub(super) async fn connect(
+    tls: &TlsClientConfigs,
+    key: &ConnectionKey,
+    timeout: Duration,
+) -> Result<UpstreamStream, ConnectError> {
+    connect_with_preface(tls, key, timeout, &[]).await
+}
+
+/// As `connect`, and sends `preface` before the TLS handshake.
+pub(super) async fn connect_with_preface(
+    tls: &TlsClientConfigs,
+    key: &ConnectionKey,
+    timeout: Duration,
+    preface: &[u8],
+) -> Result<UpstreamStream, ConnectError> {
+    within(timeout, open(tls, key, preface, None)).await
+}
+
+/// Opens a connection for HTTP/2, without a time limit. With TLS, HTTP/2 is the only protocol that is offered (ALPN).
+pub(super) async fn open_for_http2(tls: &TlsClientConfigs, key: &ConnectionKey) -> Result<UpstreamStream, String> {
+    open(tls, key, &[], Some(b"h2")).await
+}
+
+/// Applies the connect timeout to the opening of a connection.
+pub(super) async fn within<T>(
+    timeout: Duration,
+    opening: impl Future<Output = Result<T, String>>,
+) -> Result<T, ConnectError> {
+    match tokio::time::timeout(timeout, opening).await {
+        Ok(opened) => opened.map_err(|reason| ConnectError { reason, timeout: false }),
+        Err(_) => Err(ConnectError::timed_out()),
+    }
+}
+
+async fn open(
+    tls: &TlsClientConfigs,
+    key: &ConnectionKey,
+    preface: &[u8],
+    protocol: Option<&[u8]>,
+) -> Result<UpstreamStream, String> {
+    let mut stream = TcpStream::connect(key.address).await.map_err(|error| format!("cannot connect: {error}"))?;
+    stream.set_nodelay(true).map_err(|error| error.to_string())?;
+    stream.write_all(preface).await.map_err(|error| format!("cannot send: {error}"))?;
+    let Some(secured) = &key.tls else { return Ok(UpstreamStream::Plain(stream)) };
+    let mut config = tls.config(&secured.settings)?;
+    if let Some(protocol) = protocol {
+        Arc::make_mut(&mut config).alpn_protocols = vec![protocol.to_vec()];
+    }
+    let stream = TlsConnector::from(config)
+        .connect(server_name(secured, key), stream)
+        .await
+        .map_err(|error| format!("TLS handshake failed: {error}"))?;
+    Ok(UpstreamStream::Tls(Box::new(stream)))
+}
+
+/// Returns the server name for the handshake. Without a name, uses the IP address: rustls then sends no SNI and
+/// verifies the address.
+fn server_name(secured: &TlsParameters, key: &ConnectionKey) -> ServerName<'static> {
+    ServerName::try_from(secured.name.as_ref().to_owned()).unwrap_or_else(|_| key.address.ip().into())
+}

@@ -1,0 +1,58 @@
+//! Limits the number of open connections to upstreams: to a worker's part, and to the room in the process's budget.
+
+use std::cell::Cell;
+use std::rc::Rc;
+
+use tidegate_core::listen::socket_budget::{SOCKETS, SocketPermit, SocketUse};
+
+/// The connections of one worker.
+#[derive(Debug)]
+pub(super) struct UpstreamConnectionCount {
+    open: Cell<usize>,
+    max: usize,
+}
+
+/// Permits one open connection. Dropping the value makes the permit available again.
+#[derive(Debug)]
+pub struct UpstreamPermit {
+    count: Rc<UpstreamConnectionCount>,
+    _socket: SocketPermit,
+}
+
+impl UpstreamConnectionCount {
+    pub(super) fn new(max: usize) -> Rc<Self> {
+        Rc::new(Self { open: Cell::new(0), max: max.max(1) })
+    }
+
+    /// Returns a permit for one connection, or `None` if the maximum number is open.
+    pub(super) fn permit(self: &Rc<Self>) -> Option<UpstreamPermit> {
+        if self.open.get() >= self.max {
+            return None;
+        }
+        let socket = SOCKETS.take(SocketUse::Upstream)?;
+        self.open.set(self.open.get() + 1);
+        Some(UpstreamPermit { count: Rc::clone(self), _socket: socket })
+    }
+}
+
+impl Drop for UpstreamPermit {
+    fn drop(&mut self) {
+        self.count.open.set(self.count.open.get() - 1);
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn permits_are_limited_and_returned() {
+        let count = UpstreamConnectionCount::new(2);
+        let (first, second) = (count.permit().unwrap(), count.permit().unwrap());
+        assert!(count.permit().is_none());
+        drop(first);
+        assert!(count.permit().is_some());
+        drop(second);
+    }
+}

@@ -1,0 +1,90 @@
+//! Resources for requests to upstreams that all exchanges of one worker share.
+
+use std::io;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use crate::io::buffer::BufferPool;
+use crate::io::receive_window::WindowBudget;
+use crate::upstream::connection_count::{UpstreamConnectionCount, UpstreamPermit};
+use crate::upstream::http2::pool::Http2Pool;
+use crate::upstream::options::UpstreamOptions;
+use crate::upstream::pool::ConnectionPool;
+use crate::upstream::resolve::{NameResolver, SharedNameCache};
+use crate::upstream::tls::TlsClientConfigs;
+use tidegate_core::traffic::Traffic;
+
+/// Maximum number of rounds of the event loop for which a request waits until another connection to an upstream is
+/// closed.
+const PERMIT_ROUNDS_MAX: usize = 100;
+
+/// Name resolver, connection pool and TLS configuration of one worker.
+pub struct UpstreamConnector {
+    /// Resolves host names.
+    pub(super) names: Rc<NameResolver>,
+    pub(super) pool: Rc<ConnectionPool>,
+    pub(super) http2_pool: Rc<Http2Pool>,
+    /// Limits the widened flow-control windows of the HTTP/2 connections.
+    pub(super) window_budget: Arc<WindowBudget>,
+    connection_count: Rc<UpstreamConnectionCount>,
+    /// Closes client connections that occupy many connections to upstreams; see `when_full`.
+    make_room: Box<dyn Fn() -> bool>,
+    /// Counts the retries.
+    pub(super) traffic: Arc<Traffic>,
+    pub(super) tls: Rc<TlsClientConfigs>,
+    pub(super) buffers: Rc<BufferPool>,
+    /// Maximum size in bytes of a response head.
+    pub(super) head_bytes: usize,
+}
+
+impl UpstreamConnector {
+    /// Creates the connector. Reads the trusted CA certificates and the resolver's configuration. Must be called on the
+    /// worker's runtime. `names` is the name cache that the workers of a node share.
+    pub fn new(options: &UpstreamOptions, names: SharedNameCache, buffers: Rc<BufferPool>) -> io::Result<Self> {
+        let tls = Rc::new(TlsClientConfigs::new(&options.trusted_certificates, &options.tls)?);
+        Ok(Self {
+            names: NameResolver::new(&options.dns, names),
+            pool: ConnectionPool::new(options),
+            http2_pool: Http2Pool::new(options, Rc::clone(&tls)),
+            window_budget: Arc::default(),
+            connection_count: UpstreamConnectionCount::new(options.connections_max),
+            make_room: Box::new(|| false),
+            traffic: Arc::default(),
+            tls,
+            buffers,
+            head_bytes: options.head_bytes,
+        })
+    }
+
+    /// Sets the function that makes room when the maximum number of connections is open and none is idle. It returns
+    /// whether connections will soon be closed.
+    pub fn when_full(self, make_room: impl Fn() -> bool + 'static) -> Self {
+        Self { make_room: Box::new(make_room), ..self }
+    }
+
+    /// Sets the counters to which retries are added.
+    pub fn counted_in(self, traffic: Arc<Traffic>) -> Self {
+        Self { traffic, ..self }
+    }
+
+    /// Sets the budget from which HTTP/2 connections widen their windows.
+    pub(crate) fn widening_from(self, window_budget: Arc<WindowBudget>) -> Self {
+        Self { window_budget, ..self }
+    }
+
+    /// Returns a permit to open a connection. At the maximum number of connections, closes idle ones first. If
+    /// none is idle, uses the function that `when_full` has set. Returns `None` if no connection can be closed.
+    pub(crate) async fn permit(&self) -> Option<UpstreamPermit> {
+        for _ in 0..PERMIT_ROUNDS_MAX {
+            let mut permit = self.connection_count.permit();
+            while permit.is_none() && self.pool.close_longest_idle() {
+                permit = self.connection_count.permit();
+            }
+            if permit.is_some() || !(self.http2_pool.close_idle() || (self.make_room)()) {
+                return permit;
+            }
+            tokio::task::yield_now().await;
+        }
+        None
+    }
+}

@@ -1,0 +1,166 @@
+//! Reaches a target for a stream, with the balancing, the retries and the passive health checks of requests.
+//!
+//! A try of a TCP stream succeeds when its connection is open. A try of a UDP session succeeds with the first reply.
+
+use std::cell::RefCell;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::PathBuf;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Instant;
+
+use http::HeaderValue;
+use tokio::net::UdpSocket;
+
+use crate::upstream::connect::connect_with_preface;
+use crate::upstream::connection_count::UpstreamPermit;
+use crate::upstream::connection_key::ConnectionKey;
+use crate::upstream::connector::UpstreamConnector;
+use crate::upstream::failure::{UpstreamFailure, UpstreamTiming};
+use crate::upstream::options::UpstreamTlsDefaults;
+use crate::upstream::origin::{Origin, SelectedTarget, TargetSelection};
+use crate::upstream::stream::UpstreamStream;
+use crate::upstream::tls::TlsClientConfigs;
+use tidegate_core::balancer::selector::TargetLease;
+use tidegate_core::plugin::entry::TryFailureKind;
+use tidegate_core::plugin::trace::report::TryRecord;
+use tidegate_snapshot::affinity::TargetKey;
+
+/// The TLS client configurations of one worker for streams, whose defaults differ from those of requests.
+pub(crate) struct StreamTls(TlsClientConfigs);
+
+/// How the connection of a stream begins.
+pub(crate) struct StreamConnection<'a> {
+    /// The bytes that are sent first, before a TLS handshake.
+    pub preface: &'a [u8],
+    /// `None`: the connection has no TLS of this node, whatever the protocol of the service is.
+    pub tls: Option<&'a StreamTls>,
+    /// Replaces the TLS server name of the target.
+    pub server_name: Option<&'a str>,
+}
+
+/// The tries of one stream. The stream counts as open for its target and for the worker until this is dropped.
+pub(crate) struct StreamTries<'a> {
+    connector: &'a UpstreamConnector,
+    origin: &'a Origin,
+    targets: TargetSelection<'a>,
+    /// The last record is that of the current try.
+    log: &'a RefCell<Vec<TryRecord>>,
+    has_succeeded: bool,
+    permit: Option<UpstreamPermit>,
+    lease: Option<TargetLease>,
+}
+
+impl StreamTls {
+    pub(crate) fn new(bundles: &[PathBuf], defaults: &UpstreamTlsDefaults) -> io::Result<Self> {
+        TlsClientConfigs::new(bundles, defaults).map(Self)
+    }
+}
+
+impl<'a> StreamTries<'a> {
+    pub(crate) fn new(
+        connector: &'a UpstreamConnector,
+        origin: &'a Origin,
+        key: TargetKey,
+        log: &'a RefCell<Vec<TryRecord>>,
+    ) -> Self {
+        origin.record_request(Instant::now());
+        let targets = TargetSelection::new(origin, key);
+        Self { connector, origin, targets, log, has_succeeded: false, permit: None, lease: None }
+    }
+
+    /// Connects to the first target that accepts a connection.
+    pub(crate) async fn connect(&mut self, wanted: &StreamConnection<'_>) -> Result<UpstreamStream, UpstreamFailure> {
+        let name = wanted.server_name.and_then(|name| HeaderValue::from_str(name).ok());
+        let configs = wanted.tls.map_or(&*self.connector.tls, |tls| &tls.0);
+        loop {
+            let SelectedTarget { target, address } = self.begin().await?;
+            let key = ConnectionKey { address, tls: wanted.tls.and_then(|_| target.tls_parameters(name.as_ref())) };
+            match connect_with_preface(configs, &key, self.origin.connect_timeout, wanted.preface).await {
+                Ok(stream) => {
+                    self.succeed();
+                    return Ok(stream);
+                }
+                Err(error) => self.fail(error.reason, error.timeout)?,
+            }
+        }
+    }
+
+    /// Opens a socket to the next target. The caller reports the result of the try with `succeed` or `fail`.
+    pub(crate) async fn open_udp(&mut self) -> Result<UdpSocket, UpstreamFailure> {
+        loop {
+            let address = self.begin().await?.address;
+            match connect_udp(address).await {
+                Ok(socket) => return Ok(socket),
+                Err(error) => self.fail(format!("cannot connect: {error}"), false)?,
+            }
+        }
+    }
+
+    /// Records that the target of the current try works, unless that is recorded.
+    pub(crate) fn succeed(&mut self) {
+        if !std::mem::replace(&mut self.has_succeeded, true) {
+            let timing = self.end_try(200, None);
+            self.lease = self.targets.end(200, timing.target_chosen_at, timing.responded_at).lease;
+        }
+    }
+
+    /// Records that the current try has failed. Returns an error if no further try may follow.
+    pub(crate) fn fail(&mut self, reason: String, is_timeout: bool) -> Result<(), UpstreamFailure> {
+        let timing = self.end_try(if is_timeout { 504 } else { 502 }, Some(TryFailureKind::Connection));
+        if let Some(TryRecord { host, address, .. }) = self.log.borrow().last() {
+            tracing::warn!(host = &**host, %address, tries = timing.tries, reason, "stream to upstream failed");
+        }
+        let has_retries = timing.tries <= self.origin.retries;
+        let is_retried = has_retries && self.origin.allow_retry(timing.responded_at);
+        let traffic = &self.connector.traffic;
+        let count = if is_retried { &traffic.retries } else { &traffic.refused_retries };
+        count.fetch_add(u64::from(has_retries), Relaxed);
+        self.targets.report_failure(is_timeout, is_retried);
+        if is_retried { Ok(()) } else { Err(UpstreamFailure::BadResponse { reason: reason.into(), timing }) }
+    }
+
+    /// Selects the target of the next try.
+    async fn begin(&mut self) -> Result<SelectedTarget<'a>, UpstreamFailure> {
+        let began = Instant::now();
+        (self.has_succeeded, self.lease) = (false, None);
+        if self.permit.is_none() {
+            self.permit = self.connector.permit().await;
+        }
+        if self.permit.is_none() {
+            let reason = "too many upstream connections: raise the limit of open files (ulimit -n)";
+            tracing::warn!(reason, "stream to upstream failed");
+            let timing = UpstreamTiming { target_chosen_at: began, responded_at: began, tries: 0 };
+            return Err(UpstreamFailure::BadResponse { reason: reason.into(), timing });
+        }
+        if self.log.borrow().is_empty() {
+            self.origin.take_shared_turn();
+        }
+        let target = self.targets.next(&self.connector.names).await?;
+        let (address, host, selected) = (target.address, target.target.configured_host.clone(), Instant::now());
+        let record =
+            TryRecord { address, host, began, selected, connecting: None, ended: selected, status: 200, failure: None };
+        self.log.borrow_mut().push(record);
+        Ok(target)
+    }
+
+    /// Completes the record of the current try.
+    fn end_try(&self, status: u16, failure: Option<TryFailureKind>) -> UpstreamTiming {
+        let (mut log, now) = (self.log.borrow_mut(), Instant::now());
+        let mut timing = UpstreamTiming { target_chosen_at: now, responded_at: now, tries: log.len() as u32 };
+        if let Some(record) = log.last_mut() {
+            (record.connecting, record.ended) = (Some((record.selected, now)), now);
+            (record.status, record.failure) = (status, failure);
+            timing.target_chosen_at = record.selected;
+        }
+        timing
+    }
+}
+
+/// Returns a socket that receives only the datagrams of `address`, and the errors that the network reports about it.
+async fn connect_udp(address: SocketAddr) -> io::Result<UdpSocket> {
+    let any: IpAddr = if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let socket = UdpSocket::bind((any, 0)).await?;
+    socket.connect(address).await?;
+    Ok(socket)
+}

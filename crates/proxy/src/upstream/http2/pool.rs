@@ -1,0 +1,105 @@
+//! The HTTP/2 connections of one worker. A request takes the oldest connection that has room, so that the others become
+//! idle and expire when traffic decreases.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use foldhash::fast::RandomState;
+use hashbrown::HashMap;
+
+use crate::io::receive_window::WindowBudget;
+use crate::upstream::connection_count::UpstreamPermit;
+use crate::upstream::connection_key::ConnectionKey;
+use crate::upstream::http2::connection::{STREAM_WINDOW_BYTES, SharedConnection, StreamLease};
+use crate::upstream::http2::driver::{self, DriverOptions};
+use crate::upstream::options::UpstreamOptions;
+use crate::upstream::tls::TlsClientConfigs;
+
+/// Number of requests that wait for the first connection to an address. RFC 9113 §6.5.2 recommends that servers allow
+/// at least this many streams.
+const STREAMS_ASSUMED: usize = 100;
+
+/// The connections that are open or being opened.
+pub(in crate::upstream) struct Http2Pool {
+    connections: RefCell<HashMap<ConnectionKey, Vec<Rc<SharedConnection>>, RandomState>>,
+    options: DriverOptions,
+    /// Maximum number of requests per connection.
+    requests_max: u64,
+}
+
+/// Keeps a connection in the pool while its task exists.
+struct PoolEntry {
+    pool: Rc<Http2Pool>,
+    key: ConnectionKey,
+    connection: Rc<SharedConnection>,
+    _permit: UpstreamPermit,
+}
+
+impl Http2Pool {
+    pub(in crate::upstream) fn new(options: &UpstreamOptions, tls: Rc<TlsClientConfigs>) -> Rc<Self> {
+        Rc::new(Self {
+            connections: RefCell::default(),
+            options: DriverOptions {
+                tls,
+                head_bytes: options.head_bytes,
+                idle_timeout: options.keepalive_idle_timeout,
+                keeps_alive: options.keepalive_pool_size > 0,
+            },
+            requests_max: if options.keepalive_max_requests == 0 { u64::MAX } else { options.keepalive_max_requests },
+        })
+    }
+
+    /// Returns a place on a connection that is open or being opened; `None` if all are full. A connection with a
+    /// widened window is the last choice, so that it expires and returns its budget.
+    pub(in crate::upstream) fn lease(&self, key: &ConnectionKey) -> Option<StreamLease> {
+        let connections = self.connections.borrow();
+        let with_room = connections.get(key)?.iter().filter(|connection| connection.has_room());
+        let is_widened =
+            |connection: &&Rc<SharedConnection>| connection.window.stream_bytes() > STREAM_WINDOW_BYTES as usize;
+        with_room.min_by_key(is_widened).map(SharedConnection::lease)
+    }
+
+    /// Starts to open a connection, and returns a place on it. `budget`: for its flow-control window.
+    pub(in crate::upstream) fn open(
+        self: &Rc<Self>,
+        key: &ConnectionKey,
+        connect_timeout: Duration,
+        permit: UpstreamPermit,
+        budget: Arc<WindowBudget>,
+    ) -> StreamLease {
+        let mut connections = self.connections.borrow_mut();
+        let siblings = connections.entry(key.clone()).or_default();
+        let streams_max = siblings.iter().map(|sibling| sibling.streams_max.get()).max().filter(|max| *max > 0);
+        let connection = SharedConnection::new(streams_max.unwrap_or(STREAMS_ASSUMED), self.requests_max);
+        siblings.push(Rc::clone(&connection));
+        drop(connections);
+        let lease = connection.lease();
+        let entry = PoolEntry { pool: Rc::clone(self), key: key.clone(), connection, _permit: permit };
+        tokio::task::spawn_local(async move {
+            driver::run(&entry.connection, &entry.key, connect_timeout, &entry.pool.options, budget).await;
+            drop(entry);
+        });
+        lease
+    }
+
+    /// Makes a connection without streams close soon. Returns false if there is none.
+    pub(in crate::upstream) fn close_idle(&self) -> bool {
+        let connections = self.connections.borrow();
+        let mut all = connections.values().flatten();
+        all.find(|connection| connection.streams() == 0 && !connection.is_opening()).map(|idle| idle.retire()).is_some()
+    }
+}
+
+impl Drop for PoolEntry {
+    fn drop(&mut self) {
+        self.connection.set_closed(None);
+        let mut connections = self.pool.connections.borrow_mut();
+        let Some(siblings) = connections.get_mut(&self.key) else { return };
+        siblings.retain(|sibling| !Rc::ptr_eq(sibling, &self.connection));
+        if siblings.is_empty() {
+            connections.remove(&self.key);
+        }
+    }
+}

@@ -1,0 +1,234 @@
+//! Selects the target of an upstream for each try, and reports the results of tries. Each worker has its own selection
+//! state.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use foldhash::fast::RandomState;
+use hashbrown::HashMap;
+use smallvec::SmallVec;
+use tidegate_core::clock::unix_s;
+use tidegate_core::lock::Lock;
+
+use crate::upstream::failure::UpstreamFailure;
+use tidegate_core::balancer::health::HealthEvent;
+use tidegate_core::balancer::pool::{Algorithm, PoolTarget};
+use tidegate_core::balancer::selector::{ChoiceInput, Selector, TargetLease, WorkerAddress};
+use tidegate_core::balancer::shared_pool::SharedPool;
+use tidegate_snapshot::affinity::TargetKey;
+use tidegate_snapshot::upstream_group::UpstreamGroup;
+
+/// Maximum time for which a request waits until the host names of a new target are resolved.
+const RESOLVE_WAIT_MAX: Duration = Duration::from_secs(5);
+/// Interval at which a waiting request checks whether the names are resolved.
+const RESOLVE_POLL: Duration = Duration::from_millis(5);
+/// Maximum time for which a request waits for a target with capacity.
+const QUEUE_WAIT_MAX: Duration = Duration::from_secs(1);
+/// Maximum number of attempts to select an address, because other workers may have filled the selected one meanwhile.
+const CHOICES_MAX: usize = 3;
+
+/// An address with the lease for one request.
+type ChosenAddress = (Rc<WorkerAddress>, Option<TargetLease>);
+
+/// The selectors of one worker, by the memory address of the upstream's pool. All services with the same upstream share
+/// its selector.
+#[derive(Default)]
+pub struct WorkerSelectors(RefCell<HashMap<usize, Rc<RefCell<Selector>>, RandomState>>);
+
+impl WorkerSelectors {
+    /// Returns the selector of an upstream. Drops the selectors that no origin uses any more.
+    fn of(&self, pool: &Arc<SharedPool>) -> Rc<RefCell<Selector>> {
+        // The selector keeps the pool alive, so its memory address is not reused.
+        let (key, mut selectors) = (Arc::as_ptr(pool).addr(), self.0.borrow_mut());
+        selectors.retain(|other, selector| *other == key || Rc::strong_count(selector) > 1);
+        let new = || Rc::new(RefCell::new(Selector::new(Arc::clone(pool), Instant::now())));
+        Rc::clone(selectors.entry(key).or_insert_with(new))
+    }
+}
+
+/// An upstream with the selector of this worker.
+pub(super) struct UpstreamTargets {
+    group: Arc<UpstreamGroup>,
+    selector: Rc<RefCell<Selector>>,
+    /// Whether a retry prefers untried addresses. In Kong it takes the next turn, which under load can be any address.
+    avoids_failed: bool,
+}
+
+/// The addresses that one exchange has tried.
+#[derive(Default)]
+pub(super) struct TriedTargets {
+    /// Address of the current try.
+    current: Option<Rc<WorkerAddress>>,
+    lease: Option<TargetLease>,
+    /// Addresses of the earlier tries.
+    failed: SmallVec<[Rc<WorkerAddress>; 1]>,
+}
+
+/// The target of a selected address.
+pub(super) enum SelectedPoolTarget {
+    /// Position in `UpstreamGroup::targets`.
+    Known(usize),
+    /// A target that `UpstreamGroup::targets` does not contain: the configuration has changed since the exchange began,
+    /// or the host is that of an SRV record.
+    New(PoolTarget),
+}
+
+impl UpstreamTargets {
+    pub fn new(group: &Arc<UpstreamGroup>, selectors: &WorkerSelectors, avoids_failed: bool) -> Self {
+        Self { group: Arc::clone(group), selector: selectors.of(&group.pool), avoids_failed }
+    }
+
+    /// Records for operators whether a retry was allowed, and the used part of the retry budget.
+    pub fn record_retry(&self, is_allowed: bool, used: f64) {
+        self.group.pool.retries.locked().add(is_allowed, used, unix_s().unsigned_abs());
+    }
+
+    /// See `Selector::take_shared_turn`.
+    pub fn take_shared_turn(&self) {
+        let now = (!self.group.settings.pool.slow_start.is_zero()).then(Instant::now);
+        self.selector.borrow_mut().take_shared_turn(now);
+    }
+
+    /// Selects the address of the next try. The address of the previous try counts as failed.
+    pub async fn choose(
+        &self,
+        tried: &mut TriedTargets,
+        key: TargetKey,
+    ) -> Result<(Rc<WorkerAddress>, SelectedPoolTarget), UpstreamFailure> {
+        tried.lease = None;
+        tried.failed.extend(tried.current.take());
+        let (address, lease) = match self.choose_now(tried, key) {
+            Some(chosen) => chosen,
+            // Boxed, because this future is rarely needed and would enlarge the future of every exchange.
+            None => Box::pin(self.wait_for_target(tried, key)).await?,
+        };
+        (tried.lease, tried.current) = (lease, Some(Rc::clone(&address)));
+        let target = self.target(&address);
+        Ok((address, target))
+    }
+
+    /// Selects an address without waiting. Returns `None` if none is available or all are full.
+    fn choose_now(&self, tried: &TriedTargets, key: TargetKey) -> Option<ChosenAddress> {
+        let now = (!self.group.settings.pool.slow_start.is_zero()).then(Instant::now);
+        let input = ChoiceInput { hash: key.hash, token: key.token, failed: &tried.failed, now };
+        // An address can become full between the choice and the lease, because other workers use it, too.
+        (0..CHOICES_MAX).find_map(|_| {
+            let address = self.selector.borrow_mut().choose_avoiding(&input, self.avoids_failed)?;
+            let lease = TargetLease::new(&self.selector, &address).ok()?;
+            Some((address, lease))
+        })
+    }
+
+    /// Waits until the names of new targets are resolved, or until a target has capacity.
+    async fn wait_for_target(&self, tried: &TriedTargets, key: TargetKey) -> Result<ChosenAddress, UpstreamFailure> {
+        if self.group.pool.current().is_pending() {
+            self.wait_for_names().await;
+            if let Some(chosen) = self.choose_now(tried, key) {
+                return Ok(chosen);
+            }
+        }
+        let pool = self.group.pool.current();
+        let Some(max) = pool.options.max_connections.filter(|_| pool.is_healthy()) else {
+            return Err(UpstreamFailure::NoTarget);
+        };
+        // At most as many requests may wait as the targets can serve at once.
+        let places = max.saturating_mul(u32::try_from(pool.addresses.len()).unwrap_or(u32::MAX));
+        let place = self.group.pool.queue.enter(places).ok_or(UpstreamFailure::Overload)?;
+        let deadline = tokio::time::Instant::now() + QUEUE_WAIT_MAX;
+        loop {
+            let woken = place.woken();
+            if let Some(chosen) = self.choose_now(tried, key) {
+                return Ok(chosen);
+            }
+            tokio::time::timeout_at(deadline, woken).await.map_err(|_| UpstreamFailure::Overload)?;
+        }
+    }
+
+    async fn wait_for_names(&self) {
+        let deadline = Instant::now() + RESOLVE_WAIT_MAX;
+        while self.group.pool.current().is_pending() && Instant::now() < deadline {
+            tokio::time::sleep(RESOLVE_POLL).await;
+        }
+    }
+
+    /// Returns the target to which an address belongs.
+    fn target(&self, address: &WorkerAddress) -> SelectedPoolTarget {
+        let (selector, own) = (self.selector.borrow(), &self.group.targets);
+        let targets = &selector.pool().targets;
+        let srv_name = address.srv_name.as_ref().filter(|_| self.group.settings.uses_srv_names);
+        if let Some((name, target)) = srv_name.zip(targets.get(address.target())) {
+            let (host, port) = (Box::from(&**name), address.socket.port());
+            return SelectedPoolTarget::New(PoolTarget { host, port, ..target.clone() });
+        }
+        if Arc::ptr_eq(targets, own) {
+            return SelectedPoolTarget::Known(address.target());
+        }
+        let target = targets.get(address.target());
+        match target.and_then(|target| own.iter().position(|known| known.id == target.id && known == target)) {
+            Some(known) => SelectedPoolTarget::Known(known),
+            None => target.cloned().map_or(SelectedPoolTarget::Known(address.target()), SelectedPoolTarget::New),
+        }
+    }
+
+    /// Records the response to the current try.
+    pub fn report_response(&self, tried: &TriedTargets, status: u16, latency: Duration, now: Instant) {
+        let Some(address) = &tried.current else { return };
+        let event = match status {
+            504 => Some(HealthEvent::Timeout),
+            status => self.group.settings.passive.event(status),
+        };
+        self.report(address, event, || format!("status {status} of a response"));
+        self.record_result(address, status >= 500, now);
+        if self.group.settings.pool.algorithm == Algorithm::Latency {
+            self.selector.borrow_mut().record_latency(address, latency.as_secs_f64(), now);
+        }
+    }
+
+    /// Records that the current try got no response. As in Kong, a failed connection counts as such only if another try
+    /// follows. Otherwise it counts as the response 502.
+    pub fn report_failure(&self, tried: &TriedTargets, is_timeout: bool, is_retried: bool) {
+        let Some(address) = &tried.current else { return };
+        let event = match (is_timeout, is_retried) {
+            (true, _) => Some(HealthEvent::Timeout),
+            (false, true) => Some(HealthEvent::TcpFailure),
+            (false, false) => self.group.settings.passive.event(502),
+        };
+        self.report(address, event, || if is_timeout { "timeout" } else { "connection failed" }.to_owned());
+        self.record_result(address, true, Instant::now());
+    }
+
+    /// Passes the result of a try to the circuit breaker, if the upstream has one.
+    fn record_result(&self, address: &WorkerAddress, is_failure: bool, now: Instant) {
+        let Some(failures_max) = self.group.settings.failures_max else { return };
+        if address.health.record_result(is_failure, failures_max, now) {
+            self.group.log_availability(address.socket, false, "circuit breaker: too many failures");
+        }
+    }
+
+    /// Reports a health event, and logs the change if the address thereby becomes available or unavailable.
+    fn report(&self, address: &WorkerAddress, event: Option<HealthEvent>, reason: impl Fn() -> String) {
+        let limits = &self.group.settings.passive.limits;
+        if let Some(is_available) = event.and_then(|event| address.health.report(event, limits)) {
+            self.group.log_availability(address.socket, is_available, &reason());
+        }
+    }
+
+    /// Returns the token of the current address if the client's cookie must be set to it.
+    pub fn new_token(&self, tried: &TriedTargets, key: TargetKey) -> Option<u64> {
+        if self.group.settings.pool.algorithm != Algorithm::StickySessions {
+            return None;
+        }
+        let (address, pool) = (tried.current.as_ref()?, self.group.pool.current());
+        let listed = pool.addresses.iter().find(|listed| Arc::ptr_eq(&listed.health, &address.health))?;
+        Some(pool.token(listed)).filter(|token| key.token != Some(*token))
+    }
+}
+
+impl TriedTargets {
+    /// Returns the lease of the current try, which the exchange keeps until the end of the response.
+    pub fn take_lease(&mut self) -> Option<TargetLease> {
+        self.lease.take()
+    }
+}

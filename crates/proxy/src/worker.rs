@@ -1,0 +1,174 @@
+//! The accept loop of one worker thread.
+
+use std::future::Future;
+use std::io;
+use std::net::{SocketAddr, TcpListener};
+use std::pin::pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use tokio::net::TcpStream;
+
+use crate::client::accept::{self, HandshakePermits};
+use crate::exchange::connection::context::{Listener, WorkerContext};
+use crate::stream::context::StreamContext;
+use crate::stream::listener::{StreamListener, StreamSocket};
+use crate::stream::options::StreamOptions;
+use crate::stream::tcp;
+use crate::stream::udp::UdpListener;
+
+/// First pause after a failed accept, for example when no file descriptor is free. The pause doubles with each failure.
+const ACCEPT_BACKOFF_MIN: Duration = Duration::from_millis(10);
+/// Maximum pause after a failed accept.
+const ACCEPT_BACKOFF_MAX: Duration = Duration::from_secs(1);
+/// Maximum number of connections accepted per round of the event loop. A thousand connections accepted at once would
+/// delay all exchanges.
+const ACCEPTS_PER_ROUND: u32 = 16;
+/// Time after the limit of the shutdown in which the requests that still wait for a plugin get their refusal.
+const REFUSAL_TIME: Duration = Duration::from_millis(100);
+
+/// The kind of traffic on a listening socket: HTTP requests, or the streams of `stream_listen`.
+enum Carried {
+    Requests(Rc<Listener>),
+    Streams(Rc<StreamContext>, StreamListener),
+}
+
+/// Accepts client connections and runs a task for each.
+pub struct Worker {
+    context: Rc<WorkerContext>,
+    handshakes: HandshakePermits,
+}
+
+impl Worker {
+    pub fn new(context: WorkerContext) -> Self {
+        Self { context: Rc::new(context), handshakes: HandshakePermits::default() }
+    }
+
+    /// Starts to serve the sockets of `stream_listen`, until `run` ends. Must be called on the worker's runtime.
+    pub(super) fn serve_streams(
+        self: &Rc<Self>,
+        options: Arc<StreamOptions>,
+        sockets: Vec<(StreamSocket, StreamListener)>,
+    ) -> io::Result<()> {
+        let streams = Rc::new(StreamContext::new(Rc::clone(&self.context), options, self.handshakes.clone())?);
+        for (socket, listener) in sockets {
+            let (streams, tasks) = (Rc::clone(&streams), &self.context.tasks);
+            match socket {
+                StreamSocket::Tcp(socket) => {
+                    tasks.spawn_local(Rc::clone(self).listen(socket, Carried::Streams(streams, listener)))
+                }
+                StreamSocket::Udp(socket) => {
+                    tasks.spawn_local(Rc::new(UdpListener::new(streams, &listener, socket)?).serve())
+                }
+            };
+        }
+        Ok(())
+    }
+
+    /// Accepts connections until `drain_limit` resolves. Then waits until all connections are closed, at most for the
+    /// duration to which it resolved.
+    pub async fn run(
+        self: Rc<Self>,
+        sockets: Vec<(TcpListener, Rc<Listener>)>,
+        drain_limit: impl Future<Output = Duration>,
+    ) {
+        for (socket, listener) in sockets {
+            self.context.tasks.spawn_local(Rc::clone(&self).listen(socket, Carried::Requests(listener)));
+        }
+        let limit = drain_limit.await;
+        self.context.shutdown.request();
+        self.context.tasks.close();
+        if tokio::time::timeout(limit, self.context.tasks.wait()).await.is_err() {
+            tracing::warn!(tasks = self.context.tasks.len(), "shutdown time limit reached: aborting open connections");
+            self.context.drain_end.cancel();
+            let _ = tokio::time::timeout(REFUSAL_TIME, self.context.tasks.wait()).await;
+        }
+    }
+
+    /// Accepts the connections of one listening socket until the worker shuts down.
+    async fn listen(self: Rc<Self>, socket: TcpListener, listener: Carried) {
+        let socket = match tokio::net::TcpListener::from_std(socket) {
+            Ok(socket) => socket,
+            Err(error) => return tracing::error!(%error, "cannot use listening socket"),
+        };
+        let (mut pause, mut accepts) = (ACCEPT_BACKOFF_MIN, 0_u32);
+        loop {
+            let accepted = tokio::select! {
+                biased;
+                () = self.context.shutdown.requested() => break,
+                accepted = self.accept(&socket) => accepted,
+            };
+            match accepted {
+                Ok((stream, peer)) => {
+                    pause = ACCEPT_BACKOFF_MIN;
+                    self.spawn_connection(stream, peer, &listener);
+                    accepts = accepts.wrapping_add(1);
+                    if accepts.is_multiple_of(ACCEPTS_PER_ROUND) {
+                        tokio::task::yield_now().await;
+                    }
+                }
+                Err(error) if is_connection_error(&error) => {}
+                Err(error) => {
+                    tracing::warn!(%error, pause_ms = pause.as_millis(), "cannot accept client connections: retrying");
+                    tokio::time::sleep(pause).await;
+                    pause = (pause * 2).min(ACCEPT_BACKOFF_MAX);
+                }
+            }
+        }
+        self.accept_queued(&socket, &listener).await;
+    }
+
+    /// Accepts a connection. At the maximum number of connections, closes the one that has been idle longest. If none
+    /// is idle, new connections wait in the kernel's accept queue.
+    async fn accept(&self, socket: &tokio::net::TcpListener) -> io::Result<(TcpStream, SocketAddr)> {
+        let connections = &self.context.open_connections;
+        connections.wait_for_room().await;
+        let accepted = socket.accept().await?;
+        if connections.is_full() && connections.close_longest_idle() {
+            // The runtime closes the socket of the aborted task before it polls this one again.
+            tokio::task::yield_now().await;
+        }
+        Ok(accepted)
+    }
+
+    /// Accepts the connections that are already in the kernel's accept queue; closing the socket would reset them.
+    async fn accept_queued(self: &Rc<Self>, socket: &tokio::net::TcpListener, listener: &Carried) {
+        let mut accepting = pin!(async {
+            while let Ok((stream, peer)) = socket.accept().await {
+                self.spawn_connection(stream, peer, listener);
+            }
+        });
+        std::future::poll_fn(|cx| {
+            let _ = accepting.as_mut().poll(cx);
+            std::task::Poll::Ready(())
+        })
+        .await;
+    }
+
+    fn spawn_connection(self: &Rc<Self>, stream: TcpStream, peer: SocketAddr, listener: &Carried) {
+        self.context.traffic.accepted.fetch_add(1, Relaxed);
+        self.context.traffic.handled.fetch_add(1, Relaxed);
+        let (connections, tasks) = (&self.context.open_connections, &self.context.tasks);
+        let open = connections.open();
+        let slot = open.slot();
+        let memory = &self.context.task_memory;
+        let task = match listener {
+            Carried::Requests(listener) => {
+                let (context, listener, handshakes) =
+                    (Rc::clone(&self.context), Rc::clone(listener), self.handshakes.clone());
+                tasks.spawn_local(memory.task(|| accept::serve(context, listener, handshakes, stream, (peer, open))))
+            }
+            Carried::Streams(context, listener) => tasks
+                .spawn_local(memory.task(|| tcp::serve(Rc::clone(context), listener.clone(), stream, (peer, open)))),
+        };
+        connections.set_task(slot, task.abort_handle());
+    }
+}
+
+/// Whether an accept failed because of the one connection, so that the next accept can succeed at once.
+fn is_connection_error(error: &io::Error) -> bool {
+    use io::ErrorKind::{ConnectionAborted, ConnectionRefused, ConnectionReset, Interrupted};
+    matches!(error.kind(), ConnectionAborted | ConnectionRefused | ConnectionReset | Interrupted)
+}

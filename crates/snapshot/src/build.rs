@@ -1,0 +1,498 @@
+//! Builds snapshots incrementally: the compiled forms of unchanged entities are reused.
+//!
+//! 1. Each new or changed entity is compiled (`compile`, `compile_cache`).
+//! 2. The compiled forms are linked: credentials to their consumers, routes to their services and plugin chains. A
+//!    route whose links did not change keeps its plan (the same `Arc`).
+//! 3. A route keeps its slot, the common position of its rule in the router and of its plan, as long as it is routed.
+//!    The new router and the new list of plans are derived from the previous ones by replacing the slots that changed.
+//!
+//! The cost of a build after a change of consumers, credentials or tickets depends on the number of these changes only.
+//! A change of routes, services or plugins also costs an iteration over all routes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use foldhash::fast::RandomState;
+use hashbrown::HashMap;
+use tidegate_plugins::bundled;
+use tidegate_plugins::lua::custom::configs::CustomInstances;
+use tidegate_proto::Revision;
+
+use crate::certificates::{self, CompiledAuthority, CompiledSni};
+use crate::client_authentication::ClientAuthentication;
+use crate::compile::{
+    self, CompiledCredential, CompiledPlugin, CompiledRoute, CompiledService, RouteConditions, RunningPlugin,
+};
+use crate::compile_cache::compile_output;
+use crate::compiled::{BuildError, EntityList, Snapshot};
+use crate::compiled_kind::{AnyCompiledKind, CompiledKind, UpdatesByKind};
+use crate::consumer_groups::GroupLinks;
+use crate::deletions;
+use crate::directory_links::{self, ByConsumer};
+use crate::group_scopes;
+use crate::plan::{RoutePlan, ServiceBackend};
+use crate::route_links::{destination, update_plan};
+use crate::secrets;
+use crate::stream_routes::{StreamRoutes, stream_hosts};
+use crate::target_groups::{self, CompiledTarget, CompiledUpstream, TargetGroups};
+use crate::upstream_tls::UpstreamTlsLinks;
+use tidegate_core::entity::Kind;
+use tidegate_core::entity::catalog::conflicts::EntitiesInForce;
+use tidegate_core::entity::kind::plugin_declaration::UnsupportedPlugins;
+use tidegate_core::entity::kinds::vault::Vault;
+use tidegate_core::listen::tls::by_name::CertificatesByName;
+use tidegate_core::listen::tls::stored_certificate::{ParsedCertificates, StoredCertificate};
+use tidegate_core::pace;
+use tidegate_core::plugin::chain::PluginChain;
+use tidegate_core::plugin::chain::scoped_instances::{RouteScope, ScopedInstances};
+use tidegate_core::plugin::directory::tickets::TicketData;
+use tidegate_core::plugin::directory::{Directory, Principal};
+use tidegate_core::plugin::tools::Tools;
+use tidegate_core::router::Router;
+use tidegate_core::router::chunked_vec::ChunkedVec;
+use tidegate_core::router::compiled::CompiledRule;
+use tidegate_core::router::flavor::RouterFlavor;
+
+/// Builds snapshots and keeps the results of the last build for the next one.
+pub struct SnapshotBuilder {
+    tools: Tools,
+    routes: CompiledKind<CompiledRoute>,
+    services: CompiledKind<CompiledService>,
+    consumers: CompiledKind<Arc<Principal>>,
+    /// The credentials of each kind, also by consumer.
+    credentials: Vec<(CompiledKind<Box<CompiledCredential>>, ByConsumer)>,
+    plugins: CompiledKind<CompiledPlugin>,
+    group_links: GroupLinks,
+    upstreams: CompiledKind<CompiledUpstream>,
+    targets: CompiledKind<CompiledTarget>,
+    certificates: CompiledKind<Arc<StoredCertificate>>,
+    /// The server names (SNIs) of certificates.
+    names: CompiledKind<CompiledSni>,
+    /// The certificate authorities that services and plugins trust.
+    authorities: CompiledKind<CompiledAuthority>,
+    client_authentication: Arc<ClientAuthentication>,
+    vaults: CompiledKind<Vault>,
+    /// The upstreams with their targets.
+    target_groups: Arc<TargetGroups>,
+    certificates_by_name: Arc<CertificatesByName>,
+    tickets: Vec<CompiledKind<TicketData>>,
+    directory: Arc<Directory>,
+    /// The plugin instances for requests by scope.
+    instances: ScopedInstances,
+    /// The same for streams.
+    stream_instances: ScopedInstances,
+    streams: Arc<StreamRoutes>,
+    /// The hosts of the services for streams.
+    stream_hosts: BTreeSet<Box<str>>,
+    /// The plugin chain for requests that match no route.
+    unmatched: Arc<PluginChain>,
+    plugins_without_effect: Arc<BTreeSet<&'static str>>,
+    plugin_names: Arc<BTreeSet<Box<str>>>,
+    custom_instances: Option<Arc<CustomInstances>>,
+    has_grpc_services: bool,
+    chains: Chains,
+    /// The chains of the previous build, while routes are linked after a change of plugins. Empty otherwise.
+    previous_chains: Chains,
+    router: Arc<Router>,
+    /// The plans of all routes by slot; `router` has the rules at the same positions.
+    plans: ChunkedVec<Arc<RoutePlan>>,
+    /// The errors of routes that cannot be served.
+    route_errors: Vec<BuildError>,
+    /// Number of slots that were ever used.
+    slot_count: usize,
+    /// Slots below `slot_count` without a route.
+    free_slots: Vec<usize>,
+}
+
+/// The plugin chain of each scope. Routes with the same scope share a chain.
+type Chains = HashMap<RouteScope, Arc<PluginChain>, RandomState>;
+/// The new content of each slot that changes; `None` clears the slot.
+type Changes = BTreeMap<usize, Option<(Arc<CompiledRule>, Arc<RoutePlan>)>>;
+
+impl Default for SnapshotBuilder {
+    fn default() -> Self {
+        Self::new(Tools::none(), UnsupportedPlugins::default())
+    }
+}
+
+impl SnapshotBuilder {
+    /// Creates a builder. `tools` are passed to the plugin instances; with `default` all their calls fail.
+    pub fn new(tools: Tools, unsupported: UnsupportedPlugins) -> Self {
+        let credentials = bundled::PLUGINS.iter().filter_map(|plugin| plugin.credentials).map(|credential| {
+            let compile = move |entity: &_, _: Option<&_>, _: &_| compile::credential(entity, credential.read);
+            (CompiledKind::new(credential.kind, compile), ByConsumer::default())
+        });
+        let tickets = bundled::TICKETS
+            .iter()
+            .map(|ticket| CompiledKind::new(ticket.kind, move |entity, _, _| compile_output((ticket.read)(entity))));
+        let parsed = ParsedCertificates::default();
+        Self {
+            plugin_names: Arc::default(),
+            custom_instances: CustomInstances::among(std::iter::empty(), &tools),
+            tools,
+            routes: CompiledKind::new(Kind::ROUTES, |entity, _, _| compile::route(entity, RouterFlavor::default())),
+            services: CompiledKind::new(Kind::SERVICES, compile::service),
+            consumers: CompiledKind::new(Kind::CONSUMERS, compile::consumer),
+            credentials: credentials.collect(),
+            plugins: CompiledKind::new(Kind::PLUGINS, move |entity, previous, tools| {
+                compile::plugin(entity, previous, tools, unsupported)
+            }),
+            group_links: GroupLinks::new(),
+            upstreams: CompiledKind::new(Kind::UPSTREAMS, |entity, _, _| target_groups::upstream(entity, "")),
+            targets: CompiledKind::new(Kind::TARGETS, target_groups::target),
+            certificates: CompiledKind::new(Kind::CERTIFICATES, move |entity, _, tools| {
+                certificates::certificate(entity, tools, &parsed)
+            }),
+            names: CompiledKind::new(Kind::SNIS, certificates::sni),
+            authorities: CompiledKind::new(Kind::CA_CERTIFICATES, certificates::authority),
+            client_authentication: Arc::default(),
+            vaults: CompiledKind::new(Kind::VAULTS, secrets::vault),
+            target_groups: Arc::default(),
+            certificates_by_name: Arc::default(),
+            tickets: tickets.collect(),
+            directory: Arc::default(),
+            instances: ScopedInstances::default(),
+            stream_instances: ScopedInstances::default(),
+            streams: Arc::default(),
+            stream_hosts: BTreeSet::new(),
+            unmatched: Arc::default(),
+            plugins_without_effect: Arc::default(),
+            has_grpc_services: false,
+            chains: Chains::default(),
+            previous_chains: Chains::default(),
+            router: Arc::default(),
+            plans: ChunkedVec::default(),
+            route_errors: Vec::new(),
+            slot_count: 0,
+            free_slots: Vec::new(),
+        }
+    }
+
+    /// Sets the router flavor, which is `traditional_compatible` by default. For a builder that has built nothing.
+    pub fn with_router_flavor(mut self, flavor: RouterFlavor) -> Self {
+        self.routes = CompiledKind::new(Kind::ROUTES, move |entity, _, _| compile::route(entity, flavor));
+        self.router = Arc::new(Router::new(flavor));
+        self
+    }
+
+    /// Sets the region of this node, on which the choice of targets can depend. For a builder that has built nothing.
+    pub fn with_region(mut self, region: Arc<str>) -> Self {
+        self.upstreams =
+            CompiledKind::new(Kind::UPSTREAMS, move |entity, _, _| target_groups::upstream(entity, &region));
+        self
+    }
+
+    /// Returns all kinds but vaults, in the order in which their errors are reported.
+    fn kinds(&mut self) -> impl Iterator<Item = &mut dyn AnyCompiledKind> {
+        let kinds: [&mut dyn AnyCompiledKind; 12] = [
+            &mut self.services,
+            &mut self.routes,
+            &mut self.consumers,
+            &mut self.plugins,
+            &mut self.group_links.groups,
+            &mut self.group_links.memberships,
+            &mut self.group_links.acls,
+            &mut self.upstreams,
+            &mut self.targets,
+            &mut self.certificates,
+            &mut self.names,
+            &mut self.authorities,
+        ];
+        let credentials = self.credentials.iter_mut().map(|(kind, _)| kind as &mut dyn AnyCompiledKind);
+        let tickets = self.tickets.iter_mut().map(|kind| kind as &mut dyn AnyCompiledKind);
+        kinds.into_iter().chain(credentials).chain(tickets)
+    }
+
+    /// Builds the snapshot of `entities`, which may be in any order, at `revision`. Returns it with the errors of all
+    /// entities that could not be compiled, also of those that did not change since the previous build.
+    pub fn build(&mut self, entities: EntityList, revision: Revision) -> (Snapshot, Vec<BuildError>) {
+        self.update(EntitiesInForce::All(entities), revision)
+    }
+
+    /// Like `build`, but `entities` can also be the changes since the previous build.
+    pub fn update(&mut self, entities: EntitiesInForce, revision: Revision) -> (Snapshot, Vec<BuildError>) {
+        let mut updates = UpdatesByKind::group(entities);
+        self.refresh_vaults(&mut updates);
+        let tools = self.tools.clone();
+        self.kinds().for_each(|kind| kind.refresh(&mut updates, &tools));
+        self.update_directory();
+        deletions::report(&self.routes, &self.consumers, &tools.exchange_metrics);
+        let plugins_changed = self.plugins.changed() || self.group_members_changed();
+        if plugins_changed {
+            self.update_instances();
+        }
+        if self.certificates.changed() || self.names.changed() {
+            let names = certificates::by_name(self.names.compiled(), self.certificates.cache());
+            self.certificates_by_name = Arc::new(names);
+        }
+        let destinations_changed = [self.link_backends(), self.link_upstream_settings()].contains(&true);
+        if self.services.changed() {
+            self.has_grpc_services = self.services.compiled().any(|service| service.destination.grpc);
+        }
+        let services_changed = self.services.changed() || destinations_changed;
+        if self.routes.changed() || services_changed || plugins_changed {
+            let (routes, services) = (self.routes.compiled_mut(), self.services.cache());
+            self.streams = Arc::new(StreamRoutes::link(routes, services, &self.stream_instances));
+            self.link_routes(services_changed, plugins_changed);
+        }
+        if self.routes.changed() || self.plugins.changed() || self.authorities.changed() {
+            let (plugins, routes) = (self.plugins.compiled(), self.routes.compiled());
+            let linked = ClientAuthentication::link(plugins, routes, self.authorities.compiled().cloned());
+            self.client_authentication = Arc::new(linked);
+        }
+        self.kinds().for_each(AnyCompiledKind::finish);
+        let snapshot = Snapshot {
+            revision,
+            directory: Arc::clone(&self.directory),
+            certificates: Arc::clone(&self.certificates_by_name),
+            unmatched: Arc::clone(&self.unmatched),
+            is_traced: self.instances.is_traced,
+            plugins_without_effect: Arc::clone(&self.plugins_without_effect),
+            plugin_names: Arc::clone(&self.plugin_names),
+            custom_instances: self.custom_instances.clone(),
+            upstreams: Arc::clone(&self.target_groups),
+            has_grpc_services: self.has_grpc_services,
+            router: Arc::clone(&self.router),
+            plans: self.plans.clone(),
+            streams: Arc::clone(&self.streams),
+            client_authentication: Arc::clone(&self.client_authentication),
+        };
+        (snapshot, self.errors())
+    }
+
+    /// Compiles the vaults. If they changed, all plugins and certificates with references to secrets are built again.
+    fn refresh_vaults(&mut self, updates: &mut UpdatesByKind) {
+        self.vaults.refresh(updates, &self.tools);
+        if self.vaults.changed() {
+            let vaults = self.vaults.compiled();
+            let vaults = vaults.map(|vault| (&*vault.prefix, vault.config.prefix.as_deref().unwrap_or_default()));
+            self.tools.secrets = Arc::new(self.tools.secrets.with_vaults(vaults));
+            self.plugins.invalidate(secrets::has_references);
+            self.certificates.invalidate(secrets::has_references);
+        }
+    }
+
+    /// Updates the directory with the entities that changed.
+    fn update_directory(&mut self) {
+        if self.consumers.changed() || self.credentials.iter().any(|(kind, _)| kind.changed()) {
+            let directory = Arc::make_mut(&mut self.directory);
+            let changed_consumers = directory_links::update_consumers(directory, &self.consumers);
+            for (credentials, by_consumer) in &mut self.credentials {
+                directory_links::update_credentials(directory, credentials, by_consumer, &changed_consumers);
+            }
+        }
+        if self.group_links.changed() {
+            let groups = &mut Arc::make_mut(&mut self.directory).groups;
+            self.group_links.update(Arc::make_mut(groups));
+        }
+        if self.group_links.groups.changed() {
+            let index = &mut Arc::make_mut(&mut self.directory).credentials;
+            Arc::make_mut(index).consumer_groups_by_name = self.group_links.ids_by_name();
+        }
+        for kind in self.tickets.iter().filter(|kind| kind.changed()) {
+            directory_links::update_tickets(Arc::make_mut(&mut self.directory), kind);
+        }
+    }
+
+    /// Links each service whose host is the name of an upstream to the upstream's targets. Returns whether a service
+    /// has another backend than in the previous build.
+    fn link_backends(&mut self) -> bool {
+        let mut groups_changed = self.upstreams.changed() || self.targets.changed() || self.certificates.changed();
+        if self.services.changed() {
+            let hosts = stream_hosts(self.services.compiled());
+            groups_changed |= std::mem::replace(&mut self.stream_hosts, hosts) != self.stream_hosts;
+        }
+        if groups_changed {
+            let (upstreams, targets) = (self.upstreams.compiled(), self.targets.compiled());
+            let groups = TargetGroups::new(
+                &self.target_groups,
+                upstreams,
+                targets,
+                self.certificates.cache(),
+                &self.stream_hosts,
+            );
+            self.target_groups = Arc::new(groups);
+        }
+        if !groups_changed && (self.target_groups.is_empty() || !self.services.changed()) {
+            return false;
+        }
+        let mut changed = false;
+        for service in self.services.compiled_mut() {
+            pace::yield_point();
+            let backend = self.target_groups.backend(&service.own_backend);
+            if service.destination.backend != *backend {
+                Arc::make_mut(&mut service.destination).backend = backend.clone();
+                changed = true;
+            }
+        }
+        changed
+    }
+
+    /// Links each service to the certificates and authorities of its connections, and to the settings of the upstream
+    /// that its host names. Returns whether a destination changed.
+    fn link_upstream_settings(&mut self) -> bool {
+        let tls_changed = self.certificates.changed() || self.authorities.changed();
+        if !tls_changed && !self.upstreams.changed() && !self.services.changed() {
+            return false;
+        }
+        let links = UpstreamTlsLinks { certificates: self.certificates.cache(), authorities: self.authorities.cache() };
+        let upstreams: HashMap<&str, &CompiledUpstream, RandomState> =
+            self.upstreams.compiled().map(|upstream| (&*upstream.name, upstream)).collect();
+        let mut changed = false;
+        for service in self.services.compiled_mut() {
+            pace::yield_point();
+            let upstream = match &service.own_backend {
+                ServiceBackend::Host { host, .. } => upstreams.get(&**host).copied(),
+                ServiceBackend::Group(_) => None,
+            };
+            let host_header = upstream.and_then(|upstream| upstream.settings.host_header.as_deref());
+            let client_certificate = upstream.and_then(|upstream| upstream.client_certificate);
+            let tls_settings = service.tls.as_ref().and_then(|tls| links.settings(tls, client_certificate));
+            let destination = &service.destination;
+            if destination.host_header.as_deref() != host_header || destination.tls_settings != tls_settings {
+                let destination = Arc::make_mut(&mut service.destination);
+                destination.host_header = host_header.map(Box::from);
+                destination.tls_settings = tls_settings;
+                changed = true;
+            }
+        }
+        changed
+    }
+
+    /// Whether a plugin instance that is limited to a consumer group may now run for other consumers. This also depends
+    /// on the routes, because an instance for a consumer and the route's service takes precedence.
+    fn group_members_changed(&self) -> bool {
+        let GroupLinks { groups, memberships, .. } = &self.group_links;
+        (groups.changed() || memberships.changed() || self.routes.changed())
+            && self.plugins.compiled().filter_map(CompiledPlugin::running).any(|plugin| plugin.consumer_group.is_some())
+    }
+
+    /// Rebuilds the index of plugin instances and the chain for unmatched requests.
+    fn update_instances(&mut self) {
+        let running = || self.plugins.compiled().filter_map(CompiledPlugin::running);
+        if self.plugins.changed() {
+            let names: BTreeSet<&str> = running().map(|plugin| &*plugin.instance.name).collect();
+            self.plugin_names = Arc::new(names.into_iter().map(Box::from).collect());
+            self.custom_instances = CustomInstances::among(running().map(|plugin| &*plugin.instance), &self.tools);
+        }
+        // A stream has no consumer, so instances for consumer groups never apply to it.
+        let of_streams = running().filter(|plugin| plugin.runs_for.streams && plugin.consumer_group.is_none());
+        self.stream_instances = ScopedInstances::new(of_streams.map(|it| (it.scope, Arc::clone(&it.instance))));
+        let plugins: Vec<&RunningPlugin> = running().filter(|plugin| plugin.runs_for.requests).collect();
+        let routes = &self.routes;
+        self.instances = ScopedInstances::new(group_scopes::instances(
+            &plugins,
+            self.group_links.groups.compiled(),
+            self.group_links.memberships.compiled(),
+            |route| routes.cache().get(route)?.compiled.as_ref()?.service,
+        ));
+        self.update_plugins_without_effect();
+        let unmatched = self.instances.unmatched();
+        if !unmatched.has_same_instances(&self.unmatched) {
+            self.unmatched = Arc::new(unmatched);
+        }
+    }
+
+    /// Collects the names of the plugins without effect, and logs them if they changed.
+    fn update_plugins_without_effect(&mut self) {
+        let names = self.plugins.compiled().filter_map(|compiled| match compiled {
+            CompiledPlugin::WithoutEffect(name) => Some(*name),
+            CompiledPlugin::Running(_) => None,
+        });
+        let names: BTreeSet<_> = names.collect();
+        if names != *self.plugins_without_effect {
+            if !names.is_empty() {
+                let names: Vec<_> = names.iter().copied().collect();
+                tracing::warn!("plugins without effect, because this version cannot run them: {}", names.join(", "));
+            }
+            self.plugins_without_effect = Arc::new(names);
+        }
+    }
+
+    /// Links each HTTP route to its service and plugin chain, and updates the router and the plans. Routes that did
+    /// not change are skipped unless services or plugins changed.
+    fn link_routes(&mut self, services_changed: bool, plugins_changed: bool) {
+        let mut in_use = vec![false; self.slot_count];
+        let mut new_routes = Vec::new();
+        if plugins_changed {
+            self.previous_chains = std::mem::take(&mut self.chains);
+        }
+        for compiled in self.routes.compiled_mut() {
+            pace::yield_point();
+            if let Some(slot) = compiled.slot.filter(|_| !services_changed && !plugins_changed) {
+                in_use[slot] = true;
+                continue;
+            }
+            let RouteConditions::Http(rule) = &compiled.rule else { continue };
+            let Some((service, error)) = destination(compiled.service, self.services.cache()) else {
+                compiled.slot = None;
+                continue;
+            };
+            let scope = self.instances.route_scope(Some(compiled.plan.route_id), compiled.service);
+            let chain = self.chains.entry(scope).or_insert_with(|| {
+                let chain = self.instances.chain(scope);
+                let previous =
+                    self.previous_chains.get(&scope).filter(|previous| previous.has_same_instances(&chain)).cloned();
+                previous.unwrap_or_else(|| Arc::new(chain))
+            });
+            update_plan(&mut compiled.plan, service, chain, error);
+            match compiled.slot {
+                Some(slot) => {
+                    in_use[slot] = true;
+                    if !self.plans.get(slot).is_some_and(|plan| Arc::ptr_eq(plan, &compiled.plan)) {
+                        self.plans.set(slot, Some(Arc::clone(&compiled.plan)));
+                    }
+                }
+                None => new_routes.push((Arc::clone(rule), compiled)),
+            }
+        }
+        self.previous_chains = Chains::default();
+        let mut changes = Changes::new();
+        for slot in (0..self.slot_count).filter(|slot| !in_use[*slot] && self.plans.get(*slot).is_some()) {
+            pace::yield_point();
+            changes.insert(slot, None);
+            self.free_slots.push(slot);
+        }
+        for (rule, compiled) in new_routes {
+            pace::yield_point();
+            let slot = self.free_slots.pop().unwrap_or(self.slot_count);
+            self.slot_count = self.slot_count.max(slot + 1);
+            compiled.slot = Some(slot);
+            changes.insert(slot, Some((rule, Arc::clone(&compiled.plan))));
+        }
+        self.apply_changes(changes);
+        self.route_errors = route_errors(&self.routes);
+    }
+
+    /// Applies the changes to the plans and the router.
+    fn apply_changes(&mut self, changes: Changes) {
+        let mut rules = Vec::with_capacity(changes.len());
+        for (slot, content) in changes {
+            pace::yield_point();
+            let (rule, plan) = content.unzip();
+            rules.push((slot, rule));
+            self.plans.set(slot, plan);
+        }
+        if !rules.is_empty() {
+            self.router = Arc::new(self.router.with_changes(&rules));
+        }
+    }
+
+    /// Returns the errors of all entities that could not be compiled, and of all routes that cannot be served.
+    fn errors(&mut self) -> Vec<BuildError> {
+        let mut errors = Vec::new();
+        self.vaults.append_errors(&mut errors);
+        self.kinds().for_each(|kind| kind.append_errors(&mut errors));
+        errors.extend(self.route_errors.iter().cloned());
+        errors
+    }
+}
+
+/// Returns the errors of all routes that cannot be served.
+fn route_errors(routes: &CompiledKind<CompiledRoute>) -> Vec<BuildError> {
+    let plans = routes.compiled().inspect(|_| pace::yield_point()).map(|compiled| &compiled.plan);
+    let error = |plan: &Arc<RoutePlan>| {
+        Some(BuildError { kind: routes.kind(), id: plan.route_id, reason: plan.build_error.as_ref()?.to_string() })
+    };
+    plans.filter_map(error).collect()
+}

@@ -1,0 +1,35 @@
+//! The snapshot: the configuration in the immutable form that requests use. It is compiled from all entities by
+//! `build::SnapshotBuilder` and published by `live::LiveSnapshot`.
+//!
+//! A snapshot is built by a background thread and replaces the previous one as a whole, so each request sees one
+//! consistent configuration. An entity that cannot be compiled fails closed: its routes respond 500, all others keep
+//! working.
+
+pub mod acme;
+pub mod affinity;
+pub mod build;
+mod certificates;
+pub(crate) mod client_authentication;
+mod compile;
+pub mod compile_cache;
+pub mod compiled;
+mod compiled_kind;
+mod consumer_groups;
+mod deletions;
+mod directory_links;
+pub mod evaded_route;
+mod group_scopes;
+pub mod live;
+mod notices;
+pub mod plan;
+mod route_links;
+mod secrets;
+pub mod stream_routes;
+pub mod target_groups;
+pub mod upstream_group;
+pub mod upstream_path;
+pub mod upstream_tls;
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests;

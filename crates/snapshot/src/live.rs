@@ -1,0 +1,118 @@
+//! The snapshot that requests currently use. One task publishes snapshots, and workers read them.
+
+use std::ops::Deref;
+use std::rc::Rc;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use arc_swap::ArcSwapOption;
+use arc_swap::cache::Cache;
+use tidegate_core::lock::Lock;
+use tidegate_proto::Revision;
+use tokio::sync::watch;
+
+use crate::acme::AcmeLink;
+use crate::compiled::Snapshot;
+
+/// Holds the current snapshot; empty until the first configuration was built.
+#[derive(Default)]
+pub struct LiveSnapshot {
+    current_snapshot: Arc<ArcSwapOption<Snapshot>>,
+    /// Previous snapshots. `publish` drops those that no request uses any more, so that no worker is delayed by
+    /// dropping a large one. The latest previous snapshot is always kept until the next `publish`.
+    previous: Mutex<Vec<Arc<Snapshot>>>,
+    /// The revision of the current snapshot, and the CPU time that building it took.
+    published: watch::Sender<(Revision, Duration)>,
+    /// Notified when a snapshot with other upstreams or targets is published.
+    upstreams_changed: watch::Sender<()>,
+    /// What the plugin `acme` keeps apart from the configuration.
+    pub acme: AcmeLink,
+}
+
+/// Maximum time that `LiveSnapshot::wait_for` waits.
+pub(super) const WAIT_MAX: Duration = Duration::from_secs(5);
+/// `LiveSnapshot::wait_for` does not wait if the last build took more CPU time than this.
+pub(super) const AWAITED_BUILD_MAX: Duration = Duration::from_millis(100);
+
+/// A worker's access to the current snapshot. Handles that it returns count their references within the worker.
+/// Requests do not clone an `Arc`, because all workers would then write to the same cache line.
+pub struct SnapshotReader {
+    cache: Cache<Arc<ArcSwapOption<Snapshot>>, Option<Arc<Snapshot>>>,
+    /// The handle returned last.
+    current: Option<SnapshotHandle>,
+}
+
+/// A reference to a snapshot, for use within one worker.
+#[derive(Clone)]
+pub struct SnapshotHandle(pub(super) Rc<SharedSnapshot>);
+
+/// The worker's reference to a snapshot that all workers share.
+pub(super) struct SharedSnapshot(Arc<Snapshot>);
+
+impl LiveSnapshot {
+    /// Returns the current snapshot. For occasional use; workers use a `SnapshotReader`.
+    pub fn load(&self) -> Option<Arc<Snapshot>> {
+        self.current_snapshot.load_full()
+    }
+
+    /// Makes `snapshot` the current one, and drops previous ones that no request uses any more. `build_cpu_time` is the
+    /// CPU time that building it took.
+    pub fn publish(&self, snapshot: Arc<Snapshot>, build_cpu_time: Duration) {
+        let (revision, upstreams) = (snapshot.revision, Arc::clone(&snapshot.upstreams));
+        let replaced = self.current_snapshot.swap(Some(snapshot));
+        if !replaced.as_ref().is_some_and(|replaced| Arc::ptr_eq(&replaced.upstreams, &upstreams)) {
+            self.upstreams_changed.send_replace(());
+        }
+        let mut previous = self.previous.locked();
+        previous.retain(|old| Arc::strong_count(old) > 1);
+        previous.extend(replaced);
+        drop(previous);
+        self.published.send_replace((revision, build_cpu_time));
+    }
+
+    /// Returns a channel that changes with each published snapshot.
+    pub fn publications(&self) -> watch::Receiver<(Revision, Duration)> {
+        self.published.subscribe()
+    }
+
+    /// Returns a channel that changes with each published snapshot that has other upstreams or targets.
+    pub fn upstream_changes(&self) -> watch::Receiver<()> {
+        self.upstreams_changed.subscribe()
+    }
+
+    /// Waits until the current snapshot has `revision` or a later one, for at most `WAIT_MAX`. Returns at once if there
+    /// is no snapshot yet, or if the last build was so slow that waiting would delay writers.
+    pub async fn wait_for(&self, revision: Revision) {
+        let mut published = self.published.subscribe();
+        if published.borrow().1 > AWAITED_BUILD_MAX || self.current_snapshot.load().is_none() {
+            return;
+        }
+        let is_published = published.wait_for(|(published_revision, _)| *published_revision >= revision);
+        let _ = tokio::time::timeout(WAIT_MAX, is_published).await;
+    }
+
+    /// Returns a reader for one worker.
+    pub fn reader(&self) -> SnapshotReader {
+        SnapshotReader { cache: Cache::new(Arc::clone(&self.current_snapshot)), current: None }
+    }
+}
+
+impl SnapshotReader {
+    /// Returns the current snapshot. A request keeps the handle until it ends.
+    pub fn load(&mut self) -> Option<SnapshotHandle> {
+        let newest = self.cache.load().as_ref()?;
+        match &self.current {
+            Some(SnapshotHandle(shared)) if Arc::ptr_eq(&shared.0, newest) => {}
+            _ => self.current = Some(SnapshotHandle(Rc::new(SharedSnapshot(Arc::clone(newest))))),
+        }
+        self.current.clone()
+    }
+}
+
+impl Deref for SnapshotHandle {
+    type Target = Snapshot;
+
+    fn deref(&self) -> &Snapshot {
+        &self.0.0
+    }
+}

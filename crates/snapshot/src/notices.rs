@@ -1,0 +1,21 @@
+//! Logs warnings about fields of entities that have no effect in this version.
+
+use std::collections::BTreeSet;
+use std::sync::Mutex;
+
+use tidegate_core::lock::Lock;
+
+use tidegate_core::entity::Entity;
+
+/// The warnings that this process has logged. Each text is logged once, with the first entity that it applies to.
+static LOGGED: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
+
+/// Logs the warnings about an entity.
+pub(crate) fn log(entity: &Entity) {
+    let Some(notices) = entity.kind().notices else { return };
+    for notice in notices(&entity.doc()) {
+        if LOGGED.locked().insert(notice) {
+            tracing::warn!(kind = entity.kind().name, id = %entity.id(), "{notice}");
+        }
+    }
+}

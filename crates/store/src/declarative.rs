@@ -1,0 +1,109 @@
+//! The store of a node without a database: the configuration comes from a declarative file or from `POST /config`, and
+//! is always replaced as a whole.
+//!
+//! The latest configuration is saved under `prefix`, so that a restart without a file can load it. The revision number
+//! counts replacements.
+
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+
+use futures_util::future::BoxFuture;
+use tidegate_core::lock::Lock;
+use tidegate_proto::Revision;
+
+use crate::local_snapshot::LocalSnapshot;
+use crate::{Store, StoreContents, StoreError, StoreUpdates, Transaction};
+use tidegate_core::entity::Entity;
+use tidegate_core::pace;
+
+/// Holds the declarative configuration in memory and saves it on disk.
+pub struct DeclarativeStore {
+    contents: Mutex<StoreContents>,
+    local: LocalSnapshot,
+}
+
+impl DeclarativeStore {
+    /// Opens the store with the `entities` of a declarative file; if `None`, with the configuration that was saved last
+    /// under `prefix`, or without entities. Blocking. Also returns warnings about saved files that cannot be read, and
+    /// about a configuration that cannot be saved.
+    pub fn open(prefix: &Path, entities: Option<Vec<Arc<Entity>>>) -> (Self, Vec<String>) {
+        let local = LocalSnapshot::new(prefix, "declarative", "off");
+        let found = local.load();
+        let mut warnings = found.skipped;
+        let saved = found.contents.unwrap_or_default();
+        let contents = match entities {
+            None => saved,
+            Some(entities) if entities == saved.entities => saved,
+            Some(entities) => {
+                StoreContents { revision: next_revision(saved.revision), entities, ..StoreContents::default() }
+            }
+        };
+        if contents.revision != Revision::default()
+            && let Err(error) = local.save_entities(contents.revision, &contents.entities)
+        {
+            warnings.push(format!("cannot save the configuration for the next start: {error}"));
+        }
+        (Self { contents: Mutex::new(contents), local }, warnings)
+    }
+
+    fn contents(&self) -> StoreContents {
+        self.contents.locked().clone()
+    }
+}
+
+impl Store for DeclarativeStore {
+    fn load(&self) -> BoxFuture<'_, Result<StoreContents, StoreError>> {
+        Box::pin(async { Ok(self.contents()) })
+    }
+
+    fn begin(&self, _seen: Revision) -> BoxFuture<'_, Result<Box<dyn Transaction>, StoreError>> {
+        Box::pin(async { Err(StoreError::ReadOnly) })
+    }
+
+    fn since(&self, seen: Revision) -> BoxFuture<'_, Result<StoreUpdates, StoreError>> {
+        let contents = self.contents();
+        let updates = match contents.revision == seen {
+            true => StoreUpdates::Changes { changes: Vec::new(), revision: seen },
+            false => StoreUpdates::Full(contents),
+        };
+        Box::pin(async { Ok(updates) })
+    }
+
+    fn name(&self) -> &'static str {
+        "off"
+    }
+
+    fn writable(&self) -> bool {
+        false
+    }
+
+    /// Like Kong, accepts the configuration even if it cannot be saved on disk.
+    fn replace(&self, entities: Vec<Arc<Entity>>) -> BoxFuture<'_, Result<Revision, StoreError>> {
+        Box::pin(async move {
+            let saved = pace::clone_all(&entities);
+            let (revision, old) = {
+                let mut contents = self.contents.locked();
+                let revision = next_revision(contents.revision);
+                let new = StoreContents { revision, entities: saved, ..StoreContents::default() };
+                (revision, std::mem::replace(&mut *contents, new))
+            };
+            pace::drop_all(old.entities);
+            let local = self.local.clone();
+            let saved = pace::run_in_background(move || {
+                let saved = local.save_entities(revision, &entities);
+                pace::drop_all(entities);
+                saved
+            })
+            .await;
+            if let Err(error) = saved.unwrap_or_else(|panic| Err(std::io::Error::other(panic))) {
+                tracing::error!(%error, "cannot save the configuration for the next start");
+            }
+            Ok(revision)
+        })
+    }
+}
+
+/// Returns the revision of a configuration that replaces the one with `revision`.
+fn next_revision(revision: Revision) -> Revision {
+    Revision::new(revision.epoch.max(1), revision.number + 1)
+}

@@ -1,0 +1,280 @@
+//! The embedded store: a redb file under `prefix`, owned by one thread.
+//!
+//! The thread executes one job at a time, because redb blocks on disk I/O. An open transaction only holds a lock in
+//! memory. Its commit is a redb transaction, which syncs the file, so a confirmed write is on disk. No redb transaction
+//! is open from `begin` to `commit`, because it would block the thread while the caller decides on the changes.
+//!
+//! After an I/O error redb cannot use its file any more. The file is then reopened for the next job, so no restart is
+//! needed after the disk was full for a while.
+//!
+//! Each node of a cluster has its own file. An operator may replace it by an older copy: the node then receives the
+//! missing changes from its peers (`cluster::core::writer`). The node never replaces a damaged file by an empty one.
+
+mod disk;
+mod file;
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::thread;
+
+use futures_util::future::BoxFuture;
+use redb::Database;
+use tidegate_proto::Revision;
+use tokio::sync::{Mutex, OwnedMutexGuard, mpsc, oneshot};
+
+use crate::embedded::disk::DatabaseFile;
+use crate::{MergeCommit, Store, StoreContents, StoreError, StoreUpdates, Transaction};
+use tidegate_core::entity::Change;
+
+/// Name of the store's file in the prefix.
+pub const STORE_FILE: &str = "tidegate.redb";
+/// Maximum number of jobs in the thread's queue; further callers wait until there is room.
+const JOBS_MAX: usize = 64;
+
+/// The store in a redb file.
+pub struct EmbeddedStore {
+    jobs: mpsc::Sender<Job>,
+    /// Held by the open transaction, until its commit is on disk.
+    write_lock: Arc<Mutex<LastCommit>>,
+}
+
+/// Revision of the file after the last commit. `None` before the first commit and after a failed one.
+type LastCommit = Option<Revision>;
+
+/// A job that runs on the thread that opens the file.
+type FirstJob<T> = fn(&Database) -> Result<T, redb::Error>;
+
+/// A job for the thread, with the channel for its result. The job is executed even if the caller does not wait any
+/// more.
+enum Job {
+    Load(oneshot::Sender<Result<StoreContents, StoreError>>),
+    Since(Revision, oneshot::Sender<Result<StoreUpdates, StoreError>>),
+    Commit(CommitChanges, OwnedMutexGuard<LastCommit>, oneshot::Sender<Result<Revision, StoreError>>),
+}
+
+/// The changes of a commit.
+enum CommitChanges {
+    /// Changes of this node that have no timestamps yet.
+    Unstamped(Vec<Change>),
+    /// Changes of any node, with their timestamps.
+    Stamped(Box<MergeCommit>),
+}
+
+/// An open transaction.
+struct EmbeddedTransaction {
+    /// What was committed after the revision that the caller knows. `None` once `updates` has returned it.
+    updates: Option<StoreUpdates>,
+    jobs: mpsc::Sender<Job>,
+    write_lock: OwnedMutexGuard<LastCommit>,
+}
+
+impl EmbeddedStore {
+    /// Opens the file `tidegate.redb` in `directory`. Creates the directory and the file if they do not exist. A new
+    /// file gets an origin that contains `node_id`. Blocking.
+    pub fn open(directory: &Path, node_id: &str) -> Result<Self, StoreError> {
+        Self::open_with(directory, node_id, |_| Ok(())).map(|(store, ())| store)
+    }
+
+    /// Like `open`, and reads the contents on the calling thread. That thread can then reuse the memory that only reading
+    /// needed; the allocator keeps free memory per thread.
+    pub fn open_and_load(directory: &Path, node_id: &str) -> Result<(Self, StoreContents), StoreError> {
+        Self::open_with(directory, node_id, disk::load)
+    }
+
+    fn open_with<T>(directory: &Path, node_id: &str, first_job: FirstJob<T>) -> Result<(Self, T), StoreError> {
+        let path = directory.join(STORE_FILE);
+        std::fs::create_dir_all(directory).map_err(|error| broken(&error))?;
+        file::create_if_missing(&path)?;
+        let file = path.clone();
+        Self::start(path, node_id, move || file::open(&file), first_job)
+    }
+
+    /// Creates a store in memory, for tests.
+    #[cfg(test)]
+    pub fn in_memory(node_id: &str) -> Result<Self, StoreError> {
+        let open = || Ok(Database::builder().create_with_backend(redb::backends::InMemoryBackend::new())?);
+        Self::start(PathBuf::new(), node_id, open, |_| Ok(())).map(|(store, ())| store)
+    }
+
+    /// Starts the thread for the file that `open` opens.
+    fn start<T>(
+        path: PathBuf,
+        node_id: &str,
+        open: impl Fn() -> Result<Database, redb::Error> + Send + 'static,
+        first_job: FirstJob<T>,
+    ) -> Result<(Self, T), StoreError> {
+        let mut file = DatabaseFile { database: None, open, node_id: node_id.to_owned(), path };
+        let result = file.run(first_job)?;
+        let (jobs, queue) = mpsc::channel(JOBS_MAX);
+        let run = move || run_jobs(file, queue);
+        thread::Builder::new().name("store".into()).spawn(run).map_err(|error| broken(&error))?;
+        Ok((Self { jobs, write_lock: Arc::default() }, result))
+    }
+}
+
+impl Store for EmbeddedStore {
+    fn load(&self) -> BoxFuture<'_, Result<StoreContents, StoreError>> {
+        Box::pin(run_job(self.jobs.clone(), Job::Load))
+    }
+
+    fn begin(&self, seen: Revision) -> BoxFuture<'_, Result<Box<dyn Transaction>, StoreError>> {
+        Box::pin(async move {
+            let write_lock = self.write_lock.clone().lock_owned().await;
+            let updates = Some(if *write_lock == Some(seen) {
+                StoreUpdates::Changes { changes: Vec::new(), revision: seen }
+            } else {
+                self.since(seen).await?
+            });
+            Ok(Box::new(EmbeddedTransaction { updates, jobs: self.jobs.clone(), write_lock }) as Box<dyn Transaction>)
+        })
+    }
+
+    fn since(&self, seen: Revision) -> BoxFuture<'_, Result<StoreUpdates, StoreError>> {
+        Box::pin(run_job(self.jobs.clone(), move |reply| Job::Since(seen, reply)))
+    }
+
+    fn name(&self) -> &'static str {
+        "embedded"
+    }
+}
+
+impl Transaction for EmbeddedTransaction {
+    fn updates(&mut self) -> StoreUpdates {
+        let nothing = || StoreUpdates::Changes { changes: Vec::new(), revision: Revision::default() };
+        self.updates.take().unwrap_or_else(nothing)
+    }
+
+    fn commit(self: Box<Self>, changes: Vec<Change>) -> BoxFuture<'static, Result<Revision, StoreError>> {
+        let EmbeddedTransaction { jobs, write_lock, .. } = *self;
+        Box::pin(run_job(jobs, move |reply| Job::Commit(CommitChanges::Unstamped(changes), write_lock, reply)))
+    }
+
+    fn merge(self: Box<Self>, commit: MergeCommit) -> BoxFuture<'static, Result<Revision, StoreError>> {
+        let EmbeddedTransaction { jobs, write_lock, .. } = *self;
+        Box::pin(run_job(jobs, move |reply| Job::Commit(CommitChanges::Stamped(Box::new(commit)), write_lock, reply)))
+    }
+}
+
+/// Sends a job to the thread and waits for its result.
+async fn run_job<T>(
+    jobs: mpsc::Sender<Job>,
+    job: impl FnOnce(oneshot::Sender<Result<T, StoreError>>) -> Job,
+) -> Result<T, StoreError> {
+    let thread_ended = || StoreError::Broken("the thread of the embedded store has ended".into());
+    let (sender, reply) = oneshot::channel();
+    jobs.send(job(sender)).await.map_err(|_| thread_ended())?;
+    reply.await.map_err(|_| thread_ended())?
+}
+
+/// The thread: executes jobs until the last sender is dropped.
+fn run_jobs<F: Fn() -> Result<Database, redb::Error>>(mut file: DatabaseFile<F>, mut queue: mpsc::Receiver<Job>) {
+    while let Some(job) = queue.blocking_recv() {
+        match job {
+            Job::Load(reply) => drop(reply.send(file.run(disk::load))),
+            Job::Since(seen, reply) => drop(reply.send(file.run(|database| disk::since(database, seen)))),
+            Job::Commit(changes, mut write_lock, reply) => {
+                let committed = file.run(|database| match changes {
+                    CommitChanges::Unstamped(changes) => disk::commit(database, changes),
+                    CommitChanges::Stamped(commit) => disk::merge(database, &commit),
+                });
+                // After a failed sync, only reopening the file shows whether the changes were written.
+                let committed = committed.map_err(|error| match error {
+                    StoreError::Unavailable(reason) => StoreError::Unknown(reason),
+                    other => other,
+                });
+                *write_lock = committed.as_ref().ok().copied();
+                drop(write_lock);
+                drop(reply.send(committed));
+            }
+        }
+    }
+}
+
+fn broken(error: &dyn std::error::Error) -> StoreError {
+    StoreError::Broken(error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use std::io;
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    use redb::StorageBackend;
+    use redb::backends::FileBackend;
+    use uuid::Uuid;
+
+    use super::*;
+    use tidegate_core::entity::{Entity, Kind};
+
+    /// A file on a simulated disk, which is full while the flag is set.
+    #[derive(Debug)]
+    struct FullDisk(FileBackend, Arc<AtomicBool>);
+
+    impl FullDisk {
+        fn check_space(&self) -> io::Result<()> {
+            if self.1.load(Ordering::SeqCst) { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
+        }
+    }
+
+    impl StorageBackend for FullDisk {
+        fn len(&self) -> io::Result<u64> {
+            self.0.len()
+        }
+
+        fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+            self.0.read(offset, out)
+        }
+
+        fn set_len(&self, len: u64) -> io::Result<()> {
+            self.check_space()?;
+            self.0.set_len(len)
+        }
+
+        fn sync_data(&self) -> io::Result<()> {
+            self.check_space()?;
+            self.0.sync_data()
+        }
+
+        fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+            self.check_space()?;
+            self.0.write(offset, data)
+        }
+
+        fn close(&self) -> io::Result<()> {
+            self.0.close()
+        }
+    }
+
+    #[tokio::test]
+    async fn a_disk_that_was_full_needs_no_restart() {
+        let directory = tempfile::tempdir().unwrap();
+        let (path, full) = (directory.path().join("file"), Arc::new(AtomicBool::new(false)));
+        let (file, switch) = (path.clone(), full.clone());
+        let open = move || {
+            let file = std::fs::File::options().read(true).write(true).create(true).truncate(false).open(&file)?;
+            Ok(Database::builder().create_with_backend(FullDisk(FileBackend::new(file)?, switch.clone()))?)
+        };
+        let (store, ()) = EmbeddedStore::start(path, "node", open, |_| Ok(())).unwrap();
+        let service = |number: u128| {
+            let text = format!(r#"{{"id":"{}"}}"#, Uuid::from_u128(number));
+            let entity = Entity::from_text(Kind::SERVICES, &text).map(Arc::new);
+            vec![Change { kind: Kind::SERVICES, id: Uuid::from_u128(number), entity }]
+        };
+        let first = store.begin(Revision::default()).await.unwrap().commit(service(1)).await.unwrap();
+        let open_before = store.begin(first).await.unwrap();
+        full.store(true, Ordering::SeqCst);
+        let refused = open_before.commit(service(2)).await;
+        let is_named = |reason: &str| reason.starts_with("the disk is full: cannot write ");
+        assert!(matches!(&refused, Err(StoreError::Unknown(reason)) if is_named(reason)), "{refused:?}");
+        let refused = store.load().await.map(|_| ());
+        assert!(matches!(&refused, Err(StoreError::Unavailable(reason)) if is_named(reason)), "{refused:?}");
+        assert!(store.begin(first).await.is_err(), "after a failed commit, the file has to be read again");
+        full.store(false, Ordering::SeqCst);
+        let contents = store.load().await.unwrap();
+        assert_eq!((contents.revision, contents.entities.len()), (first, 1));
+        let next = store.begin(first).await.unwrap().commit(service(3)).await.unwrap();
+        assert_eq!(next, first.next());
+    }
+}

@@ -1,0 +1,182 @@
+//! Writes of a node that is far from the database: a peer near the database commits them, in one round trip.
+//!
+//! The node decides on the write with its own catalog, and proposes the changes together with all that it looked up. The
+//! peer commits them if these lookups have the same outcomes within the database's transaction. Otherwise the node waits
+//! for the changes that it lacked, and decides again. So the result is that of a write under the database's lock, and the
+//! peer needs to know neither the request nor the settings of the node.
+//!
+//! If the answer is lost, the write is settled by its id before anything is repeated. Whenever forwarding does not
+//! lead to a result, the node writes by itself.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use tidegate_proto::Revision;
+use tidegate_proto::kind::FrameKind;
+use tokio::time::{Instant, timeout, timeout_at};
+use uuid::Uuid;
+
+use crate::ledger::near_peers::{NearPeer, NearPeers, WriteForwarding};
+use crate::ledger::proposal::{Answer, Decision, Proposal, Request};
+use crate::ledger::{Ledger, WriteError, too_many_writes};
+use crate::{StoreError, Transaction};
+use tidegate_core::entity::Change;
+use tidegate_core::entity::catalog::Catalog;
+use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_core::entity::validate::rejection::Rejection;
+
+/// Number of proposals for one write. Then the node takes the database's lock itself, so that no write starves.
+const ATTEMPTS_MAX: usize = 4;
+
+/// Time for the arrival of a transaction that a peer has named, in addition to two round trips. The peer sends it
+/// together with its answer.
+const ARRIVAL_LIMIT: Duration = Duration::from_millis(500);
+
+/// Bytes of a query's frame that are not its arguments.
+const FRAME_OVERHEAD: usize = 128;
+
+/// What became of a proposal.
+enum Attempt {
+    Committed(Revision),
+    Outdated(Revision),
+    /// The peer did not answer, and the proposal can never be committed.
+    Lost,
+    /// The peer could not write, for this reason.
+    Failed(String),
+}
+
+impl Ledger {
+    /// Lets the node `node_id` forward its writes. Only the first call has an effect.
+    pub fn forward_through(&self, node_id: String, peers: Box<dyn NearPeers>) {
+        self.forwarding.get_or_init(|| WriteForwarding { node_id, peers, committed: AtomicU64::new(0) });
+    }
+
+    /// Returns the number of writes that peers have committed for this node.
+    pub fn forwarded_writes(&self) -> u64 {
+        self.forwarding.get().map_or(0, |forwarding| forwarding.committed.load(Ordering::Relaxed))
+    }
+
+    /// Like `write`, through a peer if that is faster. `decide` has to be quick. It may be called several times, and
+    /// only the last call counts.
+    pub async fn write_from_anywhere<T: Send>(
+        &self,
+        now_s: i64,
+        decide: impl Fn(&mut Draft<'_>) -> Result<T, Rejection> + Send + Sync,
+    ) -> Result<(T, Revision), WriteError> {
+        let mut start = Instant::now();
+        for _ in 0..ATTEMPTS_MAX {
+            let Some(forwarding) = self.forwarding.get() else { break };
+            let Some(peer) = forwarding.peers.best() else { break };
+            let _waiting = self.waiting.try_acquire().map_err(|_| WriteError::Store(too_many_writes()))?;
+            let decision = self.read(|catalog| Decision::new(catalog, now_s, &decide));
+            let Some(proposal) = decision.proposal else { break };
+            match self.propose(forwarding, &peer, proposal).await.map_err(WriteError::Store)? {
+                Some(Attempt::Committed(revision)) => {
+                    self.await_revision(revision, &peer).await;
+                    return decision.result.map(|result| (result, revision)).map_err(WriteError::Rejected);
+                }
+                Some(Attempt::Outdated(revision)) if revision > decision.revision => {
+                    self.await_revision(revision, &peer).await;
+                }
+                Some(Attempt::Lost) => {}
+                Some(Attempt::Failed(why)) if self.brief_turn(start).deadline <= Instant::now() => {
+                    return Err(WriteError::Store(StoreError::Unavailable(why)));
+                }
+                Some(Attempt::Failed(_) | Attempt::Outdated(_)) | None => break,
+            }
+            start = Instant::now();
+        }
+        self.write_draft(self.brief_turn(start), now_s, &decide).await
+    }
+
+    /// Sends a proposal, and settles it if the answer is lost. `None` if it is too large to be sent.
+    async fn propose(
+        &self,
+        forwarding: &WriteForwarding,
+        peer: &NearPeer,
+        proposal: Proposal,
+    ) -> Result<Option<Attempt>, StoreError> {
+        let (id, has_changes) = (Uuid::new_v4(), proposal.has_changes());
+        let request = forwarding.request(id, Some(proposal));
+        if request.len() + FRAME_OVERHEAD > FrameKind::Query.len_max() {
+            return Ok(None);
+        }
+        let attempt = match forwarding.ask(peer, request).await {
+            Answer::Committed(epoch, number) => Attempt::Committed(Revision::new(epoch, number)),
+            Answer::Outdated(epoch, number) => Attempt::Outdated(Revision::new(epoch, number)),
+            Answer::NotWritten(why) => Attempt::Failed(why),
+            Answer::Unknown if has_changes => {
+                self.settle(forwarding, id).await?.map_or(Attempt::Lost, Attempt::Committed)
+            }
+            Answer::Unknown => Attempt::Lost,
+        };
+        if has_changes && matches!(attempt, Attempt::Committed(_)) {
+            forwarding.committed.fetch_add(1, Ordering::Relaxed);
+        }
+        Ok(Some(attempt))
+    }
+
+    /// Settles a write through another peer, else directly.
+    async fn settle(&self, forwarding: &WriteForwarding, id: Uuid) -> Result<Option<Revision>, StoreError> {
+        if let Some(peer) = forwarding.peers.best() {
+            match forwarding.ask(&peer, forwarding.request(id, None)).await {
+                Answer::Committed(epoch, number) => return Ok(Some(Revision::new(epoch, number))),
+                Answer::NotWritten(_) => return Ok(None),
+                Answer::Outdated(..) | Answer::Unknown => {}
+            }
+        }
+        self.store.settle(id).await.map_err(|error| {
+            StoreError::Unknown(format!("the node that wrote to the database did not answer, and {error}"))
+        })
+    }
+
+    /// Waits for a limited time until the catalog has `revision`. Reads it from the store if it does not arrive.
+    async fn await_revision(&self, revision: Revision, peer: &NearPeer) {
+        let mut revisions = self.revisions();
+        let arrival = revisions.wait_for(|current| *current >= revision);
+        if timeout(ARRIVAL_LIMIT + peer.round_trip * 2, arrival).await.is_err() {
+            // A failure does not change the outcome of the write, and the store is polled again anyway.
+            let _ = timeout_at(self.brief_turn(Instant::now()).deadline, self.catch_up()).await;
+        }
+    }
+
+    /// Executes the request of a peer that forwards a write, and returns the answer.
+    pub async fn answer_peer(&self, request: &[u8]) -> Vec<u8> {
+        let answer = match serde_json::from_slice(request) {
+            Ok(Request { from, proposal, .. }) if !self.shares_database_with(&from) => match proposal {
+                Some(_) => Answer::NotWritten("the peer may use another database".to_owned()),
+                None => Answer::Unknown,
+            },
+            Ok(Request { id, proposal: Some(proposal), .. }) => self.commit_proposal(id, &proposal).await,
+            Ok(Request { id, proposal: None, .. }) => match self.store.settle(id).await {
+                Ok(Some(revision)) => Answer::Committed(revision.epoch, revision.number),
+                Ok(None) => Answer::NotWritten("the write was given up".to_owned()),
+                Err(_) => Answer::Unknown,
+            },
+            Err(_) => Answer::Unknown,
+        };
+        serde_json::to_vec(&answer).unwrap_or_default()
+    }
+
+    async fn commit_proposal(&self, id: Uuid, proposal: &Proposal) -> Answer {
+        let Some(changes) = proposal.changes(self.document_check().as_ref()) else {
+            return Answer::NotWritten("the node near the database does not accept the entities".to_owned());
+        };
+        let decide = |catalog: &Catalog, earlier: &[Change], transaction: &mut dyn Transaction| {
+            // Lookups find expired entities too, so the time has no effect.
+            let mut draft = Draft::following(catalog, earlier, 0);
+            let holds = proposal.holds_in(&draft);
+            if holds && !changes.is_empty() {
+                draft.apply(&changes);
+                transaction.record(id);
+            }
+            Ok((holds, draft.into_changes()))
+        };
+        match self.write_in_group(self.brief_turn(Instant::now()), decide).await {
+            Ok((true, revision)) => Answer::Committed(revision.epoch, revision.number),
+            Ok((false, revision)) => Answer::Outdated(revision.epoch, revision.number),
+            Err(WriteError::Store(StoreError::Unknown(_)) | WriteError::Rejected(_)) => Answer::Unknown,
+            Err(WriteError::Store(error)) => Answer::NotWritten(error.to_string()),
+        }
+    }
+}

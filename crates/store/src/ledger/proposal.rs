@@ -1,0 +1,109 @@
+//! The messages of forwarded writes, as specified in `proto/README.md`, and how a write becomes one.
+
+use std::sync::Mutex;
+
+use serde::{Deserialize, Serialize};
+use tidegate_core::lock::Lock;
+use tidegate_proto::Revision;
+use uuid::Uuid;
+
+use crate::ledger::spans;
+use tidegate_core::entity::catalog::Catalog;
+use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_core::entity::catalog::lookup::Lookup;
+use tidegate_core::entity::kind::plugin_declaration::Plugins;
+use tidegate_core::entity::validate::recheck::recheck;
+use tidegate_core::entity::validate::rejection::Rejection;
+use tidegate_core::entity::{Change, Kind};
+
+/// A write with more lookups than this is not proposed: it would not fit into a frame.
+const LOOKUPS_MAX: usize = 4_096;
+
+/// What a node asks of a peer that is near the database.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Request {
+    /// Id of the asking node.
+    pub from: String,
+    /// Id of the write. Each attempt has another one.
+    pub id: Uuid,
+    /// `None`: settle the write (`Store::settle`).
+    pub proposal: Option<Proposal>,
+}
+
+/// Changes, and the conditions under which they are right.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Proposal {
+    /// Each lookup with its outcome. A hash is sent as a UUID, because JSON has no numbers of its size.
+    lookups: Vec<(Lookup, Uuid)>,
+    /// Kind, id and document; no document for a deletion.
+    changes: Vec<(String, Uuid, Option<String>)>,
+}
+
+/// The peer's answer. Revisions are pairs of epoch and number.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Answer {
+    /// This revision contains the write.
+    Committed(u64, u64),
+    /// A lookup has another outcome in this revision. Nothing was written.
+    Outdated(u64, u64),
+    /// Nothing was written, for this reason.
+    NotWritten(String),
+    /// The peer does not know whether the write was committed.
+    Unknown,
+}
+
+/// A write that was decided on this node's catalog.
+pub struct Decision<T> {
+    pub result: Result<T, Rejection>,
+    /// The revision of the catalog.
+    pub revision: Revision,
+    /// `None` if the write is too large. A rejection is proposed too, without changes: it may rest on an old catalog.
+    pub proposal: Option<Proposal>,
+}
+
+impl<T> Decision<T> {
+    pub fn new(catalog: &Catalog, now_s: i64, decide: impl FnOnce(&mut Draft<'_>) -> Result<T, Rejection>) -> Self {
+        let lookups = Mutex::default();
+        let mut draft = Draft::recording(catalog, now_s, &lookups);
+        let result = decide(&mut draft);
+        let changes = if result.is_ok() { draft.into_changes() } else { Vec::new() };
+        let (lookups, before) = (std::mem::take(&mut *lookups.locked()), Draft::new(catalog, now_s));
+        let proposal = (lookups.len() <= LOOKUPS_MAX).then(|| {
+            let with_outcome = |lookup| {
+                let outcome = Uuid::from_u128(before.outcome(&lookup));
+                (lookup, outcome)
+            };
+            let encode =
+                |change: Change| (change.kind.name.to_owned(), change.id, change.entity.map(|entity| entity.text()));
+            Proposal {
+                lookups: lookups.into_iter().map(with_outcome).collect(),
+                changes: changes.into_iter().map(encode).collect(),
+            }
+        });
+        Self { result, revision: catalog.revision(), proposal }
+    }
+}
+
+impl Proposal {
+    pub fn has_changes(&self) -> bool {
+        !self.changes.is_empty()
+    }
+
+    /// Whether all lookups have the outcomes that the write was decided on.
+    pub fn holds_in(&self, draft: &Draft<'_>) -> bool {
+        self.lookups.iter().all(|(lookup, outcome)| draft.outcome(lookup) == outcome.as_u128())
+    }
+
+    /// Returns the changes. `None` if this version does not know a kind, or if a document is not valid for `plugins`.
+    pub fn changes(&self, plugins: Option<&Plugins>) -> Option<Vec<Change>> {
+        let decode = |(name, id, text): &(String, Uuid, Option<String>)| {
+            let kind = Kind::named(name)?;
+            let Some(text) = text else { return Some(Change { kind, id: *id, entity: None }) };
+            let change = spans::decode_entity(name, *id, text)?;
+            let entity = change.entity.as_ref()?;
+            plugins.is_none_or(|plugins| recheck(entity, plugins).is_ok()).then_some(change)
+        };
+        self.changes.iter().map(decode).collect()
+    }
+}

@@ -1,0 +1,251 @@
+//! Durable storage of entities.
+//!
+//! A store persists entities and, in `postgres`, a log of their changes. It does not validate writes: `entity::catalog`
+//! decides beforehand which changes are allowed, so all stores accept the same ones.
+//!
+//! A revision consists of an epoch and a number. The number grows with each transaction. The epoch grows when the
+//! history is replaced, for example because a database was restored from a backup; all nodes then adopt the
+//! configuration of the new epoch.
+//!
+//! With the stores `postgres` and `declarative`, one store holds the configuration and numbers its revisions. With
+//! `embedded`, each node has a store of its own and accepts writes; the nodes exchange their changes and resolve
+//! conflicts by timestamp (multi-leader replication).
+
+pub mod counts;
+pub mod declarative;
+pub mod embedded;
+pub mod ledger;
+pub mod local_snapshot;
+pub mod postgres;
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use tidegate_proto::{Revision, VersionVector};
+use uuid::Uuid;
+
+use tidegate_core::entity::{Change, Entity, StampedChange};
+
+/// Persists entities.
+pub trait Store: Send + Sync + 'static {
+    /// Loads all entities, as of one revision.
+    fn load(&self) -> BoxFuture<'_, Result<StoreContents, StoreError>>;
+
+    /// Opens a writing transaction. It holds an exclusive lock: no other transaction commits until it ends. Dropping
+    /// the transaction rolls it back. `seen` is the latest revision that the caller knows; `Transaction::updates`
+    /// returns what was committed after it.
+    fn begin(&self, seen: Revision) -> BoxFuture<'_, Result<Box<dyn Transaction>, StoreError>>;
+
+    /// Like `begin`, for a caller that commits within moments. If it falls silent, the store releases the lock sooner.
+    fn begin_brief(&self, seen: Revision) -> BoxFuture<'_, Result<Box<dyn Transaction>, StoreError>> {
+        self.begin(seen)
+    }
+
+    /// Returns the revision that contains the write `id` (`Transaction::record`). After `None`, the write can never be
+    /// committed.
+    fn settle(&self, id: Uuid) -> BoxFuture<'_, Result<Option<Revision>, StoreError>> {
+        let _ = id;
+        Box::pin(async { Err(StoreError::Broken("this store keeps no ids of writes".into())) })
+    }
+
+    /// Returns the round trip to the store; `None` for a remote store that has not answered this process.
+    fn round_trip(&self) -> Option<Duration> {
+        Some(Duration::ZERO)
+    }
+
+    /// Whether idle connections to the store stay open.
+    fn keeps_connections(&self) -> bool {
+        true
+    }
+
+    /// Sets whether idle connections stay open, and closes those that are not needed. Call this regularly.
+    fn keep_connections(&self, keeps: bool) {
+        let _ = keeps;
+    }
+
+    /// Returns what was committed after `seen`, without taking a lock.
+    fn since(&self, seen: Revision) -> BoxFuture<'_, Result<StoreUpdates, StoreError>>;
+
+    /// Starts a new epoch if the store's epoch is not greater than that of `seen`. Called if the store was replaced,
+    /// for example by an older backup, and lacks revisions that this node has; `seen` is the latest of them.
+    fn start_epoch(&self, seen: Revision) -> BoxFuture<'_, Result<(), StoreError>> {
+        let _ = seen;
+        Box::pin(async { Ok(()) })
+    }
+
+    /// Returns the fingerprint of a revision, if this process has read it from the store. The same revision number of
+    /// another history has another fingerprint.
+    fn fingerprint(&self, revision: Revision) -> Option<Uuid> {
+        let _ = revision;
+        None
+    }
+
+    /// Restores the fingerprint of a revision that was saved in a local snapshot before the node restarted.
+    fn restore_fingerprint(&self, revision: Revision, fingerprint: Uuid) {
+        let _ = (revision, fingerprint);
+    }
+
+    /// Returns a hash of the configured address, for a database that nodes share.
+    fn address(&self) -> Option<u64> {
+        None
+    }
+
+    /// Returns the instance of the shared database that this process has read last: a number that no copy has, and that
+    /// changes with each restart, failover and restore.
+    fn instance(&self) -> Option<u64> {
+        None
+    }
+
+    /// Waits for the store to announce a new revision. Announcements are only hints and may be lost, so callers also
+    /// have to poll.
+    fn next_announcement(&self) -> BoxFuture<'_, Revision> {
+        Box::pin(std::future::pending())
+    }
+
+    /// Returns where the counts of rate limits are kept for all nodes; `None` if nodes do not share the store.
+    fn count_table(&self) -> Option<&dyn CountTable> {
+        None
+    }
+
+    /// Returns host and port of a remote store, for messages.
+    fn server(&self) -> Option<String> {
+        None
+    }
+
+    /// Returns the name of the store: `postgres`, `embedded` or `off`.
+    fn name(&self) -> &'static str;
+
+    /// Whether entities can be written individually; false for a declarative configuration.
+    fn writable(&self) -> bool {
+        true
+    }
+
+    /// Replaces the whole configuration. Only for stores that are not `writable`; others are replaced by a transaction.
+    fn replace(&self, entities: Vec<Arc<Entity>>) -> BoxFuture<'_, Result<Revision, StoreError>> {
+        drop(entities);
+        Box::pin(async { Err(StoreError::Broken("this store is written by transactions only".into())) })
+    }
+}
+
+/// A writing transaction, which holds the store's write lock.
+pub trait Transaction: Send {
+    /// Returns what was committed after the revision that was passed to `Store::begin`.
+    fn updates(&mut self) -> StoreUpdates;
+
+    /// Adds the id of a write to the commit, for `Store::settle`. The commit fails if the write was settled before.
+    fn record(&mut self, id: Uuid) {
+        let _ = id;
+    }
+
+    /// Commits all `changes` atomically and returns their revision. After `StoreError::Unknown` the changes may have
+    /// been committed or not.
+    fn commit(self: Box<Self>, changes: Vec<Change>) -> BoxFuture<'static, Result<Revision, StoreError>>;
+
+    /// Commits changes of any node atomically, with their timestamps, and returns the resulting revision. Only for
+    /// multi-leader stores.
+    fn merge(self: Box<Self>, commit: MergeCommit) -> BoxFuture<'static, Result<Revision, StoreError>> {
+        drop(commit);
+        Box::pin(async { Err(StoreError::Broken("this store keeps no stamps".into())) })
+    }
+}
+
+/// All entities as of one revision.
+#[derive(Clone, Debug, Default)]
+pub struct StoreContents {
+    pub revision: Revision,
+    pub entities: Vec<Arc<Entity>>,
+    /// The same configuration with the data for conflict resolution; only for multi-leader stores.
+    pub replicated: Option<ReplicatedContents>,
+    /// Only in a local snapshot: the latest revision that the store itself confirmed. `revision` may be later, because
+    /// peers forward changes before the node has read them from the store.
+    pub confirmed: Option<ConfirmedRevision>,
+}
+
+/// A revision that was read from the store, with its fingerprint.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ConfirmedRevision {
+    pub revision: Revision,
+    pub fingerprint: Uuid,
+}
+
+/// The state of a node in multi-leader replication.
+#[derive(Clone, Debug)]
+pub struct ReplicatedContents {
+    /// The name under which this store's node wrote its last transactions.
+    pub origin: String,
+    /// An origin that was never used, for the transactions of this process (`cluster::core::writer`).
+    pub next_origin: String,
+    /// Number of transactions of each origin that this store contains.
+    pub vector: VersionVector,
+    /// The latest change of each entity, including deletions.
+    pub changes: Vec<StampedChange>,
+}
+
+/// Changes that are committed together in multi-leader replication.
+#[derive(Clone, Debug)]
+pub struct MergeCommit {
+    /// Changes that won against the stored version of their entity.
+    pub changes: Vec<StampedChange>,
+    /// Kind and id of entities whose tombstone or document is removed for good. They are removed before `changes` are
+    /// written, because `changes` may create an entity with the same id again.
+    pub purged: Vec<(String, [u8; 16])>,
+    /// Origin of this node's transactions from this commit on, if it changes.
+    pub origin: Option<String>,
+    /// The version vector after this commit.
+    pub vector: VersionVector,
+}
+
+/// Encoded count books (`cluster::core::count_book`) in a store that nodes share.
+pub trait CountTable: Send + Sync {
+    /// Adds a book. Returns whether the books should be replaced with their merge.
+    fn append<'a>(&'a self, book: &'a [u8]) -> BoxFuture<'a, Result<bool, StoreError>>;
+
+    /// Returns all books, the oldest first.
+    fn load(&self) -> BoxFuture<'_, Result<Vec<StoredBook>, StoreError>>;
+
+    /// Atomically replaces the books `ids` with their merge.
+    fn replace<'a>(&'a self, ids: &'a [i64], book: &'a [u8]) -> BoxFuture<'a, Result<(), StoreError>>;
+}
+
+/// A row of a `CountTable`: its id, and an encoded set of rate-limit counts (`CountBook`).
+pub type StoredBook = (i64, Vec<u8>);
+
+/// What was committed after a given revision.
+#[derive(Debug)]
+pub enum StoreUpdates {
+    /// All changes in commit order, possibly none. They lead to `revision`.
+    Changes { changes: Vec<Change>, revision: Revision },
+    /// The complete contents: the log does not reach back far enough, or the history was replaced.
+    Full(StoreContents),
+}
+
+/// Why an operation of a store failed.
+#[derive(Clone, Debug)]
+pub enum StoreError {
+    /// The store is unreachable or too slow. Nothing was written, and a retry may succeed.
+    Unavailable(String),
+    /// The store did not confirm a commit, for example because the connection failed. Either all changes were committed
+    /// or none.
+    Unknown(String),
+    /// The database schema does not fit this program; the text names the command to run.
+    Schema(String),
+    /// Any other error, such as a bug or a broken disk.
+    Broken(String),
+    /// Entities cannot be written individually, because the configuration is declarative.
+    ReadOnly,
+}
+
+impl fmt::Display for StoreError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unavailable(reason) | Self::Unknown(reason) | Self::Schema(reason) | Self::Broken(reason) => {
+                f.write_str(reason)
+            }
+            Self::ReadOnly => f.write_str("entities cannot be written one by one when not using a database"),
+        }
+    }
+}
+
+impl std::error::Error for StoreError {}

@@ -1,0 +1,118 @@
+//! Opens connections to PostgreSQL, and checks the schema.
+
+use std::future::poll_fn;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use tokio_postgres::{AsyncMessage, Client};
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::StoreError;
+use crate::postgres::error::{PostgresError, within};
+use crate::postgres::fingerprints::RevisionFingerprints;
+use crate::postgres::options::{PostgresAccess, PostgresOptions, quoted};
+use crate::postgres::schema;
+use crate::postgres::servers::PostgresServers;
+
+/// Time limit for telling the server that a connection ends.
+const CLOSE_LIMIT: Duration = Duration::from_secs(1);
+
+/// Opens connections.
+pub struct PostgresConnector {
+    pub(super) options: PostgresOptions,
+    pub(super) servers: PostgresServers,
+    /// Whether the schema was checked and fits this program. It is then not checked again: during a deployment, newer
+    /// migrations are applied before the last node of this version stops.
+    verified: AtomicBool,
+    pub fingerprints: RevisionFingerprints,
+}
+
+/// An open connection and the task that drives it. Dropping it closes the connection at once, and the server rolls back
+/// an open transaction.
+pub struct PostgresConnection {
+    pub client: Client,
+    driver: AbortOnDropHandle<()>,
+}
+
+impl PostgresConnector {
+    pub fn new(access: impl Into<PostgresAccess>) -> Result<Self, StoreError> {
+        let access = access.into();
+        Ok(Self {
+            servers: PostgresServers::new(&access).map_err(StoreError::Broken)?,
+            options: access.options,
+            verified: AtomicBool::new(false),
+            fingerprints: RevisionFingerprints::default(),
+        })
+    }
+
+    /// Opens a connection without checking the schema.
+    pub async fn connect(&self) -> Result<PostgresConnection, PostgresError> {
+        self.connect_with_notifications(|_| ()).await
+    }
+
+    /// Like `connect`; `receive` is called with the payload of each notification.
+    pub async fn connect_with_notifications(
+        &self,
+        receive: impl Fn(&str) + Send + 'static,
+    ) -> Result<PostgresConnection, PostgresError> {
+        let (client, mut driver) = self.servers.connect().await?;
+        let driver = tokio::spawn(async move {
+            while let Some(message) = poll_fn(|context| driver.poll_message(context)).await {
+                match message {
+                    Ok(AsyncMessage::Notification(notification)) => receive(notification.payload()),
+                    Ok(_) => {}
+                    Err(error) => {
+                        tracing::debug!(%error, "a connection to the database failed");
+                        return;
+                    }
+                }
+            }
+        });
+        Ok(PostgresConnection { client, driver: AbortOnDropHandle::new(driver) })
+    }
+
+    /// Opens a connection and checks the schema, unless an earlier check succeeded.
+    pub async fn connect_verified(&self) -> Result<PostgresConnection, PostgresError> {
+        let connection = self.connect().await?;
+        if !self.verified.load(Ordering::Relaxed) {
+            let status = within(self.options.timeout, schema::check(&connection.client, &self.options)).await?;
+            if let Some(problem) = status.problem() {
+                return Err(PostgresError::schema(problem));
+            }
+            self.verified.store(true, Ordering::Relaxed);
+        }
+        Ok(connection)
+    }
+
+    /// Adds host and port to an outage that an open connection has reported.
+    pub fn with_server(&self, error: PostgresError) -> PostgresError {
+        if !matches!(error.error, StoreError::Unavailable(_)) {
+            return error;
+        }
+        error.reworded(|reason| format!("{reason} (server {})", self.servers.current()))
+    }
+
+    /// Makes the next connection check the schema again.
+    pub fn distrust_schema(&self) {
+        self.verified.store(false, Ordering::Relaxed);
+    }
+
+    /// Returns the SQL that begins a transaction. `mode` is its isolation level, and may contain further statements.
+    /// All settings end with the transaction. `tidegate.writer` tells the triggers that this is not an edit in SQL.
+    pub fn prelude(&self, mode: &str) -> String {
+        format!(
+            "BEGIN {mode}; SET LOCAL search_path TO {}; SET LOCAL lock_timeout = 1500; \
+             SET LOCAL idle_in_transaction_session_timeout = 15000; SET LOCAL tidegate.writer = 'on'",
+            quoted(self.options.schema())
+        )
+    }
+}
+
+impl PostgresConnection {
+    /// Closes the connection in an orderly way, so that the server logs no error. No transaction may be open.
+    pub fn close(self) {
+        let Self { client, driver } = self;
+        drop(client);
+        tokio::spawn(tokio::time::timeout(CLOSE_LIMIT, driver));
+    }
+}

@@ -1,0 +1,114 @@
+//! Applies migrations: SQL files that run in order, each once. The database records their checksums.
+//!
+//! All pending migrations run in one transaction under an advisory lock, which ends with the transaction. So nodes that
+//! start at the same time wait for each other, and a failed run changes nothing. A migration crate could replace this
+//! module only if it takes such a lock.
+
+use std::time::Duration;
+
+use tokio_postgres::Client;
+use tokio_postgres::types::{ToSql, Type};
+
+use crate::StoreError;
+use crate::postgres::connect::PostgresConnector;
+use crate::postgres::error::{PostgresError, within};
+use crate::postgres::options::{PostgresAccess, quoted};
+use crate::postgres::schema::{
+    ADDITIONS, HAS_KONG_TABLES, MIGRATIONS, MigrationStatus, REQUIRED, check, read, without_migrations,
+};
+
+/// Time limit for waiting for another migration and for the migrations themselves.
+const LIMIT: Duration = Duration::from_secs(120);
+
+/// Key of the advisory lock; arbitrary, but it must never change.
+const LOCK: i64 = 0x7469_6465_6761_7465;
+
+/// Columns of the tables of applied migrations.
+const COLUMNS: &str = "number integer PRIMARY KEY, name text NOT NULL, checksum text NOT NULL, \
+    applied_at timestamptz NOT NULL DEFAULT now()";
+
+/// Creates the schema if it does not exist, and applies all pending migrations. Returns their names.
+pub async fn bootstrap(access: impl Into<PostgresAccess>) -> Result<Vec<String>, StoreError> {
+    Ok(migrate(access.into(), true).await?)
+}
+
+/// Applies all pending migrations to an existing schema. Returns their names.
+pub async fn up(access: impl Into<PostgresAccess>) -> Result<Vec<String>, StoreError> {
+    Ok(migrate(access.into(), false).await?)
+}
+
+/// Returns the state of the schema without changing it.
+pub async fn status(access: impl Into<PostgresAccess>) -> Result<MigrationStatus, StoreError> {
+    let connector = PostgresConnector::new(access)?;
+    let connection = connector.connect().await?;
+    Ok(within(connector.options.timeout, check(&connection.client, &connector.options)).await?)
+}
+
+/// Connects and applies the migrations. `create` allows creating the schema.
+async fn migrate(access: PostgresAccess, create: bool) -> Result<Vec<String>, PostgresError> {
+    let connector = PostgresConnector::new(access).map_err(|error| PostgresError { error, connection_lost: false })?;
+    let connection = connector.connect().await?;
+    within(LIMIT, run(&connection.client, connector.options.schema(), create)).await
+}
+
+/// Applies the migrations in one transaction.
+async fn run(client: &Client, schema: &str, create: bool) -> Result<Vec<String>, PostgresError> {
+    let name = quoted(schema);
+    // With a stricter level as the database's default, the snapshot would be older than the lock.
+    let begin = "BEGIN ISOLATION LEVEL READ COMMITTED";
+    client
+        .batch_execute(&format!("{begin}; SELECT pg_advisory_xact_lock({LOCK}); SET LOCAL search_path TO {name}"))
+        .await?;
+    let named: [(&(dyn ToSql + Sync), Type); 1] = [(&name, Type::TEXT)];
+    let query = format!(
+        "SELECT to_regnamespace($1) IS NOT NULL, to_regclass($1 || '.{REQUIRED}') IS NOT NULL, \
+         {HAS_KONG_TABLES}, to_regclass($1 || '.{ADDITIONS}') IS NOT NULL"
+    );
+    let found = client.query_typed_one(&query, &named).await?;
+    let (has_schema, has_table): (bool, bool) = (found.try_get(0)?, found.try_get(1)?);
+    let status = if has_table {
+        read(client, &name, found.try_get(3)?).await?
+    } else {
+        without_migrations(found.try_get(2)?, schema)
+    };
+    if let Some(problem) = status.blocking_problem() {
+        return Err(PostgresError::schema(problem));
+    }
+    if !create && !status.is_bootstrapped() {
+        return Err(PostgresError::schema(status.problem().unwrap_or_default()));
+    }
+    if !has_table {
+        check_encoding(client).await?;
+    }
+    if !has_schema {
+        client.batch_execute(&format!("CREATE SCHEMA {name}")).await?;
+    }
+    for (table, exists) in [(REQUIRED, has_table), (ADDITIONS, found.try_get(3)?)] {
+        if !exists {
+            client.batch_execute(&format!("CREATE TABLE {table} ({COLUMNS})")).await?;
+        }
+    }
+    for migration in MIGRATIONS.iter().filter(|migration| status.pending.contains(&migration.title())) {
+        client.batch_execute(migration.sql).await?;
+        let checksum = migration.checksum();
+        let row: [(&(dyn ToSql + Sync), Type); 3] =
+            [(&migration.number, Type::INT4), (&migration.name, Type::TEXT), (&checksum, Type::TEXT)];
+        let insert = format!("INSERT INTO {} (number, name, checksum) VALUES ($1, $2, $3)", migration.table());
+        client.execute_typed(&insert, &row).await?;
+    }
+    client.batch_execute("COMMIT").await?;
+    Ok(status.pending)
+}
+
+/// Refuses a database that cannot store all characters. `SQL_ASCII` stores any bytes.
+async fn check_encoding(client: &Client) -> Result<(), PostgresError> {
+    let encoding: String =
+        client.query_typed_one("SELECT current_setting('server_encoding')", &[]).await?.try_get(0)?;
+    if matches!(encoding.as_str(), "UTF8" | "SQL_ASCII") {
+        return Ok(());
+    }
+    Err(PostgresError::schema(format!(
+        "the database has the encoding {encoding}, which cannot store all characters: create one with \
+         `CREATE DATABASE NAME ENCODING 'UTF8' LOCALE 'C' TEMPLATE template0`"
+    )))
+}
