@@ -155,13 +155,13 @@ impl Records {
     }
 }
 
-fn write(body: &impl Serialize, bytes: &mut Vec<u8>) -> Result<(), FrameError> {
+pub(crate) fn write(body: &impl Serialize, bytes: &mut Vec<u8>) -> Result<(), FrameError> {
     bincode::serde::encode_into_std_write(body, bytes, codec())
         .map_err(|error| FrameError::Codec(error.to_string()))?;
     Ok(())
 }
 
-fn read<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, FrameError> {
+pub(crate) fn read<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, FrameError> {
     let (body, used) = bincode::serde::borrow_decode_from_slice(bytes, codec())
         .map_err(|error| FrameError::Codec(error.to_string()))?;
     if used < bytes.len() { Err(FrameError::Trailing(bytes.len() - used)) } else { Ok(body) }

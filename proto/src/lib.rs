@@ -1,9 +1,10 @@
-//! Message and file formats of tidegate: the frames that nodes exchange, and the configuration snapshot on disk.
+//! Message and file formats of tidegate: the frames and calls between nodes, and the configuration snapshot on disk.
 //!
 //! Contains types and codecs, no IO and no clocks. All uses of `bincode` are in this crate. Every encoding starts with
 //! a version byte; decoders enforce a maximum length and reject trailing bytes.
 
 mod bounded;
+pub mod call;
 mod check;
 pub mod close;
 pub mod codec;

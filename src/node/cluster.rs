@@ -4,45 +4,40 @@
 //! configuration files of different nodes have no common order.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
-use std::path::PathBuf;
-use std::sync::{Arc, OnceLock};
+use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use tidegate_cluster::core::calls::CallTable;
 use tidegate_core::clock::unix_ms;
-use tidegate_plugins::lua::node::LuaNode;
+use tidegate_core::supervisor::Supervisor;
 use tidegate_proto::frame::{EntityRecord, Hello, Span};
 use tidegate_proto::{Revision, VersionVector};
 use tokio::sync::{broadcast, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::node::acme::shelf::{Shelf, ShelfResponder};
-use crate::node::counts::{CountResponder, CountWait, LastingCounts};
-use crate::node::database_access::WriteResponder;
+use crate::node::counts::CountWait;
 use crate::node::join;
-use crate::node::limits::LimitQueries;
-use crate::node::lua::relay::EventResponder;
 use crate::node::process::{build_id, identity};
-use crate::node::strict::StrictLimits;
+use crate::node::strict::NodeRights;
 use crate::settings::Settings;
 use crate::settings::cluster::ClusterSettings;
 use crate::settings::database::Database;
 use crate::settings::listen::IpOrName;
-use tidegate_admin::endpoints::overview::OverviewQueries;
-use tidegate_admin::handles::node_queries::NodeQueries;
 use tidegate_cluster::core::databases::OwnDatabase;
-use tidegate_cluster::core::problems::ProblemBoard;
 use tidegate_cluster::core::replica_storage::ReplicaStorage;
 use tidegate_cluster::core::single_node::SingleNodeCluster;
-use tidegate_cluster::core::view::{Cluster, Member, MemberState, QueryResponder, Reachability};
+use tidegate_cluster::core::view::{Cluster, Member, MemberState, Reachability};
 use tidegate_cluster::driver;
 use tidegate_cluster::driver::rights_handle::RightsHandle;
-use tidegate_cluster::driver::strict::StandaloneRights;
+use tidegate_cluster::driver::strict::{StandaloneRights, StrictOptions};
 use tidegate_cluster::transport;
 use tidegate_cluster::transport::Identity;
 use tidegate_cluster::transport::auth::secret::ClusterSecret;
 use tidegate_core::balancer::probe_sharing::ProbeSharing;
 use tidegate_core::listen::resolver;
+use tidegate_core::problems::ProblemBoard;
 use tidegate_limits::counter::{Counters, ScanCursor};
 use tidegate_limits::tally;
 use tidegate_snapshot::live::LiveSnapshot;
@@ -62,21 +57,12 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct ClusterParts<'a> {
     pub ledger: &'a Arc<Ledger>,
     pub counters: &'a Arc<Counters>,
-    pub strict: &'a StrictLimits,
-    /// Answers the queries of peers about counts, once it is set.
-    pub(super) counts: &'a Arc<OnceLock<LastingCounts>>,
-    /// Receives the events of Lua code on other nodes.
-    pub(super) lua: &'a Arc<LuaNode>,
-    /// The entries of `acme` on a node without a database.
-    pub(super) shelf: Option<&'a Arc<Shelf>>,
     pub live: &'a Arc<LiveSnapshot>,
     pub probe_sharing: &'a Arc<ProbeSharing>,
-    /// Answers the queries of peers.
-    pub queries: &'a Arc<NodeQueries>,
+    pub calls: &'a CallTable,
     /// Cancelled when this node begins to drain; it still serves requests then.
     pub draining: &'a CancellationToken,
-    /// Cancelled after the drain; ends the background tasks.
-    pub stop: &'a CancellationToken,
+    pub supervisor: &'a Supervisor,
 }
 
 /// Joins the cluster, or starts a cluster of one node if `cluster_listen` is off.
@@ -85,29 +71,22 @@ pub async fn start(
     identity: Option<Identity>,
     node_id: &str,
     parts: &ClusterParts<'_>,
-) -> Result<Arc<dyn Cluster>, String> {
-    let ClusterParts { ledger, counters, strict, counts, lua, shelf, live, probe_sharing, queries, draining, stop } =
-        *parts;
+) -> Result<(Arc<dyn Cluster>, NodeRights), String> {
+    let ClusterParts { ledger, counters, live, probe_sharing, calls, draining, supervisor } = *parts;
     let prefix = &settings.node.prefix;
     let failed = |name| move |error| format!("cannot write the file '{name}' in {}: {error}", prefix.display());
     let incarnation = identity::incarnation(prefix, unix_ms()).map_err(failed("incarnation"))?;
+    let config = watch::Sender::new(None);
+    let strict = StrictOptions { file: prefix.join("strict.json"), config: config.subscribe() };
     let (Some(listen), Some(identity)) = (settings.cluster.listen, identity) else {
         // Nodes with a mesh remove expired counters when they exchange counts.
-        tokio::spawn(stop.clone().run_until_cancelled_owned(expire_counters(counters.clone())));
-        let rights = StandaloneRights::new(node_id.to_owned(), incarnation, counters.clone(), &strict.options().file);
-        tokio::spawn(stop.clone().run_until_cancelled_owned(rights.clone().run(strict.options())));
-        let cluster = Arc::new(single_node(settings, node_id, incarnation, ledger, counters));
-        strict.start(cluster.clone(), RightsHandle::standalone(rights), stop);
-        return Ok(cluster);
+        supervisor.spawn("expired counters", counters.clone(), |counters| Box::pin(expire_counters(counters)));
+        let rights = StandaloneRights::new(node_id.to_owned(), incarnation, counters.clone(), &strict.file);
+        supervisor.spawn("rights", (rights.clone(), strict), |(rights, options)| Box::pin(rights.run(options)));
+        let cluster = single_node(settings, node_id, incarnation, ledger, counters);
+        return Ok((Arc::new(cluster), NodeRights { handle: RightsHandle::standalone(rights), config }));
     };
     let cluster_id = identity::cluster_id(prefix).map_err(failed("cluster_id"))?;
-    let queries: Arc<dyn QueryResponder> = match (&settings.database, shelf) {
-        (Database::Postgres(_), _) => Arc::new(WriteResponder { ledger: ledger.clone(), others: queries.clone() }),
-        (_, Some(shelf)) => Arc::new(ShelfResponder { shelf: shelf.clone(), others: queries.clone() }),
-        (Database::Embedded | Database::Off(_), None) => queries.clone(),
-    };
-    let queries = Arc::new(EventResponder::new(lua.clone(), queries));
-    let overview = Arc::new(OverviewQueries::new(parts.queries.traffic.clone(), live.clone(), queries));
     let options = driver::ClusterOptions {
         transport: transport::MeshOptions {
             listen,
@@ -120,27 +99,22 @@ pub async fn start(
         seeds: seeds(&settings.cluster, listen.port()),
         hostname: identity::hostname(),
         draining: draining.clone(),
-        strict: strict.options(),
+        strict,
         counters: counters.clone(),
         live: live.clone(),
         probe_sharing: probe_sharing.clone(),
-        queries: Arc::new(CountResponder {
-            counts: counts.clone(),
-            others: strict.responder(LimitQueries::start(node_id, counters, overview.clone(), stop)),
-        }),
+        queries: Arc::new(calls.clone()),
         limits: tally::TallyOptions {
             budget_per_s: COUNT_BYTES_PER_S,
             partition: tally::PartitionPolicy::Redistribute,
         },
     };
     let (storage, spans) = storage(settings, ledger);
-    let started = driver::start_with_rights(options, storage, spans);
-    let (cluster, rights) = started.map_err(|error| format!("cannot start the cluster on {listen}: {error}"))?;
-    strict.start(cluster.clone(), rights, stop);
-    overview.use_cluster(cluster.clone());
-    let keep_id = keep_cluster_id(cluster.clone(), prefix.clone(), cluster_id);
-    tokio::spawn(stop.clone().run_until_cancelled_owned(keep_id));
-    Ok(cluster)
+    let started = driver::start_with_rights(options, storage, spans, supervisor);
+    let (cluster, handle) = started.map_err(|error| format!("cannot start the cluster on {listen}: {error}"))?;
+    let state = (cluster.clone(), prefix.clone(), cluster_id);
+    supervisor.spawn("cluster id", state, |(cluster, prefix, id)| Box::pin(keep_cluster_id(&**cluster, prefix, id)));
+    Ok((cluster, NodeRights { handle, config }))
 }
 
 /// Returns a future that ends when a new node may serve requests. `None` if the node need not wait for peers: it is not
@@ -159,7 +133,7 @@ pub fn wait_for_configuration(
     let (cluster, timeout, started) = (cluster.clone(), settings.cluster.join_timeout, std::time::Instant::now());
     waits.then_some(async move {
         admitted.cancelled().await;
-        join::wait_for_configuration(cluster, seeds, listen, timeout.saturating_sub(started.elapsed())).await;
+        join::wait_for_configuration(&*cluster, &seeds, listen, timeout.saturating_sub(started.elapsed())).await;
     })
 }
 
@@ -170,13 +144,13 @@ pub(super) fn count_wait(settings: &ClusterSettings) -> CountWait {
 }
 
 /// Stores the id of the cluster whenever the node has adopted another one.
-async fn keep_cluster_id(cluster: Arc<dyn Cluster>, prefix: PathBuf, mut stored: String) {
+async fn keep_cluster_id(cluster: &dyn Cluster, prefix: &Path, stored: &mut String) {
     loop {
-        let current = cluster.next_cluster_id(&stored).await;
-        let (prefix, id) = (prefix.clone(), current.clone());
+        let current = cluster.next_cluster_id(stored).await;
+        let (prefix, id) = (prefix.to_owned(), current.clone());
         let written = tokio::task::spawn_blocking(move || identity::store_cluster_id(&prefix, &id)).await;
         match written.unwrap_or_else(|error| Err(error.into())) {
-            Ok(()) => stored = current,
+            Ok(()) => *stored = current,
             Err(error) => {
                 tracing::warn!(%error, "cannot store the id of the cluster: trying again");
                 tokio::time::sleep(CLUSTER_ID_RETRY_PAUSE).await;
@@ -237,7 +211,7 @@ fn single_node(
 }
 
 /// Removes expired counters at regular intervals.
-async fn expire_counters(counters: Arc<Counters>) {
+async fn expire_counters(counters: &Counters) {
     let (mut ticks, mut cursor) = (tokio::time::interval(EXPIRE_INTERVAL), ScanCursor::default());
     loop {
         ticks.tick().await;

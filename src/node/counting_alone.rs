@@ -51,7 +51,7 @@ impl CountingAlone {
     }
 
     /// Keeps the problem `counts_alone` up to date, until the ledger is closed.
-    pub(crate) async fn run(self, ledger: Arc<Ledger>) {
+    pub(crate) async fn run(self, ledger: &Ledger) {
         let (mut revisions, mut searched) = (ledger.revisions(), None);
         loop {
             let started = Instant::now();

@@ -1,35 +1,32 @@
 //! How a node of a cluster uses the shared database: whether it keeps connections, how often it polls, and through which
-//! peer it writes. `cluster::core::database_distance` decides, from the distances that the nodes publish.
+//! peer it writes. `tidegate_cluster::core::database_distance` decides, from the distances that the nodes publish.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
-use futures_util::stream::{self, BoxStream};
 use tidegate_core::clock::until_next;
 use tidegate_core::lock::Lock;
+use tidegate_proto::call::CallError;
+use tidegate_store::ledger::proposal::{Answer, Request};
 use tokio::sync::watch;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep, sleep_until};
 
 use tidegate_cluster::core::database_distance::{self, Candidate};
-use tidegate_cluster::core::view::{Cluster, Member, MemberState, QueryResponder, Reachability};
+use tidegate_cluster::core::view::{Cluster, Member, MemberState, Reachability};
 use tidegate_store::ledger::Ledger;
-use tidegate_store::ledger::near_peers::{NearPeer, NearPeers};
+use tidegate_store::ledger::near_peers::{NearPeer, NearPeers, WRITE};
 
 /// Key of a node's round trip to the database in ms. The value is empty while the node does not reach the database.
 const DISTANCE: &str = "database_rtt_ms";
-
-/// Topic of the queries that carry forwarded writes.
-const TOPIC: &str = "write";
 
 /// Polling interval of the nodes that keep no connection. Each adds a random part of up to a half, so that they do not
 /// connect at the same time.
 const INFREQUENT_POLL: Duration = Duration::from_secs(300);
 
-/// Interval at which a node checks its role, and the shorter one until it has published its distance.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval at which a node reads its measured distance, and the shorter one until it has one.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const FIRST_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Time after its start in which a node with seeds keeps no connection, because it does not know its peers.
@@ -47,12 +44,6 @@ pub(super) struct DatabaseAccess {
     avoided: Arc<Mutex<HashMap<String, (u64, Instant)>>>,
 }
 
-/// Commits the writes that peers forward, and passes other queries on.
-pub(super) struct WriteResponder {
-    pub ledger: Arc<Ledger>,
-    pub others: Arc<dyn QueryResponder>,
-}
-
 impl DatabaseAccess {
     /// Lets the ledger forward its writes.
     pub(super) fn new(ledger: Arc<Ledger>, cluster: Arc<dyn Cluster>) -> Self {
@@ -66,11 +57,11 @@ impl DatabaseAccess {
 
     /// Publishes the node's distance, and follows its role. Nodes that keep connections poll at the `configured`
     /// interval, and so do nodes that wait for the end of an outage.
-    pub(super) async fn run(self, has_seeds: bool, configured: Duration, poll_interval: watch::Sender<Duration>) {
+    pub(super) async fn run(&self, has_seeds: bool, configured: Duration, poll_interval: &watch::Sender<Duration>) {
         let spread = INFREQUENT_POLL / 2_000 * u32::try_from(uuid::Uuid::new_v4().as_u128() % 1_000).unwrap_or(0);
         let infrequent = configured.max(INFREQUENT_POLL + spread);
         let joined_at = Instant::now() + if has_seeds { JOIN_TIME } else { Duration::ZERO };
-        let mut published = None;
+        let (mut published, mut changes, mut database) = (None, self.cluster.member_changes(), self.ledger.database());
         loop {
             published = self.own_distance().map(|measured| database_distance::to_publish(published, measured));
             let is_first = published.is_none() && self.ledger.reachable();
@@ -83,7 +74,12 @@ impl DatabaseAccess {
             self.ledger.store().keep_connections(is_keeper && has_joined);
             let interval = if is_keeper || !has_joined || published.is_none() { configured } else { infrequent };
             poll_interval.send_if_modified(|current| std::mem::replace(current, interval) != interval);
-            tokio::time::sleep(if is_first { FIRST_CHECK_INTERVAL } else { until_next(CHECK_INTERVAL) }).await;
+            tokio::select! {
+                () = changes.next() => {}
+                Ok(()) = database.changed() => {}
+                () = sleep_until(joined_at), if !has_joined => {}
+                () = sleep(if is_first { FIRST_CHECK_INTERVAL } else { until_next(CHECK_INTERVAL) }) => {}
+            }
         }
     }
 
@@ -125,24 +121,13 @@ impl NearPeers for DatabaseAccess {
         Some(NearPeer { node_id: peer.node_id.clone(), round_trip: peer.from_here? })
     }
 
-    fn ask(&self, peer: &NearPeer, request: Vec<u8>) -> BoxFuture<'static, Option<Vec<u8>>> {
-        let answer = self.cluster.query_peer(&peer.node_id, TOPIC, request);
-        Box::pin(async { answer?.next().await })
+    fn ask(&self, peer: &NearPeer, request: &Request) -> BoxFuture<'static, Result<Answer, CallError>> {
+        self.cluster.call(WRITE, &peer.node_id, request)
     }
 
     fn avoid(&self, peer: &NearPeer) {
         if let Some(node) = self.cluster.view().nodes.into_iter().find(|node| node.node_id == peer.node_id) {
             self.avoided.locked().insert(node.node_id, (node.incarnation, Instant::now() + AVOID_TIME));
         }
-    }
-}
-
-impl QueryResponder for WriteResponder {
-    fn answer(&self, topic: &str, arguments: &[u8]) -> BoxStream<'static, Vec<u8>> {
-        if topic != TOPIC {
-            return self.others.answer(topic, arguments);
-        }
-        let (ledger, request) = (self.ledger.clone(), arguments.to_vec());
-        stream::once(async move { ledger.answer_peer(&request).await }).boxed()
     }
 }

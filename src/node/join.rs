@@ -7,7 +7,6 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tidegate_proto::Revision;
@@ -15,8 +14,6 @@ use tidegate_proto::Revision;
 use tidegate_cluster::core::view::{Cluster, ClusterView, Member, MemberState};
 use tidegate_cluster::membership::seeds::look_up;
 
-/// Interval between two checks.
-const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// Interval between two lookups of the seeds' names.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum time after the join timeout for which a node waits for peers with a greater revision, if another peer has
@@ -27,18 +24,13 @@ const CATCH_UP_MAX: Duration = Duration::from_secs(60);
 /// Waits until the node may serve requests. `seeds` are the configured seeds as `HOST:PORT`. After `timeout`, the node
 /// no longer waits for missing seeds, and may serve an empty configuration. It still waits for the transactions of alive
 /// peers; see `CATCH_UP_MAX`.
-pub async fn wait_for_configuration(
-    cluster: Arc<dyn Cluster>,
-    seeds: Vec<String>,
-    listen: SocketAddr,
-    timeout: Duration,
-) {
+pub async fn wait_for_configuration(cluster: &dyn Cluster, seeds: &[String], listen: SocketAddr, timeout: Duration) {
     let started = Instant::now();
     let (mut found, mut next_lookup) = (BTreeSet::new(), started);
-    let mut ticks = tokio::time::interval(CHECK_INTERVAL);
+    let mut changes = cluster.view_changes();
     loop {
         if Instant::now() >= next_lookup {
-            found.extend(look_up(seeds.clone()).await);
+            found.extend(look_up(seeds.to_vec()).await);
             next_lookup = Instant::now() + LOOKUP_INTERVAL;
         }
         let view = cluster.view();
@@ -49,7 +41,8 @@ pub async fn wait_for_configuration(
             }
             return;
         }
-        ticks.tick().await;
+        let wake = if overdue.is_some() { next_lookup } else { next_lookup.min(started + timeout) };
+        let _ = tokio::time::timeout_at(wake.into(), changes.next()).await;
     }
 }
 

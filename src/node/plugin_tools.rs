@@ -4,12 +4,10 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tidegate_core::clock::unix_s;
+use tidegate_core::supervisor::Supervisor;
 use tokio::runtime::Handle;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
 use crate::node::outbound::NodeOutbound;
@@ -24,16 +22,15 @@ use tidegate_snapshot::live::LiveSnapshot;
 use tidegate_store::ledger::{Ledger, WriteError};
 
 /// Returns the tools of this node, with no secrets, new metrics, an empty cache, and defaults for what depends on
-/// settings. Background tasks end when `stop` is cancelled, and `tracker` tracks them. Call this on the main runtime.
+/// settings. Call this on the main runtime.
 pub fn of_node(
     node: NodeIdentity,
     prefix: PathBuf,
     outbound: NodeOutbound,
     entity_writer: LedgerEntityWriter,
-    stop: CancellationToken,
-    tracker: TaskTracker,
+    supervisor: Supervisor,
 ) -> Tools {
-    let tasks = NodeTasks { runtime: Handle::current(), prefix, stop, tracker };
+    let tasks = NodeTasks { prefix, supervisor };
     Tools {
         node: Arc::new(node),
         functions: Arc::new(outbound.for_functions()),
@@ -53,25 +50,17 @@ pub fn of_node(
 
 /// Starts background tasks that end when the node stops.
 struct NodeTasks {
-    runtime: Handle,
     prefix: PathBuf,
-    stop: CancellationToken,
-    tracker: TaskTracker,
+    supervisor: Supervisor,
 }
 
 impl Tasks for NodeTasks {
     fn spawn(&self, name: &'static str, task: BackgroundTask) -> Result<(), TasksEnded> {
-        if self.stop.is_cancelled() {
+        let stop = self.supervisor.stopping();
+        if stop.is_cancelled() {
             return Err(TasksEnded);
         }
-        let task = task(self.stop.clone());
-        let named = async move {
-            let ended = std::panic::AssertUnwindSafe(task).catch_unwind().await;
-            if ended.is_err() {
-                tracing::error!(task = name, "background task of a plugin panicked");
-            }
-        };
-        self.tracker.spawn_on(named, &self.runtime);
+        self.supervisor.spawn_once(name, task(stop));
         Ok(())
     }
 
@@ -163,6 +152,8 @@ mod tests {
     use serde_json::json;
     use tidegate_plugins::bundled;
 
+    use tokio_util::sync::CancellationToken;
+
     use super::*;
     use tidegate_core::entity::validate::rejection::Rejection;
     use tidegate_store::Store;
@@ -171,8 +162,7 @@ mod tests {
 
     struct TestTools {
         tools: Tools,
-        stop: CancellationToken,
-        tracker: TaskTracker,
+        supervisor: Supervisor,
         _folder: tempfile::TempDir,
     }
 
@@ -185,18 +175,11 @@ mod tests {
         };
         let contents = store.load().await.unwrap_or_default();
         let ledger = Arc::new(Ledger::new(store, contents));
-        let (stop, tracker) = (CancellationToken::new(), TaskTracker::new());
+        let supervisor = Supervisor::new(Arc::default());
         let outbound = NodeOutbound::new(Vec::new());
         let entity_writer = LedgerEntityWriter::new(ledger, Arc::default(), bundled::declarations());
-        let tools = of_node(
-            NodeIdentity::default(),
-            folder.path().into(),
-            outbound,
-            entity_writer,
-            stop.clone(),
-            tracker.clone(),
-        );
-        TestTools { tools, stop, tracker, _folder: folder }
+        let tools = of_node(NodeIdentity::default(), folder.path().into(), outbound, entity_writer, supervisor.clone());
+        TestTools { tools, supervisor, _folder: folder }
     }
 
     fn doc(value: serde_json::Value) -> Doc {
@@ -248,9 +231,8 @@ mod tests {
         };
         tasks.spawn("waits_for_stop", Box::new(waits_for_stop)).unwrap();
         tasks.spawn("broken", Box::new(|_| Box::pin(async { panic!("a test") }))).unwrap();
-        test_tools.stop.cancel();
-        test_tools.tracker.close();
-        test_tools.tracker.wait().await;
+        test_tools.supervisor.stop();
+        test_tools.supervisor.wait().await;
         receiver.await.unwrap();
         assert_eq!(tasks.spawn("late", Box::new(|_| Box::pin(async {}))), Err(TasksEnded));
     }

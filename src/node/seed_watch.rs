@@ -16,8 +16,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use tidegate_core::clock::until_next;
 use tidegate_core::lock::Lock;
+use tidegate_core::supervisor::Supervisor;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
@@ -26,17 +26,13 @@ use crate::node::process::identity;
 use crate::settings::Settings;
 use crate::settings::database::Database;
 use tidegate_admin::readiness::Readiness;
-use tidegate_cluster::core::problems::ProblemBoard;
 use tidegate_cluster::core::refusal::{HandshakeRefusal, RefusalCause};
 use tidegate_cluster::core::view::Cluster;
 use tidegate_cluster::membership::seeds::look_up;
 use tidegate_cluster::transport::Identity;
+use tidegate_core::problems::ProblemBoard;
 use tidegate_store::ledger::Ledger;
 
-/// Interval between two checks until the node is admitted.
-const JOINING_INTERVAL: Duration = Duration::from_millis(20);
-/// Interval between two later checks.
-const ADMITTED_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between two lookups of the seeds' names, until the node has a peer.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum time for which a node that could serve waits for the answers of its seeds; several distant round trips.
@@ -97,36 +93,40 @@ impl SeedWatch {
         Ok(Some(Self { seeds, listen, patience, prefix, credentials, was_admitted, isolation, problems }))
     }
 
-    /// Returns the task that watches the seeds. `admitted` is cancelled when the node is admitted.
+    /// Starts to watch the seeds. `admitted` is cancelled when the node is admitted.
     pub fn start(
         self,
         cluster: Arc<dyn Cluster>,
         readiness: Arc<Readiness>,
         admitted: CancellationToken,
-    ) -> impl Future<Output = ()> + Send + use<> {
+        supervisor: &Supervisor,
+    ) {
         if self.was_admitted || self.seeds.is_empty() || self.patience.is_zero() {
             self.admit(&readiness, &admitted);
         } else {
             *readiness.join_obstacle.locked() = Some(WAITING.to_owned());
         }
-        self.run(cluster, readiness, admitted)
+        supervisor.spawn("seeds", (self, cluster, readiness, admitted), |(watch, cluster, readiness, admitted)| {
+            Box::pin(watch.run(&**cluster, readiness, admitted))
+        });
     }
 
-    async fn run(self, cluster: Arc<dyn Cluster>, readiness: Arc<Readiness>, admitted: CancellationToken) {
-        self.watch_until_first_peer(cluster.as_ref(), &readiness, &admitted).await;
+    async fn run(&self, cluster: &dyn Cluster, readiness: &Readiness, admitted: &CancellationToken) {
+        let mut changes = cluster.member_changes();
+        self.watch_until_first_peer(cluster, readiness, admitted).await;
         self.problems.clear("seeds_unreachable");
         if let Some((code, _)) = self.isolation {
             self.problems.clear(code);
         }
         loop {
             self.problems.update("refused", refusal_sentence(&cluster.refusals()));
-            self.admit(&readiness, &admitted);
-            tokio::time::sleep(until_next(ADMITTED_INTERVAL)).await;
+            self.admit(readiness, admitted);
+            changes.next().await;
         }
     }
 
     async fn watch_until_first_peer(&self, cluster: &dyn Cluster, readiness: &Readiness, admitted: &CancellationToken) {
-        let started = Instant::now();
+        let (started, mut changes) = (Instant::now(), cluster.member_changes());
         let (mut resolved, mut next_lookup) = (vec![Vec::new(); self.seeds.len()], started);
         loop {
             if Instant::now() >= next_lookup {
@@ -136,6 +136,7 @@ impl SeedWatch {
                 }
                 next_lookup = Instant::now() + LOOKUP_INTERVAL;
             }
+            let now = Instant::now();
             // Read before the members: a connection removes the refusal of its address.
             let (refusals, nodes) = (cluster.refusals(), cluster.view().nodes);
             let [me] = &nodes[..] else { return };
@@ -151,7 +152,8 @@ impl SeedWatch {
                 Some(obstacle) if !admitted.is_cancelled() => *readiness.join_obstacle.locked() = Some(obstacle),
                 Some(_) | None => self.admit(readiness, admitted),
             }
-            tokio::time::sleep(if admitted.is_cancelled() { ADMITTED_INTERVAL } else { JOINING_INTERVAL }).await;
+            let deadlines = [started + self.patience, started + SILENCE_MAX].into_iter().filter(|at| *at > now);
+            let _ = tokio::time::timeout_at(deadlines.fold(next_lookup, Instant::min).into(), changes.next()).await;
         }
     }
 

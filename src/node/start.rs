@@ -4,17 +4,20 @@
 //! ports open once a configuration is live and the counts of its limits have arrived, and close last.
 //! The Admin API listens from the beginning.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{Fuse, FusedFuture};
+use tidegate_cluster::core::calls::{CallTable, Handlers};
+use tidegate_core::supervisor::Supervisor;
 use tidegate_core::version::split_build;
 use tidegate_proto::Revision;
+use tidegate_proto::call::topics::ACME;
+use tidegate_store::ledger::near_peers::WRITE;
 use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
 use crate::node::acme::shelf::Shelf;
 use crate::node::acme::store::AcmeStore;
@@ -137,9 +140,8 @@ struct Node {
     leave: CancellationToken,
     /// Cancelled when the node begins to stop. It then reports that it drains.
     draining: CancellationToken,
-    /// Cancelled after the drain; ends the background tasks.
-    stop: CancellationToken,
-    tasks: TaskTracker,
+    /// Stopped after the drain.
+    supervisor: Supervisor,
 }
 
 impl Node {
@@ -150,14 +152,14 @@ impl Node {
         let opened = stores::open(&settings, &plugins).await?;
         let (ledger, live, traffic) =
             (opened.ledger.clone(), Arc::new(LiveSnapshot::default()), Arc::new(Traffic::default()));
-        let (draining, stop, tasks) = (CancellationToken::new(), CancellationToken::new(), TaskTracker::new());
+        let (draining, supervisor) = (CancellationToken::new(), Supervisor::new(ledger.problems().clone()));
         let mut counting = CounterOptions { capacity: settings.node.limit_counters_max, ..CounterOptions::default() };
         let identity = cluster::load_identity(&settings.cluster)?;
         if let Some(identity) = &identity {
             counting.key = cluster::counter_key(identity)?;
         }
         let loaded = LoadedCounts::load(&settings.node.prefix, &node_id, counting);
-        let (counters, answering) = (loaded.counters.clone(), Arc::new(OnceLock::new()));
+        let (counters, calls, mut handlers) = (loaded.counters.clone(), CallTable::default(), Handlers::default());
         let probe_sharing = Arc::<ProbeSharing>::default();
         let queries = Arc::new(NodeQueries {
             node_id: node_id.clone(),
@@ -165,31 +167,35 @@ impl Node {
             traffic: traffic.clone(),
             audit: Arc::default(),
         });
-        let strict = StrictLimits::new(&settings, &ledger, &counters);
         let (lua, relay) = lua::attach(&settings, &ledger, &counters);
         let shelf = (!ledger.store().writable()).then(|| Shelf::open(&settings.node.prefix, live.clone()));
         let parts = cluster::ClusterParts {
-            strict: &strict,
-            queries: &queries,
             ledger: &ledger,
             counters: &counters,
-            counts: &answering,
-            lua: &lua,
-            shelf: shelf.as_ref(),
             live: &live,
             probe_sharing: &probe_sharing,
+            calls: &calls,
             draining: &draining,
-            stop: &stop,
+            supervisor: &supervisor,
         };
         let seed_watch = SeedWatch::new(&settings, identity.as_ref(), &ledger)?;
-        let cluster = cluster::start(&settings, identity.clone(), &node_id, &parts).await?;
-        let counts = answering.get_or_init(|| LastingCounts::start(loaded, &ledger, &cluster, &stop)).clone();
+        let (cluster, rights) = cluster::start(&settings, identity.clone(), &node_id, &parts).await?;
+        let strict = StrictLimits::start(&settings, &ledger, &counters, &cluster, rights, &supervisor);
+        let counts = LastingCounts::start(loaded, &ledger, &cluster, &supervisor);
+        CreditKeeper::open(&node_id, &counters, &ledger, &settings.node.prefix).start(&ledger, &cluster, &supervisor);
+        limits::places::start(counters.in_progress(), &ledger, &cluster, &mut handlers, &supervisor);
         if let (Some(identity), Some(certificates)) = (identity, listener_resources.proxy_certificates()) {
-            let share = session_tickets::share(certificates, identity, cluster.clone());
-            tasks.spawn(stop.clone().run_until_cancelled_owned(share));
+            supervisor.spawn(
+                "session tickets",
+                (certificates, identity, cluster.clone()),
+                |(tls, identity, cluster)| Box::pin(session_tickets::share(tls, identity, &**cluster)),
+            );
         }
         if let Some(relay) = relay {
-            tasks.spawn(stop.clone().run_until_cancelled_owned(relay.run(cluster.clone())));
+            relay.start(&lua, &cluster, &mut handlers, &supervisor);
+        }
+        if let Some(shelf) = &shelf {
+            handlers.on(ACME, shelf, Shelf::answer);
         }
         let outbound = NodeOutbound::new(settings.proxy.upstream.trusted_certificates.clone());
         let entity_writer = LedgerEntityWriter::new(ledger.clone(), live.clone(), plugins.clone());
@@ -203,14 +209,7 @@ impl Node {
             log_feed: telemetry.feed.clone(),
             exchange_metrics: exchange_metrics.clone(),
             response_cache: response_cache.clone(),
-            ..plugin_tools::of_node(
-                node,
-                settings.node.prefix.clone(),
-                outbound,
-                entity_writer,
-                stop.clone(),
-                tasks.clone(),
-            )
+            ..plugin_tools::of_node(node, settings.node.prefix.clone(), outbound, entity_writer, supervisor.clone())
         };
         let acme_store = AcmeStore {
             ledger: ledger.clone(),
@@ -240,13 +239,13 @@ impl Node {
             draining: draining.clone(),
             log_level: Arc::new(telemetry.level.clone()),
         };
+        tidegate_admin::endpoints::calls::add_handlers(&handles, &mut handlers);
         let console = listener_resources.console_options(&settings)?;
         let admin = Admin::start_with(listener_resources.admin_options(&settings, &node_id)?, console, handles)
             .map_err(|error| error.to_string())?;
         let admitted = CancellationToken::new();
         if let Some(seed_watch) = seed_watch {
-            let watch = seed_watch.start(cluster.clone(), admin.readiness.clone(), admitted.clone());
-            tasks.spawn(stop.clone().run_until_cancelled_owned(watch));
+            seed_watch.start(cluster.clone(), admin.readiness.clone(), admitted.clone(), &supervisor);
         }
         let (unsupported, flavor) = (settings.node.unsupported_plugins, settings.node.router_flavor);
         let region = settings.node.region.as_str().into();
@@ -274,62 +273,69 @@ impl Node {
             cluster,
             leave,
             draining,
-            stop,
-            tasks,
+            supervisor,
             settings,
         };
-        node.start_tasks(opened, admitted);
-        node.tasks.spawn(cache_purges::run(node.ledger.clone(), response_cache, node.stop.clone()));
-        let credits = CreditKeeper::open(&node.node_id, &node.counters, &node.ledger, &node.settings.node.prefix);
-        node.tasks.spawn(credits.run(node.ledger.clone(), node.cluster.clone(), node.stop.clone()));
-        let places = node.counters.in_progress().clone();
-        let follow = limits::places::follow_peers(node.ledger.clone(), node.cluster.clone(), places);
-        node.tasks.spawn(node.stop.clone().run_until_cancelled_owned(follow));
-        if let Some(alone) = CountingAlone::of(&node.settings) {
-            node.tasks.spawn(node.stop.clone().run_until_cancelled_owned(alone.run(node.ledger.clone())));
-        }
+        node.start_tasks(opened, admitted, response_cache);
+        node.add_handlers(&mut handlers);
+        calls.open(handlers);
         Ok(node)
+    }
+
+    fn add_handlers(&self, handlers: &mut Handlers) {
+        self.strict.add_handlers(handlers);
+        self.counts.add_handlers(handlers);
+        limits::credits::add_handlers(&self.counters, handlers);
+        if matches!(self.settings.database, Database::Postgres(_)) {
+            handlers.on(WRITE, &self.ledger, |ledger, request| async move { Ok(ledger.answer_peer(request).await) });
+        }
     }
 
     /// Starts the background tasks that the store needs, and publishes the configuration if it was loaded from the
     /// disk.
-    fn start_tasks(&mut self, opened: OpenedStore, admitted: CancellationToken) {
+    fn start_tasks(&mut self, opened: OpenedStore, admitted: CancellationToken, cache: Arc<ResponseCache>) {
         if let Some(waiting) = cluster::wait_for_configuration(&self.settings, &self.ledger, &self.cluster, admitted) {
             tracing::info!("new node: the proxy opens when the configuration of the cluster has arrived");
             let (sender, receiver) = oneshot::channel();
             self.first_configuration = Some(receiver);
             self.is_joining = true;
-            let stop = self.stop.clone();
-            self.tasks.spawn(async move {
-                if stop.run_until_cancelled(waiting).await.is_some() {
-                    let _ = sender.send(Ok(()));
-                }
-            });
+            let joined = self.supervisor.stopping().run_until_cancelled_owned(waiting);
+            self.supervisor
+                .spawn_once("joining", joined.map(|joined| drop(joined.map(|()| sender.send(Ok(()))))).boxed());
         } else if opened.loaded {
             self.start_publisher();
         }
-        if let Some(local) = &opened.local {
+        let (supervisor, ledger, cluster) = (&self.supervisor, &self.ledger, &self.cluster);
+        if let Some(local) = opened.local {
             let moved_from = if opened.loaded { None } else { local.load_foreign() };
-            let prefix = self.settings.node.prefix.clone();
-            self.tasks.spawn(undone_changes::run(self.ledger.clone(), prefix, moved_from, self.stop.clone()));
+            undone_changes::start(ledger, self.settings.node.prefix.clone(), moved_from, supervisor);
+            let state = (ledger.clone(), local, supervisor.stopping());
+            supervisor.spawn_graceful("local snapshot", state, |(ledger, local, stop)| {
+                Box::pin(snapshot_writer::run(ledger, local, stop))
+            });
         }
         if let Some(poll) = opened.poll_interval {
             let (sender, receiver) = oneshot::channel();
             self.first_configuration = Some(receiver);
             let (interval, intervals) = watch::channel(poll);
-            let access = DatabaseAccess::new(self.ledger.clone(), self.cluster.clone());
             let has_seeds = self.settings.cluster.listen.is_some() && !self.settings.cluster.seeds.is_empty();
-            self.tasks.spawn(self.stop.clone().run_until_cancelled_owned(access.run(has_seeds, poll, interval)));
+            let state = (DatabaseAccess::new(ledger.clone(), cluster.clone()), has_seeds, poll, interval);
+            supervisor.spawn("database role", state, |(access, has_seeds, poll, interval)| {
+                Box::pin(access.run(*has_seeds, *poll, interval))
+            });
             let follower =
-                StoreFollower { ledger: self.ledger.clone(), poll_interval: intervals, first_result: Some(sender) };
-            self.tasks.spawn(follower.run(self.stop.clone()));
+                StoreFollower { ledger: ledger.clone(), poll_interval: intervals, first_result: Some(sender) };
+            supervisor.spawn("database", follower, |follower| Box::pin(follower.run()));
         }
-        if let Some(local) = opened.local {
-            self.tasks.spawn(snapshot_writer::run(self.ledger.clone(), local, self.stop.clone()));
+        if ledger.store().writable() {
+            supervisor.spawn("expired entities", ledger.clone(), |ledger| Box::pin(sweep::run(ledger)));
+            let state = (ledger.clone(), cluster.clone());
+            supervisor.spawn("unused origins", state, |(ledger, cluster)| Box::pin(retire::run(ledger, &**cluster)));
         }
-        if self.ledger.store().writable() {
-            self.tasks.spawn(sweep::run(self.ledger.clone(), self.stop.clone()));
-            self.tasks.spawn(retire::run(self.ledger.clone(), self.cluster.clone(), self.stop.clone()));
+        let state = (ledger.clone(), cache);
+        supervisor.spawn("cache purges", state, |(ledger, cache)| Box::pin(cache_purges::run(ledger, cache)));
+        if let Some(alone) = CountingAlone::of(&self.settings) {
+            supervisor.spawn("counting alone", (alone, ledger.clone()), |(alone, ledger)| Box::pin(alone.run(ledger)));
         }
     }
 
@@ -338,8 +344,7 @@ impl Node {
     fn start_publisher(&mut self) {
         if let Some(mut publisher) = self.publisher.take() {
             publisher.publish_first();
-            let stop = self.stop.clone();
-            self.tasks.spawn(async move { stop.run_until_cancelled(publisher.run()).await });
+            self.supervisor.spawn("publisher", publisher, |publisher| Box::pin(publisher.run()));
         }
     }
 
@@ -369,7 +374,8 @@ impl Node {
 
     fn open_proxy(&mut self) -> Result<(), String> {
         let resets = limits::credits::take_over_resets(self.ledger.clone(), &self.counters, &self.cluster.view());
-        self.tasks.spawn(self.stop.clone().run_until_cancelled_owned(resets));
+        self.supervisor
+            .spawn_once("resets", self.supervisor.stopping().run_until_cancelled_owned(resets).map(drop).boxed());
         self.acme.prepare();
         let options = self.listener_resources.proxy_options(&self.settings)?;
         let (live, counters, traffic) = (self.live.clone(), self.counters.clone(), self.traffic.clone());
@@ -386,7 +392,7 @@ impl Node {
             .map_err(|error| error.to_string())?,
         );
         self.is_proxy_open.store(true, Ordering::Release);
-        self.tasks.spawn(self.stop.clone().run_until_cancelled_owned(self.acme.clone().run()));
+        self.supervisor.spawn("acme", self.acme.clone(), |acme| Box::pin(acme.run()));
         let revision = self.published.borrow().unwrap_or_default();
         tracing::info!(
             node = self.node_id,
@@ -432,9 +438,8 @@ impl Node {
         tokio::join!(self.strict.stop(self.leave.is_cancelled()), self.counts.save_last());
         let _ = tokio::time::timeout(CLEANUP_TIMEOUT, self.cluster.leave()).await;
         let _ = tokio::time::timeout(CLEANUP_TIMEOUT, self.counts.save_received()).await;
-        self.stop.cancel();
-        self.tasks.close();
-        let _ = tokio::time::timeout(CLEANUP_TIMEOUT, self.tasks.wait()).await;
+        self.supervisor.stop();
+        let _ = tokio::time::timeout(CLEANUP_TIMEOUT, self.supervisor.wait()).await;
         tracing::info!("stopped");
         let _ = tokio::task::spawn_blocking(move || self.listener_resources.flush(CLEANUP_TIMEOUT)).await;
     }

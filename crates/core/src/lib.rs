@@ -10,8 +10,10 @@ pub mod http1;
 pub mod listen;
 pub mod pace;
 pub mod plugin;
+pub mod problems;
 pub mod router;
 mod sharded_table;
+pub mod supervisor;
 pub mod traffic;
 pub mod version;
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use backon::BackoffBuilder;
 use instant_acme::{
     Account, AuthorizationStatus, CertificateIdentifier, ChallengeStatus, ChallengeType, Error, ExternalAccountKey,
     Identifier, NewAccount, NewOrder, Order, OrderStatus, Problem,
@@ -10,6 +11,7 @@ use instant_acme::{
 use rcgen::{CertificateParams, DistinguishedName, KeyPair, PKCS_RSA_SHA256, RsaKeySize};
 use serde_json::json;
 use tidegate_core::clock::unix_s;
+use tidegate_core::supervisor::retry_pauses;
 use tidegate_plugins::security::issuance::AcmeInstance;
 use tidegate_plugins::security::issuance::records::{NameRecord, OrderClaim, PendingOrder, RenewalAdvice, account_key};
 use tidegate_plugins::security::issuance::schedule::LEASE_S;
@@ -136,7 +138,7 @@ impl NameJob {
         if order.state().status == OrderStatus::Pending {
             self.answer_challenges(&mut order).await?;
         }
-        let mut pause = POLL_MIN;
+        let mut pauses = retry_pauses(POLL_MIN, POLL_MAX).build();
         let cert = loop {
             let status = order.state().status;
             match status {
@@ -145,8 +147,7 @@ impl NameJob {
                 OrderStatus::Valid => break order.certificate().await?.unwrap_or_default(),
                 OrderStatus::Invalid => return Err(OrderError::Refused(why_invalid(&mut order).await)),
             }
-            tokio::time::sleep(pause).await;
-            pause = POLL_MAX.min(2 * pause);
+            tokio::time::sleep(pauses.next().unwrap_or(POLL_MAX)).await;
             order.refresh().await?;
         };
         let unusable = |reason: String| OrderError::Refused(format!("the certificate cannot be used: {reason}"));

@@ -7,52 +7,25 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
-use futures_util::StreamExt;
-use futures_util::stream::{self, BoxStream};
-use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tidegate_core::clock::{unix_ms, unix_s};
 use tidegate_core::durable_file;
 use tidegate_core::lock::Lock;
 use tidegate_plugins::security::issuance::AcmeInstance;
 use tidegate_plugins::security::issuance::records::challenge_token;
+use tidegate_proto::call::CallError;
+use tidegate_proto::call::messages::{ShelfEntries, ShelfEntry, ShelfQuery};
+use tidegate_proto::call::topics::ACME;
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
 
-use tidegate_cluster::core::view::{Cluster, QueryResponder};
+use tidegate_cluster::core::view::Cluster;
 use tidegate_snapshot::live::LiveSnapshot;
 
 const FILE: &str = "acme.json";
-const TOPIC: &str = "acme";
 /// Maximum number of entries, of which a name has up to three. Further keys are dropped.
 const ENTRIES_MAX: usize = 30_000;
-/// Number of entries in one part of an answer, which is at most 1 MB.
-const PART_LEN: usize = 25;
-/// Time limit for the answers of peers.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
-
-type ShelfEntries = BTreeMap<String, ShelfEntry>;
-
-/// Of two entries with one key, the greater wins.
-#[derive(Clone, Debug, Deserialize, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-struct ShelfEntry {
-    written_ms: u64,
-    value: String,
-    expires_at: Option<i64>,
-}
-
-/// The arguments of a query between nodes.
-#[derive(Default, Deserialize, Serialize)]
-#[serde(default)]
-struct ShelfQuery {
-    /// Entries for the receiver to store.
-    entries: ShelfEntries,
-    /// Asks for all entries, unless they have this digest.
-    digest: Option<Uuid>,
-}
 
 pub(in crate::node) struct Shelf {
     prefix: PathBuf,
@@ -62,12 +35,6 @@ pub(in crate::node) struct Shelf {
     file: Mutex<()>,
     /// Counts the changes.
     pub(super) version: watch::Sender<u64>,
-}
-
-/// Answers the queries of peers for the entries of a shelf.
-pub(in crate::node) struct ShelfResponder {
-    pub shelf: Arc<Shelf>,
-    pub others: Arc<dyn QueryResponder>,
 }
 
 impl Shelf {
@@ -88,7 +55,7 @@ impl Shelf {
     }
 
     pub(super) fn value(&self, key: &str) -> Option<String> {
-        self.entries.locked().get(key).filter(|entry| entry.is_current(unix_s())).map(|entry| entry.value.clone())
+        self.entries.locked().get(key).filter(|entry| is_current(entry, unix_s())).map(|entry| entry.value.clone())
     }
 
     /// Returns all values by their key.
@@ -122,18 +89,25 @@ impl Shelf {
     pub(super) fn offer_challenges(&self) {
         let Some(instance) = instance(&self.live) else { return };
         let (entries, now_s) = (self.entries.locked(), unix_s());
-        let current = entries.iter().filter(|(_, entry)| entry.is_current(now_s));
+        let current = entries.iter().filter(|(_, entry)| is_current(entry, now_s));
         let answers =
             current.filter_map(|(key, entry)| Some((challenge_token(key)?.to_owned(), entry.value.clone().into())));
         instance.set_challenges(answers.collect());
     }
 
+    /// Stores the entries of a peer, and returns the own ones if it lacks them.
+    pub(in crate::node) async fn answer(self: Arc<Self>, query: ShelfQuery) -> Result<ShelfEntries, CallError> {
+        if self.merge(query.entries) {
+            self.save_received().await;
+        }
+        let own = query.digest.map(|known| (known, self.current())).filter(|(known, own)| *known != digest(own));
+        Ok(own.map(|(_, own)| own).unwrap_or_default())
+    }
+
     async fn ask(self: &Arc<Self>, cluster: &dyn Cluster, query: &ShelfQuery) {
-        let answers = cluster.query(TOPIC, json!(query).to_string().into_bytes());
-        let mut parts = stream::select_all(answers.into_iter().map(|(_, parts)| parts));
-        let (deadline, mut has_changed) = (Instant::now() + ANSWER_TIMEOUT, false);
-        while let Ok(Some(part)) = timeout_at(deadline, parts.next()).await {
-            has_changed |= self.merge(serde_json::from_slice(&part).unwrap_or_default());
+        let mut has_changed = false;
+        for (_, entries) in cluster.call_all(ACME, query).await {
+            has_changed |= self.merge(entries.unwrap_or_default());
         }
         if has_changed {
             self.save_received().await;
@@ -142,7 +116,7 @@ impl Shelf {
 
     fn current(&self) -> ShelfEntries {
         let (mut entries, now_s) = (self.entries.locked(), unix_s());
-        entries.retain(|_, entry| entry.is_current(now_s));
+        entries.retain(|_, entry| is_current(entry, now_s));
         entries.clone()
     }
 
@@ -172,31 +146,8 @@ impl Shelf {
     }
 }
 
-impl ShelfEntry {
-    fn is_current(&self, now_s: i64) -> bool {
-        self.expires_at.is_none_or(|end_s| end_s > now_s)
-    }
-}
-
-impl QueryResponder for ShelfResponder {
-    fn answer(&self, topic: &str, arguments: &[u8]) -> BoxStream<'static, Vec<u8>> {
-        if topic != TOPIC {
-            return self.others.answer(topic, arguments);
-        }
-        let (shelf, query) = (Arc::clone(&self.shelf), serde_json::from_slice::<ShelfQuery>(arguments));
-        let answer = async move {
-            let query = query.unwrap_or_default();
-            if shelf.merge(query.entries) {
-                shelf.save_received().await;
-            }
-            let own = query.digest.map(|known| (known, shelf.current())).filter(|(known, own)| *known != digest(own));
-            let own = Vec::from_iter(own.into_iter().flat_map(|(_, own)| own));
-            let part =
-                |part: &[(String, ShelfEntry)]| json!(ShelfEntries::from_iter(part.to_vec())).to_string().into_bytes();
-            stream::iter(own.chunks(PART_LEN).map(part).collect::<Vec<_>>())
-        };
-        stream::once(answer).flatten().boxed()
-    }
+fn is_current(entry: &ShelfEntry, now_s: i64) -> bool {
+    entry.expires_at.is_none_or(|end_s| end_s > now_s)
 }
 
 /// Returns the instance of the plugin in the current snapshot.

@@ -44,7 +44,7 @@ impl AcmeTask {
         }
     }
 
-    pub(in crate::node) async fn run(self: Arc<Self>) {
+    pub(in crate::node) async fn run(&self) {
         tokio::join!(self.run_jobs(), self.fetch_shelves());
     }
 

@@ -6,9 +6,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::{Duration, Instant};
 
-use futures_util::StreamExt;
+use backon::BackoffBuilder;
+use tidegate_core::supervisor::retry_pauses;
+use tidegate_proto::call::CallError;
+use tidegate_proto::call::messages::BookReceipt;
+use tidegate_proto::call::topics::STORE_COUNTS;
 use tokio::task::spawn_blocking;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use crate::node::counts::keeper::has_running_peer;
 use crate::node::counts::shared::SharedCounts;
@@ -16,17 +20,11 @@ use tidegate_limits::books::{CountBook, MergeRules};
 use tidegate_store::ledger::near_peers::{NearPeer, NearPeers};
 use tidegate_store::{CountTable, StoreError};
 
-/// Topic of the queries that carry a book for the database.
-pub(super) const STORE_TOPIC: &str = "store_counts";
-/// The answer of a peer that has written a book.
-const STORED: &[u8] = b"\"stored\"";
-/// Number of totals, and maximum number of bytes, in one query. A `Query` frame has at most 256 KiB.
+/// Number of totals, and maximum number of bytes, in one call. A `Query` frame has at most 256 KiB.
 const PART_LEN: usize = 12_000;
 const PART_BYTES_MAX: usize = 250 << 10;
 /// Larger books are not sent through a peer, because each part takes a round trip.
 const FORWARDED_LEN_MAX: usize = 16 * PART_LEN;
-/// Time limit for the answer of a peer, in addition to two round trips.
-const FORWARD_TIMEOUT: Duration = Duration::from_secs(1);
 /// First and longest pause after a failure.
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(250);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(8);
@@ -38,24 +36,25 @@ const FIRST_NODE_RECHECK: Duration = Duration::from_secs(2);
 const MERGE_PAUSE: Duration = Duration::from_secs(30);
 
 /// Loads the counts, and then writes the changes after each save.
-pub(super) async fn run(counts: Arc<SharedCounts>) {
+pub(super) async fn run(counts: &SharedCounts) {
     let Some(table) = counts.ledger.store().count_table() else { return };
     // The configuration is read over the same connection, and comes first.
     while counts.ledger.store().round_trip().is_none() {
         sleep(if counts.is_serving.load(SeqCst) { RETRY_PAUSE_MIN } else { CONTACT_CHECK_INTERVAL }).await;
     }
-    let mut pause = RETRY_PAUSE_MIN;
+    let retries = retry_pauses(RETRY_PAUSE_MIN, RETRY_PAUSE_MAX);
+    let mut pauses = retries.build();
     let (mut load_at, mut is_first_load) = (Some(Instant::now()), true);
     loop {
         let mut result = Ok(());
         if load_at.is_some_and(|at| at <= Instant::now()) {
-            result = load(&counts, table, is_first_load).await.map(|had_key| {
+            result = load(counts, table, is_first_load).await.map(|had_key| {
                 load_at = (is_first_load && !had_key).then(|| Instant::now() + FIRST_NODE_RECHECK);
                 is_first_load = false;
             });
         }
         if result.is_ok() {
-            result = upload(&counts).await;
+            result = upload(counts).await;
         }
         let has_counts = result.is_err() && counts.keeper.lock().await.has_counted;
         let sentence = |error| {
@@ -66,10 +65,9 @@ pub(super) async fn run(counts: Arc<SharedCounts>) {
         counts.ledger.problems().update("counts_database", result.as_ref().err().filter(|_| has_counts).map(sentence));
         if let Err(error) = result {
             tracing::debug!(%error, "cannot exchange counts with the database");
-            sleep(pause).await;
-            pause = RETRY_PAUSE_MAX.min(pause * 2);
+            sleep(pauses.next().unwrap_or(RETRY_PAUSE_MAX)).await;
         } else {
-            pause = RETRY_PAUSE_MIN;
+            pauses = retries.build();
             counts.saved.notified().await;
         }
     }
@@ -90,14 +88,14 @@ pub(super) async fn upload(counts: &SharedCounts) -> Result<(), StoreError> {
     }
 }
 
-/// Writes a book that a peer has sent, and returns the answer; `None` if it is not stored.
-pub(super) async fn store_for_peer(counts: &SharedCounts, book: &[u8]) -> Option<Vec<u8>> {
-    CountBook::decode(&mut &book[..]).ok()?;
-    append(counts, book).await.ok().map(|()| STORED.to_vec())
+/// Writes a book that a peer has sent.
+pub(super) async fn store_for_peer(counts: Arc<SharedCounts>, book: Vec<u8>) -> Result<BookReceipt, CallError> {
+    CountBook::decode(&mut &book[..]).map_err(|_| CallError::Unknown)?;
+    append(&counts, &book).await.map(|()| BookReceipt::Stored).map_err(|_| CallError::Lost)
 }
 
 /// Replaces the rows with their merge whenever an insertion finds that this is due.
-pub(super) async fn merge_rows(counts: Arc<SharedCounts>) {
+pub(super) async fn merge_rows(counts: &SharedCounts) {
     let Some(table) = counts.ledger.store().count_table() else { return };
     loop {
         counts.merge_due.notified().await;
@@ -152,7 +150,7 @@ async fn send(counts: &SharedCounts, book: Arc<CountBook>) -> Result<(), StoreEr
         let parts: Vec<Vec<u8>> =
             blocking(move || whole.parts(PART_LEN).iter().map(CountBook::encode).collect()).await?;
         if parts.iter().all(|part| part.len() <= PART_BYTES_MAX) {
-            if forward(counts, &peer, parts).await.is_some() {
+            if forward(counts, &peer, parts).await.is_ok() {
                 return Ok(());
             }
             access.avoid(&peer);
@@ -161,14 +159,11 @@ async fn send(counts: &SharedCounts, book: Arc<CountBook>) -> Result<(), StoreEr
     append(counts, &blocking(move || book.encode()).await?).await
 }
 
-/// Sends books to a peer; `None` unless it has stored all.
-async fn forward(counts: &SharedCounts, peer: &NearPeer, books: Vec<Vec<u8>>) -> Option<()> {
+async fn forward(counts: &SharedCounts, peer: &NearPeer, books: Vec<Vec<u8>>) -> Result<(), CallError> {
     for book in books {
-        let mut answers = counts.cluster.query_peer(&peer.node_id, STORE_TOPIC, book)?;
-        let answer = timeout(FORWARD_TIMEOUT + peer.round_trip * 2, answers.next()).await.ok()??;
-        (answer == STORED).then_some(())?;
+        counts.cluster.call(STORE_COUNTS, &peer.node_id, &book).await?;
     }
-    Some(())
+    Ok(())
 }
 
 async fn append(counts: &SharedCounts, book: &[u8]) -> Result<(), StoreError> {

@@ -4,48 +4,38 @@
 //! send all other totals, among them those of nodes that no longer exist.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use futures_util::StreamExt;
-use futures_util::stream::BoxStream;
-use serde::{Deserialize, Serialize};
-use tidegate_core::clock::until_next;
-use tidegate_core::lock::Lock;
+use backon::{BackoffBuilder, ExponentialBackoff};
+use tidegate_core::supervisor::retry_pauses;
+use tidegate_proto::call::CallError;
+use tidegate_proto::call::messages::BookQuery;
+use tidegate_proto::call::topics::COUNT_BOOK;
 use tokio::task::{JoinSet, spawn_blocking};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep_until};
 
 use crate::node::counts::keeper::CountKeeper;
 use crate::node::counts::shared::SharedCounts;
-use tidegate_cluster::core::view::{ClusterView, Member, MemberState};
+use tidegate_cluster::core::view::{ClusterView, Member, MemberState, Reachability};
 use tidegate_limits::books::{CountBook, CountingProcess};
 
-/// Topic of the queries for a count book.
-pub(super) const BOOK_TOPIC: &str = "count_book";
 /// A peer is asked for all totals unless this many older ones were.
 const DONORS: usize = 2;
 /// Nor is a process that started this many ms after this one, because it has received the totals of running peers.
 const DONOR_LATER_MAX_MS: u64 = 600_000;
-/// Interval at which the members are checked for new processes.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Number of queries to a process that sends no book, and the pause between them. The release 0.1.0 never sends one.
-const TRIES_MAX: u32 = 3;
-const RETRY_PAUSE: Duration = Duration::from_secs(2);
-/// Bounds of an answer.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
-const ANSWER_LEN_MAX: usize = 256 << 20;
-
-/// Arguments of a query.
-#[derive(Default, Serialize, Deserialize)]
-pub(super) struct BookQuery {
-    /// Whether the totals of other nodes are wanted too.
-    pub whole: bool,
-}
+/// First and longest pause before a process that has sent no book is asked again.
+const RETRY_PAUSE_MIN: Duration = Duration::from_millis(50);
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(60);
+/// Number of times that a process has to say that it lacks the topic, as those of the release 0.1.0 do. One of the release
+/// 0.2.0 says the same while it is overloaded.
+const UNKNOWN_MAX: u32 = 4;
 
 /// The queries to the latest process of a peer.
 struct PeerQueries {
     incarnation: u64,
-    tries: u32,
+    pauses: ExponentialBackoff,
+    /// Number of the answers `CallError::Unknown`.
+    unknown: u32,
     /// Earliest time of the next query; `None` while one is under way, and after the last.
     due: Option<Instant>,
     /// Whether the process was asked for all totals, and has not failed to send them.
@@ -58,21 +48,24 @@ struct BookAnswer {
     node_id: String,
     incarnation: u64,
     is_whole: bool,
-    book: Option<CountBook>,
+    book: Result<CountBook, CallError>,
 }
 
-pub(super) async fn run(counts: Arc<SharedCounts>) {
-    let (mut peers, mut running) = (BTreeMap::new(), JoinSet::new());
+pub(super) async fn run(counts: &SharedCounts) {
+    let (mut peers, mut running, mut changes) = (BTreeMap::new(), JoinSet::new(), counts.cluster.member_changes());
     loop {
-        ask_new_processes(&counts, &counts.cluster.view(), &mut peers, &mut running);
+        let now = Instant::now();
+        ask_new_processes(counts, &counts.cluster.view(), &mut peers, &mut running);
+        // A peer that is due already is not connected, and its return is a change.
+        let next_due = peers.values().filter_map(|peer| peer.due).filter(|due| *due > now).min();
         tokio::select! {
             Some(first) = running.join_next() => {
                 let ended = std::iter::once(first).chain(std::iter::from_fn(|| running.try_join_next()));
                 let answers = ended.flatten().collect();
-                merge(&counts, answers, &mut peers).await;
+                merge(counts, answers, &mut peers).await;
             }
-            () = counts.peers_changed.notified() => {}
-            () = sleep(until_next(CHECK_INTERVAL)) => {}
+            () = changes.next() => {}
+            () = sleep_until(next_due.unwrap_or(now)), if next_due.is_some() => {}
         }
     }
 }
@@ -89,58 +82,65 @@ fn ask_new_processes(
     if peers.len() != members.len() || !members.iter().all(|member| is_known(member)) {
         let entry = |member: &&Member| {
             let known = peers.remove(&member.node_id).filter(|peer| peer.incarnation == member.incarnation);
-            let new = PeerQueries {
-                incarnation: member.incarnation,
-                tries: 0,
-                due: Some(Instant::now()),
-                is_donor: false,
-                has_sent_book: false,
-            };
-            (member.node_id.clone(), known.unwrap_or(new))
+            (member.node_id.clone(), known.unwrap_or_else(|| PeerQueries::new(member.incarnation)))
         };
         let current: BTreeMap<String, PeerQueries> = members.iter().map(entry).collect();
         *peers = current;
-        counts.answered.locked().retain(|node_id, _| peers.contains_key(node_id));
+        counts.answered.send_modify(|answered| answered.retain(|node_id, _| peers.contains_key(node_id)));
     }
+    let is_connected = |member: &Member| member.state == MemberState::Alive && member.reachable == Reachability::Direct;
     let is_due = |peer: &PeerQueries| peer.due.is_some_and(|due| due <= Instant::now());
-    members.retain(|member| member.state == MemberState::Alive && peers.get(&member.node_id).is_some_and(is_due));
+    members.retain(|member| is_connected(member) && peers.get(&member.node_id).is_some_and(is_due));
     members.sort_by_key(|member| member.incarnation);
     let started = view.nodes.first().map_or(0, |me| me.incarnation);
     for Member { node_id, incarnation, .. } in members {
         let donors = peers.values().filter(|peer| peer.is_donor && peer.incarnation <= *incarnation).count();
         let is_whole = donors < DONORS && incarnation.saturating_sub(started) < DONOR_LATER_MAX_MS;
-        let arguments = serde_json::to_vec(&BookQuery { whole: is_whole }).unwrap_or_default();
-        let Some(parts) = counts.cluster.query_peer(node_id, BOOK_TOPIC, arguments) else { continue };
+        let answer = counts.cluster.call(COUNT_BOOK, node_id, &BookQuery { whole: is_whole });
         if let Some(peer) = peers.get_mut(node_id) {
-            (peer.tries, peer.due, peer.is_donor) = (peer.tries + 1, None, is_whole);
+            (peer.due, peer.is_donor) = (None, is_whole);
         }
         let (node_id, incarnation) = (node_id.clone(), *incarnation);
-        running.spawn(async move {
-            let book = timeout(ANSWER_TIMEOUT, receive(parts)).await.ok().flatten();
-            BookAnswer { node_id, incarnation, is_whole, book }
-        });
+        running.spawn(async move { BookAnswer { node_id, incarnation, is_whole, book: decode(answer.await).await } });
     }
 }
 
-/// Returns the book in the parts of an answer; `None` if they are no complete book.
-async fn receive(mut parts: BoxStream<'static, Vec<u8>>) -> Option<CountBook> {
-    let mut bytes = Vec::new();
-    while let Some(part) = parts.next().await {
-        (bytes.len() + part.len() <= ANSWER_LEN_MAX).then(|| bytes.extend(part))?;
+async fn decode(answer: Result<Vec<u8>, CallError>) -> Result<CountBook, CallError> {
+    let bytes = answer?;
+    spawn_blocking(move || CountBook::decode(&mut &bytes[..]).ok()).await.ok().flatten().ok_or(CallError::Lost)
+}
+
+impl PeerQueries {
+    fn new(incarnation: u64) -> Self {
+        let pauses = retry_pauses(RETRY_PAUSE_MIN, RETRY_PAUSE_MAX).build();
+        Self { incarnation, pauses, unknown: 0, due: Some(Instant::now()), is_donor: false, has_sent_book: false }
     }
-    spawn_blocking(move || CountBook::decode(&mut &bytes[..]).ok()).await.ok()?
+
+    /// Plans the next call. Returns whether there is nothing more to wait for.
+    fn on_answer(&mut self, answer: Result<(), CallError>) -> bool {
+        self.has_sent_book = answer.is_ok();
+        self.is_donor &= self.has_sent_book;
+        self.unknown += u32::from(answer == Err(CallError::Unknown));
+        let is_final = self.has_sent_book || self.unknown >= UNKNOWN_MAX;
+        self.due = self.pauses.next().filter(|_| !is_final).map(|pause| Instant::now() + pause);
+        is_final
+    }
 }
 
 async fn merge(counts: &SharedCounts, answers: Vec<BookAnswer>, peers: &mut BTreeMap<String, PeerQueries>) {
     let (mut books, mut answered, mut has_whole) = (Vec::new(), Vec::new(), false);
     for BookAnswer { node_id, incarnation, is_whole, book } in answers {
-        if let Some(peer) = peers.get_mut(&node_id).filter(|peer| peer.incarnation == incarnation) {
-            peer.has_sent_book = book.is_some();
-            peer.is_donor &= peer.has_sent_book;
-            peer.due = (book.is_none() && peer.tries < TRIES_MAX).then(|| Instant::now() + RETRY_PAUSE);
+        let peer = peers.get_mut(&node_id).filter(|peer| peer.incarnation == incarnation);
+        if peer.is_some_and(|peer| peer.on_answer(book.as_ref().map(drop).map_err(|error| *error))) {
+            if book.is_err() {
+                tracing::warn!(
+                    peer = node_id,
+                    "the peer sends no stored counts: upgrade it, or quotas may admit too much"
+                );
+            }
             answered.push((node_id, incarnation));
         }
-        has_whole |= is_whole && book.is_some();
+        has_whole |= is_whole && book.is_ok();
         books.extend(book);
     }
     let senders = peers.iter().filter(|(_, peer)| peer.has_sent_book);
@@ -155,5 +155,24 @@ async fn merge(counts: &SharedCounts, answers: Vec<BookAnswer>, peers: &mut BTre
         }
     };
     counts.with_keeper(learn).await;
-    counts.answered.locked().extend(answered);
+    counts.answered.send_modify(|all| all.extend(answered));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_peer_is_asked_until_it_sends_its_book_or_keeps_denying_the_topic() {
+        let finals = |answers: &[Result<(), CallError>]| {
+            let mut peer = PeerQueries::new(1);
+            let is_final = |answer: &_| (peer.on_answer(*answer), peer.due.is_none());
+            Vec::from_iter(
+                answers.iter().map(is_final).inspect(|(a, b)| assert_eq!(a, b)).map(|(is_final, _)| is_final),
+            )
+        };
+        assert_eq!(finals(&[Err(CallError::Busy), Err(CallError::Lost)].repeat(10)), [false; 20]);
+        assert_eq!(finals(&[Err(CallError::Unknown), Ok(())]), [false, true]);
+        assert_eq!(finals(&[Err(CallError::Unknown); 4]), [false, false, false, true]);
+    }
 }

@@ -1,8 +1,8 @@
 //! What the tasks that keep counts share.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex};
 
 use tokio::sync::{Notify, watch};
 
@@ -25,10 +25,8 @@ pub(super) struct SharedCounts {
     pub is_serving: AtomicBool,
     /// Whether the counts in the database are merged, or there is no database.
     pub has_database_counts: watch::Sender<bool>,
-    /// By node id: the incarnation of the peer whose answer is merged.
-    pub answered: Mutex<BTreeMap<String, u64>>,
-    /// Wakes the task that asks new peers.
-    pub peers_changed: Notify,
+    /// By node id: the incarnation of the peer whose answer is merged, or that has no counts to send.
+    pub answered: watch::Sender<BTreeMap<String, u64>>,
     /// Wakes the task that writes to the database.
     pub saved: Notify,
     /// Wakes the task that merges the books in the database.

@@ -9,33 +9,30 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::StreamExt;
-use futures_util::stream::{self, BoxStream};
 use serde_json::json;
-use tidegate_core::clock::{unix_ms, unix_s, until_next};
+use tidegate_cluster::core::calls::Handlers;
+use tidegate_core::clock::{unix_ms, unix_s};
 use tidegate_core::durable_file;
+use tidegate_core::supervisor::Supervisor;
+use tidegate_proto::call::{Call, topics};
 use tokio::time::{sleep, timeout};
-use tokio_util::sync::CancellationToken;
 
 use tidegate_admin::endpoints::usage;
 use tidegate_cluster::core::view::{Cluster, ClusterView, MemberState};
 use tidegate_core::entity::Kind;
 use tidegate_limits::counter::Counters;
-use tidegate_limits::counter::usage::credits::{CREDITS_MAX, Credit};
+use tidegate_limits::counter::usage::credits::Credit;
 use tidegate_store::ledger::Ledger;
 
-/// Topic of the query for all credits of a node, and name of the published digest.
-pub(super) const TOPIC: &str = "credits";
+const CREDITS: Call<(), Vec<Credit>> = topics::credits();
+/// Key under which a node publishes the digest of its credits.
+const DIGEST: &str = "credits";
 /// Name of the file under the prefix.
 const FILE: &str = "credits.json";
-/// Maximum number of credits in one part of an answer, which then has less than 1 MB.
-const PART_LEN: usize = 2_000;
-/// Time without changes of the configuration after which expired credits are dropped.
+/// Time without changes after which expired credits are dropped.
 const EXPIRE_INTERVAL: Duration = Duration::from_secs(60);
-/// Interval at which a node without a store saves its credits and compares them with those of its peers.
-const EXCHANGE_INTERVAL: Duration = Duration::from_secs(1);
-/// Time limit for fetching the credits of a peer.
-const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
+/// Minimum pause before a node without a store saves its credits and compares them with those of its peers again.
+const EXCHANGE_PAUSE: Duration = Duration::from_secs(1);
 
 /// Keeps the credits in `counters` complete.
 pub(crate) struct CreditKeeper {
@@ -64,14 +61,21 @@ impl CreditKeeper {
         keeper
     }
 
-    /// Runs until `stop` is cancelled.
-    pub(crate) async fn run(mut self, ledger: Arc<Ledger>, cluster: Arc<dyn Cluster>, stop: CancellationToken) {
+    pub(crate) fn start(self, ledger: &Arc<Ledger>, cluster: &Arc<dyn Cluster>, supervisor: &Supervisor) {
         if self.prefix.is_none() {
-            stop.run_until_cancelled(self.follow(&ledger)).await;
-        } else {
-            stop.run_until_cancelled(self.exchange(&*cluster)).await;
-            self.save().await;
+            return supervisor
+                .spawn("credits", (self, ledger.clone()), |(keeper, ledger)| Box::pin(keeper.follow(ledger)));
         }
+        supervisor.spawn_graceful(
+            "credits",
+            (self, cluster.clone(), supervisor.stopping()),
+            |(keeper, cluster, stop)| {
+                Box::pin(async {
+                    stop.run_until_cancelled(keeper.exchange(&**cluster)).await;
+                    keeper.save().await;
+                })
+            },
+        );
     }
 
     /// Reads new entities whenever the configuration changes.
@@ -99,36 +103,31 @@ impl CreditKeeper {
     /// Saves and publishes the credits of this node, and fetches those of peers.
     async fn exchange(&mut self, cluster: &dyn Cluster) {
         let (mut published, mut fetched) = (0, BTreeMap::<String, String>::new());
+        let mut changes = cluster.member_changes();
         loop {
             self.merge(Vec::new());
             self.save().await;
             let digest = self.digest();
             if std::mem::replace(&mut published, digest) != digest {
-                cluster.publish(TOPIC, published.to_string());
+                cluster.publish(DIGEST, published.to_string());
             }
-            let peers = cluster.published(TOPIC);
+            let peers = cluster.published(DIGEST);
             fetched.retain(|peer, digest| peers.get(peer) == Some(&*digest));
-            for (peer, digest) in peers {
-                if !fetched.contains_key(&peer)
-                    && (digest == self.digest().to_string()
-                        || timeout(FETCH_TIMEOUT, self.fetch(cluster, &peer)).await == Ok(Some(())))
-                {
-                    fetched.insert(peer, digest);
+            for (peer, digest) in &peers {
+                if !fetched.contains_key(peer) && *digest != self.digest().to_string() {
+                    let Ok(credits) = cluster.call(CREDITS, peer, &()).await else { continue };
+                    self.merge(credits);
+                }
+                fetched.insert(peer.clone(), digest.clone());
+            }
+            sleep(EXCHANGE_PAUSE).await;
+            if !self.is_failing && fetched.len() == peers.len() {
+                tokio::select! {
+                    () = changes.next() => {}
+                    () = self.counters.credits().changed() => {}
+                    () = sleep(EXPIRE_INTERVAL) => {}
                 }
             }
-            sleep(until_next(EXCHANGE_INTERVAL)).await;
-        }
-    }
-
-    /// Adds the credits of a peer. `None` if its answer is incomplete.
-    async fn fetch(&self, cluster: &dyn Cluster, peer: &str) -> Option<()> {
-        let mut parts = cluster.query_peer(peer, TOPIC, Vec::new())?.take(CREDITS_MAX / PART_LEN + 1);
-        loop {
-            let credits: Vec<Credit> = serde_json::from_slice(&parts.next().await?).ok()?;
-            if credits.is_empty() {
-                return Some(());
-            }
-            self.merge(credits);
         }
     }
 
@@ -188,11 +187,8 @@ pub(crate) fn take_over_resets(
     }
 }
 
-/// Returns the answer to a peer's query. Its last part is an empty list.
-pub(super) fn answer(counters: &Counters) -> BoxStream<'static, Vec<u8>> {
-    let credits = all(counters);
-    let parts = credits.chunks(PART_LEN).chain([&[][..]]).map(|part| json!(part).to_string().into_bytes());
-    stream::iter(parts.collect::<Vec<_>>()).boxed()
+pub(crate) fn add_handlers(counters: &Arc<Counters>, handlers: &mut Handlers) {
+    handlers.on_read(CREDITS, counters, |counters, ()| all(counters));
 }
 
 fn all(counters: &Counters) -> Vec<Credit> {

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use serde::{Deserialize, Serialize};
 use tidegate_plugins::lua::node::events::LuaClusterEvent;
+use tidegate_proto::call::messages::EventBatch;
 use uuid::Uuid;
 
 /// Maximum size in bytes of the events that are kept for peers. A peer that lacks older ones empties its caches.
@@ -25,21 +25,8 @@ pub(super) struct EventOutbox {
     bytes: usize,
 }
 
-/// Consecutive events of one process: the arguments of a query.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct EventBatch {
-    /// A UUID of version 7, so that older processes sort first.
-    process: Uuid,
-    /// Number of the first event.
-    first: u64,
-    /// Whether the receiver lacks earlier events, which the sender no longer has.
-    has_gap: bool,
-    events: Vec<EncodedEvent>,
-}
-
 /// The channel, and the data in Base64.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-struct EncodedEvent(String, String);
+type EncodedEvent = (String, String);
 
 /// For each sending process, the number after that of its latest event. A batch is repeated if its answer is lost.
 #[derive(Default)]
@@ -52,13 +39,13 @@ impl EventOutbox {
     }
 
     pub(super) fn push(&mut self, event: &LuaClusterEvent) {
-        let event = EncodedEvent(event.channel.clone(), STANDARD.encode(&event.data));
-        self.bytes += event.bytes();
+        let event = (event.channel.clone(), STANDARD.encode(&event.data));
+        self.bytes += size(&event);
         self.events.push_back(event);
         while self.bytes > KEPT_BYTES_MAX
             && let Some(oldest) = self.events.pop_front()
         {
-            self.bytes -= oldest.bytes();
+            self.bytes -= size(&oldest);
             self.first += 1;
         }
     }
@@ -68,7 +55,7 @@ impl EventOutbox {
         let (first, mut bytes) = (next.max(self.first), 0);
         let has_room = |event: &&EncodedEvent| {
             let has_room = bytes < BATCH_BYTES;
-            bytes += event.bytes();
+            bytes += size(event);
             has_room
         };
         let events = self.events.iter().skip((first - self.first) as usize).take_while(has_room).cloned().collect();
@@ -76,18 +63,9 @@ impl EventOutbox {
     }
 }
 
-impl EventBatch {
-    /// Returns the number after that of the last event.
-    pub(super) fn end(&self) -> u64 {
-        self.first.saturating_add(self.events.len() as u64)
-    }
-}
-
-impl EncodedEvent {
-    /// Returns an upper bound of the size in memory and in JSON, where a character may become an escape of six bytes.
-    fn bytes(&self) -> usize {
-        EVENT_BYTES + 6 * self.0.len() + self.1.len()
-    }
+/// Returns an upper bound of the size in memory and in JSON, where a character may become an escape of six bytes.
+fn size((channel, data): &EncodedEvent) -> usize {
+    EVENT_BYTES + 6 * channel.len() + data.len()
 }
 
 impl EventInbox {
@@ -101,7 +79,7 @@ impl EventInbox {
         let has_gap = batch.has_gap && *next < batch.first;
         *next = batch.end().max(*next);
         let decode =
-            |EncodedEvent(channel, data)| Some(LuaClusterEvent { channel, data: STANDARD.decode(data).ok()?.into() });
+            |(channel, data): EncodedEvent| Some(LuaClusterEvent { channel, data: STANDARD.decode(data).ok()?.into() });
         (has_gap, batch.events.into_iter().skip(known).filter_map(decode).collect())
     }
 }
@@ -110,7 +88,7 @@ impl EventInbox {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use tidegate_plugins::lua::node::events::{CHANNEL_BYTES_MAX, EVENT_BYTES_MAX};
-    use tidegate_proto::kind::FrameKind;
+    use tidegate_proto::call::topics::LUA_EVENTS;
 
     use super::*;
 
@@ -139,7 +117,7 @@ mod tests {
         let (mut next, mut gaps, mut received) = (0, 0, 0);
         while next < outbox.end() {
             let batch = outbox.batch(Uuid::nil(), next);
-            assert!(serde_json::to_vec(&batch).unwrap().len() + 1_000 < FrameKind::Query.len_max());
+            assert!(LUA_EVENTS.write_request(&batch).is_ok());
             next = batch.end();
             let (has_gap, events) = inbox.accept(batch);
             (gaps, received) = (gaps + usize::from(has_gap), received + events.len());

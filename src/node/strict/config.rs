@@ -17,11 +17,11 @@ use tidegate_snapshot::compile_cache::CompileCache;
 const CONFIRM_RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Applies the configuration whenever plugins or weights change, and sends it to `sender`.
-pub(super) async fn follow(context: &StrictContext, sender: watch::Sender<StrictConfig>) {
+pub(super) async fn follow(context: &StrictContext, sender: &watch::Sender<StrictConfig>) {
     tokio::join!(follow_changes(context, sender), confirm(context));
 }
 
-async fn follow_changes(context: &StrictContext, sender: watch::Sender<StrictConfig>) {
+async fn follow_changes(context: &StrictContext, sender: &watch::Sender<StrictConfig>) {
     let mut revisions = context.ledger.revisions();
     // For each plugin entity, its strict limits. Only changed entities are evaluated again, without holding the lock.
     let mut plugins = CompileCache::<Vec<ConfiguredLimit>>::default();

@@ -1,4 +1,4 @@
-//! Takes the steps by which a process that stops passes its rights on; `cluster::core::rights` lists them.
+//! Takes the steps by which a process that stops passes its rights on; `tidegate_limits::rights` lists them.
 
 use std::time::Duration;
 

@@ -4,7 +4,6 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use tidegate_core::entity::{Entity, Kind};
@@ -12,17 +11,16 @@ use tidegate_core::plugin::tools::response_cache::ResponseCache;
 use tidegate_core::plugin::tools::response_cache::key::CacheKey;
 use tidegate_store::ledger::Ledger;
 
-/// Executes each new purge once, until `stop` is cancelled.
-pub async fn run(ledger: Arc<Ledger>, cache: Arc<ResponseCache>, stop: CancellationToken) {
+/// Executes each new purge once.
+pub async fn run(ledger: &Ledger, cache: &ResponseCache) {
     let mut revisions = ledger.revisions();
     let mut executed = HashSet::new();
     loop {
         revisions.borrow_and_update();
         let purges: Vec<Arc<Entity>> = ledger.read(|catalog| catalog.all(Kind::CACHE_PURGES).cloned().collect());
-        executed = execute(&purges, &executed, &cache);
-        tokio::select! {
-            () = stop.cancelled() => return,
-            changed = revisions.changed() => if changed.is_err() { return },
+        executed = execute(&purges, &executed, cache);
+        if revisions.changed().await.is_err() {
+            return;
         }
     }
 }

@@ -7,8 +7,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use backon::BackoffBuilder;
+use tidegate_core::supervisor::retry_pauses;
 use tokio::sync::{oneshot, watch};
-use tokio_util::sync::CancellationToken;
 
 use tidegate_store::StoreError;
 use tidegate_store::ledger::Ledger;
@@ -42,10 +43,9 @@ pub struct StoreFollower {
 }
 
 impl StoreFollower {
-    /// Polls until `stop` is cancelled.
-    pub async fn run(mut self, stop: CancellationToken) {
-        let mut pause;
-        let mut backoff = (*self.poll_interval.borrow()).min(PAUSE_MIN);
+    pub async fn run(&mut self) {
+        let retries = |interval: Duration| retry_pauses(interval.min(PAUSE_MIN), PAUSE_MAX).build();
+        let (mut pause, mut pauses) = (*self.poll_interval.borrow(), None);
         let mut outage = None;
         loop {
             match self.ledger.catch_up().await {
@@ -54,7 +54,7 @@ impl StoreFollower {
                         tracing::info!("the database responds again");
                     }
                     pause = *self.poll_interval.borrow_and_update();
-                    backoff = pause.min(PAUSE_MIN);
+                    pauses = None;
                     self.report_first(Ok(()));
                 }
                 Err(error) => {
@@ -62,12 +62,10 @@ impl StoreFollower {
                     if outage.replace(cause) != Some(cause) {
                         self.report_failure(&error);
                     }
-                    pause = backoff;
-                    backoff = (backoff * 2).min(PAUSE_MAX);
+                    pause = pauses.get_or_insert_with(|| retries(pause)).next().unwrap_or(PAUSE_MAX);
                 }
             }
             tokio::select! {
-                () = stop.cancelled() => return,
                 () = tokio::time::sleep(pause) => {}
                 Ok(()) = self.poll_interval.changed(), if outage.is_none() => {}
                 () = confirmation_due(&self.ledger), if outage.is_none() => {}
@@ -161,9 +159,9 @@ mod tests {
     fn follow(script: Vec<Result<StoreUpdates, StoreError>>) -> (Arc<Ledger>, oneshot::Receiver<Result<(), String>>) {
         let ledger = Arc::new(Ledger::new(Arc::new(Script(Mutex::new(script.into()))), StoreContents::default()));
         let (sender, receiver) = oneshot::channel();
-        let follow =
+        let mut follow =
             StoreFollower { ledger: ledger.clone(), poll_interval: watch::channel(POLL).1, first_result: Some(sender) };
-        tokio::spawn(follow.run(CancellationToken::new()));
+        tokio::spawn(async move { follow.run().await });
         (ledger, receiver)
     }
 

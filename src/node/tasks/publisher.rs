@@ -128,7 +128,7 @@ impl Publisher {
     }
 
     /// Publishes the current revision if it is not live yet, and then every new one, until the ledger is dropped.
-    pub async fn run(mut self) {
+    pub async fn run(&mut self) {
         let (mut revisions, mut published_rollbacks) = (self.ledger.revisions(), 0);
         loop {
             let revision = *revisions.borrow_and_update();
@@ -214,9 +214,10 @@ mod tests {
         let ledger = Arc::new(Ledger::new(Arc::new(DeclarativeStore::open(folder.path(), None).0), contents(1)));
         let live = Arc::new(LiveSnapshot::default());
         let (unsupported, flavor) = (UnsupportedPlugins::Refuse, RouterFlavor::default());
-        let publisher = Publisher::new(ledger.clone(), live.clone(), Tools::none(), unsupported, flavor, "fra".into());
+        let mut publisher =
+            Publisher::new(ledger.clone(), live.clone(), Tools::none(), unsupported, flavor, "fra".into());
         let mut published = publisher.published();
-        tokio::spawn(publisher.run());
+        tokio::spawn(async move { publisher.run().await });
         published.wait_for(|revision| *revision == Some(Revision::new(1, 1))).await.unwrap();
         for number in 2..20 {
             ledger.apply_updates(StoreUpdates::Full(contents(number)));

@@ -1,11 +1,9 @@
 //! Removes unused origins from the version vectors of the embedded store. Each process that writes has an origin, an id
-//! under which its transactions are numbered. `cluster::core::retired_origins` describes how origins are removed.
+//! under which its transactions are numbered. `tidegate_cluster::core::retired_origins` describes how origins are removed.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use tidegate_core::version::split_build;
-use tokio_util::sync::CancellationToken;
 
 use tidegate_cluster::core::view::{Cluster, ClusterView, MemberState};
 use tidegate_store::ledger::Ledger;
@@ -13,9 +11,10 @@ use tidegate_store::ledger::Ledger;
 /// Pause between two checks.
 const PAUSE: Duration = Duration::from_secs(60);
 
-/// Retires unused origins every `PAUSE`, until `stop` is cancelled.
-pub async fn run(ledger: Arc<Ledger>, cluster: Arc<dyn Cluster>, stop: CancellationToken) {
-    while stop.run_until_cancelled(tokio::time::sleep(PAUSE)).await.is_some() {
+/// Retires unused origins every `PAUSE`.
+pub async fn run(ledger: &Ledger, cluster: &dyn Cluster) {
+    loop {
+        tokio::time::sleep(PAUSE).await;
         let view = cluster.view();
         if !is_responsible(&view) {
             continue;

@@ -4,8 +4,6 @@
 //! guesses of the cluster secret. To prevent this, the secret for tickets also depends on the random id of the cluster,
 //! which clients of the proxy do not know.
 
-use std::sync::Arc;
-
 use tidegate_cluster::core::view::Cluster;
 use tidegate_cluster::transport::Identity;
 use tidegate_cluster::transport::auth::identity::ticket_secret;
@@ -13,11 +11,11 @@ use tidegate_core::listen::tls::Certificates;
 
 /// Sets the secret for tickets, and sets it again whenever the id of the cluster changes. Returns if the nodes have
 /// certificate files instead of a cluster secret; then each node accepts only its own tickets.
-pub async fn share(certificates: Arc<Certificates>, identity: Identity, cluster: Arc<dyn Cluster>) {
+pub async fn share(certificates: &Certificates, identity: &Identity, cluster: &dyn Cluster) {
     let mut id = String::new();
     loop {
         id = cluster.next_cluster_id(&id).await;
-        let Some(secret) = ticket_secret(&identity, &id) else { return };
+        let Some(secret) = ticket_secret(identity, &id) else { return };
         certificates.set_ticket_secret(&secret);
     }
 }

@@ -23,12 +23,12 @@ type WrittenState = (Revision, u64, Vec<u64>);
 
 /// Writes the latest revision after each change, with a pause between two writes, and once more when `stop` is
 /// cancelled.
-pub async fn run(ledger: Arc<Ledger>, local: LocalSnapshot, stop: CancellationToken) {
+pub async fn run(ledger: &Arc<Ledger>, local: &LocalSnapshot, stop: &CancellationToken) {
     let (mut revisions, mut database) = (ledger.revisions(), ledger.database());
     let mut written = None;
     loop {
         let begun = Instant::now();
-        written = write(&ledger, &local, written).await;
+        written = write(ledger, local, written).await;
         let pause_end = Instant::now() + (begun.elapsed() * PAUSE_FACTOR).min(PAUSE_MAX);
         tokio::select! {
             () = stop.cancelled() => break,
@@ -41,7 +41,7 @@ pub async fn run(ledger: Arc<Ledger>, local: LocalSnapshot, stop: CancellationTo
         }
         revisions.borrow_and_update();
     }
-    write(&ledger, &local, written).await;
+    write(ledger, local, written).await;
 }
 
 /// Writes the snapshot if the catalog has changed since `written`, and returns the state on the disk. A failed write is
@@ -88,10 +88,11 @@ mod tests {
         let local = LocalSnapshot::new(folder.path(), "test", "here");
         let ledger = Arc::new(Ledger::new(Arc::new(DeclarativeStore::open(folder.path(), None).0), contents(1)));
         let stop = CancellationToken::new();
-        let task = tokio::spawn(run(ledger.clone(), local.clone(), stop.clone()));
-        ledger.apply_updates(StoreUpdates::Full(contents(2)));
-        stop.cancel();
-        task.await.unwrap();
+        let change_and_stop = async {
+            ledger.apply_updates(StoreUpdates::Full(contents(2)));
+            stop.cancel();
+        };
+        tokio::join!(biased; run(&ledger, &local, &stop), change_and_stop);
         assert_eq!(local.load().contents.unwrap().revision, Revision::new(1, 2));
     }
 

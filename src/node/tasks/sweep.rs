@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidegate_core::clock::unix_s;
-use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use tidegate_core::entity::Kind;
@@ -17,14 +16,11 @@ const PAUSE: Duration = Duration::from_secs(300);
 /// Maximum number of entities deleted in one transaction. The next run deletes further ones.
 const BATCH_MAX: usize = 1_000;
 
-/// Deletes expired entities every `PAUSE`, until `stop` is cancelled.
-pub async fn run(ledger: Arc<Ledger>, stop: CancellationToken) {
+/// Deletes expired entities every `PAUSE`.
+pub async fn run(ledger: &Arc<Ledger>) {
     loop {
-        tokio::select! {
-            () = stop.cancelled() => return,
-            () = tokio::time::sleep(PAUSE) => {}
-        }
-        match sweep(&ledger, unix_s()).await {
+        tokio::time::sleep(PAUSE).await;
+        match sweep(ledger, unix_s()).await {
             Ok(0) => {}
             Ok(deleted) => tracing::info!(deleted, "deleted expired entities"),
             // The store is unavailable or busy. The next run tries again.

@@ -7,8 +7,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use tidegate_core::durable_file;
+use tidegate_core::supervisor::Supervisor;
 use tidegate_plugins::bundled;
 use tidegate_proto::Revision;
+use tokio::sync::broadcast;
 use tokio::sync::broadcast::error::RecvError;
 use tokio_util::sync::CancellationToken;
 
@@ -25,32 +27,38 @@ const FILES_MAX: usize = 5;
 /// Maximum number of entities that the log lists for one replacement. The file lists all.
 const LOGGED_MAX: usize = 100;
 
-/// Returns a task that reports each replacement until `stop` is cancelled. `moved_from` is the last configuration that
-/// the node had from a database at another address. It counts as replaced if the new database has an older revision.
-pub fn run(
+struct ReplacementWatch {
     ledger: Arc<Ledger>,
     prefix: PathBuf,
     moved_from: Option<StoreContents>,
+    replacements: broadcast::Receiver<Arc<Replacement>>,
     stop: CancellationToken,
-) -> impl Future<Output = ()> + Send + use<> {
-    let (mut replacements, mut revisions) = (ledger.replacements(), ledger.revisions());
-    async move {
-        if let Some(before) = moved_from {
-            let loaded = async { revisions.wait_for(|revision| *revision != Revision::default()).await.is_ok() };
-            let is_loaded = stop.run_until_cancelled(loaded).await == Some(true);
-            let after = ledger.contents();
-            if is_loaded && after.revision < before.revision {
-                report(prefix.clone(), Arc::new(Replacement { before, after })).await;
-            }
+}
+
+/// Reports each replacement from now on. `moved_from` is the last configuration that the node had from a database at
+/// another address. It counts as replaced if the new database has an older revision.
+pub fn start(ledger: &Arc<Ledger>, prefix: PathBuf, moved_from: Option<StoreContents>, supervisor: &Supervisor) {
+    let (ledger, replacements, stop) = (ledger.clone(), ledger.replacements(), supervisor.stopping());
+    let watch = ReplacementWatch { ledger, prefix, moved_from, replacements, stop };
+    supervisor.spawn_graceful("undone changes", watch, |watch| Box::pin(run(watch)));
+}
+
+async fn run(ReplacementWatch { ledger, prefix, moved_from, replacements, stop }: &mut ReplacementWatch) {
+    if let Some(before) = moved_from.take() {
+        let loaded = async { ledger.revisions().wait_for(|revision| *revision != Revision::default()).await.is_ok() };
+        let is_loaded = stop.run_until_cancelled(loaded).await == Some(true);
+        let after = ledger.contents();
+        if is_loaded && after.revision < before.revision {
+            report(prefix.clone(), Arc::new(Replacement { before, after })).await;
         }
-        loop {
-            match stop.run_until_cancelled(replacements.recv()).await {
-                Some(Ok(replacement)) => report(prefix.clone(), replacement).await,
-                Some(Err(RecvError::Lagged(count))) => {
-                    tracing::error!(count, "cannot save replaced configurations: the history changes too often");
-                }
-                Some(Err(RecvError::Closed)) | None => return,
+    }
+    loop {
+        match stop.run_until_cancelled(replacements.recv()).await {
+            Some(Ok(replacement)) => report(prefix.clone(), replacement).await,
+            Some(Err(RecvError::Lagged(count))) => {
+                tracing::error!(count, "cannot save replaced configurations: the history changes too often");
             }
+            Some(Err(RecvError::Closed)) | None => return,
         }
     }
 }

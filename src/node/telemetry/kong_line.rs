@@ -1,10 +1,10 @@
 //! Formats log events like Kong's error log: `2026/11/24 11:23:23 [notice] message field=value`.
 
-use std::fmt;
+use std::fmt::{self, Write};
 
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::fmt::format::Writer;
-use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
+use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields, FormattedFields};
 use tracing_subscriber::registry::LookupSpan;
 
 /// A line format like that of Kong's error log, with time, level and message, but without the numbers of process and
@@ -20,6 +20,12 @@ where
         let now = jiff::Zoned::now();
         write!(line, "{} [{}] ", now.strftime("%Y/%m/%d %H:%M:%S"), level_name(*event.metadata().level()))?;
         context.format_fields(Writer::new(&mut OneLine(line.by_ref())), event)?;
+        // The fields of the task or the call in which the event happened.
+        for span in context.event_scope().into_iter().flatten() {
+            if let Some(fields) = span.extensions().get::<FormattedFields<N>>().filter(|fields| !fields.is_empty()) {
+                write!(OneLine(line.by_ref()), " {fields}")?;
+            }
+        }
         writeln!(line)
     }
 }

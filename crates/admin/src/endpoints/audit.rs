@@ -11,7 +11,7 @@ use std::net::IpAddr;
 
 use http::Method;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 use tidegate_core::clock::unix_s;
 use uuid::Uuid;
 
@@ -19,7 +19,7 @@ use crate::entities::address::EntityAddress;
 use crate::handles::AdminHandles;
 use crate::handles::audit_log::AuditEntry;
 use crate::handles::node_answers;
-use crate::handles::node_queries::Topic;
+use crate::handles::node_queries::AUDIT;
 use crate::message::query::QueryArguments;
 use crate::message::reply::{self, REVISION, Reply};
 use crate::paths::AdminEndpoint;
@@ -104,13 +104,12 @@ pub(crate) async fn show(handles: &AdminHandles, query: &QueryArguments) -> Repl
         Ok(size) => size,
         Err(rejection) => return reply::rejected(&rejection),
     };
-    let answers = node_answers::collect(handles, Topic::Audit, &Value::Null).await;
-    let parts = answers.parts.into_iter().filter_map(|(_, part)| serde_json::from_value::<Vec<AuditEntry>>(part).ok());
-    let mut entries: Vec<AuditEntry> = parts.flatten().collect();
+    let (answers, missing) = node_answers::collect(handles, AUDIT, (), handles.queries.audit.all()).await;
+    let mut entries: Vec<AuditEntry> = answers.into_iter().flat_map(|answer| answer.response).collect();
     entries.sort_by(|a, b| (b.time_ms, &b.node).cmp(&(a.time_ms, &a.node)));
     entries.truncate(size);
     entries.iter_mut().for_each(redact_received);
-    reply::ok(&json!({ "data": entries, "missing": answers.missing }))
+    reply::ok(&json!({ "data": entries, "missing": missing }))
 }
 
 /// Removes the secrets from an entry. Nodes of earlier versions record paths as they were sent.

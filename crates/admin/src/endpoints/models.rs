@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tidegate_core::clock::unix_s;
 use uuid::Uuid;
 
-use crate::handles::node_queries::Topic;
+use crate::handles::node_queries::MODELS;
 use crate::handles::{AdminHandles, node_answers};
 use crate::message::query::QueryArguments;
 use crate::message::reply::{self, Reply};
@@ -25,11 +25,8 @@ pub(crate) async fn show(handles: &AdminHandles, query: &QueryArguments) -> Repl
     let Some(hours) = hours.filter(|hours| (1..=HOURS_MAX).contains(hours)) else {
         return reply::bad_request(&format!("hours must be a number from 1 to {HOURS_MAX}"));
     };
-    let answers = node_answers::collect(handles, Topic::Models, &json!(hours)).await;
-    let uses = answers
-        .parts
-        .into_iter()
-        .flat_map(|(_, part)| serde_json::from_value::<Vec<ModelUse>>(part).unwrap_or_default());
+    let (answers, missing) = node_answers::collect(handles, MODELS, hours, handles.queries.models(hours)).await;
+    let uses = answers.into_iter().flat_map(|answer| answer.response);
     let mut total = ModelTotals::default();
     let mut models = BTreeMap::<(String, String), ModelTotals>::new();
     let mut consumers = BTreeMap::<(Option<Uuid>, String, String), ModelTotals>::new();
@@ -50,7 +47,7 @@ pub(crate) async fn show(handles: &AdminHandles, query: &QueryArguments) -> Repl
         "total": figures(&total),
         "models": models.collect::<Vec<_>>(),
         "consumers": consumers.collect::<Vec<_>>(),
-        "missing": answers.missing,
+        "missing": missing,
     }))
 }
 

@@ -3,31 +3,18 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use tidegate_cluster::core::view::Cluster;
 use tidegate_core::clock::unix_ms;
+use tidegate_limits::counter::ShadowedSubject;
+use tidegate_proto::call::messages::ShadowRow;
+use tidegate_proto::call::topics::SHADOW;
 use uuid::Uuid;
 
-use crate::handles::node_queries::Topic;
-use crate::handles::{AdminHandles, node_answers};
+use crate::handles::AdminHandles;
+use crate::handles::node_answers::{self, NodeAnswer};
 use crate::message::query::QueryArguments;
 use crate::message::reply::{self, Reply};
-use tidegate_limits::counter::{Counters, ShadowedSubject};
-
-/// Number of subjects in one part of an answer, which is at most 1 MB.
-const PART_LEN: usize = 250;
-
-/// The requests of one subject that one instance would have refused on one node.
-#[derive(Serialize, Deserialize)]
-struct ShadowRow {
-    plugin: Uuid,
-    subject: u64,
-    limit_by: String,
-    identifier: String,
-    requests: u64,
-    first_ms: u64,
-    last_ms: u64,
-}
 
 /// The rows of one subject and instance together, with their requests by region.
 struct ShadowSum {
@@ -35,14 +22,13 @@ struct ShadowSum {
     regions: BTreeMap<String, u64>,
 }
 
-/// Returns the parts of this node's answer to `Topic::Shadow`.
-pub fn answer(counters: &Counters) -> Vec<Value> {
+/// Returns this node's answer to `SHADOW`.
+pub(super) fn answer(cluster: &dyn Cluster) -> Vec<ShadowRow> {
     let row = |ShadowedSubject { plugin, subject, name, requests, first_ms, last_ms }| {
         let (limit_by, identifier) = (name.limit_by.to_owned(), name.identifier);
         ShadowRow { plugin, subject, limit_by, identifier, requests, first_ms, last_ms }
     };
-    let rows: Vec<ShadowRow> = counters.shadow().subjects(unix_ms()).into_iter().map(row).collect();
-    rows.chunks(PART_LEN).map(|part| json!(part)).collect()
+    cluster.counters().into_iter().flat_map(|counters| counters.shadow().subjects(unix_ms())).map(row).collect()
 }
 
 /// Responds with the `size` subjects that would have been refused most often. `plugin`: id of the only instance to show.
@@ -54,14 +40,9 @@ pub(crate) async fn list(handles: &AdminHandles, query: &QueryArguments) -> Repl
     let Ok(plugin) = query.first("plugin").map(str::parse::<Uuid>).transpose() else {
         return reply::bad_request("plugin must be the id of a plugin, as GET /plugins shows it");
     };
-    let mut answers = node_answers::collect(handles, Topic::Shadow, &Value::Null).await;
-    let view = handles.cluster.view();
-    let own = handles.cluster.counters().map(|counters| answer(counters)).unwrap_or_default();
-    answers.parts.extend(own.into_iter().map(|part| (view.me.clone(), part)));
+    let (answers, missing) = node_answers::collect(handles, SHADOW, (), answer(&*handles.cluster)).await;
     let mut sums = BTreeMap::<(Uuid, u64), ShadowSum>::new();
-    for (node, part) in answers.parts {
-        let region = view.nodes.iter().find(|member| member.node_id == node).map_or(&node, |member| &member.region);
-        let rows = serde_json::from_value::<Vec<ShadowRow>>(part).unwrap_or_default();
+    for NodeAnswer { region, response: rows, .. } in answers {
         for row in rows.into_iter().filter(|row| plugin.is_none_or(|id| id == row.plugin)) {
             let ShadowRow { requests, first_ms, last_ms, .. } = row;
             let ShadowSum { total, regions } = sums
@@ -76,7 +57,7 @@ pub(crate) async fn list(handles: &AdminHandles, query: &QueryArguments) -> Repl
     let mut sums: Vec<ShadowSum> = sums.into_values().collect();
     sums.sort_by_key(|sum| Reverse(sum.total.requests));
     let rows: Vec<Value> = sums.iter().take(size).map(to_json).collect();
-    reply::ok(&json!({ "data": rows, "missing": answers.missing }))
+    reply::ok(&json!({ "data": rows, "missing": missing }))
 }
 
 fn to_json(ShadowSum { total, regions }: &ShadowSum) -> Value {

@@ -15,12 +15,11 @@ use http::{Response, StatusCode};
 use serde_json::json;
 
 use crate::handles::AdminHandles;
-use crate::handles::node_answers;
-use crate::handles::node_queries::Topic;
+use crate::handles::node_queries::REQUESTS;
 use crate::message::query::QueryArguments;
 use crate::message::reply::{self, Reply};
 use crate::message::reply_stream::ReplyStream;
-use tidegate_core::traffic::requests::RequestFilter;
+use tidegate_core::traffic::requests::{RequestFilter, WATCHERS_MAX};
 
 /// Interval of the comments.
 const COMMENT_INTERVAL: Duration = Duration::from_secs(10);
@@ -32,10 +31,17 @@ pub(crate) fn follow(handles: &AdminHandles, query: &QueryArguments) -> Reply {
         Err(text) => return reply::bad_request(&text),
     };
     let region = query.first("region").map(str::to_owned);
-    let requests = node_answers::ask(handles, Topic::Requests, &json!(filter)).filter_map(move |(_, event)| {
-        let wanted = event.filter(|event| region.as_deref().is_none_or(|region| event["region"] == region));
-        std::future::ready(wanted.map(|event| Bytes::from(format!("data: {event}\n\n"))))
-    });
+    let Some(own) = handles.queries.requests(filter.clone()) else {
+        let text = format!("{WATCHERS_MAX} clients follow the requests already, which is the maximum: end one of them");
+        return reply::message(StatusCode::SERVICE_UNAVAILABLE, &text);
+    };
+    let of_peer = |peer: String| {
+        handles.cluster.follow(REQUESTS, &peer, &filter).filter_map(|event| std::future::ready(event.ok())).boxed()
+    };
+    let events = stream::select_all(handles.cluster.peer_ids().into_iter().map(of_peer).chain([own]));
+    let wanted =
+        events.filter(move |event| std::future::ready(region.as_ref().is_none_or(|region| event.region == *region)));
+    let requests = wanted.map(|event| Bytes::from(format!("data: {}\n\n", json!(event))));
     let comments = stream::unfold((), |()| async {
         tokio::time::sleep(COMMENT_INTERVAL).await;
         Some((Bytes::from_static(b":\n\n"), ()))

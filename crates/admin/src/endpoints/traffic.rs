@@ -3,14 +3,14 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use serde::Deserialize;
 use serde_json::{Value, json};
 use tidegate_core::clock::unix_s;
+use tidegate_proto::call::messages::{NodeTraffic, TrafficQuery};
 use uuid::Uuid;
 
 use crate::handles::AdminHandles;
 use crate::handles::node_answers;
-use crate::handles::node_queries::{Topic, TrafficQuery};
+use crate::handles::node_queries::TRAFFIC;
 use crate::message::query::QueryArguments;
 use crate::message::reply::{self, Reply};
 use tidegate_core::entity::Kind;
@@ -19,13 +19,6 @@ use tidegate_core::traffic::history::{RouteTraffic, SECONDS_MAX};
 
 /// Default length of the period in seconds.
 const WINDOW_S: u64 = 60;
-
-/// A part of a node's answer.
-#[derive(Deserialize)]
-struct NodeTraffic {
-    region: String,
-    routes: Vec<RouteTraffic>,
-}
 
 /// The traffic of a route, in total and by region.
 #[derive(Default)]
@@ -60,8 +53,9 @@ pub(crate) async fn show(handles: &AdminHandles, query: &QueryArguments) -> Repl
         return reply::bad_request("sort must be requests, errors, p50 or p99");
     };
     let (window_s, region) = (selection.window_s, query.first("region"));
-    let answers = node_answers::collect(handles, Topic::Traffic, &json!(selection)).await;
-    let parts = answers.parts.into_iter().filter_map(|(_, part)| serde_json::from_value::<NodeTraffic>(part).ok());
+    let (answers, missing) =
+        node_answers::collect(handles, TRAFFIC, selection, handles.queries.routes(selection)).await;
+    let parts = answers.into_iter().map(|answer| answer.response);
     let parts = parts.filter(|part| region.is_none_or(|region| region == part.region));
     let mut sums: Vec<_> = sums(parts).into_iter().collect();
     // The bits of floats that are not negative have the same order as their values.
@@ -74,7 +68,7 @@ pub(crate) async fn show(handles: &AdminHandles, query: &QueryArguments) -> Repl
         row["regions"] = regions.into();
         row
     });
-    reply::ok(&json!({ "window_s": window_s, "data": rows.collect::<Vec<_>>(), "missing": answers.missing }))
+    reply::ok(&json!({ "window_s": window_s, "data": rows.collect::<Vec<_>>(), "missing": missing }))
 }
 
 /// Reads the arguments `window` and `route`.
@@ -87,7 +81,7 @@ pub(super) fn selection(handles: &AdminHandles, query: &QueryArguments) -> Resul
     Ok(TrafficQuery { window_s, route: route.transpose()? })
 }
 
-fn sums(parts: impl Iterator<Item = NodeTraffic>) -> BTreeMap<Option<Uuid>, RouteSum> {
+fn sums(parts: impl Iterator<Item = NodeTraffic<Vec<RouteTraffic>>>) -> BTreeMap<Option<Uuid>, RouteSum> {
     let mut sums = BTreeMap::<_, RouteSum>::new();
     for NodeTraffic { region, routes } in parts {
         for traffic in routes {

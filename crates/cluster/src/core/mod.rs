@@ -4,6 +4,7 @@
 //! Events, frames and the current time are arguments; frames to send and other actions are results. `cluster::driver`
 //! runs the state machines, and connects them to the network, the storage and the clock.
 
+pub mod calls;
 pub mod clock_sync;
 pub mod cluster_id;
 pub mod database_distance;
@@ -12,7 +13,6 @@ pub mod hybrid_clock;
 pub mod members;
 pub mod plausibility;
 pub mod plugin_lists;
-pub mod problems;
 pub mod refusal;
 pub mod registers;
 pub mod replica;
@@ -23,5 +23,7 @@ pub mod view;
 pub mod weights_entity;
 pub mod writer;
 
+#[doc(hidden)]
+pub use tidegate_core::problems;
 #[doc(hidden)]
 pub use tidegate_limits::{books as count_book, rights, tally};

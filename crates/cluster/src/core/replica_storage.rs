@@ -9,7 +9,7 @@ use tidegate_proto::frame::{EntityRecord, Span};
 use tokio::sync::watch;
 
 use crate::core::databases::OwnDatabase;
-use crate::core::problems::ProblemBoard;
+use tidegate_core::problems::ProblemBoard;
 
 /// Entities of this node and the transactions that led to them.
 pub trait ReplicaStorage: Send + Sync + 'static {

@@ -3,8 +3,11 @@
 
 use std::collections::BTreeMap;
 
+use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
+use tidegate_proto::call::{CallError, Priority, Topic};
 use tidegate_proto::{Revision, VersionVector};
+use tokio::sync::watch;
 use uuid::Uuid;
 
 use crate::core::databases::DatabaseRelation;
@@ -18,11 +21,6 @@ pub use tidegate_limits::report::{CounterUsage, LimitStats, keep_most_used};
 
 /// Extension number in `Hello::extensions` of the machine's host name, UTF-8.
 pub const HOSTNAME: u16 = 1;
-
-/// Topic of the query for a node's requests in progress. Its answer has no end.
-pub const IN_PROGRESS_TOPIC: &str = "in_progress";
-/// Topic of the query for a node's counts of some counters.
-pub const USAGE_TOPIC: &str = "usage";
 
 /// A node of the cluster, as this node sees it.
 #[derive(Clone, Debug, PartialEq)]
@@ -139,11 +137,39 @@ pub struct ClusterStats {
     pub limits: LimitStats,
 }
 
-/// Answers the queries of peers for data that only this node has, such as its traffic.
+/// Answers the queries of peers. `calls::CallTable` does that with typed handlers.
 pub trait QueryResponder: Send + Sync {
     /// Returns the parts of the answer: JSON texts of at most 1 MB. `topic` and `arguments` come from a peer. An unknown
     /// topic gets no parts.
     fn answer(&self, topic: &str, arguments: &[u8]) -> BoxStream<'static, Vec<u8>>;
+
+    /// Like `answer`, and ends with an error if the answer is not complete.
+    fn serve(&self, topic: &str, arguments: Vec<u8>) -> Reports {
+        self.answer(topic, &arguments).map(Ok).boxed()
+    }
+
+    fn priority(&self, _topic: &str) -> Priority {
+        Priority::Normal
+    }
+}
+
+/// The parts of an answer as they arrive, and then the error unless it is complete.
+pub type Reports = BoxStream<'static, Result<Vec<u8>, CallError>>;
+
+/// Wakes a task when a part of the cluster has changed.
+#[derive(Default)]
+pub struct ClusterChanges(pub(crate) Option<watch::Receiver<()>>);
+
+impl ClusterChanges {
+    /// Returns after the first change since the last call, or since the creation.
+    pub async fn next(&mut self) {
+        if let Some(changes) = &mut self.0
+            && changes.changed().await.is_ok()
+        {
+            return;
+        }
+        std::future::pending().await
+    }
 }
 
 /// The answer of a peer to a query: its node id, and the parts as they arrive. Dropping the stream cancels the query.
@@ -187,7 +213,20 @@ pub trait Cluster: Send + Sync {
     ) -> futures_util::future::BoxFuture<'_, Result<(), Vec<String>>>;
     /// Sends a manual change of a target's health to all peers. `upstream`: id of the target's upstream.
     fn send_health_change(&self, upstream: Uuid, change: ManualHealth);
-    /// Asks all connected peers for data that only they have; see [`QueryResponder`].
+    /// Announces changes of the members, of their facts and databases, and of `refusals`.
+    fn member_changes(&self) -> ClusterChanges {
+        ClusterChanges::default()
+    }
+    /// Announces every change that `view` may show, including those of the revisions.
+    fn view_changes(&self) -> ClusterChanges {
+        ClusterChanges::default()
+    }
+    /// Sends a request for the typed methods, such as `call`. `None` if the peer is not connected.
+    fn send_call(&self, topic: &Topic, peer: &str, arguments: Vec<u8>) -> Option<Reports> {
+        Some(self.query_peer(peer, topic.name, arguments)?.map(Ok).boxed())
+    }
+    /// Sends an untyped query to all connected peers. An answer ends without a reason if it fails.
+    #[doc(hidden)]
     fn query(&self, topic: &str, arguments: Vec<u8>) -> Vec<PeerAnswer> {
         let _ = (topic, arguments);
         Vec::new()
@@ -211,6 +250,7 @@ pub trait Cluster: Send + Sync {
         BTreeMap::new()
     }
     /// Like `query`, for one peer. `None` if it is not connected, so that nothing was sent.
+    #[doc(hidden)]
     fn query_peer(&self, peer: &str, topic: &str, arguments: Vec<u8>) -> Option<BoxStream<'static, Vec<u8>>> {
         let _ = (peer, topic, arguments);
         None

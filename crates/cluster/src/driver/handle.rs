@@ -1,6 +1,7 @@
 //! State of the cluster layer that its tasks share with the rest of the program.
 
 use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -11,6 +12,7 @@ use futures_util::stream::{BoxStream, poll_fn};
 use tidegate_core::clock::unix_ms;
 use tidegate_core::lock::Lock;
 use tidegate_proto::VersionVector;
+use tidegate_proto::call::Topic;
 use tidegate_proto::frame::{Frame, Query, TargetHealth};
 use tokio::sync::{mpsc, oneshot, watch};
 use uuid::Uuid;
@@ -18,15 +20,17 @@ use uuid::Uuid;
 use crate::core::clock_sync::ClockSync;
 use crate::core::databases::{DatabaseComparison, DatabaseRelation};
 use crate::core::members::Members;
-use crate::core::problems::ProblemBoard;
 use crate::core::refusal::HandshakeRefusal;
-use crate::core::view::{Cluster, ClusterStats, ClusterView, CounterUsage, Member, MemberState, PeerAnswer};
+use crate::core::view::{
+    Cluster, ClusterChanges, ClusterStats, ClusterView, CounterUsage, Member, MemberState, PeerAnswer, Reports,
+};
 use crate::driver::limit_sync::LimitSync;
 use crate::driver::peer_positions::PeerPositions;
 use crate::driver::target_health;
 use crate::membership::facts::Facts;
 use crate::transport::Mesh;
 use tidegate_core::balancer::manual_health::ManualHealth;
+use tidegate_core::problems::ProblemBoard;
 use tidegate_limits::books::CountBook;
 use tidegate_limits::counter::AnyPeriod;
 use tidegate_limits::counter::Counters;
@@ -126,6 +130,25 @@ impl ClusterHandle {
 
     pub fn notify_changed(&self) {
         self.changed.send_replace(());
+    }
+
+    /// Wakes the tasks that wait for `member_changes`.
+    pub(super) fn notify_members_changed(&self) {
+        self.facts.changed.send_replace(());
+    }
+
+    /// Returns a hash of all that `member_changes` announces, except for the facts.
+    pub(super) fn members_digest(&self) -> u64 {
+        let (mut hasher, now_ms) = (DefaultHasher::new(), self.now_ms());
+        self.with_state(|state| {
+            for node in state.members.view(now_ms).nodes {
+                let has_same_database = state.relation(&node) == Some(DatabaseRelation::Same);
+                (node.node_id, node.incarnation, node.state, node.reachable.name()).hash(&mut hasher);
+                (node.draining, has_same_database).hash(&mut hasher);
+            }
+        });
+        self.mesh.refusals().iter().for_each(|refusal| (refusal.address, refusal.cause.advice()).hash(&mut hasher));
+        hasher.finish()
     }
 
     /// Sends the cluster's id to the tasks that wait in `next_cluster_id`, if the id has changed.
@@ -242,6 +265,19 @@ impl Cluster for ClusterHandle {
     fn send_health_change(&self, upstream: Uuid, change: ManualHealth) {
         let changes = vec![target_health::encode(upstream, &change)];
         self.mesh.broadcast(&Frame::TargetHealth(TargetHealth { changes, extensions: Vec::new() }));
+    }
+
+    fn member_changes(&self) -> ClusterChanges {
+        ClusterChanges(Some(self.facts.changed.subscribe()))
+    }
+
+    fn view_changes(&self) -> ClusterChanges {
+        ClusterChanges(Some(self.changed.subscribe()))
+    }
+
+    fn send_call(&self, topic: &Topic, peer: &str, arguments: Vec<u8>) -> Option<Reports> {
+        let mut reports = self.mesh.call(peer, topic, arguments)?;
+        Some(poll_fn(move |cx| reports.poll_recv(cx)).boxed())
     }
 
     fn query(&self, topic: &str, arguments: Vec<u8>) -> Vec<PeerAnswer> {

@@ -14,7 +14,6 @@ use tidegate_core::clock::{unix_ms, until_next};
 use tidegate_proto::frame::Frame;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 
 use crate::core::members::MemberEvent;
 use crate::core::view::{Cluster, MemberState};
@@ -81,14 +80,12 @@ impl LimitSyncTask {
         }
     }
 
-    /// Runs until `stop` is cancelled.
-    pub async fn run(mut self, mut inputs: LimitSyncInputs, stop: CancellationToken) {
+    pub async fn run(&mut self, inputs: &mut LimitSyncInputs) {
         loop {
             let limit_sync = self.limit_sync.clone();
             let wait = self.time_until_wake();
             tokio::select! {
                 biased;
-                () = stop.cancelled() => return,
                 Some(drained) = inputs.drain.recv() => self.drain(drained),
                 Some(event) = inputs.events.recv() => {
                     self.on_event(event);

@@ -23,6 +23,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidegate_core::supervisor::Supervisor;
 use tidegate_proto::frame::Span;
 use tokio::sync::{broadcast, mpsc};
 use tokio_util::sync::CancellationToken;
@@ -89,14 +90,16 @@ pub async fn start(
     storage: Arc<dyn ReplicaStorage>,
     spans: broadcast::Receiver<Arc<Span>>,
 ) -> std::io::Result<Arc<dyn Cluster>> {
-    start_with_rights(options, storage, spans).map(|(cluster, _)| cluster)
+    let supervisor = Supervisor::new(storage.problems());
+    start_with_rights(options, storage, spans, &supervisor).map(|(cluster, _)| cluster)
 }
 
-/// Like `start`, and also returns the rights of strict limits.
+/// Like `start`, with tasks under `supervisor`. Also returns the rights of strict limits.
 pub fn start_with_rights(
     options: ClusterOptions,
     storage: Arc<dyn ReplicaStorage>,
     spans: broadcast::Receiver<Arc<Span>>,
+    supervisor: &Supervisor,
 ) -> std::io::Result<(Arc<dyn Cluster>, RightsHandle)> {
     let ClusterOptions {
         mut transport,
@@ -142,16 +145,15 @@ pub fn start_with_rights(
     let handle = Arc::new(ClusterHandle::new(state, mesh.clone(), limit_sync, storage.problems(), shutdown));
 
     let (hint_sender, hints) = mpsc::channel(HINTS_MAX);
-    let stop = CancellationToken::new();
+    let supervisor = supervisor.child();
     let facts = handle.facts.clone();
-    let membership = Membership::start_with_facts(me.clone(), advertise, mesh, hint_sender, facts, stop.clone());
-    let (storage_queue, stored) = StorageQueue::start(storage.clone());
+    let membership = Membership::start_with_facts(me.clone(), advertise, mesh, hint_sender, facts, &supervisor);
+    let (storage_queue, stored) = StorageQueue::start(storage.clone(), &supervisor);
     let (transfer_sender, transfers) = mpsc::channel(1);
     let (seed_address_sender, seed_addresses) = mpsc::channel(1);
-    tokio::spawn({
-        let task = limit_sync_task::LimitSyncTask::new(handle.clone(), strict);
-        task.run(limit_sync_task::LimitSyncInputs { events: limit_events, drain }, stop.clone())
-    });
+    let task = limit_sync_task::LimitSyncTask::new(handle.clone(), strict);
+    let inputs = limit_sync_task::LimitSyncInputs { events: limit_events, drain };
+    supervisor.spawn("limit sync", (task, inputs), |(task, inputs)| Box::pin(task.run(inputs)));
     let task = ClusterTask {
         store: me.store,
         replica: Replica::new(vector.clone()),
@@ -173,11 +175,14 @@ pub fn start_with_rights(
         health_exchange: HealthExchange::new(live, probe_sharing),
         contested_origin: None,
         next_future_log: Duration::ZERO,
+        members_digest: 0,
     };
     let inputs = ClusterTaskInputs { events, hints, stored, transfers, seed_addresses, leave };
-    tokio::spawn(async move {
-        task.run(inputs).await;
-        stop.cancel();
+    supervisor.spawn("cluster", (task, inputs, supervisor.clone()), |(task, inputs, supervisor)| {
+        Box::pin(async {
+            task.run(inputs).await;
+            supervisor.stop();
+        })
     });
     let rights = RightsHandle::of_cluster(handle.limit_sync.clone());
     Ok((handle, rights))

@@ -4,6 +4,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use tidegate_core::supervisor::Supervisor;
 use tidegate_proto::VersionVector;
 use tidegate_proto::frame::{EntityRecord, Span};
 use tokio::sync::mpsc;
@@ -61,10 +62,11 @@ pub struct StorageQueue {
 
 impl StorageQueue {
     /// Spawns the worker task. The receiver gets one `StorageResult` per executed job; call `on_result` for each.
-    pub fn start(storage: Arc<dyn ReplicaStorage>) -> (Self, mpsc::Receiver<StorageResult>) {
+    pub fn start(storage: Arc<dyn ReplicaStorage>, supervisor: &Supervisor) -> (Self, mpsc::Receiver<StorageResult>) {
         let (worker, jobs) = mpsc::channel(1);
         let (results, receiver) = mpsc::channel(1);
-        tokio::spawn(work(storage, jobs, results));
+        let state = StorageWorker { storage, jobs, results, is_working: false };
+        supervisor.spawn("replica storage", state, |worker| Box::pin(worker.run()));
         (Self { waiting: VecDeque::new(), waiting_spans: 0, waiting_bytes: 0, busy: false, worker }, receiver)
     }
 
@@ -110,24 +112,31 @@ impl StorageQueue {
     }
 }
 
-async fn work(
+struct StorageWorker {
     storage: Arc<dyn ReplicaStorage>,
-    mut jobs: mpsc::Receiver<StorageJob>,
+    jobs: mpsc::Receiver<StorageJob>,
     results: mpsc::Sender<StorageResult>,
-) {
-    while let Some(job) = jobs.recv().await {
-        let result = match job {
-            StorageJob::Apply(spans) => StorageResult { result: storage.apply(spans).await, is_adoption: false },
-            StorageJob::Adopt(vector, records) => {
-                StorageResult { result: storage.adopt(vector, records).await, is_adoption: true }
-            }
-            StorageJob::RenewOrigin(origin) => {
-                StorageResult { result: storage.renew_origin(origin).await, is_adoption: false }
-            }
-            StorageJob::Forward(span) => StorageResult { result: storage.forward(span).await, is_adoption: false },
-        };
-        if results.send(result).await.is_err() {
-            return;
+    /// Whether a job has no result yet. The queue waits for one, also after a panic.
+    is_working: bool,
+}
+
+impl StorageWorker {
+    async fn run(&mut self) {
+        if std::mem::take(&mut self.is_working) {
+            let result = Err("storing it has panicked".to_owned());
+            let _ = self.results.send(StorageResult { result, is_adoption: false }).await;
+        }
+        while let Some(job) = self.jobs.recv().await {
+            self.is_working = true;
+            let is_adoption = matches!(job, StorageJob::Adopt(..));
+            let result = match job {
+                StorageJob::Apply(spans) => self.storage.apply(spans).await,
+                StorageJob::Adopt(vector, records) => self.storage.adopt(vector, records).await,
+                StorageJob::RenewOrigin(origin) => self.storage.renew_origin(origin).await,
+                StorageJob::Forward(span) => self.storage.forward(span).await,
+            };
+            self.is_working = false;
+            let _ = self.results.send(StorageResult { result, is_adoption }).await;
         }
     }
 }

@@ -98,8 +98,8 @@ pub fn log_status(status: &StrictStatus, in_use: bool) {
 }
 
 /// Runs the strict limits of a node without peers, which may use every limit completely. Never returns.
-pub async fn run_standalone(node_id: String, incarnation: u64, counters: Arc<Counters>, options: StrictOptions) {
-    StandaloneRights::new(node_id, incarnation, counters, &options.file).run(options).await;
+pub async fn run_standalone(node_id: String, incarnation: u64, counters: Arc<Counters>, mut options: StrictOptions) {
+    StandaloneRights::new(node_id, incarnation, counters, &options.file).run(&mut options).await;
 }
 
 impl StandaloneRights {
@@ -110,7 +110,7 @@ impl StandaloneRights {
     }
 
     /// Polls the rights and writes their file. Never returns.
-    pub async fn run(self: Arc<Self>, mut options: StrictOptions) {
+    pub async fn run(&self, options: &mut StrictOptions) {
         loop {
             let outputs = self.with(Rights::poll);
             let content = outputs.into_iter().find_map(|output| match output {

@@ -18,6 +18,8 @@ pub struct Facts {
     own: watch::Sender<BTreeMap<&'static str, String>>,
     /// By node id.
     peers: Mutex<BTreeMap<String, PeerFacts>>,
+    /// Notified when the facts of a peer change, and by the driver when the members do.
+    pub(crate) changed: watch::Sender<()>,
 }
 
 struct PeerFacts {
@@ -55,6 +57,7 @@ impl Facts {
                 let values = node.key_values().filter(|(key, value)| key.len() + value.len() <= FACT_LEN_MAX);
                 let values = values.take(FACTS_MAX).map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
                 peers.insert(id.to_owned(), PeerFacts { version, values });
+                self.changed.send_replace(());
             }
         }
     }

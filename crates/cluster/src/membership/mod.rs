@@ -19,6 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chitchat::{Chitchat, ChitchatConfig, ChitchatHandle, ChitchatId, FailureDetectorConfig, NodeState};
+use tidegate_core::supervisor::Supervisor;
 use tidegate_proto::frame::Hello;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::Instant;
@@ -61,7 +62,7 @@ pub struct Membership {
 }
 
 /// Task that runs the gossip protocol and restarts it after a failure.
-struct Supervisor {
+struct GossipTask {
     me: Hello,
     /// Address of this node that peers dial.
     address: SocketAddr,
@@ -72,7 +73,8 @@ struct Supervisor {
     facts: Arc<Facts>,
     /// Last reported gossip heartbeat of each node.
     reported: HashMap<ChitchatId, u64>,
-    stop: CancellationToken,
+    /// Number of runs of the protocol that have begun.
+    runs: u64,
 }
 
 impl Membership {
@@ -86,7 +88,13 @@ impl Membership {
         hints: mpsc::Sender<Vec<MemberEvent>>,
         stop: CancellationToken,
     ) -> Self {
-        Self::start_with_facts(me, address, mesh, hints, Arc::default(), stop)
+        let supervisor = Supervisor::new(Arc::default());
+        let membership = Self::start_with_facts(me, address, mesh, hints, Arc::default(), &supervisor);
+        tokio::spawn(async move {
+            stop.cancelled().await;
+            supervisor.stop();
+        });
+        membership
     }
 
     /// Like `start`, and exchanges `facts` with the other nodes.
@@ -96,12 +104,12 @@ impl Membership {
         mesh: Mesh,
         hints: mpsc::Sender<Vec<MemberEvent>>,
         facts: Arc<Facts>,
-        stop: CancellationToken,
+        supervisor: &Supervisor,
     ) -> Self {
         let addresses = AddressBook::default();
         let transport = MeshTransport::new(mesh, addresses.clone());
         let (sender, new_peers) = mpsc::channel(WAITING_PEERS_MAX);
-        let supervisor = Supervisor {
+        let task = GossipTask {
             me,
             address,
             transport: transport.clone(),
@@ -110,9 +118,9 @@ impl Membership {
             hints,
             facts,
             reported: HashMap::new(),
-            stop,
+            runs: 0,
         };
-        tokio::spawn(supervisor.run());
+        supervisor.spawn("gossip", task, |task| Box::pin(task.run()));
         Self { transport, addresses, new_peers: sender }
     }
 
@@ -141,16 +149,14 @@ impl Membership {
     }
 }
 
-impl Supervisor {
-    async fn run(mut self) {
-        let stop = self.stop.clone();
-        let mut restarts = 0;
-        while let Some(reason) = stop.run_until_cancelled(self.run_protocol(restarts)).await {
+impl GossipTask {
+    async fn run(&mut self) {
+        loop {
+            let restarts = self.runs.min(RESTARTS_MAX);
+            self.runs += 1;
+            let reason = self.run_protocol(restarts).await;
             tracing::error!(reason, restarts, "gossip protocol failed: restarting it");
-            restarts = (restarts + 1).min(RESTARTS_MAX);
-            if stop.run_until_cancelled(tokio::time::sleep(RESTART_DELAY)).await.is_none() {
-                return;
-            }
+            tokio::time::sleep(RESTART_DELAY).await;
         }
     }
 

@@ -16,6 +16,8 @@ use crate::transport::metrics::MeshMetrics;
 pub enum FramingError {
     /// The connection or the stream was closed.
     Disconnected,
+    /// The peer has reset the stream with this code.
+    Reset(u64),
     /// The peer violated the protocol; with a label for metrics.
     Violation(&'static str),
 }
@@ -67,6 +69,9 @@ async fn next_bytes(stream: &mut RecvStream, len_max: usize) -> Result<Option<Ve
         Ok(()) => {}
         Err(quinn::ReadExactError::FinishedEarly(0)) => return Ok(None),
         Err(quinn::ReadExactError::FinishedEarly(_)) => return Err(FramingError::Violation("short")),
+        Err(quinn::ReadExactError::ReadError(quinn::ReadError::Reset(code))) => {
+            return Err(FramingError::Reset(code.into()));
+        }
         Err(quinn::ReadExactError::ReadError(_)) => return Err(FramingError::Disconnected),
     }
     let len = u32::from_be_bytes(prefix) as usize;

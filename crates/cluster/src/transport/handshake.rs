@@ -180,7 +180,9 @@ async fn receive_hello(
         Ok(Some(Frame::Hello(hello))) => Ok(hello),
         Ok(_) => Err(refuse(connection, CloseReason::Unexpected, "no_hello")),
         Err(FramingError::Violation(reason)) => Err(refuse(connection, CloseReason::Malformed, reason)),
-        Err(FramingError::Disconnected) => Err(connection.close_reason().and_then(|error| refusal_of(&error))),
+        Err(FramingError::Disconnected | FramingError::Reset(_)) => {
+            Err(connection.close_reason().and_then(|error| refusal_of(&error)))
+        }
     }
 }
 

@@ -48,7 +48,7 @@ struct FrameStream {
 /// Receives frames until the connection is closed, and then those that had arrived before.
 pub async fn read(mesh: &Arc<MeshState>, link: &Arc<PeerLink>, control: RecvStream) {
     let finish = |error: FramingError| match error {
-        FramingError::Disconnected => {}
+        FramingError::Disconnected | FramingError::Reset(_) => {}
         FramingError::Violation(reason @ "unexpected") => {
             mesh.close_for_violation(link, CloseReason::Unexpected, reason)
         }

@@ -37,6 +37,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quinn::VarInt;
+use tidegate_proto::call::{CallError, Extent, Topic};
 use tidegate_proto::close::CloseReason;
 use tidegate_proto::frame::{Chunk, Counts, Fetch, Frame, Hello, Query};
 use tokio::sync::mpsc;
@@ -45,7 +46,6 @@ use tokio::time::timeout;
 use crate::core::refusal::HandshakeRefusal;
 use crate::core::replica_storage::ReplicaStorage;
 use crate::core::view::{ClusterStats, QueryResponder};
-use crate::transport::connections::PeerLink;
 use crate::transport::state::MeshState;
 
 pub use crate::transport::auth::identity::Identity;
@@ -137,18 +137,31 @@ impl Mesh {
         link.map_or_else(|| mpsc::channel(1).1, |link| transfers::fetch(&self.state, link, fetch))
     }
 
-    /// Asks all connected peers. Returns the node id of each, with a receiver for the parts of its answer, which closes
-    /// after the last part. Dropping a receiver cancels the query.
-    pub fn query(&self, query: &Query) -> Vec<(String, mpsc::Receiver<Vec<u8>>)> {
-        let links: Vec<_> = self.state.table().links_in_use().cloned().collect();
-        let ask = |link: Arc<PeerLink>| (link.hello.node_id.clone(), queries::ask(&self.state, link, query.clone()));
-        links.into_iter().map(ask).collect()
+    /// Sends a call. The receiver gets the reports, and then the error unless the answer is complete. Dropping it cancels
+    /// the call. `None` if the peer is not connected.
+    pub(crate) fn call(
+        &self,
+        peer: &str,
+        topic: &Topic,
+        arguments: Vec<u8>,
+    ) -> Option<mpsc::Receiver<Result<Vec<u8>, CallError>>> {
+        let link = self.state.table().link(peer)?;
+        let query = Query { topic: topic.name.to_owned(), arguments, extensions: Vec::new() };
+        Some(queries::ask(&self.state, link, query, topic.extent, Some))
     }
 
-    /// Like `query`, for one peer. `None` if it is not connected.
+    /// Sends `query_peer` to all connected peers. Returns the node id of each, with its answer.
+    #[doc(hidden)]
+    pub fn query(&self, query: &Query) -> Vec<(String, mpsc::Receiver<Vec<u8>>)> {
+        let peers: Vec<_> = self.state.table().links_in_use().map(|link| link.hello.node_id.clone()).collect();
+        peers.into_iter().filter_map(|peer| self.query_peer(&peer, query.clone()).map(|parts| (peer, parts))).collect()
+    }
+
+    /// Like `call`, without a time limit and without errors.
+    #[doc(hidden)]
     pub fn query_peer(&self, peer: &str, query: Query) -> Option<mpsc::Receiver<Vec<u8>>> {
-        let link = self.state.table().link(peer);
-        link.map(|link| queries::ask(&self.state, link, query))
+        let link = self.state.table().link(peer)?;
+        Some(queries::ask(&self.state, link, query, Extent::Endless { silence_max: None }, Result::ok))
     }
 
     /// Returns the round-trip time of the connection to `peer`, as measured by QUIC.

@@ -1,21 +1,22 @@
-//! Queries: a node asks a peer for data that only the peer has, such as its recent requests.
+//! Carries calls between nodes, each on a stream of its own.
 //!
-//! The asking node opens a stream and sends one `Query`. The peer answers with `Report` frames until it has no more, or
-//! until the asking node stops reading. A slow reader delays only its own answer, because nothing is queued beyond the
-//! stream's window.
+//! The caller sends one `Query`. The peer sends `Report` frames, and then finishes the stream, or resets it with the code
+//! of an error. A slow reader delays only its own answer, because nothing is queued beyond the stream's window.
 
+use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::StreamExt;
+use futures_util::TryStreamExt;
 use quinn::{SendStream, VarInt};
+use tidegate_proto::call::{CallError, Extent, Priority};
 use tidegate_proto::close::CloseReason;
 use tidegate_proto::frame::{Frame, Query, Report};
 use tidegate_proto::kind::FrameKind;
 use tokio::sync::mpsc;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
+use tracing::{Instrument, Span};
 
-use crate::core::view::IN_PROGRESS_TOPIC;
 use crate::transport::connections::PeerLink;
 use crate::transport::framing::{self, FramingError};
 use crate::transport::state::MeshState;
@@ -23,70 +24,100 @@ use crate::transport::transfers;
 
 /// Maximum number of received reports that wait to be processed.
 const WAITING_REPORTS_MAX: usize = 16;
-/// Maximum time for which a query waits until others end.
-const PERMIT_TIMEOUT: Duration = Duration::from_secs(1);
-/// Priority of streams with reports, lower than that of the streams with configuration and counts.
-const PRIORITY: i32 = -5;
 
-/// Sends a query to the peer of `link`. The returned receiver gets the reports in order. It closes after the last one,
-/// or when the connection breaks. Dropping it cancels the query.
-pub fn ask(mesh: &Arc<MeshState>, link: Arc<PeerLink>, query: Query) -> mpsc::Receiver<Vec<u8>> {
-    let (reports, receiver) = mpsc::channel(WAITING_REPORTS_MAX);
-    let mesh = mesh.clone();
-    mesh.tasks.clone().spawn(async move {
-        let received = tokio::select! {
-            received = receive(&mesh, &link, query, &reports) => received,
-            () = reports.closed() => Ok(()),
-            () = mesh.stop.cancelled() => Ok(()),
+/// Sends a query to the peer of `link`. The returned receiver gets the reports in order, each converted by `convert`,
+/// and then the error unless the answer is complete. Dropping it cancels the query.
+pub fn ask<T: Send + 'static>(
+    mesh: &Arc<MeshState>,
+    link: Arc<PeerLink>,
+    query: Query,
+    extent: Extent,
+    convert: fn(Result<Vec<u8>, CallError>) -> Option<T>,
+) -> mpsc::Receiver<T> {
+    let (sender, receiver) = mpsc::channel(WAITING_REPORTS_MAX);
+    let (mesh, span, trips) = (mesh.clone(), span(&link, &query), 2 * link.connection.rtt());
+    let (whole_max, silence_max) = match extent {
+        Extent::Finite { timeout, .. } => (Some(timeout + trips), Duration::MAX),
+        Extent::Endless { silence_max } => (None, silence_max.map_or(Duration::MAX, |limit| limit + trips)),
+    };
+    let tasks = mesh.tasks.clone();
+    let call = async move {
+        let deliver = async |report| {
+            if let Some(item) = convert(report) {
+                let _ = sender.send(item).await;
+            }
         };
-        if let Err(FramingError::Violation(reason)) = received {
-            mesh.close_for_violation(&link, CloseReason::Malformed, reason);
-        }
-    });
+        let received = async {
+            // The sending side stays open: peers of an earlier version wait for a frame that they know, and then give up.
+            let (mut send, mut recv) = link.connection.open_bi().await.map_err(|_| FramingError::Disconnected)?;
+            transfers::write(&mesh, &link, &mut send, &Frame::Query(query)).await?;
+            loop {
+                match timeout(silence_max, framing::next(&mut recv, FrameKind::Report.len_max(), &mesh.metrics)).await {
+                    Ok(Ok(Some(Frame::Report(report)))) => deliver(Ok(report.body)).await,
+                    Ok(Ok(Some(_))) => return Err(FramingError::Violation("unexpected")),
+                    Ok(Ok(None)) => return Ok(()),
+                    Ok(Err(error)) => return Err(error),
+                    Err(_) => return Err(FramingError::Disconnected),
+                }
+            }
+        };
+        let overdue = async { if let Some(limit) = whole_max { sleep(limit).await } else { pending().await } };
+        let error = tokio::select! {
+            biased;
+            () = sender.closed() => return,
+            received = received => match received {
+                Ok(()) => return,
+                Err(FramingError::Reset(code)) => CallError::from_code(code),
+                Err(FramingError::Disconnected) => CallError::Lost,
+                Err(FramingError::Violation(reason)) => {
+                    mesh.close_for_violation(&link, CloseReason::Malformed, reason);
+                    CallError::Lost
+                }
+            },
+            () = overdue => CallError::Lost,
+            () = mesh.stop.cancelled() => CallError::Lost,
+        };
+        tracing::debug!("the call has failed: {error}");
+        deliver(Err(error)).await;
+    };
+    tasks.spawn(call.instrument(span));
     receiver
 }
 
-async fn receive(
-    mesh: &MeshState,
-    link: &PeerLink,
-    query: Query,
-    reports: &mpsc::Sender<Vec<u8>>,
-) -> Result<(), FramingError> {
-    // The sending side stays open: peers of an earlier version wait for a frame that they know, and then give up.
-    let (mut send, mut recv) = link.connection.open_bi().await.map_err(|_| FramingError::Disconnected)?;
-    transfers::write(mesh, link, &mut send, &Frame::Query(query)).await?;
-    while let Some(frame) = framing::next(&mut recv, FrameKind::Report.len_max(), &mesh.metrics).await? {
-        let Frame::Report(report) = frame else { return Err(FramingError::Violation("unexpected")) };
-        if reports.send(report.body).await.is_err() {
-            break;
+/// Answers a query of a peer.
+pub async fn answer(mesh: &MeshState, link: &PeerLink, query: Query, mut send: SendStream) {
+    let _ = send.set_priority(stream_priority(mesh.queries.priority(&query.topic)));
+    let (span, stopped) = (span(link, &query), send.stopped());
+    let answered = async {
+        let mut reports = mesh.queries.serve(&query.topic, query.arguments);
+        while let Some(body) = reports.try_next().await? {
+            let frame = Frame::Report(Report { body, extensions: Vec::new() });
+            transfers::write(mesh, link, &mut send, &frame).await.map_err(|_| CallError::Lost)?;
         }
-    }
-    Ok(())
+        Ok(())
+    };
+    let result = tokio::select! {
+        result = answered.instrument(span) => result,
+        // The caller has cancelled the call, or this node stops.
+        _ = stopped => Err(CallError::Lost),
+        () = mesh.stop.cancelled() => Err(CallError::Lost),
+    };
+    let _ = match result {
+        Ok(()) => send.finish(),
+        Err(error) => send.reset(VarInt::from_u32(error.code())),
+    };
 }
 
-/// Answers a query of a peer. If too many are answered already, the query waits until one ends, for at most
-/// `PERMIT_TIMEOUT`, and then gets an empty answer.
-pub async fn answer(mesh: &MeshState, link: &PeerLink, query: &Query, mut send: SendStream) {
-    // Every peer may keep this query open. The limit on the streams of a connection bounds their number.
-    let permits = u32::from(query.topic != IN_PROGRESS_TOPIC);
-    let Ok(Ok(_permit)) = timeout(PERMIT_TIMEOUT, mesh.query_permits.acquire_many(permits)).await else {
-        return drop(send.finish());
-    };
-    let mut reports = mesh.queries.answer(&query.topic, &query.arguments);
-    let _ = send.set_priority(PRIORITY);
-    let stopped = send.stopped();
-    let answered = async {
-        while let Some(body) = reports.next().await {
-            let frame = Frame::Report(Report { body, extensions: Vec::new() });
-            if transfers::write(mesh, link, &mut send, &frame).await.is_err() {
-                return;
-            }
-        }
-    };
-    tokio::select! {
-        () = answered => drop(send.finish()),
-        // The asking node cancelled the query, or this node stops.
-        _ = stopped => drop(send.reset(VarInt::from_u32(0))),
-        () = mesh.stop.cancelled() => drop(send.reset(VarInt::from_u32(0))),
+/// Returns a priority below that of counts, and above that of a transfer of the whole configuration.
+fn stream_priority(priority: Priority) -> i32 {
+    match priority {
+        Priority::Urgent => -3,
+        Priority::Normal => -5,
+        Priority::Display => -7,
     }
+}
+
+/// The span has the highest level, so that it exists for log lines of every level.
+fn span(link: &PeerLink, query: &Query) -> Span {
+    tracing::error_span!("call", topic = query.topic, with = link.hello.node_id)
 }

@@ -19,9 +19,9 @@ pub async fn serve(mesh: Arc<MeshState>, link: Arc<PeerLink>, send: SendStream, 
     let request = timeout(STEP_TIMEOUT, framing::next(&mut recv, FrameKind::Query.len_max(), &mesh.metrics)).await;
     match request {
         Ok(Ok(Some(Frame::Fetch(fetch)))) => transfers::answer(&mesh, &link, fetch, send).await,
-        Ok(Ok(Some(Frame::Query(query)))) => queries::answer(&mesh, &link, &query, send).await,
+        Ok(Ok(Some(Frame::Query(query)))) => queries::answer(&mesh, &link, query, send).await,
         Ok(Ok(_)) => mesh.close_for_violation(&link, CloseReason::Unexpected, "unexpected"),
         Ok(Err(FramingError::Violation(reason))) => mesh.close_for_violation(&link, CloseReason::Malformed, reason),
-        Ok(Err(FramingError::Disconnected)) | Err(_) => {}
+        Ok(Err(FramingError::Disconnected | FramingError::Reset(_))) | Err(_) => {}
     }
 }

@@ -32,8 +32,6 @@ const HANDSHAKES_MAX: usize = 256;
 const HANDSHAKE_TURNS: usize = 64;
 /// Maximum number of peers that receive the full configuration from this node at the same time.
 const TRANSFERS_MAX: usize = 2;
-/// Maximum number of queries of peers that are answered at the same time.
-const QUERIES_MAX: usize = 64;
 
 /// Shared state of the transport.
 pub struct MeshState {
@@ -52,8 +50,6 @@ pub struct MeshState {
     pub refusals: RecentRefusals,
     /// Permits for transfers of the full configuration to peers.
     pub transfer_permits: Arc<Semaphore>,
-    /// Permits for the queries that are answered now.
-    pub query_permits: Semaphore,
     pub tasks: TaskTracker,
     /// Cancelled when the transport stops.
     pub stop: CancellationToken,
@@ -100,7 +96,6 @@ impl MeshState {
             metrics: MeshMetrics::new(),
             refusals: RecentRefusals::new(),
             transfer_permits: Arc::new(Semaphore::new(TRANSFERS_MAX)),
-            query_permits: Semaphore::new(QUERIES_MAX),
             tasks: TaskTracker::new(),
             stop: CancellationToken::new(),
             incoming_places: Arc::new(Semaphore::new(HANDSHAKES_MAX)),

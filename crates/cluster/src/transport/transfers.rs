@@ -52,7 +52,7 @@ pub fn fetch(mesh: &Arc<MeshState>, link: Arc<PeerLink>, fetch: Fetch) -> mpsc::
             () = chunks.closed() => Ok(()),
         };
         match received {
-            Ok(()) | Err(FramingError::Disconnected) => {}
+            Ok(()) | Err(FramingError::Disconnected | FramingError::Reset(_)) => {}
             Err(FramingError::Violation(reason)) => mesh.close_for_violation(&link, CloseReason::Malformed, reason),
         }
     });

@@ -19,8 +19,8 @@ use crate::lock::Lock;
 const EVENTS_PER_S: u32 = 200;
 /// Maximum number of requests that wait to be read by a watcher.
 const WAITING_MAX: usize = 256;
-/// Maximum number of watchers; further ones get nothing.
-const WATCHERS_MAX: usize = 16;
+/// Maximum number of watchers. Further ones get a receiver that is closed.
+pub const WATCHERS_MAX: usize = 16;
 /// Values of query arguments that are longer than this number of bytes are masked.
 const SHOWN_VALUE_MAX: usize = 15;
 /// Parts of the names of query arguments whose values are masked.

@@ -12,7 +12,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use tidegate_proto::Revision;
-use tidegate_proto::kind::FrameKind;
 use tokio::time::{Instant, timeout, timeout_at};
 use uuid::Uuid;
 
@@ -31,9 +30,6 @@ const ATTEMPTS_MAX: usize = 4;
 /// Time for the arrival of a transaction that a peer has named, in addition to two round trips. The peer sends it
 /// together with its answer.
 const ARRIVAL_LIMIT: Duration = Duration::from_millis(500);
-
-/// Bytes of a query's frame that are not its arguments.
-const FRAME_OVERHEAD: usize = 128;
 
 /// What became of a proposal.
 enum Attempt {
@@ -97,11 +93,8 @@ impl Ledger {
         proposal: Proposal,
     ) -> Result<Option<Attempt>, StoreError> {
         let (id, has_changes) = (Uuid::new_v4(), proposal.has_changes());
-        let request = forwarding.request(id, Some(proposal));
-        if request.len() + FRAME_OVERHEAD > FrameKind::Query.len_max() {
-            return Ok(None);
-        }
-        let attempt = match forwarding.ask(peer, request).await {
+        let Some(answer) = forwarding.ask(peer, id, Some(proposal)).await else { return Ok(None) };
+        let attempt = match answer {
             Answer::Committed(epoch, number) => Attempt::Committed(Revision::new(epoch, number)),
             Answer::Outdated(epoch, number) => Attempt::Outdated(Revision::new(epoch, number)),
             Answer::NotWritten(why) => Attempt::Failed(why),
@@ -119,7 +112,7 @@ impl Ledger {
     /// Settles a write through another peer, else directly.
     async fn settle(&self, forwarding: &WriteForwarding, id: Uuid) -> Result<Option<Revision>, StoreError> {
         if let Some(peer) = forwarding.peers.best() {
-            match forwarding.ask(&peer, forwarding.request(id, None)).await {
+            match forwarding.ask(&peer, id, None).await.unwrap_or(Answer::Unknown) {
                 Answer::Committed(epoch, number) => return Ok(Some(Revision::new(epoch, number))),
                 Answer::NotWritten(_) => return Ok(None),
                 Answer::Outdated(..) | Answer::Unknown => {}
@@ -141,21 +134,19 @@ impl Ledger {
     }
 
     /// Executes the request of a peer that forwards a write, and returns the answer.
-    pub async fn answer_peer(&self, request: &[u8]) -> Vec<u8> {
-        let answer = match serde_json::from_slice(request) {
-            Ok(Request { from, proposal, .. }) if !self.shares_database_with(&from) => match proposal {
+    pub async fn answer_peer(&self, request: Request) -> Answer {
+        match request {
+            Request { from, proposal, .. } if !self.shares_database_with(&from) => match proposal {
                 Some(_) => Answer::NotWritten("the peer may use another database".to_owned()),
                 None => Answer::Unknown,
             },
-            Ok(Request { id, proposal: Some(proposal), .. }) => self.commit_proposal(id, &proposal).await,
-            Ok(Request { id, proposal: None, .. }) => match self.store.settle(id).await {
+            Request { id, proposal: Some(proposal), .. } => self.commit_proposal(id, &proposal).await,
+            Request { id, proposal: None, .. } => match self.store.settle(id).await {
                 Ok(Some(revision)) => Answer::Committed(revision.epoch, revision.number),
                 Ok(None) => Answer::NotWritten("the write was given up".to_owned()),
                 Err(_) => Answer::Unknown,
             },
-            Err(_) => Answer::Unknown,
-        };
-        serde_json::to_vec(&answer).unwrap_or_default()
+        }
     }
 
     async fn commit_proposal(&self, id: Uuid, proposal: &Proposal) -> Answer {

@@ -18,7 +18,7 @@ mod merge;
 pub mod near_peers;
 mod origins;
 mod peers;
-mod proposal;
+pub mod proposal;
 pub mod replacement;
 mod replicate;
 mod spans;
@@ -38,7 +38,6 @@ use crate::ledger::near_peers::WriteForwarding;
 use crate::ledger::peers::Peers;
 use crate::ledger::state::{LedgerState, PreparedUpdates, UpdateOutcome};
 use crate::{ConfirmedRevision, Store, StoreContents, StoreError, StoreUpdates, Transaction};
-use tidegate_cluster::core::problems::ProblemBoard;
 use tidegate_core::entity::catalog::Catalog;
 use tidegate_core::entity::catalog::conflicts::EntitiesInForce;
 use tidegate_core::entity::catalog::draft::Draft;
@@ -46,6 +45,7 @@ use tidegate_core::entity::catalog::journal::JournalPosition;
 use tidegate_core::entity::validate::rejection::Rejection;
 use tidegate_core::entity::{Change, Entity, Kind};
 use tidegate_core::pace;
+use tidegate_core::problems::ProblemBoard;
 
 /// Maximum number of writers that wait for their transaction to begin; further ones fail as unavailable.
 pub const WAITING_MAX: usize = 256;

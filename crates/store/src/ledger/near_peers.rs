@@ -4,13 +4,13 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use tokio::time::timeout;
+use tidegate_proto::call::{Call, CallError, topics};
 use uuid::Uuid;
 
 use crate::ledger::proposal::{Answer, Proposal, Request};
 
-/// Time for a peer's answer, in addition to two round trips. A little more than the peer's limit for the write.
-const ANSWER_LIMIT: Duration = Duration::from_millis(2_500);
+/// The call that carries a forwarded write. `Ledger::answer_peer` answers it.
+pub const WRITE: Call<Request, Answer> = topics::write();
 
 /// A peer that can write for this node.
 pub struct NearPeer {
@@ -23,8 +23,8 @@ pub trait NearPeers: Send + Sync {
     /// Returns the peer through which a write is fastest; `None` if this node should write by itself.
     fn best(&self) -> Option<NearPeer>;
 
-    /// Sends a request for `Ledger::answer_peer`. The future returns `None` if the connection breaks.
-    fn ask(&self, peer: &NearPeer, request: Vec<u8>) -> BoxFuture<'static, Option<Vec<u8>>>;
+    /// Makes the call `WRITE`.
+    fn ask(&self, peer: &NearPeer, request: &Request) -> BoxFuture<'static, Result<Answer, CallError>>;
 
     /// Keeps `best` from returning a peer for a while.
     fn avoid(&self, peer: &NearPeer);
@@ -39,17 +39,15 @@ pub(super) struct WriteForwarding {
 }
 
 impl WriteForwarding {
-    pub(super) fn request(&self, id: Uuid, proposal: Option<Proposal>) -> Vec<u8> {
-        serde_json::to_vec(&Request { from: self.node_id.clone(), id, proposal }).unwrap_or_default()
-    }
-
-    /// Returns the answer of a peer, or `Answer::Unknown` if none arrives.
-    pub(super) async fn ask(&self, peer: &NearPeer, request: Vec<u8>) -> Answer {
-        let answer = timeout(ANSWER_LIMIT + peer.round_trip * 2, self.peers.ask(peer, request)).await;
-        let answer = answer.ok().flatten().and_then(|answer| serde_json::from_slice(&answer).ok());
-        answer.unwrap_or_else(|| {
-            self.peers.avoid(peer);
-            Answer::Unknown
-        })
+    /// Returns the answer of a peer, or `Answer::Unknown` if none arrives. `None` if the request is too long to be sent.
+    pub(super) async fn ask(&self, peer: &NearPeer, id: Uuid, proposal: Option<Proposal>) -> Option<Answer> {
+        match self.peers.ask(peer, &Request { from: self.node_id.clone(), id, proposal }).await {
+            Ok(answer) => Some(answer),
+            Err(CallError::TooLong) => None,
+            Err(CallError::Unknown | CallError::Busy | CallError::Lost) => {
+                self.peers.avoid(peer);
+                Some(Answer::Unknown)
+            }
+        }
     }
 }

@@ -54,7 +54,7 @@ pub enum Answer {
 }
 
 /// A write that was decided on this node's catalog.
-pub struct Decision<T> {
+pub(super) struct Decision<T> {
     pub result: Result<T, Rejection>,
     /// The revision of the catalog.
     pub revision: Revision,

@@ -4,13 +4,12 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use uuid::Uuid;
+use tidegate_proto::call::messages::{CounterRow, RowName};
+use tidegate_proto::call::topics::FULLEST_COUNTERS;
 
-use crate::endpoints::overview::reports::{self, NodeReport};
 use crate::handles::AdminHandles;
-use crate::handles::node_queries::Topic;
+use crate::handles::node_answers::{self, NodeAnswer};
 use crate::message::query::QueryArguments;
 use crate::message::reply::{self, Reply};
 use tidegate_cluster::core::view::{Cluster, CounterUsage};
@@ -19,39 +18,15 @@ use tidegate_limits::counter::{AnyPeriod, Window};
 /// Maximum number of counters in the answer of a node, which then stays below 1 MB.
 const COUNTERS_MAX: usize = 1_000;
 
-/// A counter on one node.
-#[derive(Clone, Serialize, Deserialize)]
-pub(super) struct CounterRow {
-    key: u64,
-    period: String,
-    window_end: u64,
-    limit: u64,
-    is_strict: bool,
-    /// The requests that this node has admitted.
-    own: u64,
-    /// The requests of all nodes, as far as they were reported to this one.
-    counted: u64,
-    credit: u64,
-    name: Option<RowName>,
-}
-
-#[derive(Clone, Serialize, Deserialize)]
-struct RowName {
-    limit_by: String,
-    identifier: String,
-    route: Option<Uuid>,
-    service: Option<Uuid>,
-}
-
 /// The rows of one counter and window together.
 struct CounterSum {
     row: CounterRow,
     regions: BTreeMap<String, u64>,
 }
 
-/// Returns this node's answer to `Topic::Counters`. It has twice as many counters as are asked for, because the nodes
+/// Returns this node's answer to `FULLEST_COUNTERS`. It has twice as many counters as are asked for, because the nodes
 /// rank them a little differently.
-pub(super) fn answer(cluster: &dyn Cluster, size: usize) -> Vec<CounterRow> {
+pub(crate) fn answer(cluster: &dyn Cluster, size: usize) -> Vec<CounterRow> {
     let row = |usage: CounterUsage<AnyPeriod>| {
         let window = Window::at(usage.period, usage.window_start_s);
         let credit = cluster.counters().map(|counters| counters.credits().in_window(usage.key, window).on_node(None));
@@ -81,16 +56,16 @@ pub(crate) async fn list(handles: &AdminHandles, query: &QueryArguments) -> Repl
         Ok(size) => size,
         Err(rejection) => return reply::rejected(&rejection),
     };
-    let own = vec![answer(&*handles.cluster, size)];
-    let (reports, missing) = reports::collect(handles, Topic::Counters, &json!(size), own).await;
+    let own = answer(&*handles.cluster, size);
+    let (reports, missing) = node_answers::collect(handles, FULLEST_COUNTERS, size, own).await;
     let rows: Vec<Value> = fullest(reports).iter().take(size).map(CounterSum::to_json).collect();
     reply::ok(&json!({ "data": rows, "missing": missing }))
 }
 
-fn fullest(reports: Vec<NodeReport<Vec<CounterRow>>>) -> Vec<CounterSum> {
+fn fullest(reports: Vec<NodeAnswer<Vec<CounterRow>>>) -> Vec<CounterSum> {
     let mut sums = BTreeMap::<(u64, u64), CounterSum>::new();
-    for NodeReport { region, parts, .. } in reports {
-        for row in parts.into_iter().flatten() {
+    for NodeAnswer { region, response, .. } in reports {
+        for row in response {
             let sum = sums.entry((row.key, row.window_end));
             let sum = sum
                 .or_insert_with(|| CounterSum { row: CounterRow { own: 0, ..row.clone() }, regions: BTreeMap::new() });
@@ -147,7 +122,7 @@ mod tests {
             CounterRow { key, period, window_end: 60, limit: 10, is_strict: false, own, counted, credit, name: None }
         };
         let name = RowName { limit_by: "consumer".into(), identifier: "ann".into(), route: None, service: None };
-        let report = |region: &str, rows| NodeReport { node: String::new(), region: region.into(), parts: vec![rows] };
+        let report = |region: &str, rows| NodeAnswer { node: String::new(), region: region.into(), response: rows };
         let sums = fullest(vec![
             report("fra", vec![row(1, 0, 3, 0), row(2, 4, 9, 6)]),
             report("syd", vec![CounterRow { name: Some(name), ..row(1, 3, 3, 0) }]),

@@ -6,11 +6,12 @@ use std::num::NonZeroU64;
 
 use serde_json::{Value, json};
 use tidegate_core::clock::unix_s;
+use tidegate_proto::call::messages::TrafficQuery;
+use tidegate_proto::call::{Call, topics};
 
-use crate::endpoints::overview::reports::{self, NodeReport};
 use crate::endpoints::traffic;
 use crate::handles::AdminHandles;
-use crate::handles::node_queries::{Topic, TrafficQuery};
+use crate::handles::node_answers::{self, NodeAnswer};
 use crate::message::query::QueryArguments;
 use crate::message::reply::{self, Reply};
 use tidegate_core::traffic::Traffic;
@@ -19,8 +20,10 @@ use tidegate_core::traffic::history::{Timeline, TimelineStep};
 /// Maximum number of steps. Nodes derive the length of a step from it, so it is part of the protocol.
 const STEPS_MAX: u64 = 180;
 
-/// Returns this node's answer to `Topic::Timeline`.
-pub(super) fn answer(traffic: &Traffic, query: &TrafficQuery) -> Timeline {
+pub(crate) const TIMELINE: Call<TrafficQuery, Timeline> = topics::timeline();
+
+/// Returns this node's answer to `TIMELINE`.
+pub(crate) fn answer(traffic: &Traffic, query: TrafficQuery) -> Timeline {
     traffic.history.timeline(unix_s().unsigned_abs(), query.window_s, step_s(query), query.route)
 }
 
@@ -30,22 +33,22 @@ pub(crate) async fn show(handles: &AdminHandles, query: &QueryArguments) -> Repl
         Ok(selection) => selection,
         Err(refusal) => return *refusal,
     };
-    let (end, own) = (unix_s(), answer(&handles.queries.traffic, &selection));
+    let (end, own) = (unix_s(), answer(&handles.queries.traffic, selection));
     let mut sum = Timeline::default();
     sum.steps.resize(own.steps.len(), TimelineStep::default());
-    let (mut reports, missing) = reports::collect(handles, Topic::Timeline, &json!(selection), vec![own]).await;
+    let (mut reports, missing) = node_answers::collect(handles, TIMELINE, selection, own).await;
     reports.retain(|report| query.first("region").is_none_or(|region| region == report.region));
     let mut nodes = Vec::new();
-    for NodeReport { node, region, parts } in reports {
-        let Some(timeline) = parts.first().filter(|timeline| timeline.steps.len() == sum.steps.len()) else { continue };
-        sum.merge(timeline);
+    reports.retain(|report| report.response.steps.len() == sum.steps.len());
+    for NodeAnswer { node, region, response: timeline } in reports {
+        sum.merge(&timeline);
         nodes.push(json!({ "node": node, "region": region, "requests": timeline.total()[0] }));
     }
     let bucket = |(below_ms, requests): (f64, u64)| json!({ "below_ms": below_ms, "requests": requests });
     reply::ok(&json!({
         "window_s": selection.window_s,
         "recorded_s": sum.recorded_s.min(selection.window_s),
-        "step_s": step_s(&selection),
+        "step_s": step_s(selection),
         "end": end,
         "total": counts(sum.total()),
         "p50_ms": sum.durations.percentile(0.5),
@@ -58,7 +61,7 @@ pub(crate) async fn show(handles: &AdminHandles, query: &QueryArguments) -> Repl
     }))
 }
 
-fn step_s(query: &TrafficQuery) -> NonZeroU64 {
+fn step_s(query: TrafficQuery) -> NonZeroU64 {
     NonZeroU64::new(query.window_s.div_ceil(STEPS_MAX)).unwrap_or(NonZeroU64::MIN)
 }
 

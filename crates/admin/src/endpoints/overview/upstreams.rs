@@ -5,50 +5,21 @@
 
 use std::collections::HashMap;
 
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tidegate_core::clock::unix_s;
 use tidegate_core::lock::Lock;
+use tidegate_proto::call::messages::{RetryFigures, TargetProblem, UpstreamFinding};
+use tidegate_proto::call::topics::UPSTREAM_STATES;
 use uuid::Uuid;
 
-use crate::endpoints::overview::reports::{self, NodeReport};
 use crate::handles::AdminHandles;
-use crate::handles::node_queries::Topic;
+use crate::handles::node_answers::{self, NodeAnswer};
 use crate::message::query::QueryArguments;
 use crate::message::reply::{self, Reply};
 use tidegate_core::balancer::health::HealthState;
 use tidegate_core::balancer::pool::{PoolTarget, TargetResolution};
 use tidegate_snapshot::live::LiveSnapshot;
 use tidegate_snapshot::upstream_group::UpstreamGroup;
-
-/// Number of findings in one part of an answer, which is at most 1 MB.
-const PART_LEN: usize = 2_000;
-
-/// What a node reports about a target or an upstream, each by its id.
-#[derive(Clone, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(super) enum UpstreamFinding {
-    Target(Uuid, TargetProblem),
-    Retries(Uuid, RetryFigures),
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(super) enum TargetProblem {
-    Unhealthy,
-    /// The circuit breaker is open.
-    Paused,
-    DnsError,
-    /// Only some of the addresses are unavailable.
-    Degraded,
-}
-
-#[derive(Clone, Copy, Default, Serialize, Deserialize)]
-pub(super) struct RetryFigures {
-    retries: u64,
-    refused: u64,
-    budget_used: f64,
-}
 
 /// The findings of all nodes.
 #[derive(Default)]
@@ -57,12 +28,11 @@ struct Findings {
     retries: HashMap<Uuid, RetryFigures>,
 }
 
-/// Returns the parts of this node's answer to `Topic::Upstreams`; at least one.
-pub(super) fn answer(live: &LiveSnapshot) -> Vec<Vec<UpstreamFinding>> {
+/// Returns this node's answer to `UPSTREAM_STATES`.
+pub(crate) fn answer(live: &LiveSnapshot) -> Vec<UpstreamFinding> {
     let snapshot = live.load();
     let groups = snapshot.iter().flat_map(|snapshot| snapshot.upstreams.iter());
-    let findings: Vec<_> = groups.flat_map(|group| findings(group)).collect();
-    if findings.is_empty() { vec![findings] } else { findings.chunks(PART_LEN).map(<[_]>::to_vec).collect() }
+    groups.flat_map(|group| findings(group)).collect()
 }
 
 /// Responds with at most `size` upstreams. `upstream`: the id or name of the only one; `search`: a part of the name.
@@ -71,7 +41,7 @@ pub(crate) async fn list(handles: &AdminHandles, query: &QueryArguments) -> Repl
         Ok(size) => size,
         Err(rejection) => return reply::rejected(&rejection),
     };
-    let (reports, missing) = reports::collect(handles, Topic::Upstreams, &Value::Null, answer(&handles.live)).await;
+    let (reports, missing) = node_answers::collect(handles, UPSTREAM_STATES, (), answer(&handles.live)).await;
     let (nodes, findings, snapshot) = (reports.len(), Findings::new(reports), handles.live.load());
     let (key, search) = (query.first("upstream"), query.first("search").unwrap_or_default().to_lowercase());
     let mut groups: Vec<_> = snapshot.iter().flat_map(|snapshot| snapshot.upstreams.iter()).collect();
@@ -118,10 +88,10 @@ fn problem(resolution: &TargetResolution, states: &[HealthState]) -> Option<Targ
 }
 
 impl Findings {
-    fn new(reports: Vec<NodeReport<Vec<UpstreamFinding>>>) -> Self {
+    fn new(reports: Vec<NodeAnswer<Vec<UpstreamFinding>>>) -> Self {
         let mut all = Self::default();
-        for NodeReport { node, region, parts } in reports {
-            for finding in parts.into_iter().flatten() {
+        for NodeAnswer { node, region, response } in reports {
+            for finding in response {
                 match finding {
                     UpstreamFinding::Target(id, state) => {
                         let problem = json!({ "node": node, "region": region, "state": state });

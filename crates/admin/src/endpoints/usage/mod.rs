@@ -2,7 +2,7 @@
 //! of that. Kong has no such endpoints.
 
 mod probe;
-mod reading;
+pub(super) mod reading;
 mod selection;
 
 use std::collections::BTreeSet;

@@ -1,21 +1,19 @@
 //! Collects the counts of all nodes for some counters, and combines them with the credits.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
-use futures_util::StreamExt;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
-use tokio::time::timeout;
+use tidegate_proto::call::{Call, topics};
 
 use crate::endpoints::usage::probe::FoundMeter;
-use tidegate_cluster::core::view::{Cluster, MemberState, PeerAnswer, USAGE_TOPIC};
+use tidegate_cluster::core::view::{Cluster, MemberState};
 use tidegate_limits::counter::usage::credits::{Credit, Credits};
 use tidegate_limits::counter::usage::{NodeUsage, UsageQuery};
 use tidegate_limits::counter::{AnyWindow, Consistency, Counters, WindowCounts};
 
-/// Time limit for the answers of peers.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const USAGE: Call<UsageQuery, Vec<NodeUsage>> = topics::usage();
+
 /// Maximum number of counters in one query, which then fits the 4 KiB that nodes of all versions accept.
 const QUERY_LEN: usize = 80;
 
@@ -40,12 +38,11 @@ pub(super) async fn read(
     let mut queries = Vec::new();
     for part in readings.chunks_mut(QUERY_LEN) {
         let query = UsageQuery::new(part.iter().map(|reading| &reading.found.meter), at_ms);
-        let own = (view.me.clone(), counters.node_usage(&query));
-        let peers =
-            join_all(cluster.query(USAGE_TOPIC, json!(query).to_string().into_bytes()).into_iter().map(receive));
+        let own = (view.me.clone(), Ok(counters.node_usage(&query)));
+        let peers = cluster.call_all(USAGE, &query);
         queries.push(async move {
-            for (node, usages) in peers.await.into_iter().flatten().chain([own]) {
-                for (reading, usage) in part.iter_mut().zip(usages) {
+            for (node, usages) in peers.await.into_iter().chain([own]) {
+                for (reading, usage) in part.iter_mut().zip(usages.unwrap_or_default()) {
                     reading.by_node.insert(node.clone(), usage);
                 }
             }
@@ -56,11 +53,6 @@ pub(super) async fn read(
     let is_missing = |node: &String| readings.iter().any(|reading| !reading.by_node.contains_key(node));
     let missing = members.map(|member| member.node_id).filter(is_missing).collect();
     (readings, missing)
-}
-
-async fn receive((node, mut parts): PeerAnswer) -> Option<(String, Vec<NodeUsage>)> {
-    let part = timeout(ANSWER_TIMEOUT, parts.next()).await.ok()??;
-    Some((node, serde_json::from_slice(&part).ok()?))
 }
 
 impl UsageReading {

@@ -95,11 +95,13 @@ pub struct ClusterTask {
     pub contested_origin: Option<String>,
     /// Earliest time of the next log line about changes in the future, since the start of the node.
     pub next_future_log: Duration,
+    /// `ClusterHandle::members_digest` at the last tick.
+    pub members_digest: u64,
 }
 
 impl ClusterTask {
     /// Runs until the node leaves the cluster.
-    pub async fn run(mut self, mut inputs: ClusterTaskInputs) {
+    pub async fn run(&mut self, inputs: &mut ClusterTaskInputs) {
         let (mut spans_closed, mut drains, draining) = (false, false, self.draining.clone());
         let (mut events, mut timer) = (Vec::new(), pin!(tokio::time::sleep(Duration::ZERO)));
         loop {
@@ -176,6 +178,7 @@ impl ClusterTask {
         self.connect_replica(&hello);
         self.update_members(MemberEvent::Connected(hello));
         self.health_exchange.send_all(self.mesh(), &peer);
+        self.handle.notify_members_changed();
         self.tick_soon();
     }
 
@@ -379,6 +382,10 @@ impl ClusterTask {
         self.health_exchange.set_peers(&self.mesh().hello().node_id, in_region);
         self.handle.publish_cluster_id();
         // A member may have failed since the last tick without any event.
+        let digest = self.handle.members_digest();
+        if std::mem::replace(&mut self.members_digest, digest) != digest {
+            self.handle.notify_members_changed();
+        }
         self.handle.notify_changed();
     }
 
@@ -426,6 +433,7 @@ impl ClusterTask {
         }
         self.step_replica(ReplicaInput::Applied { vector });
         self.update_local_state();
+        self.handle.notify_changed();
     }
 
     /// Schedules the next tick within `TICK_INTERVAL`, unless all members are connected.
@@ -469,7 +477,7 @@ impl ClusterTask {
         }
     }
 
-    async fn leave(self, left: oneshot::Sender<()>) {
+    async fn leave(&mut self, left: oneshot::Sender<()>) {
         for peer in &self.connected {
             self.mesh().send(peer, &Frame::Leave(Leave { extensions: Vec::new() }));
         }

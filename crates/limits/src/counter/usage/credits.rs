@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex};
 use arc_swap::ArcSwap;
 use foldhash::fast::FixedState;
 use serde::{Deserialize, Serialize};
+use tokio::sync::Notify;
 use uuid::Uuid;
 
 use crate::counter::calendar::AnyWindow;
@@ -57,6 +58,7 @@ pub struct Credits {
     /// By key of the counter and start of the window. Requests read this copy without a lock.
     totals: ArcSwap<HashMap<(u64, u64), WindowCredit, FixedState>>,
     exist: AtomicBool,
+    changed: Notify,
 }
 
 impl Credit {
@@ -120,6 +122,12 @@ impl Credits {
         totals.values_mut().for_each(|total| total.here = total.on_node(Some(node_id)));
         self.totals.store(Arc::new(totals));
         self.exist.store(!by_id.is_empty(), Ordering::Release);
+        self.changed.notify_one();
+    }
+
+    /// Returns after the next change, or at once if there was one since the last call. For one task only.
+    pub async fn changed(&self) {
+        self.changed.notified().await;
     }
 
     /// Returns the resets for a node that may have continued the counts of others. Where it has no reset of its own, it

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
-use tidegate_core::lock::Lock;
+use crate::lock::Lock;
 
 /// Maximum length of a sentence in bytes. Sentences may quote peers and databases.
 const SENTENCE_LEN_MAX: usize = 1_000;

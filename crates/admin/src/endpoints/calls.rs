@@ -1,0 +1,19 @@
+//! Answers the calls with which the endpoints of peers collect the data of all nodes.
+
+use tidegate_cluster::core::calls::Handlers;
+use tidegate_proto::call::topics::{FULLEST_COUNTERS, SHADOW, UPSTREAM_STATES};
+
+use crate::endpoints::overview::{counters, timeline, upstreams};
+use crate::endpoints::{shadow, usage};
+use crate::handles::AdminHandles;
+
+pub fn add_handlers(handles: &AdminHandles, handlers: &mut Handlers) {
+    handles.queries.add_handlers(handlers);
+    handlers.on_read(timeline::TIMELINE, &handles.traffic, |traffic, query| timeline::answer(traffic, query));
+    handlers.on_read(FULLEST_COUNTERS, &handles.cluster, |cluster, size| counters::answer(&**cluster, size));
+    handlers.on_read(UPSTREAM_STATES, &handles.live, |live, ()| upstreams::answer(live));
+    handlers.on_read(SHADOW, &handles.cluster, |cluster, ()| shadow::answer(&**cluster));
+    if let Some(counters) = handles.cluster.counters() {
+        handlers.on_read(usage::reading::USAGE, counters, |counters, query| counters.node_usage(&query));
+    }
+}

@@ -1,0 +1,66 @@
+//! The calls between nodes keep the bytes of their samples, and have the bounds of their specification. This is the lowest
+//! crate that has the types of all their records.
+
+use std::collections::BTreeSet;
+
+use percent_encoding::percent_decode_str;
+use tidegate_limits::counter::usage::credits::Credit;
+use tidegate_proto::call::{Call, Extent, topics};
+use tidegate_store::ledger::near_peers::WRITE;
+
+use crate::endpoints::overview::timeline::TIMELINE;
+use crate::endpoints::usage::reading::USAGE;
+use crate::handles::node_queries::{AUDIT, MODELS, REQUESTS, TRAFFIC};
+
+const SAMPLES: &str = include_str!("../../../../proto/samples/calls.txt");
+const SPECIFICATION: &str = include_str!("../../../../proto/README.md");
+const DECLARATIONS: &str = include_str!("../../../../proto/src/call/topics.rs");
+
+/// Reads the sample of a call and writes it again. Returns the name of the topic.
+fn check<Request, Response>(call: Call<Request, Response>) -> &'static str {
+    let name = call.topic.name;
+    let sample = SAMPLES.split("\n\n").find(|sample| sample.lines().next() == Some(name)).expect(name);
+    let mut reports: Vec<Vec<u8>> =
+        sample.lines().skip(1).map(|it| percent_decode_str(it[1..].trim()).collect()).collect();
+    let arguments = reports.remove(0);
+    assert_eq!(call.write_request(&call.read_request(arguments.clone()).expect(name)), Ok(arguments), "{name}");
+    let (answers, bounds) = match call.topic.extent {
+        Extent::Finite { len_max, timeout } => {
+            let len =
+                if len_max < 1 << 20 { format!("{} KiB", len_max >> 10) } else { format!("{} MiB", len_max >> 20) };
+            (vec![reports], format!("{len} in {timeout:?}"))
+        }
+        Extent::Endless { .. } => (reports.into_iter().map(|report| vec![report]).collect(), "endless".to_owned()),
+    };
+    for reports in answers {
+        assert_eq!(call.write_response(&call.read_response(reports.clone()).expect(name)), reports, "{name}");
+    }
+    let priority = format!("{:?}", call.topic.priority).to_lowercase();
+    let row = format!("| `{name}` | {bounds} | {} | {priority} |", call.topic.concurrent_max);
+    assert!(SPECIFICATION.contains(&row), "proto/README.md lacks the row {row}");
+    name
+}
+
+#[test]
+fn every_call_has_a_sample_and_a_specification() {
+    let checked = BTreeSet::from([
+        check(WRITE),
+        check(topics::COUNT_BOOK),
+        check(topics::STORE_COUNTS),
+        check(topics::STRICT_BEQUEST),
+        check(topics::IN_PROGRESS),
+        check(topics::credits::<Credit>()),
+        check(USAGE),
+        check(topics::ACME),
+        check(topics::LUA_EVENTS),
+        check(REQUESTS),
+        check(TRAFFIC),
+        check(TIMELINE),
+        check(AUDIT),
+        check(MODELS),
+        check(topics::SHADOW),
+        check(topics::FULLEST_COUNTERS),
+        check(topics::UPSTREAM_STATES),
+    ]);
+    assert_eq!(checked.len(), DECLARATIONS.matches("\npub const ").count());
+}

@@ -1,0 +1,197 @@
+//! The requests and responses that exist only for calls.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use crate::call::format::{Format, Message, json, read_each, split_rows};
+
+/// Selects the traffic of the last seconds.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct TrafficQuery {
+    pub window_s: u64,
+    /// `None`: all routes.
+    pub route: Option<Uuid>,
+}
+
+/// The traffic of a node by route.
+#[derive(Serialize, Deserialize)]
+pub struct NodeTraffic<Routes> {
+    pub region: String,
+    pub routes: Routes,
+}
+
+/// An event with the node on which it happened.
+#[derive(Serialize, Deserialize)]
+pub struct NodeEvent<Event> {
+    #[serde(flatten)]
+    pub event: Event,
+    pub node: String,
+    pub region: String,
+}
+
+/// A counter on one node.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct CounterRow {
+    pub key: u64,
+    pub period: String,
+    pub window_end: u64,
+    pub limit: u64,
+    pub is_strict: bool,
+    /// The requests that this node has admitted.
+    pub own: u64,
+    /// The requests of all nodes, as far as they were reported to this one.
+    pub counted: u64,
+    pub credit: u64,
+    pub name: Option<RowName>,
+}
+
+/// Whose requests a counter has.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct RowName {
+    pub limit_by: String,
+    pub identifier: String,
+    pub route: Option<Uuid>,
+    pub service: Option<Uuid>,
+}
+
+/// The requests of one subject that one limit in shadow mode would have refused on one node.
+#[derive(Serialize, Deserialize)]
+pub struct ShadowRow {
+    pub plugin: Uuid,
+    pub subject: u64,
+    pub limit_by: String,
+    pub identifier: String,
+    pub requests: u64,
+    pub first_ms: u64,
+    pub last_ms: u64,
+}
+
+/// What a node reports about a target or an upstream, each by its id.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum UpstreamFinding {
+    Target(Uuid, TargetProblem),
+    Retries(Uuid, RetryFigures),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum TargetProblem {
+    Unhealthy,
+    /// The circuit breaker is open.
+    Paused,
+    DnsError,
+    /// Only some of the addresses are unavailable.
+    Degraded,
+}
+
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+pub struct RetryFigures {
+    pub retries: u64,
+    pub refused: u64,
+    pub budget_used: f64,
+}
+
+/// The keyed hash of a subject, its requests in progress, and the number of places that it would fill.
+pub type PlaceRow = (u64, u32, u32);
+
+/// Asks for a count book.
+#[derive(Serialize, Deserialize)]
+pub struct BookQuery {
+    /// Whether the totals of other nodes are wanted too.
+    pub whole: bool,
+}
+
+/// Confirms that a count book is in the database.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum BookReceipt {
+    Stored,
+}
+
+/// A part of the rights that a leaving node gives to its heir.
+pub struct BequestPart {
+    /// A UUID of version 7 for the whole bequest.
+    pub id: Uuid,
+    pub offset: u32,
+    /// Length of the whole bequest.
+    pub len: u32,
+    pub bytes: Vec<u8>,
+}
+
+/// The accounts, challenges and certificates of `acme`, by key.
+pub type ShelfEntries = BTreeMap<String, ShelfEntry>;
+
+/// Of two entries with one key, the greater wins.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct ShelfEntry {
+    pub written_ms: u64,
+    pub value: String,
+    pub expires_at: Option<i64>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ShelfQuery {
+    /// Entries for the receiver to store.
+    pub entries: ShelfEntries,
+    /// Asks for all entries, unless they have this digest.
+    pub digest: Option<Uuid>,
+}
+
+/// Consecutive events of the Lua code of one process.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct EventBatch {
+    /// A UUID of version 7, so that older processes sort first.
+    pub process: Uuid,
+    /// Number of the first event.
+    pub first: u64,
+    /// Whether the receiver lacks earlier events, which the sender no longer has.
+    pub has_gap: bool,
+    /// Each with its channel, and its data in Base64.
+    pub events: Vec<(String, String)>,
+}
+
+impl EventBatch {
+    /// Returns the number after that of the last event.
+    pub fn end(&self) -> u64 {
+        self.first.saturating_add(self.events.len() as u64)
+    }
+}
+
+impl<Route: Message> NodeTraffic<Vec<Route>> {
+    /// Each report has the region and some of the routes.
+    pub(super) const FORMAT: Format<Self> = Format {
+        write: |all| split_rows(&all.routes, &|routes| json(&NodeTraffic { region: all.region.clone(), routes })),
+        read: |parts| {
+            let parts = read_each::<Self>(parts)?;
+            let region = parts.first().map(|part| part.region.clone()).unwrap_or_default();
+            Some(Self { region, routes: parts.into_iter().flat_map(|part| part.routes).collect() })
+        },
+    };
+}
+
+impl BequestPart {
+    pub(super) const FORMAT: Format<Self> = Format {
+        write: |part| {
+            vec![[&part.id.as_bytes()[..], &part.offset.to_le_bytes(), &part.len.to_le_bytes(), &part.bytes].concat()]
+        },
+        read: |parts| {
+            let (id, rest) = parts.first()?.split_first_chunk()?;
+            let (offset, rest) = rest.split_first_chunk()?;
+            let (len, bytes) = rest.split_first_chunk()?;
+            let (offset, len) = (u32::from_le_bytes(*offset), u32::from_le_bytes(*len));
+            Some(Self { id: Uuid::from_bytes(*id), offset, len, bytes: bytes.to_vec() })
+        },
+    };
+}
+
+impl ShelfEntry {
+    /// Each report is an object with some of the entries.
+    pub(super) const FORMAT: Format<ShelfEntries> = Format {
+        write: |all| split_rows(&Vec::from_iter(all), &|entries| json(&BTreeMap::from_iter(entries.iter().copied()))),
+        read: |parts| Some(read_each::<ShelfEntries>(parts)?.into_iter().flatten().collect()),
+    };
+}

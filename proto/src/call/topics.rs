@@ -1,0 +1,124 @@
+//! All calls between nodes.
+//!
+//! A call whose messages contain records of a higher crate is a function with their types as parameters. The module that
+//! makes and answers the call fixes them in one constant.
+
+use std::time::Duration;
+
+use crate::call::format::{Format, Message};
+use crate::call::messages::{
+    BequestPart, BookQuery, BookReceipt, CounterRow, EventBatch, NodeEvent, NodeTraffic, PlaceRow, ShadowRow,
+    ShelfEntries, ShelfEntry, ShelfQuery, TrafficQuery, UpstreamFinding,
+};
+use crate::call::{Call, Extent, Priority, Topic};
+
+const KIB: usize = 1 << 10;
+const MIB: usize = 1 << 20;
+
+/// Commits a write to the database for the caller. The time limit is a little more than that of the write.
+pub const fn write<Request: Message, Answer: Message>() -> Call<Request, Answer> {
+    let topic = Topic { concurrent_max: 1_024, ..finite("write", 64 * KIB, 2_500, Priority::Urgent) };
+    Call { topic, request: Format::JSON, response: Format::JSON }
+}
+
+/// Returns the count book of the peer.
+pub const COUNT_BOOK: Call<BookQuery, Vec<u8>> = Call {
+    topic: finite("count_book", 256 * MIB, 60_000, Priority::Normal),
+    request: Format::JSON,
+    response: Format::BYTES,
+};
+
+/// Writes a count book to the database for the caller.
+pub const STORE_COUNTS: Call<Vec<u8>, BookReceipt> = Call {
+    topic: finite("store_counts", KIB, 1_000, Priority::Normal),
+    request: Format::BYTES,
+    response: Format::JSON,
+};
+
+/// Gives the peer rights of strict limits. The response tells whether it has taken the part.
+pub const STRICT_BEQUEST: Call<BequestPart, bool> = Call {
+    topic: finite("strict_bequest", KIB, 6_000, Priority::Urgent),
+    request: BequestPart::FORMAT,
+    response: Format::JSON,
+};
+
+/// Follows the requests in progress of the peer.
+pub const IN_PROGRESS: Call<(), Vec<PlaceRow>> = Call {
+    topic: endless("in_progress", Some(Duration::from_secs(6)), Priority::Urgent),
+    request: Format::NOTHING,
+    response: Format::SOME_ROWS,
+};
+
+/// Returns all credits and resets of a peer without a store.
+pub const fn credits<Credit: Message>() -> Call<(), Vec<Credit>> {
+    let topic = finite("credits", 64 * MIB, 10_000, Priority::Normal);
+    Call { topic, request: Format::NOTHING, response: Format::ENDED_ROWS }
+}
+
+/// Returns the counts of the peer for some counters.
+pub const fn usage<Query: Message, Usage: Message>() -> Call<Query, Vec<Usage>> {
+    let topic = Topic { concurrent_max: 256, ..finite("usage", MIB, 2_000, Priority::Urgent) };
+    Call { topic, request: Format::JSON, response: Format::JSON }
+}
+
+/// Exchanges the accounts, challenges and certificates of nodes without a store.
+pub const ACME: Call<ShelfQuery, ShelfEntries> = Call {
+    topic: finite("acme", 256 * MIB, 5_000, Priority::Normal),
+    request: Format::JSON,
+    response: ShelfEntry::FORMAT,
+};
+
+/// Delivers events of Lua code. The response is `true`.
+pub const LUA_EVENTS: Call<EventBatch, bool> =
+    Call { topic: finite("lua_events", KIB, 5_000, Priority::Normal), request: Format::JSON, response: Format::JSON };
+
+/// Follows the requests of the peer as they end.
+pub const fn requests<Filter: Message, Event: Message>() -> Call<Filter, NodeEvent<Event>> {
+    Call { topic: endless("requests", None, Priority::Display), request: Format::JSON, response: Format::JSON }
+}
+
+/// Returns the traffic of the peer by route.
+pub const fn traffic<Route: Message>() -> Call<TrafficQuery, NodeTraffic<Vec<Route>>> {
+    Call { topic: shown("traffic"), request: Format::JSON, response: NodeTraffic::FORMAT }
+}
+
+/// Returns the course of the peer's traffic.
+pub const fn timeline<Timeline: Message>() -> Call<TrafficQuery, Timeline> {
+    Call { topic: shown("timeline"), request: Format::JSON, response: Format::JSON }
+}
+
+/// Returns the last changes that the peer has received through its Admin API.
+pub const fn audit<Entry: Message>() -> Call<(), Vec<Entry>> {
+    Call { topic: shown("audit"), request: Format::JSON, response: Format::ROWS }
+}
+
+/// Returns the calls to language models within a number of hours.
+pub const fn models<Use: Message>() -> Call<u64, Vec<Use>> {
+    Call { topic: shown("models"), request: Format::JSON, response: Format::ROWS }
+}
+
+/// Returns the requests that limits in shadow mode would have refused.
+pub const SHADOW: Call<(), Vec<ShadowRow>> =
+    Call { topic: shown("shadow"), request: Format::JSON, response: Format::ROWS };
+
+/// Returns the fullest counters of the peer, for a list of the given length.
+pub const FULLEST_COUNTERS: Call<usize, Vec<CounterRow>> =
+    Call { topic: shown("fullest_counters"), request: Format::JSON, response: Format::JSON };
+
+/// Returns what is wrong with targets, and the retries of upstreams.
+pub const UPSTREAM_STATES: Call<(), Vec<UpstreamFinding>> =
+    Call { topic: shown("upstream_states"), request: Format::JSON, response: Format::SOME_ROWS };
+
+const fn finite(name: &'static str, len_max: usize, timeout_ms: u64, priority: Priority) -> Topic {
+    let extent = Extent::Finite { len_max, timeout: Duration::from_millis(timeout_ms) };
+    Topic { name, extent, priority, concurrent_max: 64 }
+}
+
+/// Every peer may keep such a call open.
+const fn endless(name: &'static str, silence_max: Option<Duration>, priority: Priority) -> Topic {
+    Topic { name, extent: Extent::Endless { silence_max }, priority, concurrent_max: 4_096 }
+}
+
+const fn shown(name: &'static str) -> Topic {
+    finite(name, 64 * MIB, 2_000, Priority::Display)
+}
