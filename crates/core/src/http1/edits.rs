@@ -139,8 +139,8 @@ impl HeaderEdit {
 
 /// Whether `received` differs from `name` at most by its letter case, and by underscores in place of hyphens.
 fn is_any_spelling(received: &[u8], name: &[u8]) -> bool {
-    let is_same = |(one, other): (&u8, &u8)| one.to_ascii_lowercase() == *other || (*one == b'_' && *other == b'-');
-    received.len() == name.len() && received.iter().zip(name).all(is_same)
+    let is_same = |one: u8, other: u8| one.to_ascii_lowercase() == other || (one == b'_' && other == b'-');
+    received.len() == name.len() && (0..name.len()).all(|at| is_same(received[at], name[at]))
 }
 
 #[cfg(test)]

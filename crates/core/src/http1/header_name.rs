@@ -90,8 +90,9 @@ pub fn is_spelling_of(text: &[u8], lower: &[u8]) -> bool {
     if text.len() != lower.len() {
         false
     } else if let Some((text_end, lower_end)) = text.last_chunk().zip(lower.last_chunk()) {
-        let mut words = text.as_chunks().0.iter().zip(lower.as_chunks().0);
-        is_equal(text_end, lower_end) && words.all(|(text, lower)| is_equal(text, lower))
+        // Without `zip`, which crates that are compiled for size do not inline.
+        let (text, lower) = (text.as_chunks().0, lower.as_chunks().0);
+        is_equal(text_end, lower_end) && (0..text.len()).all(|at| is_equal(&text[at], &lower[at]))
     } else if let Some((text, lower)) = both_ends(text).zip(both_ends(lower)) {
         to_lowercase(text) == lower
     } else {

@@ -19,7 +19,7 @@ use tidegate_core::http1::added::{AddedHeaders, AddedValue, append_to_values};
 use tidegate_core::http1::field_list::FieldLine;
 use tidegate_core::http1::fields::members;
 use tidegate_core::http1::head_fields::{HeadFields, HeadFieldsMut};
-use tidegate_core::http1::header_name::{NameSet, is_spelling_of};
+use tidegate_core::http1::header_name::{NameSet, bloom_bit, is_spelling_of};
 
 /// The fields of a response that concern only one connection.
 const HOP_BY_HOP: NameSet =
@@ -27,6 +27,7 @@ const HOP_BY_HOP: NameSet =
 
 /// The headers with which a service passes a request on to a proxy in front of it, and does not answer it.
 const HANDOVERS: NameSet = NameSet::new(&["fly-replay", "x-accel-redirect"]);
+const FLY_REPLAY_TYPE: &[u8] = b"application/vnd.fly.replay+json";
 
 /// Removes hop-by-hop headers. `is_upgrade`: the response is a protocol upgrade, so `Upgrade` is kept.
 pub fn remove_hop_by_hop(mut headers: HeadFieldsMut<'_>, is_upgrade: bool, client_takes_trailers: bool) {
@@ -54,7 +55,16 @@ pub fn remove_hop_by_hop(mut headers: HeadFieldsMut<'_>, is_upgrade: bool, clien
 /// client's request to another app of the organization.
 #[inline]
 pub fn refused_handover(headers: HeadFields<'_>, allow_fly_replay: bool) -> Option<&'static str> {
-    let has = |name: &str| headers.may_have_any(&HANDOVERS) && headers.lines().any(|line| line.is(name));
+    let is_suspect = |line: FieldLine<'_>| {
+        line.bloom_bit & HANDOVERS.bloom_filter() != 0
+            || (line.bloom_bit == bloom_bit(b"content-type") && line.value.len() >= FLY_REPLAY_TYPE.len())
+    };
+    if headers.lines().any(is_suspect) { handover(headers, allow_fly_replay) } else { None }
+}
+
+#[inline(never)]
+fn handover(headers: HeadFields<'_>, allow_fly_replay: bool) -> Option<&'static str> {
+    let has = |name: &str| headers.lines().any(|line| line.is(name));
     if !allow_fly_replay && (has("fly-replay") || headers.values(&CONTENT_TYPE).any(is_fly_replay)) {
         return Some("the service did not handle the request but asked Fly.io for a replay: set allow_fly_replay = on");
     }
@@ -163,9 +173,8 @@ pub fn add_local_headers<'a>(
 
 /// Whether the content type marks a body as an instruction to Fly.io's proxy.
 fn is_fly_replay(content_type: &[u8]) -> bool {
-    const REPLAY: &[u8] = b"application/vnd.fly.replay+json";
     let bare = || content_type.split(|&byte| byte == b';').next().unwrap_or_default();
-    content_type.len() >= REPLAY.len() && bare().trim_ascii().eq_ignore_ascii_case(REPLAY)
+    content_type.len() >= FLY_REPLAY_TYPE.len() && bare().trim_ascii().eq_ignore_ascii_case(FLY_REPLAY_TYPE)
 }
 
 /// Returns a duration in whole milliseconds as a header value. Values below 16 are static, which saves an allocation.

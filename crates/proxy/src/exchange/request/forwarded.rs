@@ -177,7 +177,8 @@ impl<'a> ForwardedHeaders<'a> {
         if NAMES.contains(line.name, line.bloom_bit) {
             return !optional.iter().any(|(name, value)| value.is_none() && line.is(name));
         }
-        line.name.contains(&b'_') && is_spelled_with_underscores(line)
+        // Only the names that begin with `x` have hyphens.
+        matches!(line.name.first(), Some(b'x' | b'X')) && line.name.contains(&b'_') && is_spelled_with_underscores(line)
     }
 }
 
