@@ -87,11 +87,14 @@ pub(crate) const TAIL: PathOperations = &[ApiOperation::own(
     "GET",
     "follow_requests",
     "Streams the requests of all nodes as they end.",
-    &[ApiResponse {
-        status: 200,
-        text: "An endless stream of server-sent events. The data of each is a request, or has `left_out`.",
-        content: ResponseContent::Events(Named("TailEvent", &Either(&[TAIL_REQUEST, TAIL_GAP]))),
-    }],
+    &[
+        ApiResponse {
+            status: 200,
+            text: "An endless stream of server-sent events. The data of each is a request, or has `left_out`.",
+            content: ResponseContent::Events(Named("TailEvent", &Either(&[TAIL_REQUEST, TAIL_GAP]))),
+        },
+        json(503, "16 clients follow the requests already.", MESSAGE),
+    ],
 )
 .query(&[
     optional("route", Text, "Selects the requests of the route with this id or name."),
