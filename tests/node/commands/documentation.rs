@@ -248,7 +248,7 @@ fn all_settings_are_documented_with_their_defaults() {
     assert!(different.is_empty(), "docs/configuration.md and the table of settings differ: {different:#?}");
 }
 
-/// Everything that ARCHITECTURE.md sets in code type must be a path in the repository or occur in the source code.
+/// Everything that ARCHITECTURE.md sets in code type must be a path in the repository or in `crates`, or occur in the source code.
 #[test]
 fn names_in_the_architecture_exist() {
     let mut sources = Vec::new();
@@ -260,7 +260,10 @@ fn names_in_the_architecture_exist() {
     }
     let text = read("ARCHITECTURE.md");
     let names = text.split('`').skip(1).step_by(2);
-    let exists = |name: &&str| root().join(name).exists() || sources.iter().any(|source| source.contains(*name));
+    let exists = |name: &&str| {
+        ["", "crates"].iter().any(|base| root().join(base).join(name).exists())
+            || sources.iter().any(|source| source.contains(*name))
+    };
     let unknown: Vec<&str> = names.filter(|name| !exists(name)).collect();
     assert!(unknown.is_empty(), "ARCHITECTURE.md names things that do not exist: {unknown:?}");
 }
