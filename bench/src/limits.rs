@@ -8,11 +8,11 @@
 
 #[path = "../shared/sim/limits/mod.rs"]
 pub mod limits;
+#[path = "../shared/sim/network/mod.rs"]
+pub mod network;
 #[allow(clippy::should_implement_trait)]
 #[path = "../shared/sim/random.rs"]
 pub mod random;
-#[path = "../shared/sim/regions.rs"]
-pub mod regions;
 
 use std::collections::VecDeque;
 use std::process::ExitCode;
@@ -21,10 +21,10 @@ use std::sync::Mutex;
 use clap::Parser;
 use clap::builder::PossibleValuesParser;
 
-use crate::limits::network::Delays;
 use crate::limits::scenario::{Disturbance, RequiredAccuracy, Scenario, ScenarioResult, TrafficPattern};
 use crate::limits::table::{QUICK, scenarios};
 use crate::limits::traffic::Distribution;
+use crate::network::Delays;
 
 /// Large simulations allocate much, and the system's allocator is slower.
 #[global_allocator]
@@ -142,6 +142,7 @@ fn load(scenario: &Scenario) -> String {
         Delays::Regions { stretch: 1 } => String::new(),
         Delays::Regions { stretch } => format!(", delays × {stretch}"),
         Delays::Fixed { rtt_us } => format!(", round trips of {} ms", rtt_us / 1_000),
+        Delays::Random { rtt_ms } => format!(", random delays up to {rtt_ms} ms"),
     };
     let disturbance = match scenario.disturbance {
         Disturbance::None => String::new(),

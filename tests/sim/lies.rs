@@ -34,7 +34,7 @@ fn change(id: u8, time: u64) -> EntityChange {
 }
 
 fn now(world: &World) -> u64 {
-    timestamp_at(EPOCH_MS + world.now_us / 1_000)
+    timestamp_at(EPOCH_MS + world.network.now_us / 1_000)
 }
 
 /// Returns a frame with one span, and with a version vector that includes it.
@@ -135,7 +135,7 @@ fn check(lie: &Lie, seed: u64) {
         world.send(LIAR, &peer, frame.clone());
     }
     // With some seeds, the writes overtake the lie.
-    let pause_ms = world.random.between(0, 400);
+    let pause_ms = world.network.random.between(0, 400);
     world.run_ms(pause_ms);
     for id in 0..40 {
         assert!(world.write(usize::from(id) % 3, 20 + id, "after"));

@@ -9,6 +9,7 @@
 
 #![allow(clippy::unwrap_used, clippy::print_stderr, clippy::print_stdout)]
 
+mod connections;
 mod database;
 mod lies;
 mod limits;
@@ -21,11 +22,11 @@ mod limits_fuzz;
 #[path = "limits/sliding.rs"]
 mod limits_sliding;
 mod membership;
+mod network;
 mod node;
 mod performance;
 mod random;
 mod random_faults;
-mod regions;
 mod replication;
 mod restore;
 mod strict;

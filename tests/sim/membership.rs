@@ -12,7 +12,7 @@ fn after_100_restarts_peers_know_the_last_incarnation() {
     for _ in 0..100 {
         world.crash(3);
         world.start(3);
-        let pause_ms = world.random.between(0, 300);
+        let pause_ms = world.network.random.between(0, 300);
         world.run_ms(pause_ms);
     }
     let incarnation = world.nodes[3].incarnation;
@@ -29,7 +29,7 @@ fn after_100_restarts_peers_know_the_last_incarnation() {
 fn a_kill_is_detected_within_8_s_and_a_restart_within_1_s() {
     seeds(10, |seed| {
         let mut world = connected_cluster(5, seed, false);
-        let pause_ms = world.random.between(0, 1_000);
+        let pause_ms = world.network.random.between(0, 1_000);
         world.run_ms(pause_ms);
         world.crash(2);
         let others = [0, 1, 3, 4];
@@ -76,7 +76,7 @@ fn nodes_that_swap_addresses_are_identified_correctly() {
 fn data_takes_another_path_if_one_direction_is_cut() {
     seeds(5, |seed| {
         let mut world = connected_cluster(5, seed, false);
-        world.faults.cuts.insert((0, 1));
+        world.network.faults.cuts.insert((0, 1));
         world.write(0, 1, "goes around");
         world.write(1, 2, "comes around");
         // Time for a node to learn from another peer's heartbeat that it lacks data, and to ask a second peer if the
@@ -147,10 +147,10 @@ fn nodes_converge_after_repeated_partitions() {
         for round in 0..20 {
             world.partition(&[&[0, 1], &[2, 3, 4]]);
             write_everywhere(&mut world, 1);
-            let pause_ms = world.random.between(0, 12_000);
+            let pause_ms = world.network.random.between(0, 12_000);
             world.run_ms(pause_ms);
             world.heal();
-            let pause_ms = world.random.between(0, if round % 4 == 0 { 2_000 } else { 200 });
+            let pause_ms = world.network.random.between(0, if round % 4 == 0 { 2_000 } else { 200 });
             world.run_ms(pause_ms);
         }
         world.run_until_equal_ms(3_000);
@@ -162,7 +162,7 @@ fn nodes_converge_after_repeated_partitions() {
 fn nodes_find_members_through_gossip() {
     seeds(5, |seed| {
         let mut world = World::new(12, seed, false);
-        world.faults.loss = 0.2;
+        world.network.faults.loss = 0.2;
         world.run_until_ms(15_000, "one cluster", World::is_one_cluster);
     });
 }
@@ -192,7 +192,7 @@ fn a_rolling_deploy_loses_no_writes() {
 fn a_node_paused_for_3_s_is_not_declared_dead() {
     seeds(10, |seed| {
         let mut world = connected_cluster(5, seed, false);
-        world.nodes[2].stopped_until_us = world.now_us + 3_000_000;
+        world.nodes[2].stopped_until_us = world.network.now_us + 3_000_000;
         world.write(0, 1, "meanwhile");
         for _ in 0..60 {
             world.run_ms(100);
@@ -220,8 +220,8 @@ fn a_node_that_leaves_is_marked_left_and_not_dialled() {
 fn all_members_learn_that_a_node_has_left_despite_a_cut() {
     seeds(5, |seed| {
         let mut world = connected_cluster(5, seed, false);
-        world.faults.cuts.extend([(0, 4), (4, 0)]);
-        let pause_ms = if seed % 2 == 0 { 0 } else { world.random.between(0, 20_000) };
+        world.network.faults.cuts.extend([(0, 4), (4, 0)]);
+        let pause_ms = if seed % 2 == 0 { 0 } else { world.network.random.between(0, 20_000) };
         world.run_ms(pause_ms);
         world.leave(4);
         let has_left = |world: &World| (0..4).all(|viewer| world.state_of(viewer, 4) == Some(MemberState::Left));

@@ -10,6 +10,8 @@ use tidegate::cluster::core::writer::{Writer, origin_of};
 use tidegate_proto::VersionVector;
 use tidegate_proto::frame::{EntityChange, EntityRecord, Hello, Span};
 
+use crate::network::regions::REGIONS;
+
 /// Unix time in ms at virtual time 0.
 pub const EPOCH_MS: u64 = 1_764_000_000_000;
 
@@ -48,7 +50,7 @@ pub struct Process {
 
 pub struct Node {
     pub name: String,
-    pub region: usize,
+    region: usize,
     pub address: String,
     pub disk: Disk,
     /// Number of origins that this node has used. Each process uses a new one.
@@ -202,7 +204,7 @@ impl Node {
         Hello {
             cluster_id: "sim".into(),
             node_id: self.name.clone(),
-            region: crate::regions::REGIONS[self.region % crate::regions::REGIONS.len()].0.into(),
+            region: REGIONS[self.region % REGIONS.len()].0.into(),
             incarnation: self.incarnation,
             address: self.address.clone(),
             version: "0.1.0".into(),

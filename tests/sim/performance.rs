@@ -1,7 +1,7 @@
 //! Time and traffic limits for a cluster of 35 nodes, each in another region.
 
+use crate::network::regions::{REGIONS, rtt_us};
 use crate::random::seeds;
-use crate::regions::{REGIONS, rtt_us};
 use crate::replication::connected_cluster;
 use crate::world::World;
 
@@ -18,11 +18,11 @@ fn simulated_round_trip_times_equal_measured_ones() {
 fn a_write_reaches_35_nodes_within_250_ms_at_1_percent_loss() {
     let mut times = Vec::new();
     let mut world = connected_cluster(COUNT, 35, false);
-    world.faults.loss = 0.01;
+    world.network.faults.loss = 0.01;
     world.run_ms(3_000);
     world.commits.clear();
     for number in 0..120u32 {
-        let writer = world.random.below(COUNT);
+        let writer = world.network.random.below(COUNT);
         world.write(writer, (number % 50) as u8, &format!("{number}"));
         world.run_ms(400);
     }
@@ -68,9 +68,10 @@ fn idle_nodes_send_at_most_16_kib_per_second() {
         world.write(usize::from(number), number, "each has written");
     }
     world.run_ms(5_000);
-    world.count_bytes = true;
+    world.count_frames = true;
+    world.network.bytes.fill(0);
     world.run_ms(10_000);
-    let most = world.bytes.iter().max().unwrap() / 10;
+    let most = world.network.bytes.iter().max().unwrap() / 10;
     println!("35 nodes, idle: at most {most} bytes/s sent by a node");
     assert!(most <= 16 * 1_024, "{most} bytes/s");
 }

@@ -6,21 +6,21 @@ use crate::world::World;
 
 fn apply_random_fault(world: &mut World, with_lost_disks: bool) {
     let count = world.nodes.len();
-    let node = world.random.below(count);
-    match world.random.below(12) {
+    let node = world.network.random.below(count);
+    match world.network.random.below(12) {
         0 => world.crash(node),
         1 | 2 if world.nodes[node].process.is_none() => world.start(node),
         3 if with_lost_disks && world.nodes[node].process.is_none() => world.nodes[node].lose_disk(),
         4 => {
-            let edge = world.random.below(count);
+            let edge = world.network.random.below(count);
             world.partition(&[&(0..edge).collect::<Vec<_>>(), &(edge..count).collect::<Vec<_>>()]);
         }
-        5 => drop(world.faults.cuts.insert((node, (node + 1) % count))),
-        6 => world.faults.cuts.clear(),
-        7 => world.faults.loss = world.random.between(0, 30) as f64 / 100.0,
-        8 => (world.faults.duplication, world.faults.reordering_us) = (0.3, 400_000),
-        9 => world.nodes[node].skew_ms = world.random.between(0, 20_000) as i64 - 10_000,
-        10 => world.nodes[node].stopped_until_us = world.now_us + world.random.between(0, 5_000_000),
+        5 => drop(world.network.faults.cuts.insert((node, (node + 1) % count))),
+        6 => world.network.faults.cuts.clear(),
+        7 => world.network.faults.loss = world.network.random.between(0, 30) as f64 / 100.0,
+        8 => (world.network.faults.duplication, world.network.faults.reordering_us) = (0.3, 400_000),
+        9 => world.nodes[node].skew_ms = world.network.random.between(0, 20_000) as i64 - 10_000,
+        10 => world.nodes[node].stopped_until_us = world.network.now_us + world.network.random.between(0, 5_000_000),
         11 => {
             if let Some(database) = &mut world.database {
                 database.up = !database.up;
@@ -36,18 +36,18 @@ fn run(seed: u64, postgres: bool, with_lost_disks: bool) {
     let mut world = connected_cluster(5, seed, postgres);
     let mut backup = world.database.clone();
     for number in 0..120 {
-        if world.random.chance(0.3) {
+        if world.network.random.chance(0.3) {
             apply_random_fault(&mut world, with_lost_disks);
         }
-        if postgres && world.random.chance(0.02) {
+        if postgres && world.network.random.chance(0.02) {
             world.database = backup.clone();
-        } else if world.random.chance(0.05) {
+        } else if world.network.random.chance(0.05) {
             backup = world.database.clone();
         }
-        let (writer, id) = (world.random.below(5), world.random.below(8) as u8);
+        let (writer, id) = (world.network.random.below(5), world.network.random.below(8) as u8);
         let text = if number % 4 == 0 { String::new() } else { format!("{number}") };
         world.write(writer, id, &text);
-        let pause_ms = world.random.between(0, 500);
+        let pause_ms = world.network.random.between(0, 500);
         world.run_ms(pause_ms);
     }
     end_faults(&mut world);

@@ -17,11 +17,11 @@ pub fn connected_cluster(count: usize, seed: u64, postgres: bool) -> World {
 fn transactions_of_many_writers_are_applied_in_commit_order() {
     seeds(5, |seed| {
         let mut world = connected_cluster(5, seed, true);
-        (world.faults.loss, world.faults.reordering_us) = (0.05, 200_000);
+        (world.network.faults.loss, world.network.faults.reordering_us) = (0.05, 200_000);
         for number in 0..100u32 {
-            let writer = world.random.below(5);
+            let writer = world.network.random.below(5);
             assert!(world.write(writer, (number % 7) as u8, &format!("{number}")));
-            let pause_ms = world.random.between(0, 30);
+            let pause_ms = world.network.random.between(0, 30);
             world.run_ms(pause_ms);
         }
         world.heal();
@@ -35,14 +35,14 @@ fn a_crash_after_a_write_loses_no_acknowledged_write() {
     seeds(40, |seed| {
         let mut world = connected_cluster(3, seed, false);
         world.write(0, 1, "first");
-        let pause_ms = world.random.between(0, 150);
+        let pause_ms = world.network.random.between(0, 150);
         world.run_ms(pause_ms);
         world.write(0, 2, "second");
-        let pause_ms = world.random.between(0, 60);
+        let pause_ms = world.network.random.between(0, 60);
         world.run_ms(pause_ms);
         world.crash(0);
         world.write(1, 1, "third");
-        let pause_ms = world.random.between(0, 9_000);
+        let pause_ms = world.network.random.between(0, 9_000);
         world.run_ms(pause_ms);
         world.start(0);
         world.run_until_equal_ms(3_000);
@@ -64,7 +64,7 @@ fn nodes_adopt_an_older_copy_of_the_database_within_5_s() {
         }
         world.run_until_equal_ms(3_000);
         world.database = copy;
-        let writes = world.random.chance(0.5) && world.write(4, 99, "after the restore");
+        let writes = world.network.random.chance(0.5) && world.write(4, 99, "after the restore");
         world.run_ms(5_000);
         assert!(world.is_equal(), "{writes}");
         assert_eq!(world.nodes[2].disk.vector.epoch, 2);
@@ -102,13 +102,14 @@ fn a_node_that_cannot_apply_an_update_neither_reports_nor_forwards_it() {
 fn nodes_never_have_a_state_between_two_commits() {
     seeds(5, |seed| {
         let mut world = connected_cluster(4, seed, true);
-        (world.faults.loss, world.faults.reordering_us, world.faults.duplication) = (0.1, 300_000, 0.2);
+        (world.network.faults.loss, world.network.faults.reordering_us, world.network.faults.duplication) =
+            (0.1, 300_000, 0.2);
         let mut history = BTreeMap::from([(0, BTreeMap::new())]);
         for number in 0..60u8 {
             let key = |id: u8| ("routes".to_owned(), [id; 16]);
             let text = Some(format!("{number}"));
             let both = [(key(number % 5), text.clone()), (key(100 + number % 5), text.filter(|_| number % 3 > 0))];
-            let writer = world.random.below(4);
+            let writer = world.network.random.below(4);
             assert!(world.commit(writer, &both));
             let database = world.database.clone().unwrap();
             history.insert(database.number, database.docs);
@@ -171,7 +172,7 @@ fn a_node_offline_for_longer_than_tombstones_live_restores_no_deleted_entity() {
         }
         for index in 0..4 {
             world.nodes[index].skew_ms += 9 * 24 * 3_600_000;
-            let unix_ms = world.nodes[index].unix_ms(world.now_us);
+            let unix_ms = world.nodes[index].unix_ms(world.network.now_us);
             world.nodes[index].disk.registers.purge_tombstones(unix_ms);
         }
         for index in 0..3 {
@@ -222,13 +223,13 @@ fn concurrent_writes_converge_despite_skewed_and_stepping_clocks() {
     seeds(10, |seed| {
         let mut world = connected_cluster(5, seed, false);
         for index in 0..5 {
-            world.nodes[index].skew_ms = world.random.between(0, 8_000) as i64 - 4_000;
+            world.nodes[index].skew_ms = world.network.random.between(0, 8_000) as i64 - 4_000;
         }
         for number in 0..60 {
-            let (writer, step) = (world.random.below(5), world.random.between(0, 4_000) as i64 - 2_000);
+            let (writer, step) = (world.network.random.below(5), world.network.random.between(0, 4_000) as i64 - 2_000);
             world.nodes[writer].skew_ms += step;
             world.write(writer, number % 3, &format!("{number}"));
-            let pause_ms = world.random.between(0, 400);
+            let pause_ms = world.network.random.between(0, 400);
             world.run_ms(pause_ms);
         }
         world.run_until_equal_ms(3_000);

@@ -2,9 +2,9 @@
 
 use tidegate::counter::Period;
 
-use crate::limits::network::Delays;
 use crate::limits::traffic::{Distribution, Phase, flash, steady};
 use crate::limits::world::{LimitsWorld, LimitsWorldOptions};
+use crate::network::Delays;
 use crate::random::seeds;
 
 /// A node need not send a count that is at most this fraction of (limit / number of nodes).
@@ -61,7 +61,7 @@ fn restarts_lose_and_duplicate_no_counts() {
             world.run_ms(100);
             world.start(index);
         }
-        world.run_ms(16_000 - world.now_us / 1_000);
+        world.run_ms(16_000 - world.network.now_us / 1_000);
         assert_equal(&mut world, key);
     });
 }
@@ -157,9 +157,9 @@ fn counts_converge_despite_lost_duplicated_and_reordered_frames() {
     seeds(1, |seed| {
         let mut world = new_world(8, seed);
         world.oracle.keep_mirrors();
-        world.network.loss = 0.30;
-        world.network.duplication = 0.30;
-        world.network.reordering_us = 300_000;
+        world.network.faults.loss = 0.30;
+        world.network.faults.duplication = 0.30;
+        world.network.faults.reordering_us = 300_000;
         let keys: Vec<usize> = (0..4)
             .map(|number| {
                 world.add(
@@ -318,7 +318,7 @@ fn traffic_near_the_limit_is_admitted_accurately() {
     for factor in [1.0, 1.1] {
         seeds(1, |seed| {
             let mut world = new_world(8, seed);
-            world.network.loss = 0.01;
+            world.network.faults.loss = 0.01;
             let key = world.add(Period::Second, 1_000.0, &steady(factor * 1_000.0, Distribution::Zipf));
             world.run_ms(10_010);
             let windows = world.oracle.windows(key as u16);

@@ -11,8 +11,6 @@
 
 #[allow(dead_code, reason = "`tidegate-bench-limits` has no sliding windows")]
 pub mod central;
-pub mod event_queue;
-pub mod network;
 pub mod oracle;
 pub mod process;
 pub mod scenario;

@@ -11,10 +11,10 @@ use std::time::Instant;
 
 use tidegate::counter::Period;
 
-use crate::limits::network::Delays;
 use crate::limits::trace;
 use crate::limits::traffic::{Distribution, Phase, flash, moving, steady};
 use crate::limits::world::{LimitsWorld, LimitsWorldOptions};
+use crate::network::Delays;
 
 /// Rate of requests before a flash crowd, divided by the limit.
 const RATE_BEFORE_FLASH: f64 = 0.02;
@@ -131,7 +131,7 @@ impl Scenario {
         let mut options = LimitsWorldOptions::new(self.nodes, seed);
         options.delays = self.delays;
         let mut world = LimitsWorld::new(options);
-        world.network.loss = self.loss;
+        world.network.faults.loss = self.loss;
         if let Disturbance::Skew(most_ms) = self.disturbance {
             for index in 0..self.nodes {
                 let skew_ms = world.random.between(0, 2 * most_ms) as i64 - most_ms as i64;
@@ -159,7 +159,7 @@ impl Scenario {
             self.disturb(&mut world, window, windows);
             let end_us = (window + 1) * self.length_us();
             // Slightly beyond the end of the window, for nodes with slow clocks.
-            let rest_ms = (end_us + 5_000).saturating_sub(world.now_us) / 1_000;
+            let rest_ms = (end_us + 5_000).saturating_sub(world.network.now_us) / 1_000;
             trace::run(&mut world, rest_ms);
             if began.elapsed().as_secs() >= 60 {
                 eprintln!("{}: {} of {windows} windows after {:.0?}", self.name, window + 1, began.elapsed());
@@ -254,7 +254,7 @@ impl Scenario {
                 result.overshoot.push(worst);
             }
         }
-        let seconds = world.now_us as f64 / 1e6;
+        let seconds = world.network.now_us as f64 / 1e6;
         let nodes = self.nodes as f64;
         result.simulated_s = seconds;
         result.bytes_per_s = world.network.bytes.iter().sum::<u64>() as f64 / nodes / seconds;

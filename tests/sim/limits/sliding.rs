@@ -49,7 +49,7 @@ const SMALL: Run = Run { nodes: 4, limit: 200.0, factor: 5.0, windows: 4, ..REGI
 impl Run {
     fn start(&self, seed: u64) -> LimitsWorld {
         let mut world = LimitsWorld::new(LimitsWorldOptions::new(self.nodes, seed));
-        world.network.loss = 0.01;
+        world.network.faults.loss = 0.01;
         let per_s = self.factor * self.limit / self.length_s as f64;
         let phase =
             |from_us, per_s| Phase { from_us, per_s, distribution: self.distribution.clone(), reshuffles: false };
@@ -64,7 +64,8 @@ impl Run {
         let mut world = self.start(seed);
         world.run_ms(self.windows * self.length_s * 1_000 - 1);
         let errors = errors_in(&world);
-        let bytes_per_s = world.network.bytes.iter().sum::<u64>() * 1_000_000 / world.now_us / self.nodes as u64;
+        let bytes_per_s =
+            world.network.bytes.iter().sum::<u64>() * 1_000_000 / world.network.now_us / self.nodes as u64;
         let percents: Vec<_> = errors.iter().map(|error| format!("{:+.1}", error * 100.0)).collect();
         println!("{self:?}: errors in % {}; {bytes_per_s} bytes/s per node", percents.join(" "));
         errors

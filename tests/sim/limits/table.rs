@@ -2,9 +2,9 @@
 
 use tidegate::counter::Period;
 
-use crate::limits::network::Delays;
 use crate::limits::scenario::{Disturbance, RequiredAccuracy, Scenario, TrafficPattern};
 use crate::limits::traffic::Distribution;
+use crate::network::Delays;
 
 /// The same long round trip between all nodes.
 const FAR: Delays = Delays::Fixed { rtt_us: 150_000 };

@@ -1,6 +1,6 @@
 //! The simulated cluster: virtual time, requests, the production state machines, and the oracle that checks them.
 //!
-//! The simulation has one thread, one queue of events, and one seed. Requests are decided by the counters of the node
+//! The simulation has one thread, one network, and one seed. Requests are decided by the counters of the node
 //! at which they arrive, or of the nearest running node. Frames between nodes are encoded and pass the simulated
 //! network. The synchronization of counts receives the same events as from real connections: connected, disconnected,
 //! round-trip times.
@@ -10,23 +10,21 @@ use std::rc::Rc;
 
 use tidegate::cluster::core::tally::{PartitionPolicy, TallyInput, TallyOutput};
 use tidegate::cluster::core::view::CounterUsage;
-use tidegate::counter::{AnyPeriod, AnyWindow, Charge, Consistency, Limit, Period, Window};
+use tidegate::counter::{AnyPeriod, AnyWindow, Charge, Consistency, Counters, Limit, Period, Window};
 use tidegate_proto::codec::Decoded;
 use tidegate_proto::frame::{Counts, Frame, Leave, VERSION};
 
 use crate::limits::central::CentralCounter;
-use crate::limits::event_queue::EventQueue;
-use crate::limits::network::{Delays, Delivery, IDLE_US, Network, Transport};
 use crate::limits::oracle::{Actor, CounterWindow, Decision, LimitsOracle};
 use crate::limits::process::{Node, Process, START_MS};
 use crate::limits::traffic::{Phase, Traffic};
+use crate::network::links::Transport;
+use crate::network::regions::REGIONS;
+use crate::network::{DIAL_PAUSE_US, Delays, Event, IDLE_US, Network, cuts_between};
 use crate::random::Random;
-use crate::regions::REGIONS;
 
 /// Maximum length of a frame in a datagram, in bytes.
 const DATAGRAM_LEN_MAX: usize = 1_150;
-/// Pause between two attempts to connect.
-const DIAL_PAUSE_US: u64 = 450_000;
 /// Number of peers with which a node compares its clock per second.
 const SAMPLES: usize = 8;
 /// Maximum number of polls of one process per second of virtual time. More indicate an endless loop.
@@ -79,49 +77,43 @@ pub struct SentFrame {
     pub len: u64,
 }
 
-/// An event in the queue. `node`, `from`, `to`, `a` and `b` are node indices. `run` and `runs` are numbers of
-/// processes: an event for a process that has ended is ignored.
-enum Event {
-    /// A request for the key with this index.
-    Request(u16),
+/// `node`, `at`, `peer`, `a` and `b` are node indices. `run` and `runs` are numbers of processes: a timer of a process
+/// that has ended is ignored.
+pub enum Timer {
+    /// A request for the key with this index arrives.
+    Request(usize),
     Poll {
-        node: u16,
+        node: usize,
         run: u16,
-    },
-    Arrive {
-        from: u16,
-        to: u16,
-        connection: u32,
-        sent: Rc<SentFrame>,
     },
     /// The handshake between two processes is complete.
     Established {
-        a: u16,
-        b: u16,
+        a: usize,
+        b: usize,
         runs: [u16; 2],
     },
     /// `at` has received nothing from `peer` for the idle timeout, if `connection` is still the current one.
     IdleTimeout {
-        at: u16,
-        peer: u16,
+        at: usize,
+        peer: usize,
         connection: u32,
     },
     MeasureClocks {
-        node: u16,
+        node: usize,
         run: u16,
     },
 }
 
 pub struct LimitsWorld {
-    pub now_us: u64,
+    /// Draws traffic and moves. The network has its own generator, so that frames do not change them.
     pub random: Random,
     pub nodes: Vec<Node>,
-    pub network: Network,
+    /// A message is a frame with the number of its connection.
+    pub network: Network<(u32, Rc<SentFrame>), Timer>,
     pub keys: Vec<LimitedKey>,
     pub oracle: LimitsOracle,
     pub frames_sent: u64,
     options: LimitsWorldOptions,
-    queue: EventQueue<Event>,
     /// Indices in `keys`, by key of the counter.
     key_indices: HashMap<u64, u16>,
     node_indices: HashMap<String, usize>,
@@ -135,14 +127,12 @@ impl LimitsWorld {
     pub fn new(options: LimitsWorldOptions) -> Self {
         let count = options.nodes;
         let mut world = Self {
-            now_us: 0,
             random: Random(options.seed),
             nodes: (0..count).map(Node::new).collect(),
-            network: Network::new(count, options.delays, options.seed),
+            network: Network::new(count, options.delays, options.seed ^ 0x6e65_7477),
             keys: Vec::new(),
             oracle: LimitsOracle::default(),
             frames_sent: 0,
-            queue: EventQueue::default(),
             key_indices: HashMap::new(),
             node_indices: (0..count).map(|index| (Node::new(index).name, index)).collect(),
             second: 0,
@@ -158,7 +148,7 @@ impl LimitsWorld {
         let (period, key_index) = (period.into(), self.keys.len());
         let counters = &self.nodes[0].process.as_ref().expect("node 0 is running").counters;
         let subject = counters.subject(uuid::Uuid::nil(), uuid::Uuid::nil(), format!("key {key_index}").as_bytes());
-        self.key_indices.insert(tidegate::counter::Counters::key(subject, period), key_index as u16);
+        self.key_indices.insert(Counters::key(subject, period), key_index as u16);
         let traffic = Traffic::new(phases, self.nodes.len(), &mut self.random);
         let limit_at = HashMap::new();
         self.keys.push(LimitedKey {
@@ -176,17 +166,18 @@ impl LimitsWorld {
     }
 
     pub fn run_ms(&mut self, ms: u64) {
-        let until_us = self.now_us + ms * 1_000;
-        while let Some((at_us, event)) = self.queue.pop(until_us) {
-            self.now_us = at_us;
+        let until_us = self.network.now_us + ms * 1_000;
+        while let Some(event) = self.network.next_event(until_us) {
             self.reset_poll_counts();
-            self.step(event);
+            match event {
+                Event::Arrival { from, to, message: (connection, sent) } => self.arrive(from, to, connection, &sent),
+                Event::Timer(timer) => self.on_timer(timer),
+            }
         }
-        self.now_us = until_us;
     }
 
     pub fn unix_us(&self) -> u64 {
-        START_MS * 1_000 + self.now_us
+        START_MS * 1_000 + self.network.now_us
     }
 
     /// Returns the current window of a key by the true clock.
@@ -207,10 +198,10 @@ impl LimitsWorld {
 
     pub fn start(&mut self, index: usize) {
         let LimitsWorldOptions { capacity, partition, .. } = self.options;
-        self.nodes[index].start(index, capacity, partition, self.now_us);
+        self.nodes[index].start(index, capacity, partition, self.network.now_us);
         let run = self.nodes[index].runs();
         let offset_us = self.random.between(0, 1_000_000);
-        self.schedule_after(offset_us, Event::MeasureClocks { node: index as u16, run });
+        self.network.after(offset_us, Timer::MeasureClocks { node: index, run });
         for peer in 0..self.nodes.len() {
             if peer != index && self.nodes[peer].process.is_some() {
                 self.dial(index, peer, 100_000);
@@ -243,39 +234,27 @@ impl LimitsWorld {
 
     /// Drops all packets between nodes on different sides.
     pub fn partition(&mut self, sides: &[&[usize]]) {
-        for (number, side) in sides.iter().enumerate() {
-            for other in &sides[number + 1..] {
-                for (a, b) in side.iter().flat_map(|a| other.iter().map(move |b| (*a, *b))) {
-                    self.cut(a, b);
-                    self.cut(b, a);
-                }
-            }
-        }
+        cuts_between(sides).into_iter().for_each(|(from, to)| self.cut(from, to));
     }
 
     /// Drops all packets from `from` to `to`. Both ends then detect an idle connection, since acknowledgements are
     /// missing as well.
     pub fn cut(&mut self, from: usize, to: usize) {
-        self.network.cut(from, to);
+        self.network.faults.cuts.insert((from, to));
         for (at, peer) in [(from, to), (to, from)] {
             if let Some(connection) = self.network.open_connection(at, peer) {
-                self.schedule_after(IDLE_US, Event::IdleTimeout { at: at as u16, peer: peer as u16, connection });
+                self.network.after(IDLE_US, Timer::IdleTimeout { at, peer, connection });
             }
         }
     }
 
     /// Ends all cuts. Frames that waited in streams arrive, and closed connections are opened again.
     pub fn heal(&mut self) {
-        for (from, to) in self.network.heal() {
-            let rtt_us = self.network.rtt_us(from, to);
-            match (self.network.open_connection(from, to), self.network.open_connection(to, from)) {
-                (Some(connection), Some(other)) if connection == other => {
-                    for sent in self.network.take_held(from, to) {
-                        let (from, to) = (from as u16, to as u16);
-                        self.schedule_after(rtt_us, Event::Arrive { from, to, connection, sent });
-                    }
-                }
-                _ => self.dial(from.min(to), from.max(to), DIAL_PAUSE_US),
+        for (from, to) in std::mem::take(&mut self.network.faults.cuts) {
+            if self.network.is_open(from, to) {
+                self.network.resume(from, to);
+            } else {
+                self.dial(from.min(to), from.max(to), DIAL_PAUSE_US);
             }
         }
     }
@@ -288,7 +267,7 @@ impl LimitsWorld {
 
     /// Returns the counters that a node reports, by index of the key.
     pub fn reported_counters(&mut self, index: usize) -> HashMap<u16, CounterUsage> {
-        let now_ms = self.nodes[index].cluster_ms(self.now_us);
+        let now_ms = self.nodes[index].cluster_ms(self.network.now_us);
         let Some(process) = self.nodes[index].process.as_mut() else { return HashMap::new() };
         let reported_counters = process.tally.most_used(self.keys.len() + 1, now_ms);
         reported_counters.into_iter().filter_map(|row| Some((*self.key_indices.get(&row.key)?, row))).collect()
@@ -303,41 +282,30 @@ impl LimitsWorld {
         running.into_iter()
     }
 
-    fn schedule_after(&mut self, delay_us: u64, event: Event) {
-        self.queue.push(self.now_us + delay_us, event);
+    fn is_running(&self, node: usize, run: u16) -> bool {
+        self.nodes[node].runs() == run && self.nodes[node].process.is_some()
     }
 
-    fn is_running(&self, node: u16, run: u16) -> bool {
-        let node = &self.nodes[usize::from(node)];
-        node.runs() == run && node.process.is_some()
-    }
-
-    fn step(&mut self, event: Event) {
-        match event {
-            Event::Request(key) => self.on_request(usize::from(key)),
-            Event::Poll { node, run } => {
-                let now_us = self.now_us;
-                let process = self.nodes[usize::from(node)].process.as_mut();
+    fn on_timer(&mut self, timer: Timer) {
+        match timer {
+            Timer::Request(key) => self.on_request(key),
+            Timer::Poll { node, run } => {
+                let (process, now_us) = (self.nodes[node].process.as_mut(), self.network.now_us);
                 if let Some(process) = process.filter(|process| process.actor.run == run && process.due_us == now_us) {
                     process.due_us = u64::MAX;
-                    self.poll(usize::from(node));
+                    self.poll(node);
                 }
             }
-            Event::Arrive { from, to, connection, sent } => {
-                self.arrive(usize::from(from), usize::from(to), connection, &sent);
-            }
-            Event::Established { a, b, runs } => {
+            Timer::Established { a, b, runs } => {
                 if self.is_running(a, runs[0]) && self.is_running(b, runs[1]) {
-                    self.on_connected(usize::from(a), usize::from(b));
+                    self.on_connected(a, b);
                 }
             }
-            Event::IdleTimeout { at, peer, connection } => {
-                self.on_idle_timeout(usize::from(at), usize::from(peer), connection)
-            }
-            Event::MeasureClocks { node, run } => {
+            Timer::IdleTimeout { at, peer, connection } => self.on_idle_timeout(at, peer, connection),
+            Timer::MeasureClocks { node, run } => {
                 if self.is_running(node, run) {
-                    self.measure_clocks(usize::from(node));
-                    self.schedule_after(1_000_000, Event::MeasureClocks { node, run });
+                    self.measure_clocks(node);
+                    self.network.after(1_000_000, Timer::MeasureClocks { node, run });
                 }
             }
         }
@@ -347,7 +315,7 @@ impl LimitsWorld {
         let key = &mut self.keys[key_index];
         if let Some((at_us, node)) = key.traffic.next(&mut self.random) {
             key.next_request_node = node;
-            self.queue.push(at_us.max(self.now_us), Event::Request(key_index as u16));
+            self.network.schedule(at_us, Event::Timer(Timer::Request(key_index)));
         }
     }
 
@@ -362,7 +330,7 @@ impl LimitsWorld {
     pub fn decide_request(&mut self, node: usize, key_index: usize) -> bool {
         let key = &self.keys[key_index];
         let limit = Limit { period: key.period, limit: *key.limit_at.get(&node).unwrap_or(&key.limit) };
-        let unix_ms = self.nodes[node].unix_ms(self.now_us);
+        let unix_ms = self.nodes[node].unix_ms(self.network.now_us);
         let process = self.process(node);
         let has_penalty = key.central.as_ref().is_some_and(|central| central.has_penalty);
         let charge = Charge { has_penalty, ..Charge::ONE };
@@ -377,7 +345,7 @@ impl LimitsWorld {
             admitted: verdict.admitted || has_penalty,
             usage: verdict.usage.first().copied().filter(|_| !key.period.is_sliding()).unwrap_or(0),
             limit: limit.limit.max(0.0).ceil() as u64,
-            now_us: self.now_us,
+            now_us: self.network.now_us,
         };
         self.oracle.decided(&decision);
         let true_ms = self.unix_us() / 1_000;
@@ -402,15 +370,14 @@ impl LimitsWorld {
     fn dial(&mut self, a: usize, b: usize, pause_us: u64) {
         let delay_us = self.network.handshake_us(a, b, pause_us);
         let runs = [self.nodes[a].runs(), self.nodes[b].runs()];
-        self.schedule_after(delay_us, Event::Established { a: a as u16, b: b as u16, runs });
+        self.network.after(delay_us, Timer::Established { a, b, runs });
     }
 
     fn on_connected(&mut self, a: usize, b: usize) {
-        if self.network.is_cut(a, b) || self.network.is_cut(b, a) {
+        if self.network.is_separated(a, b) {
             return self.dial(a, b, DIAL_PAUSE_US);
         }
-        let both = (self.network.open_connection(a, b), self.network.open_connection(b, a));
-        if matches!(both, (Some(one), Some(other)) if one == other) {
+        if self.network.is_open(a, b) {
             return;
         }
         for (at, peer) in [(a, b), (b, a)] {
@@ -434,8 +401,8 @@ impl LimitsWorld {
 
     /// Whether both nodes are running and frames pass between them in both directions.
     fn is_connected(&self, a: usize, b: usize) -> bool {
-        let is_open = |from, to| self.network.open_connection(from, to).is_some() && !self.network.is_cut(from, to);
-        [a, b].iter().all(|index| self.nodes[*index].process.is_some()) && is_open(a, b) && is_open(b, a)
+        let are_running = self.nodes[a].process.is_some() && self.nodes[b].process.is_some();
+        are_running && self.network.is_open(a, b) && !self.network.is_separated(a, b)
     }
 
     /// Asks the two nearest of the nodes that reach both `at` and `peer` to forward the counts of `peer`. Returns false
@@ -466,14 +433,14 @@ impl LimitsWorld {
         for peer in 0..self.nodes.len() {
             self.network.close(index, peer);
             if let Some(connection) = self.network.open_connection(peer, index) {
-                self.schedule_after(IDLE_US, Event::IdleTimeout { at: peer as u16, peer: index as u16, connection });
+                self.network.after(IDLE_US, Timer::IdleTimeout { at: peer, peer: index, connection });
             }
         }
     }
 
     fn on_idle_timeout(&mut self, at: usize, peer: usize, connection: u32) {
-        let healed = !self.network.is_cut(at, peer) && !self.network.is_cut(peer, at);
-        let is_reachable = healed && self.network.open_connection(peer, at) == Some(connection);
+        let is_reachable =
+            !self.network.is_separated(at, peer) && self.network.open_connection(peer, at) == Some(connection);
         if is_reachable || self.network.open_connection(at, peer) != Some(connection) {
             return;
         }
@@ -497,10 +464,7 @@ impl LimitsWorld {
         let peers: Vec<usize> =
             peers.filter(|peer| self.network.open_connection(index, *peer).is_some()).take(SAMPLES).collect();
         for peer in peers {
-            if self.nodes[peer].process.is_none()
-                || self.network.is_cut(index, peer)
-                || self.network.is_cut(peer, index)
-            {
+            if self.nodes[peer].process.is_none() || self.network.is_separated(index, peer) {
                 continue;
             }
             self.report_rtt(index, peer);
@@ -510,11 +474,11 @@ impl LimitsWorld {
             let error_us = (queued_us[0] as i64 - queued_us[1] as i64) / 2;
             let offset_us = self.nodes[peer].skew_us - self.nodes[index].skew_us + error_us;
             let name = self.nodes[peer].name.clone();
-            let unix_ms = self.nodes[index].unix_ms(self.now_us);
+            let unix_ms = self.nodes[index].unix_ms(self.network.now_us);
             let Some(process) = self.nodes[index].process.as_mut() else { return };
             process.clock_sync.on_sample(&name, offset_us / 1_000, rtt_us / 1_000, unix_ms);
         }
-        let unix_ms = self.nodes[index].unix_ms(self.now_us);
+        let unix_ms = self.nodes[index].unix_ms(self.network.now_us);
         let Some(process) = self.nodes[index].process.as_mut() else { return };
         process.counters.set_offset_ms(process.clock_sync.offset_ms(unix_ms));
         self.schedule_poll(index);
@@ -527,7 +491,7 @@ impl LimitsWorld {
     }
 
     fn on_tally_input(&mut self, index: usize, input: TallyInput) {
-        let now_ms = self.nodes[index].cluster_ms(self.now_us);
+        let now_ms = self.nodes[index].cluster_ms(self.network.now_us);
         if let Some(process) = self.nodes[index].process.as_mut() {
             process.tally.on(input, now_ms);
             self.schedule_poll(index);
@@ -541,17 +505,16 @@ impl LimitsWorld {
         if wake_ms == u64::MAX {
             return;
         }
-        let due_us = self.nodes[index].until_us(wake_ms, self.now_us);
+        let due_us = self.nodes[index].until_us(wake_ms, self.network.now_us);
         let Some(process) = self.nodes[index].process.as_mut() else { return };
-        if due_us < process.due_us || process.due_us < self.now_us {
+        if due_us < process.due_us || process.due_us < self.network.now_us {
             process.due_us = due_us;
-            let (node, run) = (process.actor.node, process.actor.run);
-            self.queue.push(due_us, Event::Poll { node, run });
+            self.network.schedule(due_us, Event::Timer(Timer::Poll { node: index, run: process.actor.run }));
         }
     }
 
     fn poll(&mut self, index: usize) {
-        let now_ms = self.nodes[index].cluster_ms(self.now_us);
+        let now_ms = self.nodes[index].cluster_ms(self.network.now_us);
         let Some(process) = self.nodes[index].process.as_mut() else { return };
         process.polls += 1;
         assert!(process.polls <= POLLS_MAX, "node {index} polls in an endless loop");
@@ -593,18 +556,9 @@ impl LimitsWorld {
     fn transmit(&mut self, from: usize, to: usize, sent: &Rc<SentFrame>, transport: Transport) {
         let Some(connection) = self.network.open_connection(from, to) else { return };
         self.frames_sent += 1;
-        match self.network.send(from, to, sent, transport, self.now_us) {
-            Delivery::Arrives(times) => {
-                for at_us in times.into_iter().flatten() {
-                    let (from, to) = (from as u16, to as u16);
-                    self.queue.push(at_us, Event::Arrive { from, to, connection, sent: sent.clone() });
-                }
-            }
-            Delivery::Held => {}
-            Delivery::Refused => {
-                let peer = self.nodes[to].name.clone();
-                self.on_tally_input(from, TallyInput::Congested { peer });
-            }
+        if !self.network.send(from, to, (connection, sent.clone()), sent.len, transport) {
+            let peer = self.nodes[to].name.clone();
+            self.on_tally_input(from, TallyInput::Congested { peer });
         }
     }
 
@@ -622,7 +576,7 @@ impl LimitsWorld {
                 }
                 // `receive_counts` borrows the frame. `TallyInput::Counts` would need a copy for each receiver.
                 let [sender, receiver] = self.nodes.get_disjoint_mut([from, to]).expect("no node sends to itself");
-                let now_ms = receiver.cluster_ms(self.now_us);
+                let now_ms = receiver.cluster_ms(self.network.now_us);
                 receiver.process.as_mut().expect("the node is running").tally.receive_counts(
                     &sender.name,
                     counts,
@@ -635,7 +589,7 @@ impl LimitsWorld {
             }
             Frame::Leave(_) => {
                 self.close(to, from);
-                let (peer, now_ms) = (self.nodes[from].name.clone(), self.nodes[to].cluster_ms(self.now_us));
+                let (peer, now_ms) = (self.nodes[from].name.clone(), self.nodes[to].cluster_ms(self.network.now_us));
                 self.nodes[to].process.as_mut().expect("the node is running").tally.on_left(&peer, now_ms);
                 self.schedule_poll(to);
             }
@@ -673,7 +627,7 @@ impl LimitsWorld {
 
     /// Resets the number of polls of all processes each second.
     fn reset_poll_counts(&mut self) {
-        let second = self.now_us / 1_000_000;
+        let second = self.network.now_us / 1_000_000;
         if second != self.second {
             self.second = second;
             self.nodes.iter_mut().filter_map(|node| node.process.as_mut()).for_each(|process| process.polls = 0);

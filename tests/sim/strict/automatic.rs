@@ -6,7 +6,7 @@ use std::rc::Rc;
 use tidegate::cluster::core::rights::{LEAD_S, RightsInput, Roster, ShareAssignment, StrictStatus};
 use tidegate::entity::kinds::automatic_weights::AutomaticWeights;
 
-use crate::strict::world::{Event, StrictWorld};
+use crate::strict::world::{StrictWorld, Timer};
 
 /// Interval in ms at which nodes compare the weights with their peers.
 const CHECK_MS: u64 = 250;
@@ -39,7 +39,7 @@ pub struct Stopping {
 impl StrictWorld {
     /// Lets each node write the weights that it finds due.
     pub fn maintain_weights(&mut self) {
-        if self.writer == Writer::Operator || !self.now_ms.is_multiple_of(CHECK_MS) {
+        if self.writer == Writer::Operator || !self.network.now_ms().is_multiple_of(CHECK_MS) {
             return;
         }
         for node in 0..self.nodes.len() {
@@ -50,7 +50,7 @@ impl StrictWorld {
                 self.process(node).into_iter().for_each(|process| process.rights.confirm_assignment());
             }
             // Not every node notices a change in the same round.
-            if self.random.chance(0.5) && self.process(node).is_some_and(|process| process.stopping.is_none()) {
+            if self.network.random.chance(0.5) && self.process(node).is_some_and(|process| process.stopping.is_none()) {
                 self.write(node, |stored| roster.next_weights(stored));
             }
         }
@@ -60,7 +60,7 @@ impl StrictWorld {
     pub fn stop(&mut self, node: usize, pause_ms: u64, has_heir: bool) {
         let Some(roster) = self.roster(node) else { return };
         let may_depart = self.reaches_store(node) && self.stored(node).is_some_and(|it| roster.may_depart(&it.1));
-        let (now, deadline_ms) = (self.nodes[node].now(self.now_ms), self.now_ms + STOP_MS);
+        let (now, deadline_ms) = (self.nodes[node].now(self.network.now_ms()), self.network.now_ms() + STOP_MS);
         let Some(process) = self.process(node).filter(|process| process.stopping.is_none()) else { return };
         let heir = process.connected.keys().next_back().copied().filter(|_| has_heir);
         if heir.is_none() {
@@ -78,19 +78,19 @@ impl StrictWorld {
         let Some(process) = self.process(node) else { return };
         let Some(stopping) = process.stopping else { return };
         let (is_saved, departure_s) = (process.rights.is_saved(), process.rights.departure_s());
-        if is_saved || self.now_ms >= stopping.deadline_ms {
+        if is_saved || self.network.now_ms() >= stopping.deadline_ms {
             self.nodes[node].process = None;
-            return self.after(stopping.pause_ms, Event::Start { node });
+            return self.after(stopping.pause_ms, Timer::Start { node });
         }
         let (Some(departure_s), Some(roster)) = (departure_s.filter(|_| stopping.is_departing), self.roster(node))
         else {
             return;
         };
         let has_departed = self.write(node, |stored| roster.without_me(stored?, departure_s));
-        let now = self.nodes[node].now(self.now_ms);
+        let now = self.nodes[node].now(self.network.now_ms());
         if let Some(heir) = stopping.heir.filter(|_| has_departed)
             && let Some(estate) = self.process(node).and_then(|process| process.rights.bequest(now))
-            && !self.is_cut(node, heir)
+            && !self.network.is_separated(node, heir)
             && !self.process(heir).is_some_and(|heir| heir.rights.inherit(&estate))
             && let Some(process) = self.process(node)
         {
@@ -148,8 +148,9 @@ impl StrictWorld {
 
     /// Returns the roster of a running node.
     fn roster(&self, node: usize) -> Option<Roster> {
-        let own =
-            |node: usize| Some(self.nodes[node].process.as_ref()?.rights.roster(self.nodes[node].now(self.now_ms)));
+        let own = |node: usize| {
+            Some(self.nodes[node].process.as_ref()?.rights.roster(self.nodes[node].now(self.network.now_ms())))
+        };
         let mut roster = own(node)?;
         let peers = self.nodes[node].process.as_ref()?.connected.keys();
         let terms: BTreeMap<String, u64> = peers.filter_map(|peer| own(*peer)).flat_map(|peer| peer.members).collect();
@@ -160,7 +161,7 @@ impl StrictWorld {
     }
 
     fn reaches_store(&self, node: usize) -> bool {
-        self.writer == Writer::Embedded || self.writer == Writer::Database && !self.is_cut(node, 0)
+        self.writer == Writer::Embedded || self.writer == Writer::Database && !self.network.is_separated(node, 0)
     }
 
     /// Returns the weights on which a write of this node is decided.
@@ -183,7 +184,7 @@ impl StrictWorld {
         self.receive_weights(node, weights.clone());
         for to in 0..self.nodes.len() {
             let pause_ms = self.configuration_delay_ms(node, to);
-            self.after(pause_ms, Event::Automatic { node: to, weights: weights.clone() });
+            self.after(pause_ms, Timer::Automatic { node: to, weights: weights.clone() });
         }
         true
     }

@@ -1,7 +1,7 @@
 //! Strict rate limits under faults: no window of any counter may ever admit more requests than its limit.
 //!
-//! This simulation is separate from the one in `limits`, because it must decide many more requests, and an event there
-//! takes microseconds. It has nodes with the production counters and rights, a network that loses, duplicates, delays
+//! This world is separate from the one in `limits`, because it must decide many more requests, and so has no event for
+//! each. It has nodes with the production counters and rights, a network that loses, duplicates, delays
 //! and cuts, disks that write late or fail, and clocks that differ and jump. After each request, the sum over all nodes
 //! is compared with the greatest limit that any node had for that window.
 //! By the seed, the weights come from an operator, or from the nodes with either store.
@@ -19,7 +19,6 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use tidegate::counter::{Limit, Period};
 
 use crate::random::{Random, seeds};
-use crate::regions::rtt_us;
 use crate::strict::automatic::Writer;
 use crate::strict::faults::{Fault, NODES, plan};
 use crate::strict::world::{BEGIN_MS, StrictWorld};
@@ -110,18 +109,12 @@ fn used(world: &mut StrictWorld, limit: u64, minutes: u64) -> (f64, f64) {
     (parts.iter().sum::<f64>() / parts.len() as f64, parts.iter().copied().fold(1.0, f64::min))
 }
 
-fn region_delays_ms(count: usize) -> Vec<Vec<u64>> {
-    let way = |from: usize, to: usize| (rtt_us(from, to) / 2_000).max(1);
-    (0..count).map(|from| (0..count).map(|to| if from == to { 0 } else { way(from, to) }).collect()).collect()
-}
-
 /// Checks that without faults at least 99 % of the limit is used if the requests are at least twice as many, whatever
 /// their distribution over the nodes.
 fn assert_used(name: &str, limit: u64, times: f64, shares: &[u64], minutes: u64) {
     let nodes = shares.len();
     let minute = Limit { period: Period::Minute, limit: limit as f64 };
-    let mut world =
-        StrictWorld::quiet(Writer::Operator, minute, region_delays_ms(nodes), shares, limit as f64 * times / 60_000.0);
+    let mut world = StrictWorld::quiet(Writer::Operator, minute, shares, limit as f64 * times / 60_000.0);
     let (mean, worst) = used(&mut world, limit, minutes);
     let frames = world.frames as f64 / (minutes + 2) as f64;
     let (mean_pct, worst_pct) = (mean * 100.0, worst * 100.0);
@@ -152,8 +145,7 @@ fn the_limit_can_be_used_up_during_a_rolling_restart() {
     const LIMIT: u64 = 600;
     let minute = Limit { period: Period::Minute, limit: LIMIT as f64 };
     let used_with = |end: fn(usize) -> Fault| {
-        let mut world =
-            StrictWorld::quiet(Writer::Database, minute, region_delays_ms(3), &[1; 3], LIMIT as f64 * 3.0 / 60_000.0);
+        let mut world = StrictWorld::quiet(Writer::Database, minute, &[1; 3], LIMIT as f64 * 3.0 / 60_000.0);
         for node in 0..3 {
             world.run_until(3 * 60_000 + 3_000 + 6_000 * node as u64);
             world.apply_fault(&end(node));
@@ -178,14 +170,14 @@ fn admitted(world: &StrictWorld, subject: usize) -> u64 {
 #[test]
 fn a_small_limit_is_used_up_exactly_in_one_of_many_regions() {
     let hour = Limit { period: Period::Hour, limit: 5.0 };
-    let mut world = StrictWorld::quiet(Writer::Database, hour, region_delays_ms(20), &[0; 20], 0.002);
+    let mut world = StrictWorld::quiet(Writer::Database, hour, &[0; 20], 0.002);
     world.run_until(3_000);
     world.nodes[7].traffic_share = 1;
     while world.requests < 5 {
-        world.run_until(world.now_ms + 5);
+        world.run_until(world.network.now_ms() + 5);
     }
     assert_eq!(admitted(&world, 0), 5, "the first five requests");
-    world.run_until(world.now_ms + 3_000);
+    world.run_until(world.network.now_ms() + 3_000);
     assert_eq!(admitted(&world, 0), 5);
 }
 
@@ -194,7 +186,7 @@ fn a_small_limit_is_used_up_exactly_in_one_of_many_regions() {
 fn a_quota_is_whole_after_restarts_and_departures() {
     let month = Limit { period: Period::Month, limit: 900.0 };
     for writer in [Writer::Database, Writer::Embedded] {
-        let mut world = StrictWorld::quiet(writer, month, region_delays_ms(4), &[1; 4], 0.04);
+        let mut world = StrictWorld::quiet(writer, month, &[1; 4], 0.04);
         let stops = [(0, 1_000, false), (1, 1_000, false), (2, u64::MAX / 2, true), (3, u64::MAX / 2, true)];
         for (step, (node, pause_ms, has_heir)) in (1..).zip(stops) {
             world.run_until(4_000 * step);
@@ -215,9 +207,9 @@ fn check_changes(seed: u64) {
     let mut random = Random(seed);
     let (mut limit, loss) = ([16.0, 48.0, 640.0][random.below(3)], [0.0, 0.1][random.below(2)]);
     let month = Limit { period: Period::Month, limit };
-    let mut world = StrictWorld::quiet(Writer::Database, month, region_delays_ms(NODES), &[0; NODES], limit / 20_000.0);
+    let mut world = StrictWorld::quiet(Writer::Database, month, &[0; NODES], limit / 20_000.0);
     world.run_until(3_000);
-    (world.holds_latest_limit, world.delays_ms) = (true, None);
+    world.holds_latest_limit = true;
     world.apply_fault(&Fault::Network { loss, duplication: 0.0, delay_ms: random.between(1, 150) });
     for factor in [1.0, 0.5, 2.0, 0.75, 2.0, 0.5, 1.5] {
         let mut shares = std::array::from_fn(|_| random.between(0, 2).pow(3));
@@ -225,15 +217,15 @@ fn check_changes(seed: u64) {
         world.apply_fault(&Fault::Traffic { shares });
         world.apply_fault(&Fault::Limit { subject: 0, factor });
         limit *= factor;
-        world.run_until(world.now_ms + random.between(3_500, 6_000));
+        world.run_until(world.network.now_ms() + random.between(3_500, 6_000));
     }
     let before = admitted(&world, 0);
-    world.run_until(world.now_ms + 40_000);
+    world.run_until(world.network.now_ms() + 40_000);
     let (sum, expected) = (admitted(&world, 0), before.max(limit.ceil() as u64));
     assert!(sum == expected || loss > 0.0 && sum < expected, "seed {seed}: {sum} admitted, not {expected}");
     if loss == 0.0 && before as f64 <= limit {
         for node in &world.nodes {
-            let usage = &node.process.as_ref().unwrap().rights.most_used(1, node.now(world.now_ms))[0];
+            let usage = &node.process.as_ref().unwrap().rights.most_used(1, node.now(world.network.now_ms()))[0];
             assert_eq!((usage.limit, usage.remaining), (expected, 0), "seed {seed}: {}", node.name);
         }
     }
@@ -255,7 +247,7 @@ fn a_changed_limit_holds_in_2000_runs() {
 #[test]
 fn a_limit_that_is_added_after_a_crash_is_whole() {
     let month = Limit { period: Period::Month, limit: 90.0 };
-    let mut world = StrictWorld::quiet(Writer::Database, month, region_delays_ms(3), &[1, 0, 0], 0.02);
+    let mut world = StrictWorld::quiet(Writer::Database, month, &[1, 0, 0], 0.02);
     world.run_until(2_000);
     world.apply_fault(&Fault::Crash { node: 2, pause_ms: 500, new_disk: false });
     world.run_until(6_000);

@@ -1,8 +1,7 @@
 //! The simulated cluster for strict limits: nodes with the production counters and rights, their network, disks and
 //! clocks.
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -15,7 +14,7 @@ use tidegate::entity::kinds::strict_weights::StrictWeights;
 use tidegate_proto::frame::Frame;
 use uuid::Uuid;
 
-use crate::random::Random;
+use crate::network::{Delays, Event, Network};
 use crate::strict::automatic::{Stopping, Writer, Written};
 use crate::strict::faults::{Fault, MEMBERS, NODES, SUBJECTS};
 
@@ -85,9 +84,17 @@ pub struct Node {
     arrived: usize,
 }
 
-pub enum Event {
-    Frame { from: usize, to: usize, frame: Rc<Frame> },
-    Heartbeat { from: usize, to: usize, incarnation: u64, promise: Promise },
+#[derive(Clone)]
+pub enum Message {
+    Frame(Rc<Frame>),
+    /// A heartbeat for the process with this incarnation.
+    Heartbeat {
+        incarnation: u64,
+        promise: Promise,
+    },
+}
+
+pub enum Timer {
     Written { node: usize, incarnation: u64, persisted: Box<PersistedShares>, fails: bool },
     Acknowledged { node: usize, incarnation: u64, fails: bool },
     Start { node: usize },
@@ -97,8 +104,7 @@ pub enum Event {
 }
 
 pub struct StrictWorld {
-    pub now_ms: u64,
-    pub random: Random,
+    pub network: Network<Message, Timer>,
     pub writer: Writer,
     /// The automatic weights that were written last.
     pub database: Option<Written>,
@@ -107,16 +113,6 @@ pub struct StrictWorld {
     /// The node that an operator has removed, until the weights list it again.
     pub removed: Option<usize>,
     pub nodes: Vec<Node>,
-    queue: BinaryHeap<Reverse<(u64, u64)>>,
-    events: HashMap<u64, Event>,
-    sequence: u64,
-    loss: f64,
-    duplication: f64,
-    delay_ms: u64,
-    /// Delay in ms from one node to another. `None`: random delays up to `delay_ms`.
-    pub delays_ms: Option<Vec<Vec<u64>>>,
-    /// Whether packets are dropped, by sender and receiver.
-    cut: [[bool; NODES]; NODES],
     /// Number of requests per ms to all nodes together.
     hits_per_ms: f64,
     /// Number of subjects. Each has its own limits.
@@ -136,21 +132,12 @@ impl StrictWorld {
     /// Creates a cluster in which the first three nodes have one third of the limits each. The others join later.
     pub fn new(seed: u64, writer: Writer, count: usize, hits_per_ms: f64) -> StrictWorld {
         let mut world = StrictWorld {
-            now_ms: 0,
-            random: Random(seed),
+            network: Network::new(count, Delays::Random { rtt_ms: 50 }, seed),
             writer,
             database: None,
             is_manual: false,
             removed: None,
             nodes: (0..count).map(node).collect(),
-            queue: BinaryHeap::new(),
-            events: HashMap::new(),
-            sequence: 0,
-            loss: 0.0,
-            duplication: 0.0,
-            delay_ms: 50,
-            delays_ms: None,
-            cut: [[false; NODES]; NODES],
             hits_per_ms,
             subjects: SUBJECTS,
             windows: HashMap::new(),
@@ -163,8 +150,8 @@ impl StrictWorld {
         };
         if writer != Writer::Operator {
             for node in 0..count {
-                let pause_ms = if node < MEMBERS { 0 } else { world.random.between(0, 60_000) };
-                world.after(pause_ms, Event::Start { node });
+                let pause_ms = if node < MEMBERS { 0 } else { world.network.random.between(0, 60_000) };
+                world.after(pause_ms, Timer::Start { node });
             }
             return world;
         }
@@ -178,18 +165,12 @@ impl StrictWorld {
         world
     }
 
-    /// Creates a cluster without faults: one subject, equal weights, and a fixed delay between each pair of nodes.
-    pub fn quiet(
-        writer: Writer,
-        limit: Limit,
-        delays_ms: Vec<Vec<u64>>,
-        shares: &[u64],
-        hits_per_ms: f64,
-    ) -> StrictWorld {
+    /// Creates a cluster without faults: one subject, equal weights, and each node in another region.
+    pub fn quiet(writer: Writer, limit: Limit, shares: &[u64], hits_per_ms: f64) -> StrictWorld {
         let mut world = StrictWorld::new(1, writer, 0, hits_per_ms);
         world.nodes = (0..shares.len()).map(node).collect();
         world.subjects = 1;
-        world.delays_ms = Some(delays_ms);
+        world.network = Network::new(shares.len(), Delays::Regions { stretch: 1 }, 1);
         for (node, traffic_share) in world.nodes.iter_mut().zip(shares) {
             (node.traffic_share, node.limits) = (*traffic_share, vec![vec![limit]]);
         }
@@ -213,14 +194,13 @@ impl StrictWorld {
     }
 
     pub fn run_until(&mut self, until_ms: u64) {
-        while self.now_ms < until_ms {
-            self.now_ms += TICK_MS;
-            while let Some(Reverse((at_ms, number))) = self.queue.peek().copied()
-                && at_ms <= self.now_ms
-            {
-                self.queue.pop();
-                if let Some(event) = self.events.remove(&number) {
-                    self.process_event(event);
+        while self.network.now_ms() < until_ms {
+            // All events of a tick are handled at its end.
+            self.network.now_us += TICK_MS * 1_000;
+            while let Some(event) = self.network.next_event(self.network.now_us) {
+                match event {
+                    Event::Arrival { from, to, message } => self.on_message(from, to, message),
+                    Event::Timer(timer) => self.on_timer(timer),
                 }
             }
             self.connect();
@@ -237,22 +217,21 @@ impl StrictWorld {
     pub fn apply_fault(&mut self, fault: &Fault) {
         match fault {
             Fault::Cut { side, one_way } => {
-                for (from, row) in self.cut.iter_mut().enumerate() {
-                    for (to, cut) in row.iter_mut().enumerate() {
-                        *cut |= side[from] && !side[to] || !one_way && side[to] && !side[from];
-                    }
-                }
+                let pairs = (0..NODES).flat_map(|from| (0..NODES).map(move |to| (from, to)));
+                let is_cut = |(from, to): &(usize, usize)| side[*from] != side[*to] && (side[*from] || !one_way);
+                self.network.faults.cuts.extend(pairs.filter(is_cut));
             }
-            Fault::Heal => self.cut = [[false; NODES]; NODES],
+            Fault::Heal => self.network.faults.cuts.clear(),
             Fault::Network { loss, duplication, delay_ms } => {
-                (self.loss, self.duplication, self.delay_ms) = (*loss, *duplication, *delay_ms);
+                (self.network.faults.loss, self.network.faults.duplication) = (*loss, *duplication);
+                self.network.delays = Delays::Random { rtt_ms: *delay_ms };
             }
             Fault::Crash { node, pause_ms, new_disk } => {
                 if self.nodes[*node].process.take().is_some() {
                     if *new_disk {
                         self.nodes[*node].disk = None;
                     }
-                    self.after(*pause_ms, Event::Start { node: *node });
+                    self.after(*pause_ms, Timer::Start { node: *node });
                 }
             }
             Fault::Stop { node, pause_ms, has_heir } => {
@@ -266,8 +245,8 @@ impl StrictWorld {
                 let change = |limit: &Limit| Limit { limit: (limit.limit * factor).clamp(1.0, 1e6), ..*limit };
                 let changed: Vec<Limit> = self.nodes[0].limits[*subject].iter().map(change).collect();
                 for node in 0..self.nodes.len() {
-                    let pause_ms = self.random.between(0, 3_000);
-                    self.after(pause_ms, Event::Limits { node, subject: *subject, limits: changed.clone() });
+                    let pause_ms = self.network.random.between(0, 3_000);
+                    self.after(pause_ms, Timer::Limits { node, subject: *subject, limits: changed.clone() });
                 }
             }
             Fault::Disk { node, fails } => self.nodes[*node].disk_fails = *fails,
@@ -284,7 +263,7 @@ impl StrictWorld {
     fn change_weights(&mut self, node: usize, parts: &[u64; NODES]) {
         // An operator's first weights replace automatic ones in some runs, and name only some of their nodes.
         let first = StrictWeights { epoch: 0, weights: [(self.nodes[node].name.clone(), 1.0)].into(), gone: None };
-        let may_replace = self.writer == Writer::Database && !self.is_manual && self.random.chance(0.05);
+        let may_replace = self.writer == Writer::Database && !self.is_manual && self.network.random.chance(0.05);
         let first = Some(Rc::new(first)).filter(|_| may_replace && self.database.is_some());
         let Some(last) = self.nodes[node].weights.clone().or(first) else { return };
         self.is_manual = true;
@@ -294,7 +273,7 @@ impl StrictWorld {
         {
             names.push(missing_node);
         }
-        let joining_node = &self.nodes[self.random.below(NODES)].name;
+        let joining_node = &self.nodes[self.network.random.below(NODES)].name;
         if !names.contains(joining_node) {
             names.push(joining_node.clone());
         }
@@ -309,63 +288,59 @@ impl StrictWorld {
     fn send_weights(&mut self, from: usize, weights: Rc<StrictWeights>, pause_ms: u64) {
         for to in 0..self.nodes.len() {
             let extra_delay_ms = self.configuration_delay_ms(from, to);
-            self.after(pause_ms + extra_delay_ms, Event::Weights { node: to, weights: weights.clone() });
+            self.after(pause_ms + extra_delay_ms, Timer::Weights { node: to, weights: weights.clone() });
         }
     }
 
     /// Returns the time that a change of the configuration takes from one node to another.
     pub fn configuration_delay_ms(&mut self, from: usize, to: usize) -> u64 {
-        if self.is_cut(from, to) { self.random.between(5_000, 40_000) } else { self.random.between(0, 300) }
+        if self.network.is_separated(from, to) {
+            self.network.random.between(5_000, 40_000)
+        } else {
+            self.network.random.between(0, 300)
+        }
     }
 
-    /// Whether packets between two nodes are dropped in either direction.
-    pub fn is_cut(&self, from: usize, to: usize) -> bool {
-        from < NODES && to < NODES && (self.cut[from][to] || self.cut[to][from])
-    }
-
-    fn process_event(&mut self, event: Event) {
-        match event {
-            Event::Frame { from, to, frame } => {
-                let peer = self.nodes[from].name.clone();
-                match &*frame {
-                    Frame::RightsRequest(ask) => {
-                        self.on_rights_input(to, RightsInput::RightsRequest { peer, request: ask.clone() })
-                    }
-                    Frame::RightsGrant(grant) => {
-                        self.on_rights_input(to, RightsInput::RightsGrant { peer, grant: grant.clone() })
-                    }
-                    _ => {}
-                }
-            }
+    fn on_message(&mut self, from: usize, to: usize, message: Message) {
+        let peer = self.nodes[from].name.clone();
+        let input = match message {
+            Message::Frame(frame) => match Rc::unwrap_or_clone(frame) {
+                Frame::RightsRequest(request) => RightsInput::RightsRequest { peer, request },
+                Frame::RightsGrant(grant) => RightsInput::RightsGrant { peer, grant },
+                _ => return,
+            },
             // A heartbeat belongs to a connection, which ends with the process.
-            Event::Heartbeat { to, incarnation, .. } if self.nodes[to].incarnation != incarnation => {}
-            Event::Heartbeat { from, to, promise, .. } => {
-                let peer = self.nodes[from].name.clone();
-                self.on_rights_input(to, RightsInput::Promise { peer, promise });
-            }
-            Event::Written { node, incarnation, persisted, fails } => {
+            Message::Heartbeat { incarnation, .. } if self.nodes[to].incarnation != incarnation => return,
+            Message::Heartbeat { promise, .. } => RightsInput::Promise { peer, promise },
+        };
+        self.on_rights_input(to, input);
+    }
+
+    fn on_timer(&mut self, timer: Timer) {
+        match timer {
+            Timer::Written { node, incarnation, persisted, fails } => {
                 // The last write of a process that has ended may still reach the disk, but not after the next start.
                 if !fails && self.nodes[node].incarnation == incarnation {
                     self.nodes[node].disk = Some(persisted.to_text());
                 }
-                let pause_ms = self.random.between(0, 10);
-                self.after(pause_ms, Event::Acknowledged { node, incarnation, fails });
+                let pause_ms = self.network.random.between(0, 10);
+                self.after(pause_ms, Timer::Acknowledged { node, incarnation, fails });
             }
-            Event::Acknowledged { node, incarnation, fails } => {
+            Timer::Acknowledged { node, incarnation, fails } => {
                 if self.process(node).is_some_and(|process| process.incarnation == incarnation) {
                     self.on_rights_input(node, if fails { RightsInput::PersistFailed } else { RightsInput::Persisted });
                 }
             }
-            Event::Start { node } if self.may_start(node) => self.start(node),
-            Event::Start { node } => self.after(1_000, Event::Start { node }),
-            Event::Automatic { node, weights } => self.receive_weights(node, weights),
-            Event::Weights { node, weights } => {
+            Timer::Start { node } if self.may_start(node) => self.start(node),
+            Timer::Start { node } => self.after(1_000, Timer::Start { node }),
+            Timer::Automatic { node, weights } => self.receive_weights(node, weights),
+            Timer::Weights { node, weights } => {
                 self.nodes[node].weights = Some(weights);
                 // The database orders the writes, so a node has all automatic weights before an operator's.
                 self.nodes[node].automatic = self.database.clone();
                 self.configure(node);
             }
-            Event::Limits { node, subject, limits } => {
+            Timer::Limits { node, subject, limits } => {
                 self.nodes[node].limits[subject] = limits;
                 self.set_limits(node);
             }
@@ -373,7 +348,7 @@ impl StrictWorld {
     }
 
     fn start(&mut self, index: usize) {
-        let now_ms = self.now_ms;
+        let now_ms = self.network.now_ms();
         let node = &mut self.nodes[index];
         node.incarnation += 1_000;
         let persisted = node.disk.as_deref().and_then(PersistedShares::from_text);
@@ -405,7 +380,7 @@ impl StrictWorld {
 
     /// Passes the limits of a node to its process.
     fn set_limits(&mut self, node: usize) {
-        let (now, node) = (self.nodes[node].now(self.now_ms), &mut self.nodes[node]);
+        let (now, node) = (self.nodes[node].now(self.network.now_ms()), &mut self.nodes[node]);
         let limits = node.limits.iter().enumerate().flat_map(|(subject, limits)| {
             let (plugin, family) = (Uuid::from_u128(subject as u128), strict_subject(subject).family);
             limits.iter().map(move |it| ConfiguredLimit {
@@ -425,14 +400,14 @@ impl StrictWorld {
     }
 
     pub fn on_rights_input(&mut self, node: usize, input: RightsInput) {
-        let now = self.nodes[node].now(self.now_ms);
+        let now = self.nodes[node].now(self.network.now_ms());
         let Some(process) = self.process(node) else { return };
         let outputs = process.rights.on(input, now);
         self.perform(node, outputs);
     }
 
     fn poll(&mut self, node: usize) {
-        let now = self.nodes[node].now(self.now_ms);
+        let now = self.nodes[node].now(self.network.now_ms());
         let Some(process) = self.process(node) else { return };
         let outputs = process.rights.poll(now);
         self.perform(node, outputs);
@@ -445,14 +420,13 @@ impl StrictWorld {
                 RightsOutput::Send { peer, frame } => {
                     if let Some(to) = self.nodes.iter().position(|other| other.name == peer) {
                         self.frames += 1;
-                        let frame = Rc::new(frame);
-                        self.send(node, to, || Event::Frame { from: node, to, frame: frame.clone() });
+                        self.network.send_unreliably(node, to, Message::Frame(Rc::new(frame)));
                     }
                 }
                 RightsOutput::Persist(persisted) => {
                     let fails = self.nodes[node].disk_fails;
-                    let pause_ms = self.random.between(0, 20);
-                    self.after(pause_ms, Event::Written { node, incarnation, persisted: Box::new(persisted), fails });
+                    let pause_ms = self.network.random.between(0, 20);
+                    self.after(pause_ms, Timer::Written { node, incarnation, persisted: Box::new(persisted), fails });
                 }
                 RightsOutput::Promise(promise) => {
                     if let Some(process) = self.process(node) {
@@ -469,35 +443,22 @@ impl StrictWorld {
         }
     }
 
-    fn send(&mut self, from: usize, to: usize, event: impl Fn() -> Event) {
-        if from < NODES && to < NODES && self.cut[from][to] {
-            return;
-        }
-        let copies =
-            if self.random.chance(self.loss) { 0 } else { 1 + usize::from(self.random.chance(self.duplication)) };
-        for copy in 0..copies {
-            let delay_ms = match &self.delays_ms {
-                Some(delays_ms) => delays_ms[from][to],
-                None => self.random.between(1, self.delay_ms.max(1)),
-            };
-            // A duplicated frame may arrive much later: after a restart, or in another window.
-            let extra_delay_ms = if copy > 0 { self.random.between(0, 30_000) } else { 0 };
-            self.after(delay_ms + extra_delay_ms, event());
-        }
-    }
-
     /// Opens and closes connections according to cuts and running processes.
     fn connect(&mut self) {
-        if self.now_ms < self.next_connect_ms {
+        if self.network.now_ms() < self.next_connect_ms {
             return;
         }
-        self.next_connect_ms = self.now_ms + CONNECT_MS;
+        self.next_connect_ms = self.network.now_ms() + CONNECT_MS;
         let alive: Vec<Option<u64>> =
             self.nodes.iter().map(|node| node.process.as_ref().map(|process| process.incarnation)).collect();
         for from in 0..self.nodes.len() {
             for to in (0..self.nodes.len()).filter(|to| *to != from) {
-                let reached = alive[to].filter(|_| !self.is_cut(from, to));
-                let rtt_ms = self.delays_ms.as_ref().map_or(self.delay_ms, |ways| ways[from][to] + ways[to][from]);
+                let reached = alive[to].filter(|_| !self.network.is_separated(from, to));
+                // Twice the delay in whole milliseconds.
+                let rtt_ms = match self.network.delays {
+                    Delays::Random { rtt_ms } => rtt_ms,
+                    Delays::Regions { .. } | Delays::Fixed { .. } => self.network.rtt_us(from, to) / 2_000 * 2,
+                };
                 let peer = self.nodes[to].name.clone();
                 let Some(process) = self.process(from) else { continue };
                 let known = process.connected.get(&to).copied();
@@ -520,10 +481,10 @@ impl StrictWorld {
     }
 
     fn beat(&mut self) {
-        if self.now_ms < self.next_beat_ms {
+        if self.network.now_ms() < self.next_beat_ms {
             return;
         }
-        self.next_beat_ms = self.now_ms + BEAT_MS;
+        self.next_beat_ms = self.network.now_ms() + BEAT_MS;
         (0..self.nodes.len()).for_each(|from| self.send_heartbeats(from));
     }
 
@@ -531,14 +492,14 @@ impl StrictWorld {
         let Some(promise) = self.process(from).and_then(|process| process.promise) else { return };
         for to in (0..self.nodes.len()).filter(|to| *to != from) {
             let incarnation = self.nodes[to].incarnation;
-            self.send(from, to, || Event::Heartbeat { from, to, incarnation, promise });
+            self.network.send_unreliably(from, to, Message::Heartbeat { incarnation, promise });
         }
     }
 
     /// Sends the requests of one tick to one node, which admits or refuses each of them or lets it wait.
     fn traffic(&mut self, index: usize) {
         let shares: u64 = self.nodes.iter().map(|node| node.traffic_share).sum();
-        let now_ms = self.now_ms;
+        let now_ms = self.network.now_ms();
         let latest =
             self.nodes.iter().filter(|_| self.holds_latest_limit).map(|node| node.limits[0][0].max_requests()).max();
         let node = &mut self.nodes[index];
@@ -578,11 +539,9 @@ impl StrictWorld {
         }
     }
 
-    /// Schedules an event.
-    pub fn after(&mut self, pause_ms: u64, event: Event) {
-        self.sequence += 1;
-        self.events.insert(self.sequence, event);
-        self.queue.push(Reverse((self.now_ms + pause_ms, self.sequence)));
+    /// Sets a timer.
+    pub fn after(&mut self, pause_ms: u64, timer: Timer) {
+        self.network.after(pause_ms.saturating_mul(1_000), timer);
     }
 }
 

@@ -1,5 +1,7 @@
 //! Regions of simulated nodes, and the round-trip times between them.
 
+use std::sync::LazyLock;
+
 /// Regions of the hosting provider Fly, the current ones first and then former ones: code, latitude, longitude.
 pub const REGIONS: &[(&str, f64, f64)] = &[
     ("ams", 52.374342, 4.895439),
@@ -41,7 +43,14 @@ pub const REGIONS: &[(&str, f64, f64)] = &[
 
 /// Returns the round-trip time between two regions in microseconds: one ms per 75 km, plus 2 ms.
 pub fn rtt_us(a: usize, b: usize) -> u64 {
-    let ((_, lat_a, lon_a), (_, lat_b, lon_b)) = (REGIONS[a % REGIONS.len()], REGIONS[b % REGIONS.len()]);
+    static TABLE: LazyLock<Vec<Vec<u64>>> = LazyLock::new(|| {
+        (0..REGIONS.len()).map(|a| (0..REGIONS.len()).map(|b| compute_rtt_us(a, b)).collect()).collect()
+    });
+    TABLE[a % REGIONS.len()][b % REGIONS.len()]
+}
+
+fn compute_rtt_us(a: usize, b: usize) -> u64 {
+    let ((_, lat_a, lon_a), (_, lat_b, lon_b)) = (REGIONS[a], REGIONS[b]);
     let half = |from: f64, to: f64| ((to - from).to_radians() / 2.0).sin().powi(2);
     let angle = half(lat_a, lat_b) + lat_a.to_radians().cos() * lat_b.to_radians().cos() * half(lon_a, lon_b);
     let km = 2.0 * 6_371.0 * angle.sqrt().asin();

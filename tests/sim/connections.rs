@@ -1,0 +1,209 @@
+//! Connections between the simulated nodes, which behave like QUIC on a lossy network.
+//!
+//! A handshake takes one round trip. Frames on the control stream arrive in order; each frame with spans has its own
+//! stream. An end that receives nothing for 8 s closes the connection. A process that does not have a connection,
+//! because it has restarted, answers its packets with a reset.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use tidegate_cluster::core::members::MemberEvent;
+use tidegate_cluster::core::replica::ReplicaInput;
+use tidegate_proto::frame::{Frame, VERSION};
+
+use crate::network::{DIAL_PAUSE_US, IDLE_US, PACKET_LEN};
+use crate::world::{Packet, World};
+
+/// Time limit for a handshake. Further handshakes may start in parallel after [`DIAL_PAUSE_US`].
+const HANDSHAKE_MAX_US: u64 = 1_500_000;
+/// Times at which the first packet of a handshake is sent and retransmitted.
+const SYN_TIMES_US: [u64; 3] = [0, 300_000, 900_000];
+
+/// All connections that are open, or whose packets may still arrive.
+#[derive(Default)]
+pub struct Connections {
+    /// The ends by number of the connection and index of their node.
+    ends: BTreeMap<(u64, usize), End>,
+    /// Number of the latest connection.
+    latest: u64,
+    /// For each dialling node and dialled address: time from which the node may start another handshake.
+    dialling: BTreeMap<(usize, String), u64>,
+}
+
+/// One end of a connection.
+#[derive(Default)]
+pub struct End {
+    pub incarnation: u64,
+    pub open: bool,
+    last_received_us: u64,
+    /// Numbers of ordered frames that were sent and delivered, and the frames that arrived too early.
+    sent: u64,
+    delivered: u64,
+    held: BTreeMap<u64, Rc<Frame>>,
+}
+
+impl Connections {
+    /// Returns the ends of a connection at `me` and at `peer`.
+    pub fn ends(&self, connection: u64, me: usize, peer: usize) -> Option<(&End, &End)> {
+        self.ends.get(&(connection, me)).zip(self.ends.get(&(connection, peer)))
+    }
+
+    /// Removes the connections that are closed at both ends and have long been idle.
+    pub fn remove_closed(&mut self, now_us: u64) {
+        let used = self.ends.iter().filter(|(_, end)| end.open || now_us - end.last_received_us < 2 * IDLE_US);
+        let used: Vec<u64> = used.map(|((connection, _), _)| *connection).collect();
+        self.ends.retain(|(connection, _), _| used.binary_search(connection).is_ok());
+    }
+}
+
+impl World {
+    /// Returns the number of a node's connection to a peer, and the index of the peer.
+    pub fn link(&self, index: usize, peer: &str) -> Option<(u64, usize)> {
+        self.nodes[index].process.as_ref()?.links.get(peer).copied()
+    }
+
+    /// Returns all connections of a node in the same form, ordered by the names of the peers.
+    pub fn links(&self, index: usize) -> Vec<(u64, usize)> {
+        self.nodes[index].process.iter().flat_map(|process| process.links.values().copied()).collect()
+    }
+
+    pub fn dial(&mut self, from: usize, address: String) {
+        let Some(to) = self.nodes.iter().position(|node| node.address == address) else { return };
+        let (key, now_us) = ((from, address), self.network.now_us);
+        if to == from || self.connections.dialling.get(&key).is_some_and(|until_us| *until_us > now_us) {
+            return;
+        }
+        self.connections.dialling.insert(key, now_us + DIAL_PAUSE_US);
+        let syn = Packet::Syn { incarnation: self.nodes[from].incarnation, until_us: now_us + HANDSHAKE_MAX_US };
+        self.network.bytes[from] += PACKET_LEN;
+        for again_us in SYN_TIMES_US {
+            let delay_us = again_us + self.network.reliable_delay_us(from, to);
+            self.network.deliver_after(delay_us, from, to, syn.clone());
+        }
+    }
+
+    pub fn on_syn(&mut self, from: usize, to: usize, incarnation: u64, until_us: u64) {
+        let known = self.link(to, &self.nodes[from].name);
+        let linked = known.is_some_and(|(known, _)| self.connections.ends[&(known, from)].incarnation == incarnation);
+        let are_running = self.nodes[to].process.is_some() && self.is_running(from, incarnation);
+        if !are_running || self.network.is_separated(from, to) || linked {
+            return;
+        }
+        let (delay_us, now_us) = (self.network.reliable_delay_us(to, from), self.network.now_us);
+        self.network.bytes[to] += PACKET_LEN;
+        if now_us + delay_us > until_us {
+            return;
+        }
+        self.connections.latest += 1;
+        for node in [from, to] {
+            let end = End { incarnation: self.nodes[node].incarnation, last_received_us: now_us, ..End::default() };
+            self.connections.ends.insert((self.connections.latest, node), end);
+        }
+        self.network.deliver_after(delay_us, to, from, Packet::SynAck(self.connections.latest));
+    }
+
+    /// Opens a connection at one end. An end that already has a connection to the same process keeps the existing one.
+    pub fn establish(&mut self, connection: u64, me: usize, peer: usize, has_dialled: bool) {
+        let Some((own, other)) = self.connections.ends(connection, me, peer) else { return };
+        if !self.is_running(me, own.incarnation) {
+            return;
+        }
+        let mut hello = self.nodes[peer].hello();
+        hello.incarnation = other.incarnation;
+        let name = hello.node_id.clone();
+        if let Some((old, _)) = self.link(me, &name) {
+            let other = &self.connections.ends[&(old, peer)];
+            if other.incarnation >= hello.incarnation && other.open {
+                return;
+            }
+            self.close(old, me, peer);
+        }
+        let own = self.connections.ends.get_mut(&(connection, me)).unwrap();
+        (own.open, own.last_received_us) = (true, self.network.now_us);
+        self.nodes[me].process.as_mut().unwrap().links.insert(name.clone(), (connection, peer));
+        if has_dialled {
+            self.connections.dialling.remove(&(me, self.nodes[peer].address.clone()));
+            self.network.send_reliably(me, peer, Packet::Established(connection));
+        }
+        let rtt_ms = self.network.rtt_us(me, peer) as f64 / 1e3;
+        self.on_member_event(me, MemberEvent::Connected(hello));
+        self.on_member_event(me, MemberEvent::Rtt { node_id: name.clone(), rtt_ms });
+        self.on_replica_input(me, ReplicaInput::Connected { peer: name });
+        self.after_event(me);
+    }
+
+    pub fn close(&mut self, connection: u64, me: usize, peer: usize) {
+        let Some(own) = self.connections.ends.get_mut(&(connection, me)) else { return };
+        if std::mem::take(&mut own.open) && !self.network.is_cut(me, peer) {
+            self.network.send_reliably(me, peer, Packet::Reset(connection));
+        }
+        let name = self.nodes[peer].name.clone();
+        if self.link(me, &name) == Some((connection, peer)) {
+            self.nodes[me].process.as_mut().unwrap().links.remove(&name);
+            self.on_member_event(me, MemberEvent::Disconnected { node_id: name.clone() });
+            self.on_replica_input(me, ReplicaInput::Disconnected { peer: name });
+            self.after_event(me);
+        }
+    }
+
+    /// Closes connections on which the node has received nothing for [`IDLE_US`].
+    pub fn close_idle_connections(&mut self, index: usize) {
+        for (connection, peer) in self.links(index) {
+            if self.network.now_us - self.connections.ends[&(connection, index)].last_received_us > IDLE_US {
+                self.close(connection, index, peer);
+            }
+        }
+    }
+
+    pub fn send(&mut self, index: usize, peer: &str, frame: Frame) {
+        let Some((connection, to)) = self.link(index, peer) else { return };
+        if self.count_frames {
+            self.network.count_frame(index, to, frame.encode(VERSION).expect("a frame can be encoded").len() as u64);
+        }
+        if matches!(frame, Frame::Spans(_)) {
+            return self.network.send_unordered(index, to, Packet::Frame(connection, None, Rc::new(frame)));
+        }
+        let own = self.connections.ends.get_mut(&(connection, index)).unwrap();
+        self.network.send_reliably(index, to, Packet::Frame(connection, Some(own.sent), Rc::new(frame)));
+        own.sent += 1;
+    }
+
+    /// Handles the packet of a frame. `position`: that of an ordered frame in its stream.
+    pub fn arrive(&mut self, connection: u64, from: usize, to: usize, position: Option<u64>, frame: Rc<Frame>) {
+        if !self.accepts(connection, from, to, || Packet::Frame(connection, position, frame.clone())) {
+            return;
+        }
+        let Some(position) = position else { return self.deliver(connection, from, to, frame) };
+        self.connections.ends.get_mut(&(connection, to)).unwrap().held.insert(position, frame);
+        while let Some(own) = self.connections.ends.get_mut(&(connection, to)).filter(|own| own.open)
+            && let Some(frame) = own.held.remove(&own.delivered)
+        {
+            own.delivered += 1;
+            self.deliver(connection, from, to, frame);
+        }
+    }
+
+    /// Returns whether a packet reaches an open end. Otherwise it is retransmitted, answered with a reset, or lost.
+    fn accepts(&mut self, connection: u64, from: usize, to: usize, packet: impl Fn() -> Packet) -> bool {
+        let Some((own, other)) = self.connections.ends(connection, to, from) else { return false };
+        let now_us = self.network.now_us;
+        if self.network.is_cut(from, to) {
+            if other.open && self.is_running(from, other.incarnation) {
+                self.network.deliver_after((2 * self.network.rtt_us(from, to)).max(200_000), from, to, packet());
+            }
+        } else if self.link(to, &self.nodes[from].name) == Some((connection, from)) {
+            self.connections.ends.get_mut(&(connection, to)).unwrap().last_received_us = now_us;
+            return true;
+        } else if self.is_running(to, own.incarnation)
+            && other.open
+            && !own.open
+            && now_us - own.last_received_us < HANDSHAKE_MAX_US
+        {
+            // The packet has overtaken the end of the handshake.
+            self.network.deliver_after(5_000, from, to, packet());
+        } else if self.nodes[to].process.is_some() && !self.network.is_cut(to, from) {
+            self.network.send_reliably(to, from, Packet::Reset(connection));
+        }
+        false
+    }
+}
