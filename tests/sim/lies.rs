@@ -1,7 +1,7 @@
 //! A member that lies. It has the secret, so it can send any frame. The other nodes have to stay connected to each
 //! other, converge, and keep all acknowledged writes.
 
-use tidegate::cluster::core::hybrid_clock::{TIMESTAMP_MAX, timestamp_at};
+use tidegate_cluster::core::hybrid_clock::{TIMESTAMP_MAX, timestamp_at};
 use tidegate_proto::Revision;
 use tidegate_proto::VersionVector;
 use tidegate_proto::frame::{EntityChange, Extensions, Frame, FullSyncRequired, Heartbeat, Pull, Span, Spans};

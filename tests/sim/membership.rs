@@ -1,6 +1,6 @@
 //! Membership under faults: restarts, changed addresses, partitions, lost packets, deploys and paused processes.
 
-use tidegate::cluster::core::view::{Member, MemberState, Reachability};
+use tidegate_cluster::core::view::{Member, MemberState, Reachability};
 
 use crate::random::seeds;
 use crate::replication::connected_cluster;

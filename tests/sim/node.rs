@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use tidegate::cluster::core::hybrid_clock::HybridClock;
-use tidegate::cluster::core::members::Members;
-use tidegate::cluster::core::registers::{Presence, RegisterEntry, Registers};
-use tidegate::cluster::core::replica::Replica;
-use tidegate::cluster::core::writer::{Writer, origin_of};
+use tidegate_cluster::core::hybrid_clock::HybridClock;
+use tidegate_cluster::core::members::Members;
+use tidegate_cluster::core::registers::{Presence, RegisterEntry, Registers};
+use tidegate_cluster::core::replica::Replica;
+use tidegate_cluster::core::writer::{Writer, origin_of};
 use tidegate_proto::VersionVector;
 use tidegate_proto::frame::{EntityChange, EntityRecord, Hello, Span};
 

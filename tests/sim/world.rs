@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use tidegate::cluster::core::members::MemberEvent;
-use tidegate::cluster::core::plausibility::{RETRY_MS, remove_future_spans};
-use tidegate::cluster::core::replica::{ReplicaInput, ReplicaOutput};
-use tidegate::cluster::core::view::{ClusterView, MemberState};
-use tidegate::cluster::core::writer::WriterComparison;
+use tidegate_cluster::core::members::MemberEvent;
+use tidegate_cluster::core::plausibility::{RETRY_MS, remove_future_spans};
+use tidegate_cluster::core::replica::{ReplicaInput, ReplicaOutput};
+use tidegate_cluster::core::view::{ClusterView, MemberState};
+use tidegate_cluster::core::writer::WriterComparison;
 use tidegate_proto::VersionVector;
 use tidegate_proto::frame::{EntityRecord, Frame, Leave, Span, Spans};
 

@@ -16,13 +16,13 @@ use clap::Parser;
 use stats_alloc::INSTRUMENTED_SYSTEM;
 use stats_alloc::Region;
 use stats_alloc::StatsAlloc;
-use tidegate::counter::Consistency;
-use tidegate::counter::CounterName;
-use tidegate::counter::CounterOptions;
-use tidegate::counter::Counters;
-use tidegate::counter::Limit;
-use tidegate::counter::Period;
 use tidegate_bench::random::shuffle;
+use tidegate_limits::counter::Consistency;
+use tidegate_limits::counter::CounterName;
+use tidegate_limits::counter::CounterOptions;
+use tidegate_limits::counter::Counters;
+use tidegate_limits::counter::Limit;
+use tidegate_limits::counter::Period;
 use uuid::Uuid;
 
 #[global_allocator]

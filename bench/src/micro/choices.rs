@@ -9,10 +9,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
 
-use tidegate::balancer::pool::{Algorithm, PoolOptions, PoolTarget};
-use tidegate::balancer::selector::{ChoiceInput, Selector, TargetLease};
-use tidegate::balancer::shared_pool::SharedPool;
 use tidegate_bench::{BenchResult, random};
+use tidegate_core::balancer::pool::{Algorithm, PoolOptions, PoolTarget};
+use tidegate_core::balancer::selector::{ChoiceInput, Selector, TargetLease};
+use tidegate_core::balancer::shared_pool::SharedPool;
 
 const TARGETS: u32 = 1_000;
 /// Number of requests in progress.

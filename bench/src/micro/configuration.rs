@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use serde_json::{Value, json};
-use tidegate::entity::catalog::Catalog;
-use tidegate::entity::catalog::journal::JournalPosition;
-use tidegate::entity::{Change, Entity, Kind};
-use tidegate::snapshot::build::SnapshotBuilder;
-use tidegate::snapshot::compiled::{EntityList, Snapshot};
+use tidegate_core::entity::catalog::Catalog;
+use tidegate_core::entity::catalog::journal::JournalPosition;
+use tidegate_core::entity::{Change, Entity, Kind};
 use tidegate_proto::Revision;
+use tidegate_snapshot::build::SnapshotBuilder;
+use tidegate_snapshot::compiled::{EntityList, Snapshot};
 use uuid::Uuid;
 
 use tidegate_bench::BenchResult;

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use http::HeaderMap;
 use http::header::{ACCEPT, HeaderValue, USER_AGENT};
-use tidegate::router::compiled::{CompiledRule, compile};
-use tidegate::router::expression::compile::{self as expression, ExpressionRule};
-use tidegate::router::flavor::RouterFlavor;
-use tidegate::router::{RouteQuery, RouteRule, Router};
+use tidegate_core::router::compiled::{CompiledRule, compile};
+use tidegate_core::router::expression::compile::{self as expression, ExpressionRule};
+use tidegate_core::router::flavor::RouterFlavor;
+use tidegate_core::router::{RouteQuery, RouteRule, Router};
 use uuid::Uuid;
 
 use tidegate_bench::BenchResult;

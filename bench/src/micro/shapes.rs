@@ -6,14 +6,14 @@ use std::time::Instant;
 
 use http::HeaderMap;
 use http::HeaderValue;
-use tidegate::router::RouteQuery;
-use tidegate::router::RouteRule;
-use tidegate::router::Router;
-use tidegate::router::compiled::compile;
-use tidegate::router::expression;
-use tidegate::router::expression::compile::ExpressionRule;
-use tidegate::router::flavor::RouterFlavor;
 use tidegate_bench::BenchResult;
+use tidegate_core::router::RouteQuery;
+use tidegate_core::router::RouteRule;
+use tidegate_core::router::Router;
+use tidegate_core::router::compiled::compile;
+use tidegate_core::router::expression;
+use tidegate_core::router::expression::compile::ExpressionRule;
+use tidegate_core::router::flavor::RouterFlavor;
 use uuid::Uuid;
 
 const REQUESTS: usize = 20_000;

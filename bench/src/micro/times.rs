@@ -8,8 +8,8 @@
 use std::hint::black_box;
 use std::time::Instant;
 
-use tidegate::router::Router;
 use tidegate_bench::{BenchResult, random};
+use tidegate_core::router::Router;
 
 use crate::benchmarks;
 use crate::choices;

@@ -12,11 +12,11 @@ use rustls::client::Resumption;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection};
 use serde_json::{Value, json};
-use tidegate::listen::no_verification::NoCertificateVerification;
 use tidegate_bench::BenchResult;
 use tidegate_bench::client;
 use tidegate_bench::event_loop::EventLoop;
 use tidegate_bench::gateway::rsa_certificates;
+use tidegate_core::listen::no_verification::NoCertificateVerification;
 
 use crate::memory_growth::MemoryGrowth;
 use crate::node::{self, ConfigurationSize, MeasuredNode, NodeStore};

@@ -1,6 +1,6 @@
 //! Shared rate limits under faults: restarts, lost frames, partitions, slow peers, wrong clocks and changed limits.
 
-use tidegate::counter::Period;
+use tidegate_limits::counter::Period;
 
 use crate::limits::traffic::{Distribution, Phase, flash, steady};
 use crate::limits::world::{LimitsWorld, LimitsWorldOptions};

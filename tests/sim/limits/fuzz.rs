@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use proptest::prelude::*;
-use tidegate::cluster::core::tally::{PartitionPolicy, Tally, TallyIdentity, TallyInput, TallyOptions};
-use tidegate::counter::{Consistency, CounterOptions, Counters, Limit, Period};
+use tidegate_limits::counter::{Consistency, CounterOptions, Counters, Limit, Period};
+use tidegate_limits::tally::{PartitionPolicy, Tally, TallyIdentity, TallyInput, TallyOptions};
 use tidegate_proto::frame::{COUNT_MAX, Counts, PERIODS, Slot, SlotGroup};
 
 use crate::limits::process::START_MS;

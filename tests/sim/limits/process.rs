@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use tidegate::cluster::core::clock_sync::ClockSync;
-use tidegate::cluster::core::tally::{PartitionPolicy, Tally, TallyIdentity, TallyOptions};
-use tidegate::counter::{CounterOptions, Counters};
+use tidegate_cluster::core::clock_sync::ClockSync;
+use tidegate_limits::counter::{CounterOptions, Counters};
+use tidegate_limits::tally::{PartitionPolicy, Tally, TallyIdentity, TallyOptions};
 
 use crate::limits::oracle::Actor;
 

@@ -9,7 +9,7 @@
 
 use std::time::Instant;
 
-use tidegate::counter::Period;
+use tidegate_limits::counter::Period;
 
 use crate::limits::trace;
 use crate::limits::traffic::{Distribution, Phase, flash, moving, steady};

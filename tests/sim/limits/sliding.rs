@@ -6,10 +6,10 @@
 
 use std::sync::Arc;
 
-use tidegate::cluster::core::tally::{
+use tidegate_limits::counter::{AnyPeriod, Charge, Consistency, CounterOptions, Counters, Limit, Period};
+use tidegate_limits::tally::{
     PartitionPolicy, SHARED_COUNTERS_MAX, Tally, TallyIdentity, TallyInput, TallyOptions, TallyOutput,
 };
-use tidegate::counter::{AnyPeriod, Charge, Consistency, CounterOptions, Counters, Limit, Period};
 use tidegate_proto::frame::{Frame, VERSION};
 use tidegate_proto::kind::FrameKind;
 use uuid::Uuid;

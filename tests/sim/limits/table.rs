@@ -1,6 +1,6 @@
 //! The scenarios of `tidegate-bench-limits`, with their required accuracy.
 
-use tidegate::counter::Period;
+use tidegate_limits::counter::Period;
 
 use crate::limits::scenario::{Disturbance, RequiredAccuracy, Scenario, TrafficPattern};
 use crate::limits::traffic::Distribution;

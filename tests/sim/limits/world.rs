@@ -8,9 +8,9 @@
 use std::collections::{BTreeSet, HashMap};
 use std::rc::Rc;
 
-use tidegate::cluster::core::tally::{PartitionPolicy, TallyInput, TallyOutput};
-use tidegate::cluster::core::view::CounterUsage;
-use tidegate::counter::{AnyPeriod, AnyWindow, Charge, Consistency, Counters, Limit, Period, Window};
+use tidegate_limits::counter::{AnyPeriod, AnyWindow, Charge, Consistency, Counters, Limit, Period, Window};
+use tidegate_limits::report::CounterUsage;
+use tidegate_limits::tally::{PartitionPolicy, TallyInput, TallyOutput};
 use tidegate_proto::codec::Decoded;
 use tidegate_proto::frame::{Counts, Frame, Leave, VERSION};
 

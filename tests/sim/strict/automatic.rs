@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use tidegate::cluster::core::rights::{LEAD_S, RightsInput, Roster, ShareAssignment, StrictStatus};
-use tidegate::entity::kinds::automatic_weights::AutomaticWeights;
+use tidegate_limits::rights::weights::AutomaticWeights;
+use tidegate_limits::rights::{LEAD_S, RightsInput, Roster, ShareAssignment, StrictStatus};
 
 use crate::strict::world::{StrictWorld, Timer};
 

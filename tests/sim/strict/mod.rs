@@ -16,7 +16,7 @@ mod world;
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
-use tidegate::counter::{Limit, Period};
+use tidegate_limits::counter::{Limit, Period};
 
 use crate::random::{Random, seeds};
 use crate::strict::automatic::Writer;

@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use tidegate::counter::budget::{Budget, BudgetClaim, Reservation};
-use tidegate::counter::strict::ReservationWait;
-use tidegate::counter::{Consistency, Counters, Limit, Period, Window};
+use tidegate_limits::counter::budget::{Budget, BudgetClaim, Reservation};
+use tidegate_limits::counter::strict::ReservationWait;
+use tidegate_limits::counter::{Consistency, Counters, Limit, Period, Window};
 
 use crate::random::seeds;
 use crate::strict::automatic::Writer;

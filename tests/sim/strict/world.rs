@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use tidegate::cluster::core::rights::{
+use tidegate_limits::counter::strict::{ConfiguredLimit, CounterFamily, RightWait, StrictSubject};
+use tidegate_limits::counter::{CounterOptions, Counters, Limit, Period, Window};
+use tidegate_limits::rights::weights::StrictWeights;
+use tidegate_limits::rights::{
     Now, PersistedShares, Promise, Rights, RightsIdentity, RightsInput, RightsOutput, StrictStatus,
 };
-use tidegate::counter::strict::{ConfiguredLimit, CounterFamily, RightWait, StrictSubject};
-use tidegate::counter::{CounterOptions, Counters, Limit, Period, Window};
-use tidegate::entity::kinds::strict_weights::StrictWeights;
 use tidegate_proto::frame::Frame;
 use uuid::Uuid;
 
