@@ -7,13 +7,11 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::thread;
-use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, START_LIMIT, free_address, settings_of};
-use crate::harness::time_limits::in_time;
 use crate::scenario::client::Client;
 use crate::scenario::player::{Player, listeners_of};
 use crate::scenario::upstream::Upstream;
@@ -21,9 +19,6 @@ use crate::scenario::upstream::Upstream;
 /// Number of scenario files that are played in parallel, each against its own node. Most of their time is spent waiting
 /// for windows of rate limits.
 const PARALLEL_FILES: usize = 6;
-
-/// Maximum time until a started node stores its first write.
-const WRITE_MAX: Duration = Duration::from_secs(30);
 
 #[test]
 fn scenarios_pass_on_the_embedded_store() {
@@ -116,7 +111,6 @@ fn play_file(
         ("stream", Client::new(stream, false)),
         ("streamtls", Client::new(stream_tls, true)),
     ]);
-    write_until_stored(clients.get_mut("admin").expect("a client of the Admin API"));
     let scenarios = document["scenarios"].as_array().expect("a list of scenarios");
     let needs_dbless = scenarios.iter().flat_map(listeners_of).any(|listener| listener.starts_with("dbless"));
     let dbless = needs_dbless.then(|| {
@@ -137,20 +131,6 @@ fn play_file(
         ScenarioResult { topic: topic.clone(), name, failure: player.play(scenario) }
     };
     scenarios.iter().map(one).collect()
-}
-
-/// Writes a consumer until the write is stored, and deletes it. The first write of a node connects to its database,
-/// which may exceed the time limit of a write while several nodes start on a busy machine.
-fn write_until_stored(admin: &mut Client) {
-    let start = Instant::now();
-    let headers = [("Content-Type".to_owned(), "application/json".to_owned())];
-    let mut write = |method: &str, body: &[u8]| {
-        let response = admin.request(method, "/consumers/first-write", &headers, body, WRITE_MAX).expect("a response");
-        response.status
-    };
-    while write("PUT", b"{}") != 200 || write("DELETE", b"") != 204 {
-        assert!(in_time(start.elapsed(), WRITE_MAX), "the store accepts no write");
-    }
 }
 
 fn report(results: &[ScenarioResult], pending: &BTreeMap<(String, String), String>) {

@@ -55,6 +55,11 @@ pub trait Store: Send + Sync + 'static {
         Some(Duration::ZERO)
     }
 
+    /// Returns the total time that this store has spent opening connections for writes, including an attempt in progress.
+    fn time_connecting(&self) -> Duration {
+        Duration::ZERO
+    }
+
     /// Whether idle connections to the store stay open.
     fn keeps_connections(&self) -> bool {
         true

@@ -17,10 +17,6 @@ use tidegate_snapshot::acme::{AcmeOrders, NameReport, OrderRefusal};
 
 /// Time for which a request waits for its certificate.
 const ORDER_WAIT: Duration = Duration::from_secs(LEASE_S.unsigned_abs());
-/// Tries to store a request, and the pause between them. A write has less than 2 s, which a node that has just started
-/// and connects to its database and its peers can exceed.
-const WRITE_TRIES_MAX: u32 = 4;
-const WRITE_PAUSE: Duration = Duration::from_secs(1);
 
 const NOT_ALLOWED: &str = "host is not included in plugin config.domains";
 
@@ -81,15 +77,8 @@ async fn request_order(task: &AcmeTask, name: &str) -> Result<(), OrderRefusal> 
     if !survey.wanted.iter().any(|wanted| wanted.name == name && wanted.order_at_s(config) <= unix_s()) {
         let is_idle = |record: &NameRecord| record.attempts == attempts && record.claim.is_none();
         let requested = |record| is_idle(&record).then_some(NameRecord { is_requested: true, ..record });
-        let mut tries = 1;
-        while let Err(NotStored(reason)) = task.store.update((name, config), None, requested).await {
-            if tries == WRITE_TRIES_MAX {
-                return Err(OrderRefusal::Failed(reason));
-            }
-            tracing::info!(name, reason, "acme: cannot store the request for an order: trying again");
-            tries += 1;
-            tokio::time::sleep(WRITE_PAUSE).await;
-        }
+        let stored = task.store.update((name, config), None, requested).await;
+        stored.map_err(|NotStored(reason)| OrderRefusal::Failed(reason))?;
     }
     let deadline = tokio::time::Instant::now() + ORDER_WAIT;
     loop {

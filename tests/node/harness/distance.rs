@@ -27,14 +27,19 @@ type Trap = Arc<Mutex<Option<(&'static [&'static str], Break)>>>;
 
 impl Distance {
     pub fn to(port: u16, round_trip: Duration) -> Self {
+        // TCP's own handshake takes a round trip, too.
+        Self::with_handshake(port, round_trip, round_trip)
+    }
+
+    /// Like [`Distance::to`], but a new connection carries nothing until `handshake` has passed.
+    pub fn with_handshake(port: u16, round_trip: Duration, handshake: Duration) -> Self {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let distance = Self { port: listener.local_addr().unwrap().port(), trap: Trap::default() };
         let trap = distance.trap.clone();
         thread::spawn(move || {
             for client in listener.incoming().flatten() {
                 let Ok(server) = TcpStream::connect((Ipv4Addr::LOCALHOST, port)) else { continue };
-                // TCP's own handshake takes a round trip, too.
-                let open_at = Instant::now() + round_trip;
+                let open_at = Instant::now() + handshake;
                 carry(&client, &server, open_at, round_trip / 2, trap.clone());
                 carry(&server, &client, open_at, round_trip / 2, Trap::default());
             }

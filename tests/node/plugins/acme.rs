@@ -161,11 +161,8 @@ fn state(node: &Node, name: &str) -> Value {
     names["data"].as_array().unwrap().iter().find(|shown| shown["host"] == name).cloned().unwrap_or_default()
 }
 
-/// The first write to PostgreSQL may time out on a busy machine.
-fn store_plugin(node: &mut Node, plugin: &Value) {
-    node.wait_for("the plugin is not stored", START_LIMIT, |node| {
-        node.admin("PUT", "/plugins/0ac3e000-0000-4000-8000-000000000000", plugin).is_ok_and(|it| it.status == 200)
-    });
+fn store_plugin(node: &Node, plugin: &Value) {
+    node.admin_ok("PUT", "/plugins/0ac3e000-0000-4000-8000-000000000000", plugin);
 }
 
 fn order(node: &Node, name: &str) -> (u16, String) {
@@ -238,7 +235,7 @@ fn five_nodes_that_start_with_a_file_make_one_order() {
 }
 
 #[test]
-fn a_request_for_an_order_outlasts_a_brief_outage_of_the_database() {
+fn a_request_for_an_order_fails_only_during_an_outage_of_the_database() {
     let Some(pebble) = Pebble::started(DAYS_90_S) else { return };
     let database = Server::shared().create_database();
     let forwarder = PortForwarder::to(database.port);
@@ -247,14 +244,16 @@ fn a_request_for_an_order_outlasts_a_brief_outage_of_the_database() {
     pebble.port_80.lead_to([node.proxy]);
     let mut plugin = pebble.plugin();
     plugin["config"]["domains"] = json!(["*.test"]);
-    store_plugin(&mut node, &plugin);
+    store_plugin(&node, &plugin);
     forwarder.close();
-    let (admin, target) = (node.admin, format!("/acme?host={NAME}"));
-    let ordering =
-        std::thread::spawn(move || Client::new(admin, false).request("POST", &target, &[], b"", START_LIMIT).ok());
-    node.wait_for_log("cannot store the request for an order");
+    let (status, text) = order(&node, NAME);
+    assert!(status == 500 && text.contains("database"), "{status}: {text}");
     forwarder.open();
-    let response = ordering.join().unwrap().unwrap();
+    node.wait_for("the database stays unreachable", START_LIMIT, |node| {
+        node.admin_ok("GET", "/status", &Value::Null)["database"]["reachable"] == true
+    });
+    let target = format!("/acme?host={NAME}");
+    let response = Client::new(node.admin, false).request("POST", &target, &[], b"", START_LIMIT).unwrap();
     assert_eq!(response.status, 201, "{}", response.text());
 }
 

@@ -118,6 +118,20 @@ fn concurrent_writes_of_near_and_far_nodes_lose_no_change() {
     }
 }
 
+#[test]
+fn the_first_writes_succeed_if_connecting_takes_longer_than_a_write_may() {
+    let database = Server::shared().create_database();
+    let distance = Distance::with_handshake(database.port, Duration::ZERO, Duration::from_millis(2_500));
+    let node = Node::started(settings_through(&distance, &database));
+    // One writer connects, and the others wait for it.
+    thread::scope(|scope| {
+        for _ in 0..3 {
+            scope.spawn(|| node.admin_ok("POST", "/services", &json!({"host": "s.test"})));
+        }
+    });
+    assert_eq!(stored(&database, "s.test"), "3");
+}
+
 fn write_alone(idle: Duration) {
     let database = Server::shared().create_database();
     let distance = Distance::to(database.port, SYDNEY);

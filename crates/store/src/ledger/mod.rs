@@ -25,12 +25,14 @@ mod spans;
 mod state;
 
 use std::collections::HashMap;
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tidegate_proto::Revision;
 use tokio::sync::{Semaphore, watch};
+use tokio::time::error::Elapsed;
 use tokio::time::{Instant, timeout_at};
 
 use crate::ledger::group::{CHANGES_MAX, CommitOutcome, WriteGroup, WriteLock, WriteLockGuard};
@@ -57,8 +59,9 @@ const WRITE_LIMIT: Duration = Duration::from_millis(1_800);
 /// for earlier writers.
 const WRITE_ROUND_TRIPS: u32 = 16;
 
-/// The round trip that is assumed for a store that has not answered this process: once around the world.
-const ROUND_TRIP_ASSUMED: Duration = Duration::from_millis(400);
+/// Maximum time for which connecting to the store does not count against the time limit of a write. It suffices for a
+/// store that is 400 ms away, which is once around the world.
+const CONNECT_LIMIT: Duration = Duration::from_secs(6);
 
 /// Time limit for replacing the whole configuration, and for merging changes of peers.
 const REPLACE_LIMIT: Duration = Duration::from_secs(60);
@@ -82,8 +85,10 @@ pub struct Ledger {
 /// The conditions under which a writer gets its transaction.
 #[derive(Clone, Copy)]
 struct Turn {
-    /// Time limit for the beginning of the transaction.
+    /// Time limit for the beginning of the transaction, without the time for connecting.
     deadline: Instant,
+    /// `Store::time_connecting` at the start of the turn; `None` if connecting counts against `deadline`.
+    time_connecting: Option<Duration>,
     /// The writer joins the open group if that has fewer changes than this.
     joined_max: usize,
     /// As for `Store::begin_brief`.
@@ -145,7 +150,9 @@ impl Ledger {
     /// (`group`). Nothing is committed if the draft has no changes.
     ///
     /// Returns the result of `decide` and the revision. If the store does not respond, this fails within 2 s, or later
-    /// if the store is far away. A commit that was sent is awaited until its outcome is known, for about 20 s. At most `WAITING_MAX` writers wait for the lock; further ones fail as unavailable.
+    /// if the store is far away. Connecting to a store that was reachable until now may take another 6 s. A commit that
+    /// was sent is awaited until its outcome is known, for about 20 s. At most `WAITING_MAX` writers wait for the lock;
+    /// further ones fail as unavailable.
     pub async fn write<T>(
         &self,
         now_s: i64,
@@ -175,11 +182,30 @@ impl Ledger {
 
     /// Returns the turn of a small write that arrived at `start`.
     fn brief_turn(&self, start: Instant) -> Turn {
-        // A node that starts from its local snapshot takes writes before the store has answered.
-        let has_hope = self.reachable() && self.revision() != Revision::default();
-        let round_trip = self.store.round_trip().or(has_hope.then_some(ROUND_TRIP_ASSUMED)).unwrap_or_default();
+        let round_trip = self.store.round_trip().unwrap_or_default();
         let limit = WRITE_LIMIT.max(Duration::from_secs(1) + round_trip * WRITE_ROUND_TRIPS);
-        Turn { deadline: start + limit, joined_max: CHANGES_MAX, is_brief: true }
+        // The revision may be that of the local snapshot: such a node takes writes before the store has answered.
+        let was_reachable = self.reachable() && self.revision() != Revision::default();
+        let time_connecting = was_reachable.then(|| self.store.time_connecting());
+        Turn { deadline: start + limit, time_connecting, joined_max: CHANGES_MAX, is_brief: true }
+    }
+
+    /// Returns the deadline of a turn, postponed by the time that the store has spent connecting since its start.
+    fn deadline(&self, turn: Turn) -> Instant {
+        let connecting = turn.time_connecting.map(|before| self.store.time_connecting().saturating_sub(before));
+        turn.deadline + connecting.unwrap_or_default().min(CONNECT_LIMIT)
+    }
+
+    /// Waits for `step`, at most until the deadline of the turn.
+    async fn within<T>(&self, turn: Turn, step: impl Future<Output = T>) -> Result<T, Elapsed> {
+        let mut step = pin!(step);
+        loop {
+            let deadline = self.deadline(turn);
+            let done = timeout_at(deadline, &mut step).await;
+            if done.is_ok() || self.deadline(turn) <= deadline {
+                return done;
+            }
+        }
     }
 
     /// Returns the contents for a local snapshot.
@@ -287,28 +313,28 @@ impl Ledger {
     /// Waits for the write lock. Returns it with the group of the writer: the open group if it may join that, else a
     /// new one. For a new group, locks the store and applies the changes that this node lacks.
     async fn begin(&self, turn: Turn) -> Result<(WriteLockGuard, WriteGroup), StoreError> {
-        let Turn { deadline, joined_max, is_brief } = turn;
+        let Turn { joined_max, is_brief, .. } = turn;
         let _waiting = self.waiting.try_acquire().map_err(|_| too_many_writes())?;
         let in_progress = |_| unavailable("earlier writes are still in progress");
-        let mut write_lock = timeout_at(deadline, self.write_lock.clone().lock_owned()).await.map_err(in_progress)?;
+        let mut write_lock = self.within(turn, self.write_lock.clone().lock_owned()).await.map_err(in_progress)?;
         if let Some(group) = write_lock.take_if(|group| group.changes.len() < joined_max) {
             return Ok((write_lock, group));
         }
         if write_lock.is_some() {
             // Runs in a separate task, so that the commit completes even if this writer does not wait any more.
             let committing = tokio::spawn(group::commit(write_lock, self.state.clone()));
-            let committed = timeout_at(deadline, committing).await.map_err(in_progress)?;
+            let committed = self.within(turn, committing).await.map_err(in_progress)?;
             write_lock = committed.map_err(|panic| StoreError::Broken(panic.to_string()))?;
         }
         for _ in 0..2 {
             let position = self.state.position();
             let begin = if is_brief { Store::begin_brief } else { Store::begin };
-            let mut transaction = self.with_deadline(deadline, begin(&*self.store, position.confirmed)).await?;
+            let mut transaction = self.with_deadline(turn, begin(&*self.store, position.confirmed)).await?;
             if self.take_updates(position, transaction.updates()).await? != UpdateOutcome::Forked {
-                return Ok((write_lock, WriteGroup::new(transaction, deadline, self.peers.cluster_ms())));
+                return Ok((write_lock, WriteGroup::new(transaction, self.deadline(turn), self.peers.cluster_ms())));
             }
             drop(transaction);
-            self.with_deadline(deadline, self.resolve_fork(position)).await?;
+            self.with_deadline(turn, self.resolve_fork(position)).await?;
         }
         self.track_reachability(Err(history_unstable()))
     }
@@ -319,13 +345,13 @@ impl Ledger {
         self.track_reachability(outcome.await.unwrap_or_else(|_| Err(group::unconfirmed())))
     }
 
-    /// Waits for an operation of the store, at most until `deadline`.
+    /// Waits for an operation of the store, at most until the deadline of the turn.
     async fn with_deadline<T>(
         &self,
-        deadline: Instant,
+        turn: Turn,
         step: impl Future<Output = Result<T, StoreError>>,
     ) -> Result<T, StoreError> {
-        let done = timeout_at(deadline, step).await;
+        let done = self.within(turn, step).await;
         self.track_reachability(done.unwrap_or_else(|_| {
             let at = self.store.server().map(|server| format!(" at {server}")).unwrap_or_default();
             Err(unavailable(&format!("the database{at} did not respond in time")))
@@ -354,7 +380,7 @@ impl Ledger {
 impl Turn {
     /// Returns the turn for replacing the whole configuration, or for merging changes of peers.
     fn for_replacing() -> Self {
-        Self { deadline: Instant::now() + REPLACE_LIMIT, joined_max: 0, is_brief: false }
+        Self { deadline: Instant::now() + REPLACE_LIMIT, time_connecting: None, joined_max: 0, is_brief: false }
     }
 }
 

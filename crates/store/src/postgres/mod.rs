@@ -111,6 +111,10 @@ impl Store for PostgresStore {
         self.pooling.round_trip()
     }
 
+    fn time_connecting(&self) -> Duration {
+        self.writer.time_connecting()
+    }
+
     fn keeps_connections(&self) -> bool {
         self.pooling.keeps_connections.load(Ordering::Relaxed)
     }

@@ -47,6 +47,7 @@ pub struct SingleConnectionPool {
     connector: Arc<PostgresConnector>,
     pooling: Arc<Pooling>,
     slot: Arc<Mutex<Option<IdleConnection>>>,
+    connecting: Arc<std::sync::Mutex<Stopwatch>>,
 }
 
 /// A borrowed connection. `release` returns it to its pool; otherwise it is closed.
@@ -62,6 +63,13 @@ struct IdleConnection {
     connection: PostgresConnection,
     opened_at: Instant,
     released_at: Instant,
+}
+
+#[derive(Default)]
+struct Stopwatch {
+    /// Sum of the intervals that have ended.
+    total: Duration,
+    running_since: Option<Instant>,
 }
 
 type Slot = OwnedMutexGuard<Option<IdleConnection>>;
@@ -92,7 +100,12 @@ impl Pooling {
 
 impl SingleConnectionPool {
     pub fn new(connector: Arc<PostgresConnector>, pooling: Arc<Pooling>) -> Self {
-        Self { connector, pooling, slot: Arc::default() }
+        Self { connector, pooling, slot: Arc::default(), connecting: Arc::default() }
+    }
+
+    /// Returns the total time spent connecting, including an attempt in progress.
+    pub fn time_connecting(&self) -> Duration {
+        self.connecting.locked().elapsed()
     }
 
     /// Runs `work` on the pool's connection. Opens a new one if there is none. If `work` finds that the server has
@@ -127,7 +140,10 @@ impl SingleConnectionPool {
     async fn open(&self, slot: Slot) -> Result<LeasedConnection, PostgresError> {
         let (pool, (sender, opened)) = (self.clone(), tokio::sync::oneshot::channel());
         tokio::spawn(async move {
-            let leased = pool.connect().await.map(|connection| pool.lease(connection, Instant::now(), slot));
+            pool.connecting.locked().running_since = Some(Instant::now());
+            let connected = pool.connect().await;
+            pool.connecting.locked().stop();
+            let leased = connected.map(|connection| pool.lease(connection, Instant::now(), slot));
             if let Err(Ok(unwanted)) = sender.send(leased) {
                 unwanted.release();
             }
@@ -160,6 +176,16 @@ impl SingleConnectionPool {
             self.connector.distrust_schema();
         }
         self.connector.with_server(error)
+    }
+}
+
+impl Stopwatch {
+    fn elapsed(&self) -> Duration {
+        self.total + self.running_since.map(|since| since.elapsed()).unwrap_or_default()
+    }
+
+    fn stop(&mut self) {
+        *self = Self { total: self.elapsed(), running_since: None };
     }
 }
 

@@ -217,10 +217,7 @@ fn remove_new_members(new: &mut Value, old: &Value) {
 /// Checks that the store accepts writes, that its unique keys still hold, and that it opens a second time.
 fn check_write_and_restart(node: &mut Node, listing: &Listing) {
     assert_eq!(node.admin("POST", "/consumers", &json!({ "username": "ann" })).unwrap().status, 409);
-    // The first write to PostgreSQL may time out on a busy machine.
-    node.wait_for("the store accepts no write", START_LIMIT, |node| {
-        node.admin("PUT", "/consumers/new", &json!({})).is_ok_and(|response| response.status == 200)
-    });
+    node.admin_ok("PUT", "/consumers/new", &json!({}));
     node.admin_ok("DELETE", "/consumers/new", &Value::Null);
     assert_eq!(node.stop(START_LIMIT), Some(0));
     start(node);
