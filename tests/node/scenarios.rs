@@ -16,8 +16,8 @@ use crate::scenario::client::Client;
 use crate::scenario::player::{Player, listeners_of};
 use crate::scenario::upstream::Upstream;
 
-/// Number of scenario files that are played in parallel, each against its own node. Most of their time is spent waiting
-/// for windows of rate limits.
+/// Number of scenario files that are played in parallel, each against its own node. Much of their time is spent
+/// waiting.
 const PARALLEL_FILES: usize = 6;
 
 #[test]
@@ -124,7 +124,7 @@ fn play_file(
         clients.insert("dblessproxy", Client::new(node.proxy, false));
     }
     let upstream = Upstream::start().expect("the upstreams start");
-    let mut player = Player { clients, upstream, expects_failure: false };
+    let mut player = Player { clients, upstream, clock: node.clock.clone(), expects_failure: false };
     let one = |scenario: &Value| {
         let name = scenario["name"].as_str().unwrap_or_default().to_owned();
         player.expects_failure = pending.contains_key(&(topic.clone(), name.clone()));

@@ -1,7 +1,14 @@
 //! The wall clock. A clock that is set before 1970 shows 0.
 
+use std::fs::File;
 use std::sync::LazyLock;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+/// Returns the time. Debug builds add the offset of a test; other builds have no code for that.
+#[inline]
+pub fn now() -> SystemTime {
+    if cfg!(debug_assertions) { SystemTime::now() + test_offset() } else { SystemTime::now() }
+}
 
 /// Returns the Unix time in milliseconds.
 pub fn unix_ms() -> u64 {
@@ -23,5 +30,13 @@ pub fn until_next(interval: Duration) -> Duration {
 }
 
 fn since_epoch() -> Duration {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+    now().duration_since(UNIX_EPOCH).unwrap_or_default()
+}
+
+/// Returns the length of the file `DEBUG_CLOCK_OFFSET_FILE` as milliseconds. Not its content, because a length changes
+/// atomically for all nodes of a test.
+fn test_offset() -> Duration {
+    static FILE: LazyLock<Option<File>> =
+        LazyLock::new(|| File::open(std::env::var_os("DEBUG_CLOCK_OFFSET_FILE")?).ok());
+    Duration::from_millis(FILE.as_ref().and_then(|file| file.metadata().ok()).map_or(0, |data| data.len()))
 }

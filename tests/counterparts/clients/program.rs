@@ -2,7 +2,6 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::OnceLock;
 
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
 use tempfile::TempDir;
@@ -132,14 +131,12 @@ impl Output {
     }
 }
 
-/// Returns the path of a file that `build.sh` creates, or skips the running test if Go cannot build the module. The
-/// script runs once in each test process. It takes a second if `tests/run.sh` has run it before.
+/// Returns the path of a file that `build.sh` creates, or skips the running test if Go cannot build the module.
 pub fn built(name: &str) -> Option<PathBuf> {
     /// Exit status of the script if Go or the modules are not available.
     const UNAVAILABLE: i32 = 3;
-    static BUILD: OnceLock<std::process::Output> = OnceLock::new();
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("go-programs");
-    let build = BUILD.get_or_init(|| Command::new(module().join("build.sh")).arg(&folder).output().unwrap());
+    let build = Command::new(module().join("build.sh")).arg(&folder).output().unwrap();
     let errors = String::from_utf8_lossy(&build.stderr);
     if build.status.code() == Some(UNAVAILABLE) {
         skip::without_tool(&format!("Go cannot build the clients: {}", errors.lines().last().unwrap_or_default()));

@@ -15,6 +15,8 @@ from typing import Any, NamedTuple
 
 # Maximum time for each wait, in seconds. Only a failure takes this long.
 WAIT_S = 90
+# Ports that no other test uses, if a test runs this script.
+SPARE_PORTS = [int(port) for port in os.environ.get("SPARE_PORTS", "").split()]
 
 
 class Region(NamedTuple):
@@ -100,6 +102,8 @@ def running(program: str) -> Iterator[Demo]:
 
 
 def free_port(kind: socket.SocketKind = socket.SOCK_STREAM) -> int:
+    if SPARE_PORTS:
+        return SPARE_PORTS.pop()
     with socket.socket(type=kind) as probe:
         probe.bind(("127.0.0.1", 0))
         return int(probe.getsockname()[1])

@@ -14,6 +14,10 @@ mkdir -p "$folder"
 exec 9>"$folder/lock"
 flock 9
 
+# Many tests run this script, each while others run the programs.
+sources=$(cat build.sh go.mod go.sum ./*.go | sha256sum)
+[ $# != 1 ] || [ "$sources" != "$(cat "$folder/sources" 2>/dev/null)" ] || exit 0
+
 go mod download || exit 3
 if [ "${2:-}" = grpc ]; then
     exec go build -buildvcs=false -o "$folder/grpc" ./grpc
@@ -21,3 +25,4 @@ fi
 go build -buildvcs=false -o "$folder/deck" .
 go test -c -o "$folder/go-kong" "$suite"
 go list -f '{{.Dir}}' "$suite" >"$folder/go-kong.source"
+echo "$sources" >"$folder/sources"

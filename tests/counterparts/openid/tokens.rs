@@ -1,17 +1,17 @@
 //! Programs that call an API with tokens or secrets.
 
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
 use crate::counterparts::openid::provider::{RealProvider, basic, config, secret_of};
 use crate::harness::backend::Backend;
+use crate::harness::clock::MINUTE;
 use crate::harness::fleet::Fleet;
 use crate::harness::process::{Node, free_address};
 use crate::harness::streams::WAIT_MAX;
 use crate::lua::plugin_folder::add_route;
-use crate::rate_limits::limits_cluster::{next_window, unix_time};
 use crate::scenario::client::{Client, Response};
 
 const API: Option<&str> = Some("urn:api");
@@ -120,7 +120,7 @@ fn a_custom_plugin_named_oidc_replaces_the_bundled_one() {
 }
 
 #[test]
-#[ignore = "waits for a whole minute of the clock"]
+#[ignore = "takes half a minute"]
 fn a_user_of_the_provider_has_one_limit_in_three_regions() {
     let (address, backend) = (free_address(), Backend::responding_ok());
     let Some(provider) = RealProvider::start(address, &[]) else { return };
@@ -131,10 +131,10 @@ fn a_user_of_the_provider_has_one_limit_in_three_regions() {
     fleet.until("the nodes have different configurations", |fleet| fleet.is_converged(3));
     // Each region gets another token of the same subject, and five requests a second.
     let tokens = [(); 3].map(|()| provider.token(API));
-    let end = next_window(Duration::from_secs(60)) + Duration::from_secs(20);
+    let end = fleet.clock.next_window(MINUTE) + Duration::from_secs(20);
     let send = |node: &Node, token: &str| {
         let mut statuses = Vec::new();
-        while unix_time() < end {
+        while Instant::now() < end {
             statuses.push(status(node, "/api", token));
             thread::sleep(Duration::from_millis(200));
         }

@@ -1,27 +1,31 @@
 //! `tidegate demo`: the printed commands must work, and no process, file or port may remain after it ends.
 
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, UdpSocket};
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread::sleep;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use tempfile::TempDir;
 
+use crate::harness::claim::Claim;
+use crate::harness::clock::{Clock, HOUR, MINUTE};
 use crate::harness::process::program;
 use crate::harness::signal::{self, Signal};
-use crate::harness::time_limits::{in_time, scaled};
+use crate::harness::time_limits::in_time;
+use crate::scenario::client::Client;
 
 /// Maximum time for each wait.
 const WAIT_MAX: Duration = Duration::from_secs(90);
 /// Text in the last line of the guide. The demo prints it when all regions are ready.
 const GUIDE_END: &str = "Ctrl-C ends all of it";
 
-/// Held while a demo runs. Two demos that start at the same time may select the same ports.
-pub static RUNNING_DEMO: Mutex<()> = Mutex::new(());
+/// Waits until no other demo runs. Two demos that start at the same time may select the same ports.
+pub fn claim_demo_ports() -> Claim {
+    Claim::wait_for("demo")
+}
 
 /// A demo that creates its files in a temporary folder of the test.
 pub struct Demo {
@@ -30,24 +34,30 @@ pub struct Demo {
     folder: TempDir,
     /// Lines of its output that were read so far.
     output: Vec<String>,
-    _running: MutexGuard<'static, ()>,
+    clock: Clock,
+    _ports: Claim,
 }
 
 impl Demo {
     fn start() -> Self {
-        let running = RUNNING_DEMO.lock().unwrap_or_else(PoisonError::into_inner);
+        Self::start_with(Clock::default())
+    }
+
+    fn start_with(clock: Clock) -> Self {
+        let ports = claim_demo_ports();
         let folder = tempfile::tempdir().unwrap();
         let mut command = Command::new(program());
         // Settings as for another node on this machine. The demo must ignore them.
         command.env("TMPDIR", folder.path()).env("KONG_DATABASE", "postgres").env("TIDEGATE_NODE_ID", "other");
+        command.envs([clock.variable()]);
         let mut child = command.arg("demo").stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         let stdout = BufReader::new(child.stdout.take().unwrap());
-        Self { child, stdout, folder, output: Vec::new(), _running: running }
+        Self { child, stdout, folder, output: Vec::new(), clock, _ports: ports }
     }
 
     /// Starts a demo and waits until all regions are ready.
-    pub fn started() -> Self {
-        let mut demo = Self::start();
+    pub fn started(clock: Clock) -> Self {
+        let mut demo = Self::start_with(clock);
         demo.read_until(GUIDE_END);
         demo
     }
@@ -161,47 +171,42 @@ fn ports_of(lines: &[String]) -> Vec<u16> {
     ports
 }
 
-/// Waits until the current minute has at least 20 s left, so that one window of the rate limit contains all requests.
-pub fn wait_until_minute_has_20_s_left() {
-    if seconds_left_in_minute() < 20.0 {
-        wait_for_next_minute();
-    }
-}
-
-fn seconds_left_in_minute() -> f64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs_f64();
-    60.0 - now % 60.0
-}
-
-fn wait_for_next_minute() {
-    sleep(Duration::from_secs_f64(seconds_left_in_minute() + 0.05));
-}
-
-/// Sends the 15 requests of the command `load`, which use up a limit of 10 requests per minute. Returns the number of
+/// Runs the command `load`, which sends 15 requests to use up a limit of 10 requests per minute. Returns the number of
 /// responses with status 200 and with status 429.
 ///
-/// On a busy machine, a region may admit a request before it has received the latest counts of the others. Then the
-/// requests are repeated in the next minute, at most twice.
-fn use_up_the_limit(load: &str) -> (usize, usize) {
-    wait_until_minute_has_20_s_left();
-    let mut attempts = 0;
-    loop {
-        attempts += 1;
-        let statuses = run_shell(load);
-        println!("15 requests over three regions, minute=10:\n{statuses}");
-        let count = |status: &str| statuses.lines().filter(|line| line.ends_with(status)).count();
-        let machine_is_busy = scaled(WAIT_MAX) > WAIT_MAX;
-        if count(" 200") == 10 || attempts == 3 || !machine_is_busy {
-            return (count(" 200"), count(" 429"));
+/// The limit is exact only if each region has received the latest counts of the others. So the command pauses after each
+/// request until that is the case.
+fn use_up_the_limit(demo: &Demo, load: &str) -> (usize, usize) {
+    let paced = format!("curl() {{ command curl \"$@\"; read -r _; }}; {load}");
+    let mut shell =
+        Command::new("sh").args(["-c", &paced]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    let admin_ports: Vec<u16> = demo.ports().into_iter().skip(1).step_by(2).take(3).collect();
+    let (mut admitted, mut refused, start) = (0, 0, Instant::now());
+    for line in BufReader::new(shell.stdout.take().unwrap()).lines().map(Result::unwrap) {
+        admitted += usize::from(line.ends_with(" 200"));
+        refused += usize::from(line.ends_with(" 429"));
+        // A region lists a counter by name only after a request of its own.
+        while admitted >= 3 && admin_ports.iter().any(|port| requests_of_ann(*port) < admitted as u64) {
+            assert!(start.elapsed() < MINUTE, "not all regions count {admitted} requests");
+            sleep(Duration::from_millis(10));
         }
-        wait_for_next_minute();
+        writeln!(shell.stdin.as_ref().unwrap()).unwrap();
     }
+    assert!(shell.wait().unwrap().success(), "{load}");
+    (admitted, refused)
+}
+
+/// Returns the number of requests that count against Ann's limit in the region with this port of the Admin API.
+fn requests_of_ann(port: u16) -> u64 {
+    let mut admin = Client::new(([127, 0, 0, 1], port).into(), false);
+    let listed = admin.request("GET", "/cluster/limits?size=1000", &[], b"", WAIT_MAX).unwrap().json().unwrap();
+    let row = listed["data"].as_array().unwrap().iter().find(|row| row["identifier"] == "ann" && row["limit"] == 10);
+    row.map_or(0, |row| row["own"].as_u64().unwrap() + row["remote"].as_u64().unwrap())
 }
 
 #[test]
 fn the_printed_commands_work() {
-    let mut demo = Demo::start();
-    demo.read_until(GUIDE_END);
+    let mut demo = Demo::started(Clock::default());
     assert_eq!(demo.output[0], format!("Console: http://localhost:{}/console\n", demo.ports()[1]));
     let shell_commands = demo.shell_commands();
     let [
@@ -222,7 +227,9 @@ fn the_printed_commands_work() {
         panic!("{shell_commands:?}")
     };
 
-    assert_eq!(use_up_the_limit(load), (10, 5));
+    demo.clock.reserve(3 * MINUTE, HOUR);
+    demo.clock.next_window(MINUTE);
+    assert_eq!(use_up_the_limit(&demo, load), (10, 5));
     let refused = run_shell(limited_request);
     assert!(refused.starts_with("HTTP/1.1 429 "), "{refused}");
     assert_eq!(header(&refused, "ratelimit-remaining"), "0", "{refused}");
@@ -247,10 +254,7 @@ fn the_printed_commands_work() {
     let count = |status: &str| {
         statuses.lines().find_map(|line| line.strip_suffix(status)?.trim().parse::<u32>().ok()).unwrap_or(0)
     };
-    // The requests may fall into two windows.
-    let admitted_max =
-        if SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() % 3_600 < 60 { 10 } else { 5 };
-    assert!((1..=admitted_max).contains(&count("200")) && count("200") + count("429") == 30, "{statuses}");
+    assert!((1..=5).contains(&count("200")) && count("200") + count("429") == 30, "{statuses}");
 
     assert_eq!(run_shell(change_limit), "200\n");
     // The change applies at once on the node that received the write, and shortly afterwards on the other nodes.

@@ -8,8 +8,9 @@ use std::time::Duration;
 use tempfile::TempDir;
 use tidegate::settings::table::PROPERTIES;
 
-use crate::commands::demo::{Demo, wait_until_minute_has_20_s_left};
+use crate::commands::demo::Demo;
 use crate::harness::backend::Backend;
+use crate::harness::clock::MINUTE;
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, free_address, program, settings_of};
 
@@ -18,7 +19,7 @@ const NOT_EXECUTED: &[(&str, &str)] = &[
     ("cargo ", "Cargo has built the program, and other tests start it"),
     ("./target/release/tidegate start", "the same program as a release build"),
     ("rustup ", "changes the toolchain"),
-    ("packaging/guided/build.sh", "takes two optimized builds; `tests/run.sh` tests its training"),
+    ("packaging/guided/build.sh", "takes two optimized builds; `tests/run.sh --long` tests its training"),
     ("./target/guided/tidegate start", "the same program as a guided build"),
     ("./tests/run.sh", "runs this test"),
     ("docker ", "needs Docker"),
@@ -87,10 +88,10 @@ impl PageRun {
         }
         let comment = command.rsplit_once(" # ").map_or("", |(_, comment)| comment);
         let expected: Vec<&str> = comment.split([' ', ',']).filter(is_status).collect();
-        if expected.contains(&"429") {
-            wait_until_minute_has_20_s_left();
-        }
         let localized = self.localized(command);
+        if expected.contains(&"429") {
+            self.node.clock.reserve(MINUTE / 2, MINUTE);
+        }
         let output = self.shell(&localized).output().unwrap();
         let text = [output.stdout, output.stderr].concat();
         let text = String::from_utf8_lossy(&text);
@@ -107,7 +108,7 @@ impl PageRun {
         let mut command =
             servers.iter().fold(command.to_owned(), |command, url| command.replace(url, &self.backend.url()));
         if command.contains("127.0.0.1:80") {
-            let ports = self.demo.get_or_insert_with(Demo::started).ports();
+            let ports = self.demo.get_or_insert_with(|| Demo::started(self.node.clock.clone())).ports();
             // The highest port first, because the actual port of one region may be the documented port of the next.
             for (documented, actual) in DEMO_PORTS.iter().zip(ports).rev() {
                 command = command.replace(&format!("127.0.0.1:{documented}"), &format!("127.0.0.1:{actual}"));

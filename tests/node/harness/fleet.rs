@@ -2,13 +2,14 @@
 
 use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
+use crate::harness::clock::Clock;
 use crate::harness::process::{Node, free_addresses};
 use crate::harness::relay::{Link, Relay};
 use crate::harness::time_limits::{in_time, scaled};
@@ -21,21 +22,19 @@ pub const SECRET: &str = "6f0d5a3b91c2e87446d1f0a9b35c7e2880e4d7165fb2c39a1d68f7
 /// Maximum time for waits without a limit of their own.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
-/// Held while a fleet runs, so that fleets of parallel tests do not distort each other's measurements.
-static RUNNING_FLEET: Mutex<()> = Mutex::new(());
-
 /// Nodes 0, 1, … on the addresses 127.0.1.1, 127.0.1.2, …, with all traffic between them passing through the relay.
 /// Node 0 is the seed of all nodes.
 pub struct Fleet {
     pub relay: Relay,
     pub nodes: Vec<Node>,
-    _running: MutexGuard<'static, ()>,
+    /// The clock of all nodes.
+    pub clock: Clock,
 }
 
 impl Fleet {
     /// Creates `count` nodes without starting them. `extra_settings` returns additional settings for a node number.
     pub fn new(count: usize, extra_settings: impl Fn(usize) -> Vec<(String, String)>) -> Self {
-        let running = RUNNING_FLEET.lock().unwrap_or_else(PoisonError::into_inner);
+        let clock = Clock::default();
         let addresses = free_addresses(count);
         let relay = Relay::new(&addresses, 7);
         let node = |number: usize| {
@@ -49,10 +48,12 @@ impl Fleet {
                 ("cluster_secret".to_owned(), SECRET.to_owned()),
             ];
             settings.extend(extra_settings(number));
-            Node::new(settings)
+            let mut node = Node::new(settings);
+            node.clock = clock.clone();
+            node
         };
         let nodes = (0..count).map(node).collect();
-        Self { relay, nodes, _running: running }
+        Self { relay, nodes, clock }
     }
 
     /// Creates and starts `count` nodes, and waits until they have formed one cluster with the same revision.

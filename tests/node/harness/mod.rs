@@ -1,6 +1,8 @@
 //! Starts nodes, databases, backends and networks for the tests.
 
 pub mod backend;
+pub mod claim;
+pub mod clock;
 pub mod curl;
 pub mod distance;
 pub mod fleet;

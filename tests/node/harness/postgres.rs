@@ -1,11 +1,12 @@
 //! Temporary PostgreSQL servers for tests, started from the installed binaries on a free loopback port.
 //!
-//! Tests share one server, [`Server::shared`], unless they stop it. Each server is a child of a shell that waits for
-//! the end of its standard input. The end of the test process closes that pipe, however the process ends, and then the
-//! shell stops the server. A signal at the death of the parent process (`PR_SET_PDEATHSIG`) would need `unsafe`.
+//! The tests of a process share one server, [`Server::shared`], unless they stop it. Each server is a child of a shell
+//! that waits for the end of its standard input. The end of the test process closes that pipe, however the process
+//! ends, and then the shell stops the server. A signal at the death of the parent process
+//! (`PR_SET_PDEATHSIG`) would need `unsafe`.
 
 use std::io::Write;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -16,6 +17,9 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 use tidegate::store::postgres::{self, PostgresOptions};
+
+use crate::harness::claim::Claim;
+use crate::harness::process::free_address;
 
 /// Name of the superuser on every test server.
 pub(super) const USER: &str = "kong";
@@ -51,26 +55,22 @@ pub struct Database {
 }
 
 impl Server {
-    /// Returns the server that all tests share. Do not stop it.
+    /// Returns the server that the tests of this process share. Do not stop it.
     pub fn shared() -> &'static Server {
         static SHARED: OnceLock<Server> = OnceLock::new();
-        SHARED.get_or_init(Server::start)
+        SHARED.get_or_init(|| Server::start_with(copy_initialized))
     }
 
-    /// Starts a separate server and waits until it accepts connections.
+    /// Starts a separate server, with a system identifier of its own, and waits until it accepts connections.
     pub fn start() -> Server {
+        Server::start_with(initialize)
+    }
+
+    fn start_with(create_data: fn(&Path)) -> Server {
         let directory = tempfile::Builder::new().prefix("tidegate-pg").tempdir().unwrap();
         give_to_postgres_user(directory.path());
-        let password = directory.path().join("password");
-        std::fs::write(&password, PASSWORD).unwrap();
-        give_to_postgres_user(&password);
         let data = directory.path().join("data");
-        let mut initdb = command("initdb");
-        initdb.arg("--pgdata").arg(&data).arg("--pwfile").arg(&password);
-        let initdb =
-            initdb.args(["--username", USER, "--auth=scram-sha-256", "--no-sync", "--encoding=UTF8", "--locale=C"]);
-        let output = initdb.output().unwrap();
-        assert!(output.status.success(), "initdb: {}", String::from_utf8_lossy(&output.stderr));
+        create_data(&data);
         let (certificate, key) = certificate();
         for (name, text) in [("server.crt", &certificate), ("server.key", &key)] {
             let path = data.join(name);
@@ -81,7 +81,7 @@ impl Server {
         let server = Server {
             directory,
             certificate,
-            port: free_port(),
+            port: free_address().port(),
             shell: Mutex::new(None),
             databases: AtomicU32::new(0),
             template: OnceLock::new(),
@@ -94,7 +94,7 @@ impl Server {
     pub(super) fn start_copy(&self, directory: TempDir) -> Server {
         let (certificate, shell, template) = (self.certificate.clone(), Mutex::new(None), self.template.clone());
         let databases = AtomicU32::new(self.databases.load(Ordering::Relaxed));
-        let server = Server { directory, certificate, port: free_port(), shell, databases, template };
+        let server = Server { directory, certificate, port: free_address().port(), shell, databases, template };
         server.start_again();
         server
     }
@@ -268,6 +268,41 @@ pub fn psql_connects(url: &str) -> bool {
     psql.output().unwrap().status.success()
 }
 
+/// Creates a data directory with `initdb`.
+fn initialize(data: &Path) {
+    let password = data.with_file_name("password");
+    std::fs::write(&password, PASSWORD).unwrap();
+    give_to_postgres_user(&password);
+    let mut initdb = command("initdb");
+    initdb.arg("--pgdata").arg(data).arg("--pwfile").arg(&password);
+    output(initdb.args(["--username", USER, "--auth=scram-sha-256", "--no-sync", "--encoding=UTF8", "--locale=C"]));
+}
+
+/// Creates a data directory as a copy of one in the target folder, because `initdb` takes much longer. The first call
+/// creates that one.
+fn copy_initialized(data: &Path) {
+    let copy = |from: &Path, to: &Path| output(Command::new("cp").arg("-aT").arg(from).arg(to));
+    let version = binaries().parent().and_then(Path::file_name).unwrap().display();
+    let original = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("postgres-{version}"));
+    let creating = Claim::wait_for("initdb");
+    if original.exists() {
+        drop(creating);
+        copy(&original, data);
+    } else {
+        initialize(data);
+        let incomplete = original.with_extension("new");
+        copy(data, &incomplete);
+        std::fs::rename(incomplete, original).unwrap();
+    }
+}
+
+/// Runs a command that must succeed, and returns its output.
+pub(super) fn output(command: &mut Command) -> String {
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).unwrap()
+}
+
 /// Returns the folder with the programs of the newest installed PostgreSQL version.
 fn binaries() -> &'static Path {
     static BINARIES: OnceLock<PathBuf> = OnceLock::new();
@@ -316,10 +351,6 @@ fn certificate() -> (String, String) {
     let key = rcgen::KeyPair::generate().unwrap();
     let certificate = rcgen::CertificateParams::new(vec!["127.0.0.1".to_owned()]).unwrap().self_signed(&key).unwrap();
     (certificate.pem(), key.serialize_pem())
-}
-
-fn free_port() -> u16 {
-    TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap().port()
 }
 
 /// Runs a future to completion on another thread, so that the caller may itself run inside a runtime.

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::harness::postgres::{Database, PASSWORD, Server, USER, command, give_to_postgres_user};
+use crate::harness::postgres::{Database, PASSWORD, Server, USER, command, give_to_postgres_user, output};
 
 impl Database {
     /// Returns the SQL script that `pg_dump` prints with these options.
@@ -42,10 +42,4 @@ fn client(program: &str, port: u16) -> Command {
     client.args(["--host", "127.0.0.1", "--username", USER, "--port", &port.to_string()]);
     client.env("PGPASSWORD", PASSWORD).env("PGSSLMODE", "disable");
     client
-}
-
-fn output(command: &mut Command) -> String {
-    let output = command.output().unwrap();
-    assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8(output.stdout).unwrap()
 }

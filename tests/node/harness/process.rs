@@ -2,16 +2,16 @@
 
 use std::ffi::OsString;
 use std::fs::File;
-use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::atomic::{AtomicU16, Ordering};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
+use crate::harness::claim;
+use crate::harness::clock::Clock;
 use crate::harness::postgres::Database;
 use crate::harness::signal::{self, Signal};
 use crate::harness::time_limits::in_time;
@@ -47,6 +47,7 @@ pub struct Node {
     pub limits: Option<String>,
     /// The program to run instead of the one under test.
     pub program: Option<OsString>,
+    pub clock: Clock,
     /// The node's directory.
     prefix: TempDir,
     child: Option<Child>,
@@ -65,6 +66,7 @@ impl Node {
             status: free_address(),
             limits: None,
             program: None,
+            clock: Clock::default(),
             prefix,
             child: None,
         }
@@ -121,7 +123,7 @@ impl Node {
             command.args(["-c", &format!("{limits}; exec \"$0\" \"$@\"")]).arg(program);
         }
         command.env_clear().envs(std::env::vars().filter(|(name, _)| !name.starts_with("KONG_")));
-        command.args(words.split(' ')).stdin(Stdio::null());
+        command.envs([self.clock.variable()]).args(words.split(' ')).stdin(Stdio::null());
         let defaults = [
             ("prefix", self.prefix.path().display().to_string()),
             ("admin_listen", self.admin.to_string()),
@@ -267,21 +269,13 @@ pub fn settings_of(database: &Database) -> Vec<(String, String)> {
     database.env().into_iter().map(|(name, value)| (bare(name), value)).collect()
 }
 
-/// Returns a free loopback address that no other test of this process uses. Its port is below the range from which
-/// Linux assigns ports to outgoing connections.
+/// Returns a free loopback address whose port no other test uses.
 pub fn free_address() -> SocketAddr {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    loop {
-        let step = NEXT.fetch_add(1, Ordering::Relaxed);
-        let start = (std::process::id() % 100) as u16 * 97;
-        let port = 20_000 + (start + step) % 12_000;
-        if is_free(port).is_ok() {
-            return SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-        }
-    }
+    let mut addresses = std::iter::repeat_with(|| SocketAddr::from((Ipv4Addr::LOCALHOST, claim::port())));
+    addresses.find(|address| TcpListener::bind(address).is_ok()).unwrap()
 }
 
-/// Returns UDP addresses for `count` nodes, 127.0.1.1 and following, whose ports no other test of this process uses.
+/// Returns UDP addresses for `count` nodes, 127.0.1.1 and following, whose ports no other test uses.
 pub fn free_addresses(count: usize) -> Vec<SocketAddr> {
     let free = |node: usize| {
         let ip = IpAddr::from([127, 0, 1, u8::try_from(node + 1).unwrap()]);
@@ -289,10 +283,6 @@ pub fn free_addresses(count: usize) -> Vec<SocketAddr> {
         addresses.find(|address| UdpSocket::bind(address).is_ok()).unwrap()
     };
     (0..count).map(free).collect()
-}
-
-fn is_free(port: u16) -> io::Result<()> {
-    TcpListener::bind((Ipv4Addr::LOCALHOST, port)).map(drop)
 }
 
 /// Calls a function when it is dropped, also if a test panics. Used to stop the threads of a scope, which would block

@@ -6,12 +6,13 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
 use crate::cluster::is_reached_indirectly;
 use crate::harness::backend::Backend;
+use crate::harness::clock::{HOUR, MINUTE};
 use crate::harness::fleet::{Fleet, node_name, time_limit};
 use crate::harness::process::OnDrop;
 use crate::harness::relay::Link;
@@ -65,34 +66,23 @@ pub fn limit_by_header(period: &str, limit: u64) -> Value {
     json!({ period: limit, "policy": "cluster", "limit_by": "header", "header_name": "X-Who" })
 }
 
-pub fn unix_time() -> Duration {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap()
-}
-
-/// Waits for the next window of this length. Returns its start as Unix time.
-pub fn next_window(length: Duration) -> Duration {
-    let start = Duration::from_secs((unix_time().as_secs() / length.as_secs() + 1) * length.as_secs());
-    thread::sleep(start.saturating_sub(unix_time()) + Duration::from_millis(2));
-    start
-}
-
-/// Sends `per_s` requests per second to each node until `until` (Unix time). The nodes receive their requests at evenly
+/// Sends `per_s` requests per second to each node until `until`. The nodes receive their requests at evenly
 /// spaced times.
-fn send_load(fleet: &Fleet, per_s: f64, until: Duration) -> Vec<RequestCounts> {
+fn send_load(fleet: &Fleet, per_s: f64, until: Instant) -> Vec<RequestCounts> {
     send_load_to(fleet, &Vec::from_iter(0..fleet.nodes.len()), "all", per_s, until)
 }
 
 /// Like [`send_load`], for some of the nodes and with this value of `X-Who`.
-fn send_load_to(fleet: &Fleet, nodes: &[usize], who: &str, per_s: f64, until: Duration) -> Vec<RequestCounts> {
+fn send_load_to(fleet: &Fleet, nodes: &[usize], who: &str, per_s: f64, until: Instant) -> Vec<RequestCounts> {
     let pause = Duration::from_secs_f64(1.0 / per_s);
     thread::scope(|scope| {
         let one = |node: usize| {
             move || {
                 let mut client = Client::new(fleet.nodes[node].proxy, false);
                 let (mut counts, mut due) =
-                    (RequestCounts::default(), unix_time() + pause.mul_f64(node as f64 / NODES as f64));
+                    (RequestCounts::default(), Instant::now() + pause.mul_f64(node as f64 / NODES as f64));
                 while due < until {
-                    thread::sleep(due.saturating_sub(unix_time()));
+                    thread::sleep(due.saturating_duration_since(Instant::now()));
                     send_request(&mut client, who, &mut counts);
                     due += pause;
                 }
@@ -147,8 +137,8 @@ fn counts_bytes_sent(fleet: &Fleet) -> f64 {
 fn five_nodes_admit_600_per_minute_of_ten_times_as_many_requests() {
     let backend = Backend::responding_ok();
     let fleet = start_limited_fleet(NODES, &backend, limit_by_header("minute", 600));
-    // Waits for a new minute, so that requests from the setup do not count in the window under test.
-    let start = next_window(Duration::from_secs(60));
+    // Requests from the setup must not count in the window under test.
+    let start = fleet.clock.next_window(MINUTE);
     let length = Duration::from_secs(if cfg!(debug_assertions) { 25 } else { 58 });
     let results = send_load(&fleet, 20.0, start + length);
     let RequestCounts { admitted, refused, lost } = sum(&results);
@@ -165,7 +155,7 @@ fn a_limit_holds_between_two_nodes_without_a_connection() {
     fleet.relay.cut(0, 2);
     let are_indirect = |fleet: &Fleet| is_reached_indirectly(fleet, 0, 2) && is_reached_indirectly(fleet, 2, 0);
     fleet.until("the cut is not detected", are_indirect);
-    let end = next_window(Duration::from_secs(60)) + Duration::from_secs(58);
+    let end = fleet.clock.next_window(MINUTE) + Duration::from_secs(58);
     let results = thread::scope(|scope| {
         let load = scope.spawn(|| send_load_to(&fleet, &[0, 2], "all", 50.0, end));
         while !load.is_finished() {
@@ -190,9 +180,7 @@ fn a_limit_holds_between_two_nodes_without_a_connection() {
 /// Starts three nodes with a round trip of 100 ms and a limit per hour, in a window that lasts for another minute.
 fn start_hourly_fleet(backend: &Backend, limit: u64) -> Fleet {
     let fleet = with_limit(Fleet::start_delayed(3, 50), backend, limit_by_header("hour", limit));
-    if unix_time().as_secs() % 3_600 >= 3_540 {
-        next_window(Duration::from_secs(3_600));
-    }
+    fleet.clock.reserve(MINUTE, HOUR);
     fleet
 }
 
@@ -202,7 +190,7 @@ fn a_rush_on_three_nodes_hardly_exceeds_an_unused_limit() {
     let backend = Backend::responding_ok();
     let fleet = start_hourly_fleet(&backend, 100);
     let rush = |run: usize| {
-        let end = next_window(Duration::from_secs(2)) + Duration::from_millis(502);
+        let end = fleet.clock.next_window(Duration::from_secs(2)) + Duration::from_millis(502);
         sum(&send_load_to(&fleet, &[0, 1, 2], &format!("rush-{run}"), 200.0, end)).admitted
     };
     let admitted: Vec<u64> = (0..10).map(rush).collect();
@@ -249,8 +237,8 @@ fn five_nodes_admit_200_per_second_of_ten_times_as_many_requests() {
     let backend = Backend::responding_ok();
     let fleet = start_limited_fleet(NODES, &backend, limit_by_header("second", 200));
     // Forecasts need one or two windows of history.
-    send_load(&fleet, 400.0, unix_time() + Duration::from_secs(3));
-    let (start, windows) = (next_window(Duration::from_secs(1)), 30);
+    send_load(&fleet, 400.0, Instant::now() + Duration::from_secs(3));
+    let (start, windows) = (fleet.clock.next_window(Duration::from_secs(1)), 30);
     let results = send_load(&fleet, 400.0, start + Duration::from_secs(windows));
     let RequestCounts { admitted, refused, lost } = sum(&results);
     let mean = admitted as f64 / windows as f64;

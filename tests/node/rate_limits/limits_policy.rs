@@ -1,12 +1,12 @@
 //! The rate-limiting policies `cluster` and `local` on real nodes: which requests share a counter, the response
 //! headers, and the reported state during a partition.
 
-use std::thread::sleep;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
 use crate::harness::backend::Backend;
+use crate::harness::clock::{HOUR, MINUTE};
 use crate::harness::fleet::{Fleet, node_name};
 use crate::harness::time_limits::in_time;
 use crate::scenario::client::{Client, Response};
@@ -37,12 +37,10 @@ impl TestRequest<'_> {
 /// Starts nodes that accept `X-Real-IP` from every client, and a backend.
 fn start_fleet() -> (Fleet, Backend) {
     let adjust = |_| vec![("trusted_ips".to_owned(), "0.0.0.0/0".to_owned())];
+    let fleet = Fleet::start(NODES, adjust);
     // A new hour during the test would reset the counters.
-    let now_s = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
-    if now_s % 3_600 > 3_500 {
-        sleep(Duration::from_secs(3_601 - now_s % 3_600));
-    }
-    (Fleet::start(NODES, adjust), Backend::responding_ok())
+    fleet.clock.reserve(3 * MINUTE, HOUR);
+    (fleet, Backend::responding_ok())
 }
 
 fn post(fleet: &Fleet, path: &str, body: Value) -> Value {

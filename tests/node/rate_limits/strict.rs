@@ -6,21 +6,19 @@
 
 use std::collections::BTreeMap;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
 use crate::harness::backend::Backend;
+use crate::harness::clock::MINUTE;
 use crate::harness::fleet::{Fleet, node_name, time_limit};
-use crate::rate_limits::limits_cluster::{
-    RequestCounts, limit_by_header, next_window, send_request, start_limited_fleet, sum, unix_time,
-};
+use crate::rate_limits::limits_cluster::{RequestCounts, limit_by_header, send_request, start_limited_fleet, sum};
 use crate::scenario::client::Client;
 
 const NODES: usize = 3;
 /// Maximum number of requests per counter and minute.
 const LIMIT: u64 = 300;
-const MINUTE: Duration = Duration::from_secs(60);
 /// Minimum number of admitted requests when the offered load is at least twice the limit and all nodes are connected.
 const ADMITTED_MIN: u64 = LIMIT * 95 / 100;
 /// Admitted requests of a node that has one third of the limit from the start of the window and cannot get more. Shares
@@ -37,13 +35,13 @@ struct CountsByName(BTreeMap<&'static str, RequestCounts>);
 impl CountsByName {
     /// Sends all loads in parallel for `length`. Panics if a counter exceeds its limit.
     fn send_load(&mut self, fleet: &Fleet, length: Duration, loads: &[Load]) {
-        let until = unix_time() + length;
+        let until = Instant::now() + length;
         let one = |Load(node, header_value, per_s): &Load| {
             let (mut client, mut counts) = (Client::new(fleet.nodes[*node].proxy, false), RequestCounts::default());
             let pause = Duration::from_secs_f64(1.0 / per_s);
-            let mut due = unix_time() + pause.mul_f64(*node as f64 / NODES as f64);
-            while unix_time().max(due) < until {
-                thread::sleep(due.saturating_sub(unix_time()));
+            let mut due = Instant::now() + pause.mul_f64(*node as f64 / NODES as f64);
+            while Instant::now().max(due) < until {
+                thread::sleep(due.saturating_duration_since(Instant::now()));
                 send_request(&mut client, header_value, &mut counts);
                 due += pause;
             }
@@ -123,7 +121,7 @@ fn a_strict_limit_is_never_exceeded_and_can_be_used_up() {
     }
     assert_eq!((before.admitted, before.refused), (0, 15));
     assign_equal_weights(&fleet);
-    let start = next_window(MINUTE);
+    let start = fleet.clock.next_window(MINUTE);
     let mut counts = CountsByName::default();
 
     // Each node starts with its own share of the limit. Shares move to the nodes that receive the requests.
@@ -169,7 +167,7 @@ fn a_strict_limit_is_never_exceeded_and_can_be_used_up() {
         .flat_map(|header_value| on_each_node(header_value, 5.0))
         .collect();
     counts.send_load(&fleet, Duration::from_secs(4), &loads);
-    let took = unix_time().saturating_sub(start);
+    let took = start.elapsed();
     println!("the test took {took:?} of one minute");
     assert!(took < MINUTE, "the machine is too slow: the test took {took:?}, but must end within one minute");
 }

@@ -6,11 +6,12 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use crate::harness::backend::Backend;
+use crate::harness::clock::HOUR;
 use crate::harness::fleet::{Fleet, node_name};
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, settings_of};
 use crate::harness::relay::Link;
-use crate::rate_limits::limits_cluster::{RequestCounts, limit_by_header, send_request, unix_time};
+use crate::rate_limits::limits_cluster::{RequestCounts, limit_by_header, send_request};
 use crate::scenario::client::Client;
 
 const WAIT_MAX: Duration = Duration::from_secs(60);
@@ -162,8 +163,7 @@ fn five_regions_admit_exactly_five_per_hour_without_weights() {
     fleet.until("the nodes do not form one cluster", |fleet| fleet.is_converged(5));
     fleet.nodes.iter_mut().for_each(|node| _ = node.wait_ready(WAIT_MAX));
     // All requests have to be in one window.
-    let left = Duration::from_secs(3_600 - unix_time().as_secs() % 3_600);
-    thread::sleep(if left < WAIT_MAX { left } else { Duration::ZERO });
+    fleet.clock.reserve(WAIT_MAX, HOUR);
     add_limit(&fleet.nodes[3], &backend, "hour", 5);
 
     for (node, who) in [(0, "ann"), (4, "bob")] {

@@ -8,11 +8,12 @@
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
 use std::thread::sleep;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use serde_json::{Map, Value};
 use uuid::Uuid;
 
+use crate::harness::clock::{Clock, HOUR, MINUTE};
 use crate::harness::time_limits::in_time;
 use crate::scenario::client::{Client, RequestError, Response};
 use crate::scenario::expectations::{
@@ -46,6 +47,8 @@ pub struct Player {
     /// database.
     pub clients: BTreeMap<&'static str, Client>,
     pub upstream: Upstream,
+    /// The clock of the node with a database.
+    pub clock: Clock,
     /// Whether the current scenario is expected to fail. Then its steps do not wait for conditions, because each wait
     /// would last until its limit.
     pub expects_failure: bool,
@@ -144,7 +147,9 @@ impl Player {
         let words: Vec<&str> = line.splitn(3, ' ').collect();
         match words[0] {
             "WAIT" => sleep(Duration::from_millis(words[1].parse().expect("milliseconds"))),
-            "ALIGN" => wait_for_time_left(words[1], words[2].parse().expect("seconds")),
+            "ALIGN" => {
+                self.clock.reserve(Duration::from_secs_f64(words[2].parse().expect("seconds")), period(words[1]))
+            }
             "SEEN" => {
                 let (path, expect) = (substitute_text(words[1], variables), substitute(&step["expect"], variables));
                 self.wait_for_upstream_request(&path, &expect["upstream"], settle_time(step))?;
@@ -192,7 +197,7 @@ impl Player {
         limit: Duration,
     ) -> Result<Response, StepError> {
         let (method, listener) = (words[0], words[1]);
-        let now_s = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_secs();
+        let now_s = self.clock.now().as_secs();
         variables.insert("now".to_owned(), now_s.to_string());
         variables.insert("http_date".to_owned(), http_date(now_s));
         let first = self.upstream.position();
@@ -331,20 +336,13 @@ fn record_created(method: &str, listener: &str, path: &str, response: &Response,
     created.push(if method == "POST" { format!("{base}/{id}") } else { base.to_owned() });
 }
 
-/// Waits for the next period (`second`, `minute`, `hour` or `day`, in UTC) if fewer than `seconds` of the current one
-/// are left.
-fn wait_for_time_left(span: &str, seconds: f64) {
-    let length = match span {
-        "second" => 1.0,
-        "minute" => 60.0,
-        "hour" => 3_600.0,
-        "day" => 86_400.0,
-        _ => panic!("the scenario aligns to {span:?}"),
-    };
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_secs_f64();
-    let left = length - now % length;
-    if left < seconds {
-        sleep(Duration::from_secs_f64(left + 0.05));
+fn period(name: &str) -> Duration {
+    match name {
+        "second" => Duration::from_secs(1),
+        "minute" => MINUTE,
+        "hour" => HOUR,
+        "day" => 24 * HOUR,
+        _ => panic!("the scenario aligns to {name:?}"),
     }
 }
 
@@ -372,6 +370,6 @@ fn conversations_in_lines_reach_the_upstreams() {
         {"do": "TALK proxytls", "send": ["a\n"], "expect": {"end": "handshake failed"}},
         {"do": "SEEN /line", "expect": {"upstream": {"body": "a {uniq}"}}},
     ]});
-    let mut player = Player { clients, upstream, expects_failure: false };
+    let mut player = Player { clients, upstream, clock: Clock::default(), expects_failure: false };
     assert_eq!(player.play(&scenario), None);
 }

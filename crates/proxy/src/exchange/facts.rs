@@ -45,7 +45,7 @@ pub struct ExchangeFacts {
 impl ExchangeFacts {
     /// `fields`: the parsed fields of `head`.
     pub fn new(connection: Rc<ClientConnection>, head: &RequestHead, fields: RequestFields) -> Self {
-        let (started, started_at) = (Instant::now(), SystemTime::now());
+        let (started, started_at) = (Instant::now(), tidegate_core::clock::now());
         let worker = &connection.worker;
         Self {
             id: worker.request_ids.next(),

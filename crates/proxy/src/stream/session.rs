@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use tidegate_core::clock::unix_ms;
 
@@ -97,7 +97,7 @@ impl StreamRecord {
             facts,
             phases,
             open,
-            clock: ExchangeClock { started: Instant::now(), started_at: SystemTime::now() },
+            clock: ExchangeClock { started: Instant::now(), started_at: tidegate_core::clock::now() },
             proxied: None,
             tls: None,
             status: Cell::new(499),

@@ -1,0 +1,71 @@
+//! The wall clock of nodes, which a test can move forward instead of waiting for the next window of a limit.
+//!
+//! Only debug builds have this offset (`tidegate_core::clock`); with other builds the test waits. PostgreSQL, TLS and
+//! counterparts keep the real time. Nodes of one cluster must share a clock.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant, UNIX_EPOCH};
+
+use tempfile::NamedTempFile;
+
+use crate::harness::process::other_program;
+
+pub const MINUTE: Duration = Duration::from_secs(60);
+pub const HOUR: Duration = Duration::from_secs(3_600);
+
+/// Real time between a move and the start of the window, in which the frames with the old time arrive.
+const SETTLING: Duration = Duration::from_secs(1);
+
+/// A clock that starts with the real time. Clones are the same clock.
+#[derive(Clone)]
+pub struct Clock {
+    /// The length of this file is the offset in ms.
+    offset: Arc<NamedTempFile>,
+}
+
+impl Default for Clock {
+    fn default() -> Self {
+        Self { offset: Arc::new(NamedTempFile::new().unwrap()) }
+    }
+}
+
+impl Clock {
+    /// Returns the environment variable with which a process uses this clock.
+    pub fn variable(&self) -> (&'static str, &Path) {
+        ("DEBUG_CLOCK_OFFSET_FILE", self.offset.path())
+    }
+
+    /// Returns the Unix time.
+    pub fn now(&self) -> Duration {
+        UNIX_EPOCH.elapsed().unwrap() + Duration::from_millis(self.offset_ms())
+    }
+
+    /// Advances to the next window of this length. Returns the instant of its start.
+    pub fn next_window(&self, length: Duration) -> Instant {
+        let mut left = self.left_of(length);
+        if cfg!(debug_assertions) && other_program().is_none() {
+            let skipped_ms = left.saturating_sub(SETTLING).as_millis() as u64;
+            self.offset.as_file().set_len(self.offset_ms() + skipped_ms).unwrap();
+            left -= Duration::from_millis(skipped_ms);
+        }
+        let start = Instant::now() + left;
+        std::thread::sleep(left + Duration::from_millis(2));
+        start
+    }
+
+    /// Advances to the next window of this length, unless the current one lasts for `needed`.
+    pub fn reserve(&self, needed: Duration, length: Duration) {
+        if self.left_of(length) < needed {
+            self.next_window(length);
+        }
+    }
+
+    fn left_of(&self, length: Duration) -> Duration {
+        length - Duration::from_nanos((self.now().as_nanos() % length.as_nanos()) as u64)
+    }
+
+    fn offset_ms(&self) -> u64 {
+        self.offset.as_file().metadata().unwrap().len()
+    }
+}
