@@ -1,26 +1,30 @@
 #!/usr/bin/env bash
-# Runs every check of the repository: format, lints, and all tests. From a fresh clone: ./tests/run.sh
+# Runs the checks of the repository: format, lints and tests. From a fresh clone: ./tests/run.sh
+#
+#     tests/run.sh            all checks that a change is likely to break
+#     tests/run.sh --long     also slow tests, ignored tests in a release build, rustdoc, other selections of features,
+#                             licences, and the packages; as root also a look-alike of Fly.io
+#     tests/run.sh CRATE      the unit tests and lints of one crate, without compiling the crates above it: limits, core,
+#                             plugins, snapshot, cluster, store, proxy, admin, proto, program or bench
+#     tests/run.sh SUBJECT    all tests whose name contains this text, such as acme, and the lints of Rust
 #
 # Needs a Rust toolchain with rustfmt and clippy. Debian packages that are missing are installed first, as root or with
-# sudo. The packages of Python and npm and, if necessary, a Go toolchain are installed into the folder "tmp" of the
-# target folder, and cargo-deny is installed with cargo. The tests start their own servers on free loopback ports and
-# leave nothing running.
+# sudo. Other tools are installed into the folder "tmp" of the target folder. The tests start their own servers on free
+# loopback ports and leave nothing running.
 #
-# The run ends with a list of what was skipped. If the variable CI is set, a missing tool is a failure. With --long, the
-# ignored tests of the rings node and sim also run, in a release build, other selections of features and crates are
-# built, and the program is installed from its packages. As root, --long also deploys fly.toml in a look-alike of
-# Fly.io.
-#
-# The tests run in parallel groups, called rings: node, unit and sim. Every check runs even when an earlier one failed,
-# so one run reports all failures. Only a failed build ends the run early. The logs of the rings stay in the folder
-# "rings" of the target folder until the next run.
+# The tests form three rings: node, sim and unit. Their logs stay in the folder "rings" of the target folder until the
+# next run. Only a failed build ends the run early. It ends with a list of what was skipped and what failed. If the
+# variable CI is set, a missing tool is a failure.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-case "$*" in
-    "") long= ;;
-    --long) long=yes ;;
-    *) echo "usage: tests/run.sh [--long]" >&2 && exit 2 ;;
+crates="limits core plugins snapshot cluster store proxy admin proto program bench"
+long='' crate='' subject=''
+case "$#:$*" in
+    0:) ;;
+    1:--long) long=yes ;;
+    1:[!-]*) if [[ " $crates " == *" $1 "* ]]; then crate=$1; else subject=$1; fi ;;
+    *) echo "usage: tests/run.sh [--long | CRATE | SUBJECT]" >&2 && exit 2 ;;
 esac
 
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
@@ -32,12 +36,14 @@ go_programs=$target/tmp/go-programs
 skipped_tests=$target/tmp/skipped
 go_module=tests/counterparts/go
 go_toolchain=$target/tmp/go-toolchain
-PATH=$go_toolchain/bin:$PATH
+tools=$target/tmp/tools
+PATH=$go_toolchain/bin:$PATH:$tools/bin
+nextest_version=0.9.132
+deny_version=0.22.2
 # Seconds between two progress lines.
 progress_interval=30
-# Time limit of one ring in seconds, about twice what the slowest ring needs on two cores. libtest names a test
-# that runs for over a minute, so the log of a ring that was ended names the tests that hung.
-ring_limit=2700
+# Time limit of one job in seconds, about twice what the slowest needs on two cores.
+job_limit=3600
 
 # A fresh clone builds everything once, so the files for incremental builds would be written and never read. Without
 # line tables, panics still name their line, and backtraces their functions.
@@ -65,6 +71,39 @@ check() {
         step "$name: FAILED after $((SECONDS - began)) s"
         failed+=("$name")
     fi
+}
+
+# ---- Background jobs ------------------------------------------------------------------------------------------------
+
+# The running jobs by name: process id of `timeout`, and second of the start.
+declare -A job_pid=() job_began=()
+
+trap 'jobs -pr | xargs -r kill 2>/dev/null || true' EXIT
+trap 'exit 130' INT
+trap 'exit 143' TERM
+
+# start_job NAME NICENESS COMMAND...: runs a command in the background, with its output in the log NAME.
+start_job() {
+    local name=$1 niceness=$2
+    shift 2
+    nice -n "$niceness" timeout --kill-after=20 "$job_limit" "$@" >"$logs/$name.log" 2>&1 </dev/null &
+    job_pid[$name]=$!
+    job_began[$name]=$SECONDS
+}
+
+# await_job NAME: waits for a job if it was started, and returns its status.
+await_job() {
+    local pid=${job_pid[$1]:-} next=$((SECONDS + progress_interval))
+    [ -n "$pid" ] || return 0
+    while grep -qx "$pid" <<<"$(jobs -pr)"; do
+        sleep 0.2
+        if [ "$SECONDS" -ge "$next" ]; then
+            next=$((SECONDS + progress_interval))
+            printf '== %4ds  %s: %s\n' "$SECONDS" "$1" "$(tail -n 1 "$logs/$1.log")"
+        fi
+    done
+    unset "job_pid[$1]"
+    wait "$pid"
 }
 
 # ---- Packages -------------------------------------------------------------------------------------------------------
@@ -177,6 +216,25 @@ install_go_toolchain() {
     hash -r
 }
 
+# install_with_cargo NAME NICENESS ARGUMENTS...: starts a job that compiles a tool. An unoptimized build is enough.
+install_with_cargo() {
+    step "$1: installing it in the background"
+    # A target folder of its own, because the tests lock theirs.
+    start_job "$1" "$2" env -u CARGO_TARGET_DIR CARGO_PROFILE_DEV_DEBUG=0 CARGO_INCREMENTAL=0 \
+        cargo install --locked --debug --root "$tools" "${@:3}" "$1"
+}
+
+install_nextest() {
+    ! cargo nextest --version >/dev/null 2>&1 || return 0
+    if type -P micromamba >/dev/null; then
+        step "cargo-nextest: installing it from conda-forge"
+        rm -rf "$tools/conda"
+        micromamba create --quiet --yes --prefix "$tools/conda" --channel conda-forge "cargo-nextest=$nextest_version" &&
+            mkdir -p "$tools/bin" && ln -sf ../conda/bin/cargo-nextest "$tools/bin" && return
+    fi
+    install_with_cargo cargo-nextest 0 --version "$nextest_version" --no-default-features --features default-no-update
+}
+
 require_toolchain() {
     local tool
     for tool in cargo rustfmt cargo-clippy; do
@@ -187,15 +245,12 @@ require_toolchain() {
     done
 }
 
-# ---- Lints of other languages ---------------------------------------------------------------------------------------
+# ---- Lints ----------------------------------------------------------------------------------------------------------
 
-# Process id of the build of the Go programs while that runs.
-go_pid=
-
-# Builds the Go programs beside the build of the tests. The tests run the same script, and report its failure.
-start_go_build() {
-    timeout --kill-after=10 "$ring_limit" "$go_module/build.sh" "$go_programs" >"$logs/go.log" 2>&1 </dev/null &
-    go_pid=$!
+# lint_rust SELECTION...: checks the format, and runs clippy on this selection of packages and targets.
+lint_rust() {
+    check "format" cargo fmt --all --check
+    check "lints" nice -n 19 cargo clippy --locked "$@" -- -D warnings
 }
 
 is_go_formatted() { ! gofmt -l "$go_module" 2>&1 | grep .; }
@@ -209,7 +264,7 @@ lint_other_languages() {
     if [ -x "$venv/bin/ruff" ]; then
         check "lints of Python (ruff)" "$venv/bin/ruff" check --no-cache
         check "format of Python (ruff)" "$venv/bin/ruff" format --no-cache --check
-        mapfile -t scripts < <(find bench src -name target -prune -o -name '*.py' -print)
+        mapfile -t scripts < <(find bench crates -name target -prune -o -name '*.py' -print)
         check "types of Python (mypy)" "$venv/bin/mypy" --strict --cache-dir /dev/null "${scripts[@]}"
     else
         without_tool "lints and format of Python" "the Python packages cannot be installed"
@@ -217,14 +272,13 @@ lint_other_languages() {
     if [ -d "$npm_packages" ]; then
         check "lints of JavaScript (eslint)" \
             env NODE_PATH="$npm_packages/node_modules" "$npm_packages/node_modules/.bin/eslint" --max-warnings 0
-        mapfile -t scripts < <(find src -name '*.js')
+        mapfile -t scripts < <(find crates -name '*.js')
         check "types of JavaScript (tsc)" "$npm_packages/node_modules/.bin/tsc" \
             --noEmit --allowJs --checkJs --strict --target es2022 --moduleDetection force "${scripts[@]}"
     else
         without_tool "lints and types of JavaScript" "the npm packages cannot be installed"
     fi
-    wait "$go_pid" || status=$?
-    go_pid=
+    await_job go || status=$?
     if [ "$status" = 3 ]; then
         tail -n 5 "$logs/go.log"
         without_tool "lints and format of Go" "a recent Go or the modules cannot be installed"
@@ -236,118 +290,76 @@ lint_other_languages() {
 
 # ---- Rings ----------------------------------------------------------------------------------------------------------
 
-# The running rings by name: process id of `timeout`, and second of the start.
-declare -A ring_pid=() ring_began=()
+# Without this package, cargo would compile the dependencies again for each selection; see tests/features/Cargo.toml.
+same_features=(--package tidegate-features)
+program_tests=(--package tidegate --lib --test tidy --test released_paths --test http1 "${same_features[@]}")
+# Not nextest: a process for each of thousands of short tests costs more than the tests.
+unit_tests=(cargo test --locked --no-fail-fast)
+nextest=(cargo nextest run --workspace --locked --no-tests pass)
+# The closing lines of the test runners.
+results=()
 
-stop_jobs() { kill "${ring_pid[@]}" ${deny_pid:+"$deny_pid"} ${go_pid:+"$go_pid"} 2>/dev/null || true; }
-trap stop_jobs EXIT
-trap 'exit 130' INT
-trap 'exit 143' TERM
-
-# start_ring NAME NICENESS ARGUMENTS...: runs `cargo test` with these arguments in the background. All rings select
-# --workspace, because another selection of packages has other features and would be built again.
+# start_ring NAME NICENESS COMMAND...
 start_ring() {
-    local name=$1 niceness=$2
-    shift 2
-    step "tests, ring $name: started"
-    nice -n "$niceness" timeout --kill-after=10 "$ring_limit" \
-        cargo test --workspace --locked --no-fail-fast "$@" >"$logs/$name.log" 2>&1 </dev/null &
-    ring_pid[$name]=$!
-    ring_began[$name]=$SECONDS
-}
-
-# Prints the number of passed tests in a ring's log so far.
-passed() { grep -c '^test .* \.\.\. ok$' "$logs/$1.log" || true; }
-
-# Prints the tests that a ring has ignored, as "NAME: ignored, REASON".
-ignored() { sed -n 's/^test \(.*\) \.\.\. ignored/\1: ignored/p' "$logs/$1.log"; }
-
-# start_long_ring NAME: runs the tests that the ring NAME has ignored. Most of them need a release build.
-start_long_ring() {
-    local names
-    mapfile -t names < <(ignored "$1" | sed 's/: ignored.*//')
-    start_ring "$1-long" 0 --release --test "$1" -- --include-ignored --exact "${names[@]}"
+    step "tests, ring $1: started"
+    start_job "$@"
 }
 
 finish_ring() {
     local name=$1 status=0
-    wait "${ring_pid[$name]}" || status=$?
-    unset "ring_pid[$name]"
+    await_job "$name" || status=$?
+    mapfile -t -O "${#results[@]}" results < <(
+        grep -E '^ *Summary \[|^test result: .*([1-9][0-9]* passed|FAILED)' "$logs/$name.log" | grep -v ' 0 tests run'
+    )
     if [ "$status" = 0 ]; then
-        step "tests, ring $name: passed in $((SECONDS - ring_began[$name])) s"
-        grep '^test result: .* [1-9][0-9]* passed' "$logs/$name.log" || true
+        step "tests, ring $name: passed within $((SECONDS - job_began[$name])) s"
     else
-        cat "$logs/$name.log"
-        step "tests, ring $name: FAILED after $((SECONDS - ring_began[$name])) s (status $status; 124 is the time limit)"
+        grep -vE '^ +PASS \[|^test .* \.\.\. ok$' "$logs/$name.log" || true
+        step "tests, ring $name: FAILED (status $status; 124 is the time limit)"
         failed+=("tests, ring $name")
     fi
 }
 
-# Waits for all running rings. Ends after ring_limit at the latest, because `timeout` ends each ring then.
-await_rings() {
-    local name next=$((SECONDS + progress_interval)) line
-    while [ ${#ring_pid[@]} != 0 ]; do
-        sleep 1
-        for name in "${!ring_pid[@]}"; do
-            kill -0 "${ring_pid[$name]}" 2>/dev/null || finish_ring "$name"
-        done
-        if [ "$SECONDS" -ge "$next" ] && [ ${#ring_pid[@]} != 0 ]; then
-            next=$((SECONDS + progress_interval))
-            line=
-            for name in "${!ring_pid[@]}"; do line+="  $name: $(passed "$name") tests passed"; done
-            printf '== %4ds%s\n' "$SECONDS" "$line"
-        fi
+run_ring() { start_ring "$@" && finish_ring "$1"; }
+
+# Runs the tests that a debug build ignores, in a release build.
+run_ignored_tests() {
+    local ring names
+    step "release build of the ignored tests"
+    cargo test --workspace --locked --release --test node --test sim --no-run
+    for ring in node sim; do
+        cargo test --workspace --locked --quiet --test "$ring" -- --ignored --list >"$logs/$ring-ignored.txt"
+        mapfile -t names < <(sed -n 's/: test$//p' "$logs/$ring-ignored.txt")
+        [ ${#names[@]} = 0 ] || run_ring "$ring-ignored" 0 "${nextest[@]}" --release --test "$ring" --profile ignored \
+            --run-ignored all -- --exact "${names[@]}"
     done
 }
 
-# ---- Other builds ---------------------------------------------------------------------------------------------------
-
-# The selections include a target of tests, so that the dependencies have the features with which they are compiled
-# already.
-minimal=(--workspace --exclude tidegate-bench --locked --no-default-features --quiet)
-
-# Runs the lints of Rust, also without optional features, and builds the documentation.
-lint_rust() {
-    check "lints" nice -n 9 cargo clippy --workspace --all-targets --locked -- -D warnings
-    check "lints without default features" \
-        nice -n 9 cargo clippy "${minimal[@]}" --lib --bins --test tidy -- -D warnings
-    check "documentation (rustdoc)" env RUSTDOCFLAGS="-D warnings" \
-        nice -n 9 cargo doc --workspace --locked --no-deps --lib --quiet
-}
+# ---- What a change seldom breaks ------------------------------------------------------------------------------------
 
 check_other_builds() {
-    check "lints of the tests without default features" cargo clippy "${minimal[@]}" --all-targets -- -D warnings
+    local minimal=(--workspace --exclude tidegate-bench --exclude tidegate-features --locked --no-default-features --quiet)
+    check "documentation (rustdoc)" env RUSTDOCFLAGS="-D warnings" cargo doc --workspace --locked --no-deps --lib --quiet
+    check "documentation tests" cargo test --workspace --locked --doc
+    check "lints without default features" cargo clippy "${minimal[@]}" --all-targets -- -D warnings
     check "build without default features" cargo test "${minimal[@]}" --bins --no-run
     # In a build of the workspace, the features that other crates enable hide a missing one.
     check "the plugins and the core alone" cargo check --package tidegate-plugins --locked --quiet
 }
 
-# ---- Dependencies ---------------------------------------------------------------------------------------------------
-
-# Version of cargo-deny, and process id of its installation while that runs.
-deny_version=0.22.2
-deny_pid=
-
-# Installs cargo-deny in the background if it is missing. The installation takes about 130 s of processor time once. It
-# runs beside the rings with the lowest priority, because the ring "node" mostly waits. An unoptimized build is enough: a
-# check takes 10 s.
-install_cargo_deny() {
-    ! cargo deny --version >/dev/null 2>&1 || return 0
-    step "cargo-deny: installing it in the background"
-    # A target folder of its own, because the tests lock theirs.
-    env -u CARGO_TARGET_DIR CARGO_PROFILE_DEV_DEBUG=0 CARGO_INCREMENTAL=0 \
-        nice -n 19 timeout --kill-after=10 "$ring_limit" \
-        cargo install --locked --debug --version "$deny_version" cargo-deny >"$logs/cargo-deny.log" 2>&1 </dev/null &
-    deny_pid=$!
+check_deployments() {
+    check "training of the guided build" packaging/guided/train.sh "$target/debug/tidegate" 8
+    if unshare --net true 2>/dev/null && [ -w /dev/net/tun ]; then
+        check "look-alike of Fly.io" timeout "$job_limit" python3 -B tests/fly/main.py "$target/release/tidegate"
+    else
+        skipped+=("look-alike of Fly.io: it needs root, network namespaces and /dev/net/tun")
+    fi
+    check "installation from the packages and from git" tests/packages/install.sh
 }
 
 # Checks the licences and sources of all dependencies, and whether they are banned or have known vulnerabilities.
 check_dependencies() {
-    if [ -n "$deny_pid" ]; then
-        step "cargo-deny: waiting for its installation"
-        wait "$deny_pid" || true
-        deny_pid=
-    fi
+    await_job cargo-deny || true
     if ! cargo deny --version >/dev/null 2>&1; then
         tail -n 5 "$logs/cargo-deny.log"
         without_tool "bans, licences, sources, advisories" "cargo-deny cannot be installed"
@@ -363,71 +375,94 @@ check_dependencies() {
 
 # ---- The run --------------------------------------------------------------------------------------------------------
 
-# Lists what was skipped and what failed, and sets the exit status.
+check_crate() {
+    local selection=(--package "tidegate-$crate" --lib "${same_features[@]}")
+    case $crate in
+        proto) selection+=(--test memory) ;;
+        program) selection=("${program_tests[@]}") ;;
+        bench) selection=(--package tidegate-bench --tests "${same_features[@]}") ;;
+    esac
+    step "build of the tests of $crate"
+    cargo test --locked --no-run "${selection[@]}"
+    run_ring unit 0 "${unit_tests[@]}" "${selection[@]}"
+    # With this profile, clippy also reads the unit tests.
+    lint_rust --profile test "${selection[@]}"
+}
+
+check_workspace() {
+    local filter=() slow=()
+    [ -z "$subject" ] || filter=("$subject")
+    [ -z "$long$subject" ] || slow=(--ignore-default-filter)
+    install_missing_packages
+    install_nextest
+    install_python_packages
+    install_npm_packages
+    install_go_toolchain
+    # The tests run the same script, and report its failure.
+    start_job go 0 "$go_module/build.sh" "$go_programs"
+
+    step "build of all tests"
+    cargo test --workspace --locked --no-run
+    if ! await_job cargo-nextest; then
+        tail -n 20 "$logs/cargo-nextest.log"
+        echo "cannot install cargo-nextest $nextest_version: put it into PATH" >&2
+        exit 1
+    fi
+
+    # The ring "node" has real sockets and time limits, and often waits. All else only computes, and gets the processors
+    # while that ring does not need them. 10 is the niceness of a node's background threads, which other tests would
+    # otherwise starve.
+    start_ring node 10 "${nextest[@]}" --test node "${slow[@]}" "${filter[@]}"
+    start_ring sim 19 "${nextest[@]}" --test sim --test-threads num-cpus "${slow[@]}" "${filter[@]}"
+    run_ring unit 19 "${unit_tests[@]}" --workspace --exclude tidegate --tests -- ${long:+--include-ignored} "${filter[@]}"
+    run_ring unit-program 19 "${unit_tests[@]}" "${program_tests[@]}" -- ${long:+--include-ignored} "${filter[@]}"
+    if [ -z "$subject" ]; then
+        # Only now, because clippy locks the target folder, and no ring could start.
+        lint_rust --workspace --all-targets
+        lint_other_languages
+        check "scripts of the image" tests/packages/image.sh "$target/debug/tidegate"
+    fi
+    finish_ring sim
+    finish_ring node
+    if [ -n "$subject" ]; then
+        if [ "${#results[@]}${#failed[@]}" = 00 ]; then
+            echo "no test ran whose name contains '$subject', and it is none of the crates: $crates" >&2
+            exit 2
+        fi
+        lint_rust --workspace --all-targets
+    fi
+}
+
+# Lists the results, what was skipped and what failed, and sets the exit status.
 report() {
     local file
-    mapfile -t -O "${#skipped[@]}" skipped < <(ignored unit && [ -z "$long" ] && ignored node && ignored sim)
     for file in "$skipped_tests"/*; do
         [ ! -f "$file" ] || skipped+=("${file##*/}: $(<"$file")")
     done
+    [ -n "$long$crate" ] || skipped+=("slow and ignored tests, rustdoc, licences and packages: --long runs them")
     if [ ${#skipped[@]} != 0 ]; then
         step "SKIPPED:"
         printf '  %s\n' "${skipped[@]}"
-        [ -n "$long" ] || echo "  (tests/run.sh --long also runs the ignored tests, except for measurements)"
     fi
+    step "results of the tests"
+    printf '%s\n' "${results[@]}"
     if [ ${#failed[@]} != 0 ]; then
         step "FAILED:"
         printf '  %s\n' "${failed[@]}"
         exit 1
     fi
-    step "all that ran passed; ${#skipped[@]} skipped"
+    step "all that ran passed"
 }
 
-install_missing_packages
 require_toolchain
 mkdir -p "$logs" "$target/tmp"
 rm -rf "$skipped_tests"
-install_python_packages
-install_npm_packages
-install_go_toolchain
-start_go_build
-
-check "format" cargo fmt --all --check
-
-step "build of all tests"
-cargo test --workspace --locked --no-run
-
-# The ring "node" has real sockets and time limits, and mostly waits. The other rings only compute; their lower
-# priority keeps the processors free for "node" whenever it needs them.
-start_ring node 0 --test node
-start_ring unit 9 --lib --bins --test tidy --test released_paths --test http1 --test memory
-start_ring sim 9 --test sim
-install_cargo_deny
-lint_other_languages
-# The lints of Rust have to wait until the rings have started, because cargo locks the target folder.
-finish_ring unit
-lint_rust
-await_rings
-check "scripts of the image" tests/packages/image.sh "$target/debug/tidegate"
-check "training of the guided build" packaging/guided/train.sh "$target/debug/tidegate" 8
-check "documentation tests" cargo test --workspace --locked --doc
-
+if [ -n "$crate" ]; then check_crate; else check_workspace; fi
 if [ -n "$long" ]; then
+    cargo deny --version >/dev/null 2>&1 || install_with_cargo cargo-deny 0 --version "$deny_version"
     check_other_builds
-    step "release build of the long tests"
-    cargo test --workspace --locked --release --test node --test sim --no-run
-    # One after the other, because some tests of nodes measure times.
-    start_long_ring node
-    await_rings
-    start_long_ring sim
-    await_rings
-    if unshare --net true 2>/dev/null && [ -w /dev/net/tun ]; then
-        check "look-alike of Fly.io" timeout "$ring_limit" python3 -B tests/fly/main.py "$target/release/tidegate"
-    else
-        skipped+=("look-alike of Fly.io: it needs root, network namespaces and /dev/net/tun")
-    fi
-    check "installation from the packages and from git" tests/packages/install.sh
+    check_dependencies
+    run_ignored_tests
+    check_deployments
 fi
-
-check_dependencies
 report

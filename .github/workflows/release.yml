@@ -17,7 +17,7 @@ jobs:
   crates:
     runs-on: ubuntu-latest
     timeout-minutes: 60
-    container: rust:1-bookworm
+    container: rust:1.95.0-bookworm
     steps:
       - uses: actions/checkout@v4
         with:
@@ -30,7 +30,7 @@ jobs:
             echo "the tag is $GITHUB_REF_NAME, but Cargo.toml has the version ${id##*[#@]}" >&2
             exit 1
           fi
-      - run: cargo package --workspace --exclude tidegate-bench --locked
+      - run: cargo package --workspace --exclude tidegate-bench --exclude tidegate-features --locked
       - uses: actions/upload-artifact@v4
         with:
           name: packages-crates
@@ -46,7 +46,7 @@ jobs:
     timeout-minutes: 150
     # The package needs at least the C library of the system that builds it.
     container:
-      image: rust:1-bookworm
+      image: rust:1.95.0-bookworm
       options: --init
     steps:
       - uses: actions/checkout@v4
