@@ -15,6 +15,7 @@ pub(crate) mod limiting;
 pub mod logging;
 pub mod lua;
 pub mod monitoring;
+pub(crate) mod renewed;
 pub mod security;
 pub mod serverless;
 #[cfg(any(test, feature = "testing"))]

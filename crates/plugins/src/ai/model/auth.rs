@@ -135,10 +135,7 @@ impl Auth {
         now_s: u64,
     ) -> Option<LocalBoxFuture<'static, Result<CloudCredential, String>>> {
         Some(match self.cloud.as_ref()? {
-            CloudSource::Aws(cache) => cache
-                .credentials(now_s)
-                .map(|it| it.map(CloudCredential::Aws).map_err(|it| it.to_string()))
-                .boxed_local(),
+            CloudSource::Aws(cache) => cache.credentials(now_s).map(|it| it.map(CloudCredential::Aws)).boxed_local(),
             CloudSource::Google(tokens) => {
                 tokens.authorization(now_s).map(|it| it.map(CloudCredential::Google)).boxed_local()
             }

@@ -1,28 +1,24 @@
 //! Access tokens of a service account of Google Cloud, for Vertex AI.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{RSA_PKCS1_SHA256, RsaKeyPair};
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
-use futures_util::FutureExt;
-use futures_util::future::{BoxFuture, Shared};
 use http::HeaderValue;
 use http::header::CONTENT_TYPE;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tidegate_core::lock::Lock;
 use tidegate_core::plugin::tools::http_url::HttpUrl;
 use tidegate_core::plugin::tools::outbound::{HttpCall, Outbound, secret_header_value};
+
+use crate::renewed::Renewed;
 
 const SCOPE: &str = "https://www.googleapis.com/auth/cloud-platform";
 /// Time in seconds before its expiry at which a token is replaced.
 const EXPIRY_MARGIN_S: u64 = 60;
-
-/// The value of `Authorization`, and the Unix time in seconds until which it is used.
-type TokenResult = Result<(HeaderValue, u64), String>;
 
 /// Gets tokens, and keeps them until they expire.
 pub(super) struct GoogleTokens {
@@ -31,8 +27,7 @@ pub(super) struct GoogleTokens {
     url: HttpUrl,
     /// `None`: the metadata service has the account of the machine.
     key: Option<(KeyFile, RsaKeyPair)>,
-    /// The last request for a token, which may still run.
-    last: Mutex<Option<Shared<BoxFuture<'static, TokenResult>>>>,
+    authorization: Renewed<HeaderValue>,
 }
 
 #[derive(Deserialize)]
@@ -63,17 +58,14 @@ impl GoogleTokens {
             let host = variable("GCE_METADATA_HOST").unwrap_or_else(|| "metadata.google.internal".to_owned());
             format!("http://{host}/computeMetadata/v1/instance/service-accounts/default/token")
         });
-        Ok(Self { outbound, url: HttpUrl::parse(&url, true)?, key, last: Mutex::default() })
+        Ok(Self { outbound, url: HttpUrl::parse(&url, true)?, key, authorization: Renewed::new() })
     }
 
-    /// Returns the value of `Authorization`. Concurrent calls share one request; after an error the next call makes another.
+    /// Returns the value of `Authorization`.
     pub(super) fn authorization(&self, now_s: u64) -> impl Future<Output = Result<HeaderValue, String>> + use<> {
-        let mut last = self.last.locked();
-        let is_usable = |result: &TokenResult| result.as_ref().is_ok_and(|(_, until_s)| now_s < *until_s);
-        let reusable = last.clone().filter(|request| request.peek().is_none_or(is_usable));
-        let current = reusable.unwrap_or_else(|| {
+        self.authorization.current(now_s, &|_| {
             let (call, outbound) = (self.call(now_s), Arc::clone(&self.outbound));
-            let request = async move {
+            Box::pin(async move {
                 let reply = outbound.http(call?).await.map_err(|error| format!("no token from Google: {error}"))?;
                 let token: TokenReply = serde_json::from_slice(&reply.body).map_err(|_| {
                     let error: Value = serde_json::from_slice(&reply.body).unwrap_or_default();
@@ -82,10 +74,8 @@ impl GoogleTokens {
                 })?;
                 let value = secret_header_value("the token", &format!("Bearer {}", token.access_token))?;
                 Ok((value, now_s.saturating_add(token.expires_in.saturating_sub(EXPIRY_MARGIN_S))))
-            };
-            last.insert(request.boxed().shared()).clone()
-        });
-        current.map(|result| result.map(|(value, _)| value))
+            })
+        })
     }
 
     fn call(&self, now_s: u64) -> Result<HttpCall, String> {

@@ -38,7 +38,7 @@ impl Search {
     /// Returns the access key id at this number of seconds after `NOW_S`, or the error.
     async fn key_id(&self, later_s: u64) -> String {
         let found = self.cache.credentials(NOW_S + later_s).await;
-        found.map_or_else(|reason| reason.to_string(), |found| found.access_key_id.clone())
+        found.map_or_else(|reason| reason, |found| found.access_key_id.clone())
     }
 
     fn calls(&self) -> Vec<HttpCall> {

@@ -282,7 +282,7 @@ impl LambdaFunction {
     /// Calls the function and returns the response to the client. `now_s`: the current Unix time in seconds.
     async fn invoke(&self, payload: Bytes, now_s: u64) -> Result<PluginResponse, String> {
         let started = Instant::now();
-        let credentials = self.credentials.credentials(now_s).await.map_err(|reason| reason.to_string())?;
+        let credentials = self.credentials.credentials(now_s).await?;
         let mut call = HttpCall { body: payload, ..self.call.clone() };
         sign(&mut call, &credentials, SigningScope { region: &self.region, service: "lambda" }, now_s)?;
         let reply = self.outbound.http(call).await.map_err(|error| error.to_string())?;

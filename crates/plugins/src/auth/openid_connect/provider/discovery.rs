@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
+use backon::{BackoffBuilder, ExponentialBuilder};
 use tidegate_core::lock::Lock;
 use tidegate_core::plugin::tools::Tools;
 use tidegate_core::plugin::tools::outbound::Outbound;
@@ -32,7 +33,7 @@ const STALE_WAIT: Duration = Duration::from_secs(2);
 /// Time between two fetches during an outage.
 const OUTAGE_PAUSE: Duration = Duration::from_secs(1);
 /// Number of times that a node without keys repeats the first fetch by itself. The pause doubles each time.
-const RETRIES_MAX: u32 = 8;
+const RETRIES_MAX: usize = 8;
 
 /// The providers in use. The instances of a node share one, so that the bounds on calls hold for the node.
 static PROVIDERS: Mutex<Vec<Weak<IdentityProvider>>> = Mutex::new(Vec::new());
@@ -184,8 +185,9 @@ impl IdentityProvider {
         self.fetch().await;
         let provider = Arc::downgrade(&self);
         drop(self);
-        for retry in 0..RETRIES_MAX {
-            sleep(OUTAGE_PAUSE * (1 << retry)).await;
+        let pauses = ExponentialBuilder::new().with_min_delay(OUTAGE_PAUSE).without_max_delay();
+        for pause in pauses.with_max_times(RETRIES_MAX).build() {
+            sleep(pause).await;
             let Some(provider) = provider.upgrade().filter(|provider| provider.current().lacks_keys()) else { return };
             provider.request_fetch();
         }
