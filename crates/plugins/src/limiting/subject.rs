@@ -10,6 +10,7 @@ use tidegate_core::entity::syntax::path_readings::other_readings;
 use tidegate_core::plugin::Exchange;
 use uuid::Uuid;
 
+use crate::decode::header_config::header_name;
 use crate::decode::request_headers::{forward_only_first, spelled_values};
 
 /// The bytes that identify a subject. Up to 64 bytes are stored inline; a longer identifier, from a long header value,
@@ -22,19 +23,46 @@ const NAME_LEN_MAX: usize = 128;
 /// value may be an API key.
 const HEADER_PREFIX_LEN: usize = 8;
 
-/// The attribute of a request that identifies its subject: the option `limit_by`.
+/// The attribute of a request that identifies its subject: the option `limit_by` or `identifier`.
 pub(crate) enum LimitBy {
+    /// The consumer's id, or else the credential's.
     Consumer,
+    /// The consumer's `username`, or else as `Consumer`.
+    Username,
+    /// The consumer's `custom_id`, or else as `Consumer`.
+    CustomId,
+    /// The group that the instance is scoped to.
+    ConsumerGroup(Option<Uuid>),
     Credential,
     /// The client's IP address.
     Address,
+    Route,
     Service,
+    /// The service; all requests without one are one subject. Shares no counter with `Service`.
+    ServiceOrNone,
     Header(HeaderName),
     /// All requests for this path are one subject.
     Path(Box<str>),
 }
 
 impl LimitBy {
+    /// Parses the name of an attribute. `header` and `path`: the options `header_name` and `path`.
+    pub(crate) fn named(name: &str, header: Option<&str>, path: Option<&str>) -> Result<Self, String> {
+        Ok(match name {
+            "consumer" | "consumer.id" => Self::Consumer,
+            "consumer.username" => Self::Username,
+            "consumer.custom_id" => Self::CustomId,
+            "consumer-group" => Self::ConsumerGroup(None),
+            "credential" => Self::Credential,
+            "ip" => Self::Address,
+            "route" => Self::Route,
+            "service" => Self::Service,
+            "header" => Self::Header(header_name(header.ok_or("the identifier header needs header_name")?)?),
+            "path" => Self::Path(path.ok_or("the identifier path needs path")?.into()),
+            _ => return Err(format!("cannot limit by {name}")),
+        })
+    }
+
     /// Keeps other values of the header than the counted one from the upstream. A client could otherwise spend the
     /// limit of one subject and be served as another.
     #[inline]
@@ -48,13 +76,19 @@ impl LimitBy {
     /// address. The first byte is the kind of the identifier, so that a client cannot send a header value that equals
     /// another client's address or id.
     pub(crate) fn identifier(&self, exchange: &Exchange<'_>) -> Identifier {
-        let id = |id: Option<Uuid>| id.map(|id| tagged(b'i', id.as_bytes()));
+        let id = |tag, id: Option<Uuid>| id.map(|id| tagged(tag, id.as_bytes()));
         let credential = || exchange.credential.map(|credential| credential.id);
+        let consumer = || id(b'i', exchange.consumer.map(|consumer| consumer.id).or_else(credential));
         let found = match self {
-            LimitBy::Consumer => id(exchange.consumer.map(|consumer| consumer.id).or_else(credential)),
-            LimitBy::Credential => id(credential()),
+            LimitBy::Consumer => consumer(),
+            LimitBy::Username => username(exchange).map(|name| tagged(b'n', name)).or_else(consumer),
+            LimitBy::CustomId => custom_id(exchange).map(|name| tagged(b'c', name)).or_else(consumer),
+            LimitBy::ConsumerGroup(group) => id(b'g', *group),
+            LimitBy::Credential => id(b'i', credential()),
             LimitBy::Address => None,
-            LimitBy::Service => id(exchange.service_id),
+            LimitBy::Route => id(b'r', exchange.route_id),
+            LimitBy::Service => id(b'i', exchange.service_id),
+            LimitBy::ServiceOrNone => id(b's', Some(exchange.service_id.unwrap_or_default())),
             LimitBy::Header(name) => first_value(exchange, name).map(|value| tagged(b't', value)),
             LimitBy::Path(path) => is_path(exchange, path).then(|| tagged(b't', path.as_bytes())),
         };
@@ -69,18 +103,20 @@ impl LimitBy {
     /// Header values may be secret. Those of `Authorization`, `Cookie` and `Proxy-Authorization` are not shown, and of
     /// other values only the first characters are.
     pub(crate) fn display_name(&self, exchange: &Exchange<'_>) -> (&'static str, String) {
-        let credential = || exchange.credential.map(|credential| credential.id.to_string());
+        let id = |kind, id: Option<Uuid>| id.map(|id| (kind, id.to_string()));
+        let name = |name: Option<&[u8]>| name.map(|name| ("consumer", printable(&String::from_utf8_lossy(name))));
+        let credential = || id("credential", exchange.credential.map(|credential| credential.id));
+        let consumer_id = || id("consumer", exchange.consumer.map(|consumer| consumer.id));
+        let consumer = || name(username(exchange)).or_else(consumer_id).or_else(credential);
         let found = match self {
-            LimitBy::Consumer => {
-                let consumer = exchange.consumer.map(|consumer| match &consumer.username {
-                    Some(name) => printable(name),
-                    None => consumer.id.to_string(),
-                });
-                consumer.map(|name| ("consumer", name)).or_else(|| Some(("credential", credential()?)))
-            }
-            LimitBy::Credential => credential().map(|id| ("credential", id)),
+            LimitBy::Consumer | LimitBy::Username => consumer(),
+            LimitBy::CustomId => name(custom_id(exchange)).or_else(consumer),
+            LimitBy::ConsumerGroup(group) => id("consumer-group", *group),
+            LimitBy::Credential => credential(),
             LimitBy::Address => None,
-            LimitBy::Service => exchange.service_id.map(|id| ("service", id.to_string())),
+            LimitBy::Route => id("route", exchange.route_id),
+            LimitBy::Service => id("service", exchange.service_id),
+            LimitBy::ServiceOrNone => id("service", Some(exchange.service_id.unwrap_or_default())),
             LimitBy::Header(name) => {
                 first_value(exchange, name).map(|value| ("header", masked_header_value(name, value)))
             }
@@ -88,6 +124,14 @@ impl LimitBy {
         };
         found.unwrap_or_else(|| ("ip", exchange.client_ip.to_canonical().to_string()))
     }
+}
+
+fn username<'a>(exchange: &Exchange<'a>) -> Option<&'a [u8]> {
+    Some(exchange.consumer?.username.as_deref()?.as_bytes())
+}
+
+fn custom_id<'a>(exchange: &Exchange<'a>) -> Option<&'a [u8]> {
+    Some(exchange.consumer?.custom_id_header.as_ref()?.as_bytes())
 }
 
 #[inline(never)]
@@ -102,7 +146,7 @@ fn is_path(exchange: &Exchange<'_>, path: &str) -> bool {
 }
 
 /// Returns an identifier: the kind `tag`, then `bytes`.
-pub(crate) fn tagged(tag: u8, bytes: &[u8]) -> Identifier {
+fn tagged(tag: u8, bytes: &[u8]) -> Identifier {
     let mut identifier = Identifier::with_capacity(1 + bytes.len());
     identifier.push(tag);
     identifier.extend_from_slice(bytes);

@@ -8,6 +8,7 @@ use std::net::IpAddr;
 
 use http::StatusCode;
 use serde::Deserialize;
+use smallvec::SmallVec;
 use tidegate_core::entity::Entity;
 use tidegate_core::entity::declare::{Check, DocumentRule, Field, Literal, RecordSchema};
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
@@ -16,9 +17,12 @@ use tidegate_core::plugin::{
     BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginResponse, Scope, Step,
 };
 use tidegate_limits::counter::usage::Meter;
-use tidegate_limits::counter::{Consistency, CounterName, Limit, Period};
+use tidegate_limits::counter::{Consistency, CounterName, Limit};
 use tidegate_limits::places::{PlaceLimit, PlaceOutcome};
 use uuid::Uuid;
+
+use crate::limiting::subject::LimitBy;
+use crate::traffic::rate_limiting::period_limits;
 
 /// The definition of `connection-limiting`.
 pub static PLUGIN: PluginDefinition =
@@ -72,21 +76,8 @@ pub fn is_shared(plugin: &Entity) -> bool {
 #[derive(Deserialize)]
 struct Config {
     open: Option<u32>,
-    second: Option<f64>,
-    minute: Option<f64>,
-    hour: Option<f64>,
-    day: Option<f64>,
-    limit_by: CountedBy,
+    limit_by: String,
     policy: String,
-}
-
-/// What streams must have in common to count together.
-#[derive(Clone, Copy, Deserialize)]
-#[serde(rename_all = "lowercase")]
-enum CountedBy {
-    Ip,
-    Route,
-    Service,
 }
 
 /// An instance of the plugin.
@@ -96,21 +87,24 @@ struct ConnectionLimiting {
     scope: Scope,
     open: Option<PlaceLimit>,
     /// The limits of new streams, shortest period first.
-    rates: Vec<Limit>,
-    counted_by: CountedBy,
+    rates: SmallVec<[Limit; 6]>,
+    limit_by: LimitBy,
     consistency: Consistency,
 }
 
 fn build(build: BuildContext<'_>) -> BuildResult {
     let config = Config::deserialize(build.config).map_err(|error| error.to_string())?;
     let is_shared = config.policy == "cluster";
-    let rates = Period::ALL.into_iter().zip([config.second, config.minute, config.hour, config.day]);
+
     Ok(Box::new(ConnectionLimiting {
         id: build.id,
         scope: build.scope,
         open: config.open.map(|places| PlaceLimit { places, queue_len: 0, is_shared }),
-        rates: rates.filter_map(|(period, limit)| Some(Limit { period, limit: limit? })).collect(),
-        counted_by: config.limit_by,
+        rates: period_limits(build.config),
+        limit_by: match LimitBy::named(&config.limit_by, None, None)? {
+            LimitBy::Service => LimitBy::ServiceOrNone,
+            other => other,
+        },
         consistency: if is_shared { Consistency::Cluster } else { Consistency::Local },
     }))
 }
@@ -118,7 +112,12 @@ fn build(build: BuildContext<'_>) -> BuildResult {
 impl Plugin for ConnectionLimiting {
     fn meters(&self, exchange: &Exchange<'_>) -> Vec<Meter> {
         let places = self.open.map(|open| open.places.into());
-        let open = Meter::new(self.subject(exchange), self.name(exchange), self.consistency, places.unwrap_or(0));
+        let open = Meter::new(
+            self.subject(exchange),
+            self.limit_by.display_name(exchange),
+            self.consistency,
+            places.unwrap_or(0),
+        );
         let mut meters = open.for_limits(&self.rates);
         meters.extend(places.map(|_| open));
         meters
@@ -136,7 +135,7 @@ impl Plugin for ConnectionLimiting {
             let verdict = counters.hit(subject, self.consistency, &self.rates, exchange.now_ms);
             if verdict.needs_name {
                 counters.set_name(subject, &self.rates, || {
-                    let (limit_by, identifier) = self.name(exchange);
+                    let (limit_by, identifier) = self.limit_by.display_name(exchange);
                     CounterName { limit_by, identifier, route: self.scope.route, service: self.scope.service }
                 });
             }
@@ -152,24 +151,16 @@ impl Plugin for ConnectionLimiting {
 }
 
 impl ConnectionLimiting {
+    /// Not `LimitBy::identifier`: stored counts and the nodes of earlier versions have these subjects.
     fn subject(&self, exchange: &Exchange<'_>) -> u64 {
         let subject = |entity: Option<Uuid>, address: &[u8]| {
             exchange.counters.subject(self.id, entity.unwrap_or_default(), address)
         };
-        match (self.counted_by, exchange.client_ip.to_canonical()) {
-            (CountedBy::Ip, IpAddr::V4(address)) => subject(None, &address.octets()),
-            (CountedBy::Ip, IpAddr::V6(address)) => subject(None, &address.octets()),
-            (CountedBy::Route, _) => subject(exchange.route_id, &[]),
-            (CountedBy::Service, _) => subject(exchange.service_id, &[]),
-        }
-    }
-
-    /// Returns the kind and the name of the subject, for the Admin API.
-    fn name(&self, exchange: &Exchange<'_>) -> (&'static str, String) {
-        match self.counted_by {
-            CountedBy::Ip => ("ip", exchange.client_ip.to_canonical().to_string()),
-            CountedBy::Route => ("route", exchange.route_id.unwrap_or_default().to_string()),
-            CountedBy::Service => ("service", exchange.service_id.unwrap_or_default().to_string()),
+        match (&self.limit_by, exchange.client_ip.to_canonical()) {
+            (LimitBy::Route, _) => subject(exchange.route_id, &[]),
+            (LimitBy::ServiceOrNone, _) => subject(exchange.service_id, &[]),
+            (_, IpAddr::V4(address)) => subject(None, &address.octets()),
+            (_, IpAddr::V6(address)) => subject(None, &address.octets()),
         }
     }
 }

@@ -17,7 +17,7 @@ use crate::ai::model::options::null_as_default;
 use crate::decode::header_config::header_name;
 use crate::limiting::checks::SLIDING_LIMIT_MAX;
 use crate::limiting::header_names;
-use crate::limiting::identifier::{Attribute, SubjectSelector};
+use crate::limiting::identifier::SubjectSelector;
 use crate::limiting::strict::{namespace_id, wait_of};
 use crate::limiting::subject::LimitBy;
 
@@ -98,7 +98,7 @@ impl BudgetConfig {
             scope,
             identifier: SubjectSelector {
                 namespace: namespace_id(self.namespace.as_deref(), plugin),
-                attributes: vec![self.attribute()?],
+                attributes: vec![LimitBy::named(&self.identifier, self.header_name.as_deref(), self.path.as_deref())?],
             },
             policies,
             consistency: self.consistency()?,
@@ -163,20 +163,6 @@ impl BudgetConfig {
             (false, true) => Ok(Consistency::Strict),
             (false, false) => Ok(Consistency::Cluster),
         }
-    }
-
-    fn attribute(&self) -> Result<Attribute, String> {
-        Ok(Attribute::Basic(match self.identifier.as_str() {
-            "consumer-group" => return Ok(Attribute::ConsumerGroup(None)),
-            "credential" => LimitBy::Credential,
-            "header" => LimitBy::Header(header_name(
-                self.header_name.as_deref().ok_or("the identifier header needs header_name")?,
-            )?),
-            "ip" => LimitBy::Address,
-            "path" => LimitBy::Path(self.path.as_deref().ok_or("the identifier path needs path")?.into()),
-            "service" => LimitBy::Service,
-            _ => LimitBy::Consumer,
-        }))
     }
 }
 

@@ -95,8 +95,7 @@ struct ConcurrencyLimiting {
     /// Id of the plugin entity. Each entity has places of its own.
     id: Uuid,
     limit: PlaceLimit,
-    /// `None`: by route.
-    limit_by: Option<LimitBy>,
+    limit_by: LimitBy,
     queue_timeout: Duration,
     responses: Responses,
 }
@@ -112,19 +111,11 @@ struct Responses {
 
 fn build(build: BuildContext<'_>) -> BuildResult {
     let config = Config::deserialize(build.config).map_err(|error| error.to_string())?;
-    let limit_by = match (config.limit_by.as_str(), &config.header_name) {
-        ("consumer", _) => Some(LimitBy::Consumer),
-        ("credential", _) => Some(LimitBy::Credential),
-        ("ip", _) => Some(LimitBy::Address),
-        ("header", Some(name)) => Some(LimitBy::Header(header_config::header_name(name)?)),
-        ("service", _) => Some(LimitBy::Service),
-        ("route", _) => None,
-        (other, _) => return Err(format!("cannot limit by {other}")),
-    };
+
     Ok(Box::new(ConcurrencyLimiting {
         id: build.id,
         limit: PlaceLimit { places: config.limit, queue_len: config.queue_size, is_shared: config.policy == "cluster" },
-        limit_by,
+        limit_by: LimitBy::named(&config.limit_by, config.header_name.as_deref(), None)?,
         queue_timeout: Duration::from_millis(config.queue_timeout),
         responses: Responses {
             limit: (!config.hide_client_headers).then(|| config.limit.into()),
@@ -137,8 +128,8 @@ fn build(build: BuildContext<'_>) -> BuildResult {
 impl ConcurrencyLimiting {
     fn subject(&self, exchange: &Exchange<'_>) -> u64 {
         match &self.limit_by {
-            Some(limit_by) => exchange.counters.subject(self.id, Uuid::nil(), &limit_by.identifier(exchange)),
-            None => exchange.counters.subject(self.id, exchange.route_id.unwrap_or_default(), &[]),
+            LimitBy::Route => exchange.counters.subject(self.id, exchange.route_id.unwrap_or_default(), &[]),
+            limit_by => exchange.counters.subject(self.id, Uuid::nil(), &limit_by.identifier(exchange)),
         }
     }
 }
@@ -149,16 +140,13 @@ impl Plugin for ConcurrencyLimiting {
     }
 
     fn meters(&self, exchange: &Exchange<'_>) -> Vec<Meter> {
-        let name = match &self.limit_by {
-            Some(limit_by) => limit_by.display_name(exchange),
-            None => ("route", exchange.route_id.unwrap_or_default().to_string()),
-        };
+        let name = self.limit_by.display_name(exchange);
         let consistency = if self.limit.is_shared { Consistency::Cluster } else { Consistency::Local };
         vec![Meter::new(self.subject(exchange), name, consistency, self.limit.places.into())]
     }
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
-        self.limit_by.iter().for_each(|limit_by| limit_by.forward_only_subject(exchange));
+        self.limit_by.forward_only_subject(exchange);
         match exchange.counters.in_progress().take(self.subject(exchange), self.limit) {
             PlaceOutcome::Taken(place, free) => self.responses.conclude(exchange, Some(place), free),
             PlaceOutcome::Refused => self.responses.conclude(exchange, None, 0),

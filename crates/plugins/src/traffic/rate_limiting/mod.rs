@@ -21,7 +21,7 @@ use std::time::Duration;
 use http::{HeaderValue, StatusCode};
 use serde::Deserialize;
 use smallvec::SmallVec;
-use tidegate_core::entity::Entity;
+use tidegate_core::entity::{Doc, Entity};
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginResponse, Step};
 use tidegate_limits::counter::strict::{ConfiguredLimit, CounterFamily, StrictSubject};
 use tidegate_limits::counter::usage::Meter;
@@ -48,12 +48,6 @@ pub fn strict_limits(plugin: &Entity) -> Vec<ConfiguredLimit> {
 
 #[derive(Deserialize)]
 struct Config {
-    second: Option<f64>,
-    minute: Option<f64>,
-    hour: Option<f64>,
-    day: Option<f64>,
-    month: Option<f64>,
-    year: Option<f64>,
     limit_by: Option<String>,
     header_name: Option<String>,
     path: Option<String>,
@@ -96,12 +90,13 @@ struct StrictLimiting {
 fn build(build: BuildContext<'_>) -> BuildResult {
     let scope = build.scope;
     let config = Config::deserialize(build.config).map_err(|error| error.to_string())?;
-    let limits = config.limits();
+    let limits = period_limits(build.config);
+    let limit_by = config.limit_by.as_deref().unwrap_or("ip");
     let timeout = strict::wait_of(config.strict_wait_ms);
     let instance = RateLimiting {
         limit_headers: response_headers::limit_headers(&limits),
         limits,
-        limit_by: config.limit_by()?,
+        limit_by: LimitBy::named(limit_by, config.header_name.as_deref(), config.path.as_deref())?,
         consistency: config.consistency(),
         route: scope.route.unwrap_or_default(),
         service: scope.service.unwrap_or_default(),
@@ -114,6 +109,12 @@ fn build(build: BuildContext<'_>) -> BuildResult {
         return Ok(Box::new(StrictLimiting { instance: Arc::new(instance), family, timeout }));
     }
     Ok(Box::new(instance))
+}
+
+/// Returns the limits in the members `second` to `year`, shortest period first.
+pub(crate) fn period_limits(config: &Doc) -> SmallVec<[Limit; 6]> {
+    let limit = |period: Period| Some(Limit { period, limit: config.get(period.name())?.as_f64()? });
+    Period::ALL.into_iter().filter_map(limit).collect()
 }
 
 impl Plugin for RateLimiting {
@@ -190,33 +191,6 @@ impl RateLimiting {
 }
 
 impl Config {
-    fn limits(&self) -> SmallVec<[Limit; 6]> {
-        let limits = Period::ALL.map(|period| match period {
-            Period::Second => self.second,
-            Period::Minute => self.minute,
-            Period::Hour => self.hour,
-            Period::Day => self.day,
-            Period::Month => self.month,
-            Period::Year => self.year,
-        });
-        let configured = Period::ALL.into_iter().zip(limits);
-        configured.filter_map(|(period, limit)| Some(Limit { period, limit: limit? })).collect()
-    }
-
-    fn limit_by(&self) -> Result<LimitBy, String> {
-        Ok(match (self.limit_by.as_deref(), &self.header_name, &self.path) {
-            (Some("consumer"), _, _) => LimitBy::Consumer,
-            (Some("credential"), _, _) => LimitBy::Credential,
-            (Some("service"), _, _) => LimitBy::Service,
-            (Some("header"), Some(name), _) => {
-                LimitBy::Header(name.parse().map_err(|_| format!("{name:?} cannot name a header"))?)
-            }
-            (Some("path"), _, Some(path)) => LimitBy::Path(path.as_str().into()),
-            (None | Some("ip"), _, _) => LimitBy::Address,
-            (Some(other), _, _) => return Err(format!("cannot limit by {other}")),
-        })
-    }
-
     fn consistency(&self) -> Consistency {
         match (self.policy.as_deref(), self.guarantee.as_deref()) {
             (Some("cluster" | "redis"), Some("strict")) => Consistency::Strict,

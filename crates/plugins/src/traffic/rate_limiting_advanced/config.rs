@@ -5,8 +5,7 @@ use smallvec::SmallVec;
 use tidegate_limits::counter::{AnyLimit, AnyPeriod, Consistency, Limit};
 use uuid::Uuid;
 
-use crate::decode::header_config::header_name;
-use crate::limiting::identifier::{Attribute, SubjectSelector};
+use crate::limiting::identifier::SubjectSelector;
 use crate::limiting::strict::namespace_id;
 use crate::limiting::subject::LimitBy;
 use crate::traffic::rate_limiting_advanced::throttling::ThrottlingConfig;
@@ -77,7 +76,8 @@ impl AdvancedConfig {
                 names.iter().map(|name| self.attribute(name)).collect::<Result<_, _>>()?
             }
             (_, Some(name)) => vec![self.attribute(name)?],
-            (_, None) => vec![Attribute::ProtectedService],
+            // `service-protection` has no identifier.
+            (_, None) => vec![LimitBy::ServiceOrNone],
         };
         Ok(SubjectSelector { namespace: namespace_id(self.namespace.as_deref(), plugin), attributes })
     }
@@ -86,19 +86,8 @@ impl AdvancedConfig {
         self.window_type.as_deref() != Some("fixed")
     }
 
-    fn attribute(&self, name: &str) -> Result<Attribute, String> {
-        Ok(match (name, self.counter_key.as_deref(), &self.header_name, &self.path) {
-            ("consumer", Some("consumer.username"), ..) => Attribute::Username,
-            ("consumer", Some("consumer.custom_id"), ..) => Attribute::CustomId,
-            ("consumer", ..) => Attribute::Basic(LimitBy::Consumer),
-            ("consumer-group", ..) => Attribute::ConsumerGroup(None),
-            ("credential", ..) => Attribute::Basic(LimitBy::Credential),
-            ("header", _, Some(header), _) => Attribute::Basic(LimitBy::Header(header_name(header)?)),
-            ("ip", ..) => Attribute::Basic(LimitBy::Address),
-            ("path", .., Some(path)) => Attribute::Basic(LimitBy::Path(path.as_str().into())),
-            ("route", ..) => Attribute::Route,
-            ("service", ..) => Attribute::Basic(LimitBy::Service),
-            _ => return Err(format!("cannot limit by {name}")),
-        })
+    fn attribute(&self, name: &str) -> Result<LimitBy, String> {
+        let name = self.counter_key.as_deref().filter(|_| name == "consumer").unwrap_or(name);
+        LimitBy::named(name, self.header_name.as_deref(), self.path.as_deref())
     }
 }

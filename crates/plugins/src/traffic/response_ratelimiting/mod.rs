@@ -19,7 +19,7 @@ use tidegate_core::plugin::{
     BodyFilter, BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginResponse, Step,
 };
 use tidegate_limits::counter::usage::Meter;
-use tidegate_limits::counter::{Consistency, CounterName, Limit, Period};
+use tidegate_limits::counter::{Consistency, CounterName, Limit};
 use uuid::Uuid;
 
 use crate::decode::header_config::header_name;
@@ -27,6 +27,7 @@ use crate::fields::redis::{self, redis_aliases};
 use crate::fields::{TEXT, flag};
 use crate::limiting::subject::LimitBy;
 use crate::traffic::rate_limiting::declaration::decreasing_limit;
+use crate::traffic::rate_limiting::period_limits;
 use crate::traffic::rate_limiting::response_headers::number_header;
 
 /// The definition of `response-ratelimiting`.
@@ -120,7 +121,7 @@ struct UnitLimits {
     /// The request header in which the service receives the number of remaining units.
     upstream_header: HeaderName,
     /// Shortest period first.
-    limits: SmallVec<[Limit; 2]>,
+    limits: SmallVec<[Limit; 6]>,
     /// The names of the response headers for the limit and for the remaining units, in the order of `limits`.
     headers: SmallVec<[[HeaderName; 2]; 2]>,
 }
@@ -135,11 +136,7 @@ fn build(build: BuildContext<'_>) -> BuildResult {
     let config = Config::deserialize(build.config).map_err(|error| error.to_string())?;
     Ok(Box::new(ResponseRateLimiting {
         header: header_name(config.header_name.as_deref().unwrap_or("x-kong-limit"))?,
-        limit_by: match config.limit_by.as_deref() {
-            Some("credential") => LimitBy::Credential,
-            Some("ip") => LimitBy::Address,
-            _ => LimitBy::Consumer,
-        },
+        limit_by: LimitBy::named(config.limit_by.as_deref().unwrap_or("consumer"), None, None)?,
         consistency: match config.policy.as_deref() {
             Some("cluster" | "redis") => Consistency::Cluster,
             _ => Consistency::Local,
@@ -154,23 +151,12 @@ fn build(build: BuildContext<'_>) -> BuildResult {
 
 impl UnitLimits {
     fn new(unit: &str, config: &Value) -> Result<Self, String> {
-        let periods = [
-            (Period::Second, "second"),
-            (Period::Minute, "minute"),
-            (Period::Hour, "hour"),
-            (Period::Day, "day"),
-            (Period::Month, "month"),
-            (Period::Year, "year"),
-        ];
-        let (mut limits, mut headers) = (SmallVec::new(), SmallVec::new());
-        for (period, name) in periods {
-            let Some(limit) = config.get(name).and_then(Value::as_f64) else { continue };
-            limits.push(Limit { period, limit });
-            headers.push([
-                header_name(&format!("x-ratelimit-limit-{unit}-{name}"))?,
-                header_name(&format!("x-ratelimit-remaining-{unit}-{name}"))?,
-            ]);
-        }
+        let limits = config.as_object().map(period_limits).unwrap_or_default();
+        let names = |limit: &Limit| {
+            let name = |word| header_name(&format!("x-ratelimit-{word}-{unit}-{}", limit.period.name()));
+            Ok([name("limit")?, name("remaining")?])
+        };
+        let headers = limits.iter().map(names).collect::<Result<_, String>>()?;
         let upstream_header = header_name(&format!("x-ratelimit-remaining-{unit}"))?;
         Ok(Self { unit: unit.into(), upstream_header, limits, headers })
     }
