@@ -11,7 +11,7 @@ use crate::ai::client::body::{BodyLimit, Undecorated};
 use crate::ai::client::error::{ClientFormat, Refusal};
 use crate::ai::llm;
 use crate::ai::model::options::null_as_default;
-use crate::ai::wire::raw_object::{RawObject, elements};
+use crate::decode::json_object::{JsonObject, elements};
 
 /// The definition of `ai-prompt-decorator`.
 pub static PLUGIN: PluginDefinition =
@@ -89,7 +89,7 @@ impl Plugin for Decorator {
 
 impl Decorator {
     /// Returns `None` if the body is no chat.
-    fn decorate(&self, mut body: RawObject, format: ClientFormat) -> Option<Bytes> {
+    fn decorate(&self, mut body: JsonObject, format: ClientFormat) -> Option<Bytes> {
         let message = |Prompt { role, content }: &Prompt| match format {
             ClientFormat::OpenAi | ClientFormat::Anthropic => json!({"role": role, "content": content}),
             ClientFormat::Bedrock => json!({"role": role, "content": [{"text": content}]}),
@@ -118,7 +118,7 @@ impl Decorator {
         let instruction = body.remove("system_instruction").or(body.remove("systemInstruction"));
         let own = match (body.text("system"), instruction) {
             (Some(text), _) => Vec::from_iter((!text.is_empty()).then(|| part(&text).to_string().into())),
-            (None, Some(instruction)) => elements(RawObject::parse(&instruction)?.raw("parts")?)?,
+            (None, Some(instruction)) => elements(JsonObject::parse(&instruction)?.raw("parts")?)?,
             (None, None) => body.raw("system").map_or(Some(Vec::new()), elements)?,
         };
         let parts = self.surround(own, &|prompt| (!is_message(prompt)).then(|| part(&prompt.content)));

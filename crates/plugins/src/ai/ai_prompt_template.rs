@@ -13,7 +13,7 @@ use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin,
 use crate::ai::client::body::BodyLimit;
 use crate::ai::client::error::{ClientFormat, Refusal};
 use crate::ai::llm;
-use crate::ai::wire::raw_object::RawObject;
+use crate::decode::json_object::JsonObject;
 use crate::fields::flag;
 
 /// The definition of `ai-prompt-template`.
@@ -83,7 +83,7 @@ impl Plugin for Templates {
 
 impl Templates {
     /// Returns the new body; `None` if the request names no template. The errors are Kong's.
-    fn apply(&self, body: &RawObject) -> Result<Option<Bytes>, Refusal> {
+    fn apply(&self, body: &JsonObject) -> Result<Option<Bytes>, Refusal> {
         let reference = match (body.has("messages"), body.has("prompt")) {
             (true, true) => {
                 return Err(Refusal::bad_request("cannot run 'messages' and 'prompt' templates at the same time"));
@@ -102,7 +102,7 @@ impl Templates {
         let template = template.ok_or_else(|| format!("could not find template name [{name}]"))?;
         let properties = body.read("properties", "an object").map_err(|_| "properties must be an object".to_owned())?;
         let filled = fill(&template.template, &properties.unwrap_or_default(), self.max_request_body_size.0)?;
-        let mut filled = RawObject::parse(&filled.into()).ok_or_else(|| {
+        let mut filled = JsonObject::parse(&filled.into()).ok_or_else(|| {
             Refusal::internal(&format!("the template '{name}' of ai-prompt-template is no JSON object"))
         })?;
         for (name, value) in KEPT.into_iter().filter_map(|name| Some((name, body.raw(name)?))) {

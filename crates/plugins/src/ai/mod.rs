@@ -15,10 +15,10 @@ mod budget;
 mod call;
 mod chat;
 mod client;
+mod frames;
 pub mod llm;
 mod model;
 mod provider;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests;
-mod wire;

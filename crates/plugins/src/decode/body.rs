@@ -62,8 +62,9 @@ impl BodyFields {
             return Self::parse(&content_type, body);
         }
         let mut doc = Doc::new();
-        for (name, text) in JsonObject::parse(body)?.members() {
-            let value = match text {
+        for (name, text) in JsonObject::parse_tolerantly(body)?.members() {
+            let Ok(name) = str::from_utf8(name) else { continue };
+            let value = match &text[..] {
                 _ if doc.contains_key(name) => Value::Array(Vec::new()),
                 [b'[' | b'{', ..] => Value::Array(Vec::new()),
                 _ => serde_json::from_slice(text).unwrap_or(Value::Bool(true)),
@@ -160,10 +161,7 @@ pub(crate) fn remove_field(exchange: &mut Exchange<'_>, name: &str) {
     let content_type = exchange.header_bytes(&CONTENT_TYPE).next().map(<[u8]>::to_vec);
     let Some((body, content_type)) = forwarded_body(exchange).zip(content_type) else { return };
     let rest = if is_json(&content_type) {
-        JsonObject::parse(body).filter(|object| object.has(name)).map(|mut object| {
-            object.remove(name);
-            object.encode().into()
-        })
+        JsonObject::parse_tolerantly(body).and_then(|mut object| object.remove(name).map(|_| object.encode()))
     } else {
         BodyFields::parse(&content_type, body).map(|fields| fields.without(name))
     };

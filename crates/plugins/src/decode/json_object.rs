@@ -1,104 +1,140 @@
-//! Edits the top-level members of a JSON object, and keeps the text of all other names and values.
+//! A JSON object whose values stay text, so that a long body is checked once, and edits change nothing else.
 //!
-//! Values are never decoded, so any depth, any number, unpaired surrogates and bytes that are not UTF-8 are accepted.
-//! So are a byte order mark, `NaN`, `Infinity` and control characters in strings, because many services accept them.
+//! Parsers disagree about repeated names, and some ignore the case of names. What a plugin reads or removes must be what
+//! the service reads, so each object follows a `NameRule`.
 
-use std::borrow::Cow;
 use std::fmt;
 
+use bytes::Bytes;
 use memchr::memmem;
-use serde::Deserializer;
-use serde::de::{IgnoredAny, MapAccess, Visitor};
+use serde::de::{DeserializeOwned, Error, IgnoredAny, MapAccess, Visitor};
+use serde::{Deserializer, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
+/// Maximum number of members under `NameRule::Unique`, because each name is compared with all others.
+const UNIQUE_MEMBERS_MAX: usize = 200;
 
-/// The members of an object, in order. A name can occur several times; then the last value counts, as in most parsers.
-#[derive(Default)]
-pub(crate) struct JsonObject<'t>(Vec<JsonMember<'t>>);
-
-struct JsonMember<'t> {
-    /// The decoded name; `None` if it has an unpaired surrogate, so that it equals no configured name.
-    name: Option<Cow<'t, str>>,
-    /// The name as JSON text, with its quotes.
-    name_text: Cow<'t, [u8]>,
-    /// The value as JSON text.
-    value: Cow<'t, [u8]>,
+/// The members of an object, in order.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct JsonObject {
+    members: Vec<JsonMember>,
+    rule: NameRule,
 }
 
-impl<'t> JsonObject<'t> {
-    /// Returns `None` if the text is not a JSON object.
-    pub(crate) fn parse(text: &'t [u8]) -> Option<Self> {
-        let text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text);
-        Self::split(text, text).or_else(|| Self::split(text, &strict_copy(text)))
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum NameRule {
+    /// Names are compared without case. An object is refused if a name is repeated, has an escape or is not ASCII.
+    #[default]
+    Unique,
+    /// Names are compared exactly, after decoding. Of a repeated name the last value is read, as in most parsers, and
+    /// an edit replaces or removes all values.
+    LastCounts,
+}
+
+#[derive(Clone, Debug)]
+struct JsonMember {
+    /// The decoded name. With an unpaired surrogate it is not UTF-8, so that it equals no configured name.
+    name: Bytes,
+    /// The text between the quotes, if it differs from `name`.
+    spelling: Option<Box<[u8]>>,
+    /// The value as JSON text.
+    value: Bytes,
+}
+
+impl JsonObject {
+    /// Parses valid JSON under `NameRule::Unique`, for plugins that decide by the members.
+    pub(crate) fn parse(text: &Bytes) -> Option<Self> {
+        MemberReader { text, strict: text, rule: NameRule::Unique }.read()
     }
 
-    /// Finds the members in `strict`, which has the same length and structure as `text`, and takes them from `text`.
-    fn split(text: &'t [u8], strict: &[u8]) -> Option<Self> {
-        let mut parser = serde_json::Deserializer::from_slice(strict);
-        let members = parser.deserialize_map(RawMembers).ok()?;
-        parser.end().ok()?;
-        let original = |part: &RawValue| {
-            let start = part.get().as_ptr().addr().checked_sub(strict.as_ptr().addr())?;
-            text.get(start..start + part.get().len())
-        };
-        let member = |(name, value)| {
-            let name_text = original(name)?;
-            Some(JsonMember {
-                name: decode_name(name_text),
-                name_text: name_text.into(),
-                value: original(value)?.into(),
-            })
-        };
-        members.into_iter().map(member).collect::<Option<_>>().map(Self)
+    /// Parses an object under `NameRule::LastCounts`, for plugins that must edit whatever a service accepts: any depth,
+    /// any number, unpaired surrogates, bytes that are not UTF-8, a byte order mark, `NaN`, `Infinity`, and control
+    /// characters in strings.
+    pub(crate) fn parse_tolerantly(text: &Bytes) -> Option<Self> {
+        let text = &text.slice_ref(text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text));
+        let read = |strict: &[u8]| MemberReader { text, strict, rule: NameRule::LastCounts }.read();
+        read(text).or_else(|| read(&strict_copy(text)))
     }
 
-    pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut text = vec![b'{'];
-        for (position, member) in self.0.iter().enumerate() {
-            let separator: &[u8] = if position > 0 { b"," } else { b"" };
-            [separator, &member.name_text, b":", &member.value].iter().for_each(|part| text.extend_from_slice(part));
-        }
-        text.push(b'}');
-        text
+    /// Returns the members of a value that are not null.
+    pub(crate) fn of(value: &Value) -> Self {
+        let mut object = Self::default();
+        let members = value.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null());
+        members.for_each(|(name, value)| object.set(name, value));
+        object
     }
 
     /// Returns the names, and the values as JSON text.
-    pub(crate) fn members(&self) -> impl Iterator<Item = (&str, &[u8])> {
-        self.0.iter().filter_map(|member| Some((member.name.as_deref()?, &*member.value)))
+    pub(crate) fn members(&self) -> impl Iterator<Item = (&[u8], &Bytes)> {
+        self.members.iter().map(|member| (&member.name[..], &member.value))
     }
 
+    /// Returns the text of a member, even if it is null.
+    pub(crate) fn find(&self, name: &str) -> Option<&Bytes> {
+        self.members.iter().rfind(|member| self.rule.is_same(&member.name, name)).map(|member| &member.value)
+    }
+
+    /// Returns the text of a member; `None` if it is absent or null.
+    pub(crate) fn raw(&self, name: &str) -> Option<&Bytes> {
+        self.find(name).filter(|value| &value[..] != b"null")
+    }
+
+    /// Whether a member exists and is not null.
     pub(crate) fn has(&self, name: &str) -> bool {
-        self.value(name).is_some()
+        self.raw(name).is_some()
+    }
+
+    /// Returns the value of a member. The error says that it must be `expected`.
+    pub(crate) fn read<T: DeserializeOwned>(&self, name: &str, expected: &str) -> Result<Option<T>, String> {
+        let value = self.raw(name).map(|text| serde_json::from_slice(text));
+        value.transpose().map_err(|_| format!("'{name}' must be {expected}"))
+    }
+
+    /// Returns a member if it is a string.
+    pub(crate) fn text(&self, name: &str) -> Option<String> {
+        serde_json::from_slice(self.raw(name)?).ok()
+    }
+
+    /// Returns a member if it is an object.
+    pub(crate) fn object(&self, name: &str) -> Option<Self> {
+        Self::parse(self.raw(name)?)
+    }
+
+    pub(crate) fn set(&mut self, name: &str, value: impl Serialize) {
+        self.set_raw(name, serde_json::to_vec(&value).unwrap_or_default().into());
+    }
+
+    /// Sets a member to a JSON text. It keeps its position if the name has the same case.
+    pub(crate) fn set_raw(&mut self, name: &str, value: Bytes) {
+        let position = self.members.iter().position(|member| member.name == name);
+        self.remove(name);
+        let quoted = Bytes::from(Value::from(name).to_string());
+        let member = JsonMember::new(quoted.slice(1..quoted.len() - 1), value);
+        self.members.insert(position.unwrap_or(self.members.len()), member);
+    }
+
+    pub(crate) fn remove(&mut self, name: &str) -> Option<Bytes> {
+        self.members.extract_if(.., |member| self.rule.is_same(&member.name, name)).last().map(|member| member.value)
     }
 
     /// Whether the operation `add` sets the member. As in Kong, it also replaces `false`.
     pub(crate) fn is_vacant(&self, name: &str) -> bool {
-        self.value(name).is_none_or(|value| **value == *b"false")
-    }
-
-    pub(crate) fn remove(&mut self, name: &str) {
-        self.0.retain(|member| !member.is_named(name));
+        self.find(name).is_none_or(|value| **value == *b"false")
     }
 
     /// Renames a member, if it exists. A member with the new name is replaced.
     pub(crate) fn rename(&mut self, old: &str, new: &str) {
-        if let Some(value) = self.value(old).cloned() {
-            self.remove(old);
-            self.set_text(new, value);
+        if let Some(value) = self.remove(old) {
+            self.set_raw(new, value);
         }
-    }
-
-    /// Replaces the member, or adds it.
-    pub(crate) fn set(&mut self, name: &str, value: &Value) {
-        self.set_text(name, value.to_string().into_bytes().into());
     }
 
     /// Appends a value to a member, as Kong's transformer plugins do. A string becomes the first element of a new list.
     /// A number, a boolean or null is replaced by a list with `value` only. An object stays unchanged.
     pub(crate) fn append(&mut self, name: &str, value: &Value) {
-        let elements = match self.value(name).map_or(&b""[..], |text| text) {
+        let elements = match self.find(name).map_or(&b""[..], |text| text) {
             [b'{', ..] => return,
             [b'[', elements @ .., b']'] => elements,
             text @ [b'"', ..] => text,
@@ -106,29 +142,64 @@ impl<'t> JsonObject<'t> {
         };
         let separator: &[u8] = if elements.trim_ascii().is_empty() { b"" } else { b"," };
         let list = [b"[", elements, separator, value.to_string().as_bytes(), b"]"].concat();
-        self.set_text(name, list.into());
+        self.set_raw(name, list.into());
     }
 
-    fn value(&self, name: &str) -> Option<&Cow<'t, [u8]>> {
-        self.0.iter().rfind(|member| member.is_named(name)).map(|member| &member.value)
+    pub(crate) fn encode(&self) -> Bytes {
+        let length: usize = self.members().map(|(name, value)| name.len() + value.len() + 4).sum();
+        let mut text = Vec::with_capacity(length + 2);
+        text.push(b'{');
+        for (at, JsonMember { name, spelling, value }) in self.members.iter().enumerate() {
+            let opening: &[u8] = if at == 0 { b"\"" } else { b",\"" };
+            let name = spelling.as_deref().unwrap_or(name);
+            [opening, name, b"\":", value].iter().for_each(|part| text.extend_from_slice(part));
+        }
+        text.push(b'}');
+        text.into()
     }
 
-    fn set_text(&mut self, name: &str, value: Cow<'t, [u8]>) {
-        let position = self.0.iter().position(|member| member.is_named(name)).unwrap_or(self.0.len());
-        self.remove(name);
-        let name_text = Value::from(name).to_string().into_bytes().into();
-        self.0.insert(position, JsonMember { name: Some(name.to_owned().into()), name_text, value });
+    /// Decodes all members. The error names one that is nested too deeply or has invalid escapes.
+    pub(crate) fn decode(&self) -> Result<Value, String> {
+        let member = |(name, value): (&[u8], &Bytes)| {
+            let name = String::from_utf8_lossy(name).into_owned();
+            let value = serde_json::from_slice::<Value>(value).map_err(|error| format!("'{name}': {error}"))?;
+            Ok((name, value))
+        };
+        self.members().map(member).collect::<Result<_, _>>().map(Value::Object)
     }
 }
 
-impl JsonMember<'_> {
-    fn is_named(&self, name: &str) -> bool {
-        self.name.as_deref() == Some(name)
+impl NameRule {
+    fn is_same(self, own: &[u8], name: &str) -> bool {
+        match self {
+            Self::Unique => own.eq_ignore_ascii_case(name.as_bytes()),
+            Self::LastCounts => own == name.as_bytes(),
+        }
     }
 }
 
-/// Whether a more tolerant parser might find a member with one of these names in a text that [`JsonObject::parse`]
-/// refuses. Such parsers accept comments, other quotes, text after the end, and UTF-16.
+impl JsonMember {
+    /// `spelling`: the text between the quotes of the name. If it is not UTF-8, it is read as Latin-1.
+    fn new(spelling: Bytes, value: Bytes) -> Self {
+        let quoted = match str::from_utf8(&spelling) {
+            Ok(plain) if !plain.contains('\\') => return Self { name: spelling, spelling: None, value },
+            Ok(escaped) => format!("\"{escaped}\""),
+            Err(_) => format!("\"{}\"", spelling.iter().copied().map(char::from).collect::<String>()),
+        };
+        let name = serde_json::from_str::<String>(&quoted).map_or(Bytes::from_static(b"\xff"), Bytes::from);
+        Self { name, spelling: Some(spelling[..].into()), value }
+    }
+}
+
+/// Returns the texts of the elements of a JSON list; `None` if the text is no list.
+pub(crate) fn elements(list: &Bytes) -> Option<Vec<Bytes>> {
+    let elements: Vec<&RawValue> = serde_json::from_slice(list).ok()?;
+    Some(elements.into_iter().map(|element| list.slice_ref(element.get().as_bytes())).collect())
+}
+
+/// Whether a more tolerant parser might find a member with one of these names in a text that
+/// [`JsonObject::parse_tolerantly`] refuses. Such parsers accept comments, other quotes, text after the end, and
+/// UTF-16.
 pub(crate) fn may_have_member<'n>(text: &[u8], mut names: impl Iterator<Item = &'n str>) -> bool {
     let text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text);
     // Escapes and other encodings can spell any name.
@@ -161,27 +232,43 @@ fn strict_copy(text: &[u8]) -> Vec<u8> {
     copy
 }
 
-/// Decodes a name with its quotes. A name that is not UTF-8 is read as Latin-1.
-fn decode_name(text: &[u8]) -> Option<Cow<'_, str>> {
-    let latin1 = |_| Cow::Owned(text.iter().copied().map(char::from).collect());
-    match str::from_utf8(text).map_or_else(latin1, Cow::Borrowed) {
-        Cow::Borrowed(quoted) if !quoted.contains('\\') => quoted.get(1..quoted.len() - 1).map(Cow::Borrowed),
-        quoted => serde_json::from_str::<String>(&quoted).ok().map(Cow::Owned),
+/// Finds the members in `strict`, which has the same length and structure as `text`, and takes them from `text`.
+struct MemberReader<'t> {
+    text: &'t Bytes,
+    strict: &'t [u8],
+    rule: NameRule,
+}
+
+impl MemberReader<'_> {
+    fn read(self) -> Option<JsonObject> {
+        let mut parser = serde_json::Deserializer::from_slice(self.strict);
+        let object = parser.deserialize_map(self).ok()?;
+        parser.end().ok().map(|()| object)
     }
 }
 
-/// Collects the text of each name and value of an object.
-struct RawMembers;
-
-impl<'t> Visitor<'t> for RawMembers {
-    type Value = Vec<(&'t RawValue, &'t RawValue)>;
+impl<'t> Visitor<'t> for MemberReader<'t> {
+    type Value = JsonObject;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("an object")
     }
 
-    fn visit_map<A: MapAccess<'t>>(self, mut members: A) -> Result<Self::Value, A::Error> {
-        std::iter::from_fn(|| members.next_entry().transpose()).collect()
+    fn visit_map<A: MapAccess<'t>>(self, mut map: A) -> Result<JsonObject, A::Error> {
+        let mut object = JsonObject { members: Vec::with_capacity(8), rule: self.rule };
+        let original = |part: &str| {
+            let start = part.as_ptr().addr() - self.strict.as_ptr().addr();
+            self.text.slice(start..start + part.len())
+        };
+        while let Some((quoted, value)) = map.next_entry::<&RawValue, &RawValue>()? {
+            let name = &quoted.get()[1..quoted.get().len() - 1];
+            let is_ambiguous = || !name.is_ascii() || name.contains('\\') || object.find(name).is_some();
+            if self.rule == NameRule::Unique && (object.members.len() == UNIQUE_MEMBERS_MAX || is_ambiguous()) {
+                return Err(A::Error::custom("ambiguous name"));
+            }
+            object.members.push(JsonMember::new(original(name), original(value.get())));
+        }
+        Ok(object)
     }
 }
 
@@ -190,10 +277,14 @@ impl<'t> Visitor<'t> for RawMembers {
 mod tests {
     use super::*;
 
+    fn tolerant(text: &[u8]) -> Option<JsonObject> {
+        JsonObject::parse_tolerantly(&Bytes::copy_from_slice(text))
+    }
+
     fn without(text: &[u8], name: &str) -> Vec<u8> {
-        let mut object = JsonObject::parse(text).unwrap_or_else(|| panic!("{}", text.escape_ascii()));
+        let mut object = tolerant(text).unwrap_or_else(|| panic!("{}", text.escape_ascii()));
         object.remove(name);
-        object.encode()
+        object.encode().into()
     }
 
     #[test]
@@ -229,11 +320,11 @@ mod tests {
 
     #[test]
     fn a_repeated_name_gets_one_value() {
-        let mut object = JsonObject::parse(br#"{"a":1,"b":1,"c":"1","a":2,"b":2,"c":[ ],"n":0,"n":0}"#).unwrap();
-        object.set("a", &3.into());
+        let mut object = tolerant(br#"{"a":1,"b":1,"c":"1","a":2,"b":2,"c":[ ],"n":0,"n":0}"#).unwrap();
+        object.set("a", 3);
         object.rename("b", "n");
         object.append("c", &"x".into());
-        assert_eq!(object.encode(), br#"{"a":3,"c":[ "x"],"n":2}"#);
+        assert_eq!(object.encode(), r#"{"a":3,"c":[ "x"],"n":2}"#);
     }
 
     #[test]
@@ -248,8 +339,24 @@ mod tests {
             (br#"{"\u0061dmin":true"#, true),
             (b"{\0\"\0a\0", true),
         ] {
-            assert!(JsonObject::parse(text).is_none(), "{}", text.escape_ascii());
+            assert!(tolerant(text).is_none(), "{}", text.escape_ascii());
             assert_eq!(may_have_member(text, ["admin"].into_iter()), expected, "{}", text.escape_ascii());
+        }
+    }
+
+    #[test]
+    fn values_keep_their_text_and_a_name_is_replaced_in_any_case() {
+        let mut object = JsonObject::parse(&r#"{"a": [1.0, 1e400], "MAX": 9, "n": null}"#.into()).unwrap();
+        object.set("max", 5);
+        object.set("q\"", true);
+        assert_eq!(object.encode(), r#"{"a":[1.0, 1e400],"n":null,"max":5,"q\"":true}"#);
+        assert!(object.has("A") && !object.has("n"));
+    }
+
+    #[test]
+    fn ambiguous_objects_are_refused() {
+        for text in [r#"{"a":1,"a":2}"#, r#"{"a":1,"A":2}"#, r#"{"\u0061":1}"#, r#"{"ſ":1}"#, "{} {}", "[]", ""] {
+            assert!(JsonObject::parse(&text.into()).is_none(), "{text}");
         }
     }
 
@@ -262,7 +369,7 @@ mod tests {
                 doc.shift_remove("a");
                 doc
             });
-            let found = JsonObject::parse(text.as_bytes()).map(|_| without(text.as_bytes(), "a"));
+            let found = tolerant(text.as_bytes()).map(|_| without(text.as_bytes(), "a"));
             assert_eq!(found.map(|text| serde_json::from_slice(&text).unwrap()), expected);
         }
     }

@@ -15,9 +15,9 @@ use crate::ai::chat::event::{AnswerEvent, Finish, ModelError};
 use crate::ai::chat::usage::ReportedUsage;
 use crate::ai::client::answer::Translation;
 use crate::ai::client::error::{ClientFormat, JSON};
+use crate::ai::frames::{FrameReader, StreamFrame, write_event};
 use crate::ai::model::auth::Secrets;
 use crate::ai::provider::Dialect;
-use crate::ai::wire::frames::{FrameReader, StreamFrame, write_event};
 use crate::decode::content_coding::ContentCoding;
 
 /// Maximum length in bytes of a whole answer that is translated.

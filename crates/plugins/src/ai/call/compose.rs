@@ -13,8 +13,8 @@ use crate::ai::model::auth::{Auth, CloudCredential, Secrets, encoded};
 use crate::ai::model::endpoint::{Model, NO_REGION};
 use crate::ai::model::options::{ModelOptions, Provider};
 use crate::ai::provider::Dialect;
-use crate::ai::wire::raw_object::RawObject;
 use crate::aws::signature::{SigningScope, sign};
+use crate::decode::json_object::JsonObject;
 
 /// A request with all that its sending depends on.
 pub(super) struct Composition<'a> {
@@ -161,7 +161,7 @@ impl Composition<'_> {
         Ok(body.encode())
     }
 
-    fn translate(&self, dialect: Dialect) -> Result<RawObject, String> {
+    fn translate(&self, dialect: Dialect) -> Result<JsonObject, String> {
         let request = self.request;
         let translated = || {
             let source = request.body.decode()?;
@@ -172,7 +172,7 @@ impl Composition<'_> {
                 _ => return Err("the provider does not have this API".to_owned()),
             };
             (chat.max_tokens, chat.is_stream) = (request.max_tokens, request.is_stream);
-            dialect.write(&chat, self.name).map(|body| RawObject::of(&body))
+            dialect.write(&chat, self.name).map(|body| JsonObject::of(&body))
         };
         translated().map_err(|reason| format!("error transforming to {}: {reason}", self.format_name()))
     }
@@ -184,7 +184,7 @@ impl Composition<'_> {
     }
 
     /// Changes a chat or completion in OpenAI's format to what this server accepts, and has a stream report its usage.
-    fn adapt_to_server(&self, body: &mut RawObject) {
+    fn adapt_to_server(&self, body: &mut JsonObject) {
         let Self { request, model, .. } = *self;
         if matches!(model.provider, Provider::OpenAi | Provider::Azure | Provider::Mistral) && !request.is_preserved {
             body.remove("top_k");

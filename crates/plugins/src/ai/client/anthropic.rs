@@ -6,7 +6,7 @@ use tidegate_core::traffic::models::TokenCounts;
 use crate::ai::chat::event::Finish;
 use crate::ai::chat::{Chat, Message, Part, Role, Tool, ToolChoice, call_arguments, items, only_text, required};
 use crate::ai::client::answer::{AnswerHead, AnswerWriter, Piece, WholeAnswer};
-use crate::ai::wire::frames::write_event;
+use crate::ai::frames::write_event;
 
 /// Reads a request. The caller sets `max_tokens` and `is_stream`.
 pub(crate) fn read(source: &Value) -> Result<Chat<'_>, String> {

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::ai::wire::raw_object::{RawObject, elements};
+use crate::decode::json_object::{JsonObject, elements};
 
 /// The members that turn reasoning on, unless they have one of the values `OFF`.
 const REASONING: [&str; 6] =
@@ -49,13 +49,13 @@ const INPUTS: [&str; 10] =
     ["messages", "message", "contents", "content", "prompt", "input", "inputs", "inputText", "texts", "query"];
 
 /// Whether the provider may bill tokens for this request that its stream does not show.
-pub(crate) fn has_unseen_work(body: &RawObject) -> bool {
+pub(crate) fn has_unseen_work(body: &JsonObject) -> bool {
     let is_on = |value: &Bytes| {
-        let options = RawObject::parse(value).unwrap_or_default();
+        let options = JsonObject::parse(value).unwrap_or_default();
         !OFF.contains(&&options.raw("type").or(options.raw("effort")).unwrap_or(value)[..])
     };
     let is_of_client = |tool: &Bytes| {
-        RawObject::parse(tool).is_some_and(|tool| match tool.text("type") {
+        JsonObject::parse(tool).is_some_and(|tool| match tool.text("type") {
             Some(kind) => kind == "function" || kind == "custom",
             None => tool.has("name") || (tool.has("functionDeclarations") && tool.members().count() == 1),
         })
@@ -68,13 +68,13 @@ pub(crate) fn has_unseen_work(body: &RawObject) -> bool {
 }
 
 /// Returns the further models that a request may run: Anthropic's advisors and fallbacks, and OpenRouter's `models`.
-pub(crate) fn further_models(body: &RawObject) -> Result<Vec<String>, String> {
+pub(crate) fn further_models(body: &JsonObject) -> Result<Vec<String>, String> {
     let mut models = Vec::new();
     for name in ["tools", "fallbacks", "models"] {
         for entry in list(body, name) {
             let model = match entry.first() {
                 Some(b'{') => {
-                    let entry = RawObject::parse(&entry);
+                    let entry = JsonObject::parse(&entry);
                     entry.ok_or_else(|| format!("an element of '{name}' has a repeated or escaped name"))?.text("model")
                 }
                 _ => serde_json::from_slice(&entry).ok(),
@@ -86,14 +86,14 @@ pub(crate) fn further_models(body: &RawObject) -> Result<Vec<String>, String> {
 }
 
 /// Whether the body asks the provider to respond before the work is done.
-pub(crate) fn is_deferred(body: &RawObject) -> bool {
+pub(crate) fn is_deferred(body: &JsonObject) -> bool {
     // For images, `background` is a kind of colour.
     let harmless: [&[u8]; 4] = [b"false", b"\"auto\"", b"\"opaque\"", b"\"transparent\""];
     DEFERRING.iter().filter_map(|name| body.raw(name)).any(|value| !harmless.contains(&&value[..]))
 }
 
 /// Whether an operation that the gateway does not know has its input in the request, and its result in the response.
-pub(crate) fn answers_at_once(path: &str, body: &RawObject) -> bool {
+pub(crate) fn answers_at_once(path: &str, body: &JsonObject) -> bool {
     let path = path.to_ascii_lowercase();
     !DEFERRED_PATHS.iter().any(|word| path.contains(word))
         && (INPUTS.iter().any(|name| body.has(name)) || path.ends_with(":batchembedcontents"))
@@ -109,6 +109,6 @@ pub(crate) fn has_only_input(path: &str) -> bool {
     ["/embed", "/rerank", ":embedContent", ":batchEmbedContents"].iter().any(|end| path.ends_with(end))
 }
 
-fn list(body: &RawObject, name: &str) -> Vec<Bytes> {
+fn list(body: &JsonObject, name: &str) -> Vec<Bytes> {
     body.raw(name).and_then(elements).unwrap_or_default()
 }

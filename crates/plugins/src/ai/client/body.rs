@@ -6,8 +6,8 @@ use serde::Deserialize;
 use tidegate_core::plugin::Exchange;
 
 use crate::ai::client::error::Refusal;
-use crate::ai::wire::raw_object::RawObject;
 use crate::decode::content_coding::ContentCoding;
+use crate::decode::json_object::JsonObject;
 
 /// The default of Kong 3.9, which is part of every config that does not set the option.
 const KONG_DEFAULT: usize = 8_192;
@@ -22,7 +22,7 @@ const BYTES_MAX: usize = 64 << 20;
 pub(crate) struct BodyLimit(pub usize);
 
 /// In `Exchange::extensions`: the body before `ai-prompt-decorator` added to it, which `ai-prompt-guard` checks.
-pub(crate) struct Undecorated(pub RawObject);
+pub(crate) struct Undecorated(pub JsonObject);
 
 impl From<Option<usize>> for BodyLimit {
     fn from(bytes: Option<usize>) -> Self {
@@ -44,13 +44,13 @@ impl BodyLimit {
     }
 
     /// Returns the body, which must be a JSON object.
-    pub(crate) fn object(self, exchange: &Exchange<'_>) -> Result<RawObject, Refusal> {
+    pub(crate) fn object(self, exchange: &Exchange<'_>) -> Result<JsonObject, Refusal> {
         // A service would read a body of another type by other rules.
         let is_json = exchange.header_values(&CONTENT_TYPE).all(|value| {
             let media_type = value.as_bytes().split(|byte| *byte == b';').next().unwrap_or_default().trim_ascii();
             media_type.eq_ignore_ascii_case(b"application/json")
         });
-        let object = RawObject::parse(&self.text(exchange)?).filter(|_| is_json && is_plain(exchange));
+        let object = JsonObject::parse(&self.text(exchange)?).filter(|_| is_json && is_plain(exchange));
         object.ok_or_else(|| Refusal::bad_request("this LLM route only supports application/json requests"))
     }
 }

@@ -8,7 +8,7 @@ use crate::ai::chat::{
     Chat, Message, Part, Role, Tool, ToolChoice, call_arguments, items, list_or_null, only_text, present, required,
 };
 use crate::ai::client::answer::{AnswerHead, AnswerWriter, Piece, ToolCall, WholeAnswer};
-use crate::ai::wire::frames::write_event;
+use crate::ai::frames::write_event;
 
 /// Reads a request. The caller sets `max_tokens` and `is_stream`.
 pub(crate) fn read(source: &Value, is_completion: bool) -> Result<Chat<'_>, String> {

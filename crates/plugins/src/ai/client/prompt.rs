@@ -6,7 +6,7 @@ use bytes::Bytes;
 use memchr::memmem::Finder;
 
 use crate::ai::chat::usage::quarter_tokens;
-use crate::ai::wire::raw_object::{RawObject, elements};
+use crate::decode::json_object::{JsonObject, elements};
 
 /// The members of a body that contain messages.
 const CONVERSATIONS: [&str; 3] = ["messages", "contents", "input"];
@@ -101,7 +101,7 @@ pub(crate) struct PromptText {
 }
 
 impl PromptSize {
-    pub(crate) fn of(body: &RawObject) -> Self {
+    pub(crate) fn of(body: &JsonObject) -> Self {
         let (mut bytes, mut quarters, mut media) = (0, 0, 0);
         for (name, value) in body.members() {
             let is_scalar = !matches!(value.first(), Some(b'"' | b'[' | b'{'));
@@ -130,8 +130,8 @@ fn may_have_media(messages: &[u8]) -> bool {
 
 /// Calls `visit` with the media in a list of messages or parts, down to `levels` of such lists.
 fn visit_media(list: &Bytes, levels: u8, visit: &mut dyn FnMut(&[u8])) {
-    for item in elements(list).into_iter().flatten().filter_map(|item| RawObject::parse(&item)) {
-        let is_text = |source: &RawObject| !matches!(source.text("type").as_deref(), Some("base64" | "url" | "file"));
+    for item in elements(list).into_iter().flatten().filter_map(|item| JsonObject::parse(&item)) {
+        let is_text = |source: &JsonObject| !matches!(source.text("type").as_deref(), Some("base64" | "url" | "file"));
         let source = item.raw("source").filter(|_| item.object("source").is_some_and(|source| !is_text(&source)));
         match MEDIA.iter().find_map(|name| item.raw(name)).or(source) {
             Some(data) => visit(data),
@@ -144,7 +144,7 @@ fn visit_media(list: &Bytes, levels: u8, visit: &mut dyn FnMut(&[u8])) {
 }
 
 /// Returns the texts of a request in their order; `None` if it has no prompt, several, or one that cannot be read.
-pub(crate) fn texts(body: &RawObject) -> Option<Vec<PromptText>> {
+pub(crate) fn texts(body: &JsonObject) -> Option<Vec<PromptText>> {
     let mut texts = Vec::new();
     for instruction in INSTRUCTIONS.iter().filter_map(|name| body.raw(name)) {
         add_message(instruction, false, &mut texts)?;
@@ -163,7 +163,7 @@ pub(crate) fn texts(body: &RawObject) -> Option<Vec<PromptText>> {
         add_message(prompt, true, &mut texts)?;
     } else {
         for message in messages {
-            let object = RawObject::parse(&message)?;
+            let object = JsonObject::parse(&message)?;
             let role = object.read::<String>("role", "a string").ok()?;
             // A server that minds the case of names finds no role in `Role`, and may take the message for the user's.
             let role = role.filter(|_| object.members().any(|(name, _)| name == b"role"));
@@ -209,7 +209,7 @@ fn collect(value: &Bytes, (is_from_tool, levels): (bool, u8), texts: &mut [Promp
         b'"' => texts[usize::from(is_from_tool)].parts.push(serde_json::from_slice(value).ok()?),
         b'[' => elements(value)?.iter().try_for_each(|part| collect(part, (is_from_tool, levels), texts))?,
         b'{' => {
-            let part = RawObject::parse(value)?;
+            let part = JsonObject::parse(value)?;
             let kind = part.text("type").unwrap_or_default();
             let is_from_tool =
                 is_from_tool || (kind == "tool_result" || kind == "function_call_output") && !part.has("role");

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ai::client::billing;
 use crate::ai::client::error::ClientFormat;
-use crate::ai::wire::raw_object::{RawObject, elements};
+use crate::decode::json_object::{JsonObject, elements};
 
 const NO_PROMPTS: &str = "request body doesn't contain valid prompts";
 
@@ -57,7 +57,7 @@ pub(crate) struct ReceivedBody {
     /// `None`: the body is too long to be read.
     pub text: Option<Bytes>,
     /// `None`: the body is no JSON object.
-    pub object: Option<RawObject>,
+    pub object: Option<JsonObject>,
     /// The model in the body or in the path.
     pub model: Option<String>,
     /// The decoded path, without a slash at its end.
@@ -73,7 +73,7 @@ pub(crate) struct ReceivedBody {
 /// A request that fits the route type of a target.
 pub(crate) struct ModelRequest {
     pub api: Api,
-    pub body: RawObject,
+    pub body: JsonObject,
     /// As in `ReceivedBody`.
     pub text: Option<Bytes>,
     pub model: Option<String>,
@@ -133,7 +133,7 @@ impl Api {
 impl ReceivedBody {
     /// `path` is empty for a request that the gateway makes itself.
     pub(crate) fn new(text: Option<Bytes>, path: &str, is_read: bool) -> Self {
-        let object = text.as_ref().and_then(RawObject::parse);
+        let object = text.as_ref().and_then(JsonObject::parse);
         Self { text, object, model: None, path: String::new(), addressed: Api::Unknown, is_stream_path: false, is_read }
             .sent_to(path)
     }
@@ -285,7 +285,7 @@ impl ModelRequest {
 }
 
 /// Returns the client's limit for the tokens of one answer, and the number of answers.
-fn output_size(api: Api, body: &RawObject) -> Result<(Option<u64>, u64), String> {
+fn output_size(api: Api, body: &JsonObject) -> Result<(Option<u64>, u64), String> {
     let Some((parent, name)) = api.place_of(Parameter::MaxTokens) else { return Ok((None, 1)) };
     let nested = match parent.filter(|parent| body.has(parent)) {
         Some(parent) => Some(body.object(parent).ok_or_else(|| format!("'{parent}' must be an object"))?),
@@ -305,8 +305,8 @@ fn output_size(api: Api, body: &RawObject) -> Result<(Option<u64>, u64), String>
 }
 
 /// Renames the members of a request to Gemini that the gateway reads, because Gemini also accepts their snake case.
-fn use_camel_case(body: &mut RawObject) -> Result<(), String> {
-    let rename = |object: &mut RawObject, snake: &str, camel: &str| match object.remove(snake) {
+fn use_camel_case(body: &mut JsonObject) -> Result<(), String> {
+    let rename = |object: &mut JsonObject, snake: &str, camel: &str| match object.remove(snake) {
         Some(_) if object.has(camel) => Err(format!("send '{camel}' or '{snake}', not both")),
         value => {
             value.into_iter().for_each(|value| object.set_raw(camel, value));

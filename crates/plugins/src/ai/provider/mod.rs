@@ -15,8 +15,8 @@ use serde_json::Value;
 use crate::ai::chat::Chat;
 use crate::ai::chat::event::{AnswerEvent, Emit, ModelError, emit_usage};
 use crate::ai::client::request::Api;
-use crate::ai::wire::frames::StreamFrame;
-use crate::ai::wire::raw_object::RawObject;
+use crate::ai::frames::StreamFrame;
+use crate::decode::json_object::JsonObject;
 
 /// The format of a provider's requests and answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,7 +99,7 @@ fn read_undecodable(data: &[u8], emit: Emit<'_>) {
         return;
     }
     emit(AnswerEvent::Failure("a part of the answer is not valid JSON".to_owned()));
-    let event = RawObject::parse(&Bytes::copy_from_slice(data)).unwrap_or_default();
+    let event = JsonObject::parse(&Bytes::copy_from_slice(data)).unwrap_or_default();
     let answer = event.object("response").unwrap_or(event);
     let usage = answer.raw("usage").or(answer.raw("usageMetadata"));
     emit_usage(&usage.and_then(|text| serde_json::from_slice::<Value>(text).ok()).unwrap_or_default(), emit);

@@ -158,8 +158,9 @@ fn changed(changes: &MemberChanges, values: &[Vec<u8>], exchange: &Exchange<'_>)
             None => Err(BodyRefusal::Malformed),
         },
         BodyFormat::Json | BodyFormat::JsonBased => {
-            match if body.is_empty() { Some(JsonObject::default()) } else { JsonObject::parse(&body) } {
-                Some(mut object) => Ok(apply(&mut object).then(|| object.encode().into())),
+            let body = if body.is_empty() { Bytes::from_static(b"{}") } else { body };
+            match JsonObject::parse_tolerantly(&body) {
+                Some(mut object) => Ok(apply(&mut object).then(|| object.encode())),
                 None if may_have_member(&body, changes.restricted_names()) => Err(BodyRefusal::Malformed),
                 None => Ok(None),
             }
@@ -220,9 +221,9 @@ fn text(value: &[u8]) -> Value {
     String::from_utf8_lossy(value).into()
 }
 
-impl EditableMembers for JsonObject<'_> {
+impl EditableMembers for JsonObject {
     fn has(&self, name: &str) -> bool {
-        JsonObject::has(self, name)
+        self.find(name).is_some()
     }
 
     fn is_vacant(&self, name: &str) -> bool {
@@ -238,7 +239,7 @@ impl EditableMembers for JsonObject<'_> {
     }
 
     fn set(&mut self, name: &str, value: &[u8]) {
-        JsonObject::set(self, name, &text(value));
+        JsonObject::set(self, name, text(value));
     }
 
     fn append(&mut self, name: &str, value: &[u8]) {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use serde_json::{Number, Value};
 use tidegate_core::plugin::BodyFilter;
 
@@ -53,9 +54,9 @@ impl JsonOperations {
 
     /// Returns a valid JSON document with the changes; `None` if it is not an object.
     pub(super) fn edited(&self, document: &[u8]) -> Option<Vec<u8>> {
-        let mut object = JsonObject::parse(document)?;
+        let mut object = JsonObject::parse_tolerantly(&Bytes::copy_from_slice(document))?;
         self.apply(&mut object, true);
-        Some(object.encode())
+        Some(object.encode().into())
     }
 
     fn restricted_names(&self) -> impl Iterator<Item = &str> {
@@ -65,16 +66,16 @@ impl JsonOperations {
 
     /// Appends the changed body to `out`; one that is not a JSON object stays unchanged. The error is the reason why
     /// the body must not be sent.
-    fn transform(&self, body: &[u8], plan: JsonPlan, out: &mut Vec<u8>) -> Result<(), &'static str> {
-        let decoded = plan.coding.decode(body, JSON_BYTES_MAX).map_err(|error| match error {
+    fn transform(&self, body: Vec<u8>, plan: JsonPlan, out: &mut Vec<u8>) -> Result<(), &'static str> {
+        let decoded = plan.coding.decode(&body, JSON_BYTES_MAX).map_err(|error| match error {
             DecodingError::TooLong => TOO_LONG,
             DecodingError::Corrupt => CORRUPT,
         })?;
-        let body = decoded.as_deref().unwrap_or(body);
-        match JsonObject::parse(body) {
+        let body = &Bytes::from(decoded.unwrap_or(body));
+        match JsonObject::parse_tolerantly(body) {
             Some(mut object) => {
                 self.apply(&mut object, plan.adds);
-                out.append(&mut object.encode());
+                out.extend_from_slice(&object.encode());
             }
             None if plan.is_foreign && !matches!(body.trim_ascii_start(), [] | [b'[', ..]) => return Err(MALFORMED),
             None if may_have_member(body, self.restricted_names()) => return Err(MALFORMED),
@@ -83,11 +84,11 @@ impl JsonOperations {
         Ok(())
     }
 
-    fn apply(&self, object: &mut JsonObject<'_>, adds: bool) {
-        self.remove.iter().for_each(|name| object.remove(name));
+    fn apply(&self, object: &mut JsonObject, adds: bool) {
+        self.remove.iter().for_each(|name| drop(object.remove(name)));
         self.rename.iter().for_each(|(old, new)| object.rename(old, new));
         for (name, value) in &self.replace {
-            if object.has(name) {
+            if object.find(name).is_some() {
                 object.set(name, value);
             }
         }
@@ -190,7 +191,7 @@ impl BodyFilter for JsonFilter {
             return;
         }
         buffered.extend_from_slice(chunk);
-        if is_last && let Err(reason) = self.operations.transform(&std::mem::take(buffered), self.plan, out) {
+        if is_last && let Err(reason) = self.operations.transform(std::mem::take(buffered), self.plan, out) {
             self.withhold(reason);
         }
     }
