@@ -18,6 +18,7 @@ pub mod monitoring;
 pub(crate) mod renewed;
 pub mod security;
 pub mod serverless;
+pub(crate) mod steps;
 #[cfg(any(test, feature = "testing"))]
 #[allow(clippy::unwrap_used)]
 mod test_plugins;

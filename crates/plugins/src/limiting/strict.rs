@@ -8,10 +8,12 @@ use serde_json::Value;
 use tidegate_core::entity::Entity;
 use tidegate_core::entity::declare::{Check, Field};
 use tidegate_core::entity::validate::foreign_id;
-use tidegate_core::plugin::{Exchange, Resume, Step};
+use tidegate_core::plugin::{Exchange, Step};
 use tidegate_limits::counter::strict::{ConfiguredLimit, CounterFamily, RightWait, StrictSubject};
 use tidegate_limits::counter::{AnyPeriod, Counters, Limit, Period, Verdict};
 use uuid::Uuid;
+
+use crate::steps::wait_then;
 
 pub(crate) const GUARANTEE_FIELD: Field =
     Field::string("guarantee").tidegate_only().checks(&[Check::OneOf(&["forecast", "strict"])]);
@@ -50,11 +52,8 @@ pub(crate) fn wait_for_right(
     timeout: Duration,
     then: impl FnOnce(&mut Exchange<'_>, &Verdict) -> Step + 'static,
 ) -> Step {
-    Step::Wait(Box::pin(async move {
-        let verdict = counters.strict().wait(wait, timeout).await;
-        let resume: Resume = Box::new(move |exchange| then(exchange, &verdict));
-        resume
-    }))
+    let verdict = async move { counters.strict().wait(wait, timeout).await };
+    wait_then(verdict, move |exchange, verdict| then(exchange, &verdict))
 }
 
 /// Returns the strict limits of a plugin entity, even if the instance is disabled.

@@ -14,12 +14,11 @@ use http::header::HeaderName;
 use serde::Deserialize;
 use tidegate_core::entity::declare::{Check, Field, Literal, RecordSchema};
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
-use tidegate_core::plugin::{
-    BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginResponse, Step,
-};
+use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
 
 use crate::decode::lenient_base64::STANDARD;
 use crate::decode::request_headers::forward_only_first;
+use crate::steps::refuse;
 
 /// The definition of `standard-webhooks`.
 pub static PLUGIN: PluginDefinition =
@@ -72,13 +71,13 @@ impl Plugin for StandardWebhooks {
     }
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
-        let Some(body) = &exchange.body else { return refuse(StatusCode::PAYLOAD_TOO_LARGE) };
+        let Some(body) = &exchange.body else { return refuse(StatusCode::PAYLOAD_TOO_LARGE, "") };
         match self.is_signed(exchange, body) {
             Some(true) => {
                 [&ID, &TIMESTAMP].into_iter().for_each(|name| forward_only_first(exchange, name));
                 Step::Continue
             }
-            Some(false) | None => refuse(StatusCode::BAD_REQUEST),
+            Some(false) | None => refuse(StatusCode::BAD_REQUEST, ""),
         }
     }
 }
@@ -105,10 +104,6 @@ impl StandardWebhooks {
         };
         Some(!stated.is_empty() && self.keys.iter().any(is_signed_with))
     }
-}
-
-fn refuse(status: StatusCode) -> Step {
-    Step::Respond(PluginResponse::Error { status, message: "".into(), headers: Vec::new() })
 }
 
 #[cfg(test)]

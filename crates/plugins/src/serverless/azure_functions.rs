@@ -22,6 +22,7 @@ use crate::decode::body::forwarded_body;
 use crate::decode::header_config::{is_changeable, remove_connection_headers};
 use crate::delivery::log_plugin::{keepalive_ms, timeout_ms};
 use crate::fields::flag;
+use crate::steps::refuse;
 
 /// The definition of `azure-functions`.
 pub static PLUGIN: PluginDefinition =
@@ -110,8 +111,7 @@ impl Plugin for AzureFunction {
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
         let Some(body) = forwarded_body(exchange).cloned().filter(|body| body.len() <= BODY_BYTES_MAX) else {
-            let (status, headers) = (StatusCode::PAYLOAD_TOO_LARGE, Vec::new());
-            return Step::Respond(PluginResponse::Error { status, message: "".into(), headers });
+            return refuse(StatusCode::PAYLOAD_TOO_LARGE, "");
         };
         let mut call =
             HttpCall { method: exchange.method().clone(), headers: self.headers(exchange), body, ..self.call.clone() };

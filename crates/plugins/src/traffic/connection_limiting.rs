@@ -13,15 +13,14 @@ use tidegate_core::entity::Entity;
 use tidegate_core::entity::declare::{Check, DocumentRule, Field, Literal, RecordSchema};
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::entity::kinds::streams::STREAM_PROTOCOLS;
-use tidegate_core::plugin::{
-    BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginResponse, Scope, Step,
-};
+use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, Scope, Step};
 use tidegate_limits::counter::usage::Meter;
 use tidegate_limits::counter::{Consistency, CounterName, Limit};
 use tidegate_limits::places::{PlaceLimit, PlaceOutcome};
 use uuid::Uuid;
 
 use crate::limiting::subject::LimitBy;
+use crate::steps::refuse;
 use crate::traffic::rate_limiting::period_limits;
 
 /// The definition of `connection-limiting`.
@@ -129,7 +128,9 @@ impl Plugin for ConnectionLimiting {
         let place = match self.open.map(|open| counters.in_progress().take(subject, open)) {
             None => None,
             Some(PlaceOutcome::Taken(place, _)) => Some(place),
-            Some(PlaceOutcome::Refused | PlaceOutcome::Queued(_)) => return refusal("too many open connections"),
+            Some(PlaceOutcome::Refused | PlaceOutcome::Queued(_)) => {
+                return refuse(StatusCode::TOO_MANY_REQUESTS, "too many open connections");
+            }
         };
         if !self.rates.is_empty() {
             let verdict = counters.hit(subject, self.consistency, &self.rates, exchange.now_ms);
@@ -140,7 +141,7 @@ impl Plugin for ConnectionLimiting {
                 });
             }
             if !verdict.admitted {
-                return refusal("too many new connections");
+                return refuse(StatusCode::TOO_MANY_REQUESTS, "too many new connections");
             }
         }
         if let Some(place) = place {
@@ -163,11 +164,6 @@ impl ConnectionLimiting {
             (_, IpAddr::V6(address)) => subject(None, &address.octets()),
         }
     }
-}
-
-fn refusal(message: &'static str) -> Step {
-    let status = StatusCode::TOO_MANY_REQUESTS;
-    Step::Respond(PluginResponse::Error { status, message: message.into(), headers: Vec::new() })
 }
 
 #[cfg(test)]

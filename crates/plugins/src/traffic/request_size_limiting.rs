@@ -10,9 +10,10 @@ use tidegate_core::entity::declare::{Check, Field, Literal, RecordSchema};
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::http1::parse_decimal;
 use tidegate_core::plugin::exchange::request_edits::BODY_LIMIT_EXCEEDED;
-use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginResponse, Step};
+use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, Step};
 
 use crate::fields::flag;
+use crate::steps::refuse;
 
 /// The definition of `request-size-limiting`.
 pub static PLUGIN: PluginDefinition =
@@ -65,14 +66,14 @@ impl Plugin for RequestSizeLimiting {
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
         let headers = exchange.request.header_map();
         match headers.get(CONTENT_LENGTH).and_then(|length| parse_decimal(length.as_bytes())) {
-            Some(length) if length > self.bytes_max => error(status_of_excess(headers), BODY_LIMIT_EXCEEDED),
+            Some(length) if length > self.bytes_max => refuse(status_of_excess(headers), BODY_LIMIT_EXCEEDED),
             Some(_) => Step::Continue,
             None if self.require_content_length && !headers.contains_key(TRANSFER_ENCODING) => {
-                error(StatusCode::LENGTH_REQUIRED, "A valid Content-Length header is required")
+                refuse(StatusCode::LENGTH_REQUIRED, "A valid Content-Length header is required")
             }
             // A later plugin, such as `aws-lambda`, may send a body that was already read.
             None if exchange.body.as_ref().is_some_and(|body| body.len() as u64 > self.bytes_max) => {
-                error(StatusCode::PAYLOAD_TOO_LARGE, BODY_LIMIT_EXCEEDED)
+                refuse(StatusCode::PAYLOAD_TOO_LARGE, BODY_LIMIT_EXCEEDED)
             }
             None => {
                 exchange.request_edits.body_bytes_max = Some(self.bytes_max);
@@ -89,10 +90,6 @@ fn status_of_excess(headers: &HeaderMap) -> StatusCode {
         true => StatusCode::EXPECTATION_FAILED,
         false => StatusCode::PAYLOAD_TOO_LARGE,
     }
-}
-
-fn error(status: StatusCode, message: &'static str) -> Step {
-    Step::Respond(PluginResponse::Error { status, message: message.into(), headers: Vec::new() })
 }
 
 #[cfg(test)]

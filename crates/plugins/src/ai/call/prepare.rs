@@ -7,7 +7,7 @@ use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 use tidegate_core::plugin::exchange::model_calls::ModelCalls;
 use tidegate_core::plugin::tools::outbound::HttpCall;
-use tidegate_core::plugin::{Exchange, Resume, Step};
+use tidegate_core::plugin::{Exchange, Step};
 use tokio::time::Instant;
 
 use crate::ai::budget::admission::{BudgetAdmission, BudgetHold, ExchangeBudgets, PlannedCall};
@@ -25,6 +25,7 @@ use crate::ai::model::endpoint::{Model, is_reasoning};
 use crate::ai::model::name;
 use crate::ai::model::options::{Prices, Provider};
 use crate::ai::model::target::ModelTarget;
+use crate::steps::wait_then;
 
 /// Maximum length of the name of a model in bytes; an ARN of Bedrock fits.
 const NAME_BYTES_MAX: usize = 256;
@@ -213,6 +214,5 @@ impl Draft {
 }
 
 fn resume_after(draft: LocalBoxFuture<'static, Draft>, then: Then) -> Step {
-    let resume = |draft: Draft| -> Resume { Box::new(move |exchange| draft.prepare(exchange, then)) };
-    Step::Wait(draft.map(resume).boxed_local())
+    wait_then(draft, move |exchange, draft| draft.prepare(exchange, then))
 }

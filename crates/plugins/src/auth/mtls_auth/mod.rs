@@ -19,9 +19,7 @@ use tidegate_core::entity::kinds::credentials::mtls_auth_credential::MtlsAuthCre
 use tidegate_core::entity::{Entity, Kind};
 use tidegate_core::plugin::directory::groups::{AuthenticatedGroups, GroupList};
 use tidegate_core::plugin::directory::{CredentialData, CredentialKind, CredentialRef, Directory, Principal};
-use tidegate_core::plugin::{
-    BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginResponse, PluginState, Resume, Step,
-};
+use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginState, Step};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
@@ -30,6 +28,7 @@ use crate::auth::mtls_auth::chain::VerifiedChain;
 use crate::auth::mtls_auth::declaration::{ConsumerField, DECLARATION, GroupSource, MtlsConfig};
 use crate::auth::mtls_auth::revocation::{RevocationCheck, RevocationLists};
 use crate::auth::mtls_auth::subject::{SubjectName, credential_key};
+use crate::steps::{refuse, wait_then};
 
 /// The definition of `mtls-auth`.
 pub static PLUGIN: PluginDefinition =
@@ -106,11 +105,8 @@ impl Plugin for MtlsAuth {
             return self.0.admit(exchange, &chain);
         }
         let rules = Arc::clone(&self.0);
-        Step::Wait(Box::pin(async move {
-            join_all(downloads.iter().map(CancellationToken::cancelled)).await;
-            let resume: Resume = Box::new(move |exchange| rules.admit(exchange, &chain));
-            resume
-        }))
+        let ended = join_all(downloads.into_iter().map(CancellationToken::cancelled_owned));
+        wait_then(ended, move |exchange, _| rules.admit(exchange, &chain))
     }
 
     fn state(&self) -> Option<PluginState> {
@@ -199,7 +195,7 @@ impl MtlsRules {
             CertificateRefusal::Invalid(_) => (StatusCode::UNAUTHORIZED, "TLS certificate failed verification"),
             CertificateRefusal::NoConsumer => (StatusCode::UNAUTHORIZED, "Unauthorized"),
         };
-        Step::Respond(PluginResponse::Error { status, message: message.into(), headers: Vec::new() })
+        refuse(status, message)
     }
 }
 

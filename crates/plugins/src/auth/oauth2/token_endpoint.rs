@@ -13,7 +13,7 @@ use tidegate_core::entity::kinds::credentials::oauth2_authorization_code::Oauth2
 use tidegate_core::entity::kinds::credentials::oauth2_credential::{ClientType, Oauth2Credential};
 use tidegate_core::entity::write::random_secret;
 use tidegate_core::plugin::values::parameter::ParameterValue;
-use tidegate_core::plugin::{Exchange, PluginResponse, Resume, Step};
+use tidegate_core::plugin::{Exchange, PluginResponse, Step};
 
 use crate::auth::oauth2::client::{ClientLogin, hash_matches};
 use crate::auth::oauth2::error::{INVALID_CLIENT, INVALID_CODE, INVALID_REDIRECT_URI, OauthError};
@@ -21,6 +21,7 @@ use crate::auth::oauth2::issue::{Grant, Spent, TokenIssue, token_members};
 use crate::auth::oauth2::lookup::{by_code, by_refresh_token, client_by_id, is_of_service};
 use crate::auth::oauth2::parameters::Parameters;
 use crate::auth::oauth2::server::{AuthorizationServer, endpoint_response};
+use crate::steps::wait_then;
 
 const INVALID_REFRESH_TOKEN: OauthError = OauthError::new("invalid_request", "Invalid refresh_token");
 
@@ -58,10 +59,9 @@ impl AuthorizationServer {
             return self.respond_with_token(exchange, false);
         };
         let server = Arc::clone(self);
-        Step::Wait(Box::pin(async move {
-            let is_valid = hash_matches(login.secrets, hash).await;
-            Box::new(move |exchange: &mut Exchange<'_>| server.respond_with_token(exchange, is_valid)) as Resume
-        }))
+        wait_then(hash_matches(login.secrets, hash), move |exchange, is_valid| {
+            server.respond_with_token(exchange, is_valid)
+        })
     }
 
     /// Serves a request. `hash_matches`: whether the request has the secret of a client whose secret is stored as a

@@ -5,8 +5,6 @@
 //! functions can also assign groups to the request itself (`AuthenticatedGroups`). These replace the consumer's groups
 //! if the request has no consumer or no credential, or with `always_use_authenticated_groups`.
 
-use std::borrow::Cow;
-
 use foldhash::fast::RandomState;
 use hashbrown::HashSet;
 use http::{HeaderName, HeaderValue, StatusCode};
@@ -14,10 +12,11 @@ use serde::Deserialize;
 use tidegate_core::entity::declare::{DocumentRule, Field, RecordSchema};
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::plugin::directory::groups::{AuthenticatedGroups, ClaimedGroups, GroupList};
-use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginResponse, Step};
+use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, Step};
 
 use crate::fields::{TEXT, flag};
 use crate::identity::{AUTHENTICATED_GROUPS, CONSUMER_GROUPS, remove_forged_headers};
+use crate::steps::refuse;
 
 /// The definition of `acl`.
 pub static PLUGIN: PluginDefinition =
@@ -86,7 +85,11 @@ impl Plugin for Acl {
         let has_listed = |groups: &GroupList| groups.names().any(|name| self.listed.contains(name));
         let is_listed = groups.is_some_and(has_listed) || claimed.map(ClaimedGroups::names).is_some_and(has_listed);
         if !is_identified || is_listed != self.is_allow_list {
-            return Step::Respond(refusal(groups.is_some() || exchange.credential.is_some()));
+            let is_authenticated = groups.is_some() || exchange.credential.is_some();
+            return match is_authenticated {
+                true => refuse(StatusCode::FORBIDDEN, "You cannot consume this service"),
+                false => refuse(StatusCode::UNAUTHORIZED, "Unauthorized"),
+            };
         }
         // This also removes group headers that the client sent, of either name.
         let header = (!self.hide_groups_header)
@@ -117,15 +120,6 @@ impl Acl {
             (None, None) => (&CONSUMER_GROUPS, None),
         }
     }
-}
-
-/// Returns the response to a request that is not allowed: 403 if the client is authenticated, otherwise 401.
-fn refusal(is_authenticated: bool) -> PluginResponse {
-    let (status, message) = match is_authenticated {
-        true => (StatusCode::FORBIDDEN, "You cannot consume this service"),
-        false => (StatusCode::UNAUTHORIZED, "Unauthorized"),
-    };
-    PluginResponse::Error { status, message: Cow::Borrowed(message), headers: Vec::new() }
 }
 
 #[cfg(test)]

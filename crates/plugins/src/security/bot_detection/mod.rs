@@ -5,8 +5,6 @@
 
 mod known_bots;
 
-use std::borrow::Cow;
-
 use http::StatusCode;
 use http::header::USER_AGENT;
 use regex::bytes::Regex;
@@ -15,9 +13,10 @@ use tidegate_core::entity::declare::{Check, Field, Literal, RecordSchema};
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::entity::syntax::bounded_regex::SearchBudget;
 use tidegate_core::entity::syntax::bounded_regex::pcre::PcrePattern;
-use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginResponse, Step};
+use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, Step};
 
 use crate::decode::request_headers::spelled_values;
+use crate::steps::refuse;
 
 /// The definition of `bot-detection`.
 pub static PLUGIN: PluginDefinition =
@@ -68,9 +67,9 @@ impl Plugin for BotDetection {
         let mut agents = spelled_values(exchange, &name);
         let Some(agent) = agents.next() else { return Step::Continue };
         if agents.next().is_some() {
-            return reject(StatusCode::BAD_REQUEST, "Only one User-Agent header allowed");
+            return refuse(StatusCode::BAD_REQUEST, "Only one User-Agent header allowed");
         }
-        if self.is_bot(agent) { reject(StatusCode::FORBIDDEN, "Forbidden") } else { Step::Continue }
+        if self.is_bot(agent) { refuse(StatusCode::FORBIDDEN, "Forbidden") } else { Step::Continue }
     }
 }
 
@@ -82,10 +81,6 @@ impl BotDetection {
         let matches = |patterns: &[PcrePattern]| patterns.iter().any(|pattern| pattern.is_match(agent, &budget));
         !matches(&self.allow) && (matches(&self.deny) || budget.is_exceeded() || self.known_bots.is_match(agent))
     }
-}
-
-fn reject(status: StatusCode, message: &'static str) -> Step {
-    Step::Respond(PluginResponse::Error { status, message: Cow::Borrowed(message), headers: Vec::new() })
 }
 
 #[cfg(test)]

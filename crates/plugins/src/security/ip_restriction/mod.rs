@@ -10,7 +10,9 @@ use tidegate_core::entity::declare::fields::PROTOCOLS;
 use tidegate_core::entity::declare::format;
 use tidegate_core::entity::declare::{Check, DocumentRule, Field, RecordSchema};
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
-use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginResponse, Step};
+use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, Step};
+
+use crate::steps::refuse;
 
 /// The definition of `ip-restriction`.
 pub static PLUGIN: PluginDefinition =
@@ -94,7 +96,7 @@ impl IpRestriction {
             Some(message) => message.to_string(),
             None => format!("IP address not allowed: {address}"),
         };
-        Step::Respond(PluginResponse::Error { status, message: Cow::Owned(message), headers: Vec::new() })
+        refuse(status, message)
     }
 }
 

@@ -40,6 +40,7 @@ use crate::delivery::refusal::without_secrets;
 use crate::fields::{flag, port};
 use crate::serverless::aws_lambda::function_response::{ResponseOptions, respond};
 use crate::serverless::aws_lambda::payload::{PayloadOptions, payload};
+use crate::steps::refuse;
 
 /// The definition of `aws-lambda`.
 pub static PLUGIN: PluginDefinition =
@@ -261,8 +262,7 @@ impl Plugin for AwsLambda {
         // The body can be longer if another plugin for this request accepts longer ones.
         let body = forwarded_body(exchange).filter(|body| body.len() <= self.body_bytes_max);
         if body.is_none() && !self.skips_large_bodies {
-            let (status, headers) = (StatusCode::PAYLOAD_TOO_LARGE, Vec::new());
-            return Step::Respond(PluginResponse::Error { status, message: "".into(), headers });
+            return refuse(StatusCode::PAYLOAD_TOO_LARGE, "");
         }
         if body.is_none() {
             tracing::warn!(bytes_max = self.body_bytes_max, "aws-lambda: request body left out because it is too long");

@@ -15,9 +15,7 @@ use tidegate_core::entity::declare::{Check, DocumentRule, Field, FieldMatch, Lit
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::http1::header_name::{StaticHeaderName, header_name};
 use tidegate_core::plugin::values::short_value;
-use tidegate_core::plugin::{
-    BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginResponse, Resume, Step,
-};
+use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginResponse, Step};
 use tidegate_limits::counter::Consistency;
 use tidegate_limits::counter::usage::Meter;
 use tidegate_limits::places::{Place, PlaceLimit, PlaceOutcome};
@@ -26,6 +24,7 @@ use uuid::Uuid;
 use crate::decode::header_config;
 use crate::fields::flag;
 use crate::limiting::subject::LimitBy;
+use crate::steps::wait_then;
 
 /// The definition of `concurrency-limiting`.
 pub static PLUGIN: PluginDefinition =
@@ -151,12 +150,10 @@ impl Plugin for ConcurrencyLimiting {
             PlaceOutcome::Taken(place, free) => self.responses.conclude(exchange, Some(place), free),
             PlaceOutcome::Refused => self.responses.conclude(exchange, None, 0),
             PlaceOutcome::Queued(queued) => {
-                let (responses, timeout) = (self.responses.clone(), self.queue_timeout);
-                Step::Wait(Box::pin(async move {
-                    let place = queued.wait(timeout).await;
-                    let resume: Resume = Box::new(move |exchange| responses.conclude(exchange, place, 0));
-                    resume
-                }))
+                let responses = self.responses.clone();
+                wait_then(queued.wait(self.queue_timeout), move |exchange, place| {
+                    responses.conclude(exchange, place, 0)
+                })
             }
         }
     }

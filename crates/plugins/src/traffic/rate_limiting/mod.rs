@@ -22,7 +22,7 @@ use http::{HeaderValue, StatusCode};
 use serde::Deserialize;
 use smallvec::SmallVec;
 use tidegate_core::entity::{Doc, Entity};
-use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginResponse, Step};
+use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, Step};
 use tidegate_limits::counter::strict::{ConfiguredLimit, CounterFamily, StrictSubject};
 use tidegate_limits::counter::usage::Meter;
 use tidegate_limits::counter::{Consistency, CounterName, Limit, Period, Verdict};
@@ -30,6 +30,7 @@ use uuid::Uuid;
 
 use crate::limiting::strict;
 use crate::limiting::subject::LimitBy;
+use crate::steps::refuse;
 use crate::traffic::rate_limiting::declaration::DECLARATION;
 
 /// The definition of `rate-limiting`.
@@ -173,11 +174,7 @@ impl RateLimiting {
         }
         match (verdict.admitted, self.error_code) {
             (true, _) => Step::Continue,
-            (false, Some(status)) => Step::Respond(PluginResponse::Error {
-                status,
-                message: self.error_message.clone(),
-                headers: Vec::new(),
-            }),
+            (false, Some(status)) => refuse(status, self.error_message.clone()),
             (false, None) => Step::Fail(Cow::Borrowed("error_code is not an HTTP status")),
         }
     }

@@ -26,9 +26,7 @@ use smallvec::SmallVec;
 use tidegate_core::entity::Entity;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::values::short_value;
-use tidegate_core::plugin::{
-    BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginResponse, Resume, Scope, Step,
-};
+use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Scope, Step};
 use tidegate_limits::counter::strict::{CounterFamily, StrictSubject};
 use tidegate_limits::counter::usage::Meter;
 use tidegate_limits::counter::{AnyLimit, Charge, Consistency, CounterName, Verdict, Window};
@@ -36,6 +34,7 @@ use uuid::Uuid;
 
 use crate::limiting::identifier::SubjectSelector;
 use crate::limiting::strict;
+use crate::steps::{refuse, wait_then};
 use crate::traffic::rate_limiting::response_headers::RETRY_AFTER;
 use crate::traffic::rate_limiting_advanced::config::AdvancedConfig;
 use crate::traffic::rate_limiting_advanced::headers::{IETF_POLICY, IETF_STATE, WindowHeaders};
@@ -230,20 +229,16 @@ impl LimitRules {
         }
         if let Some(throttling) = &self.throttling {
             if let Some(waiter) = throttling.next_try(exchange, subject, waiter) {
-                let (rules, interval) = (Arc::clone(self), throttling.interval);
-                return Step::Wait(Box::pin(async move {
-                    tokio::time::sleep(interval).await;
-                    let resume: Resume = Box::new(move |exchange| rules.decide(exchange, subject, Some(waiter)));
-                    resume
-                }));
+                let (rules, pause) = (Arc::clone(self), tokio::time::sleep(throttling.interval));
+                return wait_then(pause, move |exchange, ()| rules.decide(exchange, subject, Some(waiter)));
             }
             if self.has_penalty {
                 self.count(exchange, subject, exchange.now_ms);
             }
         }
         self.report(exchange, subject, verdict);
-        let message = self.error_message.clone();
-        Step::Respond(PluginResponse::Error { status: self.error_code, message, headers: Vec::new() })
+
+        refuse(self.error_code, self.error_message.clone())
     }
 
     /// Counts one request in all windows, without a decision.

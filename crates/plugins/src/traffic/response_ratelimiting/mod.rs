@@ -15,9 +15,7 @@ use tidegate_core::entity::declare::{Check, DocumentRule, Field, FieldMatch, Lit
 use tidegate_core::entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::exchange::response_control::ReplayedResponse;
-use tidegate_core::plugin::{
-    BodyFilter, BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginResponse, Step,
-};
+use tidegate_core::plugin::{BodyFilter, BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
 use tidegate_limits::counter::usage::Meter;
 use tidegate_limits::counter::{Consistency, CounterName, Limit};
 use uuid::Uuid;
@@ -26,6 +24,7 @@ use crate::decode::header_config::header_name;
 use crate::fields::redis::{self, redis_aliases};
 use crate::fields::{TEXT, flag};
 use crate::limiting::subject::LimitBy;
+use crate::steps::refuse;
 use crate::traffic::rate_limiting::declaration::decreasing_limit;
 use crate::traffic::rate_limiting::period_limits;
 use crate::traffic::rate_limiting::response_headers::number_header;
@@ -184,9 +183,7 @@ impl Plugin for ResponseRateLimiting {
             let available = unit.limits.iter().zip(usage).map(|(limit, usage)| limit.limit - usage as f64);
             let available: SmallVec<[f64; 2]> = available.collect();
             if self.block_on_first_violation && available.iter().any(|available| *available <= 0.0) {
-                let message = format!("API rate limit exceeded for '{}'", unit.unit).into();
-                let status = StatusCode::TOO_MANY_REQUESTS;
-                return Step::Respond(PluginResponse::Error { status, message, headers: Vec::new() });
+                return refuse(StatusCode::TOO_MANY_REQUESTS, format!("API rate limit exceeded for '{}'", unit.unit));
             }
             let least = available.iter().copied().fold(f64::INFINITY, f64::min).max(0.0);
             exchange.request_edits.headers.set(&unit.upstream_header, number_header(least));

@@ -1,6 +1,7 @@
 //! Counting the units that responses report, and the consequences of a reached limit.
 
 use serde_json::json;
+use tidegate_core::plugin::PluginResponse;
 
 use super::*;
 use crate::testing::{ExchangeFixture, build_validated};

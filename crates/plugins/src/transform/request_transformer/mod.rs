@@ -26,14 +26,13 @@ use tidegate_core::entity::declare::{Check, DescribedCheck, Field, Literal, Reco
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::plugin::exchange::body_members::{MemberUse, RestrictedNames};
 use tidegate_core::plugin::tools::NodeIdentity;
-use tidegate_core::plugin::{
-    BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginResponse, Step,
-};
+use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
 use uuid::Uuid;
 
 use crate::fields::{IS_PAIR, RENAMED_HEADER, TEXT, check_header_name, list, split_pair};
 use crate::lua;
 use crate::lua::call::{LuaCall, LuaPhase};
+use crate::steps::refuse;
 use crate::transform::request_transformer::arguments::ArgumentList;
 use crate::transform::request_transformer::body::BODY_BYTES_MAX;
 use crate::transform::request_transformer::changes::{ChangeType, MemberChanges};
@@ -186,12 +185,8 @@ impl RequestTransformer {
         let query = self.query.values(&mut call)?;
         if let Some((template, path)) = self.path.as_ref().zip(path) {
             if template.adds_parent_segment(&path) {
-                let message = "A value that becomes part of the path must not contain the segment '..'".into();
-                return Ok(Step::Respond(PluginResponse::Error {
-                    status: StatusCode::BAD_REQUEST,
-                    message,
-                    headers: Vec::new(),
-                }));
+                let message = "A value that becomes part of the path must not contain the segment '..'";
+                return Ok(refuse(StatusCode::BAD_REQUEST, message));
             }
             exchange.request_edits.set_path(&path)?;
         }
