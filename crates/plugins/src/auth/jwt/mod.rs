@@ -23,7 +23,7 @@ use tidegate_core::plugin::values::parameter::arguments;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginResponse, Step};
 
 use crate::auth::authentication::{self, challenge, json_response, set_consumer};
-use crate::auth::jwt::token::{ClaimValue, JsonWebToken, TokenTimes};
+use crate::auth::jwt::token::{JsonWebToken, TokenTimes};
 use crate::auth::jwt::verification_key::VerificationKey;
 use crate::auth::jwt::verified_tokens::TokenOptions;
 use crate::auth::login::strip_scheme;
@@ -227,12 +227,10 @@ impl Jwt {
     ) -> Result<(&'a Credential, TokenTimes), Rejection> {
         let token = JsonWebToken::decode(text).map_err(Rejection::BadToken)?;
         let claims = token.claims(&self.key_claim).map_err(Rejection::BadToken)?;
-        let key = match &claims.key {
-            ClaimValue::Missing => return Err(Rejection::NoKeyClaim),
-            ClaimValue::Text(key) if key.is_empty() => return Err(Rejection::EmptyKeyClaim),
-            ClaimValue::Text(key) => key,
-            ClaimValue::Number(_) | ClaimValue::Other => return Err(Rejection::UnknownCredential),
-        };
+        let key = &*token::string(claims.key.ok_or(Rejection::NoKeyClaim)?).ok_or(Rejection::UnknownCredential)?;
+        if key.is_empty() {
+            return Err(Rejection::EmptyKeyClaim);
+        }
         let credential = directory.credentials.find(CREDENTIALS.kind, key).ok_or(Rejection::UnknownCredential)?;
         let verification_key = credential.verification::<VerificationKey>().ok_or(Rejection::NoVerificationKey)?;
         if verification_key.algorithm() != claims.algorithm {

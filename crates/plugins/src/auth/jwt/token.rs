@@ -6,7 +6,8 @@ use std::fmt;
 use base64::Engine;
 use base64::engine::general_purpose::{URL_SAFE as PADDED, URL_SAFE_NO_PAD};
 use serde::Deserialize;
-use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
+use serde_json::value::RawValue;
 use smallvec::SmallVec;
 
 use crate::decode::lenient_base64::{self, URL_SAFE};
@@ -26,7 +27,7 @@ pub(super) struct TokenClaims<'j> {
     pub(super) algorithm: Cow<'j, str>,
     /// The key of the credential: the claim that the config names, or the header's member of the same name if there is
     /// no such claim.
-    pub(super) key: ClaimValue<'j>,
+    pub(super) key: Option<&'j RawValue>,
     pub(super) times: TokenTimes,
 }
 
@@ -35,18 +36,6 @@ pub(super) struct TokenClaims<'j> {
 pub(super) struct TokenTimes {
     pub(super) expires_at: Option<f64>,
     pub(super) not_before: Option<f64>,
-}
-
-/// The value of a member of a JSON object. The content is stored for strings and numbers only.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub(super) enum ClaimValue<'j> {
-    /// The object has no such member.
-    #[default]
-    Missing,
-    Text(Cow<'j, str>),
-    Number(f64),
-    /// A boolean, null, an array or an object.
-    Other,
 }
 
 // Kong's texts for the invalid part of a token.
@@ -72,10 +61,10 @@ impl<'t> JsonWebToken<'t> {
     pub(super) fn claims(&self, key_claim: &str) -> Result<TokenClaims<'_>, &'static str> {
         let [algorithm, key_in_header] = members(&self.header, ["alg", key_claim], INVALID_ALGORITHM)?;
         let [key, expires_at, not_before] = members(&self.claims, [key_claim, "exp", "nbf"], INVALID_CLAIMS)?;
-        let ClaimValue::Text(algorithm) = algorithm else { return Err(INVALID_ALGORITHM) };
-        let key = if key == ClaimValue::Missing { key_in_header } else { key };
-        let times = TokenTimes { expires_at: expires_at.number(), not_before: not_before.number() };
-        Ok(TokenClaims { algorithm, key, times })
+        let number = |value: Option<&RawValue>| serde_json::from_str(value?.get()).ok();
+        let times = TokenTimes { expires_at: number(expires_at), not_before: number(not_before) };
+        let algorithm = algorithm.and_then(string).ok_or(INVALID_ALGORITHM)?;
+        Ok(TokenClaims { algorithm, key: key.or(key_in_header), times })
     }
 }
 
@@ -98,7 +87,7 @@ fn members<'j, const N: usize>(
     json: &'j [u8],
     names: [&str; N],
     not_an_object: &'static str,
-) -> Result<[ClaimValue<'j>; N], &'static str> {
+) -> Result<[Option<&'j RawValue>; N], &'static str> {
     let mut json = serde_json::Deserializer::from_slice(json);
     let found = json.deserialize_map(MembersVisitor(names));
     let found = found.map_err(|error| if error.is_data() { not_an_object } else { INVALID_JSON })?;
@@ -106,112 +95,35 @@ fn members<'j, const N: usize>(
     Ok(found)
 }
 
+/// Returns the content of a JSON string; `None` for any other value.
+pub(super) fn string(value: &RawValue) -> Option<Cow<'_, str>> {
+    serde_json::from_str(value.get()).ok().map(|JsonText(text)| text)
+}
+
+/// A string that is borrowed unless it has escapes.
+#[derive(Deserialize)]
+struct JsonText<'j>(#[serde(borrow)] Cow<'j, str>);
+
 /// Deserializes the members of an object that have these names, and skips the others.
 struct MembersVisitor<'n, const N: usize>([&'n str; N]);
 
 impl<'j, const N: usize> Visitor<'j> for MembersVisitor<'_, N> {
-    type Value = [ClaimValue<'j>; N];
+    type Value = [Option<&'j RawValue>; N];
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("an object")
     }
 
     fn visit_map<A: MapAccess<'j>>(self, mut map: A) -> Result<Self::Value, A::Error> {
-        let mut found = [const { ClaimValue::Missing }; N];
-        while let Some(is_selected) = map.next_key_seed(NameVisitor(&self.0))? {
-            if is_selected.contains(&true) {
-                let value: ClaimValue<'j> = map.next_value()?;
-                found.iter_mut().zip(is_selected).filter(|(_, selected)| *selected).for_each(|(slot, _)| {
-                    slot.clone_from(&value);
-                });
+        let mut found = [None; N];
+        while let Some(JsonText(name)) = map.next_key()? {
+            if self.0.contains(&&*name) {
+                let value = Some(map.next_value()?);
+                found.iter_mut().zip(self.0).filter(|(_, known)| *known == name).for_each(|(slot, _)| *slot = value);
             } else {
                 map.next_value::<IgnoredAny>()?;
             }
         }
         Ok(found)
-    }
-}
-
-/// Deserializes the name of a member as flags: for each of these names, whether it is equal.
-struct NameVisitor<'n, const N: usize>(&'n [&'n str; N]);
-
-impl<'j, const N: usize> DeserializeSeed<'j> for NameVisitor<'_, N> {
-    type Value = [bool; N];
-
-    fn deserialize<D: Deserializer<'j>>(self, deserializer: D) -> Result<Self::Value, D::Error> {
-        deserializer.deserialize_str(self)
-    }
-}
-
-impl<const N: usize> Visitor<'_> for NameVisitor<'_, N> {
-    type Value = [bool; N];
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a name")
-    }
-
-    fn visit_str<E: Error>(self, name: &str) -> Result<Self::Value, E> {
-        Ok(self.0.map(|known| known == name))
-    }
-}
-
-impl ClaimValue<'_> {
-    fn number(&self) -> Option<f64> {
-        match self {
-            Self::Number(number) => Some(*number),
-            Self::Missing | Self::Text(_) | Self::Other => None,
-        }
-    }
-}
-
-impl<'j> Deserialize<'j> for ClaimValue<'j> {
-    fn deserialize<D: Deserializer<'j>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(ClaimValueVisitor)
-    }
-}
-
-struct ClaimValueVisitor;
-
-impl<'j> Visitor<'j> for ClaimValueVisitor {
-    type Value = ClaimValue<'j>;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("any value")
-    }
-
-    fn visit_borrowed_str<E: Error>(self, text: &'j str) -> Result<Self::Value, E> {
-        Ok(ClaimValue::Text(Cow::Borrowed(text)))
-    }
-
-    fn visit_str<E: Error>(self, text: &str) -> Result<Self::Value, E> {
-        Ok(ClaimValue::Text(Cow::Owned(text.to_owned())))
-    }
-
-    fn visit_f64<E: Error>(self, number: f64) -> Result<Self::Value, E> {
-        Ok(ClaimValue::Number(number))
-    }
-
-    fn visit_u64<E: Error>(self, number: u64) -> Result<Self::Value, E> {
-        Ok(ClaimValue::Number(number as f64))
-    }
-
-    fn visit_i64<E: Error>(self, number: i64) -> Result<Self::Value, E> {
-        Ok(ClaimValue::Number(number as f64))
-    }
-
-    fn visit_bool<E: Error>(self, _: bool) -> Result<Self::Value, E> {
-        Ok(ClaimValue::Other)
-    }
-
-    fn visit_unit<E: Error>(self) -> Result<Self::Value, E> {
-        Ok(ClaimValue::Other)
-    }
-
-    fn visit_seq<A: SeqAccess<'j>>(self, items: A) -> Result<Self::Value, A::Error> {
-        IgnoredAny.visit_seq(items).map(|_| ClaimValue::Other)
-    }
-
-    fn visit_map<A: MapAccess<'j>>(self, members: A) -> Result<Self::Value, A::Error> {
-        IgnoredAny.visit_map(members).map(|_| ClaimValue::Other)
     }
 }
