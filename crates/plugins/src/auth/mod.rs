@@ -2,6 +2,7 @@
 
 pub mod authentication;
 pub mod basic_auth;
+mod digest;
 pub mod hmac_auth;
 pub mod jwt;
 pub mod key_auth;

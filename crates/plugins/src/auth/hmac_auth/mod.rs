@@ -62,10 +62,15 @@ const BODY_MAX: usize = 1 << 20;
 
 #[derive(Deserialize)]
 struct Config {
+    /// Whether credentials are removed from the request before it is sent to the upstream.
     hide_credentials: bool,
+    /// Maximum difference in seconds between the date of the request and the current time.
     clock_skew: Option<f64>,
+    /// Id or username of the consumer as which rejected requests continue. `None`: they get a 401 response.
     anonymous: Option<Box<str>>,
+    /// Whether the header `Digest` must contain the hash of the body.
     validate_request_body: bool,
+    /// Names of headers that the signature must cover.
     enforce_headers: Option<Vec<Box<str>>>,
     algorithms: Option<Vec<SignatureAlgorithm>>,
     realm: Option<Box<str>>,
@@ -73,17 +78,7 @@ struct Config {
 
 /// An instance of the plugin.
 struct HmacAuth {
-    /// Whether credentials are removed from the request before it is sent to the upstream.
-    hide_credentials: bool,
-    /// Maximum difference in seconds between the date of the request and the current time.
-    clock_skew_s: f64,
-    /// Id or username of the consumer as which rejected requests continue. `None`: they get a 401 response.
-    anonymous: Option<Box<str>>,
-    /// Whether the header `Digest` must contain the hash of the body.
-    validate_body: bool,
-    /// Names of headers that the signature must cover.
-    enforce_headers: Vec<Box<str>>,
-    algorithms: Vec<SignatureAlgorithm>,
+    config: Config,
     /// Value of `WWW-Authenticate` in the response to a rejected request.
     challenge: HeaderValue,
 }
@@ -120,30 +115,22 @@ fn read_credential(entity: &Entity) -> Result<CredentialData, Box<str>> {
 
 fn build(build: BuildContext<'_>) -> BuildResult {
     let config = Config::deserialize(build.config).map_err(|error| error.to_string())?;
-    Ok(Box::new(HmacAuth {
-        hide_credentials: config.hide_credentials,
-        clock_skew_s: config.clock_skew.unwrap_or(300.0),
-        anonymous: config.anonymous,
-        validate_body: config.validate_request_body,
-        enforce_headers: config.enforce_headers.unwrap_or_default(),
-        algorithms: config.algorithms.unwrap_or_default(),
-        challenge: challenge("hmac", config.realm.as_deref())?,
-    }))
+    Ok(Box::new(HmacAuth { challenge: challenge("hmac", config.realm.as_deref())?, config }))
 }
 
 impl Plugin for HmacAuth {
     fn phases(&self) -> Phases {
-        Phases { request_body_max: if self.validate_body { BODY_MAX } else { 0 }, ..Phases::default() }
+        Phases { request_body_max: if self.config.validate_request_body { BODY_MAX } else { 0 }, ..Phases::default() }
     }
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
         let step = authentication::run(
             exchange,
-            self.anonymous.as_deref(),
+            self.config.anonymous.as_deref(),
             |exchange| self.authenticate(exchange).map(|credential| set_consumer(exchange, credential)),
             |error| unauthorized(error.message(), &self.challenge),
         );
-        if self.hide_credentials {
+        if self.config.hide_credentials {
             authentication::hide_unused(exchange, |value| strip_scheme(value, "hmac ").is_some());
         }
         step
@@ -165,7 +152,7 @@ impl HmacAuth {
         let [proxy_name, own_name] = &AUTHORIZATION_HEADERS;
         let in_proxy = proxy.as_ref().and_then(SignatureHeader::parse);
         let name = if in_proxy.is_some() { proxy_name } else { own_name };
-        if self.hide_credentials {
+        if self.config.hide_credentials {
             exchange.request_edits.headers.remove(name);
         }
         let signature = in_proxy.or_else(|| SignatureHeader::parse(own.as_ref()?)).ok_or(HmacError::NotVerifiable)?;
@@ -175,7 +162,7 @@ impl HmacAuth {
         }
         forward_as_signed(&signature, exchange)?;
         forward_only_first(exchange, name);
-        if self.validate_body {
+        if self.config.validate_request_body {
             forward_only_first(exchange, &DIGEST);
         }
         exchange.extensions.insert(SignedIn(name));
@@ -197,7 +184,7 @@ impl HmacAuth {
         let date = exchange.header_values(name).next().and_then(|date| date.to_str().ok());
         let time = date.and_then(|date| httpdate::parse_http_date(date).ok());
         let time_s = time.and_then(|time| time.duration_since(UNIX_EPOCH).ok()).map(|time| time.as_secs());
-        time_s.is_some_and(|time_s| time_s.abs_diff(exchange.now_s) as f64 <= self.clock_skew_s)
+        time_s.is_some_and(|time_s| time_s.abs_diff(exchange.now_s) as f64 <= self.config.clock_skew.unwrap_or(300.0))
     }
 
     /// Returns the credential of the user that `signature` names, if the signature is valid.
@@ -207,14 +194,15 @@ impl HmacAuth {
         exchange: &Exchange<'a>,
     ) -> Result<&'a Credential, HmacError> {
         let is_signed = |name: &str| signature.header_names().any(|signed| signed == name);
-        let algorithm = self.algorithms.iter().find(|algorithm| algorithm.name() == signature.algorithm);
-        let algorithm = algorithm.filter(|_| self.enforce_headers.iter().all(|name| is_signed(name)));
+        let algorithm =
+            self.config.algorithms.iter().flatten().find(|algorithm| algorithm.name() == signature.algorithm);
+        let algorithm = algorithm.filter(|_| self.config.enforce_headers.iter().flatten().all(|name| is_signed(name)));
         let algorithm = algorithm.ok_or(HmacError::NotVerifiable)?;
         let credential = exchange.directory.credentials.find(CREDENTIALS.kind, signature.username);
         let credential = credential.ok_or(HmacError::NotVerifiable)?;
         let secret = credential.verification::<HmacSecret>().ok_or(HmacError::NotVerifiable)?;
         let is_valid = signature.is_valid(*algorithm, secret.0.as_bytes(), exchange.request)
-            && (!self.validate_body || has_valid_digest(exchange));
+            && (!self.config.validate_request_body || has_valid_digest(exchange));
         if is_valid { Ok(credential) } else { Err(HmacError::WrongSignature) }
     }
 }

@@ -17,6 +17,7 @@ use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin,
 
 use crate::auth::authentication::{self, challenge, set_consumer, unauthorized};
 use crate::decode::body::{BodyFields, remove_field};
+use crate::decode::header_config::header_name;
 use crate::decode::request_headers::other_spellings;
 use crate::identity::remove_forged_headers;
 
@@ -65,31 +66,26 @@ const BODY_MAX: usize = 1 << 20;
 #[derive(Deserialize)]
 struct Config {
     key_names: Vec<String>,
+    /// Whether credentials are removed from the request before it is sent to the upstream.
     hide_credentials: bool,
+    /// Id or username of the consumer as which rejected requests continue. `None`: they get a 401 response.
     anonymous: Option<String>,
+    /// Whether keys are read from headers.
     key_in_header: bool,
+    /// Whether keys are read from the query string.
     key_in_query: bool,
+    /// Whether keys are read from the body.
     key_in_body: bool,
+    /// Whether `OPTIONS` requests are authenticated, too.
     run_on_preflight: bool,
     realm: Option<String>,
 }
 
-/// An instance of the plugin, with its config in the form that requests need.
+/// An instance of the plugin.
 struct KeyAuth {
+    config: Config,
     /// Names of the parameters that can contain a key, in the order in which they are tried.
     names: Vec<KeyName>,
-    /// Whether credentials are removed from the request before it is sent to the upstream.
-    hide_credentials: bool,
-    /// Id or username of the consumer as which rejected requests continue. `None`: they get a 401 response.
-    anonymous: Option<Box<str>>,
-    /// Whether keys are read from headers.
-    in_header: bool,
-    /// Whether keys are read from the query string.
-    in_query: bool,
-    /// Whether keys are read from the body.
-    in_body: bool,
-    /// Whether `OPTIONS` requests are authenticated, too.
-    run_on_preflight: bool,
     /// Value of `WWW-Authenticate` in the response to a rejected request.
     challenge: HeaderValue,
 }
@@ -119,13 +115,8 @@ fn build(build: BuildContext<'_>) -> BuildResult {
     let config = Config::deserialize(build.config).map_err(|error| error.to_string())?;
     Ok(Box::new(KeyAuth {
         names: config.key_names.iter().map(|name| KeyName::new(name)).collect::<Result<_, _>>()?,
-        hide_credentials: config.hide_credentials,
-        anonymous: config.anonymous.map(String::into_boxed_str),
-        in_header: config.key_in_header,
-        in_query: config.key_in_query,
-        in_body: config.key_in_body,
-        run_on_preflight: config.run_on_preflight,
         challenge: challenge("Key", config.realm.as_deref())?,
+        config,
     }))
 }
 
@@ -135,26 +126,26 @@ impl Plugin for KeyAuth {
     }
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
-        let is_exempt = !self.run_on_preflight && exchange.request.method == Method::OPTIONS;
+        let is_exempt = !self.config.run_on_preflight && exchange.request.method == Method::OPTIONS;
         let step = if is_exempt {
             remove_forged_headers(exchange);
             Step::Continue
         } else {
             authentication::run(
                 exchange,
-                self.anonymous.as_deref(),
+                self.config.anonymous.as_deref(),
                 |exchange| self.authenticate(exchange).map(|credential| set_consumer(exchange, credential)),
                 |error| unauthorized(error.message(), &self.challenge),
             )
         };
-        if self.hide_credentials {
+        if self.config.hide_credentials {
             self.hide_unused(exchange);
         }
         step
     }
 
     fn phases(&self) -> Phases {
-        Phases { request_body_max: if self.in_body { BODY_MAX } else { 0 }, ..Phases::default() }
+        Phases { request_body_max: if self.config.key_in_body { BODY_MAX } else { 0 }, ..Phases::default() }
     }
 
     fn reads_only_body_fields(&self) -> bool {
@@ -172,13 +163,16 @@ impl KeyAuth {
                 ParameterValue::Missing | ParameterValue::NotText => continue,
                 ParameterValue::Multiple => return Err(AuthenticationError::Duplicated),
                 ParameterValue::Text(key) => match find_credential(exchange, &key) {
-                    Ok(_) if !self.hide_credentials && self.has_other_key(name, &key, exchange, fields.as_ref()) => {
+                    Ok(_)
+                        if !self.config.hide_credentials
+                            && self.has_other_key(name, &key, exchange, fields.as_ref()) =>
+                    {
                         Err(AuthenticationError::Duplicated)
                     }
                     found => found,
                 },
             };
-            if self.hide_credentials {
+            if self.config.hide_credentials {
                 self.hide(name, exchange);
             }
             return credential;
@@ -196,10 +190,10 @@ impl KeyAuth {
             ParameterValue::Text(other) => differs(&other),
         };
         let query = exchange.query();
-        (self.in_header
+        (self.config.key_in_header
             && name.dashed.is_some()
             && other_spellings(exchange, &name.header).any(|line| differs(line.value)))
-            || (self.in_query && !query.is_empty() && is_other(form_value(query, &name.text)))
+            || (self.config.key_in_query && !query.is_empty() && is_other(form_value(query, &name.text)))
             || fields.is_some_and(|fields| is_other(fields.value(&name.text)))
     }
 
@@ -222,14 +216,14 @@ impl KeyAuth {
 
     fn hide(&self, name: &KeyName, exchange: &mut Exchange<'_>) {
         remove_key(name, exchange);
-        if self.in_body {
+        if self.config.key_in_body {
             remove_field(exchange, &name.text);
         }
     }
 
     /// Returns the fields of the request's body, if the plugin reads keys from bodies.
     fn fields(&self, exchange: &Exchange<'_>) -> Option<BodyFields> {
-        if self.in_body { BodyFields::of(exchange) } else { None }
+        if self.config.key_in_body { BodyFields::of(exchange) } else { None }
     }
 
     /// Returns the value of the parameter `name`: from the header, otherwise from the query string, otherwise from the
@@ -240,8 +234,10 @@ impl KeyAuth {
         exchange: &'e Exchange<'_>,
         fields: Option<&'e BodyFields>,
     ) -> ParameterValue<'e> {
-        let header = if self.in_header { name.header_value(exchange) } else { ParameterValue::Missing };
-        let query = || if self.in_query { form_value(exchange.query(), &name.text) } else { ParameterValue::Missing };
+        let header = if self.config.key_in_header { name.header_value(exchange) } else { ParameterValue::Missing };
+        let query = || {
+            if self.config.key_in_query { form_value(exchange.query(), &name.text) } else { ParameterValue::Missing }
+        };
         let body = || fields.map_or(ParameterValue::Missing, |fields| fields.value(&name.text));
         header.or_else(query).or_else(body)
     }
@@ -259,9 +255,8 @@ impl AuthenticationError {
 
 impl KeyName {
     fn new(text: &str) -> Result<Self, String> {
-        let header = |text: &str| HeaderName::try_from(text).map_err(|_| format!("{text:?} cannot name a header"));
-        let dashed = text.contains(['_', '-']).then(|| header(&text.replace('_', "-"))).transpose()?;
-        Ok(Self { text: text.into(), header: header(text)?, dashed })
+        let dashed = text.contains(['_', '-']).then(|| header_name(&text.replace('_', "-"))).transpose()?;
+        Ok(Self { text: text.into(), header: header_name(text)?, dashed })
     }
 
     /// Returns the value of the header with this name, or of the one with `-` in place of `_`.

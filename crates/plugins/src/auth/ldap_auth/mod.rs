@@ -12,7 +12,6 @@ mod message;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aws_lc_rs::digest;
 use http::HeaderValue;
 use serde::Deserialize;
 use smallvec::SmallVec;
@@ -27,6 +26,7 @@ use uuid::Uuid;
 use crate::auth::authentication::{
     AUTHORIZATION_HEADERS, challenge, continue_as_anonymous, hide_unused, is_skipped, set_identity, unauthorized,
 };
+use crate::auth::digest::digest;
 use crate::auth::ldap_auth::login_cache::{LoginCache, LoginDigest};
 use crate::auth::login::Login;
 use crate::decode::request_headers::forward_only_first;
@@ -79,17 +79,24 @@ struct Config {
     ldap_host: Box<str>,
     ldap_port: u16,
     ldaps: bool,
+    /// Whether a connection begins without TLS and is then switched to it.
     start_tls: bool,
     verify_ldap_host: bool,
+    /// Distinguished name of the entry that contains the users.
     base_dn: Box<str>,
+    /// Name of the attribute in a user's distinguished name, which is `ATTRIBUTE=USER,BASE_DN`.
     attribute: Box<str>,
     /// In seconds.
     cache_ttl: f64,
+    /// Whether credentials are removed from the request before it is sent to the upstream.
     hide_credentials: bool,
+    /// Time limit for one request to the directory server.
     #[serde(deserialize_with = "timeout_ms")]
     timeout: Duration,
+    /// Time for which an idle connection to the directory server stays open.
     #[serde(deserialize_with = "keepalive_ms")]
     keepalive: Duration,
+    /// Id or username of the consumer as which rejected requests continue. `None`: they get a 401 response.
     anonymous: Option<Box<str>>,
     header_type: Option<Box<str>>,
     realm: Option<Box<str>>,
@@ -100,25 +107,12 @@ struct LdapAuth(Arc<LdapLogin>);
 
 /// The settings of an instance, in the form that requests need.
 struct LdapLogin {
+    config: Config,
     outbound: Arc<dyn Outbound>,
     /// The directory server.
     remote: RemoteServer,
-    /// Whether a connection begins without TLS and is then switched to it.
-    start_tls: bool,
-    /// Name of the attribute in a user's distinguished name, which is `ATTRIBUTE=USER,BASE_DN`.
-    attribute: Box<str>,
-    /// Distinguished name of the entry that contains the users.
-    base_dn: Box<str>,
-    /// Time limit for one request to the directory server.
-    timeout: Duration,
-    /// Time for which an idle connection to the directory server stays open.
-    keepalive: Duration,
     cache: Arc<LoginCache>,
     cache_ttl_ms: u64,
-    /// Whether credentials are removed from the request before it is sent to the upstream.
-    hide_credentials: bool,
-    /// Id or username of the consumer as which rejected requests continue. `None`: they get a 401 response.
-    anonymous: Option<Box<str>>,
     /// The scheme in the header `Authorization`, by default `ldap`. Case does not matter.
     scheme: Box<str>,
     /// Value of `WWW-Authenticate` in the response to a rejected request.
@@ -134,28 +128,22 @@ fn build(build: BuildContext<'_>) -> BuildResult {
         true => RemoteServer::tls(&config.ldap_host, config.ldap_port, config.verify_ldap_host),
         false => RemoteServer::plain(&config.ldap_host, config.ldap_port),
     };
-    let scheme = config.header_type.unwrap_or_else(|| "ldap".into());
+    let scheme = config.header_type.clone().unwrap_or_else(|| "ldap".into());
     let shown_scheme = if *scheme == *"ldap" { "LDAP" } else { &scheme };
     Ok(Box::new(LdapAuth(Arc::new(LdapLogin {
         outbound: Arc::clone(&build.tools.outbound),
         remote,
-        start_tls: config.start_tls,
-        attribute: config.attribute,
-        base_dn: config.base_dn,
-        timeout: config.timeout,
-        keepalive: config.keepalive,
         cache: build.previous_state().unwrap_or_default(),
         cache_ttl_ms: (config.cache_ttl * 1_000.0) as u64,
-        hide_credentials: config.hide_credentials,
-        anonymous: config.anonymous,
         challenge: challenge(shown_scheme, config.realm.as_deref())?,
         scheme,
+        config,
     }))))
 }
 
 impl Plugin for LdapAuth {
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
-        if is_skipped(exchange, self.0.anonymous.as_deref()) {
+        if is_skipped(exchange, self.0.config.anonymous.as_deref()) {
             self.0.hide_unused(exchange);
             return Step::Continue;
         }
@@ -231,7 +219,7 @@ impl LdapLogin {
     /// Sends the login to the directory server. Returns the result code, and logs it unless it is a success. Fails if
     /// the server could not check the login.
     async fn bind(&self, login: &Login) -> Result<u32, String> {
-        let name = format!("{}={},{}", self.attribute, message::escape(login.user()), self.base_dn);
+        let name = format!("{}={},{}", self.config.attribute, message::escape(login.user()), self.config.base_dn);
         let start_tls = || StartTls {
             request: message::start_tls().into(),
             reply_len: message::message_len,
@@ -239,15 +227,15 @@ impl LdapLogin {
         };
         let call = TcpCall {
             remote: self.remote.clone(),
-            start_tls: self.start_tls.then(start_tls),
+            start_tls: self.config.start_tls.then(start_tls),
             request: message::bind(&name, login.password()).into(),
             reply_len: message::message_len,
             reply_max: RESPONSE_MAX,
-            timeout: self.timeout,
-            keepalive: self.keepalive,
+            timeout: self.config.timeout,
+            keepalive: self.config.keepalive,
         };
         let reply = self.outbound.call(call).await.map_err(|error| error.to_string())?;
-        let (server, base_dn) = (&self.remote, &*self.base_dn);
+        let (server, base_dn) = (&self.remote, &*self.config.base_dn);
         let result = message::bind_result(&reply).ok_or_else(|| format!("{server} sent no response to the bind"))?;
         match result.code {
             message::SUCCESS => {}
@@ -261,9 +249,9 @@ impl LdapLogin {
     /// Returns the result of the phase. `accepted`: the login that the directory server accepted; `None` if it accepted
     /// none.
     fn finish(&self, exchange: &mut Exchange<'_>, accepted: Option<&Login>) -> Step {
-        match (accepted, &self.anonymous) {
+        match (accepted, &self.config.anonymous) {
             (Some(login), _) => {
-                if self.hide_credentials {
+                if self.config.hide_credentials {
                     AUTHORIZATION_HEADERS.iter().for_each(|name| exchange.request_edits.headers.remove(name));
                 }
                 AUTHORIZATION_HEADERS.iter().for_each(|name| forward_only_first(exchange, name));
@@ -282,7 +270,7 @@ impl LdapLogin {
     }
 
     fn hide_unused(&self, exchange: &mut Exchange<'_>) {
-        if self.hide_credentials {
+        if self.config.hide_credentials {
             hide_unused(exchange, |value| self.parse(value).is_some());
         }
     }
@@ -291,22 +279,15 @@ impl LdapLogin {
     /// no credential entity, so the id is derived from the directory server and the user name. Directories ignore
     /// letter case and extra spaces in names (RFC 4518), so all such spellings have one id.
     fn credential_id(&self, user: &str) -> Uuid {
-        let directory = Uuid::new_v5(&Uuid::NAMESPACE_X500, format!("{}/{}", self.remote, self.base_dn).as_bytes());
+        let directory =
+            Uuid::new_v5(&Uuid::NAMESPACE_X500, format!("{}/{}", self.remote, self.config.base_dn).as_bytes());
         Uuid::new_v5(&directory, user.split_whitespace().collect::<Vec<_>>().join(" ").to_lowercase().as_bytes())
     }
 
     /// Returns the key of a login in the cache.
     fn digest(&self, login: &Login) -> LoginDigest {
-        let remote = self.remote.to_string();
-        let mut context = digest::Context::new(&digest::SHA256);
-        for part in [&remote, &*self.attribute, &*self.base_dn, login.user()].map(str::as_bytes) {
-            context.update(&part.len().to_be_bytes());
-            context.update(part);
-        }
-        context.update(login.password());
-        let mut digest = LoginDigest::default();
-        digest.copy_from_slice(context.finish().as_ref());
-        digest
+        let names = [&self.remote.to_string(), &*self.config.attribute, &*self.config.base_dn, login.user()];
+        digest(names.map(str::as_bytes).into_iter().chain([login.password()]))
     }
 }
 

@@ -12,13 +12,13 @@ use tidegate_core::plugin::exchange::body_demand::BodyDemand;
 use tidegate_core::plugin::{Exchange, Resume, Step};
 
 use crate::auth::authentication::continue_as_anonymous;
+use crate::auth::digest::digest;
 use crate::auth::openid_connect::admissions::{self, Admission, AdmissionScope};
 use crate::auth::openid_connect::browser::login::LoginReturn;
 use crate::auth::openid_connect::browser::login_action::ReturnedBrowser;
 use crate::auth::openid_connect::browser::sessions::{BrowserSession, SessionCookies, TokenNeed};
 use crate::auth::openid_connect::config::AuthMethod;
 use crate::auth::openid_connect::credentials::{CredentialPlace, token_text};
-use crate::auth::openid_connect::digest::digest;
 use crate::auth::openid_connect::engine::{Admitted, OpenidEngine};
 use crate::auth::openid_connect::failure::{AuthFailure, AuthResult};
 use crate::auth::openid_connect::provider::endpoints::{CallContext, TokenGrant};

@@ -11,7 +11,6 @@ mod clock;
 pub mod community;
 mod config;
 mod credentials;
-mod digest;
 mod engine;
 mod failure;
 mod headers;

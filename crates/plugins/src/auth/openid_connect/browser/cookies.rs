@@ -5,8 +5,8 @@ use http::header::{COOKIE, SET_COOKIE};
 use tidegate_core::entity::write::random_secret;
 use tidegate_core::plugin::Exchange;
 
+use crate::auth::digest::digest_text;
 use crate::auth::openid_connect::config::EngineConfig;
-use crate::auth::openid_connect::digest::digest_text;
 use crate::auth::openid_connect::request::is_https;
 use crate::auth::openid_connect::responses::add_response_header;
 use crate::auth::session::cookie::{CookieOptions, CookieTemplate};

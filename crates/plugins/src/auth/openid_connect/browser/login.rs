@@ -14,10 +14,10 @@ use tidegate_core::plugin::tools::http_url::HttpUrl;
 use tidegate_core::plugin::values::parameter::{ParameterValue, cookie_value};
 use tidegate_core::plugin::{Exchange, Step};
 
+use crate::auth::digest::digest_text;
 use crate::auth::openid_connect::browser::cookies::{CookieAttributes, remove_request_cookies, sealer};
 use crate::auth::openid_connect::browser::login_action::ReturnedBrowser;
 use crate::auth::openid_connect::config::{EngineConfig, of_client};
-use crate::auth::openid_connect::digest::digest_text;
 use crate::auth::openid_connect::failure::{AuthFailure, AuthResult, error_code};
 use crate::auth::openid_connect::provider::endpoints::{ProviderEndpoints, TokenGrant};
 use crate::auth::openid_connect::provider::extras::{EndpointExtras, with_query};

@@ -23,9 +23,9 @@ use tidegate_core::plugin::tools::entity_writer::{EntityWriteError, EntityWriter
 use tidegate_core::plugin::values::parameter::cookie_value;
 use uuid::Uuid;
 
+use crate::auth::digest::digest_text;
 use crate::auth::openid_connect::browser::cookies::{CookieAttributes, remove_request_cookies, sealer};
 use crate::auth::openid_connect::config::{AuthMethod, EngineConfig};
-use crate::auth::openid_connect::digest::digest_text;
 use crate::auth::openid_connect::failure::{AuthFailure, AuthResult};
 use crate::auth::openid_connect::request::is_https;
 use crate::auth::openid_connect::tokens::TokenSet;

@@ -17,8 +17,8 @@ use tidegate_core::plugin::tools::tasks::Tasks;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
 
+use crate::auth::digest::digest;
 use crate::auth::openid_connect::clock::RequestClock;
-use crate::auth::openid_connect::digest::digest;
 use crate::auth::openid_connect::failure::{AuthFailure, AuthResult, error_code};
 use crate::auth::recently_used::RecentlyUsed;
 

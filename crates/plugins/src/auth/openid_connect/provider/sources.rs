@@ -10,8 +10,8 @@ use tidegate_core::entity::Doc;
 use tidegate_core::hex::hex;
 use tidegate_core::plugin::tools::outbound::{Outbound, OutboundError};
 
+use crate::auth::digest::digest;
 use crate::auth::openid_connect::config::EngineConfig;
-use crate::auth::openid_connect::digest::digest;
 use crate::auth::openid_connect::provider::extras::configured_headers;
 use crate::auth::openid_connect::provider::transport::ProviderTransport;
 
