@@ -5,8 +5,9 @@ use std::borrow::Cow;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, PROXY_AUTHORIZATION, WWW_AUTHENTICATE};
 use http::{HeaderName, HeaderValue, StatusCode};
 use tidegate_core::http1::edits::HeaderEdits;
-use tidegate_core::plugin::directory::{Credential, CredentialRef, Principal};
+use tidegate_core::plugin::directory::{Credential, CredentialData, CredentialRef, Principal};
 use tidegate_core::plugin::{Exchange, PluginResponse, Step};
+use uuid::Uuid;
 
 use crate::decode::request_headers::spelled_values;
 use crate::identity::{
@@ -48,6 +49,18 @@ pub(crate) fn hide_unused(exchange: &mut Exchange<'_>, is_own: impl Fn(&[u8]) ->
         if spelled_values(exchange, name).any(&is_own) {
             exchange.request_edits.headers.remove(name);
         }
+    }
+}
+
+/// Returns the data of a credential that does not expire, and whose `name` both finds it and identifies it to upstreams.
+pub(crate) fn named_credential(name: &str, consumer: Uuid) -> CredentialData {
+    CredentialData {
+        lookup_key: name.into(),
+        identifier: HeaderValue::from_str(name).ok(),
+        consumer,
+        expires_at_s: None,
+        is_referenced: false,
+        verification_data: None,
     }
 }
 

@@ -67,18 +67,32 @@ pub(crate) fn first_cookie<'e>(exchange: &'e Exchange<'_>, name: &str) -> Option
 
 /// Removes the cookies of this name whose value is not `kept`. Browsers send several if their paths or domains differ.
 pub(crate) fn remove_other_cookies(exchange: &mut Exchange<'_>, name: &str, kept: &[u8]) {
-    let is_kept = |cookie: &&[u8]| value_if_named(cookie, name).is_none_or(|value| value.is_empty() || value == kept);
-    if cookies(exchange).all(|cookie| is_kept(&cookie)) {
+    remove_cookies(exchange, |cookie| {
+        value_if_named(cookie, name).is_some_and(|value| !value.is_empty() && value != kept)
+    });
+}
+
+/// Removes the cookies with one of these names from the request for the upstream.
+pub(crate) fn remove_named_cookies(exchange: &mut Exchange<'_>, names: &[String]) {
+    remove_cookies(exchange, |cookie| {
+        let found = cookie.split(|byte| *byte == b'=').next().unwrap_or_default();
+        names.iter().any(|name| found.eq_ignore_ascii_case(name.as_bytes()))
+    });
+}
+
+fn remove_cookies(exchange: &mut Exchange<'_>, is_removed: impl Fn(&[u8]) -> bool) {
+    if !cookies(exchange).any(&is_removed) {
         return;
     }
-    let rest = cookies(exchange).filter(is_kept).collect::<Vec<_>>().join(&b"; "[..]);
-    match HeaderValue::from_bytes(&rest).ok().filter(|rest| !rest.is_empty()) {
+    let rest: Vec<_> = cookies(exchange).filter(|cookie| !cookie.is_empty() && !is_removed(cookie)).collect();
+    match HeaderValue::from_bytes(&rest.join(&b"; "[..])).ok().filter(|rest| !rest.is_empty()) {
         Some(rest) => exchange.request_edits.headers.set(&COOKIE, rest),
         None => exchange.request_edits.headers.remove(&COOKIE),
     }
 }
 
-fn cookies<'e>(exchange: &'e Exchange<'_>) -> impl Iterator<Item = &'e [u8]> {
+/// Returns the cookies in the form `NAME=VALUE`, with the edits of plugins.
+pub(crate) fn cookies<'e>(exchange: &'e Exchange<'_>) -> impl Iterator<Item = &'e [u8]> {
     static NAME: HeaderName = COOKIE;
     exchange.header_bytes(&NAME).flat_map(|line| line.split(|byte| *byte == b';')).map(<[u8]>::trim_ascii)
 }

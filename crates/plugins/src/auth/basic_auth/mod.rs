@@ -12,7 +12,9 @@ use tidegate_core::entity::{Entity, Kind};
 use tidegate_core::plugin::directory::{Credential, CredentialData, CredentialKind};
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, Step};
 
-use crate::auth::authentication::{self, AUTHORIZATION_HEADERS, challenge, set_consumer, unauthorized};
+use crate::auth::authentication::{
+    self, AUTHORIZATION_HEADERS, challenge, named_credential, set_consumer, unauthorized,
+};
 use crate::auth::login::Login;
 use crate::decode::request_headers::forward_only_first;
 use crate::fields::flag;
@@ -61,14 +63,8 @@ struct Unauthorized;
 fn read_credential(entity: &Entity) -> Result<CredentialData, Box<str>> {
     let credential: BasicauthCredential = entity.read()?;
     let digest = parse_hex(credential.password.as_bytes()).ok_or("the stored password is not a SHA-1 hash")?;
-    Ok(CredentialData {
-        identifier: HeaderValue::from_str(&credential.username).ok(),
-        lookup_key: credential.username.into(),
-        consumer: credential.consumer.id,
-        expires_at_s: None,
-        is_referenced: false,
-        verification_data: Some(Arc::new(PasswordDigest(digest))),
-    })
+    let named = named_credential(&credential.username, credential.consumer.id);
+    Ok(CredentialData { verification_data: Some(Arc::new(PasswordDigest(digest))), ..named })
 }
 
 fn build(build: BuildContext<'_>) -> BuildResult {

@@ -5,7 +5,6 @@
 
 mod signature;
 
-use std::any::Any;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
@@ -18,10 +17,12 @@ use tidegate_core::entity::declare::{Check, Field, Literal, RecordSchema};
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::entity::kinds::credentials::hmacauth_credential::HmacauthCredential;
 use tidegate_core::entity::{Entity, Kind};
-use tidegate_core::plugin::directory::{Credential, CredentialData, CredentialKind};
+use tidegate_core::plugin::directory::{Credential, CredentialData, CredentialKind, VerificationData};
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
 
-use crate::auth::authentication::{self, AUTHORIZATION_HEADERS, challenge, set_consumer, unauthorized};
+use crate::auth::authentication::{
+    self, AUTHORIZATION_HEADERS, challenge, named_credential, set_consumer, unauthorized,
+};
 use crate::auth::hmac_auth::signature::{SignatureAlgorithm, SignatureHeader};
 use crate::auth::login::strip_scheme;
 use crate::decode::request_headers::{forward_only_first, other_spellings};
@@ -101,16 +102,8 @@ enum HmacError {
 
 fn read_credential(entity: &Entity) -> Result<CredentialData, Box<str>> {
     let credential: HmacauthCredential = entity.read()?;
-    Ok(CredentialData {
-        identifier: HeaderValue::from_str(&credential.username).ok(),
-        lookup_key: credential.username.into(),
-        consumer: credential.consumer.id,
-        expires_at_s: None,
-        is_referenced: false,
-        verification_data: credential
-            .secret
-            .map(|secret| -> Arc<dyn Any + Send + Sync> { Arc::new(HmacSecret(secret)) }),
-    })
+    let verification_data = credential.secret.map(|secret| -> VerificationData { Arc::new(HmacSecret(secret)) });
+    Ok(CredentialData { verification_data, ..named_credential(&credential.username, credential.consumer.id) })
 }
 
 fn build(build: BuildContext<'_>) -> BuildResult {

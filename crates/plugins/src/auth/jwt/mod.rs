@@ -22,7 +22,7 @@ use tidegate_core::plugin::directory::{Credential, CredentialData, CredentialKin
 use tidegate_core::plugin::values::parameter::arguments;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginResponse, Step};
 
-use crate::auth::authentication::{self, challenge, json_response, set_consumer};
+use crate::auth::authentication::{self, challenge, json_response, named_credential, set_consumer};
 use crate::auth::jwt::token::{JsonWebToken, TokenTimes};
 use crate::auth::jwt::verification_key::VerificationKey;
 use crate::auth::jwt::verified_tokens::TokenOptions;
@@ -127,14 +127,8 @@ enum Rejection {
 
 fn read_credential(entity: &Entity) -> Result<CredentialData, Box<str>> {
     let secret: JwtSecret = entity.read()?;
-    Ok(CredentialData {
-        identifier: HeaderValue::from_str(&secret.key).ok(),
-        lookup_key: secret.key.as_str().into(),
-        consumer: secret.consumer.id,
-        expires_at_s: None,
-        is_referenced: false,
-        verification_data: Some(Arc::new(VerificationKey::new(secret))),
-    })
+    let named = named_credential(&secret.key, secret.consumer.id);
+    Ok(CredentialData { verification_data: Some(Arc::new(VerificationKey::new(secret))), ..named })
 }
 
 fn build(build: BuildContext<'_>) -> BuildResult {

@@ -23,7 +23,7 @@ use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginD
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use crate::auth::authentication::{continue_as_anonymous, set_consumer, set_identity};
+use crate::auth::authentication::{continue_as_anonymous, named_credential, set_consumer, set_identity};
 use crate::auth::mtls_auth::chain::VerifiedChain;
 use crate::auth::mtls_auth::declaration::{ConsumerField, DECLARATION, GroupSource, MtlsConfig};
 use crate::auth::mtls_auth::revocation::{RevocationCheck, RevocationLists};
@@ -66,14 +66,8 @@ enum CertificateRefusal {
 fn read_credential(entity: &Entity) -> Result<CredentialData, Box<str>> {
     let credential: MtlsAuthCredential = entity.read()?;
     let authority = credential.ca_certificate.map(|authority| authority.id);
-    Ok(CredentialData {
-        lookup_key: credential_key(authority, &credential.subject_name).into(),
-        identifier: credential.subject_name.try_into().ok(),
-        consumer: credential.consumer.id,
-        expires_at_s: None,
-        is_referenced: false,
-        verification_data: None,
-    })
+    let lookup_key = credential_key(authority, &credential.subject_name).into();
+    Ok(CredentialData { lookup_key, ..named_credential(&credential.subject_name, credential.consumer.id) })
 }
 
 fn build(build: BuildContext<'_>) -> BuildResult {

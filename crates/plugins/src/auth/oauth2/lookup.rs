@@ -3,7 +3,6 @@
 use std::any::Any;
 use std::sync::Arc;
 
-use http::HeaderValue;
 use tidegate_core::entity::kinds::credentials::oauth2_authorization_code::Oauth2AuthorizationCode;
 use tidegate_core::entity::kinds::credentials::oauth2_credential::Oauth2Credential;
 use tidegate_core::entity::kinds::credentials::oauth2_token::Oauth2Token;
@@ -11,6 +10,8 @@ use tidegate_core::entity::{Entity, Kind};
 use tidegate_core::plugin::directory::tickets::{TicketData, TicketKind};
 use tidegate_core::plugin::directory::{CredentialData, Directory};
 use uuid::Uuid;
+
+use crate::auth::authentication::named_credential;
 
 /// The token entities, which are found by their access token and by their refresh token.
 pub static TOKENS: TicketKind = TicketKind { kind: Kind::OAUTH2_TOKENS, read: read_token };
@@ -21,14 +22,8 @@ pub static AUTHORIZATION_CODES: TicketKind =
 /// endpoints need its secret and its redirect URIs.
 pub(super) fn read_client(entity: &Entity) -> Result<CredentialData, Box<str>> {
     let client: Oauth2Credential = entity.read()?;
-    Ok(CredentialData {
-        identifier: HeaderValue::from_str(&client.client_id).ok(),
-        lookup_key: client.client_id.as_str().into(),
-        consumer: client.consumer.id,
-        expires_at_s: None,
-        is_referenced: true,
-        verification_data: Some(Arc::new(client)),
-    })
+    let named = named_credential(&client.client_id, client.consumer.id);
+    Ok(CredentialData { is_referenced: true, verification_data: Some(Arc::new(client)), ..named })
 }
 
 fn read_token(entity: &Entity) -> Result<TicketData, Box<str>> {

@@ -9,12 +9,12 @@ use tidegate_core::plugin::values::parameter::{ParameterValue, cookie_value, for
 
 use crate::auth::jwt::bearer;
 use crate::auth::login::Login;
-use crate::auth::openid_connect::browser::cookies::remove_request_cookies;
 use crate::auth::openid_connect::config::{AuthMethod, EngineConfig, header_name};
 use crate::auth::openid_connect::failure::{AuthFailure, AuthResult};
 use crate::auth::openid_connect::provider::endpoints::TokenGrant;
 use crate::auth::openid_connect::request::{RequestParameters, RequestPart, header_spellings};
 use crate::decode::body::remove_field;
+use crate::decode::request_headers::remove_named_cookies;
 
 /// Name of the query argument and of the body field with an access token (RFC 6750 §2).
 pub(crate) const TOKEN_PARAMETER: &str = "access_token";
@@ -175,9 +175,7 @@ impl CredentialPlace {
                 RequestPart::Header => {
                     header_spellings(name).for_each(|name| exchange.request_edits.headers.remove(&name))
                 }
-                RequestPart::Cookie => {
-                    remove_request_cookies(exchange, |found| found.eq_ignore_ascii_case(name.as_bytes()))
-                }
+                RequestPart::Cookie => remove_named_cookies(exchange, std::slice::from_ref(name)),
                 RequestPart::Query => exchange.request_edits.query = Some(form_without(exchange.query(), name)),
                 RequestPart::Body => remove_field(exchange, name),
             }

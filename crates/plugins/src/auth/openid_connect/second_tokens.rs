@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 
 use http::HeaderName;
-use http::header::{CONTENT_ENCODING, CONTENT_TYPE, COOKIE};
+use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use memchr::memmem;
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::values::parameter::{ParameterValue, decode, raw_arguments};
@@ -19,6 +19,7 @@ use crate::auth::openid_connect::credentials::{
 };
 use crate::auth::openid_connect::failure::{AuthFailure, AuthResult};
 use crate::auth::openid_connect::request::{RequestParameters, RequestPart};
+use crate::decode::request_headers::cookies;
 
 /// Maximum length in bytes of a form, which is above the default limits of common servers.
 pub(crate) const FORM_BYTES_MAX: usize = 16 << 20;
@@ -108,9 +109,8 @@ impl TokenAudit<'_> {
     }
 
     fn cookies(&mut self, exchange: &Exchange<'_>, name: &str) -> AuthResult<()> {
-        let header = COOKIE;
-        for cookie in exchange.header_values(&header).flat_map(|line| line.as_bytes().split(|byte| *byte == b';')) {
-            let mut parts = cookie.trim_ascii().splitn(2, |byte| *byte == b'=');
+        for cookie in cookies(exchange) {
+            let mut parts = cookie.splitn(2, |byte| *byte == b'=');
             let (found, token) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
             if !token.is_empty() && found.eq_ignore_ascii_case(name.as_bytes()) {
                 self.token(token, CredentialPlace::In(RequestPart::Cookie, vec![name.to_owned()]))?;

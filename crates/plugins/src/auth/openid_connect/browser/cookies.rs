@@ -1,7 +1,6 @@
 //! The plugin's cookies: their attributes, their key, and their removal from requests.
 
-use http::HeaderValue;
-use http::header::{COOKIE, SET_COOKIE};
+use http::header::SET_COOKIE;
 use tidegate_core::entity::write::random_secret;
 use tidegate_core::plugin::Exchange;
 
@@ -70,23 +69,4 @@ pub(crate) fn sealer(config: &EngineConfig) -> Sealer {
     let secret = config.cookie_secret().or_else(|| config.text("cache_tokens_salt")).unwrap_or_else(random_secret);
     let audience = config.text("session_audience").unwrap_or_default();
     Sealer::new(&secret, &digest_text(["openid-connect", config.issuer(), &audience]))
-}
-
-/// Removes the cookies whose names are selected from the request for the upstream.
-pub(crate) fn remove_request_cookies(exchange: &mut Exchange<'_>, is_removed: impl Fn(&[u8]) -> bool) {
-    if !exchange.request.header_map().contains_key(COOKIE) {
-        return;
-    }
-    let name = COOKIE;
-    let cookies = exchange.header_values(&name).flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
-    let cookies = cookies.map(<[u8]>::trim_ascii).filter(|cookie| !cookie.is_empty());
-    let (removed, kept): (Vec<_>, Vec<_>) =
-        cookies.partition(|cookie| is_removed(cookie.split(|byte| *byte == b'=').next().unwrap_or_default()));
-    if removed.is_empty() {
-        return;
-    }
-    match HeaderValue::from_bytes(&kept.join(&b"; "[..])).ok().filter(|rest| !rest.is_empty()) {
-        Some(rest) => exchange.request_edits.headers.set(&name, rest),
-        None => exchange.request_edits.headers.remove(&name),
-    }
 }

@@ -15,7 +15,7 @@ use tidegate_core::plugin::values::parameter::{ParameterValue, cookie_value};
 use tidegate_core::plugin::{Exchange, Step};
 
 use crate::auth::digest::digest_text;
-use crate::auth::openid_connect::browser::cookies::{CookieAttributes, remove_request_cookies, sealer};
+use crate::auth::openid_connect::browser::cookies::{CookieAttributes, sealer};
 use crate::auth::openid_connect::browser::login_action::ReturnedBrowser;
 use crate::auth::openid_connect::config::{EngineConfig, of_client};
 use crate::auth::openid_connect::failure::{AuthFailure, AuthResult, error_code};
@@ -24,6 +24,7 @@ use crate::auth::openid_connect::provider::extras::{EndpointExtras, with_query};
 use crate::auth::openid_connect::request::{RequestParameters, RequestPart, origin};
 use crate::auth::openid_connect::responses::redirect;
 use crate::auth::session::seal::Sealer;
+use crate::decode::request_headers::remove_named_cookies;
 
 /// Purpose for which `state` is encrypted. Another format of its content needs another purpose.
 const PURPOSE: &str = "openid-connect state 1";
@@ -193,7 +194,7 @@ impl BrowserLogin {
     /// Deletes the cookie after a login, and removes it from the request for the upstream.
     pub(crate) fn end(&self, exchange: &mut Exchange<'_>) {
         self.cookie.delete(exchange, &self.cookie.name);
-        remove_request_cookies(exchange, |name| name.eq_ignore_ascii_case(self.cookie.name.as_bytes()));
+        remove_named_cookies(exchange, std::slice::from_ref(&self.cookie.name));
     }
 
     fn browser_key<'e>(&self, exchange: &Exchange<'e>) -> Option<&'e str> {

@@ -24,7 +24,7 @@ use tidegate_core::plugin::values::parameter::cookie_value;
 use uuid::Uuid;
 
 use crate::auth::digest::digest_text;
-use crate::auth::openid_connect::browser::cookies::{CookieAttributes, remove_request_cookies, sealer};
+use crate::auth::openid_connect::browser::cookies::{CookieAttributes, sealer};
 use crate::auth::openid_connect::config::{AuthMethod, EngineConfig};
 use crate::auth::openid_connect::failure::{AuthFailure, AuthResult};
 use crate::auth::openid_connect::request::is_https;
@@ -33,6 +33,7 @@ use crate::auth::session::COOKIE_AGE_MAX_S;
 use crate::auth::session::property::SessionFacts;
 use crate::auth::session::seal::Sealer;
 use crate::auth::session::ticket::{ENCODED_LEN, SessionTicket, SessionUse, Timeouts};
+use crate::decode::request_headers::remove_named_cookies;
 
 /// Purpose for which the cookie is encrypted. Another format of its content needs another purpose.
 const PURPOSE: &str = "openid-connect session 1";
@@ -211,9 +212,7 @@ impl SessionCookies {
 
     /// Removes the cookies from the request for the upstream.
     pub(crate) fn hide(&self, exchange: &mut Exchange<'_>) {
-        remove_request_cookies(exchange, |found| {
-            self.names.iter().any(|name| found.eq_ignore_ascii_case(name.as_bytes()))
-        });
+        remove_named_cookies(exchange, &self.names);
     }
 
     /// Ends all copies of a session's cookies, if the config has a storage. The mark lasts until they would end anyway.
