@@ -10,8 +10,8 @@ use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin,
 use crate::ai::client::body::{BodyLimit, Undecorated};
 use crate::ai::client::error::{ClientFormat, Refusal};
 use crate::ai::llm;
-use crate::ai::model::options::null_as_default;
 use crate::decode::json_object::{JsonObject, elements};
+use crate::fields::null_as_default;
 
 /// The definition of `ai-prompt-decorator`.
 pub static PLUGIN: PluginDefinition =

@@ -16,8 +16,7 @@ use crate::ai::client::body::{BodyLimit, Undecorated};
 use crate::ai::client::error::{ClientFormat, Refusal};
 use crate::ai::client::prompt::{self, PromptText};
 use crate::ai::llm;
-use crate::ai::model::options::null_as_default;
-use crate::fields::flag;
+use crate::fields::{flag, null_as_default};
 
 /// The definition of `ai-prompt-guard`.
 pub static PLUGIN: PluginDefinition =

@@ -15,9 +15,8 @@ use crate::ai::call::balancer::{BalancedTarget, Balancer, BalancerConfig};
 use crate::ai::call::proxy;
 use crate::ai::chat::items;
 use crate::ai::llm;
-use crate::ai::model::options::null_as_default;
 use crate::ai::model::target::TargetConfig;
-use crate::fields::{TEXT, flag};
+use crate::fields::{TEXT, flag, null_as_default};
 
 /// The definition of `ai-proxy-advanced`.
 pub static PLUGIN: PluginDefinition =

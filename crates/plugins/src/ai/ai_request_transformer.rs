@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use http::header::CONTENT_ENCODING;
 use serde::Deserialize;
-use tidegate_core::entity::declare::format;
-use tidegate_core::entity::declare::{Check, Field, Literal, RecordSchema};
+use tidegate_core::entity::declare::{Field, Literal, RecordSchema};
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
 
@@ -14,7 +13,7 @@ use crate::ai::client::body::BodyLimit;
 use crate::ai::client::error::{ClientFormat, Refusal};
 use crate::ai::llm;
 use crate::decode::content_coding::ContentCoding;
-use crate::fields::{flag, port};
+use crate::fields::{flag, host, port};
 
 /// The definition of `ai-request-transformer`.
 pub static PLUGIN: PluginDefinition =
@@ -29,9 +28,9 @@ static DECLARATION: PluginDeclaration = PluginDeclaration {
         Field::integer("http_timeout").required().default(Literal::Int(60_000)),
         flag("https_verify", true).required(),
         llm::MAX_REQUEST_BODY_SIZE,
-        Field::string("http_proxy_host").checks(&[Check::Format(&format::HOST)]),
+        host("http_proxy_host"),
         port("http_proxy_port"),
-        Field::string("https_proxy_host").checks(&[Check::Format(&format::HOST)]),
+        host("https_proxy_host"),
         port("https_proxy_port"),
         Field::record("llm", &llm::RECORD).required(),
     ]),

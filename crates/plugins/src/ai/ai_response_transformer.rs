@@ -8,8 +8,7 @@ use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_LENGTH, ETAG};
 use http::{HeaderValue, StatusCode};
 use serde::Deserialize;
 use serde_json::{Map, Value};
-use tidegate_core::entity::declare::format;
-use tidegate_core::entity::declare::{Check, Field, Literal, RecordSchema};
+use tidegate_core::entity::declare::{Field, Literal, RecordSchema};
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::plugin::exchange::response_control::{
     BUFFERED_RESPONSE_BYTES_MAX, BufferedResponse, ResponseBuffering, ResponseInPhase,
@@ -22,7 +21,7 @@ use crate::ai::client::error::{ClientFormat, Refusal};
 use crate::ai::llm;
 use crate::decode::content_coding::ContentCoding;
 use crate::decode::header_config::{changeable_header, final_status, header_value};
-use crate::fields::{flag, port};
+use crate::fields::{flag, host, port};
 
 /// The definition of `ai-response-transformer`.
 pub static PLUGIN: PluginDefinition =
@@ -38,9 +37,9 @@ static DECLARATION: PluginDeclaration = PluginDeclaration {
         Field::integer("http_timeout").required().default(Literal::Int(60_000)),
         flag("https_verify", true).required(),
         llm::MAX_REQUEST_BODY_SIZE,
-        Field::string("http_proxy_host").checks(&[Check::Format(&format::HOST)]),
+        host("http_proxy_host"),
         port("http_proxy_port"),
-        Field::string("https_proxy_host").checks(&[Check::Format(&format::HOST)]),
+        host("https_proxy_host"),
         port("https_proxy_port"),
         Field::record("llm", &llm::RECORD).required(),
     ]),

@@ -30,6 +30,11 @@ struct CredentialDocument {
 }
 
 impl AwsCredentials {
+    /// Returns keys that do not expire.
+    pub(crate) fn keys(access_key_id: String, secret_access_key: String, session_token: Option<String>) -> Self {
+        Self { access_key_id, secret_access_key, session_token, expires_at_s: None }
+    }
+
     /// Returns the values that a signed request contains. AWS repeats them in its error about a wrong signature.
     pub(crate) fn sent_values(&self) -> impl Iterator<Item = &str> {
         self.session_token.as_deref().into_iter().chain([self.access_key_id.as_str()])

@@ -52,12 +52,11 @@ impl AwsEnvironment<'_> {
 
     fn keys(&self, prefix: &str) -> Option<AwsCredentials> {
         let variable = |name: &str| self.variable(&format!("{prefix}_{name}"));
-        Some(AwsCredentials {
-            access_key_id: variable("ACCESS_KEY_ID")?,
-            secret_access_key: variable("SECRET_ACCESS_KEY")?,
-            session_token: variable("SESSION_TOKEN"),
-            expires_at_s: None,
-        })
+        Some(AwsCredentials::keys(
+            variable("ACCESS_KEY_ID")?,
+            variable("SECRET_ACCESS_KEY")?,
+            variable("SESSION_TOKEN"),
+        ))
     }
 
     fn profile(&self) -> ProfileFiles {

@@ -63,15 +63,9 @@ fn parse(credentials: &str, config: &str, name: &str) -> Result<Option<AwsProfil
         }
         members.extend(section(credentials, &name));
         let member = |key: &str| members.get(key).map(|value| (*value).to_owned());
-        let keys = member("aws_access_key_id").zip(member("aws_secret_access_key")).map(|(id, secret)| {
-            let session_token = member("aws_session_token");
-            ProfileOrigin::Keys(AwsCredentials {
-                access_key_id: id,
-                secret_access_key: secret,
-                session_token,
-                expires_at_s: None,
-            })
-        });
+        let keys = member("aws_access_key_id").zip(member("aws_secret_access_key"));
+        let keys =
+            keys.map(|(id, secret)| ProfileOrigin::Keys(AwsCredentials::keys(id, secret, member("aws_session_token"))));
         // The keys of a source profile take precedence over its role, so a profile can be its own source.
         let role = member("role_arn").filter(|_| roles.is_empty() || keys.is_none()).map(|arn| AwsRole {
             arn,

@@ -53,7 +53,6 @@ static FIELDS: &[Field] = &[
     Field::record("cloud_authentication", &CLOUD_AUTHENTICATION),
 ];
 
-const HOST: &[Check] = &[Check::Format(&format::HOST)];
 const PORT: Field = port("port").default(Literal::Int(6379)).referenceable();
 static SENTINEL_NODE: RecordSchema = RecordSchema::of(&[host("host").required(), PORT]);
 static CLUSTER_NODE: RecordSchema = RecordSchema::of(&[host("ip").required(), PORT]);
@@ -73,7 +72,7 @@ static CLOUD_AUTHENTICATION: RecordSchema = RecordSchema::of(&[
 ]);
 
 const fn host(name: &'static str) -> Field {
-    Field::string(name).default(Literal::Str("127.0.0.1")).referenceable().checks(HOST)
+    crate::fields::host(name).default(Literal::Str("127.0.0.1")).referenceable()
 }
 
 const fn secret(name: &'static str) -> Field {

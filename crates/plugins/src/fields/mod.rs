@@ -3,6 +3,7 @@
 pub(crate) mod enterprise_redis;
 pub mod redis;
 
+use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 use tidegate_core::entity::declare::format;
 use tidegate_core::entity::declare::{Check, DescribedCheck, DocumentRule, Field, FieldMatch, Literal, RecordSchema};
@@ -31,6 +32,12 @@ pub const fn flag(name: &'static str, default: bool) -> Field {
 /// Declares a list that is empty by default.
 pub const fn list(name: &'static str, element: &'static Field) -> Field {
     Field::array(name, element).required().default(Literal::Strs(&[]))
+}
+
+/// Declares a host name or an IP address.
+pub(crate) const fn host(name: &'static str) -> Field {
+    const HOST: &[Check] = &[Check::Format(&format::HOST)];
+    Field::string(name).checks(HOST)
 }
 
 /// Declares a TCP or UDP port.
@@ -97,28 +104,35 @@ pub static PROPAGATION: RecordSchema = RecordSchema::of(&[
         &Field::string("").checks(&[Check::OneOf(&["jaeger", "gcp", "w3c", "aws", "b3", "datadog", "ot"])]),
     ),
     Field::array("clear", &HEADER_NAME),
-    Field::array(
-        "inject",
-        &Field::string("").checks(&[Check::OneOf(&[
-            "preserve",
-            "jaeger",
-            "gcp",
-            "w3c",
-            "aws",
-            "b3",
-            "datadog",
-            "b3-single",
-            "ot",
-        ])]),
-    ),
-    Field::string("default_format").required().checks(&[Check::OneOf(&[
-        "jaeger",
-        "gcp",
-        "w3c",
-        "aws",
-        "b3",
-        "datadog",
-        "b3-single",
-        "ot",
-    ])]),
+    Field::array("inject", &Field::string("").checks(&[Check::OneOf(INJECTED_FORMATS)])),
+    // All but `preserve`.
+    Field::string("default_format").required().checks(&[Check::OneOf(INJECTED_FORMATS.split_at(1).1)]),
 ]);
+const INJECTED_FORMATS: &[&str] = &["preserve", "jaeger", "gcp", "w3c", "aws", "b3", "datadog", "b3-single", "ot"];
+
+/// Declares an option that `queue` has replaced, for the plugin with this name.
+macro_rules! before_queue {
+    ($plugin:literal, retry_count) => {
+        before_queue!($plugin, integer("retry_count") = 10, "no longer works", "max_retry_time")
+    };
+    ($plugin:literal, queue_size) => {
+        before_queue!($plugin, integer("queue_size") = 1, "is deprecated", "max_batch_size")
+    };
+    ($plugin:literal, flush_timeout) => {
+        before_queue!($plugin, number("flush_timeout") = 2, "is deprecated", "max_coalescing_delay")
+    };
+    ($plugin:literal, $kind:ident($old:literal) = $default:literal, $state:literal, $new:literal) => {
+        Field::$kind($old).deprecated(
+            concat!($plugin, ": config.", $old, " ", $state, ", please use config.queue.", $new, " instead"),
+            Literal::Int($default),
+        )
+    };
+}
+pub(crate) use before_queue;
+
+/// Deserializes an option for which null stands for the default of its type.
+pub(crate) fn null_as_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
+    from: D,
+) -> Result<T, D::Error> {
+    Option::deserialize(from).map(Option::unwrap_or_default)
+}

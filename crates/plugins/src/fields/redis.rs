@@ -3,14 +3,13 @@
 use tidegate_core::entity::declare::format;
 use tidegate_core::entity::declare::{Check, Field, Literal, RecordSchema};
 
-use crate::fields::{flag, port, timeout};
+use crate::fields::{flag, host, port, timeout};
 
 pub static RECORD: RecordSchema = RecordSchema::of(&FIELDS);
 
-const HOST: &[Check] = &[Check::Format(&format::HOST)];
 const SERVER_NAME: &[Check] = &[Check::Format(&format::SNI)];
 const FIELDS: [Field; 9] = [
-    Field::string("host").checks(HOST),
+    host("host"),
     port("port").default(Literal::Int(6379)),
     timeout("timeout", 2_000),
     Field::string("username").referenceable(),

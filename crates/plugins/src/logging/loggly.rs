@@ -7,8 +7,7 @@ use futures_util::future::BoxFuture;
 use jiff::Timestamp;
 use serde::Deserialize;
 use tidegate_core::entity::declare::fields::PROTOCOLS;
-use tidegate_core::entity::declare::format;
-use tidegate_core::entity::declare::{Check, Field, Literal, RecordSchema};
+use tidegate_core::entity::declare::{Field, Literal, RecordSchema};
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::plugin::entry::LogEntry;
 use tidegate_core::plugin::tools::outbound::Outbound;
@@ -16,7 +15,7 @@ use tidegate_core::plugin::{BuildContext, BuildResult, PluginDefinition};
 
 use crate::delivery::log_plugin::{LogBatch, LogPlugin, without_retries};
 use crate::delivery::queue::driver::Sink;
-use crate::fields::{CUSTOM_FIELDS_BY_LUA, TEXT, port, severity};
+use crate::fields::{CUSTOM_FIELDS_BY_LUA, TEXT, host, port, severity};
 use crate::logging::severity::{Severity, SeverityConfig};
 use crate::logging::udp_log::UdpServer;
 
@@ -28,7 +27,7 @@ static DECLARATION: PluginDeclaration = PluginDeclaration {
     name: "loggly",
     priority: 6,
     config: RecordSchema::of(&[
-        Field::string("host").default(Literal::Str("logs-01.loggly.com")).checks(&[Check::Format(&format::HOST)]),
+        host("host").default(Literal::Str("logs-01.loggly.com")),
         port("port").default(Literal::Int(514)),
         Field::string("key").required().referenceable().encrypted(),
         Field::set("tags", &TEXT).default(Literal::Strs(&["kong"])),

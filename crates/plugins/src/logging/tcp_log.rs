@@ -6,8 +6,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use serde::Deserialize;
 use tidegate_core::entity::declare::fields::PROTOCOLS;
-use tidegate_core::entity::declare::format;
-use tidegate_core::entity::declare::{Check, Field, Literal, RecordSchema};
+use tidegate_core::entity::declare::{Field, Literal, RecordSchema};
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::plugin::entry::LogEntry;
 use tidegate_core::plugin::tools::outbound::{Outbound, RemoteServer, Security, TcpSend};
@@ -15,7 +14,7 @@ use tidegate_core::plugin::{BuildContext, BuildResult, PluginDefinition};
 
 use crate::delivery::log_plugin::{LogBatch, LogPlugin, keepalive_ms, timeout_ms, without_retries};
 use crate::delivery::queue::driver::Sink;
-use crate::fields::{CUSTOM_FIELDS_BY_LUA, flag, port};
+use crate::fields::{CUSTOM_FIELDS_BY_LUA, flag, host, port};
 
 /// The definition of `tcp-log`.
 pub static PLUGIN: PluginDefinition =
@@ -25,7 +24,7 @@ static DECLARATION: PluginDeclaration = PluginDeclaration {
     name: "tcp-log",
     priority: 7,
     config: RecordSchema::of(&[
-        Field::string("host").required().checks(&[Check::Format(&format::HOST)]),
+        host("host").required(),
         port("port").required(),
         Field::number("timeout").default(Literal::Int(10_000)),
         Field::number("keepalive").default(Literal::Int(60_000)),

@@ -7,8 +7,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use serde::Deserialize;
 use tidegate_core::entity::declare::fields::PROTOCOLS;
-use tidegate_core::entity::declare::format;
-use tidegate_core::entity::declare::{Check, Field, Literal, RecordSchema};
+use tidegate_core::entity::declare::{Field, Literal, RecordSchema};
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::plugin::entry::LogEntry;
 use tidegate_core::plugin::tools::outbound::{Outbound, UdpSend};
@@ -16,7 +15,7 @@ use tidegate_core::plugin::{BuildContext, BuildResult, PluginDefinition};
 
 use crate::delivery::log_plugin::{LogBatch, LogPlugin, timeout_ms, without_retries};
 use crate::delivery::queue::driver::Sink;
-use crate::fields::{CUSTOM_FIELDS_BY_LUA, port};
+use crate::fields::{CUSTOM_FIELDS_BY_LUA, host, port};
 
 /// The definition of `udp-log`.
 pub static PLUGIN: PluginDefinition =
@@ -26,7 +25,7 @@ static DECLARATION: PluginDeclaration = PluginDeclaration {
     name: "udp-log",
     priority: 8,
     config: RecordSchema::of(&[
-        Field::string("host").required().checks(&[Check::Format(&format::HOST)]),
+        host("host").required(),
         port("port").required(),
         Field::number("timeout").default(Literal::Int(10_000)),
         CUSTOM_FIELDS_BY_LUA,

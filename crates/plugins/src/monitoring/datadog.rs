@@ -8,7 +8,6 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use serde::Deserialize;
 use tidegate_core::entity::declare::fields::PROTOCOLS;
-use tidegate_core::entity::declare::format;
 use tidegate_core::entity::declare::{Check, DescribedCheck, Field, Literal, RecordSchema};
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::entity::kinds::consumer::Consumer;
@@ -20,7 +19,7 @@ use crate::delivery::log_plugin::{LogBatch, LogPlugin};
 use crate::delivery::queue;
 use crate::delivery::queue::driver::Sink;
 use crate::delivery::queue::options::QueueOptions;
-use crate::fields::{SAMPLE_RATE_RULE, port};
+use crate::fields::{SAMPLE_RATE_RULE, before_queue, host, port};
 use crate::monitoring::stat_line::{
     ConsumerIdentifier, ExchangeFigure, ServiceIdentity, StatType, value_and_type, without_delimiters,
 };
@@ -33,27 +32,15 @@ static DECLARATION: PluginDeclaration = PluginDeclaration {
     name: "datadog",
     priority: 10,
     config: RecordSchema::of(&[
-        Field::string("host")
-            .default(Literal::Str("localhost"))
-            .checks(&[Check::Format(&format::HOST)])
-            .referenceable(),
+        host("host").default(Literal::Str("localhost")).referenceable(),
         port("port").default(Literal::Int(8125)),
         Field::string("prefix").default(Literal::Str("kong")),
         Field::string("service_name_tag").default(Literal::Str("name")),
         Field::string("status_tag").default(Literal::Str("status")),
         Field::string("consumer_tag").default(Literal::Str("consumer")),
-        Field::integer("retry_count").deprecated(
-            "datadog: config.retry_count no longer works, please use config.queue.max_retry_time instead",
-            Literal::Int(10),
-        ),
-        Field::integer("queue_size").deprecated(
-            "datadog: config.queue_size is deprecated, please use config.queue.max_batch_size instead",
-            Literal::Int(1),
-        ),
-        Field::number("flush_timeout").deprecated(
-            "datadog: config.flush_timeout is deprecated, please use config.queue.max_coalescing_delay instead",
-            Literal::Int(2),
-        ),
+        before_queue!("datadog", retry_count),
+        before_queue!("datadog", queue_size),
+        before_queue!("datadog", flush_timeout),
         Field::record("queue", &queue::options::RECORD).required(),
         Field::array("metrics", &Field::record("", &METRIC)).required().default(Literal::Records(METRICS)),
     ]),

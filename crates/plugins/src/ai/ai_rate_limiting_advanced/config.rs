@@ -13,8 +13,7 @@ use uuid::Uuid;
 
 use crate::ai::budget::policy::{Condition, ConditionConfig, Measure, Policy, PolicyLimit};
 use crate::ai::budget::rules::BudgetRules;
-use crate::ai::model::options::null_as_default;
-use crate::decode::header_config::header_name;
+use crate::fields::null_as_default;
 use crate::limiting::checks::SLIDING_LIMIT_MAX;
 use crate::limiting::header_names;
 use crate::limiting::identifier::SubjectSelector;

@@ -27,8 +27,9 @@ use crate::ai::client::body::{BodyLimit, is_plain};
 use crate::ai::client::error::{ClientFormat, JSON, Refusal};
 use crate::ai::client::request::{Api, ModelRequest, ReceivedBody, RouteType};
 use crate::ai::model::auth::CLIENT_CREDENTIALS;
-use crate::ai::model::options::{Provider, null_as_default};
+use crate::ai::model::options::Provider;
 use crate::ai::model::target::{ModelTarget, TargetConfig};
+use crate::fields::null_as_default;
 use crate::unfiltered_headers::UnfilteredHeaders;
 
 static MODEL_HEADER: StaticHeaderName = header_name!("x-kong-llm-model");

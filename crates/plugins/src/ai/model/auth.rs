@@ -149,17 +149,8 @@ fn aws_credentials(
     outbound: &Arc<dyn Outbound>,
     environment: &AwsEnvironment<'_>,
 ) -> CredentialCache {
-    let sources = keys.map_or_else(
-        || environment.sources(),
-        |(access_key_id, secret_access_key)| {
-            CredentialSources::Keys(AwsCredentials {
-                access_key_id,
-                secret_access_key,
-                session_token: None,
-                expires_at_s: None,
-            })
-        },
-    );
+    let keys = keys.map(|(id, secret)| AwsCredentials::keys(id, secret, None));
+    let sources = keys.map_or_else(|| environment.sources(), CredentialSources::Keys);
     let region = region.map(str::to_owned).or_else(|| environment.region()).unwrap_or_else(|| "us-east-1".to_owned());
     let remote = RemoteServer::tls(&aws_host("sts", &region), 443, true);
     let token_service = TokenService { outbound: Arc::clone(outbound), remote, path: "/".to_owned(), region };

@@ -1,7 +1,9 @@
 //! The record `model` of a config.
 
-use serde::{Deserialize, Deserializer};
+use serde::Deserialize;
 use tidegate_core::traffic::models::TokenCounts;
+
+use crate::fields::null_as_default;
 
 #[derive(Deserialize)]
 pub(crate) struct ModelConfig {
@@ -116,10 +118,4 @@ impl Prices {
         let input = [self.input_cost, self.cache_read_cost, self.cache_write_cost].into_iter().flatten();
         Self { input_cost: input.reduce(f64::max), ..*self }
     }
-}
-
-pub(crate) fn null_as_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
-    from: D,
-) -> Result<T, D::Error> {
-    Option::deserialize(from).map(Option::unwrap_or_default)
 }

@@ -12,8 +12,9 @@ use crate::ai::model::auth::{Auth, AuthConfig};
 use crate::ai::model::calibration::PromptCalibration;
 use crate::ai::model::endpoint::Model;
 use crate::ai::model::name::ModelName;
-use crate::ai::model::options::{ModelConfig, Prices, null_as_default};
+use crate::ai::model::options::{ModelConfig, Prices};
 use crate::ai::model::visibility::VisibilityTable;
+use crate::fields::null_as_default;
 
 /// The members that `ai-proxy`, a target of `ai-proxy-advanced` and `llm` of a transformer have.
 #[derive(Deserialize)]

@@ -15,8 +15,7 @@ use std::time::Duration;
 use http::HeaderValue;
 use serde::Deserialize;
 use smallvec::SmallVec;
-use tidegate_core::entity::declare::format;
-use tidegate_core::entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema};
+use tidegate_core::entity::declare::{DocumentRule, Field, FieldMatch, Literal, RecordSchema};
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::plugin::directory::CredentialRef;
 use tidegate_core::plugin::tools::outbound::{Outbound, RemoteServer, StartTls, TcpCall};
@@ -31,7 +30,7 @@ use crate::auth::ldap_auth::login_cache::{LoginCache, LoginDigest};
 use crate::auth::login::Login;
 use crate::decode::request_headers::forward_only_first;
 use crate::delivery::log_plugin::{keepalive_ms, timeout_ms};
-use crate::fields::{flag, port};
+use crate::fields::{flag, host, port};
 use crate::identity::accept_token;
 
 /// The definition of `ldap-auth`.
@@ -43,7 +42,7 @@ static DECLARATION: PluginDeclaration = PluginDeclaration {
     priority: 1200,
     config: RecordSchema {
         fields: &[
-            Field::string("ldap_host").required().checks(&[Check::Format(&format::HOST)]),
+            host("ldap_host").required(),
             port("ldap_port").required().default(Literal::Int(389)),
             flag("ldaps", false).required(),
             flag("start_tls", false).required(),

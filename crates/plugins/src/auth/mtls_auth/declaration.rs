@@ -1,11 +1,11 @@
 //! The config of `mtls-auth`.
 
 use serde::Deserialize;
-use tidegate_core::entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema, format};
+use tidegate_core::entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema};
 use tidegate_core::entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
 use uuid::Uuid;
 
-use crate::fields::{TEXT, flag, port};
+use crate::fields::{TEXT, flag, host, port};
 
 pub(super) static DECLARATION: PluginDeclaration = PluginDeclaration {
     name: "mtls-auth",
@@ -27,9 +27,9 @@ pub(super) static DECLARATION: PluginDeclaration = PluginDeclaration {
         Field::number("cert_cache_ttl").default(Literal::Int(LIST_TTL_MS)),
         flag("send_ca_dn", false),
         Field::string("default_consumer"),
-        Field::string("http_proxy_host").checks(&[Check::Format(&format::HOST)]),
+        host("http_proxy_host"),
         port("http_proxy_port"),
-        Field::string("https_proxy_host").checks(&[Check::Format(&format::HOST)]),
+        host("https_proxy_host"),
         port("https_proxy_port"),
         flag("ssl_verify", true),
         Field::array("san_dirname_matcher", &TEXT).default(Literal::Strs(&[])),

@@ -12,7 +12,7 @@ use std::time::{Duration, SystemTime};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
-use http::{HeaderMap, HeaderName, HeaderValue, Method};
+use http::{HeaderMap, HeaderValue, Method};
 use serde::Deserialize;
 use tidegate_core::entity::Doc;
 use tidegate_core::entity::declare::fields::PROTOCOLS;
@@ -26,12 +26,13 @@ use tidegate_core::plugin::tools::http_url::HttpUrl;
 use tidegate_core::plugin::tools::outbound::{HttpCall, HttpReply, Outbound};
 use tidegate_core::plugin::{BuildContext, BuildResult, PluginDefinition};
 
+use crate::decode::header_config::header_name;
 use crate::delivery::log_plugin::{LogBatch, LogPlugin, keepalive_ms, timeout_ms};
 use crate::delivery::queue;
 use crate::delivery::queue::driver::{DeliveryOutcome, Sink};
 use crate::delivery::queue::options::QueueOptions;
 use crate::delivery::refusal::shown_text;
-use crate::fields::CUSTOM_FIELDS_BY_LUA;
+use crate::fields::{CUSTOM_FIELDS_BY_LUA, before_queue};
 
 /// The definition of `http-log`.
 pub static PLUGIN: PluginDefinition =
@@ -48,18 +49,9 @@ static DECLARATION: PluginDeclaration = PluginDeclaration {
             .checks(&[Check::OneOf(&["application/json", "application/json; charset=utf-8"])]),
         Field::number("timeout").default(Literal::Int(10_000)),
         Field::number("keepalive").default(Literal::Int(60_000)),
-        Field::integer("retry_count").deprecated(
-            "http-log: config.retry_count no longer works, please use config.queue.max_retry_time instead",
-            Literal::Int(10),
-        ),
-        Field::integer("queue_size").deprecated(
-            "http-log: config.queue_size is deprecated, please use config.queue.max_batch_size instead",
-            Literal::Int(1),
-        ),
-        Field::number("flush_timeout").deprecated(
-            "http-log: config.flush_timeout is deprecated, please use config.queue.max_coalescing_delay instead",
-            Literal::Int(2),
-        ),
+        before_queue!("http-log", retry_count),
+        before_queue!("http-log", queue_size),
+        before_queue!("http-log", flush_timeout),
         Field::map(
             "headers",
             &Field::string("").checks(&[Check::Described(&RESERVED_HEADERS), Check::Format(&format::HEADER_NAME)]),
@@ -151,7 +143,7 @@ impl Config {
     fn headers(&self, authorization: Option<HeaderValue>) -> Result<HeaderMap, String> {
         let mut headers = HeaderMap::new();
         for (name, value) in self.headers.iter().flatten() {
-            let name = HeaderName::try_from(name).map_err(|_| format!("{name:?} cannot name a header"))?;
+            let name = header_name(name)?;
             let value = HeaderValue::try_from(value).map_err(|_| format!("the value of {name} has a line break"))?;
             headers.insert(name, value);
         }

@@ -166,7 +166,6 @@ impl Run {
         if status == Value::Boolean(true) {
             self.results = Some(values);
         } else if !self.data.has_ended.get() {
-            // The coroutine is not used again, because its stack may have grown large.
             let allocating_at = self.data.usage.allocating_at.take();
             let position = || allocating_at.or_else(|| definition(values.get(1)?.as_function()?));
             let mut reason = values.front().map(describe_value).unwrap_or_default();
@@ -174,6 +173,7 @@ impl Run {
             if reason == "error in error handling" && self.lua.used_memory() > self.state.memory.bytes_max() / 4 * 3 {
                 NO_MEMORY.clone_into(&mut reason);
             }
+            // The coroutine does not return to the idle ones, because its stack may have grown large.
             return Err(failure(located(reason, position)));
         }
         let mut idle = self.state.idle.borrow_mut();

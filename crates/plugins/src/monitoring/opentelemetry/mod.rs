@@ -36,13 +36,13 @@ use tidegate_core::plugin::values::trace_ids::{SpanId, TraceId};
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginState, Step};
 use tidegate_core::version::KONG_VERSION;
 
-use crate::decode::header_config::changeable_response_header;
+use crate::decode::header_config::{changeable_response_header, header_name};
 use crate::delivery::export_sink::{ExportSink, call_to};
 use crate::delivery::queue;
 use crate::delivery::queue::driver::Sink;
 use crate::delivery::queue::instance::InstanceQueue;
 use crate::delivery::queue::options::QueueOptions;
-use crate::fields::{HEADER_NAME, PROPAGATION, TEXT, timeout};
+use crate::fields::{HEADER_NAME, PROPAGATION, TEXT, before_queue, timeout};
 use crate::monitoring::opentelemetry::collector::CollectorSink;
 use crate::monitoring::opentelemetry::logs::LogExport;
 use crate::monitoring::opentelemetry::spans::{SpanBuilder, TraceIds};
@@ -63,16 +63,8 @@ static DECLARATION: PluginDeclaration = PluginDeclaration {
             Field::record("queue", &queue::options::RECORD)
                 .required()
                 .default(Literal::Record(&[("max_batch_size", Literal::Int(200))])),
-            Field::integer("batch_span_count").deprecated(
-                "opentelemetry: config.batch_span_count is deprecated, \
-                 please use config.queue.max_batch_size instead",
-                Literal::Int(200),
-            ),
-            Field::integer("batch_flush_delay").deprecated(
-                "opentelemetry: config.batch_flush_delay is deprecated, \
-                 please use config.queue.max_coalescing_delay instead",
-                Literal::Int(3),
-            ),
+            before_queue!("opentelemetry", integer("batch_span_count") = 200, "is deprecated", "max_batch_size"),
+            before_queue!("opentelemetry", integer("batch_flush_delay") = 3, "is deprecated", "max_coalescing_delay"),
             timeout("connect_timeout", 1_000),
             timeout("send_timeout", 5_000),
             timeout("read_timeout", 5_000),
@@ -201,7 +193,7 @@ impl Config {
     fn sink(&self, endpoint: &str, build: &BuildContext<'_>) -> Result<Arc<dyn Sink<Bytes>>, String> {
         let mut call = call_to(endpoint, "application/x-protobuf", build.config)?;
         for (name, value) in self.headers.iter().flatten() {
-            let header = HeaderName::try_from(name).map_err(|_| format!("{name:?} cannot name a header"))?;
+            let header = header_name(name)?;
             let value = HeaderValue::try_from(value.as_str().unwrap_or_default());
             call.headers.insert(header, value.map_err(|_| format!("the value of {name} has a line break"))?);
         }

@@ -13,7 +13,6 @@ use futures_util::future::BoxFuture;
 use serde::Deserialize;
 use serde_json::Value;
 use tidegate_core::entity::declare::fields::PROTOCOLS;
-use tidegate_core::entity::declare::format;
 use tidegate_core::entity::declare::{Check, DescribedCheck, Field, Literal, RecordSchema};
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::plugin::entry::LogEntry;
@@ -24,7 +23,7 @@ use crate::delivery::log_plugin::{LogBatch, LogPlugin};
 use crate::delivery::queue;
 use crate::delivery::queue::driver::Sink;
 use crate::delivery::queue::options::QueueOptions;
-use crate::fields::{SAMPLE_RATE_RULE, flag, port};
+use crate::fields::{SAMPLE_RATE_RULE, before_queue, flag, host, port};
 use crate::monitoring::statsd::lines::{StatsdFormat, StatsdLines};
 
 /// The definition of `statsd`.
@@ -35,7 +34,7 @@ static DECLARATION: PluginDeclaration = PluginDeclaration {
     name: "statsd",
     priority: 11,
     config: RecordSchema::of(&[
-        Field::string("host").default(Literal::Str("localhost")).checks(&[Check::Format(&format::HOST)]),
+        host("host").default(Literal::Str("localhost")),
         port("port").default(Literal::Int(8125)),
         Field::string("prefix").default(Literal::Str("kong")),
         Field::array("metrics", &Field::record("", &METRIC)).default(Literal::Records(METRICS)),
@@ -61,18 +60,9 @@ static DECLARATION: PluginDeclaration = PluginDeclaration {
             .required()
             .default(Literal::Str("workspace_id"))
             .checks(&[Check::OneOf(WORKSPACE_IDENTIFIERS)]),
-        Field::integer("retry_count").deprecated(
-            "statsd: config.retry_count no longer works, please use config.queue.max_retry_time instead",
-            Literal::Int(10),
-        ),
-        Field::integer("queue_size").deprecated(
-            "statsd: config.queue_size is deprecated, please use config.queue.max_batch_size instead",
-            Literal::Int(1),
-        ),
-        Field::number("flush_timeout").deprecated(
-            "statsd: config.flush_timeout is deprecated, please use config.queue.max_coalescing_delay instead",
-            Literal::Int(2),
-        ),
+        before_queue!("statsd", retry_count),
+        before_queue!("statsd", queue_size),
+        before_queue!("statsd", flush_timeout),
         Field::string("tag_style").checks(&[Check::OneOf(&["dogstatsd", "influxdb", "librato", "signalfx"])]),
         Field::record("queue", &queue::options::RECORD).required(),
     ]),

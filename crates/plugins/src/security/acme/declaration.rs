@@ -8,7 +8,7 @@ use tidegate_core::entity::declare::{
 use tidegate_core::entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
 
 use crate::fields::redis;
-use crate::fields::{flag, port};
+use crate::fields::{flag, host, port};
 
 pub(super) static DECLARATION: PluginDeclaration = PluginDeclaration {
     name: "acme",
@@ -115,7 +115,7 @@ static STORAGE_CONFIG: RecordSchema = RecordSchema::of(&[
 
 static VAULT: RecordSchema = RecordSchema::of(&[
     flag("https", false),
-    Field::string("host").checks(&[Check::Format(&format::HOST)]),
+    host("host"),
     port("port"),
     Field::string("kv_path"),
     Field::number("timeout"),
@@ -130,7 +130,7 @@ static VAULT: RecordSchema = RecordSchema::of(&[
 
 static CONSUL: RecordSchema = RecordSchema::of(&[
     flag("https", false),
-    Field::string("host").checks(&[Check::Format(&format::HOST)]),
+    host("host"),
     port("port"),
     Field::string("kv_path"),
     Field::number("timeout"),

@@ -37,7 +37,7 @@ use crate::decode::body::forwarded_body;
 use crate::decode::header_config::{final_status, header_value};
 use crate::delivery::log_plugin::{keepalive_ms, timeout_ms};
 use crate::delivery::refusal::without_secrets;
-use crate::fields::{flag, port};
+use crate::fields::{flag, host, port};
 use crate::serverless::aws_lambda::function_response::{ResponseOptions, respond};
 use crate::serverless::aws_lambda::payload::{PayloadOptions, payload};
 use crate::steps::refuse;
@@ -57,7 +57,7 @@ static DECLARATION: PluginDeclaration = PluginDeclaration {
         Field::string("aws_assume_role_arn").referenceable().encrypted(),
         Field::string("aws_role_session_name").default(Literal::Str("kong")),
         Field::string("aws_sts_endpoint_url").checks(&[Check::Format(&format::URL)]),
-        Field::string("aws_region").checks(&[Check::Format(&format::HOST)]),
+        host("aws_region"),
         Field::string("function_name"),
         Field::string("qualifier"),
         Field::string("invocation_type")
@@ -65,7 +65,7 @@ static DECLARATION: PluginDeclaration = PluginDeclaration {
             .default(Literal::Str("RequestResponse"))
             .checks(&[Check::OneOf(&["RequestResponse", "Event", "DryRun"])]),
         Field::string("log_type").required().default(Literal::Str("Tail")).checks(&[Check::OneOf(&["Tail", "None"])]),
-        Field::string("host").checks(&[Check::Format(&format::HOST)]),
+        host("host"),
         port("port").default(Literal::Int(443)),
         flag("disable_https", false),
         Field::integer("unhandled_status").checks(&[Check::Between(100, 999)]),
@@ -226,12 +226,9 @@ impl Config {
         outbound: &Arc<dyn Outbound>,
     ) -> Result<CredentialChain, String> {
         let sources = match (&self.aws_key, &self.aws_secret) {
-            (Some(key), Some(secret)) => CredentialSources::Keys(AwsCredentials {
-                access_key_id: key.clone(),
-                secret_access_key: secret.clone(),
-                session_token: None,
-                expires_at_s: None,
-            }),
+            (Some(key), Some(secret)) => {
+                CredentialSources::Keys(AwsCredentials::keys(key.clone(), secret.clone(), None))
+            }
             _ => environment.sources(),
         };
         let session_name = self.aws_role_session_name.clone().unwrap_or_else(|| "kong".to_owned());

@@ -9,7 +9,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
-use serde::{Deserialize, Deserializer};
+use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use tidegate_core::entity::Doc;
@@ -17,6 +17,7 @@ use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::entry::document::{LoggedArguments, LoggedHeaders};
 
 use crate::decode::body::BodyFields;
+use crate::fields::null_as_default;
 use crate::serverless::aws_lambda::gateway_event::{gateway_event, text};
 use crate::serverless::aws_lambda::json_text::compact;
 
@@ -26,23 +27,18 @@ const TEXT_TYPES: [&[u8]; 5] = [b"text/plain", b"text/html", b"application/xml",
 /// The options that select the contents of the document, with the names that they have in the config.
 #[derive(Clone, Copy, Debug, Deserialize)]
 pub(super) struct PayloadOptions {
-    #[serde(deserialize_with = "is_true")]
+    #[serde(deserialize_with = "null_as_default")]
     awsgateway_compatible: bool,
-    #[serde(deserialize_with = "is_true")]
+    #[serde(deserialize_with = "null_as_default")]
     base64_encode_body: bool,
-    #[serde(deserialize_with = "is_true")]
+    #[serde(deserialize_with = "null_as_default")]
     forward_request_method: bool,
-    #[serde(deserialize_with = "is_true")]
+    #[serde(deserialize_with = "null_as_default")]
     forward_request_uri: bool,
-    #[serde(deserialize_with = "is_true")]
+    #[serde(deserialize_with = "null_as_default")]
     forward_request_headers: bool,
-    #[serde(deserialize_with = "is_true")]
+    #[serde(deserialize_with = "null_as_default")]
     forward_request_body: bool,
-}
-
-/// Deserializes a flag. Null means false.
-fn is_true<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error> {
-    Ok(Option::<bool>::deserialize(deserializer)? == Some(true))
 }
 
 /// Returns the document for a request. `body`: the request body, `None` if it is empty or is left out.
