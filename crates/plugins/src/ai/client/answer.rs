@@ -82,7 +82,7 @@ struct ReceivedCall {
     arguments: String,
 }
 
-/// A whole answer, which `render` writes at its end.
+/// Collects the pieces of an answer that is sent as one JSON document. After the last piece, `render` builds the document.
 pub(crate) struct WholeAnswer {
     pub text: String,
     pub reasoning: String,
