@@ -61,6 +61,18 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_line_names_its_task_and_stays_one_line() -> std::io::Result<()> {
+        let file = tempfile::NamedTempFile::new()?;
+        let lines = tracing_subscriber::fmt().with_ansi(false).event_format(KongLineFormat).with_writer(file.reopen()?);
+        tracing::subscriber::with_default(lines.finish(), || {
+            tracing::error_span!("task", task = %"a\nb").in_scope(|| tracing::warn!(peer = "n1", "failed"));
+        });
+        let line = std::fs::read_to_string(file.path())?;
+        assert!(line.ends_with(" [warn] failed peer=\"n1\" task=a\\nb\n"), "{line}");
+        Ok(())
+    }
+
+    #[test]
     fn control_characters_are_escaped() {
         let mut line = OneLine(String::new());
         line.write_str("a\r\nb\t\u{e4}\"\0\u{b}\u{1b}\u{85}\u{2028}").unwrap();

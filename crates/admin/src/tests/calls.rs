@@ -4,6 +4,8 @@
 use std::collections::BTreeSet;
 
 use percent_encoding::percent_decode_str;
+use serde_json::{Value, json};
+use tidegate_core::traffic::requests::{RequestFilter, WATCHERS_MAX};
 use tidegate_limits::counter::usage::credits::Credit;
 use tidegate_proto::call::{Call, Extent, topics};
 use tidegate_store::ledger::near_peers::WRITE;
@@ -11,6 +13,7 @@ use tidegate_store::ledger::near_peers::WRITE;
 use crate::endpoints::overview::timeline::TIMELINE;
 use crate::endpoints::usage::reading::USAGE;
 use crate::handles::node_queries::{AUDIT, MODELS, REQUESTS, TRAFFIC};
+use crate::tests::AdminTestNode;
 
 const SAMPLES: &str = include_str!("../../../../proto/samples/calls.txt");
 const SPECIFICATION: &str = include_str!("../../../../proto/README.md");
@@ -63,4 +66,15 @@ fn every_call_has_a_sample_and_a_specification() {
         check(topics::UPSTREAM_STATES),
     ]);
     assert_eq!(checked.len(), DECLARATIONS.matches("\npub const ").count());
+}
+
+#[tokio::test]
+async fn a_tail_beyond_the_maximum_is_refused_until_another_ends() {
+    let node = AdminTestNode::new();
+    let mut others: Vec<_> =
+        (0..WATCHERS_MAX).map(|_| node.handles.traffic.feed.watch(RequestFilter::default())).collect();
+    let refusal = json!({ "message": "16 clients follow the requests already, which is the maximum: end one of them" });
+    node.call("GET /cluster/tail", Value::Null).await.check(503, refusal);
+    others.pop();
+    assert_eq!(node.call("GET /cluster/tail", Value::Null).await.status, 200);
 }

@@ -12,13 +12,14 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream};
 use serde_json::{Value, json};
 use tidegate_core::clock::unix_ms;
+use tidegate_proto::call::{CallError, Extent, Topic, topics};
 use tidegate_proto::{Revision, VersionVector};
 use uuid::Uuid;
 
 use tidegate_proto::frame::{EntityChange, EntityRecord, Hello, Span, VERSION, VERSION_OLDEST};
 
 use super::*;
-use crate::core::view::MemberState;
+use crate::core::view::{MemberState, Reports};
 use crate::transport::Identity;
 use crate::transport::auth::secret::ClusterSecret;
 use tidegate_core::balancer::manual_health::ManualHealth;
@@ -125,6 +126,14 @@ impl QueryResponder for Echo {
             return stream::iter([topic]).chain(stream::pending()).boxed();
         }
         stream::iter([topic, arguments.to_vec()]).boxed()
+    }
+
+    /// The topic `fail` gets a report, and then the error whose code is the argument.
+    fn serve(&self, topic: &str, arguments: Vec<u8>) -> Reports {
+        match (topic, &arguments[..]) {
+            ("fail", [code]) => stream::iter([Ok(Vec::new()), Err(CallError::from_code((*code).into()))]).boxed(),
+            _ => self.answer(topic, &arguments).map(Ok).boxed(),
+        }
     }
 }
 
@@ -388,4 +397,39 @@ async fn peers_answer_queries_until_they_are_cancelled() {
     let (node, parts) = answers.remove(0);
     let parts: Vec<_> = parts.collect().await;
     assert_eq!((node.as_str(), parts), ("n1", vec![b"traffic".to_vec(), b"{}".to_vec()]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_caller_learns_why_an_answer_is_incomplete() {
+    let (nodes, _) = start_cluster(2).await;
+    let cluster = &nodes[0].cluster;
+    let end = async |name, extent, arguments: &[u8]| {
+        let reports = cluster.send_call(&Topic { name, extent, ..topics::SHADOW.topic }, "n1", arguments.to_vec());
+        reports.unwrap().collect::<Vec<_>>().await.pop().unwrap()
+    };
+    let (patient, timeout) = (Extent::Endless { silence_max: None }, Duration::from_millis(50));
+    assert_eq!(end("echo", patient, b"whole").await, Ok(b"whole".to_vec()));
+    for error in [CallError::Unknown, CallError::Busy, CallError::Lost] {
+        assert_eq!(end("fail", patient, &[error.code() as u8]).await, Err(error));
+    }
+    for extent in [Extent::Finite { len_max: 100, timeout }, Extent::Endless { silence_max: Some(timeout) }] {
+        assert_eq!(end("endless", extent, b"").await, Err(CallError::Lost));
+    }
+    assert_eq!(cluster.call(topics::SHADOW, "absent", &()).await.err(), Some(CallError::Busy));
+    assert_eq!(cluster.call(topics::STORE_COUNTS, "n1", &vec![0; 1 << 20]).await.err(), Some(CallError::TooLong));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn facts_and_departures_of_peers_wake_the_tasks_that_wait_for_changes() {
+    let (nodes, _) = start_cluster(2).await;
+    let mut changes = nodes[0].cluster.member_changes();
+    let mut await_change = async |is_there: &dyn Fn() -> bool| {
+        while !is_there() {
+            tokio::time::timeout(Duration::from_secs(60), changes.next()).await.unwrap();
+        }
+    };
+    nodes[1].cluster.publish("colour", "red".to_owned());
+    await_change(&|| nodes[0].cluster.published("colour").contains_key("n1")).await;
+    nodes[1].cluster.leave().await;
+    await_change(&|| nodes[0].count_members(MemberState::Left) == 1).await;
 }
