@@ -225,7 +225,7 @@ impl AdminApi {
 
     fn respond(&self, endpoint: &AdminEndpoint<'_>, request: AdminRequest<'_>) -> Reply {
         let entities = self.entities();
-        match endpoint {
+        let result = match endpoint {
             AdminEndpoint::Collection(kind) => entities.collection(*kind, &request),
             AdminEndpoint::Single(kind, key) => entities.single(*kind, key),
             AdminEndpoint::Children(nested) => entities.children(nested, &request),
@@ -235,7 +235,8 @@ impl AdminApi {
                 let context = EndpointContext { node_id: self.node_info.node_uuid(), cluster: &*self.handles.cluster };
                 kind_endpoints::respond(endpoint, keys, entities, &context, request)
             }
-        }
+        };
+        result.unwrap_or_else(reply::rejected)
     }
 
     /// Returns the implementation of all endpoints for entities, with the current time.

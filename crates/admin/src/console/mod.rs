@@ -2,8 +2,8 @@
 //!
 //! The node renders the pages, and they work without JavaScript. A request passes `listeners`, then `service`, which
 //! checks its `session`, and then `routes`, which selects one of the `pages`. A page gets a `visit`, through which it
-//! calls the handlers of the Admin API, so the console has no rights of its own. `layout` puts the result into the
-//! frame, and `live` sends it again while a browser shows it.
+//! calls the handlers of the Admin API, so the console has no rights of its own. It receives their answers as typed
+//! values (`message::typed`). `layout` puts the page into the frame, and `live` sends it again while a browser shows it.
 
 mod assets;
 mod layout;

@@ -6,6 +6,7 @@ use maud::{Markup, Render};
 use serde_json::{Value, json};
 
 use crate::console::parts::Tone;
+use crate::message::typed::{InvalidArgument, TypedBody};
 
 /// The result of a handler. An error is shown as a page with its status and message.
 pub(crate) type Outcome = Result<Page, ApiAnswer>;
@@ -52,6 +53,7 @@ pub(crate) struct ApiAnswer {
     pub headers: Box<HeaderMap>,
     /// Null if the body is not JSON.
     pub body: Value,
+    pub typed: Option<TypedBody>,
 }
 
 impl Page {
@@ -120,7 +122,7 @@ impl PageDocument {
 impl ApiAnswer {
     /// Creates an error in the format of the Admin API.
     pub(crate) fn refusal(status: StatusCode, message: &str) -> Self {
-        Self { status, headers: Box::default(), body: json!({ "message": message }) }
+        Self { status, headers: Box::default(), body: json!({ "message": message }), typed: None }
     }
 
     pub(crate) fn not_found() -> Self {
@@ -130,6 +132,11 @@ impl ApiAnswer {
     /// Returns the answer as an error unless its status is 2xx.
     pub(crate) fn ok(self) -> Result<Self, Self> {
         if self.status.is_success() { Ok(self) } else { Err(self) }
+    }
+
+    /// Returns the name of the query argument that an error is about.
+    pub(crate) fn invalid_argument(&self) -> Option<&'static str> {
+        Some(self.typed.as_deref()?.downcast_ref::<InvalidArgument>()?.name)
     }
 
     /// Returns the message of an error.

@@ -5,16 +5,16 @@
 
 use std::collections::HashMap;
 use std::pin::pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
-use serde_json::Value;
 use tidegate_core::lock::Lock;
 use tokio::time::Instant;
 
 use crate::console::page::ApiAnswer;
+use crate::message::typed::TypedBody;
 use tidegate_core::pace::thread_cpu_time;
 
 /// Minimum time for which an answer is reused; a little less than the interval of live pages.
@@ -28,10 +28,10 @@ const CPU_TIME_PER_NODE: Duration = Duration::from_micros(200);
 /// Maximum number of kept answers. A further one drops all others.
 const PATHS_MAX: usize = 64;
 
-pub(super) type SharedAnswer = Result<Arc<Value>, ApiAnswer>;
+pub(super) type SharedAnswer = Result<TypedBody, ApiAnswer>;
 
 /// An answer, and the number of nodes that were asked for it.
-type Fetched = (Result<Value, ApiAnswer>, usize);
+type Fetched = (SharedAnswer, usize);
 
 /// The latest answers by path and query.
 #[derive(Default)]
@@ -42,7 +42,7 @@ pub(super) struct SharedReads(Mutex<HashMap<String, SharedRead>>);
 pub(super) struct SharedRead {
     /// The newest answer, which may still be on its way, and the end of its reuse.
     current: Shared<BoxFuture<'static, (SharedAnswer, Instant)>>,
-    previous: Option<Arc<Value>>,
+    previous: Option<SharedAnswer>,
     started: Instant,
 }
 
@@ -52,7 +52,7 @@ impl SharedReads {
         let (mut reads, now) = (self.0.locked(), Instant::now());
         reads.retain(|_, read| now < read.started + REUSE_MAX);
         let previous = match reads.get(path).map(|read| (read, read.current.peek())) {
-            Some((_, Some((answer, until)))) if *until <= now => answer.clone().ok(),
+            Some((_, Some((answer, until)))) if *until <= now => Some(answer.clone()),
             Some((read, _)) => return read.clone(),
             None => None,
         };
@@ -77,12 +77,12 @@ impl SharedRead {
     }
 
     /// Returns the current answer if it arrives within `limit`, and else the one before it.
-    pub(super) async fn within(self, limit: Duration) -> Option<Arc<Value>> {
+    pub(super) async fn within(self, limit: Duration) -> Option<SharedAnswer> {
         if limit.is_zero() {
             // Polling would send the queries now, before the page.
-            return self.current.peek().map_or(self.previous, |(answer, _)| answer.clone().ok());
+            return self.current.peek().map_or(self.previous, |(answer, _)| Some(answer.clone()));
         }
-        tokio::time::timeout(limit, self.current).await.map_or(self.previous, |(answer, _)| answer.ok())
+        tokio::time::timeout(limit, self.current).await.map_or(self.previous, |(answer, _)| Some(answer))
     }
 }
 
@@ -96,28 +96,32 @@ async fn measured(fetch: impl Future<Output = Fetched>) -> (SharedAnswer, Instan
     })
     .await;
     cpu_time += CPU_TIME_PER_NODE * nodes as u32;
-    (answer.map(Arc::new), Instant::now() + (cpu_time * REUSE_PER_CPU_TIME).max(REUSE_MIN))
+    (answer, Instant::now() + (cpu_time * REUSE_PER_CPU_TIME).max(REUSE_MIN))
 }
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::sync::Arc;
+
     use super::*;
 
     #[tokio::test(start_paused = true)]
     async fn answer_is_reused_and_shown_until_the_next_one_arrives() {
         let reads = SharedReads::default();
         let read = |number: u64| {
-            let fetch = tokio::time::sleep(Duration::from_secs(1)).map(move |()| (Ok(Value::from(number)), 1));
+            let fetch =
+                tokio::time::sleep(Duration::from_secs(1)).map(move |()| (Ok(Arc::new(number) as TypedBody), 1));
             reads.read("/cluster", fetch.boxed())
         };
-        assert_eq!(read(1).within(Duration::ZERO).await, None);
-        assert_eq!(*read(2).current().await.unwrap(), 1);
-        assert_eq!(*read(3).current().await.unwrap(), 1);
+        let number = |answer: SharedAnswer| *answer.unwrap().downcast::<u64>().unwrap();
+        assert!(read(1).within(Duration::ZERO).await.is_none());
+        assert_eq!(number(read(2).current().await), 1);
+        assert_eq!(number(read(3).current().await), 1);
         tokio::time::advance(REUSE_MAX / 2).await;
-        assert_eq!(*read(4).within(Duration::ZERO).await.unwrap(), 1);
-        assert_eq!(*read(5).current().await.unwrap(), 4);
+        assert_eq!(number(read(4).within(Duration::ZERO).await.unwrap()), 1);
+        assert_eq!(number(read(5).current().await), 4);
         reads.clear();
-        assert_eq!(*read(6).current().await.unwrap(), 6);
+        assert_eq!(number(read(6).current().await), 6);
     }
 }

@@ -1,5 +1,6 @@
 //! A request to the console as a page sees it: its arguments, its rights, and its way to the Admin API.
 
+use std::any::{Any, type_name};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use futures_util::{FutureExt, StreamExt};
 use http::header::{CONTENT_TYPE, HeaderValue};
 use http::{HeaderMap, Method, Request, StatusCode};
 use maud::{Markup, html};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::api::AdminApi;
@@ -19,6 +21,7 @@ use crate::handles::AdminHandles;
 use crate::message::query::QueryArguments;
 use crate::message::reply::{self, Reply};
 use crate::message::reply_stream::ReplyStream;
+use crate::message::typed::TypedBody;
 use crate::server::service::{AdminService, ClientIp};
 
 /// Time for which `Visit::recent` waits for other nodes. It is enough for those in the same region.
@@ -75,20 +78,26 @@ impl Visit {
         &self.api.handles
     }
 
-    /// Reads a path of the Admin API.
-    pub(crate) async fn get(&self, target: &str) -> Result<Value, ApiAnswer> {
-        Ok(self.call(Method::GET, target, None).await.ok()?.body)
+    /// Reads a path of the Admin API whose handler responds with a `T`.
+    pub(crate) async fn get<T: Any + Send + Sync>(&self, target: &str) -> Result<Arc<T>, ApiAnswer> {
+        downcast(self.read(target).await)
     }
 
     /// As `get`, for paths that ask all nodes. The answer may be some seconds old.
-    pub(crate) async fn shared(&self, target: &str) -> SharedAnswer {
-        self.shared_read(target).current().await
+    pub(crate) async fn shared<T: Any + Send + Sync>(&self, target: &str) -> Result<Arc<T>, ApiAnswer> {
+        downcast(self.shared_read(target).current().await)
     }
 
     /// As `shared`, but does not wait for distant nodes: returns the answer before, if there is one.
-    pub(crate) async fn recent(&self, target: &str) -> Option<Arc<Value>> {
+    pub(crate) async fn recent<T: Any + Send + Sync>(&self, target: &str) -> Result<Option<Arc<T>>, ApiAnswer> {
         let is_small = self.handles().cluster.view().nodes.len() <= RECENT_NODES_MAX;
-        self.shared_read(target).within(if is_small { RECENT_WAIT } else { Duration::ZERO }).await
+        let limit = if is_small { RECENT_WAIT } else { Duration::ZERO };
+        self.shared_read(target).within(limit).await.map(downcast).transpose()
+    }
+
+    /// Reads the path of an entity.
+    pub(crate) async fn document(&self, target: &str) -> Result<Value, ApiAnswer> {
+        Ok(self.call(Method::GET, target, None).await.ok()?.body)
     }
 
     /// Sends a request to the Admin API.
@@ -107,12 +116,15 @@ impl Visit {
     }
 
     /// Returns the events of a path of the Admin API that sends each of them as one part.
-    pub(crate) async fn events(&self, target: &str) -> Result<BoxStream<'static, Value>, ApiAnswer> {
+    pub(crate) async fn events<T: DeserializeOwned + Send + 'static>(
+        &self,
+        target: &str,
+    ) -> Result<BoxStream<'static, serde_json::Result<T>>, ApiAnswer> {
         let reply = self.send(Method::GET, target, HeaderMap::new(), None).await;
         let Some(parts) = reply.extensions().get::<ReplyStream>().and_then(ReplyStream::take) else {
             return Err(parsed(reply));
         };
-        let event = |part: Bytes| serde_json::from_slice::<Value>(part.strip_prefix(b"data: ")?).ok();
+        let event = |part: Bytes| part.strip_prefix(b"data: ").map(serde_json::from_slice::<T>);
         Ok(parts.flat_map(move |part| stream::iter(event(part))).boxed())
     }
 
@@ -126,10 +138,18 @@ impl Visit {
         html! { input type="hidden" name="csrf" value=(self.session.csrf); }
     }
 
+    async fn read(&self, target: &str) -> SharedAnswer {
+        let reply = self.send(Method::GET, target, HeaderMap::new(), None).await;
+        if !reply.status().is_success() {
+            return Err(parsed(reply));
+        }
+        reply.extensions().get::<TypedBody>().cloned().ok_or_else(|| unreadable(target))
+    }
+
     fn shared_read(&self, target: &str) -> SharedRead {
         let (visit, owned) = (self.clone(), target.to_owned());
         let fetch = async move {
-            let answer = visit.get(&owned).await;
+            let answer = visit.read(&owned).await;
             (answer, visit.handles().cluster.view().nodes.len())
         };
         self.reads.read(target, fetch.boxed())
@@ -161,5 +181,14 @@ impl Visit {
 fn parsed(reply: Reply) -> ApiAnswer {
     let (head, body) = reply.into_parts();
     let body = serde_json::from_slice(&body).unwrap_or_default();
-    ApiAnswer { status: head.status, headers: Box::new(head.headers), body }
+    ApiAnswer { status: head.status, headers: Box::new(head.headers), body, typed: head.extensions.get().cloned() }
+}
+
+fn downcast<T: Any + Send + Sync>(answer: SharedAnswer) -> Result<Arc<T>, ApiAnswer> {
+    answer?.downcast().map_err(|_| unreadable(type_name::<T>()))
+}
+
+fn unreadable(what: &str) -> ApiAnswer {
+    let message = format!("the console cannot read the answer of the Admin API for {what}: report this as a bug");
+    ApiAnswer::refusal(StatusCode::INTERNAL_SERVER_ERROR, &message)
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use http::{Method, StatusCode};
+use serde::Serialize;
 use serde_json::{Value, json};
 use x509_parser::objects::{oid_registry, oid2sn};
 use x509_parser::prelude::{FromDer, X509Certificate};
@@ -12,7 +13,25 @@ use crate::entities::AdminRequest;
 use crate::handles::AdminHandles;
 use crate::message::query::QueryArguments;
 use crate::message::reply::{self, Reply};
-use tidegate_snapshot::acme::{NameReport, OrderRefusal};
+use crate::message::typed;
+use tidegate_snapshot::acme::{NameReport, NameState, OrderRefusal};
+
+/// The response to `GET /acme/names`.
+#[derive(Serialize)]
+pub(crate) struct AcmeNames {
+    pub data: Vec<AcmeName>,
+}
+
+#[derive(Serialize)]
+pub(crate) struct AcmeName {
+    pub host: String,
+    pub state: NameState,
+    pub expires_at: Option<i64>,
+    pub next_attempt_at: Option<i64>,
+    failures: u32,
+    pub last_error: Option<String>,
+    pub node: Option<String>,
+}
 
 /// Handles `POST /acme`, which orders a certificate for one name, and `PATCH /acme`, which starts renewals.
 pub(crate) async fn act(handles: &AdminHandles, request: AdminRequest<'_>) -> Reply {
@@ -68,18 +87,16 @@ pub(crate) async fn certificate(handles: &AdminHandles, host: &str, now_s: i64) 
 /// `GET /acme/names`
 pub(crate) async fn names(handles: &AdminHandles) -> Reply {
     let report = report(handles).await.unwrap_or_default();
-    let shown = |name: &NameReport| {
-        json!({
-            "host": name.name,
-            "state": name.state,
-            "expires_at": name.certificate.as_ref().map(|certificate| certificate.not_after_s),
-            "next_attempt_at": name.next_attempt_s,
-            "failures": name.failures,
-            "last_error": name.last_error,
-            "node": name.node,
-        })
+    let shown = |name: &NameReport| AcmeName {
+        host: name.name.clone(),
+        state: name.state,
+        expires_at: name.certificate.as_ref().map(|certificate| certificate.not_after_s),
+        next_attempt_at: name.next_attempt_s,
+        failures: name.failures,
+        last_error: name.last_error.clone(),
+        node: name.node.clone(),
     };
-    reply::ok(&json!({"data": report.iter().map(shown).collect::<Vec<_>>()}))
+    typed::ok(AcmeNames { data: report.iter().map(shown).collect() })
 }
 
 async fn report(handles: &AdminHandles) -> Option<Arc<[NameReport]>> {

@@ -11,7 +11,6 @@ use std::net::IpAddr;
 
 use http::Method;
 use serde::Deserialize;
-use serde_json::json;
 use tidegate_core::clock::unix_s;
 use uuid::Uuid;
 
@@ -21,7 +20,8 @@ use crate::handles::audit_log::AuditEntry;
 use crate::handles::node_answers;
 use crate::handles::node_queries::AUDIT;
 use crate::message::query::QueryArguments;
-use crate::message::reply::{self, REVISION, Reply};
+use crate::message::reply::{REVISION, Reply, ReplyResult};
+use crate::message::typed::{self, ClusterRows};
 use crate::paths::AdminEndpoint;
 use crate::redaction::exists;
 use tidegate_core::entity::Kind;
@@ -99,17 +99,14 @@ fn entity_of(endpoint: &AdminEndpoint<'_>) -> Option<(Kind, Option<String>)> {
 }
 
 /// `GET /audit`: the last `size` changes of all nodes, newest first.
-pub(crate) async fn show(handles: &AdminHandles, query: &QueryArguments) -> Reply {
-    let size = match query.size() {
-        Ok(size) => size,
-        Err(rejection) => return reply::rejected(&rejection),
-    };
+pub(crate) async fn show(handles: &AdminHandles, query: &QueryArguments) -> ReplyResult {
+    let size = query.size()?;
     let (answers, missing) = node_answers::collect(handles, AUDIT, (), handles.queries.audit.all()).await;
     let mut entries: Vec<AuditEntry> = answers.into_iter().flat_map(|answer| answer.response).collect();
     entries.sort_by(|a, b| (b.time_ms, &b.node).cmp(&(a.time_ms, &a.node)));
     entries.truncate(size);
     entries.iter_mut().for_each(redact_received);
-    reply::ok(&json!({ "data": entries, "missing": missing }))
+    Ok(typed::ok(ClusterRows { data: entries, missing }))
 }
 
 /// Removes the secrets from an entry. Nodes of earlier versions record paths as they were sent.

@@ -106,7 +106,7 @@ impl Operation {
         let body = ParsedBody::of_doc(self.body.clone().unwrap_or_default());
         let request = AdminRequest { method, path: &self.path, query: QueryArguments::default(), body };
         match kind_endpoints::plan_write(&endpoint, entities, request) {
-            Ok(write) => write(draft).unwrap_or_else(|rejection| reply::rejected(&rejection)),
+            Ok(write) => write(draft).unwrap_or_else(reply::rejected),
             Err(reply) => reply,
         }
     }

@@ -5,10 +5,12 @@
 use std::collections::BTreeMap;
 
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use serde::{Serialize, Serializer};
 use serde_json::{Value, json};
 use tidegate_core::version::split_build;
 use tidegate_plugins::bundled;
 use tidegate_plugins::lua::custom::registry;
+use tidegate_proto::Revision;
 use uuid::Uuid;
 
 use crate::endpoints::info::uuid_of_node;
@@ -17,10 +19,11 @@ use crate::entities::AdminRequest;
 use crate::handles::AdminHandles;
 use crate::message::query::{encode_offset, link};
 use crate::message::reply::{self, Reply};
+use crate::message::typed;
 use crate::server::cross_site;
 use tidegate_cluster::core::databases::DatabaseRelation;
 use tidegate_cluster::core::plugin_lists::{self, PeerPluginLists};
-use tidegate_cluster::core::view::{ClusterView, Member, MemberState};
+use tidegate_cluster::core::view::{ClusterView, Member, MemberState, Reachability};
 use tidegate_core::entity::catalog::conflicts::{DanglingReference, KeyConflict};
 use tidegate_core::entity::{Doc, Kind};
 use tidegate_core::pace;
@@ -30,22 +33,89 @@ const MISSING_PLUGINS_MAX: usize = 5;
 
 const DEPRECATION: HeaderName = HeaderName::from_static("deprecation");
 
+/// The response to `GET /cluster`.
+#[derive(Serialize)]
+pub(crate) struct ClusterReport {
+    cluster_id: String,
+    #[serde(rename = "self")]
+    pub me: String,
+    pub converged: bool,
+    pub revision: Revision,
+    pub nodes: Vec<ShownMember>,
+    pub limits: LimitMode,
+    pub problems: Vec<NodeProblem>,
+}
+
+#[derive(Serialize)]
+pub(crate) struct ShownMember {
+    pub node_id: String,
+    pub region: String,
+    pub address: String,
+    #[serde(serialize_with = "state_name")]
+    pub state: MemberState,
+    incarnation: u64,
+    pub version: String,
+    pub build: Option<String>,
+    pub revision: Revision,
+    /// 0 for this node, and `None` for a peer whose round trip was not measured yet.
+    pub rtt_ms: Option<f64>,
+    pub last_heard_ms: u64,
+    #[serde(serialize_with = "reachability_name")]
+    pub reachable: Reachability,
+    pub draining: bool,
+    #[serde(serialize_with = "relation_name")]
+    pub database: Option<DatabaseRelation>,
+}
+
+#[derive(Serialize)]
+pub(crate) struct NodeProblem {
+    code: &'static str,
+    pub message: String,
+}
+
+/// The response to `GET /cluster/conflicts`.
+#[derive(Serialize)]
+pub(crate) struct ConflictReport {
+    pub conflicts: Vec<ShownConflict>,
+    pub dangling: Vec<ShownReference>,
+}
+
+#[derive(Serialize)]
+pub(crate) struct ShownConflict {
+    pub kind: &'static str,
+    pub key: Doc,
+    pub winner: Uuid,
+    pub losers: Vec<Uuid>,
+}
+
+#[derive(Serialize)]
+pub(crate) struct ShownReference {
+    pub kind: &'static str,
+    pub id: Uuid,
+    pub field: &'static str,
+    pub to: DeletedEntity,
+}
+
+#[derive(Serialize)]
+pub(crate) struct DeletedEntity {
+    pub kind: &'static str,
+    pub id: Uuid,
+}
+
 /// `GET /cluster`: the members of the cluster as this node sees them.
 pub(crate) fn show(handles: &AdminHandles) -> Reply {
     let view = handles.cluster.view();
     let databases = handles.cluster.database_relations();
     let shown = |member: &Member| node(member, member.node_id == view.me, databases.get(&member.node_id).copied());
-    let nodes: Vec<Value> = view.nodes.iter().map(shown).collect();
-    let problem = |(code, message): (&str, String)| json!({ "code": code, "message": message });
-    reply::ok(&json!({
-        "cluster_id": view.cluster_id,
-        "self": view.me,
-        "converged": view.converged,
-        "revision": view.vector.revision(),
-        "nodes": nodes,
-        "limits": LimitMode::new(&view, &handles.cluster.stats().limits).to_json(),
-        "problems": problems(handles, &view).into_iter().map(problem).collect::<Vec<_>>(),
-    }))
+    typed::ok(ClusterReport {
+        converged: view.converged,
+        revision: view.vector.revision(),
+        nodes: view.nodes.iter().map(shown).collect(),
+        limits: LimitMode::new(&view, &handles.cluster.stats().limits),
+        problems: problems(handles, &view).into_iter().map(|(code, message)| NodeProblem { code, message }).collect(),
+        cluster_id: view.cluster_id,
+        me: view.me,
+    })
 }
 
 /// Returns the problems of this node as (code, sentence): dead members, an outage of the store, missing
@@ -137,26 +207,15 @@ pub(crate) async fn conflicts(handles: &AdminHandles) -> Reply {
         Ok(found) => found,
         Err(panic) => return reply::unexpected(&panic),
     };
-    let conflict = |conflict: &KeyConflict| {
-        json!({
-            "kind": conflict.kind.name,
-            "key": conflict.key,
-            "winner": conflict.winner,
-            "losers": conflict.losers,
-        })
+    let conflict = |KeyConflict { kind, key, winner, losers }| ShownConflict { kind: kind.name, key, winner, losers };
+    let reference = |DanglingReference { kind, id, field, to_kind, to_id }| {
+        let to = DeletedEntity { kind: to_kind, id: to_id };
+        ShownReference { kind: kind.name, id, field, to }
     };
-    let reference = |dangling: &DanglingReference| {
-        json!({
-            "kind": dangling.kind.name,
-            "id": dangling.id,
-            "field": dangling.field,
-            "to": { "kind": dangling.to_kind, "id": dangling.to_id },
-        })
-    };
-    reply::ok(&json!({
-        "conflicts": conflicts.iter().map(conflict).collect::<Vec<_>>(),
-        "dangling": dangling.iter().map(reference).collect::<Vec<_>>(),
-    }))
+    typed::ok(ConflictReport {
+        conflicts: conflicts.into_iter().map(conflict).collect(),
+        dangling: dangling.into_iter().map(reference).collect(),
+    })
 }
 
 /// `POST /cluster/leave`: the node drains, leaves the cluster and exits. Repeated requests have no further effect.
@@ -189,7 +248,7 @@ pub(crate) fn leave(handles: &AdminHandles, headers: &HeaderMap, body: &Doc) -> 
 pub(crate) fn data_planes(handles: &AdminHandles, request: &AdminRequest<'_>, now_s: i64) -> Reply {
     let (size, after) = match request.query.size().and_then(|size| Ok((size, request.query.offset::<[Uuid; 1]>()?))) {
         Ok(page) => page,
-        Err(rejection) => return reply::rejected(&rejection),
+        Err(rejection) => return reply::rejected(rejection),
     };
     let view = handles.cluster.view();
     if !view.has_mesh() {
@@ -228,26 +287,35 @@ pub(crate) fn status(handles: &AdminHandles, now_s: i64) -> Reply {
     reply
 }
 
-/// Returns a node as `GET /cluster` shows it. `rtt_ms` is 0 for this node, and null for a peer whose round trip was not
-/// measured yet.
-fn node(member: &Member, is_me: bool, database: Option<DatabaseRelation>) -> Value {
-    let rtt_ms = if is_me { Some(0.0) } else { member.rtt_ms.map(|rtt_ms| (rtt_ms * 10.0).round() / 10.0) };
+fn node(member: &Member, is_me: bool, database: Option<DatabaseRelation>) -> ShownMember {
     let (version, build) = split_build(&member.version);
-    json!({
-        "node_id": member.node_id,
-        "region": member.region,
-        "address": member.address,
-        "state": member.state.name(),
-        "incarnation": member.incarnation,
-        "version": version,
-        "build": build,
-        "revision": member.revision,
-        "rtt_ms": rtt_ms,
-        "last_heard_ms": member.since_last_heard_ms,
-        "reachable": member.reachable.name(),
-        "draining": member.draining,
-        "database": database.map(DatabaseRelation::name),
-    })
+    ShownMember {
+        node_id: member.node_id.clone(),
+        region: member.region.clone(),
+        address: member.address.clone(),
+        state: member.state,
+        incarnation: member.incarnation,
+        version: version.to_owned(),
+        build: build.map(str::to_owned),
+        revision: member.revision,
+        rtt_ms: if is_me { Some(0.0) } else { member.rtt_ms.map(|rtt_ms| (rtt_ms * 10.0).round() / 10.0) },
+        last_heard_ms: member.since_last_heard_ms,
+        reachable: member.reachable,
+        draining: member.draining,
+        database,
+    }
+}
+
+fn state_name<S: Serializer>(state: &MemberState, out: S) -> Result<S::Ok, S::Error> {
+    state.name().serialize(out)
+}
+
+fn reachability_name<S: Serializer>(reachability: &Reachability, out: S) -> Result<S::Ok, S::Error> {
+    reachability.name().serialize(out)
+}
+
+fn relation_name<S: Serializer>(relation: &Option<DatabaseRelation>, out: S) -> Result<S::Ok, S::Error> {
+    relation.map(DatabaseRelation::name).serialize(out)
 }
 
 /// Returns the nodes that are shown as data planes: all that have not left the cluster. Kong, in contrast, removes a

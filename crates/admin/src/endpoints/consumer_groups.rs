@@ -12,12 +12,10 @@ use uuid::Uuid;
 use crate::entities::address::EntityAddress;
 use crate::entities::linked::linked_entities;
 use crate::entities::planned_write::PlanResult;
-use crate::entities::{AdminRequest, EntityApi};
-use crate::message::query::{encode_offset, link};
-use crate::message::reply::{self, Reply};
+use crate::entities::{AdminRequest, EntityApi, list};
+use crate::message::reply::{self, ReplyResult};
 use tidegate_core::entity::catalog::ListFilter;
 use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::entity::validate::rejection::Rejection;
 use tidegate_core::entity::validate::{foreign_id, foreign_key};
 use tidegate_core::entity::{Entity, Kind};
 
@@ -62,11 +60,21 @@ impl MembershipSide {
 
     /// GET of `/consumer_groups/{group}/consumers` or `/consumers/{consumer}/consumer_groups`. `owner` is the id or
     /// name in the path.
-    pub(crate) fn collection(&self, entities: &EntityApi<'_>, owner: &str, request: &AdminRequest<'_>) -> Reply {
-        match EntityAddress::parse(self.owner, owner) {
-            Ok(address) => self.list(entities, &address, request),
-            Err(rejection) => reply::rejected(&rejection),
-        }
+    pub(crate) fn collection(&self, entities: &EntityApi<'_>, owner: &str, request: &AdminRequest<'_>) -> ReplyResult {
+        let owner = EntityAddress::parse(self.owner, owner)?;
+        let size = if request.query.first("size").is_some() { request.query.size()? } else { PAGE_SIZE };
+        let after = request.query.offset::<[Uuid; 1]>()?;
+        let found = entities.ledger.read(|catalog| {
+            let draft = Draft::new(catalog, entities.now_s);
+            let filter =
+                ListFilter { parent: Some((self.owner_field, owner.find(self.owner, &draft)?.id())), tags: None };
+            let page = catalog.page(MEMBERSHIPS, &filter, after.map(|[id]| id), size);
+            let members = page.entities.iter().filter_map(|membership| self.member_of(&draft, membership));
+            Some((members.collect::<Vec<_>>(), page.next))
+        });
+        let Some((members, next)) = found else { return Ok(reply::not_found()) };
+        let members = members.iter().map(|member| entities.show(member)).collect();
+        Ok(reply::page(members, list::next_of_children(request.path, next)))
     }
 
     /// Returns the write of a POST, which adds a membership, or of a DELETE. A DELETE removes the membership of
@@ -78,7 +86,7 @@ impl MembershipSide {
         member: Option<&str>,
         request: AdminRequest<'_>,
     ) -> PlanResult<'a> {
-        let parse = |kind, key| EntityAddress::parse(kind, key).map_err(|rejection| reply::rejected(&rejection));
+        let parse = |kind, key| EntityAddress::parse(kind, key).map_err(reply::rejected);
         let owner = parse(self.owner, owner)?;
         if request.method == Method::POST {
             let body = request.body.into_doc();
@@ -93,42 +101,12 @@ impl MembershipSide {
     }
 
     /// GET of one listed entity, such as `/consumer_groups/{group}/consumers/{consumer}`.
-    pub(crate) fn single(&self, entities: &EntityApi<'_>, owner: &str, member: &str) -> Reply {
-        let parsed = EntityAddress::parse(self.owner, owner)
-            .and_then(|owner| Ok((owner, EntityAddress::parse(self.member, member)?)));
-        let (owner, member) = match parsed {
-            Ok(parsed) => parsed,
-            Err(rejection) => return reply::rejected(&rejection),
-        };
-        let found = entities.ledger.read(|catalog| {
-            let draft = Draft::new(catalog, entities.now_s);
-            let (owner, member) = (owner.find(self.owner, &draft)?, member.find(self.member, &draft)?);
-            self.membership(&draft, owner.id(), member.id()).map(|_| member)
-        });
-        found.map_or_else(reply::not_found, |member| reply::ok(&entities.show(&member)))
-    }
-
-    fn list(&self, entities: &EntityApi<'_>, owner: &EntityAddress, request: &AdminRequest<'_>) -> Reply {
-        let page_request = request.query.size().and_then(|size| Ok((size, request.query.offset::<[Uuid; 1]>()?)));
-        let (size, after) = match page_request {
-            Ok((size, after)) => (if request.query.first("size").is_some() { size } else { PAGE_SIZE }, after),
-            Err(rejection) => return reply::rejected(&rejection),
-        };
-        let found = entities.ledger.read(|catalog| {
-            let draft = Draft::new(catalog, entities.now_s);
-            let filter =
-                ListFilter { parent: Some((self.owner_field, owner.find(self.owner, &draft)?.id())), tags: None };
-            let page = catalog.page(MEMBERSHIPS, &filter, after.map(|[id]| id), size);
-            let members = page.entities.iter().filter_map(|membership| self.member_of(&draft, membership));
-            Some((members.collect::<Vec<_>>(), page.next))
-        });
-        let Some((members, next)) = found else { return reply::not_found() };
-        let next = next.map(|last| {
-            let offset = encode_offset(&[last]);
-            let next = link(request.path, &[("offset", Some(&offset))]);
-            (offset, next)
-        });
-        reply::page(members.iter().map(|member| entities.show(member)).collect(), next)
+    pub(crate) fn single(&self, entities: &EntityApi<'_>, owner: &str, member: &str) -> ReplyResult {
+        let (owner, member) = (EntityAddress::parse(self.owner, owner)?, EntityAddress::parse(self.member, member)?);
+        Ok(entities.show_found(|draft| {
+            let (owner, member) = (owner.find(self.owner, draft)?, member.find(self.member, draft)?);
+            self.membership(draft, owner.id(), member.id()).map(|_| member)
+        }))
     }
 
     fn add(
@@ -137,7 +115,7 @@ impl MembershipSide {
         owner: &EntityAddress,
         member: &EntityAddress,
         draft: &mut Draft<'_>,
-    ) -> Result<Reply, Rejection> {
+    ) -> ReplyResult {
         let found = owner.find(self.owner, draft).zip(member.find(self.member, draft));
         let Some((owner, member)) = found else { return Ok(reply::not_found()) };
         let keys = [(self.owner_field, owner.id()), (self.member_field, member.id())];
@@ -155,7 +133,7 @@ impl MembershipSide {
         owner: &EntityAddress,
         member: Option<&EntityAddress>,
         draft: &mut Draft<'_>,
-    ) -> Result<Reply, Rejection> {
+    ) -> ReplyResult {
         let Some(owner) = owner.find(self.owner, draft) else { return Ok(reply::not_found()) };
         let memberships = match member {
             Some(member) => {
@@ -191,11 +169,8 @@ impl MembershipSide {
 
 /// GET of `/consumer_groups/{group}`: as for other kinds, but with the consumers of the group, unless the query has
 /// `list_consumers=false`.
-pub(crate) fn single(entities: &EntityApi<'_>, group: &str, request: &AdminRequest<'_>) -> Reply {
-    let address = match EntityAddress::parse(Kind::CONSUMER_GROUPS, group) {
-        Ok(address) => address,
-        Err(rejection) => return reply::rejected(&rejection),
-    };
+pub(crate) fn single(entities: &EntityApi<'_>, group: &str, request: &AdminRequest<'_>) -> ReplyResult {
+    let address = EntityAddress::parse(Kind::CONSUMER_GROUPS, group)?;
     let with_consumers = request.query.first("list_consumers") != Some("false");
     let found = entities.ledger.read(|catalog| {
         let draft = Draft::new(catalog, entities.now_s);
@@ -203,10 +178,10 @@ pub(crate) fn single(entities: &EntityApi<'_>, group: &str, request: &AdminReque
         let consumers = if with_consumers { linked_entities(group.kind(), group.id(), &draft) } else { Vec::new() };
         Some((group, consumers))
     });
-    let Some((group, consumers)) = found else { return reply::not_found() };
+    let Some((group, consumers)) = found else { return Ok(reply::not_found()) };
     let mut body = json!({ "consumer_group": entities.show(&group) });
     if with_consumers {
         body["consumers"] = consumers.iter().map(|consumer| entities.show(consumer)).collect();
     }
-    reply::ok(&body)
+    Ok(reply::ok(&body))
 }

@@ -162,7 +162,7 @@ pub(crate) fn status(handles: &AdminHandles, loader: &ConfigLoader, query: &Quer
             "sent_bytes": count(&sessions.sent_bytes),
         });
     }
-    status["limits"] = limits::current_mode(handles).to_json();
+    status["limits"] = json!(limits::current_mode(handles));
     reply::ok(&status)
 }
 

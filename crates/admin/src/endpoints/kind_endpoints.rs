@@ -12,7 +12,7 @@ use crate::endpoints::schemas;
 use crate::endpoints::upstream_health;
 use crate::entities::planned_write::PlanResult;
 use crate::entities::{AdminRequest, EntityApi};
-use crate::message::reply::{self, Reply};
+use crate::message::reply::{self, Reply, ReplyResult};
 use crate::paths::{AdminEndpoint, PathKey};
 use tidegate_cluster::core::view::Cluster;
 use tidegate_core::entity::Kind;
@@ -23,14 +23,14 @@ static TABLE: &[KindRow] = &[
         name: "plugins-enabled",
         path: "/plugins/enabled",
         operations: kinds::ENABLED_PLUGINS,
-        respond: |call, _| reply::ok(&info::plugins_enabled(call.entities.plugins)),
+        respond: |call, _| Ok(reply::ok(&info::plugins_enabled(call.entities.plugins))),
         plan: None,
     },
     KindRow {
         name: "plugin-config-schema",
         path: "/plugins/schema/{name}",
         operations: kinds::CONFIG_SCHEMA,
-        respond: |call, _| schemas::of_config(call.key(0), call.entities.plugins),
+        respond: |call, _| Ok(schemas::of_config(call.key(0), call.entities.plugins)),
         plan: None,
     },
     KindRow {
@@ -126,7 +126,7 @@ struct KindRow {
     path: &'static str,
     operations: PathOperations,
     /// Handles the requests that `plan` does not handle.
-    respond: fn(&KindCall<'_, '_>, &EndpointContext<'_>) -> Reply,
+    respond: fn(&KindCall<'_, '_>, &EndpointContext<'_>) -> ReplyResult,
     /// Handles all requests other than GET, if they write entities.
     plan: Option<for<'a> fn(KindCall<'a, '_>) -> PlanResult<'a>>,
 }
@@ -157,10 +157,10 @@ pub(crate) fn respond(
     entities: EntityApi<'_>,
     context: &EndpointContext<'_>,
     request: AdminRequest<'_>,
-) -> Reply {
+) -> ReplyResult {
     match row_of(declared) {
         Some(row) => (row.respond)(&KindCall { entities, keys, request }, context),
-        None => no_handler(request.path),
+        None => Ok(no_handler(request.path)),
     }
 }
 
@@ -201,7 +201,7 @@ fn no_handler(path: &str) -> Reply {
     reply::unexpected(&format!("the endpoint of {path} is declared, but has no handler"))
 }
 
-fn set_health(call: &KindCall<'_, '_>, context: &EndpointContext<'_>, is_healthy: bool) -> Reply {
+fn set_health(call: &KindCall<'_, '_>, context: &EndpointContext<'_>, is_healthy: bool) -> ReplyResult {
     upstream_health::set(&call.entities, context.cluster, [call.key(0), call.key(1)], call.keys.get(2), is_healthy)
 }
 

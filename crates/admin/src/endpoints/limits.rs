@@ -4,6 +4,7 @@
 //! forecast, and reports the mode "degraded". The status is no error then, or health checks would remove a node that
 //! serves requests normally.
 
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::handles::AdminHandles;
@@ -18,7 +19,8 @@ const SIZE_DEFAULT: usize = 20;
 const LISTED_MAX: usize = 10;
 
 /// Which nodes' counts this node uses to decide limits.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, Serialize)]
+#[serde(tag = "mode", content = "reason", rename_all = "lowercase")]
 pub(crate) enum LimitMode {
     /// The node is not connected to other nodes and uses only its own counts.
     Solo,
@@ -60,15 +62,6 @@ impl LimitMode {
     pub(crate) fn is_degraded(&self) -> bool {
         matches!(self, Self::Degraded(_))
     }
-
-    /// Returns the value of the JSON field `limits` of `/status` and `/cluster`.
-    pub(crate) fn to_json(&self) -> Value {
-        match self {
-            Self::Solo => json!({ "mode": "solo" }),
-            Self::Whole => json!({ "mode": "whole" }),
-            Self::Degraded(reason) => json!({ "mode": "degraded", "reason": reason }),
-        }
-    }
 }
 
 /// Returns the current mode of this node.
@@ -82,12 +75,12 @@ pub(crate) fn current_mode(handles: &AdminHandles) -> LimitMode {
 pub(crate) fn list(handles: &AdminHandles, query: &QueryArguments, identifiers: bool) -> Reply {
     let size = match query.first("size").map_or(Ok(SIZE_DEFAULT), |_| query.size()) {
         Ok(size) => size,
-        Err(rejection) => return reply::rejected(&rejection),
+        Err(rejection) => return reply::rejected(rejection),
     };
     let view = handles.cluster.view();
     let stats = handles.cluster.stats().limits;
     let rows: Vec<Value> = handles.cluster.top_counters_any(size).iter().map(|usage| row(usage, identifiers)).collect();
-    let mut summary = LimitMode::new(&view, &stats).to_json();
+    let mut summary = json!(LimitMode::new(&view, &stats));
     summary["counters"] = stats.counters.into();
     summary["tracked"] = stats.tracked.into();
     summary["stale_peers"] = stats.disconnected_peers.into();

@@ -3,27 +3,59 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
+use serde::Serialize;
 use tidegate_core::clock::unix_s;
 use uuid::Uuid;
 
 use crate::handles::node_queries::MODELS;
 use crate::handles::{AdminHandles, node_answers};
 use crate::message::query::QueryArguments;
-use crate::message::reply::{self, Reply};
+use crate::message::reply::{self, ReplyResult};
+use crate::message::typed::{self, NamedEntity};
 use tidegate_core::entity::Kind;
 use tidegate_core::entity::catalog::draft::Draft;
 use tidegate_core::traffic::models::{HOURS_MAX, ModelTotals, ModelUse};
 
+#[derive(Serialize)]
+pub(crate) struct ModelReport {
+    hours: u64,
+    pub total: ModelFigures,
+    pub models: Vec<ModelRow>,
+    pub consumers: Vec<ConsumerRow>,
+    pub missing: Vec<String>,
+}
+
+#[derive(Serialize)]
+pub(crate) struct ModelRow {
+    pub provider: String,
+    pub model: String,
+    pub usage: ModelFigures,
+}
+
+#[derive(Serialize)]
+pub(crate) struct ConsumerRow {
+    #[serde(flatten)]
+    pub row: ModelRow,
+    pub consumer: Option<NamedEntity>,
+}
+
+#[derive(Serialize)]
+pub(crate) struct ModelFigures {
+    pub requests: u64,
+    pub prompt_tokens: u64,
+    pub completion_tokens: u64,
+    pub cached_tokens: u64,
+    cache_write_tokens: u64,
+    pub reasoning_tokens: u64,
+    pub cost: f64,
+}
+
 /// Responds with the calls of the last `hours` hours of the clock. `size`: maximum number of rows in each list.
-pub(crate) async fn show(handles: &AdminHandles, query: &QueryArguments) -> Reply {
-    let size = match query.size() {
-        Ok(size) => size,
-        Err(rejection) => return reply::rejected(&rejection),
-    };
+pub(crate) async fn show(handles: &AdminHandles, query: &QueryArguments) -> ReplyResult {
+    let size = query.size()?;
     let hours = query.first("hours").map_or(Some(HOURS_MAX), |text| text.parse().ok());
     let Some(hours) = hours.filter(|hours| (1..=HOURS_MAX).contains(hours)) else {
-        return reply::bad_request(&format!("hours must be a number from 1 to {HOURS_MAX}"));
+        return Ok(reply::bad_request(&format!("hours must be a number from 1 to {HOURS_MAX}")));
     };
     let (answers, missing) = node_answers::collect(handles, MODELS, hours, handles.queries.models(hours)).await;
     let uses = answers.into_iter().flat_map(|answer| answer.response);
@@ -35,40 +67,33 @@ pub(crate) async fn show(handles: &AdminHandles, query: &QueryArguments) -> Repl
         models.entry((provider.clone(), model.clone())).or_default().add(&totals);
         consumers.entry((consumer, provider, model)).or_default().add(&totals);
     }
-    let of_model = |provider: String, model: String, totals: &ModelTotals| json!({ "provider": provider, "model": model, "usage": figures(totals) });
-    let models = ranked(models, size).map(|((provider, model), totals)| of_model(provider, model, &totals));
-    let consumers = ranked(consumers, size).map(|((consumer, provider, model), totals)| {
-        let mut row = of_model(provider, model, &totals);
-        row["consumer"] = consumer.map_or(Value::Null, |id| json!({ "id": id, "name": name(handles, id) }));
-        row
+    let models = ranked(models, size).map(|((provider, model), usage)| ModelRow { provider, model, usage }).collect();
+    let consumers = ranked(consumers, size).map(|((consumer, provider, model), usage)| ConsumerRow {
+        row: ModelRow { provider, model, usage },
+        consumer: consumer.map(|id| NamedEntity { id, name: name(handles, id) }),
     });
-    reply::ok(&json!({
-        "hours": hours,
-        "total": figures(&total),
-        "models": models.collect::<Vec<_>>(),
-        "consumers": consumers.collect::<Vec<_>>(),
-        "missing": missing,
-    }))
+    let (total, consumers) = (figures(&total), consumers.collect());
+    Ok(typed::ok(ModelReport { hours, total, models, consumers, missing }))
 }
 
 /// Returns the `size` sums with the highest cost, and among equal ones those with the most tokens.
-fn ranked<K>(sums: BTreeMap<K, ModelTotals>, size: usize) -> impl Iterator<Item = (K, ModelTotals)> {
+fn ranked<K>(sums: BTreeMap<K, ModelTotals>, size: usize) -> impl Iterator<Item = (K, ModelFigures)> {
     let mut sums: Vec<_> = sums.into_iter().collect();
     // The bits of floats that are not negative have the same order as their values.
     sums.sort_by_key(|(_, totals)| Reverse((totals.cost.to_bits(), totals.tokens.total())));
-    sums.into_iter().take(size)
+    sums.into_iter().take(size).map(|(key, totals)| (key, figures(&totals)))
 }
 
-fn figures(totals: &ModelTotals) -> Value {
-    json!({
-        "requests": totals.requests,
-        "prompt_tokens": totals.tokens.prompt,
-        "completion_tokens": totals.tokens.completion,
-        "cached_tokens": totals.tokens.cached,
-        "cache_write_tokens": totals.tokens.cache_written,
-        "reasoning_tokens": totals.tokens.reasoning,
-        "cost": totals.cost,
-    })
+fn figures(totals: &ModelTotals) -> ModelFigures {
+    ModelFigures {
+        requests: totals.requests,
+        prompt_tokens: totals.tokens.prompt,
+        completion_tokens: totals.tokens.completion,
+        cached_tokens: totals.tokens.cached,
+        cache_write_tokens: totals.tokens.cache_written,
+        reasoning_tokens: totals.tokens.reasoning,
+        cost: totals.cost,
+    }
 }
 
 /// Returns the `username` of a consumer, or else its `custom_id`; `None` if it was deleted.

@@ -35,7 +35,6 @@ async fn announce(handles: &AdminHandles, kind: Kind, doc: Doc, now_s: i64) -> R
     });
     match written.await {
         Ok(_) | Err(WriteError::Store(StoreError::ReadOnly)) => reply::empty(StatusCode::NO_CONTENT),
-        Err(WriteError::Store(error)) => reply::store_failed(&error),
-        Err(WriteError::Rejected(rejection)) => reply::rejected(&rejection),
+        Err(error) => reply::write_failed(error),
     }
 }

@@ -74,7 +74,7 @@ pub(crate) fn validate(name: &str, mut doc: Doc, plugins: &Plugins, now_s: i64) 
             notices.dedup();
             reply::with_notices(reply::message(StatusCode::OK, "schema validation successful"), &notices)
         }
-        Err(rejection) => reply::rejected(&rejection),
+        Err(rejection) => reply::rejected(rejection),
     }
 }
 

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
+use serde::Serialize;
 use tidegate_cluster::core::view::Cluster;
 use tidegate_core::clock::unix_ms;
 use tidegate_limits::counter::ShadowedSubject;
@@ -14,12 +14,19 @@ use uuid::Uuid;
 use crate::handles::AdminHandles;
 use crate::handles::node_answers::{self, NodeAnswer};
 use crate::message::query::QueryArguments;
-use crate::message::reply::{self, Reply};
+use crate::message::reply::{self, ReplyResult};
+use crate::message::typed::{self, ClusterRows, EntityId};
 
-/// The rows of one subject and instance together, with their requests by region.
-struct ShadowSum {
-    total: ShadowRow,
-    regions: BTreeMap<String, u64>,
+/// The rows of one subject and instance together. Times are Unix seconds.
+#[derive(Serialize)]
+pub(crate) struct ShadowedClient {
+    pub plugin: EntityId,
+    pub limit_by: String,
+    pub identifier: String,
+    pub requests: u64,
+    pub regions: BTreeMap<String, u64>,
+    first_at: u64,
+    pub last_at: u64,
 }
 
 /// Returns this node's answer to `SHADOW`.
@@ -32,42 +39,32 @@ pub(super) fn answer(cluster: &dyn Cluster) -> Vec<ShadowRow> {
 }
 
 /// Responds with the `size` subjects that would have been refused most often. `plugin`: id of the only instance to show.
-pub(crate) async fn list(handles: &AdminHandles, query: &QueryArguments) -> Reply {
-    let size = match query.size() {
-        Ok(size) => size,
-        Err(rejection) => return reply::rejected(&rejection),
-    };
+pub(crate) async fn list(handles: &AdminHandles, query: &QueryArguments) -> ReplyResult {
+    let size = query.size()?;
     let Ok(plugin) = query.first("plugin").map(str::parse::<Uuid>).transpose() else {
-        return reply::bad_request("plugin must be the id of a plugin, as GET /plugins shows it");
+        return Ok(reply::bad_request("plugin must be the id of a plugin, as GET /plugins shows it"));
     };
     let (answers, missing) = node_answers::collect(handles, SHADOW, (), answer(&*handles.cluster)).await;
-    let mut sums = BTreeMap::<(Uuid, u64), ShadowSum>::new();
+    let mut sums = BTreeMap::<(Uuid, u64), ShadowedClient>::new();
     for NodeAnswer { region, response: rows, .. } in answers {
         for row in rows.into_iter().filter(|row| plugin.is_none_or(|id| id == row.plugin)) {
-            let ShadowRow { requests, first_ms, last_ms, .. } = row;
-            let ShadowSum { total, regions } = sums
-                .entry((row.plugin, row.subject))
-                .or_insert_with(|| ShadowSum { total: ShadowRow { requests: 0, ..row }, regions: BTreeMap::new() });
-            (total.first_ms, total.last_ms) = (total.first_ms.min(first_ms), total.last_ms.max(last_ms));
-            for sum in [&mut total.requests, regions.entry(region.clone()).or_default()] {
-                *sum = sum.saturating_add(requests);
+            let sum = sums.entry((row.plugin, row.subject)).or_insert_with(|| ShadowedClient {
+                plugin: EntityId { id: row.plugin },
+                limit_by: row.limit_by,
+                identifier: row.identifier,
+                requests: 0,
+                regions: BTreeMap::new(),
+                first_at: u64::MAX,
+                last_at: 0,
+            });
+            (sum.first_at, sum.last_at) = (sum.first_at.min(row.first_ms / 1000), sum.last_at.max(row.last_ms / 1000));
+            for count in [&mut sum.requests, sum.regions.entry(region.clone()).or_default()] {
+                *count = count.saturating_add(row.requests);
             }
         }
     }
-    let mut sums: Vec<ShadowSum> = sums.into_values().collect();
-    sums.sort_by_key(|sum| Reverse(sum.total.requests));
-    let rows: Vec<Value> = sums.iter().take(size).map(to_json).collect();
-    reply::ok(&json!({ "data": rows, "missing": missing }))
-}
-
-fn to_json(ShadowSum { total, regions }: &ShadowSum) -> Value {
-    json!({
-        "plugin": { "id": total.plugin },
-        "limit_by": total.limit_by,
-        "identifier": total.identifier,
-        "requests": total.requests,
-        "regions": regions,
-        "first_at": total.first_ms / 1000,
-        "last_at": total.last_ms / 1000,
-    })
+    let mut data: Vec<_> = sums.into_values().collect();
+    data.sort_by_key(|sum| Reverse(sum.requests));
+    data.truncate(size);
+    Ok(typed::ok(ClusterRows { data, missing }))
 }

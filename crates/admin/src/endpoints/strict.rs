@@ -17,7 +17,6 @@ use tidegate_core::entity::catalog::draft::Draft;
 use tidegate_core::entity::declare::EntityLookup;
 use tidegate_core::entity::kinds::automatic_weights::AutomaticWeights;
 use tidegate_limits::counter::Window;
-use tidegate_store::ledger::WriteError;
 
 /// Time for which a response waits for the first weights, so that the client's next request is admitted.
 const WEIGHTS_WAIT: Duration = Duration::from_secs(3);
@@ -48,8 +47,7 @@ pub(crate) async fn begin(handles: &AdminHandles, now_s: i64) -> Reply {
         false => weights_entity::write(draft, &request, now_s),
     });
     match written.await {
-        Err(WriteError::Rejected(rejection)) => reply::rejected(&rejection),
-        Err(WriteError::Store(error)) => reply::store_failed(&error),
+        Err(error) => reply::write_failed(error),
         Ok(_) if wait_for_weights(handles).await => {
             reply::message(StatusCode::CREATED, "the nodes share strict limits equally, and keep the weights current")
         }

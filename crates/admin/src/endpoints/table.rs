@@ -25,7 +25,8 @@ use crate::endpoints::{
 use crate::entities::{AdminRequest, EntityApi};
 use crate::handles::AdminHandles;
 use crate::message::body::MediaType;
-use crate::message::reply::{self, Reply};
+use crate::message::query::QueryArguments;
+use crate::message::reply::{self, Reply, ReplyResult};
 use crate::openapi;
 use crate::paths::{self, PathKey};
 use tidegate_core::plugin::endpoint::PluginEndpoint;
@@ -41,9 +42,7 @@ static TABLE: &[FixedEndpoint] = &[
         async move { acme::certificate(call.handles, &call.keys[0], call.entities.now_s).await }.boxed()
     }),
     awaited("/acme/names", of_acme::NAMES, |call| acme::names(call.handles).boxed()),
-    awaited("/audit", configuration::AUDIT, |call| {
-        async move { audit::show(call.handles, &call.request.query).await }.boxed()
-    }),
+    report("/audit", configuration::AUDIT, |handles, query| audit::show(handles, query).boxed()),
     awaited("/batch", configuration::BATCH, write_batch).with(BodyUse::Raw, WriteEffect::ChangesUnlessDryRun),
     direct("/cache", node::CACHE, cache),
     direct("/cache/{key}", node::CACHE_ENTRY, cache),
@@ -53,28 +52,22 @@ static TABLE: &[FixedEndpoint] = &[
         cluster::leave(call.handles, call.headers, &call.request.body.into_doc())
     }),
     direct("/cluster/limits", &[of_cluster::LIMITS], |call| limits::list(call.handles, &call.request.query, true)),
-    awaited("/cluster/limits/fullest", of_overview::FULLEST, |call| {
-        async move { overview::counters::list(call.handles, &call.request.query).await }.boxed()
+    report("/cluster/limits/fullest", of_overview::FULLEST, |handles, query| {
+        overview::counters::list(handles, query).boxed()
     }),
-    awaited("/cluster/limits/shadow", of_cluster::SHADOW, |call| {
-        async move { shadow::list(call.handles, &call.request.query).await }.boxed()
-    }),
-    awaited("/cluster/models", of_cluster::MODELS, |call| {
-        async move { models::show(call.handles, &call.request.query).await }.boxed()
-    }),
+    report("/cluster/limits/shadow", of_cluster::SHADOW, |handles, query| shadow::list(handles, query).boxed()),
+    report("/cluster/models", of_cluster::MODELS, |handles, query| models::show(handles, query).boxed()),
     direct("/cluster/nodes/{node_id}", of_cluster::REMOVE, |call| cluster::remove(call.handles, call.key())),
     awaited("/cluster/strict", of_cluster::BEGIN_STRICT, |call| {
         strict::begin(call.handles, call.entities.now_s).boxed()
     }),
     direct("/cluster/tail", of_cluster::TAIL, |call| tail::follow(call.handles, &call.request.query)),
-    awaited("/cluster/traffic", of_cluster::TRAFFIC, |call| {
-        async move { traffic::show(call.handles, &call.request.query).await }.boxed()
+    report("/cluster/traffic", of_cluster::TRAFFIC, |handles, query| traffic::show(handles, query).boxed()),
+    report("/cluster/traffic/timeline", of_overview::TIMELINE, |handles, query| {
+        overview::timeline::show(handles, query).boxed()
     }),
-    awaited("/cluster/traffic/timeline", of_overview::TIMELINE, |call| {
-        async move { overview::timeline::show(call.handles, &call.request.query).await }.boxed()
-    }),
-    awaited("/cluster/upstreams", of_overview::UPSTREAMS, |call| {
-        async move { overview::upstreams::list(call.handles, &call.request.query).await }.boxed()
+    report("/cluster/upstreams", of_overview::UPSTREAMS, |handles, query| {
+        overview::upstreams::list(handles, query).boxed()
     }),
     direct("/clustering/data-planes", of_cluster::DATA_PLANES, |call| {
         cluster::data_planes(call.handles, &call.request, call.entities.now_s)
@@ -127,8 +120,9 @@ static TABLE: &[FixedEndpoint] = &[
     awaited("/usage/reset", of_usage::RESET, |call| usage_of(call, UsageAction::Reset)),
 ];
 
-static OF_PLUGINS: LazyLock<Vec<FixedEndpoint>> =
-    LazyLock::new(|| bundled::ENDPOINTS.iter().copied().map(of_plugin).collect());
+static OF_PLUGINS: LazyLock<Vec<FixedEndpoint>> = LazyLock::new(|| {
+    bundled::ENDPOINTS.iter().map(|&endpoint| row(endpoint.path, &[], Handler::Plugin(endpoint))).collect()
+});
 
 /// An endpoint with a fixed path.
 pub(crate) struct FixedEndpoint {
@@ -176,16 +170,22 @@ pub(crate) struct EndpointCall<'a> {
 }
 
 enum Handler {
-    Direct(fn(EndpointCall<'_>) -> Reply),
-    Awaited(fn(EndpointCall<'_>) -> BoxFuture<'_, Reply>),
+    Direct(DirectHandler),
+    Awaited(AwaitedHandler),
+    Report(ReportHandler),
     Plugin(&'static PluginEndpoint),
 }
+
+type DirectHandler = fn(EndpointCall<'_>) -> Reply;
+type AwaitedHandler = fn(EndpointCall<'_>) -> BoxFuture<'_, Reply>;
+/// The handler of a report over all nodes.
+type ReportHandler = for<'a> fn(&'a AdminHandles, &'a QueryArguments) -> BoxFuture<'a, ReplyResult>;
 
 impl FixedEndpoint {
     /// Returns the methods in alphabetical order, as in the header `Allow`.
     pub(crate) fn methods(&self) -> String {
         match self.handler {
-            Handler::Direct(_) | Handler::Awaited(_) => allowed_methods(self.operations),
+            Handler::Direct(_) | Handler::Awaited(_) | Handler::Report(_) => allowed_methods(self.operations),
             Handler::Plugin(endpoint) => endpoint.methods.to_owned(),
         }
     }
@@ -194,6 +194,9 @@ impl FixedEndpoint {
         match self.handler {
             Handler::Direct(handler) => handler(call),
             Handler::Awaited(handler) => handler(call).await,
+            Handler::Report(handler) => {
+                handler(call.handles, &call.request.query).await.unwrap_or_else(reply::rejected)
+            }
             Handler::Plugin(endpoint) => {
                 of_plugins::respond(endpoint, call.handles, call.keys, call.request, call.entities.now_s).await
             }
@@ -234,27 +237,20 @@ pub(crate) fn find(path: &str) -> Option<(&'static FixedEndpoint, Vec<PathKey<'_
     matching(paths::segments(path)?).or_else(|| matching(paths::segments_in_workspace(path)?))
 }
 
-const fn direct(
-    path: &'static str,
-    operations: PathOperations,
-    handler: fn(EndpointCall<'_>) -> Reply,
-) -> FixedEndpoint {
-    let handler = Handler::Direct(handler);
+const fn row(path: &'static str, operations: PathOperations, handler: Handler) -> FixedEndpoint {
     FixedEndpoint { path, operations, handler, body: BodyUse::Parsed, effect: WriteEffect::Changes }
 }
 
-const fn awaited(
-    path: &'static str,
-    operations: PathOperations,
-    handler: fn(EndpointCall<'_>) -> BoxFuture<'_, Reply>,
-) -> FixedEndpoint {
-    let handler = Handler::Awaited(handler);
-    FixedEndpoint { path, operations, handler, body: BodyUse::Parsed, effect: WriteEffect::Changes }
+const fn direct(path: &'static str, operations: PathOperations, handler: DirectHandler) -> FixedEndpoint {
+    row(path, operations, Handler::Direct(handler))
 }
 
-fn of_plugin(endpoint: &'static PluginEndpoint) -> FixedEndpoint {
-    let (path, handler) = (endpoint.path, Handler::Plugin(endpoint));
-    FixedEndpoint { path, operations: &[], handler, body: BodyUse::Parsed, effect: WriteEffect::Changes }
+const fn awaited(path: &'static str, operations: PathOperations, handler: AwaitedHandler) -> FixedEndpoint {
+    row(path, operations, Handler::Awaited(handler))
+}
+
+const fn report(path: &'static str, operations: PathOperations, handler: ReportHandler) -> FixedEndpoint {
+    row(path, operations, Handler::Report(handler))
 }
 
 fn root(call: EndpointCall<'_>) -> Reply {

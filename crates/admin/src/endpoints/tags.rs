@@ -19,7 +19,7 @@ type Row = (String, Kind, Uuid);
 pub(crate) fn list(ledger: &Ledger, tag: Option<&str>, request: &AdminRequest<'_>) -> Reply {
     let (size, after) = match position_and_size(tag, request) {
         Ok(page) => page,
-        Err(rejection) => return reply::rejected(&rejection),
+        Err(rejection) => return reply::rejected(rejection),
     };
     let position = after.as_ref().map(|(tag, kind, id)| (tag.as_str(), *kind, *id));
     let mut rows = ledger.read(|catalog| catalog.tagged(tag, position, size + 1));
@@ -37,7 +37,7 @@ pub(crate) fn list(ledger: &Ledger, tag: Option<&str>, request: &AdminRequest<'_
 /// Returns the response to a POST. As in Kong, it is a schema violation.
 pub(crate) fn refuse_write() -> Reply {
     let text = "does not support insert/upsert/update/delete operations";
-    reply::rejected(&Rejection::Schema(Violations::field("tags", text)))
+    reply::rejected(Rejection::Schema(Violations::field("tags", text)))
 }
 
 /// Returns the size of the requested page and the row after which it begins, `None` for the first page.

@@ -19,6 +19,7 @@ use crate::handles::node_queries::REQUESTS;
 use crate::message::query::QueryArguments;
 use crate::message::reply::{self, Reply};
 use crate::message::reply_stream::ReplyStream;
+use crate::message::typed::InvalidArgument;
 use tidegate_core::traffic::requests::{RequestFilter, WATCHERS_MAX};
 
 /// Interval of the comments.
@@ -28,7 +29,7 @@ const COMMENT_INTERVAL: Duration = Duration::from_secs(10);
 pub(crate) fn follow(handles: &AdminHandles, query: &QueryArguments) -> Reply {
     let filter = match filter(query) {
         Ok(filter) => filter,
-        Err(text) => return reply::bad_request(&text),
+        Err(invalid) => return invalid.reply(),
     };
     let region = query.first("region").map(str::to_owned);
     let Some(own) = handles.queries.requests(filter.clone()) else {
@@ -56,11 +57,12 @@ pub(crate) fn follow(handles: &AdminHandles, query: &QueryArguments) -> Reply {
     reply
 }
 
-fn filter(query: &QueryArguments) -> Result<RequestFilter, String> {
+fn filter(query: &QueryArguments) -> Result<RequestFilter, InvalidArgument> {
+    let invalid = |name, expected| InvalidArgument { name, message: format!("{name} must be {expected}") };
     let text = |name: &str| query.first(name).map(str::to_owned);
     let status = text("status");
     if status.as_deref().is_some_and(|status| status.strip_suffix("xx").unwrap_or(status).parse::<u16>().is_err()) {
-        return Err("status must be a number such as 404, or a class such as 5xx".to_owned());
+        return Err(invalid("status", "a number such as 404, or a class such as 5xx"));
     }
     let latency = text("min_latency_ms").map(|text| text.parse());
     let sample = text("sample").map(|text| text.parse::<f64>());
@@ -69,10 +71,10 @@ fn filter(query: &QueryArguments) -> Result<RequestFilter, String> {
         service: text("service"),
         consumer: text("consumer"),
         status,
-        min_latency_ms: latency.transpose().map_err(|_| "min_latency_ms must be a whole number")?,
+        min_latency_ms: latency.transpose().map_err(|_| invalid("min_latency_ms", "a whole number"))?,
         sample: match sample.transpose() {
             Ok(sample) if sample.is_none_or(|sample| (0.0..=1.0).contains(&sample)) => sample,
-            _ => return Err("sample must be a number from 0 to 1".to_owned()),
+            _ => return Err(invalid("sample", "a number from 0 to 1")),
         },
     })
 }

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
+use serde::Serialize;
 use tidegate_core::clock::unix_s;
 use tidegate_proto::call::messages::{NodeTraffic, TrafficQuery};
 use uuid::Uuid;
@@ -12,13 +12,50 @@ use crate::handles::AdminHandles;
 use crate::handles::node_answers;
 use crate::handles::node_queries::TRAFFIC;
 use crate::message::query::QueryArguments;
-use crate::message::reply::{self, Reply};
+use crate::message::reply::{self, Reply, ReplyResult};
+use crate::message::typed::{self, NamedEntity};
 use tidegate_core::entity::Kind;
 use tidegate_core::entity::catalog::draft::Draft;
 use tidegate_core::traffic::history::{RouteTraffic, SECONDS_MAX};
 
 /// Default length of the period in seconds.
 const WINDOW_S: u64 = 60;
+
+#[derive(Serialize)]
+pub(crate) struct TrafficReport {
+    window_s: u64,
+    pub data: Vec<RouteRow>,
+    missing: Vec<String>,
+}
+
+#[derive(Serialize)]
+pub(crate) struct RouteRow {
+    #[serde(flatten)]
+    pub figures: TrafficFigures,
+    /// `None` for the requests that matched no route.
+    pub route: Option<NamedEntity>,
+    pub regions: Vec<RegionRow>,
+}
+
+#[derive(Serialize)]
+pub(crate) struct RegionRow {
+    #[serde(flatten)]
+    pub figures: TrafficFigures,
+    pub region: String,
+}
+
+#[derive(Serialize)]
+pub(crate) struct TrafficFigures {
+    pub requests: u64,
+    pub client_errors: u64,
+    pub server_errors: u64,
+    requests_per_s: f64,
+    client_errors_per_s: f64,
+    server_errors_per_s: f64,
+    pub p50_ms: Option<f64>,
+    p95_ms: Option<f64>,
+    pub p99_ms: Option<f64>,
+}
 
 /// The traffic of a route, in total and by region.
 #[derive(Default)]
@@ -40,17 +77,14 @@ const ORDERS: [(&str, Rank); 4] = [
 
 /// Responds with the traffic of the last `window` seconds, at most 900. `route`: id or name of the only route to show;
 /// `region`: the only region to count; `sort`: one of `ORDERS`; `size`: maximum number of routes.
-pub(crate) async fn show(handles: &AdminHandles, query: &QueryArguments) -> Reply {
+pub(crate) async fn show(handles: &AdminHandles, query: &QueryArguments) -> ReplyResult {
     let selection = match selection(handles, query) {
         Ok(selection) => selection,
-        Err(refusal) => return *refusal,
+        Err(refusal) => return Ok(*refusal),
     };
-    let size = match query.size() {
-        Ok(size) => size,
-        Err(rejection) => return reply::rejected(&rejection),
-    };
+    let size = query.size()?;
     let Some((_, rank)) = ORDERS.iter().find(|(name, _)| query.first("sort").is_none_or(|sort| sort == *name)) else {
-        return reply::bad_request("sort must be requests, errors, p50 or p99");
+        return Ok(reply::bad_request("sort must be requests, errors, p50 or p99"));
     };
     let (window_s, region) = (selection.window_s, query.first("region"));
     let (answers, missing) =
@@ -60,15 +94,13 @@ pub(crate) async fn show(handles: &AdminHandles, query: &QueryArguments) -> Repl
     let mut sums: Vec<_> = sums(parts).into_iter().collect();
     // The bits of floats that are not negative have the same order as their values.
     sums.sort_by_cached_key(|(route, sum)| (Reverse((rank(&sum.total).to_bits(), sum.total.requests)), *route));
-    let rows = sums.into_iter().take(size).map(|(route, sum)| {
-        let regions = sum.regions.iter().map(|(region, traffic)| with(figures(traffic, window_s), "region", region));
-        let regions: Vec<Value> = regions.collect();
-        let mut row = figures(&sum.total, window_s);
-        row["route"] = route.map_or(Value::Null, |id| json!({ "id": id, "name": name(handles, id) }));
-        row["regions"] = regions.into();
-        row
+    let of_region = |(region, traffic)| RegionRow { figures: figures(&traffic, window_s), region };
+    let rows = sums.into_iter().take(size).map(|(route, sum)| RouteRow {
+        figures: figures(&sum.total, window_s),
+        route: route.map(|id| NamedEntity { id, name: name(handles, id) }),
+        regions: sum.regions.into_iter().map(of_region).collect(),
     });
-    reply::ok(&json!({ "window_s": window_s, "data": rows.collect::<Vec<_>>(), "missing": missing }))
+    Ok(typed::ok(TrafficReport { window_s, data: rows.collect(), missing }))
 }
 
 /// Reads the arguments `window` and `route`.
@@ -93,26 +125,19 @@ fn sums(parts: impl Iterator<Item = NodeTraffic<Vec<RouteTraffic>>>) -> BTreeMap
     sums
 }
 
-/// Returns rates per second, and percentiles of the durations in milliseconds.
-fn figures(traffic: &RouteTraffic, window_s: u64) -> Value {
+fn figures(traffic: &RouteTraffic, window_s: u64) -> TrafficFigures {
     let rate = |count: u64| (count as f64 / window_s as f64 * 100.0).round() / 100.0;
-    let percentile = |part| traffic.durations.percentile(part);
-    json!({
-        "requests": traffic.requests,
-        "client_errors": traffic.client_errors,
-        "server_errors": traffic.server_errors,
-        "requests_per_s": rate(traffic.requests),
-        "client_errors_per_s": rate(traffic.client_errors),
-        "server_errors_per_s": rate(traffic.server_errors),
-        "p50_ms": percentile(0.5),
-        "p95_ms": percentile(0.95),
-        "p99_ms": percentile(0.99),
-    })
-}
-
-fn with(mut object: Value, name: &str, value: &str) -> Value {
-    object[name] = value.into();
-    object
+    TrafficFigures {
+        requests: traffic.requests,
+        client_errors: traffic.client_errors,
+        server_errors: traffic.server_errors,
+        requests_per_s: rate(traffic.requests),
+        client_errors_per_s: rate(traffic.client_errors),
+        server_errors_per_s: rate(traffic.server_errors),
+        p50_ms: traffic.durations.percentile(0.5),
+        p95_ms: traffic.durations.percentile(0.95),
+        p99_ms: traffic.durations.percentile(0.99),
+    }
 }
 
 /// Returns the id of a route, given its id or name.

@@ -12,7 +12,7 @@ use uuid::Uuid;
 use crate::entities::address::EntityAddress;
 use crate::entities::writer::ParentInPath;
 use crate::entities::{AdminRequest, EntityApi};
-use crate::message::reply::{self, Reply};
+use crate::message::reply::{self, ReplyResult};
 use crate::paths::{NestedCollection, PathKey};
 use tidegate_cluster::core::view::Cluster;
 use tidegate_core::balancer::manual_health::ManualHealth;
@@ -31,20 +31,14 @@ pub(crate) fn targets_of(upstream: &str) -> NestedCollection<'_> {
 
 /// `GET /upstreams/{upstream}/health`: the targets with their health. With `?balancer_health=1`, the health of the
 /// whole upstream.
-pub(crate) fn show(entities: &EntityApi<'_>, upstream: &str, node_id: Uuid, request: &AdminRequest<'_>) -> Reply {
-    let parent_in_path = match ParentInPath::parse(&targets_of(upstream)) {
-        Ok(parent_in_path) => parent_in_path,
-        Err(rejection) => return reply::rejected(&rejection),
-    };
-    let page = match entities.newest_children(Kind::TARGETS, &parent_in_path, request) {
-        Ok(page) => page,
-        Err(rejection) => return reply::rejected(&rejection),
-    };
+pub(crate) fn show(entities: &EntityApi<'_>, upstream: &str, node_id: Uuid, request: &AdminRequest<'_>) -> ReplyResult {
+    let parent_in_path = ParentInPath::parse(&targets_of(upstream))?;
+    let page = entities.newest_children(Kind::TARGETS, &parent_in_path, request)?;
     let upstream = entities.find(Kind::UPSTREAMS, &parent_in_path.address);
-    let (Some((targets, next)), Some(upstream)) = (page, upstream) else { return reply::not_found() };
+    let (Some((targets, next)), Some(upstream)) = (page, upstream) else { return Ok(reply::not_found()) };
     let view = HealthView::new(entities, upstream.id());
     if request.query.is_on("balancer_health") {
-        return reply::ok(&json!({ "data": view.of_upstream(upstream.id()), "next": null, "node_id": node_id }));
+        return Ok(reply::ok(&json!({ "data": view.of_upstream(upstream.id()), "next": null, "node_id": node_id })));
     }
     let targets = targets.iter().map(|target| {
         let (health, data) = view.of_target(target.id());
@@ -58,7 +52,7 @@ pub(crate) fn show(entities: &EntityApi<'_>, upstream: &str, node_id: Uuid, requ
         body["offset"] = offset.into();
         body["next"] = next.into();
     }
-    reply::ok(&body)
+    Ok(reply::ok(&body))
 }
 
 /// `PUT /upstreams/{upstream}/targets/{target}/healthy` or `…/unhealthy`: sets the health of a target on all nodes of
@@ -70,35 +64,31 @@ pub(crate) fn set(
     [upstream, target]: [&str; 2],
     address: Option<&PathKey<'_>>,
     is_healthy: bool,
-) -> Reply {
-    let parsed = ParentInPath::parse(&targets_of(upstream))
-        .and_then(|parent| Ok((parent, EntityAddress::parse_below_parent(Kind::TARGETS, target)?)));
-    let (parent_in_path, target) = match parsed {
-        Ok(parsed) => parsed,
-        Err(rejection) => return reply::rejected(&rejection),
-    };
+) -> ReplyResult {
+    let parent_in_path = ParentInPath::parse(&targets_of(upstream))?;
+    let target = EntityAddress::parse_below_parent(Kind::TARGETS, target)?;
     let found = entities.ledger.read(|catalog| {
         let draft = Draft::new(catalog, entities.now_s);
         let target = parent_in_path.child(Kind::TARGETS, &target, &draft)?;
         Some((target.id(), parent_in_path.address.find(Kind::UPSTREAMS, &draft)?))
     });
-    let Some((target, upstream)) = found else { return reply::not_found() };
+    let Some((target, upstream)) = found else { return Ok(reply::not_found()) };
     let view = HealthView::new(entities, upstream.id());
     let Some(group) = view.group.as_ref().filter(|group| group.settings.is_checked) else {
         let doc = upstream.doc();
         let name = doc.get("name").and_then(Value::as_str).unwrap_or_default();
-        return reply::bad_request(&format!("no healthchecker found for {name}"));
+        return Ok(reply::bad_request(&format!("no healthchecker found for {name}")));
     };
     let address = match address.map(|text| text.parse::<SocketAddr>()) {
         None => None,
         Some(Ok(address)) if view.addresses(target).any(|listed| listed.socket == address) => Some(address),
-        Some(_) => return reply::not_found(),
+        Some(_) => return Ok(reply::not_found()),
     };
     let now_ms = unix_ms();
     let change = ManualHealth { target, address, is_healthy, at_ms: group.pool.next_change_ms(target, now_ms) };
     group.set_health(change);
     cluster.send_health_change(upstream.id(), change);
-    reply::empty(StatusCode::NO_CONTENT)
+    Ok(reply::empty(StatusCode::NO_CONTENT))
 }
 
 /// The current state of an upstream's targets.

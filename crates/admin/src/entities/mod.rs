@@ -23,7 +23,7 @@ use crate::entities::list::{NextPage, PageRequest};
 use crate::entities::writer::{ChildInPath, DraftWriter, ParentInPath};
 use crate::message::body::ParsedBody;
 use crate::message::query::QueryArguments;
-use crate::message::reply::{self, Reply};
+use crate::message::reply::{self, Reply, ReplyResult};
 use crate::paths::NestedCollection;
 use tidegate_core::entity::catalog::ListFilter;
 use tidegate_core::entity::catalog::draft::Draft;
@@ -63,82 +63,56 @@ pub(crate) struct AdminRequest<'a> {
 
 impl<'a> EntityApi<'a> {
     /// GET of `/services`.
-    pub(crate) fn collection(&self, kind: Kind, request: &AdminRequest<'_>) -> Reply {
+    pub(crate) fn collection(&self, kind: Kind, request: &AdminRequest<'_>) -> ReplyResult {
         match list::lookup(kind, &request.query) {
-            Some((field, "")) => reply::bad_request(&format!("{field} must be an unempty string")),
-            Some((field, value)) => self.list_by_key(kind, field, value),
+            Some((field, "")) => Ok(reply::bad_request(&format!("{field} must be an unempty string"))),
+            Some((field, value)) => Ok(self.list_by_key(kind, field, value)),
             None => self.list(kind, request),
         }
     }
 
     /// GET of `/services/{service}`.
-    pub(crate) fn single(&self, kind: Kind, key: &str) -> Reply {
-        let address = match EntityAddress::parse(kind, key) {
-            Ok(address) => address,
-            Err(rejection) => return reply::rejected(&rejection),
-        };
+    pub(crate) fn single(&self, kind: Kind, key: &str) -> ReplyResult {
+        let address = EntityAddress::parse(kind, key)?;
         match (self.find(kind, &address), &address) {
-            (Some(entity), _) => reply::ok(&self.show(&entity)),
+            (Some(entity), _) => Ok(reply::ok(&self.show(&entity))),
             (None, EntityAddress::Listed { list, .. }) => {
-                reply::message(StatusCode::NOT_FOUND, list.not_found.unwrap_or_default())
+                Ok(reply::message(StatusCode::NOT_FOUND, list.not_found.unwrap_or_default()))
             }
             // For kinds with such a list, such as certificates: as in Kong, GET reports the same error as PATCH.
-            (None, _) if addressing_list(kind).is_some() => {
-                reply::rejected(&Rejection::NotFound { key: address.doc() })
-            }
-            (None, _) => reply::not_found(),
+            (None, _) if addressing_list(kind).is_some() => Err(Rejection::NotFound { key: address.doc() }),
+            (None, _) => Ok(reply::not_found()),
         }
     }
 
     /// GET of `/services/{service}/routes`.
-    pub(crate) fn children(&self, nested: &NestedCollection<'_>, request: &AdminRequest<'_>) -> Reply {
-        let parent_in_path = match ParentInPath::parse(nested) {
-            Ok(parent) => parent,
-            Err(rejection) => return reply::rejected(&rejection),
-        };
+    pub(crate) fn children(&self, nested: &NestedCollection<'_>, request: &AdminRequest<'_>) -> ReplyResult {
+        let parent_in_path = ParentInPath::parse(nested)?;
         let kind = nested.child;
         match kind.nesting {
             Nesting::Ordinary => self.list_children(kind, &parent_in_path, request),
-            Nesting::NewestFirst => match self.newest_children(kind, &parent_in_path, request) {
-                Ok(Some((page, next))) => reply::page(self.show_all(&page), next),
-                Ok(None) => reply::not_found(),
-                Err(rejection) => reply::rejected(&rejection),
-            },
+            Nesting::NewestFirst => {
+                let page = self.newest_children(kind, &parent_in_path, request)?;
+                Ok(page.map_or_else(reply::not_found, |(page, next)| reply::page(self.show_all(&page), next)))
+            }
         }
     }
 
     /// GET of `/services/{service}/routes/{route}`.
-    pub(crate) fn child(&self, nested: &NestedCollection<'_>, key: &str) -> Reply {
-        match ParentInPath::parse_with_child(nested, key) {
-            Ok((parent_in_path, address)) => {
-                let found = self
-                    .ledger
-                    .read(|catalog| parent_in_path.child(nested.child, &address, &Draft::new(catalog, self.now_s)));
-                self.entity_response(found.as_deref())
-            }
-            Err(rejection) => reply::rejected(&rejection),
-        }
+    pub(crate) fn child(&self, nested: &NestedCollection<'_>, key: &str) -> ReplyResult {
+        let (parent_in_path, address) = ParentInPath::parse_with_child(nested, key)?;
+        Ok(self.show_found(|draft| parent_in_path.child(nested.child, &address, draft)))
     }
 
     /// GET of `/routes/{route}/service`: the entity that the foreign field `field` of a child refers to.
-    pub(crate) fn parent(&self, child: Kind, key: &str, field: &'static str, kind: Kind) -> Reply {
-        let child_in_path = match EntityAddress::parse(child, key) {
-            Ok(address) => ChildInPath { kind: child, address, field },
-            Err(rejection) => return reply::rejected(&rejection),
-        };
-        let found = self.ledger.read(|catalog| {
-            let draft = Draft::new(catalog, self.now_s);
-            draft.get(kind, child_in_path.parent(&draft)?)
-        });
-        self.entity_response(found.as_deref())
+    pub(crate) fn parent(&self, child: Kind, key: &str, field: &'static str, kind: Kind) -> ReplyResult {
+        let child_in_path = ChildInPath { kind: child, address: EntityAddress::parse(child, key)?, field };
+        Ok(self.show_found(|draft| draft.get(kind, child_in_path.parent(draft)?)))
     }
 
     /// Lists the entities below a parent in order of id, even if the kind declares another order.
-    pub(crate) fn children_by_id(&self, nested: &NestedCollection<'_>, request: &AdminRequest<'_>) -> Reply {
-        match ParentInPath::parse(nested) {
-            Ok(parent_in_path) => self.list_children(nested.child, &parent_in_path, request),
-            Err(rejection) => reply::rejected(&rejection),
-        }
+    pub(crate) fn children_by_id(&self, nested: &NestedCollection<'_>, request: &AdminRequest<'_>) -> ReplyResult {
+        self.list_children(nested.child, &ParentInPath::parse(nested)?, request)
     }
 
     pub(crate) fn find(&self, kind: Kind, address: &EntityAddress) -> Option<Arc<Entity>> {
@@ -149,35 +123,29 @@ impl<'a> EntityApi<'a> {
         DraftWriter { kind, plugins: self.plugins, now_s: self.now_s, writable: self.ledger.store().writable() }
     }
 
-    fn entity_response(&self, entity: Option<&Entity>) -> Reply {
-        entity.map_or_else(reply::not_found, |entity| reply::ok(&self.show(entity)))
+    /// Responds with the entity that `find` returns, or with status 404.
+    pub(crate) fn show_found(&self, find: impl FnOnce(&Draft<'_>) -> Option<Arc<Entity>>) -> Reply {
+        let found = self.ledger.read(|catalog| find(&Draft::new(catalog, self.now_s)));
+        found.map_or_else(reply::not_found, |entity| reply::ok(&self.show(&entity)))
     }
 
-    fn list(&self, kind: Kind, request: &AdminRequest<'_>) -> Reply {
-        let page_request = match PageRequest::parse(kind, &request.query) {
-            Ok(page_request) => page_request,
-            Err(rejection) => return reply::rejected(&rejection),
-        };
+    fn list(&self, kind: Kind, request: &AdminRequest<'_>) -> ReplyResult {
+        let page_request = PageRequest::parse(kind, &request.query)?;
         let filter = ListFilter { parent: None, tags: page_request.tags.clone() };
         let page = self.ledger.read(|catalog| catalog.page(kind, &filter, page_request.after, page_request.size));
-        reply::page(self.show_all(&page.entities), page_request.next(request.path, page.next))
+        Ok(reply::page(self.show_all(&page.entities), page_request.next(request.path, page.next)))
     }
 
     /// Responds with the entities below a parent. As in Kong, the tag filter is validated but not applied.
-    fn list_children(&self, kind: Kind, parent_in_path: &ParentInPath, request: &AdminRequest<'_>) -> Reply {
-        let page_request = match PageRequest::parse(kind, &request.query) {
-            Ok(page_request) => page_request,
-            Err(rejection) => return reply::rejected(&rejection),
-        };
+    fn list_children(&self, kind: Kind, parent_in_path: &ParentInPath, request: &AdminRequest<'_>) -> ReplyResult {
+        let page_request = PageRequest::parse(kind, &request.query)?;
         let found = self.ledger.read(|catalog| {
             let parent = parent_in_path.find(&Draft::new(catalog, self.now_s))?;
             let filter = ListFilter { parent: Some((parent_in_path.field, parent)), tags: None };
             Some(catalog.page(kind, &filter, page_request.after, page_request.size))
         });
-        match found {
-            Some(page) => reply::page(self.show_all(&page.entities), list::next_of_children(request.path, page.next)),
-            None => reply::not_found(),
-        }
+        let Some(page) = found else { return Ok(reply::not_found()) };
+        Ok(reply::page(self.show_all(&page.entities), list::next_of_children(request.path, page.next)))
     }
 
     /// Returns a page of the entities below a parent, newest first, and the link to the next page. As in Kong, the

@@ -17,7 +17,6 @@ use tidegate_core::entity::declare::Nesting;
 use tidegate_core::entity::validate::rejection::Rejection;
 use tidegate_core::entity::write::{link_warning, may_have_warnings, warnings};
 use tidegate_core::entity::{Doc, Kind};
-use tidegate_store::ledger::WriteError;
 
 /// Executes a write on a draft and returns the response. After an error response, the draft has no changes of this
 /// write. After a `Rejection` it may have some, so the draft must be dropped. A forwarded write may be
@@ -56,7 +55,7 @@ impl<'a> EntityApi<'a> {
 
     /// PUT, PATCH and DELETE of `/services/{service}`.
     pub(crate) fn plan_single(self, kind: Kind, key: &str, request: AdminRequest<'_>) -> PlanResult<'a> {
-        let address = EntityAddress::parse(kind, key).map_err(|rejection| reply::rejected(&rejection))?;
+        let address = EntityAddress::parse(kind, key).map_err(reply::rejected)?;
         let writer = self.writer(kind);
         let (method, body) = (request.method, request.body);
         Ok(self.planned(kind, body.warnings(kind), move |draft| {
@@ -83,7 +82,7 @@ impl<'a> EntityApi<'a> {
 
     fn plan_insert_child(self, nested: &NestedCollection<'_>, body: ParsedBody) -> PlanResult<'a> {
         let kind = nested.child;
-        let parent_in_path = ParentInPath::parse(nested).map_err(|rejection| reply::rejected(&rejection))?;
+        let parent_in_path = ParentInPath::parse(nested).map_err(reply::rejected)?;
         let writer = self.writer(kind);
         let of_body = body.warnings(kind);
         let input = body.into_entity_doc(kind, self.plugins, None);
@@ -93,8 +92,7 @@ impl<'a> EntityApi<'a> {
     /// PUT, PATCH and DELETE of `/services/{service}/routes/{route}`.
     fn plan_child(self, nested: &NestedCollection<'_>, key: &str, request: AdminRequest<'_>) -> PlanResult<'a> {
         let kind = nested.child;
-        let (parent_in_path, address) =
-            ParentInPath::parse_with_child(nested, key).map_err(|rejection| reply::rejected(&rejection))?;
+        let (parent_in_path, address) = ParentInPath::parse_with_child(nested, key).map_err(reply::rejected)?;
         let writer = self.writer(kind);
         let (method, body) = (request.method, request.body);
         Ok(self.planned(kind, body.warnings(kind), move |draft| match method {
@@ -120,7 +118,7 @@ impl<'a> EntityApi<'a> {
         kind: Kind,
         request: AdminRequest<'_>,
     ) -> PlanResult<'a> {
-        let address = EntityAddress::parse(child, key).map_err(|rejection| reply::rejected(&rejection))?;
+        let address = EntityAddress::parse(child, key).map_err(reply::rejected)?;
         let child_in_path = ChildInPath { kind: child, address, field };
         let writer = self.writer(kind);
         let (method, of_body) = (request.method, request.body.warnings(kind));
@@ -147,15 +145,14 @@ impl<'a> EntityApi<'a> {
                 self.live.wait_for(revision).await;
                 reply::with_revision(reply, revision)
             }
-            Err(WriteError::Rejected(rejection)) => reply::rejected(&rejection),
-            Err(WriteError::Store(error)) => reply::store_failed(&error),
+            Err(error) => reply::write_failed(error),
         }
     }
 
     /// Executes a write on a draft that is not committed.
     pub(crate) fn try_out(&self, write: PlannedWrite<'_>) -> Reply {
         let tried = self.ledger.read(|catalog| write(&mut Draft::new(catalog, self.now_s)));
-        tried.unwrap_or_else(|rejection| reply::rejected(&rejection))
+        tried.unwrap_or_else(reply::rejected)
     }
 
     /// Returns the planned write that executes `decide` and responds with its outcome. `of_body`: the warnings about the

@@ -4,3 +4,4 @@ pub(super) mod body;
 pub(super) mod query;
 pub(super) mod reply;
 pub(super) mod reply_stream;
+pub(crate) mod typed;

@@ -13,8 +13,12 @@ use uuid::Uuid;
 
 use tidegate_core::entity::validate::rejection::Rejection;
 use tidegate_store::StoreError;
+use tidegate_store::ledger::WriteError;
 
 pub(crate) type Reply = Response<Bytes>;
+
+/// The result of a handler. `rejected` converts its error to a response.
+pub(crate) type ReplyResult = Result<Reply, Rejection>;
 
 /// Response header with the revision that contains the write: `EPOCH.NUMBER`.
 pub(crate) const REVISION: HeaderName = HeaderName::from_static("x-tidegate-revision");
@@ -145,8 +149,15 @@ pub(crate) fn notices(headers: &HeaderMap) -> impl Iterator<Item = &str> {
     line.split("299 tidegate \"").skip(1).map(|member| member.trim_end_matches([',', ' ', '"']))
 }
 
-pub(crate) fn rejected(rejection: &Rejection) -> Reply {
-    json(status_of(rejection), &rejection.body())
+pub(crate) fn rejected(rejection: Rejection) -> Reply {
+    json(status_of(&rejection), &rejection.body())
+}
+
+pub(crate) fn write_failed(error: WriteError) -> Reply {
+    match error {
+        WriteError::Rejected(rejection) => rejected(rejection),
+        WriteError::Store(error) => store_failed(&error),
+    }
 }
 
 /// Returns the response to a write that the store failed to execute. Kong always responds with status 500; tidegate
@@ -168,7 +179,7 @@ pub(crate) fn store_failed(error: &StoreError) -> Reply {
         }
         StoreError::ReadOnly => {
             let message = "cannot write entities when not using a database".to_owned();
-            rejected(&Rejection::Unsupported { message })
+            rejected(Rejection::Unsupported { message })
         }
         StoreError::Schema(_) | StoreError::Broken(_) => unexpected(error),
     }

@@ -181,3 +181,29 @@ async fn overview_names_the_nodes_that_do_not_answer() {
         assert_eq!(node.call(&format!("GET /cluster/{path}"), Value::Null).await.status, status, "{path}");
     }
 }
+
+#[tokio::test]
+async fn pages_read_the_answers_of_their_endpoints() {
+    let node = AdminTestNode::new();
+    node.call("POST /services", json!({ "name": "s", "url": "http://up.test" })).await.check(201, json!({}));
+    node.call("POST /services/s/routes", json!({ "name": "r", "paths": ["/r"] })).await.check(201, json!({}));
+    node.publish();
+    for (page, status, shown) in [
+        ("audit", 200, "/services/s/routes"),
+        ("audit/conflicts", 200, "No conflicts"),
+        ("config/certificates", 200, "No certificates yet"),
+        ("traffic/r", 200, "live requests"),
+        ("explain?url=/r", 200, "The request is "),
+        ("explain?url=/other", 200, "The client gets "),
+        (
+            "explain?url=/r&client_ip=x",
+            400,
+            r#"placeholder="127.0.0.1" autocapitalize="off" spellcheck="false" aria-invalid"#,
+        ),
+        ("requests?status=x", 400, r#"placeholder="404 or 5xx" aria-invalid"#),
+    ] {
+        let answer = send(&node, request(&format!("GET /console/{page}")), "").await;
+        assert_eq!(answer.status, status, "{page}");
+        assert!(text(&answer).contains(shown) && !text(&answer).contains("cannot read the answer"), "{page}");
+    }
+}

@@ -1,8 +1,6 @@
 //! The page Audit: the last changes through any node, and the writes that contradict each other.
 
 use maud::{Markup, html};
-use serde::Deserialize;
-use serde_json::Value;
 use uuid::Uuid;
 
 use crate::console::page::{Outcome, Page, Section};
@@ -14,9 +12,10 @@ use crate::console::pages::config::stored::StoredEntities;
 use crate::console::pages::paging::{Paging, search_form};
 use crate::console::parts::{self, Tone};
 use crate::console::visit::Visit;
+use crate::endpoints::cluster::{ConflictReport, ShownConflict, ShownReference};
 use crate::handles::audit_log::AuditEntry;
+use crate::message::typed::ClusterRows;
 use tidegate_core::entity::Kind;
-use tidegate_core::entity::declare::check::uuid;
 use tidegate_core::entity::validate::foreign_id;
 
 const CHANGES: &str = "/console/audit";
@@ -27,9 +26,9 @@ const FIELDS_SHOWN: usize = 6;
 
 /// `/console/audit`
 pub(crate) async fn changes(visit: &Visit) -> Outcome {
-    let answer = visit.get("/audit?size=1000").await?;
+    let answer = visit.get::<ClusterRows<AuditEntry>>("/audit?size=1000").await?;
     let (stored, search) = (StoredEntities(visit.handles()), visit.argument("q").unwrap_or_default().to_lowercase());
-    let mut entries = Vec::<AuditEntry>::deserialize(&answer["data"]).unwrap_or_default();
+    let mut entries: Vec<_> = answer.data.iter().collect();
     if !search.is_empty() {
         entries.retain(|entry| {
             let text = searched_text(stored, entry);
@@ -37,11 +36,10 @@ pub(crate) async fn changes(visit: &Visit) -> Outcome {
         });
     }
     let paging = Paging::of(visit, entries.len());
-    let rows =
-        html! { @for entry in entries.iter().skip(paging.first()).take(Paging::SIZE) { (change(stored, entry)) } };
+    let rows = html! { @for entry in paging.rows(&entries) { (change(stored, entry)) } };
     let content = html! {
         (tabs(CHANGES))
-        (parts::missing_nodes(&answer))
+        (parts::missing_nodes(&answer.missing))
         (search_form(visit, CHANGES, "Entity, field, client or node", None))
         @if !entries.is_empty() {
             div.card {
@@ -61,26 +59,24 @@ pub(crate) async fn changes(visit: &Visit) -> Outcome {
 
 /// `/console/audit/conflicts`
 pub(crate) async fn conflicts(visit: &Visit) -> Outcome {
-    let answer = visit.get("/cluster/conflicts").await?;
+    let answer = visit.get::<ConflictReport>("/cluster/conflicts").await?;
     let stored = StoredEntities(visit.handles());
-    let [keys, dangling] = ["conflicts", "dangling"].map(|name| parts::items(&answer[name]));
+    let (keys, dangling) = (&answer.conflicts, &answer.dangling);
     let paging = Paging::of(visit, keys.len().max(dangling.len()));
-    let rows = |list: &[Value], row: fn(StoredEntities<'_>, &Value) -> Markup| {
-        html! { @for item in list.iter().skip(paging.first()).take(Paging::SIZE) { (row(stored, item)) } }
-    };
     let content = html! {
         (tabs(CONFLICTS))
         @if keys.len() > paging.first() {
             (parts::card("Several entities have the same unique key", html! {
                 p.hint { "The one that was written last has the key. Rename or delete the others." }
-                (parts::table("Keys", &["Kind", "Key", "Has the key", "Lost it"], rows(keys, contested_key)))
+                @let rows = html! { @for key in paging.rows(keys) { (contested_key(stored, key)) } };
+                (parts::table("Keys", &["Kind", "Key", "Has the key", "Lost it"], rows))
             }))
         }
         @if dangling.len() > paging.first() {
             (parts::card("Entities refer to deleted ones", html! {
                 p.hint { "Such a reference has no effect. Change it, or delete the entity." }
-                @let columns = ["Kind", "Entity", "Field", "Refers to"];
-                (parts::table("References", &columns, rows(dangling, dangling_reference)))
+                @let rows = html! { @for row in paging.rows(dangling) { (dangling_reference(stored, row)) } };
+                (parts::table("References", &["Kind", "Entity", "Field", "Refers to"], rows))
             }))
         }
         (paging.links(visit, CONFLICTS))
@@ -146,47 +142,42 @@ fn change(stored: StoredEntities<'_>, entry: &AuditEntry) -> Markup {
     }
 }
 
-fn contested_key(stored: StoredEntities<'_>, conflict: &Value) -> Markup {
-    let kind = &conflict["kind"];
-    let declared = kind.as_str().and_then(Kind::named);
-    let members = conflict["key"].as_object().into_iter().flatten().filter(|(_, value)| !value.is_null());
+fn contested_key(stored: StoredEntities<'_>, ShownConflict { kind, key, winner, losers }: &ShownConflict) -> Markup {
     html! {
         tr {
             td { (kind_name(kind)) }
             td {
-                @for (field, value) in members {
-                    @let is_secret = declared.is_none_or(|kind| is_secret_of(kind, field));
+                @for (field, value) in key.iter().filter(|(_, value)| !value.is_null()) {
+                    @let is_secret = Kind::named(kind).is_none_or(|kind| is_secret_of(kind, field));
                     @let text = foreign_id(value).map_or_else(|| text_of(value), |id| id.to_string());
                     div { code { (field) } " " (parts::name(if is_secret { MASK } else { &text })) }
                 }
             }
-            td { (entity(stored, kind, &conflict["winner"])) }
-            td { @for id in parts::items(&conflict["losers"]) { div { (entity(stored, kind, id)) } } }
+            td { (entity(stored, kind, *winner)) }
+            td { @for id in losers { div { (entity(stored, kind, *id)) } } }
         }
     }
 }
 
-fn dangling_reference(stored: StoredEntities<'_>, reference: &Value) -> Markup {
+fn dangling_reference(stored: StoredEntities<'_>, reference: &ShownReference) -> Markup {
     html! {
         tr {
-            td { (kind_name(&reference["kind"])) }
-            td { (entity(stored, &reference["kind"], &reference["id"])) }
-            td { code { (text_of(&reference["field"])) } }
-            td { (entity(stored, &reference["to"]["kind"], &reference["to"]["id"])) }
+            td { (kind_name(reference.kind)) }
+            td { (entity(stored, reference.kind, reference.id)) }
+            td { code { (reference.field) } }
+            td { (entity(stored, reference.to.kind, reference.to.id)) }
         }
     }
 }
 
-fn kind_name(kind: &Value) -> &str {
-    let name = kind.as_str().unwrap_or_default();
+fn kind_name(name: &str) -> &str {
     Kind::named(name).and_then(KindView::of).map_or(name, |view| view.plural)
 }
 
 /// Returns a link to an entity, and its id: entities in a conflict have the same name.
-fn entity(stored: StoredEntities<'_>, kind: &Value, id: &Value) -> Markup {
-    let view = kind.as_str().and_then(Kind::named).and_then(KindView::of);
+fn entity(stored: StoredEntities<'_>, kind: &str, id: Uuid) -> Markup {
     html! {
-        @if let Some((view, id)) = view.zip(uuid(id)) { (stored.link(view.kind, id)) }
-        div.mono.muted { (text_of(id)) }
+        @if let Some(view) = Kind::named(kind).and_then(KindView::of) { (stored.link(view.kind, id)) }
+        div.mono.muted { (id) }
     }
 }

@@ -1,16 +1,14 @@
 //! The page Explain: what the gateway would do with a request, as a chain of steps.
 
 use maud::{Markup, html};
-use serde_json::Value;
 
-use crate::console::page::{Outcome, Page, Section};
-use crate::console::pages::config::form::entries::text_of;
+use crate::console::page::{ApiAnswer, Outcome, Page, Section};
 use crate::console::pages::config::stored::StoredEntities;
 use crate::console::parts::{self, Tone};
 use crate::console::visit::Visit;
+use crate::endpoints::explain::explanation::{ExplainedResult, ExplainedUpstream, Explanation, LOWER_PRIORITY};
 use crate::message::query::link;
 use tidegate_core::entity::Kind;
-use tidegate_core::entity::validate::foreign_id;
 
 /// Optional arguments of `GET /debug/match` that have one line, each with its label and its default.
 const OPTIONS: [(&str, &str, &str); 3] = [
@@ -22,13 +20,12 @@ const OPTIONS: [(&str, &str, &str); 3] = [
 /// `/console/explain`
 pub(crate) async fn page(visit: &Visit) -> Outcome {
     let explained = match visit.argument("url") {
-        Some(url) => Some(visit.get(&api_path(visit, url)).await),
+        Some(url) => Some(visit.get::<Explanation>(&api_path(visit, url)).await),
         None => None,
     };
     let refusal = explained.as_ref().and_then(|explained| explained.as_ref().err());
-    let message = refusal.map(|refusal| refusal.message());
     let content = html! {
-        (form(visit, message))
+        (form(visit, refusal))
         @match &explained {
             Some(Ok(explanation)) => { (chain(StoredEntities(visit.handles()), explanation)) }
             Some(Err(_)) => {}
@@ -52,12 +49,12 @@ fn api_path(visit: &Visit, url: &str) -> String {
     link("/debug/match", &arguments)
 }
 
-/// `message` is the error of the Admin API, which begins with the name of the argument that it is about.
-fn form(visit: &Visit, message: Option<&str>) -> Markup {
-    let about = message.and_then(|message| message.split_once(": "));
-    let invalid = |name: &str| about.filter(|(argument, _)| *argument == name).map(|_| "true");
+/// `refusal` is the error of the Admin API. It is shown at the field of the argument that it is about.
+fn form(visit: &Visit, refusal: Option<&ApiAnswer>) -> Markup {
+    let (about, message) = (refusal.and_then(ApiAnswer::invalid_argument), refusal.map(ApiAnswer::message));
+    let invalid = |name: &str| (about == Some(name)).then_some("true");
     let error = |name: &str| {
-        let text = about.filter(|_| invalid(name).is_some()).map(|(_, text)| text);
+        let text = invalid(name).and(message).map(|message| message.trim_start_matches(&format!("{name}: ")));
         html! { @if let Some(text) = text { p.error id="error" { (parts::text(text)) } } }
     };
     let field = |name: &str, label: &str, placeholder: &str| {
@@ -99,34 +96,29 @@ fn form(visit: &Visit, message: Option<&str>) -> Markup {
     }
 }
 
-fn chain(stored: StoredEntities<'_>, explanation: &Value) -> Markup {
-    let entity = |kind: Kind, value: &Value| foreign_id(value).map(|id| stored.link(kind, id));
-    let text = |value: &Value| parts::text(&text_of(value));
-    let list = |name: &str| parts::items(&explanation[name]);
-    let (request, upstream, result) =
-        (&explanation["request"], &explanation["upstream"], text_of(&explanation["result"]));
-    let is_forwarded = result.starts_with("forwarded");
+fn chain(stored: StoredEntities<'_>, explanation: &Explanation) -> Markup {
+    let Explanation { request, route, service, result, candidates, plugins, upstream } = explanation;
     html! {
         ol.card.chain aria-label="Steps of the request" {
             li {
                 h2 { "Request" }
                 p.mono {
-                    strong { (text(&request["method"])) } " " (text(&request["host"])) (text(&request["path"]))
-                    @if !request["query"].is_null() { "?" (text(&request["query"])) }
+                    strong { (parts::text(&request.method)) } " " (parts::text(&request.host)) (parts::text(&request.path))
+                    @if let Some(query) = &request.query { "?" (parts::text(query)) }
                 }
             }
             li {
                 h2 { "Route" }
-                p { (entity(Kind::ROUTES, &explanation["route"]).unwrap_or_else(|| html! { "No route matches." })) }
-                @if !list("candidates").is_empty() {
-                    details.passed open[explanation["route"].is_null()] {
+                p { @if let Some(route) = route { (stored.link(Kind::ROUTES, route.id)) } @else { "No route matches." } }
+                @if !candidates.is_empty() {
+                    details.passed open[route.is_none()] {
                         summary { "Why not another route?" }
                         ul {
-                            @for other in list("candidates") {
+                            @for other in candidates {
                                 li {
-                                    "Not " (entity(Kind::ROUTES, &other["route"]).unwrap_or_default()) ": "
-                                    @if other["lost"] == "priority" { "it matches too, but has a lower priority" }
-                                    @else { "the request does not match its " code { (text(&other["lost"])) } }
+                                    "Not " (stored.link(Kind::ROUTES, other.route.id)) ": "
+                                    @if other.lost == LOWER_PRIORITY { "it matches too, but has a lower priority" }
+                                    @else { "the request does not match its " code { (other.lost) } }
                                 }
                             }
                         }
@@ -135,51 +127,55 @@ fn chain(stored: StoredEntities<'_>, explanation: &Value) -> Markup {
             }
             li {
                 h2 { "Plugins" }
-                @if list("plugins").is_empty() { p.muted { "None applies." } } @else {
+                @if plugins.is_empty() { p.muted { "None applies." } } @else {
                     (parts::table("Plugins", &["In this order", "Scope", ">Priority"], html! {
-                        @for plugin in list("plugins") {
+                        @for plugin in plugins {
                             tr {
-                                td { (entity(Kind::PLUGINS, plugin).unwrap_or_default()) }
-                                td { (text(&plugin["scope"])) }
-                                td.num { (text(&plugin["priority"])) }
+                                td { (stored.link(Kind::PLUGINS, plugin.id)) }
+                                td { (plugin.scope) }
+                                td.num { (plugin.priority) }
                             }
                         }
                     }))
                 }
             }
-            @if let Some(service) = entity(Kind::SERVICES, &explanation["service"]) {
-                li { h2 { "Service" } p { (service) " receives " code { (text(&upstream["uri"])) } } }
-                li { h2 { "Targets" } (targets(entity(Kind::UPSTREAMS, upstream), upstream)) }
+            @if let (Some(service), Some(upstream)) = (service, upstream) {
+                @let (ExplainedUpstream::Host { uri, .. } | ExplainedUpstream::Group { uri, .. }) = upstream;
+                li { h2 { "Service" } p { (stored.link(Kind::SERVICES, service.id)) " receives " code { (parts::text(uri)) } } }
+                li { h2 { "Targets" } (targets(stored, upstream)) }
             }
             li {
                 h2 { "Result" }
-                (parts::notice(if is_forwarded { Tone::Good } else { Tone::Warn }, html! {
-                    @if is_forwarded { "The request is " } @else { "The client gets " } (parts::text(&result)) "."
-                }))
+                @let (tone, subject, words) = match result {
+                    ExplainedResult::Forwarded(words) => (Tone::Good, "The request is ", *words),
+                    ExplainedResult::Refused(words) => (Tone::Warn, "The client gets ", words.as_str()),
+                };
+                (parts::notice(tone, html! { (subject) (parts::text(words)) "." }))
             }
         }
     }
 }
 
-/// `name`: the link to the upstream; `None` if the service has a host of its own.
-fn targets(name: Option<Markup>, upstream: &Value) -> Markup {
-    let targets = parts::items(&upstream["targets"]);
-    let text = |value: &Value| parts::text(&text_of(value));
-    let Some(name) = name else {
-        return html! { p { @for host in targets { code { (text(host)) } } ", the host of the service" } };
-    };
-    html! {
-        p { "The upstream " (name) " selects a target: " (text(&upstream["selection"])) "." }
-        @if targets.is_empty() { (parts::notice(Tone::Bad, "No target is available now.")) } @else {
-            (parts::table("Targets in the order of tries", &["Try", "Target", "Address", "Region", ">Weight"], html! {
-                @for (number, target) in (1_usize..).zip(targets) {
-                    tr {
-                        td { (number) }
-                        @for field in ["target", "address", "region"] { td { (text(&target[field])) } }
-                        td.num { (text(&target["weight"])) }
-                    }
-                }
-            }))
+fn targets(stored: StoredEntities<'_>, upstream: &ExplainedUpstream) -> Markup {
+    match upstream {
+        ExplainedUpstream::Host { targets: [host], .. } => {
+            html! { p { code { (parts::text(host)) } ", the host of the service" } }
         }
+        ExplainedUpstream::Group { id, selection, targets, .. } => html! {
+            p { "The upstream " (stored.link(Kind::UPSTREAMS, *id)) " selects a target: " (parts::text(selection)) "." }
+            @if targets.is_empty() { (parts::notice(Tone::Bad, "No target is available now.")) } @else {
+                (parts::table("Targets in the order of tries", &["Try", "Target", "Address", "Region", ">Weight"], html! {
+                    @for (number, target) in (1_usize..).zip(targets) {
+                        tr {
+                            td { (number) }
+                            td { (parts::text(&target.target)) }
+                            td { (target.address) }
+                            td { (parts::text(target.region.as_deref().unwrap_or_default())) }
+                            td.num { (target.weight) }
+                        }
+                    }
+                }))
+            }
+        },
     }
 }

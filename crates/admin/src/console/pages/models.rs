@@ -1,11 +1,11 @@
 //! The page of language models: tokens and cost by model and by consumer.
 
 use maud::{Markup, html};
-use serde_json::Value;
 
 use crate::console::page::{Outcome, Page, Section};
-use crate::console::parts::{self, items, number, string, units};
+use crate::console::parts::{self, units};
 use crate::console::visit::Visit;
+use crate::endpoints::models::{ConsumerRow, ModelFigures, ModelReport, ModelRow};
 use crate::message::query::link;
 
 /// Number of rows in each table.
@@ -16,23 +16,24 @@ const PERIODS: [(&str, &str); 3] = [("1", "This hour"), ("6", "6 hours"), ("24",
 pub(crate) async fn show(visit: &Visit) -> Outcome {
     let hours = visit.argument("hours").unwrap_or(PERIODS[2].0);
     let report = format!("{}&size={ROWS_MAX}", link("/cluster/models", &[("hours", Some(hours))]));
-    let report = visit.shared(&report).await?;
-    let total = &report["total"];
-    let count = |name: &str| units::count(number(&total[name]));
+    let report = visit.shared::<ModelReport>(&report).await?;
+    let total = &report.total;
+    let tokens =
+        |label, all, part, kind| parts::stat(label, units::count(all), format!("{} {kind}", units::count(part)));
     let content = html! {
         div #models .stack data-live {
-            (parts::missing_nodes(&report))
-            @if items(&report["models"]).is_empty() {
+            (parts::missing_nodes(&report.missing))
+            @if report.models.is_empty() {
                 (parts::empty("No calls in this period", html! { "Add the plugin " code { "ai-proxy" } " to a route." }))
             } @else {
                 div #figures .stats {
-                    (parts::stat("Calls", count("requests"), "that a provider has answered"))
-                    (parts::stat("Prompt tokens", count("prompt_tokens"), format!("{} cached", count("cached_tokens"))))
-                    (parts::stat("Completion tokens", count("completion_tokens"), format!("{} for reasoning", count("reasoning_tokens"))))
+                    (parts::stat("Calls", units::count(total.requests), "that a provider has answered"))
+                    (tokens("Prompt tokens", total.prompt_tokens, total.cached_tokens, "cached"))
+                    (tokens("Completion tokens", total.completion_tokens, total.reasoning_tokens, "for reasoning"))
                     (parts::stat("Cost", cost(total), "by the configured prices"))
                 }
-                (parts::card("By model", by_model(items(&report["models"]))))
-                (parts::card("By consumer", by_consumer(items(&report["consumers"]))))
+                (parts::card("By model", by_model(&report.models)))
+                (parts::card("By consumer", by_consumer(&report.consumers)))
             }
         }
     };
@@ -40,25 +41,25 @@ pub(crate) async fn show(visit: &Visit) -> Outcome {
     Ok(Page::new(Section::Models, "Models", content).actions(parts::tabs("Period", &PERIODS.map(tab))).live())
 }
 
-fn by_model(rows: &[Value]) -> Markup {
+fn by_model(rows: &[ModelRow]) -> Markup {
     let rows = html! {
-        @for row in rows { tr { th scope="row" { (parts::name(string(&row["model"]))) } (cells(row)) } }
+        @for row in rows { tr { th scope="row" { (parts::name(&row.model)) } (cells(row)) } }
     };
     parts::table("By model", &["Model", "Provider", ">Calls", ">Prompt", ">Completion", ">Cost"], rows)
 }
 
-fn by_consumer(rows: &[Value]) -> Markup {
+fn by_consumer(rows: &[ConsumerRow]) -> Markup {
     let rows = html! {
-        @for row in rows {
+        @for ConsumerRow { row, consumer } in rows {
             tr {
                 th scope="row" {
-                    @if let Some(id) = row["consumer"]["id"].as_str() {
-                        a href={ "/console/config/consumers/" (id) } { (parts::name(row["consumer"]["name"].as_str().unwrap_or(id))) }
+                    @if let Some(consumer) = consumer {
+                        a href={ "/console/config/consumers/" (consumer.id) } { (parts::entity_name(consumer)) }
                     } @else {
                         span.muted.nowrap { "No consumer" }
                     }
                 }
-                td { (parts::name(string(&row["model"]))) }
+                td { (parts::name(&row.model)) }
                 (cells(row))
             }
         }
@@ -67,16 +68,16 @@ fn by_consumer(rows: &[Value]) -> Markup {
 }
 
 /// Returns the cells with the provider and the usage of a row.
-fn cells(row: &Value) -> Markup {
+fn cells(row: &ModelRow) -> Markup {
     html! {
-        td.muted { (parts::name(string(&row["provider"]))) }
-        @for name in ["requests", "prompt_tokens", "completion_tokens"] {
-            td.num { (units::count(number(&row["usage"][name]))) }
+        td.muted { (parts::name(&row.provider)) }
+        @for count in [row.usage.requests, row.usage.prompt_tokens, row.usage.completion_tokens] {
+            td.num { (units::count(count)) }
         }
-        td.num { (cost(&row["usage"])) }
+        td.num { (cost(&row.usage)) }
     }
 }
 
-fn cost(usage: &Value) -> String {
-    format!("{:.4}", usage["cost"].as_f64().unwrap_or_default())
+fn cost(usage: &ModelFigures) -> String {
+    format!("{:.4}", usage.cost)
 }

@@ -27,6 +27,11 @@ impl Paging {
         (self.number - 1) * Self::SIZE
     }
 
+    /// Returns the rows of this page.
+    pub(super) fn rows<'a, T>(&self, all: &'a [T]) -> &'a [T] {
+        all.chunks(Self::SIZE).nth(self.number - 1).unwrap_or_default()
+    }
+
     /// Returns the range of rows, and links to other pages at `path` that keep the other arguments.
     pub(super) fn links(&self, visit: &Visit, path: &str) -> Markup {
         let kept = visit.query.pairs().iter().filter(|(name, _)| name != "page" && name != "saved");

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use maud::{Markup, html};
-use serde_json::Value;
+use tidegate_proto::call::messages::NodeEvent;
 
-use crate::console::page::{Outcome, Page, Section};
+use crate::console::page::{ApiAnswer, Outcome, Page, Section};
 use crate::console::parts::{self, Tone, units};
 use crate::console::visit::Visit;
 use crate::message::query::link;
@@ -47,7 +47,7 @@ pub(crate) async fn page(visit: &Visit) -> Outcome {
     let content = html! {
         form.toolbar.filters action=(PATH) {
             @for (name, label, example) in FILTERS {
-                @let is_invalid = message.is_some_and(|message| message.starts_with(name));
+                @let is_invalid = refusal.as_ref().and_then(ApiAnswer::invalid_argument) == Some(name);
                 div.field {
                     label for=(name) { (label) }
                     input type="text" id=(name) name=(name) value=[visit.argument(name)] placeholder=(example)
@@ -110,17 +110,19 @@ fn filtered(visit: &Visit, path: &str, added: Option<(&str, &str)>) -> String {
     link(path, &filters.chain(added.map(|(name, value)| (name, Some(value)))).collect::<Vec<_>>())
 }
 
-fn row(event: &Value) -> Markup {
-    let (node, region) = (parts::string(&event["node"]), parts::string(&event["region"]));
-    match serde::Deserialize::deserialize(event) {
-        Ok(RequestEvent::Request(request)) => request_row(&request, node, region),
-        Ok(RequestEvent::LeftOut { left_out }) => html! {
-            tr { td.muted colspan="7" {
-                (parts::name(node)) " left out " (units::counted(left_out, "request")) ". Set a filter to see fewer."
-            } }
+fn row(event: &serde_json::Result<NodeEvent<RequestEvent>>) -> Markup {
+    let note = match event {
+        Ok(NodeEvent { node, region, event: RequestEvent::Request(request) }) => {
+            return request_row(request, node, region);
+        }
+        Ok(NodeEvent { node, event: RequestEvent::LeftOut { left_out }, .. }) => html! {
+            (parts::name(node)) " left out " (units::counted(*left_out, "request")) ". Set a filter to see fewer."
         },
-        Err(_) => html! {},
-    }
+        Err(error) => {
+            html! { "A node has sent an event that this version cannot read: " (parts::text(&error.to_string())) }
+        }
+    };
+    html! { tr { td.muted colspan="7" { (note) } } }
 }
 
 fn request_row(request: &ShownRequest, node: &str, region: &str) -> Markup {

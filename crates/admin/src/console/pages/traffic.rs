@@ -3,13 +3,14 @@
 use futures_util::future::try_join;
 use http::StatusCode;
 use maud::{Markup, html};
-use serde_json::Value;
 
 use crate::console::page::{Outcome, Page, Section};
 use crate::console::parts::chart::{self, ChartLayer};
-use crate::console::parts::units::{self, part};
-use crate::console::parts::{self, items, number, segment, string};
+use crate::console::parts::units::{self, or_unknown, part};
+use crate::console::parts::{self, segment};
 use crate::console::visit::Visit;
+use crate::endpoints::overview::timeline::{LatencyBucket, StatusCounts, TimelineReport};
+use crate::endpoints::traffic::{RegionRow, RouteRow, TrafficFigures, TrafficReport};
 use crate::message::query::link;
 
 const PATH: &str = "/console/traffic";
@@ -21,8 +22,8 @@ const ORDERS: [(&str, &str); 4] = [("requests", "Rate"), ("errors", "Errors"), (
 
 const LAYERS: [ChartLayer; 3] = [
     ChartLayer { name: "served", class: "accent", count: served },
-    ChartLayer { name: "with status 4xx", class: "warn", count: |step| number(&step["client_errors"]) },
-    ChartLayer { name: "with status 5xx", class: "bad", count: |step| number(&step["server_errors"]) },
+    ChartLayer { name: "with status 4xx", class: "warn", count: |step| step.client_errors },
+    ChartLayer { name: "with status 5xx", class: "bad", count: |step| step.server_errors },
 ];
 
 /// The arguments of both pages.
@@ -37,14 +38,15 @@ pub(crate) async fn list(visit: &Visit) -> Outcome {
     let selection = Selection::of(visit);
     let routes = format!("{}&size={ROUTES_MAX}", selection.link("/cluster/traffic"));
     let timeline = Selection { sort: ORDERS[0].0, ..selection }.link("/cluster/traffic/timeline");
-    let (routes, timeline) = try_join(visit.shared(&routes), visit.shared(&timeline)).await?;
+    let (routes, timeline) =
+        try_join(visit.shared::<TrafficReport>(&routes), visit.shared::<TimelineReport>(&timeline)).await?;
     let orders = ORDERS.map(|(sort, name)| (name, Selection { sort, ..selection }.link(PATH), sort == selection.sort));
     let content = html! {
         div #traffic .stack data-live {
             (overview(&timeline))
             section #routes .card {
                 div.row.apart { h2 { "Routes" } (parts::tabs("Rank the routes by", &orders)) }
-                (ranking(items(&routes["data"]), &timeline, selection))
+                (ranking(&routes.data, &timeline, selection))
             }
         }
     };
@@ -56,14 +58,15 @@ pub(crate) async fn show(visit: &Visit, key: &str) -> Outcome {
     let selection = Selection { sort: ORDERS[0].0, ..Selection::of(visit) };
     let [routes, timeline] = ["/cluster/traffic", "/cluster/traffic/timeline"]
         .map(|path| format!("{}&route={}", selection.link(path), segment(key)));
-    let (routes, timeline) = try_join(visit.shared(&routes), visit.shared(&timeline)).await?;
-    let (traffic, entity) = (&routes["data"][0], visit.get(&format!("/routes/{}", segment(key))).await);
+    let (routes, timeline) =
+        try_join(visit.shared::<TrafficReport>(&routes), visit.shared::<TimelineReport>(&timeline)).await?;
+    let (traffic, entity) = (routes.data.first(), visit.document(&format!("/routes/{}", segment(key))).await);
     // The traffic of a deleted route is still shown.
-    let entity = if traffic.is_null() { Some(entity?) } else { entity.ok() };
+    let entity = if traffic.is_none() { Some(entity?) } else { entity.ok() };
     let content = html! {
         div #traffic .stack data-live {
             (overview(&timeline))
-            @if !traffic.is_null() {
+            @if let Some(traffic) = traffic {
                 div #distributions .columns {
                     (parts::card("Latency", latencies(&timeline)))
                     (parts::card("Statuses", statuses(&timeline)))
@@ -75,7 +78,7 @@ pub(crate) async fn show(visit: &Visit, key: &str) -> Outcome {
     let actions =
         html! { (region_form(visit, selection)) (selection.window_tabs(&format!("{PATH}/{}", segment(key)))) };
     let links = html! {
-        @if let Some(id) = entity.as_ref().map(|route| string(&route["id"])) {
+        @if let Some(id) = entity.as_ref().and_then(|route| route["id"].as_str()) {
             "See its " a href={ "/console/requests?route=" (id) } { "live requests" } " or its "
             a href={ "/console/config/routes/" (id) } { "configuration" } "."
         } @else {
@@ -128,21 +131,19 @@ fn region_form(visit: &Visit, selection: Selection<'_>) -> Markup {
 }
 
 /// Returns the totals of a timeline, and its chart.
-fn overview(timeline: &Value) -> Markup {
-    let (total, recorded_s) = (&timeline["total"], number(&timeline["recorded_s"]));
-    let requests = number(&total["requests"]);
-    let errors = |label: &str, name: &str| {
-        let count = number(&total[name]);
-        parts::stat(label, units::percent(part(count, requests)), units::counted(count, "response"))
-    };
+fn overview(timeline: &TimelineReport) -> Markup {
+    let (StatusCounts { requests, client_errors, server_errors, .. }, recorded_s) =
+        (timeline.total, timeline.recorded_s);
+    let errors =
+        |label, count| parts::stat(label, units::percent(part(count, requests)), units::counted(count, "response"));
     let period = format!("{} in {}", units::count(requests), units::span(recorded_s));
     html! {
-        (parts::missing_nodes(timeline))
+        (parts::missing_nodes(&timeline.missing))
         div #figures .stats {
             (parts::stat("Requests", units::rate(part(requests, recorded_s)), period))
-            (errors("Status 4xx", "client_errors"))
-            (errors("Status 5xx", "server_errors"))
-            (parts::stat("Latency, p99", latency(&timeline["p99_ms"]), format!("Median {}", latency(&timeline["p50_ms"]))))
+            (errors("Status 4xx", client_errors))
+            (errors("Status 5xx", server_errors))
+            (parts::stat("Latency, p99", latency(timeline.p99_ms), format!("Median {}", latency(timeline.p50_ms))))
         }
         section #course .card {
             h2 { "Requests per second" }
@@ -151,26 +152,25 @@ fn overview(timeline: &Value) -> Markup {
     }
 }
 
-fn ranking(routes: &[Value], timeline: &Value, selection: Selection<'_>) -> Markup {
+fn ranking(routes: &[RouteRow], timeline: &TimelineReport, selection: Selection<'_>) -> Markup {
     if routes.is_empty() {
         let next_step = html! {
             "Send a request to the proxy, or " a href="/console/config/routes" { "look at the routes" } "."
         };
         return parts::empty("No requests in this period", next_step);
     }
-    let busiest = routes.iter().map(|row| number(&row["requests"])).max().unwrap_or_default();
+    let busiest = routes.iter().map(|row| row.figures.requests).max().unwrap_or_default();
     let rows = html! {
         @for row in routes {
-            @let id = row["route"]["id"].as_str();
-            tr id={ "route-" (id.unwrap_or("none")) } {
+            tr id={ "route-" @if let Some(route) = &row.route { (route.id) } @else { "none" } } {
                 th scope="row" {
-                    @if let Some(id) = id {
-                        a href=(selection.link(&format!("{PATH}/{id}"))) { (parts::name(row["route"]["name"].as_str().unwrap_or(id))) }
+                    @if let Some(route) = &row.route {
+                        a href=(selection.link(&format!("{PATH}/{}", route.id))) { (parts::entity_name(route)) }
                     } @else {
                         span.muted.nowrap { "No route" }
                     }
                 }
-                (figures(row, busiest, timeline))
+                (figures(&row.figures, busiest, timeline))
                 td.muted.nowrap { (busiest_regions(row)) }
             }
         }
@@ -181,70 +181,65 @@ fn ranking(routes: &[Value], timeline: &Value, selection: Selection<'_>) -> Mark
     }
 }
 
-fn regions(route: &Value, timeline: &Value) -> Markup {
+fn regions(route: &RouteRow, timeline: &TimelineReport) -> Markup {
     let rows = html! {
         @for row in by_requests(route) {
-            tr { th scope="row" { (parts::name(string(&row["region"]))) } (figures(row, number(&route["requests"]), timeline)) }
+            tr { th scope="row" { (parts::name(&row.region)) } (figures(&row.figures, route.figures.requests, timeline)) }
         }
     };
     parts::table("Regions", &["Region", ">Rate", "Share", ">4xx", ">5xx", ">p50", ">p99"], rows)
 }
 
 /// Returns the cells of a route or region. The bar is full at `whole` requests.
-fn figures(row: &Value, whole: u64, timeline: &Value) -> Markup {
-    let requests = number(&row["requests"]);
-    let [client_errors, server_errors] = ["client_errors", "server_errors"].map(|name| number(&row[name]));
+fn figures(row: &TrafficFigures, whole: u64, timeline: &TimelineReport) -> Markup {
+    let TrafficFigures { requests, client_errors, server_errors, .. } = *row;
+    let counts = StatusCounts { requests, client_errors, server_errors, refused: 0 };
     html! {
-        td.num { (units::rate(part(requests, number(&timeline["recorded_s"])))) }
-        td.wide { (chart::bar(LAYERS.iter().map(|layer| (part((layer.count)(row), whole), layer.class)))) }
+        td.num { (units::rate(part(requests, timeline.recorded_s))) }
+        td.wide { (chart::bar(LAYERS.iter().map(|layer| (part((layer.count)(&counts), whole), layer.class)))) }
         td.num.muted[client_errors == 0] { (units::percent(part(client_errors, requests))) }
         td.num.muted[server_errors == 0] {
             @let shown = units::percent(part(server_errors, requests));
             @if server_errors > 0 { (parts::badge(parts::Tone::Bad, &shown)) } @else { (shown) }
         }
-        td.num { (latency(&row["p50_ms"])) }
-        td.num { (latency(&row["p99_ms"])) }
+        td.num { (latency(row.p50_ms)) }
+        td.num { (latency(row.p99_ms)) }
     }
 }
 
 /// Returns the three regions with the most requests of a route, each with its part.
-fn busiest_regions(route: &Value) -> Markup {
+fn busiest_regions(route: &RouteRow) -> Markup {
     let regions = by_requests(route);
     html! {
         @for (at, region) in regions.iter().take(3).enumerate() {
             @if at > 0 { " · " }
-            (parts::name(string(&region["region"]))) " "
-            (units::percent(part(number(&region["requests"]), number(&route["requests"]))))
+            (parts::name(&region.region)) " "
+            (units::percent(part(region.figures.requests, route.figures.requests)))
         }
         @if regions.len() > 3 { " · " (regions.len() - 3) " more" }
     }
 }
 
-fn by_requests(route: &Value) -> Vec<&Value> {
-    let mut regions: Vec<_> = items(&route["regions"]).iter().collect();
-    regions.sort_by_key(|region| std::cmp::Reverse(number(&region["requests"])));
+fn by_requests(route: &RouteRow) -> Vec<&RegionRow> {
+    let mut regions: Vec<_> = route.regions.iter().collect();
+    regions.sort_by_key(|region| std::cmp::Reverse(region.figures.requests));
     regions
 }
 
-fn latencies(timeline: &Value) -> Markup {
-    let bucket = |bucket: &Value| {
-        let below_ms = bucket["below_ms"].as_f64().unwrap_or_default();
-        (
-            format!("{} – {}", units::millis(below_ms / 2.0), units::millis(below_ms)),
-            number(&bucket["requests"]),
-            "accent",
-        )
+fn latencies(timeline: &TimelineReport) -> Markup {
+    let bucket = |&LatencyBucket { below_ms, requests }| {
+        (format!("{} – {}", units::millis(below_ms / 2.0), units::millis(below_ms)), requests, "accent")
     };
-    distribution("Latency", &items(&timeline["latencies"]).iter().map(bucket).collect::<Vec<_>>())
+    distribution("Latency", &timeline.latencies.iter().map(bucket).collect::<Vec<_>>())
 }
 
-fn statuses(timeline: &Value) -> Markup {
-    let status = |(status, count): (&String, &Value)| {
-        let reason = status.parse::<StatusCode>().ok().and_then(|status| status.canonical_reason());
-        let layer = &LAYERS[["400", "500"].iter().filter(|first| status.as_str() >= **first).count()];
-        (format!("{status} {}", reason.unwrap_or_default()), number(count), layer.class)
+fn statuses(timeline: &TimelineReport) -> Markup {
+    let status = |(&status, &count): (&u16, &u64)| {
+        let reason = StatusCode::from_u16(status).ok().and_then(|status| status.canonical_reason());
+        let layer = &LAYERS[usize::from(status >= 400) + usize::from(status >= 500)];
+        (format!("{status} {}", reason.unwrap_or_default()), count, layer.class)
     };
-    distribution("Status", &timeline["statuses"].as_object().into_iter().flatten().map(status).collect::<Vec<_>>())
+    distribution("Status", &timeline.statuses.iter().map(status).collect::<Vec<_>>())
 }
 
 /// Returns a table with a bar for each name, number of requests and class.
@@ -264,12 +259,10 @@ fn distribution(label: &str, rows: &[(String, u64, &str)]) -> Markup {
     parts::table(label, &[label, "Distribution", ">Requests", ">Share"], rows)
 }
 
-fn served(counts: &Value) -> u64 {
-    number(&counts["requests"])
-        .saturating_sub(number(&counts["client_errors"]))
-        .saturating_sub(number(&counts["server_errors"]))
+fn served(counts: &StatusCounts) -> u64 {
+    counts.requests.saturating_sub(counts.client_errors).saturating_sub(counts.server_errors)
 }
 
-fn latency(ms: &Value) -> String {
-    ms.as_f64().map_or_else(|| "–".to_owned(), units::millis)
+fn latency(ms: Option<f64>) -> String {
+    or_unknown(ms, units::millis)
 }

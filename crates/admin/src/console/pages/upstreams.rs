@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 
 use http::Method;
 use maud::{Markup, html};
-use serde_json::Value;
+use tidegate_proto::call::messages::TargetProblem;
+use uuid::Uuid;
 
-use crate::console::page::{Outcome, Page, Section};
-use crate::console::parts::{self, Tone, chart, items, number, segment, string, units};
+use crate::console::page::{ApiAnswer, Outcome, Page, Section};
+use crate::console::parts::{self, Tone, chart, segment, units};
 use crate::console::visit::Visit;
+use crate::endpoints::overview::upstreams::{ShownTarget, ShownUpstream, UpstreamReport};
 use crate::message::query::link;
 
 const PATH: &str = "/console/upstreams";
@@ -19,22 +21,18 @@ const TARGETS_MAX: usize = 8;
 const ALL_TARGETS_MAX: usize = 500;
 
 /// The states in which a node does not use a target fully, the gravest first, with their names.
-const PROBLEMS: [(&str, &str); 4] =
-    [("dns_error", "DNS error"), ("unhealthy", "Unhealthy"), ("paused", "Breaker open"), ("degraded", "Degraded")];
-
-/// A target of `GET /cluster/upstreams`.
-struct TargetRow<'a> {
-    shown: &'a Value,
-    problems: &'a [Value],
-    /// Whether no node uses the target.
-    is_down: bool,
-}
+const PROBLEMS: [(TargetProblem, &str); 4] = [
+    (TargetProblem::DnsError, "DNS error"),
+    (TargetProblem::Unhealthy, "Unhealthy"),
+    (TargetProblem::Paused, "Breaker open"),
+    (TargetProblem::Degraded, "Degraded"),
+];
 
 pub(crate) async fn list(visit: &Visit) -> Outcome {
     let search = visit.argument("q");
-    let answer =
-        visit.shared(&link("/cluster/upstreams", &[("size", Some(UPSTREAMS_MAX)), ("search", search)])).await?;
-    let (upstreams, total) = (items(&answer["data"]), number(&answer["total"]));
+    let path = link("/cluster/upstreams", &[("size", Some(UPSTREAMS_MAX)), ("search", search)]);
+    let answer = visit.shared::<UpstreamReport>(&path).await?;
+    let (upstreams, total) = (&answer.data, answer.total);
     let content = html! {
         @if total > 0 || search.is_some() {
             form.row role="search" {
@@ -43,11 +41,11 @@ pub(crate) async fn list(visit: &Visit) -> Outcome {
             }
         }
         div #upstreams .stack data-live {
-            (parts::missing_nodes(&answer))
-            @for upstream in upstreams { (card(visit, upstream, number(&answer["nodes"]), false)) }
+            (parts::missing_nodes(&answer.missing))
+            @for upstream in upstreams { (card(visit, upstream, answer.nodes, false)) }
             @if upstreams.is_empty() { div.card { (nothing_found(visit, search.is_some())) } }
-            @if total > upstreams.len() as u64 {
-                p.hint { "These are " (upstreams.len()) " of " (units::count(total)) " upstreams, those with problems first. Search for the others." }
+            @if total > upstreams.len() {
+                p.hint { "These are " (upstreams.len()) " of " (units::count(total as u64)) " upstreams, those with problems first. Search for the others." }
             }
         }
     };
@@ -55,30 +53,26 @@ pub(crate) async fn list(visit: &Visit) -> Outcome {
 }
 
 pub(crate) async fn show(visit: &Visit, key: &str) -> Outcome {
-    let answer = visit.shared(&link("/cluster/upstreams", &[("upstream", Some(key))])).await?;
-    let upstream = &answer["data"][0];
+    let answer = visit.shared::<UpstreamReport>(&link("/cluster/upstreams", &[("upstream", Some(key))])).await?;
+    let upstream = answer.data.first().ok_or_else(ApiAnswer::not_found)?;
     let content = html! {
         div #upstreams .stack data-live {
-            (parts::missing_nodes(&answer))
-            (card(visit, upstream, number(&answer["nodes"]), true))
+            (parts::missing_nodes(&answer.missing))
+            (card(visit, upstream, answer.nodes, true))
         }
     };
-    let actions =
-        html! { a.button.small href={ "/console/config/upstreams/" (string(&upstream["id"])) } { "Configuration" } };
-    Ok(Page::new(Section::Upstreams, string(&upstream["name"]), content)
-        .parent("Upstreams", PATH)
-        .actions(actions)
-        .live())
+    let actions = html! { a.button.small href={ "/console/config/upstreams/" (upstream.id) } { "Configuration" } };
+    Ok(Page::new(Section::Upstreams, &*upstream.name, content).parent("Upstreams", PATH).actions(actions).live())
 }
 
 /// Marks a target as `healthy` or `unhealthy` on all nodes.
 pub(crate) async fn set_health(visit: &Visit, upstream: &str, target: &str, health: &str) -> Outcome {
     let path = format!("/upstreams/{}/targets/{}", segment(upstream), segment(target));
-    let entity = visit.get(&path).await?;
+    let entity = visit.document(&path).await?;
     visit.call(Method::PUT, &format!("{path}/{health}"), None).await.ok()?;
     let back = if visit.field("alone").is_some() { format!("{PATH}/{}", segment(upstream)) } else { PATH.to_owned() };
-    let sentence =
-        format!("{} is marked {health} on all nodes, until a health check finds otherwise.", string(&entity["target"]));
+    let name = entity["target"].as_str().unwrap_or(target);
+    let sentence = format!("{name} is marked {health} on all nodes, until a health check finds otherwise.");
     Ok(Page::redirect(&back).notice(Tone::Good, &sentence))
 }
 
@@ -94,26 +88,26 @@ fn nothing_found(visit: &Visit, is_search: bool) -> Markup {
 }
 
 /// Returns an upstream with its targets. `nodes`: how many have reported; `is_alone`: whether the page has no others.
-fn card(visit: &Visit, upstream: &Value, nodes: u64, is_alone: bool) -> Markup {
-    let id = string(&upstream["id"]);
-    let mut targets: Vec<_> = items(&upstream["targets"]).iter().map(|target| TargetRow::new(target, nodes)).collect();
+fn card(visit: &Visit, upstream: &ShownUpstream, nodes: usize, is_alone: bool) -> Markup {
+    let id = upstream.id;
+    let mut targets: Vec<_> = upstream.targets.iter().collect();
     // Problems come first only if not all targets fit, so that a row stays in its place when its button is pressed.
     let shown_max = if is_alone { ALL_TARGETS_MAX } else { TARGETS_MAX };
     let is_cut = targets.len() > shown_max;
-    targets.sort_by_key(|target| (is_cut && target.problems.is_empty(), target.shown["region"].as_str()));
-    let is_checked = upstream["is_checked"] == true;
+    targets.sort_by_key(|&target| (is_cut && target.problems.is_empty(), target.region.as_deref()));
+    let is_checked = upstream.is_checked;
     let has_buttons = is_checked && visit.may_write();
     let mut columns = vec!["Target", "Health", "Region", ">Weight", "Seen from"];
     columns.extend(has_buttons.then_some(">Mark as"));
     let rows = html! {
         @for target in targets.iter().take(shown_max) {
-            tr id={ "target-" (string(&target.shown["id"])) } {
-                th.mono scope="row" { (parts::name(string(&target.shown["target"]))) }
-                td { (target.health(is_checked)) }
-                td { (parts::name(target.shown["region"].as_str().unwrap_or("–"))) }
-                td.num { (units::count(number(&target.shown["weight"]))) }
-                td.muted { (target.witnesses(nodes)) }
-                @if has_buttons { td { (buttons(visit, id, target.shown, is_alone)) } }
+            tr id={ "target-" (target.id) } {
+                th.mono scope="row" { (parts::name(&target.target)) }
+                td { (health(target, nodes, is_checked)) }
+                td { (parts::name(target.region.as_deref().unwrap_or("–"))) }
+                td.num { (units::count(target.weight.into())) }
+                td.muted { (witnesses(target, nodes)) }
+                @if has_buttons { td { (buttons(visit, id, target, is_alone)) } }
             }
         }
     };
@@ -121,8 +115,8 @@ fn card(visit: &Visit, upstream: &Value, nodes: u64, is_alone: bool) -> Markup {
         section.card.upstream id={ "upstream-" (id) } {
             div.row.apart {
                 div.row {
-                    h2 { @if is_alone { "Targets" } @else { a href={ (PATH) "/" (id) } { (parts::name(string(&upstream["name"]))) } } }
-                    (availability(&targets))
+                    h2 { @if is_alone { "Targets" } @else { a href={ (PATH) "/" (id) } { (parts::name(&upstream.name)) } } }
+                    (availability(&upstream.targets, nodes))
                 }
                 (protection(upstream))
             }
@@ -143,8 +137,8 @@ fn card(visit: &Visit, upstream: &Value, nodes: u64, is_alone: bool) -> Markup {
     }
 }
 
-fn availability(targets: &[TargetRow<'_>]) -> Markup {
-    let available = targets.iter().filter(|target| !target.is_down && target.shown["weight"] != 0).count();
+fn availability(targets: &[ShownTarget], nodes: usize) -> Markup {
+    let available = targets.iter().filter(|target| !is_down(target, nodes) && target.weight != 0).count();
     let tone = match available {
         0 => Tone::Bad,
         _ if targets.iter().all(|target| target.problems.is_empty()) => Tone::Good,
@@ -154,14 +148,13 @@ fn availability(targets: &[TargetRow<'_>]) -> Markup {
 }
 
 /// Returns the state of what protects the targets: the circuit breaker and the retry budget.
-fn protection(upstream: &Value) -> Markup {
-    let (used, refused) =
-        (upstream["retry_budget_used"].as_f64().unwrap_or_default(), number(&upstream["refused_retries"]));
+fn protection(upstream: &ShownUpstream) -> Markup {
+    let (used, refused) = (upstream.retry_budget_used, upstream.refused_retries);
     html! {
         dl.inline {
             div {
                 dt { "Circuit breaker" }
-                dd { @if let Some(percent) = upstream["circuit_breaker"].as_u64() { "above " (percent) " % failures" } @else { "off" } }
+                dd { @if let Some(percent) = upstream.circuit_breaker { "above " (percent) " % failures" } @else { "off" } }
             }
             div {
                 dt { "Retry budget" }
@@ -169,44 +162,41 @@ fn protection(upstream: &Value) -> Markup {
             }
             div {
                 dt { "Retries" }
-                dd { (units::count(number(&upstream["retries"]))) @if refused > 0 { ", " (units::count(refused)) " refused" } }
+                dd { (units::count(upstream.retries)) @if refused > 0 { ", " (units::count(refused)) " refused" } }
             }
         }
     }
 }
 
-fn buttons(visit: &Visit, upstream: &str, target: &Value, is_alone: bool) -> Markup {
+fn buttons(visit: &Visit, upstream: Uuid, target: &ShownTarget, is_alone: bool) -> Markup {
     let button = |health: &str, text: &str| {
-        let label = format!("Mark {} as {health}", parts::visible(string(&target["target"])));
+        let label = format!("Mark {} as {health}", parts::visible(&target.target));
         let button = html! { button.small name=[is_alone.then_some("alone")] value="1" aria-label=(label) { (text) } };
-        visit.post_form(&format!("{PATH}/{upstream}/{}/{health}", string(&target["id"])), button)
+        visit.post_form(&format!("{PATH}/{upstream}/{}/{health}", target.id), button)
     };
     html! { div.buttons { (button("healthy", "Healthy")) (button("unhealthy", "Unhealthy")) } }
 }
 
-impl<'a> TargetRow<'a> {
-    fn new(shown: &'a Value, nodes: u64) -> Self {
-        let problems = items(&shown["problems"]);
-        let unused_by = problems.iter().filter(|problem| problem["state"] != "degraded").count();
-        Self { shown, problems, is_down: unused_by as u64 >= nodes }
-    }
+/// Whether no node uses the target.
+fn is_down(target: &ShownTarget, nodes: usize) -> bool {
+    target.problems.iter().filter(|problem| problem.state != TargetProblem::Degraded).count() >= nodes
+}
 
-    fn health(&self, is_checked: bool) -> Markup {
-        match PROBLEMS.iter().find(|(state, _)| self.problems.iter().any(|problem| problem["state"] == *state)) {
-            Some((_, name)) => parts::badge(if self.is_down { Tone::Bad } else { Tone::Warn }, name),
-            None if self.shown["weight"] == 0 => parts::badge(Tone::Neutral, "Disabled"),
-            None if is_checked => parts::badge(Tone::Good, "Healthy"),
-            None => parts::badge(Tone::Neutral, "Not checked"),
-        }
+fn health(target: &ShownTarget, nodes: usize, is_checked: bool) -> Markup {
+    match PROBLEMS.iter().find(|(state, _)| target.problems.iter().any(|problem| problem.state == *state)) {
+        Some((_, name)) => parts::badge(if is_down(target, nodes) { Tone::Bad } else { Tone::Warn }, name),
+        None if target.weight == 0 => parts::badge(Tone::Neutral, "Disabled"),
+        None if is_checked => parts::badge(Tone::Good, "Healthy"),
+        None => parts::badge(Tone::Neutral, "Not checked"),
     }
+}
 
-    /// Returns the nodes for which the health holds, by their regions.
-    fn witnesses(&self, nodes: u64) -> Markup {
-        if self.problems.is_empty() || self.problems.len() as u64 >= nodes {
-            return html! { span.nowrap { "All nodes" } };
-        }
-        let regions: BTreeSet<_> = self.problems.iter().map(|problem| string(&problem["region"])).collect();
-        let regions = Vec::from_iter(regions).join(", ");
-        html! { span.nowrap { (self.problems.len()) " of " (nodes) " nodes: " (parts::name(&regions)) } }
+/// Returns the nodes for which the health holds, by their regions.
+fn witnesses(ShownTarget { problems, .. }: &ShownTarget, nodes: usize) -> Markup {
+    if problems.is_empty() || problems.len() >= nodes {
+        return html! { span.nowrap { "All nodes" } };
     }
+    let regions: BTreeSet<_> = problems.iter().map(|problem| problem.region.as_str()).collect();
+    let regions = Vec::from_iter(regions).join(", ");
+    html! { span.nowrap { (problems.len()) " of " (nodes) " nodes: " (parts::name(&regions)) } }
 }

@@ -1,10 +1,10 @@
 //! Charts and bars. They are SVG, because the content security policy permits no inline styles.
 
 use maud::{Markup, html};
-use serde_json::Value;
 
+use crate::console::parts;
 use crate::console::parts::units::{self, part};
-use crate::console::parts::{self, items, number};
+use crate::endpoints::overview::timeline::{StatusCounts, TimelineReport};
 
 /// Maximum number of columns of a chart; more would be thinner than a pixel on a phone.
 const COLUMNS_MAX: usize = 60;
@@ -18,22 +18,21 @@ pub(crate) struct ChartLayer {
     /// The class that gives it a colour.
     pub class: &'static str,
     /// Returns its number of requests in a step of `GET /cluster/traffic/timeline`.
-    pub count: fn(&Value) -> u64,
+    pub count: fn(&StatusCounts) -> u64,
 }
 
 /// Returns the rates of a timeline as stacked columns. The time before the nodes started is left out.
-pub(crate) fn timeline(label: &str, timeline: &Value, layers: &[ChartLayer]) -> Markup {
-    let (steps, step_s) = (items(&timeline["steps"]), number(&timeline["step_s"]).max(1));
-    let shown = (number(&timeline["recorded_s"]).max(PERIOD_MIN_S).div_ceil(step_s) as usize).min(steps.len());
+pub(crate) fn timeline(label: &str, timeline: &TimelineReport, layers: &[ChartLayer]) -> Markup {
+    let (steps, step_s) = (&timeline.steps, timeline.step_s.max(1));
+    let shown = (timeline.recorded_s.max(PERIOD_MIN_S).div_ceil(step_s) as usize).min(steps.len());
     let joined = shown.div_ceil(COLUMNS_MAX).max(1);
     let column_s = step_s * joined as u64;
-    let rates = |steps: &[Value]| -> Vec<f64> {
+    let rates = |steps: &[StatusCounts]| -> Vec<f64> {
         layers.iter().map(|layer| part(steps.iter().map(layer.count).sum(), column_s)).collect()
     };
     let columns: Vec<Vec<f64>> = steps.rchunks(joined).take(shown.div_ceil(joined)).map(rates).rev().collect();
     let top = round_up(columns.iter().map(|rates| rates.iter().sum()).fold(0.0, f64::max));
-    let end_s = number(&timeline["end"]);
-    let times = [2, 1, 0].map(|halves| end_s.saturating_sub(column_s * columns.len() as u64 * halves / 2));
+    let times = [2, 1, 0].map(|halves| timeline.end.saturating_sub(column_s * columns.len() as u64 * halves / 2));
     html! {
         figure.chart {
             div.scale aria-hidden="true" { @for rate in [top, top / 2.0, 0.0] { span { (units::rate(rate)) } } }
@@ -43,7 +42,7 @@ pub(crate) fn timeline(label: &str, timeline: &Value, layers: &[ChartLayer]) -> 
             div.times { @for time_s in times { (parts::time(time_s * 1000)) } }
             figcaption.legend {
                 @for layer in layers {
-                    span.(layer.class) { strong { (units::count((layer.count)(&timeline["total"]))) } " " (layer.name) }
+                    span.(layer.class) { strong { (units::count((layer.count)(&timeline.total))) } " " (layer.name) }
                 }
             }
         }

@@ -5,7 +5,8 @@ pub(super) mod units;
 
 use maud::{Markup, Render, html};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use serde_json::Value;
+
+use crate::message::typed::NamedEntity;
 
 /// Number of characters from which the style sheet may shorten a name.
 const SHORT_NAME_LEN: usize = 16;
@@ -71,6 +72,11 @@ pub(crate) fn name(text: &str) -> Markup {
     html! { bdi.name title=[(text.len() > SHORT_NAME_LEN).then_some(&text)] { (text) } }
 }
 
+/// Returns the name of an entity, or else its id.
+pub(crate) fn entity_name(entity: &NamedEntity) -> Markup {
+    name(entity.name.as_deref().unwrap_or(&entity.id.to_string()))
+}
+
 /// As `name`, for a text that is shown whole.
 pub(crate) fn text(text: &str) -> Markup {
     html! { bdi.text { (visible(text)) } }
@@ -116,8 +122,7 @@ pub(crate) fn tabs(label: &str, items: &[(&str, String, bool)]) -> Markup {
 }
 
 /// Returns a warning if an answer of the Admin API lacks the figures of some nodes.
-pub(crate) fn missing_nodes(answer: &Value) -> Markup {
-    let nodes: Vec<&str> = items(&answer["missing"]).iter().filter_map(Value::as_str).collect();
+pub(crate) fn missing_nodes(nodes: &[String]) -> Markup {
     let sentence = html! { "The figures lack these nodes, which did not answer: " (text(&nodes.join(", "))) "." };
     html! { @if !nodes.is_empty() { (notice(Tone::Warn, sentence)) } }
 }
@@ -125,21 +130,6 @@ pub(crate) fn missing_nodes(answer: &Value) -> Markup {
 /// Encodes a key as a segment of a path.
 pub(crate) fn segment(key: &str) -> String {
     utf8_percent_encode(key, ESCAPED).to_string()
-}
-
-/// Returns the elements of a JSON array; none for other values.
-pub(crate) fn items(list: &Value) -> &[Value] {
-    list.as_array().map(Vec::as_slice).unwrap_or_default()
-}
-
-/// Returns a JSON string; empty for other values.
-pub(crate) fn string(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
-}
-
-/// Returns a whole number of JSON; 0 for other values.
-pub(crate) fn number(value: &Value) -> u64 {
-    value.as_u64().unwrap_or_default()
 }
 
 #[cfg(test)]

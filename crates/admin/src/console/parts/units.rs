@@ -1,5 +1,12 @@
 //! Numbers with their units, as precise as a person needs them.
 
+/// Stands for a figure that is not known.
+pub(crate) const UNKNOWN: &str = "–";
+
+pub(crate) fn or_unknown(figure: Option<f64>, with_unit: fn(f64) -> String) -> String {
+    figure.map_or_else(|| UNKNOWN.to_owned(), with_unit)
+}
+
 /// Returns a number with separators, as in `12,345`.
 pub(crate) fn count(number: u64) -> String {
     match number {

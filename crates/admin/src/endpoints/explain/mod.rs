@@ -1,31 +1,30 @@
 //! `GET /debug/match`: explains what the gateway does with a request, without sending it. Kong has no such endpoint.
 //!
-//! The route, the plugins and the targets are determined by the code that serves requests. The response contains:
-//!
-//! - `route` and `service`, or null, and in `result` what the client gets if the request is not forwarded
-//! - `candidates`: other routes, in the order in which they are tried. `lost` is `priority` if the route matches too;
-//!   otherwise the one field that does not match. Routes with several such fields are left out.
-//! - `plugins`: the instance of each plugin that runs, with its scope, in the order of execution
-//! - `upstream`: the path, the rule for selecting a target, and the next targets of a worker thread without traffic
+//! The route, the plugins and the targets are determined by the code that serves requests.
 
+pub(crate) mod explanation;
 mod request;
 
 use std::sync::Arc;
 use std::time::Instant;
 
-use serde_json::{Value, json};
 use tidegate_core::clock::unix_s;
-use uuid::Uuid;
 
+use crate::endpoints::explain::explanation::ExplainedResult::{self, Forwarded, Refused};
+use crate::endpoints::explain::explanation::{
+    ExplainedPlugin, ExplainedTarget, ExplainedUpstream, Explanation, LOWER_PRIORITY, OtherRoute, RoutedRequest,
+};
 use crate::endpoints::explain::request::ExplainedRequest;
 use crate::handles::AdminHandles;
 use crate::message::query::QueryArguments;
 use crate::message::reply::{self, Reply};
-use tidegate_core::balancer::pool::Algorithm;
+use crate::message::typed::{self, InvalidArgument, NamedEntity};
+use tidegate_core::balancer::pool::{Algorithm, PoolTarget};
 use tidegate_core::balancer::selector::{ChoiceInput, Selector};
 use tidegate_core::entity::Kind;
 use tidegate_core::entity::catalog::draft::Draft;
 use tidegate_core::pace;
+use tidegate_core::plugin::chain::Instance;
 use tidegate_core::plugin::directory::Principal;
 use tidegate_snapshot::affinity::{AffinityRequest, TargetKey, target_key};
 use tidegate_snapshot::compiled::{MatchedRoute, Snapshot};
@@ -43,103 +42,98 @@ const TARGETS_MAX: usize = 10;
 pub(crate) async fn explain(handles: &AdminHandles, arguments: &QueryArguments) -> Reply {
     let request = match ExplainedRequest::parse(arguments) {
         Ok(request) => request,
-        Err(text) => return reply::bad_request(&text),
+        Err(invalid) => return invalid.reply(),
     };
     let Some(snapshot) = handles.live.load() else {
         return reply::message(http::StatusCode::SERVICE_UNAVAILABLE, "the node has no configuration yet");
     };
     let ledger = Arc::clone(&handles.ledger);
-    let explained = pace::run_in_background(move || explanation(&snapshot, &ledger, &request)).await;
-    match explained {
-        Ok(Ok(document)) => reply::ok(&document),
-        Ok(Err(text)) => reply::bad_request(&text),
+    match pace::run_in_background(move || explanation(&snapshot, &ledger, &request)).await {
+        Ok(explained) => explained.map_or_else(InvalidArgument::reply, typed::ok),
         Err(panic) => reply::unexpected(&panic),
     }
 }
 
-fn explanation(snapshot: &Snapshot, ledger: &Ledger, request: &ExplainedRequest) -> Result<Value, String> {
-    let consumer = match &request.consumer {
-        None => None,
-        Some(name) => {
-            let found = snapshot.directory.consumer(name);
-            Some(found.ok_or_else(|| format!("consumer: there is no consumer '{name}'"))?)
-        }
-    };
+fn explanation(
+    snapshot: &Snapshot,
+    ledger: &Ledger,
+    request: &ExplainedRequest,
+) -> Result<Explanation, InvalidArgument> {
+    let unknown = |name| InvalidArgument::new("consumer", &format!("there is no consumer '{name}'"));
+    let consumer = request.consumer.as_ref().map(|name| snapshot.directory.consumer(name).ok_or_else(|| unknown(name)));
+    let consumer = consumer.transpose()?;
     let query = request.route_query();
     let found = snapshot.find(&query);
     let plan = found.as_ref().map(|found| &**found.plan);
     let chain = plan.map_or(&*snapshot.unmatched, |plan| &*plan.chain);
     let service = plan.and_then(|plan| plan.service.as_ref());
     let plugins = chain.applicable(consumer.map(|consumer| consumer.id));
-    let plugins = plugins.map(|instance| plugin((&instance.name, instance.id, instance.priority), ledger));
     let target = found.as_ref().zip(service);
     let upstream = target.map(|(found, service)| upstream(snapshot, found, service, consumer, request));
     let result = match found.as_ref().and_then(|found| snapshot.evaded_route(&query, found)) {
-        Some(other) => format!("status 400: once it is decoded, the path belongs to the route {}", other.route_id),
+        Some(other) => {
+            Refused(format!("status 400: once it is decoded, the path belongs to the route {}", other.route_id))
+        }
         None => result(plan, request),
     };
-    Ok(json!({
-        "request": {
-            "method": request.method,
-            "host": request.host,
-            "path": String::from_utf8_lossy(&request.path),
-            "query": request.query,
+    Ok(Explanation {
+        request: RoutedRequest {
+            method: request.method.clone(),
+            host: request.host.clone(),
+            path: String::from_utf8_lossy(&request.path).into_owned(),
+            query: request.query.clone(),
         },
-        "route": plan.map(route),
-        "service": service.map(|service| json!({ "id": service.id, "name": service.name })),
-        "result": result,
-        "candidates": candidates(snapshot, plan, request),
-        "plugins": plugins.collect::<Vec<_>>(),
-        "upstream": upstream,
-    }))
+        route: plan.map(route),
+        service: service.map(|service| NamedEntity { id: service.id, name: service.name.as_deref().map(Into::into) }),
+        result,
+        candidates: candidates(snapshot, plan, request),
+        plugins: plugins.map(|instance| plugin(instance, ledger)).collect(),
+        upstream,
+    })
 }
 
-fn route(plan: &RoutePlan) -> Value {
-    json!({ "id": plan.route_id, "name": plan.route_name })
+fn route(plan: &RoutePlan) -> NamedEntity {
+    NamedEntity { id: plan.route_id, name: plan.route_name.as_deref().map(Into::into) }
 }
 
-/// Returns what happens to the request after the plugins, in words.
-fn result(plan: Option<&RoutePlan>, request: &ExplainedRequest) -> String {
-    let Some(plan) = plan else { return "status 404: no Route matched with those values".to_owned() };
+fn result(plan: Option<&RoutePlan>, request: &ExplainedRequest) -> ExplainedResult {
+    let Some(plan) = plan else { return Refused("status 404: no Route matched with those values".to_owned()) };
     if let Some(reason) = &plan.build_error {
-        return format!("status 500: the route cannot be served: {reason}");
+        return Refused(format!("status 500: the route cannot be served: {reason}"));
     }
     if plan.protocols.https_only() && !request.is_https {
-        return format!("status {}: the route needs HTTPS", plan.https_redirect_status_code.as_u16());
+        return Refused(format!("status {}: the route needs HTTPS", plan.https_redirect_status_code.as_u16()));
     }
     if plan.protocols.any_grpc() {
-        return "forwarded if it is a gRPC request, else status 415".to_owned();
+        return Forwarded("forwarded if it is a gRPC request, else status 415");
     }
     match &plan.service {
-        None => "status 503: no Service found with those values, unless a plugin responds".to_owned(),
-        Some(_) => "forwarded, unless a plugin responds".to_owned(),
+        None => Refused("status 503: no Service found with those values, unless a plugin responds".to_owned()),
+        Some(_) => Forwarded("forwarded, unless a plugin responds"),
     }
 }
 
 /// Returns the other routes that match, or would match but for one field.
-fn candidates(snapshot: &Snapshot, matched: Option<&RoutePlan>, request: &ExplainedRequest) -> Vec<Value> {
+fn candidates(snapshot: &Snapshot, matched: Option<&RoutePlan>, request: &ExplainedRequest) -> Vec<OtherRoute> {
     let explained = snapshot.explain(&request.route_query()).into_iter();
     let others = explained.filter(|(plan, mismatches)| {
         mismatches.len() <= 1 && matched.is_none_or(|matched| matched.route_id != plan.route_id)
     });
-    let shown = others
-        .take(CANDIDATES_MAX)
-        .map(|(plan, mismatches)| json!({ "route": route(plan), "lost": mismatches.first().unwrap_or(&"priority") }));
-    shown.collect()
+    let shown = |(plan, mismatches): (_, Vec<_>)| OtherRoute {
+        route: route(plan),
+        lost: mismatches.first().copied().unwrap_or(LOWER_PRIORITY),
+    };
+    others.take(CANDIDATES_MAX).map(shown).collect()
 }
 
 /// Returns a plugin instance with its scope, such as `route and consumer`.
-fn plugin((name, id, priority): (&str, Uuid, i32), ledger: &Ledger) -> Value {
-    let entity = ledger.read(|catalog| Draft::new(catalog, unix_s()).get(Kind::PLUGINS, id));
+fn plugin(instance: &Instance, ledger: &Ledger) -> ExplainedPlugin {
+    let entity = ledger.read(|catalog| Draft::new(catalog, unix_s()).get(Kind::PLUGINS, instance.id));
     let doc = entity.map(|entity| entity.doc()).unwrap_or_default();
     let is_set = |field: &&str| doc.get(*field).is_some_and(|reference| !reference.is_null());
     let scope: Vec<_> = ["route", "service", "consumer", "consumer_group"].into_iter().filter(is_set).collect();
-    json!({
-        "name": name,
-        "id": id,
-        "priority": priority,
-        "scope": if scope.is_empty() { "global".to_owned() } else { scope.join(" and ") },
-    })
+    let scope = if scope.is_empty() { "global".to_owned() } else { scope.join(" and ") };
+    ExplainedPlugin { name: instance.name.clone(), id: instance.id, priority: instance.priority, scope }
 }
 
 /// Returns where the request is sent.
@@ -149,7 +143,7 @@ fn upstream(
     service: &Destination,
     consumer: Option<&Principal>,
     request: &ExplainedRequest,
-) -> Value {
+) -> ExplainedUpstream {
     let path = RequestPath {
         path: &request.path,
         matched_len: found.found.matched_len,
@@ -164,7 +158,8 @@ fn upstream(
     let uri = String::from_utf8_lossy(&uri).into_owned();
     let group = match &service.backend {
         ServiceBackend::Host { host, port } => {
-            return json!({ "uri": uri, "selection": "the host of the service", "targets": [format!("{host}:{port}")] });
+            let targets = [format!("{host}:{port}")];
+            return ExplainedUpstream::Host { uri, selection: "the host of the service", targets };
         }
         ServiceBackend::Group(group) => group,
     };
@@ -178,13 +173,8 @@ fn upstream(
         matched: Some(found.found),
     };
     let (key, _) = target_key(&affinity, group);
-    json!({
-        "uri": uri,
-        "id": group.id,
-        "name": group.name,
-        "selection": selection(group),
-        "targets": targets(group, key),
-    })
+    let (selection, targets) = (selection(group), targets(group, key));
+    ExplainedUpstream::Group { uri, id: group.id, name: group.name.clone(), selection, targets }
 }
 
 /// Returns the rule by which an upstream selects a target.
@@ -219,7 +209,7 @@ fn input_name(input: &HashInput) -> String {
 }
 
 /// Returns the targets of the tries of this request, as long as all of them fail.
-fn targets(group: &UpstreamGroup, key: TargetKey) -> Vec<Value> {
+fn targets(group: &UpstreamGroup, key: TargetKey) -> Vec<ExplainedTarget> {
     let mut selector = Selector::without_traffic(Arc::clone(&group.pool), Instant::now());
     let mut tried = Vec::new();
     while tried.len() < TARGETS_MAX {
@@ -230,14 +220,10 @@ fn targets(group: &UpstreamGroup, key: TargetKey) -> Vec<Value> {
         }
     }
     let pool = selector.pool();
-    let shown = tried.iter().map(|address| {
-        let target = pool.targets.get(address.target());
-        json!({
-            "target": target.map(|target| format!("{}:{}", target.host, target.port)),
-            "address": address.socket,
-            "weight": target.map(|target| target.weight),
-            "region": target.and_then(|target| target.region.as_deref()),
-        })
+    let shown = tried.iter().filter_map(|address| {
+        let PoolTarget { host, port, weight, region, .. } = pool.targets.get(address.target())?;
+        let target = format!("{host}:{port}");
+        Some(ExplainedTarget { target, address: address.socket, weight: *weight, region: region.clone() })
     });
     shown.collect()
 }

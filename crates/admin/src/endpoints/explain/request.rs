@@ -1,16 +1,17 @@
 //! The request that `GET /debug/match` explains, from its query arguments.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 
 use http::uri::Scheme;
 use http::{HeaderMap, HeaderName, HeaderValue, Uri};
 
 use crate::message::query::QueryArguments;
+use crate::message::typed::InvalidArgument;
 use tidegate_core::entity::syntax::path;
 use tidegate_core::entity::syntax::path_readings::request_path;
 use tidegate_core::router::{RequestOrigin, RouteQuery};
 
-/// A request that nobody has sent.
+/// The request to explain. It is never sent.
 #[derive(Debug)]
 pub(super) struct ExplainedRequest {
     pub method: String,
@@ -29,31 +30,33 @@ pub(super) struct ExplainedRequest {
 }
 
 impl ExplainedRequest {
-    /// Parses `url`, and optionally `method`, `header`, `client_ip`, `sni` and `consumer`. The error says what is wrong.
-    pub(super) fn parse(arguments: &QueryArguments) -> Result<Self, String> {
-        let url = arguments.first("url").ok_or("url: required, as in ?url=https://example.com/path")?;
-        let uri: Uri = url.parse().map_err(|error| format!("url: '{url}' is not valid: {error}"))?;
+    /// Parses `url`, and optionally `method`, `header`, `client_ip`, `sni` and `consumer`.
+    pub(super) fn parse(arguments: &QueryArguments) -> Result<Self, InvalidArgument> {
+        let invalid_url = |reason: &str| InvalidArgument::new("url", reason);
+        let url = arguments.first("url").ok_or_else(|| invalid_url("required, as in ?url=https://example.com/path"))?;
+        let uri: Uri = url.parse().map_err(|error| invalid_url(&format!("'{url}' is not valid: {error}")))?;
         if let Some(scheme) = uri.scheme_str().filter(|scheme| ["tcp", "tls", "udp"].contains(scheme)) {
-            return Err(format!("url: streams ({scheme}://) cannot be explained: give the URL of an HTTP request"));
+            let reason = format!("streams ({scheme}://) cannot be explained: give the URL of an HTTP request");
+            return Err(invalid_url(&reason));
         }
         let is_https = uri.scheme() == Some(&Scheme::HTTPS);
         let path = if uri.path().is_empty() { "/" } else { uri.path() };
         if !path.starts_with('/') || path::is_rejected(path.as_bytes()) {
-            return Err(format!("url: the gateway rejects the path '{path}' with status 400"));
+            return Err(invalid_url(&format!("the gateway rejects the path '{path}' with status 400")));
         }
         let mut headers = HeaderMap::new();
         for line in arguments.all("header") {
-            let (name, value) = line.split_once(':').ok_or_else(|| format!("header: '{line}' has no colon"))?;
-            let name = HeaderName::try_from(name.trim()).map_err(|error| format!("header: '{name}': {error}"))?;
-            let value = HeaderValue::try_from(value.trim()).map_err(|error| format!("header: '{line}': {error}"))?;
+            let invalid = |reason: String| InvalidArgument::new("header", &reason);
+            let (name, value) = line.split_once(':').ok_or_else(|| invalid(format!("'{line}' has no colon")))?;
+            let name = HeaderName::try_from(name.trim()).map_err(|error| invalid(format!("'{name}': {error}")))?;
+            let value = HeaderValue::try_from(value.trim()).map_err(|error| invalid(format!("'{line}': {error}")))?;
             headers.append(name, value);
         }
         let sent_host = headers.get("host").and_then(|host| host.to_str().ok()).map(str::to_owned);
         let host = sent_host.unwrap_or_else(|| uri.authority().map(ToString::to_string).unwrap_or_default());
-        let client_ip = match arguments.first("client_ip") {
-            None => Ipv4Addr::LOCALHOST.into(),
-            Some(text) => text.parse().map_err(|_| format!("client_ip: '{text}' is not an IP address"))?,
-        };
+        let ip = arguments.first("client_ip").unwrap_or("127.0.0.1");
+        let client_ip =
+            ip.parse().map_err(|_| InvalidArgument::new("client_ip", &format!("'{ip}' is not an IP address")))?;
         let server_name = arguments.first("sni").or_else(|| uri.host()).unwrap_or_default().to_owned();
         Ok(Self {
             method: arguments.first("method").unwrap_or("GET").to_ascii_uppercase(),
@@ -110,7 +113,7 @@ impl RequestOrigin for ExplainedRequest {
 mod tests {
     use super::*;
 
-    fn parse(query: &str) -> Result<ExplainedRequest, String> {
+    fn parse(query: &str) -> Result<ExplainedRequest, InvalidArgument> {
         ExplainedRequest::parse(&QueryArguments::parse(Some(query)).unwrap())
     }
 
@@ -131,7 +134,7 @@ mod tests {
     #[test]
     fn mistakes_are_named() {
         let check = |query: &str, start: &str| {
-            let error = parse(query).unwrap_err();
+            let error = parse(query).unwrap_err().message;
             assert!(error.starts_with(start), "{query}: {error}");
         };
         check("", "url: required");

@@ -4,14 +4,15 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
+use serde::Serialize;
 use tidegate_proto::call::messages::{CounterRow, RowName};
 use tidegate_proto::call::topics::FULLEST_COUNTERS;
 
 use crate::handles::AdminHandles;
 use crate::handles::node_answers::{self, NodeAnswer};
 use crate::message::query::QueryArguments;
-use crate::message::reply::{self, Reply};
+use crate::message::reply::ReplyResult;
+use crate::message::typed::{self, ClusterRows, EntityId};
 use tidegate_cluster::core::view::{Cluster, CounterUsage};
 use tidegate_limits::counter::{AnyPeriod, Window};
 
@@ -19,9 +20,23 @@ use tidegate_limits::counter::{AnyPeriod, Window};
 const COUNTERS_MAX: usize = 1_000;
 
 /// The rows of one counter and window together.
-struct CounterSum {
-    row: CounterRow,
-    regions: BTreeMap<String, u64>,
+#[derive(Default, Serialize)]
+pub(crate) struct FullCounter {
+    pub key: String,
+    pub limit_by: Option<String>,
+    pub identifier: Option<String>,
+    pub route: Option<EntityId>,
+    pub service: Option<EntityId>,
+    pub period: String,
+    pub window_end: u64,
+    pub strict: bool,
+    pub limit: u64,
+    pub counted: u64,
+    /// `counted` without the credit.
+    pub used: u64,
+    pub regions: BTreeMap<String, u64>,
+    #[serde(skip)]
+    credit: u64,
 }
 
 /// Returns this node's answer to `FULLEST_COUNTERS`. It has twice as many counters as are asked for, because the nodes
@@ -51,68 +66,49 @@ pub(crate) fn answer(cluster: &dyn Cluster, size: usize) -> Vec<CounterRow> {
 }
 
 /// Responds with the `size` counters that have used the largest part of their limit.
-pub(crate) async fn list(handles: &AdminHandles, query: &QueryArguments) -> Reply {
-    let size = match query.size() {
-        Ok(size) => size,
-        Err(rejection) => return reply::rejected(&rejection),
-    };
+pub(crate) async fn list(handles: &AdminHandles, query: &QueryArguments) -> ReplyResult {
+    let size = query.size()?;
     let own = answer(&*handles.cluster, size);
     let (reports, missing) = node_answers::collect(handles, FULLEST_COUNTERS, size, own).await;
-    let rows: Vec<Value> = fullest(reports).iter().take(size).map(CounterSum::to_json).collect();
-    reply::ok(&json!({ "data": rows, "missing": missing }))
+    Ok(typed::ok(ClusterRows { data: fullest(reports).into_iter().take(size).collect(), missing }))
 }
 
-fn fullest(reports: Vec<NodeAnswer<Vec<CounterRow>>>) -> Vec<CounterSum> {
-    let mut sums = BTreeMap::<(u64, u64), CounterSum>::new();
+fn fullest(reports: Vec<NodeAnswer<Vec<CounterRow>>>) -> Vec<FullCounter> {
+    let mut sums = BTreeMap::<(u64, u64), FullCounter>::new();
     for NodeAnswer { region, response, .. } in reports {
         for row in response {
-            let sum = sums.entry((row.key, row.window_end));
-            let sum = sum
-                .or_insert_with(|| CounterSum { row: CounterRow { own: 0, ..row.clone() }, regions: BTreeMap::new() });
+            let sum = sums.entry((row.key, row.window_end)).or_insert_with(|| FullCounter {
+                key: format!("{:016x}", row.key),
+                period: row.period,
+                window_end: row.window_end,
+                strict: row.is_strict,
+                limit: row.limit,
+                ..FullCounter::default()
+            });
             if row.own > 0 {
                 let in_region = sum.regions.entry(region.clone()).or_default();
                 *in_region = in_region.saturating_add(row.own);
             }
-            let total = &mut sum.row;
-            total.own = total.own.saturating_add(row.own);
             // Neither the sum of the own counts nor the total on a node is too high, so the greatest one is used.
-            total.counted = total.counted.max(row.counted).max(total.own);
-            total.credit = total.credit.max(row.credit);
-            total.name = total.name.take().or(row.name);
+            sum.counted = sum.counted.max(row.counted).max(sum.regions.values().copied().fold(0, u64::saturating_add));
+            sum.credit = sum.credit.max(row.credit);
+            sum.used = sum.counted.saturating_sub(sum.credit);
+            if let Some(name) = row.name.filter(|_| sum.limit_by.is_none()) {
+                (sum.limit_by, sum.identifier) = (Some(name.limit_by), Some(name.identifier));
+                [sum.route, sum.service] = [name.route, name.service].map(|id| id.map(|id| EntityId { id }));
+            }
         }
     }
-    let mut sums: Vec<_> = sums.into_values().filter(|sum| sum.row.counted > 0).collect();
-    let part = |sum: &CounterSum| sum.used() as f64 / sum.row.limit.max(1) as f64;
-    sums.sort_by(|a, b| part(b).total_cmp(&part(a)).then(b.used().cmp(&a.used())));
+    let mut sums: Vec<_> = sums.into_values().filter(|sum| sum.counted > 0).collect();
+    let part = |sum: &FullCounter| sum.used as f64 / sum.limit.max(1) as f64;
+    sums.sort_by(|a, b| part(b).total_cmp(&part(a)).then(b.used.cmp(&a.used)));
     sums
-}
-
-impl CounterSum {
-    fn used(&self) -> u64 {
-        self.row.counted.saturating_sub(self.row.credit)
-    }
-
-    fn to_json(&self) -> Value {
-        let (row, name) = (&self.row, self.row.name.as_ref());
-        json!({
-            "key": format!("{:016x}", row.key),
-            "limit_by": name.map(|name| &name.limit_by),
-            "identifier": name.map(|name| &name.identifier),
-            "route": name.and_then(|name| name.route).map(|id| json!({ "id": id })),
-            "service": name.and_then(|name| name.service).map(|id| json!({ "id": id })),
-            "period": row.period,
-            "window_end": row.window_end,
-            "strict": row.is_strict,
-            "limit": row.limit,
-            "counted": row.counted,
-            "used": self.used(),
-            "regions": self.regions,
-        })
-    }
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
@@ -129,7 +125,7 @@ mod tests {
             report("syd", vec![row(1, 2, 2, 0), row(3, 0, 0, 0)]),
         ]);
         let shown =
-            |sum: &CounterSum| ["identifier", "counted", "used", "regions"].map(|name| sum.to_json()[name].clone());
+            |sum: &FullCounter| ["identifier", "counted", "used", "regions"].map(|name| json!(sum)[name].clone());
         let expected = json!([["ann", 5, 5, { "syd": 5 }], [null, 9, 3, { "fra": 4 }]]);
         assert_eq!(json!(sums.iter().map(shown).collect::<Vec<_>>()), expected);
     }

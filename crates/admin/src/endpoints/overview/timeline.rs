@@ -2,9 +2,10 @@
 //!
 //! Unlike those of `GET /cluster/traffic`, the answers of the nodes do not grow with the number of routes.
 
+use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 
-use serde_json::{Value, json};
+use serde::Serialize;
 use tidegate_core::clock::unix_s;
 use tidegate_proto::call::messages::TrafficQuery;
 use tidegate_proto::call::{Call, topics};
@@ -13,7 +14,8 @@ use crate::endpoints::traffic;
 use crate::handles::AdminHandles;
 use crate::handles::node_answers::{self, NodeAnswer};
 use crate::message::query::QueryArguments;
-use crate::message::reply::{self, Reply};
+use crate::message::reply::ReplyResult;
+use crate::message::typed;
 use tidegate_core::traffic::Traffic;
 use tidegate_core::traffic::history::{Timeline, TimelineStep};
 
@@ -22,18 +24,57 @@ const STEPS_MAX: u64 = 180;
 
 pub(crate) const TIMELINE: Call<TrafficQuery, Timeline> = topics::timeline();
 
+#[derive(Serialize)]
+pub(crate) struct TimelineReport {
+    window_s: u64,
+    pub recorded_s: u64,
+    pub step_s: u64,
+    /// Unix time in seconds.
+    pub end: u64,
+    pub total: StatusCounts,
+    pub p50_ms: Option<f64>,
+    pub p99_ms: Option<f64>,
+    pub steps: Vec<StatusCounts>,
+    pub statuses: BTreeMap<u16, u64>,
+    pub latencies: Vec<LatencyBucket>,
+    pub nodes: Vec<NodeRequests>,
+    pub missing: Vec<String>,
+}
+
+#[derive(Clone, Copy, Serialize)]
+pub(crate) struct StatusCounts {
+    pub requests: u64,
+    pub client_errors: u64,
+    pub server_errors: u64,
+    /// Responses with status 429.
+    pub refused: u64,
+}
+
+#[derive(Serialize)]
+pub(crate) struct LatencyBucket {
+    pub below_ms: f64,
+    pub requests: u64,
+}
+
+#[derive(Serialize)]
+pub(crate) struct NodeRequests {
+    pub node: String,
+    region: String,
+    pub requests: u64,
+}
+
 /// Returns this node's answer to `TIMELINE`.
 pub(crate) fn answer(traffic: &Traffic, query: TrafficQuery) -> Timeline {
     traffic.history.timeline(unix_s().unsigned_abs(), query.window_s, step_s(query), query.route)
 }
 
 /// Responds with the traffic of the last `window` seconds. `route` and `region` select a part of it.
-pub(crate) async fn show(handles: &AdminHandles, query: &QueryArguments) -> Reply {
+pub(crate) async fn show(handles: &AdminHandles, query: &QueryArguments) -> ReplyResult {
     let selection = match traffic::selection(handles, query) {
         Ok(selection) => selection,
-        Err(refusal) => return *refusal,
+        Err(refusal) => return Ok(*refusal),
     };
-    let (end, own) = (unix_s(), answer(&handles.queries.traffic, selection));
+    let (end, own) = (unix_s().unsigned_abs(), answer(&handles.queries.traffic, selection));
     let mut sum = Timeline::default();
     sum.steps.resize(own.steps.len(), TimelineStep::default());
     let (mut reports, missing) = node_answers::collect(handles, TIMELINE, selection, own).await;
@@ -42,22 +83,22 @@ pub(crate) async fn show(handles: &AdminHandles, query: &QueryArguments) -> Repl
     reports.retain(|report| report.response.steps.len() == sum.steps.len());
     for NodeAnswer { node, region, response: timeline } in reports {
         sum.merge(&timeline);
-        nodes.push(json!({ "node": node, "region": region, "requests": timeline.total()[0] }));
+        nodes.push(NodeRequests { node, region, requests: timeline.total()[0] });
     }
-    let bucket = |(below_ms, requests): (f64, u64)| json!({ "below_ms": below_ms, "requests": requests });
-    reply::ok(&json!({
-        "window_s": selection.window_s,
-        "recorded_s": sum.recorded_s.min(selection.window_s),
-        "step_s": step_s(selection),
-        "end": end,
-        "total": counts(sum.total()),
-        "p50_ms": sum.durations.percentile(0.5),
-        "p99_ms": sum.durations.percentile(0.99),
-        "steps": Value::from_iter(sum.steps.iter().copied().map(counts)),
-        "statuses": sum.statuses,
-        "latencies": Value::from_iter(sum.durations.histogram().into_iter().map(bucket)),
-        "nodes": nodes,
-        "missing": missing,
+    let bucket = |(below_ms, requests)| LatencyBucket { below_ms, requests };
+    Ok(typed::ok(TimelineReport {
+        window_s: selection.window_s,
+        recorded_s: sum.recorded_s.min(selection.window_s),
+        step_s: step_s(selection).get(),
+        end,
+        total: counts(sum.total()),
+        p50_ms: sum.durations.percentile(0.5),
+        p99_ms: sum.durations.percentile(0.99),
+        steps: sum.steps.into_iter().map(counts).collect(),
+        statuses: sum.statuses,
+        latencies: sum.durations.histogram().into_iter().map(bucket).collect(),
+        nodes,
+        missing,
     }))
 }
 
@@ -65,6 +106,6 @@ fn step_s(query: TrafficQuery) -> NonZeroU64 {
     NonZeroU64::new(query.window_s.div_ceil(STEPS_MAX)).unwrap_or(NonZeroU64::MIN)
 }
 
-fn counts([requests, client_errors, server_errors, refused]: TimelineStep) -> Value {
-    json!({ "requests": requests, "client_errors": client_errors, "server_errors": server_errors, "refused": refused })
+fn counts([requests, client_errors, server_errors, refused]: TimelineStep) -> StatusCounts {
+    StatusCounts { requests, client_errors, server_errors, refused }
 }

@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 
-use serde_json::{Value, json};
+use serde::Serialize;
 use tidegate_core::clock::unix_s;
 use tidegate_core::lock::Lock;
 use tidegate_proto::call::messages::{RetryFigures, TargetProblem, UpstreamFinding};
@@ -15,16 +15,56 @@ use uuid::Uuid;
 use crate::handles::AdminHandles;
 use crate::handles::node_answers::{self, NodeAnswer};
 use crate::message::query::QueryArguments;
-use crate::message::reply::{self, Reply};
+use crate::message::reply::{self, ReplyResult};
+use crate::message::typed;
 use tidegate_core::balancer::health::HealthState;
 use tidegate_core::balancer::pool::{PoolTarget, TargetResolution};
 use tidegate_snapshot::live::LiveSnapshot;
 use tidegate_snapshot::upstream_group::UpstreamGroup;
 
+#[derive(Serialize)]
+pub(crate) struct UpstreamReport {
+    pub data: Vec<ShownUpstream>,
+    /// Number of the selected upstreams, also those beyond `size`.
+    pub total: usize,
+    /// Number of the nodes that answered.
+    pub nodes: usize,
+    pub missing: Vec<String>,
+}
+
+#[derive(Serialize)]
+pub(crate) struct ShownUpstream {
+    pub id: Uuid,
+    pub name: Box<str>,
+    pub is_checked: bool,
+    /// The percentage of failures above which a target is paused.
+    pub circuit_breaker: Option<u8>,
+    pub retries: u64,
+    pub refused_retries: u64,
+    pub retry_budget_used: f64,
+    pub targets: Vec<ShownTarget>,
+}
+
+#[derive(Serialize)]
+pub(crate) struct ShownTarget {
+    pub id: Uuid,
+    pub target: String,
+    pub weight: u32,
+    pub region: Option<Box<str>>,
+    pub problems: Vec<ProblemOnNode>,
+}
+
+#[derive(Clone, Serialize)]
+pub(crate) struct ProblemOnNode {
+    node: String,
+    pub region: String,
+    pub state: TargetProblem,
+}
+
 /// The findings of all nodes.
 #[derive(Default)]
 struct Findings {
-    problems: HashMap<Uuid, Vec<Value>>,
+    problems: HashMap<Uuid, Vec<ProblemOnNode>>,
     retries: HashMap<Uuid, RetryFigures>,
 }
 
@@ -36,25 +76,22 @@ pub(crate) fn answer(live: &LiveSnapshot) -> Vec<UpstreamFinding> {
 }
 
 /// Responds with at most `size` upstreams. `upstream`: the id or name of the only one; `search`: a part of the name.
-pub(crate) async fn list(handles: &AdminHandles, query: &QueryArguments) -> Reply {
-    let size = match query.size() {
-        Ok(size) => size,
-        Err(rejection) => return reply::rejected(&rejection),
-    };
+pub(crate) async fn list(handles: &AdminHandles, query: &QueryArguments) -> ReplyResult {
+    let size = query.size()?;
     let (reports, missing) = node_answers::collect(handles, UPSTREAM_STATES, (), answer(&handles.live)).await;
     let (nodes, findings, snapshot) = (reports.len(), Findings::new(reports), handles.live.load());
     let (key, search) = (query.first("upstream"), query.first("search").unwrap_or_default().to_lowercase());
     let mut groups: Vec<_> = snapshot.iter().flat_map(|snapshot| snapshot.upstreams.iter()).collect();
     groups.retain(|group| key.is_none_or(|key| *key == *group.name || key.parse() == Ok(group.id)));
     if key.is_some() && groups.is_empty() {
-        return reply::not_found();
+        return Ok(reply::not_found());
     }
     groups.retain(|group| group.name.to_lowercase().contains(&search));
     let is_fine =
         |group: &UpstreamGroup| !group.targets.iter().any(|target| findings.problems.contains_key(&target.id));
     groups.sort_by_cached_key(|group| (is_fine(group), group.name.clone()));
-    let rows: Vec<Value> = groups.iter().take(size).map(|group| findings.row(group)).collect();
-    reply::ok(&json!({ "data": rows, "total": groups.len(), "nodes": nodes, "missing": missing }))
+    let data = groups.iter().take(size).map(|group| findings.row(group)).collect();
+    Ok(typed::ok(UpstreamReport { data, total: groups.len(), nodes, missing }))
 }
 
 fn findings(group: &UpstreamGroup) -> Vec<UpstreamFinding> {
@@ -94,7 +131,7 @@ impl Findings {
             for finding in response {
                 match finding {
                     UpstreamFinding::Target(id, state) => {
-                        let problem = json!({ "node": node, "region": region, "state": state });
+                        let problem = ProblemOnNode { node: node.clone(), region: region.clone(), state };
                         all.problems.entry(id).or_default().push(problem);
                     }
                     UpstreamFinding::Retries(id, figures) => {
@@ -109,23 +146,23 @@ impl Findings {
         all
     }
 
-    fn row(&self, group: &UpstreamGroup) -> Value {
+    fn row(&self, group: &UpstreamGroup) -> ShownUpstream {
         let target = |PoolTarget { id, host, port, weight, region, .. }: &PoolTarget| {
             let target = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
-            let problems = self.problems.get(id).map(Vec::as_slice).unwrap_or_default();
-            json!({ "id": id, "target": target, "weight": weight, "region": region, "problems": problems })
+            let problems = self.problems.get(id).cloned().unwrap_or_default();
+            ShownTarget { id: *id, target, weight: *weight, region: region.clone(), problems }
         };
         let retries = self.retries.get(&group.id).copied().unwrap_or_default();
-        json!({
-            "id": group.id,
-            "name": group.name,
-            "is_checked": group.settings.is_checked,
-            "circuit_breaker": group.settings.failures_max,
-            "retries": retries.retries,
-            "refused_retries": retries.refused,
-            "retry_budget_used": retries.budget_used,
-            "targets": Value::from_iter(group.targets.iter().map(target)),
-        })
+        ShownUpstream {
+            id: group.id,
+            name: group.name.clone(),
+            is_checked: group.settings.is_checked,
+            circuit_breaker: group.settings.failures_max,
+            retries: retries.retries,
+            refused_retries: retries.refused,
+            retry_budget_used: retries.budget_used,
+            targets: group.targets.iter().map(target).collect(),
+        }
     }
 }
 

@@ -2,7 +2,7 @@
 //! of that. Kong has no such endpoints.
 
 mod probe;
-pub(super) mod reading;
+pub(crate) mod reading;
 mod selection;
 
 use std::collections::BTreeSet;
@@ -18,6 +18,7 @@ use crate::endpoints::usage::selection::{UsageArguments, UsageError};
 use crate::entities::AdminRequest;
 use crate::handles::AdminHandles;
 use crate::message::reply::{self, Reply};
+use crate::message::typed::{self, ClusterRows};
 use tidegate_core::entity::Kind;
 use tidegate_core::entity::catalog::draft::Draft;
 use tidegate_core::entity::kind::plugin_declaration::Plugins;
@@ -84,8 +85,7 @@ async fn execute(
         let credits = corrections(&readings, counters.credits(), amount)?;
         match store(&handles.ledger, &credits, now_s).await {
             Ok(written) => revision = written,
-            Err(WriteError::Store(error)) => return Ok(reply::store_failed(&error)),
-            Err(WriteError::Rejected(rejection)) => return Ok(reply::rejected(&rejection)),
+            Err(error) => return Ok(reply::write_failed(error)),
         }
         counters.credits().merge(credits, &handles.queries.node_id, now_s.unsigned_abs());
     }
@@ -93,12 +93,12 @@ async fn execute(
         let plugin = handles.ledger.read(|catalog| catalog.get(Kind::PLUGINS, reading.found.plugin_id).cloned());
         reading.row(counters.credits(), &plugin.map_or(Value::Null, |plugin| plugin.doc().into()))
     };
-    let reply = reply::ok(&json!({ "data": readings.iter().map(row).collect::<Vec<_>>(), "missing": missing }));
+    let reply = typed::ok(ClusterRows { data: readings.iter().map(row).collect(), missing: Vec::from_iter(missing) });
     Ok(revision.into_iter().fold(reply, reply::with_revision))
 }
 
-/// Returns the counters that a correction applies to. That of a group also belongs to other consumers, so it is among
-/// them only if the request names its plugin.
+/// Returns the counters that a correction applies to. The counter of a consumer group is shared with other consumers,
+/// so it is included only if the request names its plugin.
 fn correctable(mut meters: Vec<FoundMeter>, names_plugin: bool) -> Result<Vec<FoundMeter>, UsageError> {
     meters.retain(|found| found.meter.period.is_some());
     let of_group = meters.extract_if(.., |found| !names_plugin && found.meter.limit_by == [GROUP]).last();
@@ -120,7 +120,8 @@ fn amount(text: Option<&str>) -> Result<u64, UsageError> {
     amount.ok_or_else(|| UsageError::Invalid(format!("amount: '{text}' is not a whole number from 1 to {AMOUNT_MAX}")))
 }
 
-/// Returns a credit of `amount` for the only counter, or without an amount the resets of all counters.
+/// Returns the credits to store. With `amount`: one credit, for which the readings must be of one counter. Without
+/// `amount`: a reset of each counter. Fails if a limit is strict, or if there would be more than `CREDITS_MAX` credits.
 fn corrections(readings: &[UsageReading], credits: &Credits, amount: Option<u64>) -> Result<Vec<Credit>, UsageError> {
     let refuse = |text: String| Err(UsageError::Invalid(format!("nothing was changed: {text}")));
     if let Some(strict) = readings.iter().find(|reading| reading.found.meter.consistency == Consistency::Strict) {

@@ -3,10 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
-use serde_json::{Value, json};
+use serde::{Serialize, Serializer};
+use serde_json::Value;
 use tidegate_proto::call::{Call, topics};
+use uuid::Uuid;
 
 use crate::endpoints::usage::probe::FoundMeter;
+use crate::message::typed::EntityId;
 use tidegate_cluster::core::view::{Cluster, MemberState};
 use tidegate_limits::counter::usage::credits::{Credit, Credits};
 use tidegate_limits::counter::usage::{NodeUsage, UsageQuery};
@@ -23,6 +26,36 @@ pub(super) struct UsageReading {
     /// Cluster time of the reading in Unix ms.
     at_ms: u64,
     by_node: BTreeMap<String, NodeUsage>,
+}
+
+/// A counter in a response. `contract::usage` describes the members.
+#[derive(Serialize)]
+pub(crate) struct UsageRow {
+    pub plugin: CountingPlugin,
+    pub route: Option<EntityId>,
+    pub service: Option<EntityId>,
+    pub limit_by: String,
+    pub identifier: String,
+    pub unit: Option<String>,
+    #[serde(serialize_with = "policy_name")]
+    pub policy: Consistency,
+    pub period: Option<String>,
+    window_start: Option<u64>,
+    pub window_end: Option<u64>,
+    pub limit: u64,
+    counted: u64,
+    pub credit: u64,
+    pub used: u64,
+    pub remaining: u64,
+    waiting: Option<u64>,
+    nodes: Option<BTreeMap<String, u64>>,
+}
+
+#[derive(Serialize)]
+pub(crate) struct CountingPlugin {
+    pub id: Uuid,
+    pub name: Box<str>,
+    pub instance_name: Option<String>,
 }
 
 /// Asks all nodes. Also returns the members that did not answer.
@@ -80,8 +113,8 @@ impl UsageReading {
         resets
     }
 
-    /// Returns the counter as JSON. `plugin` is the document of its plugin entity.
-    pub(super) fn row(&self, credits: &Credits, plugin: &Value) -> Value {
+    /// Returns the counter as responses show it. `plugin` is the document of its plugin entity.
+    pub(super) fn row(&self, credits: &Credits, plugin: &Value) -> UsageRow {
         let (FoundMeter { plugin_id, plugin_name, meter }, counter) = (&self.found, self.counter());
         let totals = self.counts().into_iter().map(|(node, counts)| {
             let Some((key, window)) = counter else { return (node, counts[0], 0) };
@@ -91,8 +124,9 @@ impl UsageReading {
             (node, weighted(counts), weighted(std::array::from_fn(|_| given.next().unwrap_or(0))))
         });
         let totals: Vec<_> = totals.collect();
-        let by_node =
-            totals.iter().filter_map(|(node, counted, credit)| Some(((*node)?, counted.saturating_sub(*credit))));
+        let by_node = totals
+            .iter()
+            .filter_map(|(node, counted, credit)| Some(((*node)?.to_owned(), counted.saturating_sub(*credit))));
         let most_used = totals.iter().max_by_key(|(_, counted, credit)| i128::from(*counted) - i128::from(*credit));
         let (_, counted, credit) = most_used.copied().unwrap_or_default();
         // Only the unspent rights of a strict limit outlast the nodes that leave.
@@ -103,30 +137,26 @@ impl UsageReading {
         } else {
             (counted.saturating_sub(credit), meter.limit.saturating_add(credit).saturating_sub(counted))
         };
-        let policy = match meter.consistency {
-            Consistency::Local => "local",
-            Consistency::Cluster => "cluster",
-            Consistency::Strict => "strict",
-        };
-        json!({
-            "plugin": { "id": plugin_id, "name": plugin_name, "instance_name": plugin["instance_name"] },
-            "route": plugin["route"],
-            "service": plugin["service"],
-            "limit_by": meter.limit_by.join("+"),
-            "identifier": meter.identifier,
-            "unit": meter.unit,
-            "policy": policy,
-            "period": meter.period.map(|period| period.to_string()),
-            "window_start": counter.map(|(_, window)| window.start_s()),
-            "window_end": counter.map(|(_, window)| window.end_s()),
-            "limit": meter.limit,
-            "counted": counted,
-            "credit": credit,
-            "used": used,
-            "remaining": remaining,
-            "waiting": counter.is_none().then(|| self.sum(|usage| usage.waiting)),
-            "nodes": (meter.consistency == Consistency::Local).then(|| BTreeMap::from_iter(by_node)),
-        })
+        let instance_name = plugin["instance_name"].as_str().map(str::to_owned);
+        UsageRow {
+            plugin: CountingPlugin { id: *plugin_id, name: plugin_name.clone(), instance_name },
+            route: EntityId::of(&plugin["route"]),
+            service: EntityId::of(&plugin["service"]),
+            limit_by: meter.limit_by.join("+"),
+            identifier: meter.identifier.clone(),
+            unit: meter.unit.clone(),
+            policy: meter.consistency,
+            period: meter.period.map(|period| period.to_string()),
+            window_start: counter.map(|(_, window)| window.start_s()),
+            window_end: counter.map(|(_, window)| window.end_s()),
+            limit: meter.limit,
+            counted,
+            credit,
+            used,
+            remaining,
+            waiting: counter.is_none().then(|| self.sum(|usage| usage.waiting)),
+            nodes: (meter.consistency == Consistency::Local).then(|| BTreeMap::from_iter(by_node)),
+        }
     }
 
     /// Returns the counts of the current and the previous window: those of each node if nodes count alone, and else
@@ -153,4 +183,12 @@ impl UsageReading {
 /// Returns the windows whose counts decide: the current one, and for a sliding limit the previous one.
 fn windows(current: AnyWindow) -> impl Iterator<Item = AnyWindow> {
     std::iter::once(current).chain(current.period.is_sliding().then(|| current.previous()))
+}
+
+fn policy_name<S: Serializer>(consistency: &Consistency, out: S) -> Result<S::Ok, S::Error> {
+    out.serialize_str(match consistency {
+        Consistency::Local => "local",
+        Consistency::Cluster => "cluster",
+        Consistency::Strict => "strict",
+    })
 }

@@ -1,31 +1,34 @@
 //! The names of the plugin `acme`, above the list of certificates.
 
 use maud::{Markup, html};
-use serde_json::Value;
 
-use crate::console::parts::{self, Tone, items, string};
+use crate::console::parts::{self, Tone};
 use crate::console::visit::Visit;
+use crate::endpoints::acme::AcmeNames;
+use tidegate_snapshot::acme::NameState;
 
 /// Number of names that the table shows.
 const NAMES_MAX: usize = 100;
 
 /// Returns a table of the names, the failing ones first; nothing if there are none.
 pub(super) async fn names(visit: &Visit) -> Markup {
-    let answer = visit.get("/acme/names").await.unwrap_or_default();
-    let mut names: Vec<&Value> = items(&answer["data"]).iter().collect();
-    names.sort_by_key(|name| name["last_error"].is_null());
-    let time = |unix_s: &Value| unix_s.as_u64().map(|unix_s| parts::time(unix_s.saturating_mul(1_000)));
+    let answer = match visit.get::<AcmeNames>("/acme/names").await {
+        Ok(answer) => answer,
+        Err(error) => return parts::notice(Tone::Bad, parts::text(error.message())),
+    };
+    let mut names: Vec<_> = answer.data.iter().collect();
+    names.sort_by_key(|name| name.last_error.is_none());
     let rows = html! {
         @for name in names.iter().take(NAMES_MAX) {
             tr {
-                td { (parts::name(string(&name["host"]))) }
-                td { (badge(string(&name["state"]))) }
-                @for member in ["expires_at", "next_attempt_at"] {
-                    td { @if let Some(time) = time(&name[member]) { (time) } @else { "–" } }
+                td { (parts::name(&name.host)) }
+                td { (badge(name.state)) }
+                @for unix_s in [name.expires_at, name.next_attempt_at] {
+                    td { @if let Some(unix_s) = unix_s { (parts::time(unix_s.unsigned_abs().saturating_mul(1_000))) } @else { "–" } }
                 }
-                td { (parts::name(string(&name["node"]))) }
+                td { (parts::name(name.node.as_deref().unwrap_or_default())) }
             }
-            @if let Some(error) = name["last_error"].as_str() {
+            @if let Some(error) = &name.last_error {
                 tr.continued { td.hint colspan="5" { "Last error: " (parts::text(error)) } }
             }
         }
@@ -39,14 +42,14 @@ pub(super) async fn names(visit: &Visit) -> Markup {
     html! { @if !names.is_empty() { (parts::card("Ordered by ACME", table)) } }
 }
 
-fn badge(state: &str) -> Markup {
+fn badge(state: NameState) -> Markup {
     let (tone, text) = match state {
-        "valid" => (Tone::Good, "Valid"),
-        "own_certificate" => (Tone::Good, "Your certificate"),
-        "ordering" => (Tone::Warn, "Ordering"),
-        "waiting" => (Tone::Warn, "Waiting"),
-        "not_renewed" => (Tone::Warn, "Not renewed"),
-        _ => (Tone::Bad, "Failing"),
+        NameState::Valid => (Tone::Good, "Valid"),
+        NameState::OwnCertificate => (Tone::Good, "Your certificate"),
+        NameState::Ordering => (Tone::Warn, "Ordering"),
+        NameState::Waiting => (Tone::Warn, "Waiting"),
+        NameState::NotRenewed => (Tone::Warn, "Not renewed"),
+        NameState::Failing => (Tone::Bad, "Failing"),
     };
     parts::badge(tone, text)
 }

@@ -2,11 +2,13 @@
 
 use maud::{Markup, html};
 use serde_json::Value;
+use uuid::Uuid;
 
 use crate::console::parts::units::{self, part};
-use crate::console::parts::{self, Tone, number, string};
+use crate::console::parts::{self, Tone};
 use crate::console::visit::Visit;
 use crate::message::query::link;
+use crate::message::typed::EntityId;
 use tidegate_core::entity::Kind;
 
 pub(super) const PATH: &str = "/console/limits";
@@ -14,8 +16,7 @@ pub(super) const PATH: &str = "/console/limits";
 const NEARLY_FULL: f64 = 0.8;
 
 /// Returns whose requests a row counts, as a link to that client's usage if there is such a page.
-pub(super) fn client(row: &Value) -> Markup {
-    let (limit_by, identifier) = (string(&row["limit_by"]), string(&row["identifier"]));
+pub(super) fn client(limit_by: &str, identifier: &str) -> Markup {
     html! {
         @match limit_by {
             "" => { span.muted { "Unnamed counter" } }
@@ -26,32 +27,31 @@ pub(super) fn client(row: &Value) -> Markup {
     }
 }
 
-/// Returns the route or service to which a row with the members `route` and `service` applies.
-pub(super) fn scope(visit: &Visit, row: &Value) -> Markup {
-    let linked = [(Kind::ROUTES, "route"), (Kind::SERVICES, "service")].into_iter().find_map(|(kind, noun)| {
-        let id = row[noun]["id"].as_str()?;
-        let name = document(visit, kind, id)["name"].as_str().unwrap_or(id).to_owned();
-        Some(
-            html! { a href={ "/console/config/" (kind.name) "/" (id) } { (parts::name(&name)) } span.below { (noun) } },
-        )
-    });
-    linked.unwrap_or_else(|| html! { span.nowrap { "All routes" } })
+/// Returns the route or service to which a limit applies.
+pub(super) fn scope(visit: &Visit, route: Option<EntityId>, service: Option<EntityId>) -> Markup {
+    let (kind, noun, id) = match (route, service) {
+        (Some(route), _) => (Kind::ROUTES, "route", route.id),
+        (None, Some(service)) => (Kind::SERVICES, "service", service.id),
+        (None, None) => return html! { span.nowrap { "All routes" } },
+    };
+    let name = parts::name(document(visit, kind, id)["name"].as_str().unwrap_or(&id.to_string()));
+    html! { a href={ "/console/config/" (kind.name) "/" (id) } { (name) } span.below { (noun) } }
 }
 
 /// Returns the fields of an entity; null if it was deleted.
-pub(super) fn document(visit: &Visit, kind: Kind, id: &str) -> Value {
-    let entity = id.parse().ok().and_then(|id| visit.handles().ledger.read(|catalog| catalog.get(kind, id).cloned()));
+pub(super) fn document(visit: &Visit, kind: Kind, id: Uuid) -> Value {
+    let entity = visit.handles().ledger.read(|catalog| catalog.get(kind, id).cloned());
     entity.map_or(Value::Null, |entity| entity.doc().into())
 }
 
-/// Returns the cells with the used part of a counter's limit, and with the end of its window.
-pub(super) fn usage(row: &Value, is_strict: bool) -> Markup {
-    let (used, limit) = (number(&row["used"]), number(&row["limit"]));
+/// Returns the cells with the used part of a counter's limit, and with the end of its window. `window` is the period
+/// and its end in Unix seconds; `None` for requests in progress.
+pub(super) fn usage(used: u64, limit: u64, window: Option<(&str, u64)>, is_strict: bool) -> Markup {
     html! {
         td.num {
             strong { (units::count(used)) } " of " (units::count(limit))
             span.below {
-                @match row["period"].as_str() { Some(period) => { "per " (period) } None => { "in progress" } }
+                @match window { Some((period, _)) => { "per " (period) } None => { "in progress" } }
                 @if is_strict { ", strict" }
             }
         }
@@ -62,6 +62,6 @@ pub(super) fn usage(row: &Value, is_strict: bool) -> Markup {
                 share => { (units::percent(share)) }
             }
         }
-        td.minor.muted { @if let Some(end_s) = row["window_end"].as_u64() { (parts::time(end_s * 1000)) } }
+        td.minor.muted { @if let Some((_, end_s)) = window { (parts::time(end_s * 1000)) } }
     }
 }

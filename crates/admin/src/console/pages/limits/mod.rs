@@ -4,32 +4,35 @@ mod cells;
 pub(crate) mod usage;
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 use futures_util::future::{OptionFuture, join, try_join3};
 use maud::{Markup, html};
-use serde_json::Value;
 
 use crate::console::page::{Outcome, Page, Section};
 use crate::console::parts::chart::{self, ChartLayer};
 use crate::console::parts::units::{self, part};
-use crate::console::parts::{self, Tone, items, number, string};
+use crate::console::parts::{self, Tone};
 use crate::console::visit::Visit;
 use crate::endpoints::limits::{LimitMode, current_mode};
+use crate::endpoints::overview::counters::FullCounter;
+use crate::endpoints::overview::timeline::TimelineReport;
+use crate::endpoints::shadow::ShadowedClient;
+use crate::message::typed::{ClusterRows, EntityId};
 use tidegate_core::entity::Kind;
 
 /// The classes of the regions with the most requests in a bar. All further regions are one piece, with `REST`.
 const SHADES: [&str; 3] = ["accent", "accent-2", "accent-3"];
 const REST: &str = "neutral";
 
-const REFUSALS: [ChartLayer; 1] =
-    [ChartLayer { name: "with status 429", class: "warn", count: |step| number(&step["refused"]) }];
+const REFUSALS: [ChartLayer; 1] = [ChartLayer { name: "with status 429", class: "warn", count: |step| step.refused }];
 
 pub(crate) async fn show(visit: &Visit) -> Outcome {
     let client = usage::searched(visit);
     let reads = try_join3(
-        visit.shared("/cluster/limits/fullest?size=15"),
-        visit.shared("/cluster/traffic/timeline?window=900"),
-        visit.shared("/cluster/limits/shadow?size=15"),
+        visit.shared::<ClusterRows<FullCounter>>("/cluster/limits/fullest?size=15"),
+        visit.shared::<TimelineReport>("/cluster/traffic/timeline?window=900"),
+        visit.shared::<ClusterRows<ShadowedClient>>("/cluster/limits/shadow?size=15"),
     );
     let (reads, of_client) = join(reads, OptionFuture::from(client.map(|client| usage::card(visit, client)))).await;
     let (counters, timeline, shadow) = reads?;
@@ -39,20 +42,20 @@ pub(crate) async fn show(visit: &Visit) -> Outcome {
             @if let LimitMode::Degraded(reason) = current_mode(visit.handles()) {
                 (parts::notice(Tone::Warn, parts::text(&format!("Rate limits use estimates for some nodes: {reason}."))))
             }
-            (parts::missing_nodes(&counters))
+            (parts::missing_nodes(&counters.missing))
             @if let Some(card) = of_client { (card) }
-            section #fullest .card.counters { h2 { "Fullest counters" } (fullest(visit, items(&counters["data"]))) }
+            section #fullest .card.counters { h2 { "Fullest counters" } (fullest(visit, &counters.data)) }
             section #refusals .card {
                 h2 { "Refusals per second" }
                 (chart::timeline("Refused requests per second over time", &timeline, &REFUSALS))
             }
-            section #shadow .card.counters { h2 { "Shadow limits" } (shadowed(visit, items(&shadow["data"]))) }
+            section #shadow .card.counters { h2 { "Shadow limits" } (shadowed(visit, &shadow.data)) }
         }
     };
     Ok(Page::new(Section::Limits, "Limits", content).live())
 }
 
-fn fullest(visit: &Visit, counters: &[Value]) -> Markup {
+fn fullest(visit: &Visit, counters: &[FullCounter]) -> Markup {
     if counters.is_empty() {
         let next_step = html! {
             "Counters appear when requests pass a " a href="/console/config/plugins" { "plugin" } " such as "
@@ -63,12 +66,13 @@ fn fullest(visit: &Visit, counters: &[Value]) -> Markup {
     let rows = html! {
         @for row in counters {
             // After a credit, the pieces keep their proportions and add up to what is still used.
-            @let unit = part(number(&row["used"]), number(&row["counted"])) / number(&row["limit"]).max(number(&row["used"])).max(1) as f64;
-            tr id={ "counter-" (string(&row["key"])) } {
-                th scope="row" { (cells::client(row)) }
-                td { (cells::scope(visit, row)) }
-                td.wide { (by_region(&row["regions"], number(&row["counted"]), unit)) }
-                (cells::usage(row, row["strict"] == true))
+            @let unit = part(row.used, row.counted) / row.limit.max(row.used).max(1) as f64;
+            @let [limit_by, identifier] = [&row.limit_by, &row.identifier].map(|text| text.as_deref().unwrap_or_default());
+            tr id={ "counter-" (row.key) } {
+                th scope="row" { (cells::client(limit_by, identifier)) }
+                td { (cells::scope(visit, row.route, row.service)) }
+                td.wide { (by_region(&row.regions, row.counted, unit)) }
+                (cells::usage(row.used, row.limit, Some((&row.period, row.window_end)), row.strict))
             }
         }
     };
@@ -79,8 +83,8 @@ fn fullest(visit: &Visit, counters: &[Value]) -> Markup {
     )
 }
 
-fn shadowed(visit: &Visit, clients: &[Value]) -> Markup {
-    let Some(most) = clients.iter().map(|row| number(&row["requests"])).max() else {
+fn shadowed(visit: &Visit, clients: &[ShadowedClient]) -> Markup {
+    let Some(most) = clients.iter().map(|row| row.requests).max() else {
         let next_step = html! {
             "Set " code { "config.shadow" } " on a limit to see whom it would refuse, before you enforce it."
         };
@@ -88,19 +92,19 @@ fn shadowed(visit: &Visit, clients: &[Value]) -> Markup {
     };
     let rows = html! {
         @for row in clients {
-            @let id = string(&row["plugin"]["id"]);
+            @let id = row.plugin.id;
             @let plugin = cells::document(visit, Kind::PLUGINS, id);
             tr {
-                th scope="row" { (cells::client(row)) }
-                td { (cells::scope(visit, &plugin)) }
-                td.wide { (by_region(&row["regions"], number(&row["requests"]), part(1, most))) }
-                td.num { strong { (units::count(number(&row["requests"]))) } span.below { "requests" } }
+                th scope="row" { (cells::client(&row.limit_by, &row.identifier)) }
+                td { (cells::scope(visit, EntityId::of(&plugin["route"]), EntityId::of(&plugin["service"]))) }
+                td.wide { (by_region(&row.regions, row.requests, part(1, most))) }
+                td.num { strong { (units::count(row.requests)) } span.below { "requests" } }
                 td.minor {
                     a href={ "/console/config/plugins/" (id) } {
-                        (parts::name(plugin["instance_name"].as_str().or(plugin["name"].as_str()).unwrap_or(id)))
+                        (parts::name(plugin["instance_name"].as_str().or(plugin["name"].as_str()).unwrap_or(&id.to_string())))
                     }
                 }
-                td.minor.muted { (parts::time(number(&row["last_at"]) * 1000)) }
+                td.minor.muted { (parts::time(row.last_at * 1000)) }
             }
         }
     };
@@ -113,9 +117,8 @@ fn shadowed(visit: &Visit, clients: &[Value]) -> Markup {
 
 /// Returns a bar of `total` requests with a piece for each of the busiest regions, and their figures. `unit`: the part of
 /// the bar that one request fills.
-fn by_region(regions: &Value, total: u64, unit: f64) -> Markup {
-    let regions = regions.as_object().into_iter().flatten();
-    let mut regions: Vec<_> = regions.map(|(name, count)| (name.as_str(), number(count))).collect();
+fn by_region(regions: &BTreeMap<String, u64>, total: u64, unit: f64) -> Markup {
+    let mut regions: Vec<_> = regions.iter().map(|(name, count)| (name.as_str(), *count)).collect();
     regions.sort_by_key(|(_, count)| Reverse(*count));
     let mut pieces: Vec<_> =
         regions.into_iter().zip(SHADES).map(|((name, count), class)| (name, count, class)).collect();

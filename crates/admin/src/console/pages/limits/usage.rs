@@ -10,9 +10,12 @@ use uuid::Uuid;
 use crate::console::page::{Outcome, Page};
 use crate::console::pages::limits::cells::{self, PATH};
 use crate::console::parts::units::{self, part};
-use crate::console::parts::{self, Tone, chart, items, number, string};
+use crate::console::parts::{self, Tone, chart};
 use crate::console::visit::Visit;
+use crate::endpoints::usage::reading::UsageRow;
 use crate::message::query::link;
+use crate::message::typed::ClusterRows;
+use tidegate_limits::counter::Consistency;
 
 /// The fields of the forms, which are the arguments of `POST /usage/reset` and `POST /usage/credit`.
 const FIELDS: [&str; 9] = ["consumer", "ip", "credential", "plugin", "route", "service", "period", "unit", "amount"];
@@ -38,12 +41,12 @@ pub(super) fn search_form(client: Option<Client<'_>>) -> Markup {
 
 /// Returns the counters of a client on all nodes.
 pub(super) async fn card(visit: &Visit, client: Client<'_>) -> Markup {
-    let content = match visit.shared(&link("/usage", &[(client.0, Some(client.1))])).await {
-        Ok(usage) if items(&usage["data"]).is_empty() => parts::empty(
+    let content = match visit.shared::<ClusterRows<UsageRow>>(&link("/usage", &[(client.0, Some(client.1))])).await {
+        Ok(usage) if usage.data.is_empty() => parts::empty(
             "No limit counts the requests of this client",
             html! { "Add " code { "rate-limiting" } " to a route, a service or a consumer in the " a href="/console/config/plugins" { "plugins" } "." },
         ),
-        Ok(usage) => html! { (parts::missing_nodes(&usage)) (table(visit, client, items(&usage["data"]))) },
+        Ok(usage) => html! { (parts::missing_nodes(&usage.missing)) (table(visit, client, &usage.data)) },
         Err(answer) if answer.status == http::StatusCode::NOT_FOUND => parts::empty(
             "No consumer has this username or id",
             html! { "Check the spelling, or " a href=(link("/console/config/consumers", &[("q", Some(client.1))])) { "search the consumers" } "." },
@@ -67,31 +70,31 @@ pub(crate) async fn correct(visit: &Visit, action: &str) -> Outcome {
     })
 }
 
-fn table(visit: &Visit, client: Client<'_>, counters: &[Value]) -> Markup {
+fn table(visit: &Visit, client: Client<'_>, counters: &[UsageRow]) -> Markup {
     let mut columns = vec!["Plugin", "Applies to", "Usage", ">Used", ">Share", "Window ends"];
     columns.extend(visit.may_write().then_some(">Correct"));
     let rows = html! {
         @for row in counters {
-            @let (plugin, is_strict) = (&row["plugin"], row["policy"] == "strict");
-            @let key = ["plugin", "identifier", "period", "unit"].map(|name| row[name].to_string()).concat();
+            @let (plugin, is_strict) = (&row.plugin, row.policy == Consistency::Strict);
+            @let key = format!("{:?}", (plugin.id, &row.identifier, &row.period, &row.unit));
             // The id keeps a typed amount with its counter when the rows change.
             tr id=(format!("usage-{:08x}", crc32fast::hash(key.as_bytes()))) {
                 th scope="row" {
-                    a href={ "/console/config/plugins/" (string(&plugin["id"])) } {
-                        (parts::name(plugin["instance_name"].as_str().unwrap_or(string(&plugin["name"]))))
+                    a href={ "/console/config/plugins/" (plugin.id) } {
+                        (parts::name(plugin.instance_name.as_deref().unwrap_or(&plugin.name)))
                     }
-                    span.below { "by " (string(&row["limit_by"])) @if let Some(unit) = row["unit"].as_str() { ", " (parts::name(unit)) } }
+                    span.below { "by " (row.limit_by) @if let Some(unit) = &row.unit { ", " (parts::name(unit)) } }
                 }
-                td { (cells::scope(visit, row)) }
+                td { (cells::scope(visit, row.route, row.service)) }
                 td.wide {
-                    (chart::bar([(part(number(&row["used"]), number(&row["limit"])), "accent")]))
+                    (chart::bar([(part(row.used, row.limit), "accent")]))
                     span.below {
-                        (units::count(number(&row["remaining"]))) " left"
-                        @if number(&row["credit"]) > 0 { ", " (units::count(number(&row["credit"]))) " credited or reset" }
+                        (units::count(row.remaining)) " left"
+                        @if row.credit > 0 { ", " (units::count(row.credit)) " credited or reset" }
                     }
                 }
-                (cells::usage(row, is_strict))
-                @if visit.may_write() { td.controls { @if !is_strict && row["period"].is_string() { (corrections(visit, client, row)) } } }
+                (cells::usage(row.used, row.limit, row.period.as_deref().zip(row.window_end), is_strict))
+                @if visit.may_write() { td.controls { @if !is_strict && row.period.is_some() { (corrections(visit, client, row)) } } }
             }
         }
     };
@@ -99,16 +102,16 @@ fn table(visit: &Visit, client: Client<'_>, counters: &[Value]) -> Markup {
 }
 
 /// Returns the forms for one counter. Their hidden fields select no other.
-fn corrections(visit: &Visit, client: Client<'_>, row: &Value) -> Markup {
+fn corrections(visit: &Visit, client: Client<'_>, row: &UsageRow) -> Markup {
     // An identifier of several attributes is `NAME=VALUE, NAME=VALUE`.
-    let identifier = string(&row["identifier"]).split(", ");
-    let attributes = identifier.map(|part| part.split_once('=').unwrap_or((string(&row["limit_by"]), part)));
+    let attributes = row.identifier.split(", ").map(|part| part.split_once('=').unwrap_or((&row.limit_by, part)));
     let by_id =
         attributes.filter(|(name, id)| ["credential", "route", "service"].contains(name) && id.parse::<Uuid>().is_ok());
-    let filters = [("plugin", &row["plugin"]["id"]), ("period", &row["period"]), ("unit", &row["unit"])];
-    let filters = filters.into_iter().filter_map(|(name, value)| Some((name, value.as_str()?)));
+    let filters = [("period", &row.period), ("unit", &row.unit)];
+    let filters = filters.into_iter().filter_map(|(name, value)| Some((name, value.as_deref()?)));
     let fields = html! {
         input type="hidden" name=(client.0) value=(client.1);
+        input type="hidden" name="plugin" value=(row.plugin.id);
         @for (name, value) in filters.chain(by_id) { input type="hidden" name=(name) value=(value); }
     };
     let credit = html! {

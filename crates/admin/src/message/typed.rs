@@ -1,0 +1,74 @@
+//! Bodies of responses that the console reads.
+//!
+//! Such a response has its body twice: as JSON for clients, and in its extensions as the value that was serialized. The
+//! console uses that value, so the compiler checks each member that a page reads.
+
+use std::any::Any;
+use std::sync::Arc;
+
+use http::StatusCode;
+use serde::Serialize;
+use serde_json::Value;
+use uuid::Uuid;
+
+use crate::message::reply::{self, Reply};
+use tidegate_core::entity::validate::foreign_id;
+
+/// The value whose JSON is the body of a response.
+pub(crate) type TypedBody = Arc<dyn Any + Send + Sync>;
+
+/// Rows that all nodes have contributed to.
+#[derive(Serialize)]
+pub(crate) struct ClusterRows<T> {
+    pub data: Vec<T>,
+    /// Ids of the nodes that did not answer.
+    pub missing: Vec<String>,
+}
+
+#[derive(Clone, Copy, Serialize)]
+pub(crate) struct EntityId {
+    pub id: Uuid,
+}
+
+#[derive(Serialize)]
+pub(crate) struct NamedEntity {
+    pub id: Uuid,
+    /// `None` if the entity has no name, or was deleted.
+    pub name: Option<String>,
+}
+
+/// The error for a query argument with an invalid value.
+#[derive(Debug, Serialize)]
+pub(crate) struct InvalidArgument {
+    #[serde(skip)]
+    pub name: &'static str,
+    pub message: String,
+}
+
+impl EntityId {
+    /// Reads a foreign key of an entity; `None` if it is null.
+    pub(crate) fn of(foreign_key: &Value) -> Option<Self> {
+        foreign_id(foreign_key).map(|id| Self { id })
+    }
+}
+
+impl InvalidArgument {
+    /// Creates an error with the message `NAME: REASON`.
+    pub(crate) fn new(name: &'static str, reason: &str) -> Self {
+        Self { name, message: format!("{name}: {reason}") }
+    }
+
+    pub(crate) fn reply(self) -> Reply {
+        json(StatusCode::BAD_REQUEST, self)
+    }
+}
+
+pub(crate) fn ok(body: impl Serialize + Any + Send + Sync) -> Reply {
+    json(StatusCode::OK, body)
+}
+
+fn json(status: StatusCode, body: impl Serialize + Any + Send + Sync) -> Reply {
+    let mut reply = reply::json(status, &body);
+    reply.extensions_mut().insert::<TypedBody>(Arc::new(body));
+    reply
+}
