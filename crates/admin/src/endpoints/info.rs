@@ -241,19 +241,27 @@ fn scale_of(query: &QueryArguments) -> Result<usize, String> {
 }
 
 /// Returns the resident memory of this process and the total memory of the machine in bytes; 0 if unknown.
-fn memory() -> (u64, u64) {
-    let kib_of = |path: &str, name: &str| {
-        let text = fs::read_to_string(path).unwrap_or_default();
-        let line = text.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default();
-        line.split_whitespace().next().and_then(|number| number.parse::<u64>().ok()).unwrap_or_default()
-    };
-    (kib_of("/proc/self/status", "VmRSS:") * 1024, kib_of("/proc/meminfo", "MemTotal:") * 1024)
+pub(super) fn memory() -> (u64, u64) {
+    let read = |path: &str, name: &str| bytes_of(&fs::read_to_string(path).ok()?, name);
+    (read("/proc/self/status", "VmRSS:").unwrap_or_default(), read("/proc/meminfo", "MemTotal:").unwrap_or_default())
+}
+
+/// Returns the value of a line such as `VmRSS:   50648 kB`, in bytes.
+fn bytes_of(text: &str, name: &str) -> Option<u64> {
+    let kilobytes = text.lines().find_map(|line| line.strip_prefix(name))?.trim().strip_suffix(" kB")?;
+    Some(kilobytes.parse::<u64>().ok()? * 1024)
 }
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn sizes_are_converted_to_bytes() {
+        assert_eq!(bytes_of("VmPeak:\t  9 kB\nVmRSS:\t   50648 kB\n", "VmRSS:"), Some(50_648 * 1024));
+        assert_eq!(bytes_of("VmRSS: many\n", "VmRSS:"), None);
+    }
 
     #[test]
     fn memory_is_shown_in_the_requested_unit() {

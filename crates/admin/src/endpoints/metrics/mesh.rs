@@ -30,39 +30,29 @@ pub(crate) fn render(page: &mut MetricsPage, cluster: &dyn Cluster, epochs_adopt
 
 pub(crate) fn problems(page: &mut MetricsPage, handles: &AdminHandles) {
     let problems = cluster::problems(handles, &handles.cluster.view());
-    page.family("tidegate_cluster_problems", "gauge", "Number of problems that this node reports.");
-    page.sample("tidegate_cluster_problems", "", problems.len());
-    page.family("tidegate_cluster_problem", "gauge", "1 for each problem that this node reports, by code.");
-    for (code, _) in problems {
-        page.sample("tidegate_cluster_problem", &format!("code=\"{code}\""), 1);
-    }
+    page.gauge("tidegate_cluster_problems", "Number of problems that this node reports.").value(problems.len());
+    page.gauge("tidegate_cluster_problem", "1 for each problem that this node reports, by code.");
+    page.by("code", problems.iter().map(|(code, _)| (*code, 1)));
 }
 
 fn members(page: &mut MetricsPage, view: &ClusterView) {
-    page.family("tidegate_cluster_members", "gauge", "Nodes of the cluster by state, including this node.");
-    for state in STATES {
-        let count = view.nodes.iter().filter(|member| member.state == state).count();
-        page.sample("tidegate_cluster_members", &format!("state=\"{}\"", state.name()), count);
-    }
-    page.family("tidegate_cluster_converged", "gauge", "Whether every alive node has applied this node's revision.");
-    page.sample("tidegate_cluster_converged", "", u64::from(view.converged));
+    page.gauge("tidegate_cluster_members", "Nodes of the cluster by state, including this node.");
+    let count = |state| view.nodes.iter().filter(|member| member.state == state).count();
+    page.by("state", STATES.map(|state| (state.name(), count(state))));
+    page.gauge("tidegate_cluster_converged", "Whether every alive node has applied this node's revision.")
+        .value(u64::from(view.converged));
     let revision = view.vector.revision();
-    page.family("tidegate_cluster_revision_epoch", "gauge", "Epoch of the configuration that this node replicates.");
-    page.sample("tidegate_cluster_revision_epoch", "", revision.epoch);
-    page.family(
-        "tidegate_cluster_revision_number",
-        "gauge",
-        "Number of transactions of this epoch that this node has applied.",
-    );
-    page.sample("tidegate_cluster_revision_number", "", revision.number);
+    page.gauge("tidegate_cluster_revision_epoch", "Epoch of the configuration that this node replicates.")
+        .value(revision.epoch);
+    page.gauge("tidegate_cluster_revision_number", "Number of transactions of this epoch that this node has applied.")
+        .value(revision.number);
 }
 
 fn databases(page: &mut MetricsPage, cluster: &dyn Cluster, view: &ClusterView) {
     let relations = cluster.database_relations();
     let alive = view.nodes.iter().filter(|member| member.state == MemberState::Alive);
     let count = alive.filter(|member| relations.get(&member.node_id) == Some(&DatabaseRelation::Other)).count();
-    page.family("tidegate_cluster_nodes_on_other_database", "gauge", "Alive peers that use another database.");
-    page.sample("tidegate_cluster_nodes_on_other_database", "", count);
+    page.gauge("tidegate_cluster_nodes_on_other_database", "Alive peers that use another database.").value(count);
 }
 
 fn peers(page: &mut MetricsPage, view: &ClusterView) {
@@ -73,76 +63,52 @@ fn peers(page: &mut MetricsPage, view: &ClusterView) {
         .filter(|member| member.node_id != view.me)
         .map(|member| (format!("peer=\"{}\",region=\"{}\"", escaped(&member.node_id), escaped(&member.region)), member))
         .collect();
-    page.family("tidegate_cluster_rtt_seconds", "gauge", "Round-trip time to a peer, measured by QUIC.");
+    page.gauge("tidegate_cluster_rtt_seconds", "Round-trip time to a peer, measured by QUIC.");
     for (labels, member) in &peers {
         if let Some(rtt_ms) = member.rtt_ms {
-            page.sample("tidegate_cluster_rtt_seconds", labels, rtt_ms / 1000.0);
+            page.sample(labels, rtt_ms / 1000.0);
         }
     }
-    page.family(
-        "tidegate_cluster_lag_revisions",
-        "gauge",
-        "Number of transactions that this node has and the peer lacks.",
-    );
+    page.gauge("tidegate_cluster_lag_revisions", "Number of transactions that this node has and the peer lacks.");
     for (labels, member) in &peers {
-        page.sample("tidegate_cluster_lag_revisions", labels, lag(mine, member.revision));
+        page.sample(labels, lag(mine, member.revision));
     }
-    page.family(
-        "tidegate_cluster_last_heard_seconds",
-        "gauge",
-        "Time since a member last received a frame from the peer.",
-    );
+    page.gauge("tidegate_cluster_last_heard_seconds", "Time since a member last received a frame from the peer.");
     for (labels, member) in &peers {
-        page.sample("tidegate_cluster_last_heard_seconds", labels, member.since_last_heard_ms as f64 / 1000.0);
+        page.sample(labels, member.since_last_heard_ms as f64 / 1000.0);
     }
 }
 
 fn traffic(page: &mut MetricsPage, stats: &ClusterStats) {
-    page.family("tidegate_cluster_connections", "gauge", "Open connections to peers.");
-    page.sample("tidegate_cluster_connections", "", stats.connections);
-    page.family("tidegate_cluster_bytes_total", "counter", "Bytes of UDP payload exchanged with peers.");
-    page.sample("tidegate_cluster_bytes_total", "direction=\"sent\"", stats.bytes_sent);
-    page.sample("tidegate_cluster_bytes_total", "direction=\"received\"", stats.bytes_received);
-    page.family("tidegate_cluster_frames_total", "counter", "Frames exchanged with peers, by kind.");
+    page.gauge("tidegate_cluster_connections", "Open connections to peers.").value(stats.connections);
+    page.counter("tidegate_cluster_bytes_total", "Bytes of UDP payload exchanged with peers.");
+    page.by("direction", [("sent", stats.bytes_sent), ("received", stats.bytes_received)]);
+    page.counter("tidegate_cluster_frames_total", "Frames exchanged with peers, by kind.");
     for (kind, sent, _, received, _) in &stats.frames {
-        page.sample("tidegate_cluster_frames_total", &format!("kind=\"{kind}\",direction=\"sent\""), sent);
-        page.sample("tidegate_cluster_frames_total", &format!("kind=\"{kind}\",direction=\"received\""), received);
+        page.sample(&format!("kind=\"{kind}\",direction=\"sent\""), sent);
+        page.sample(&format!("kind=\"{kind}\",direction=\"received\""), received);
     }
-    page.family("tidegate_cluster_frame_bytes_total", "counter", "Bytes of frames exchanged with peers, by kind.");
+    page.counter("tidegate_cluster_frame_bytes_total", "Bytes of frames exchanged with peers, by kind.");
     for (kind, _, sent, _, received) in &stats.frames {
-        page.sample("tidegate_cluster_frame_bytes_total", &format!("kind=\"{kind}\",direction=\"sent\""), sent);
-        page.sample("tidegate_cluster_frame_bytes_total", &format!("kind=\"{kind}\",direction=\"received\""), received);
+        page.sample(&format!("kind=\"{kind}\",direction=\"sent\""), sent);
+        page.sample(&format!("kind=\"{kind}\",direction=\"received\""), received);
     }
 }
 
 /// Adds counters of repairs and rejected peers. `epochs_adopted` is not part of `ClusterStats`, because a new epoch can
 /// come from the database as well as from a peer.
 fn events(page: &mut MetricsPage, stats: &ClusterStats, epochs_adopted: u64) {
-    for (name, help, count) in [
-        ("tidegate_cluster_repairs_total", "Requests to peers for missing transactions.", stats.pulls_sent),
-        ("tidegate_cluster_wholes_taken_total", "Full configurations fetched from a peer.", stats.full_transfers),
-        (
-            "tidegate_cluster_epochs_adopted_total",
-            "Times that the configuration was replaced by that of a newer epoch.",
-            epochs_adopted,
-        ),
-    ] {
-        page.family(name, "counter", help);
-        page.sample(name, "", count);
-    }
-    for (name, help, by_reason) in [
-        ("tidegate_cluster_refused_handshakes_total", "Handshakes rejected, by reason.", &stats.refused_handshakes),
-        (
-            "tidegate_cluster_misbehaved_total",
-            "Connections closed because the peer violated the protocol, by reason.",
-            &stats.protocol_violations,
-        ),
-    ] {
-        page.family(name, "counter", help);
-        for (reason, count) in by_reason {
-            page.sample(name, &format!("reason=\"{}\"", escaped(reason)), count);
-        }
-    }
+    page.counter("tidegate_cluster_repairs_total", "Requests to peers for missing transactions.")
+        .value(stats.pulls_sent);
+    page.counter("tidegate_cluster_wholes_taken_total", "Full configurations fetched from a peer.")
+        .value(stats.full_transfers);
+    let help = "Times that the configuration was replaced by that of a newer epoch.";
+    page.counter("tidegate_cluster_epochs_adopted_total", help).value(epochs_adopted);
+    page.counter("tidegate_cluster_refused_handshakes_total", "Handshakes rejected, by reason.");
+    page.by("reason", stats.refused_handshakes.iter().copied());
+    let help = "Connections closed because the peer violated the protocol, by reason.";
+    page.counter("tidegate_cluster_misbehaved_total", help);
+    page.by("reason", stats.protocol_violations.iter().copied());
 }
 
 /// Returns the number of transactions that a peer lacks. A peer in an older epoch lacks all of the current one; for a

@@ -60,11 +60,11 @@ pub(crate) fn reply(node_info: &NodeInfo, handles: &AdminHandles, headers: &Head
 fn node_metrics(page: &mut MetricsPage, node_info: &NodeInfo, handles: &AdminHandles) {
     let (node, uuid) = (escaped(&node_info.node_id), node_info.node_uuid());
     let traffic = &handles.traffic;
-    page.family("tidegate_info", "gauge", "The version of this node.");
-    page.sample("tidegate_info", &format!("version=\"{VERSION}\",node_id=\"{node}\""), 1);
-    page.family("kong_node_info", "gauge", "Kong Node metadata information");
-    page.sample("kong_node_info", &format!("node_id=\"{uuid}\",version=\"{KONG_VERSION}\""), 1);
-    page.family("kong_nginx_connections_total", "gauge", "Number of connections by subsystem");
+    page.gauge("tidegate_info", "The version of this node.");
+    page.sample(&format!("version=\"{VERSION}\",node_id=\"{node}\""), 1);
+    page.gauge("kong_node_info", "Kong Node metadata information");
+    page.sample(&format!("node_id=\"{uuid}\",version=\"{KONG_VERSION}\""), 1);
+    page.gauge("kong_nginx_connections_total", "Number of connections by subsystem");
     for (state, counter) in [
         ("accepted", &traffic.accepted),
         ("active", &traffic.active),
@@ -75,11 +75,11 @@ fn node_metrics(page: &mut MetricsPage, node_info: &NodeInfo, handles: &AdminHan
         ("total", &traffic.requests),
     ] {
         let labels = format!("node_id=\"{uuid}\",subsystem=\"http\",state=\"{state}\"");
-        page.sample("kong_nginx_connections_total", &labels, counter.load(Ordering::Relaxed));
+        page.sample(&labels, counter.load(Ordering::Relaxed));
     }
-    page.family("kong_nginx_requests_total", "gauge", "Total number of requests");
+    page.gauge("kong_nginx_requests_total", "Total number of requests");
     let labels = format!("node_id=\"{uuid}\",subsystem=\"http\"");
-    page.sample("kong_nginx_requests_total", &labels, traffic.requests.load(Ordering::Relaxed));
+    page.sample(&labels, traffic.requests.load(Ordering::Relaxed));
     edge::render(page, traffic);
     streams::render(page, traffic.streams());
     process::render(page, uuid);
@@ -87,8 +87,8 @@ fn node_metrics(page: &mut MetricsPage, node_info: &NodeInfo, handles: &AdminHan
         targets::render(page, &snapshot.upstreams);
     }
     plugin_queues(page, &handles.plugin_queues.totals());
-    page.family("kong_datastore_reachable", "gauge", "Datastore reachable from Kong, 0 is unreachable");
-    page.sample("kong_datastore_reachable", "", u64::from(handles.ledger.reachable()));
+    page.gauge("kong_datastore_reachable", "Datastore reachable from Kong, 0 is unreachable")
+        .value(u64::from(handles.ledger.reachable()));
     database(page, handles);
     revisions(page, handles);
     if let Some(snapshot) = handles.live.load() {
@@ -97,25 +97,23 @@ fn node_metrics(page: &mut MetricsPage, node_info: &NodeInfo, handles: &AdminHan
     mesh::render(page, handles.cluster.as_ref(), handles.ledger.epochs_adopted());
     mesh::problems(page, handles);
     acme::render(page, &handles.live.acme.orders().and_then(|orders| orders.latest_report()).unwrap_or_default());
-    page.family("tidegate_admin_exposed", "gauge", "Whether the Admin API is open beyond loopback without a token.");
-    page.sample("tidegate_admin_exposed", "", u64::from(node_info.exposed));
-    page.family("tidegate_admin_log_lines_dropped_total", "counter", "Lines lost because the log was too slow.");
-    page.sample("tidegate_admin_log_lines_dropped_total", "", node_info.lines_dropped());
+    page.gauge("tidegate_admin_exposed", "Whether the Admin API is open beyond loopback without a token.")
+        .value(u64::from(node_info.exposed));
+    page.counter("tidegate_admin_log_lines_dropped_total", "Lines lost because the log was too slow.")
+        .value(node_info.lines_dropped());
 }
 
 /// Adds how this node uses the database.
 fn database(page: &mut MetricsPage, handles: &AdminHandles) {
     let store = handles.ledger.store();
-    page.family("tidegate_database_round_trip_seconds", "gauge", "Round trip to the database, once it has answered.");
+    page.gauge("tidegate_database_round_trip_seconds", "Round trip to the database, once it has answered.");
     if let Some(round_trip) = store.round_trip() {
-        page.sample("tidegate_database_round_trip_seconds", "", round_trip.as_secs_f64());
+        page.value(round_trip.as_secs_f64());
     }
     let help = "Whether this node is one of those that keep connections to the database.";
-    page.family("tidegate_database_keeps_connections", "gauge", help);
-    page.sample("tidegate_database_keeps_connections", "", u64::from(store.keeps_connections()));
+    page.gauge("tidegate_database_keeps_connections", help).value(u64::from(store.keeps_connections()));
     let help = "Writes of this node that a peer near the database has committed.";
-    page.family("tidegate_database_forwarded_writes_total", "counter", help);
-    page.sample("tidegate_database_forwarded_writes_total", "", handles.ledger.forwarded_writes());
+    page.counter("tidegate_database_forwarded_writes_total", help).value(handles.ledger.forwarded_writes());
 }
 
 /// Adds the metrics of the plugin `prometheus`, while it is in use, and ends the page. Returns its text in parts.
@@ -126,22 +124,15 @@ fn exchange_metrics(
 ) -> impl Iterator<Item = String> + Send + use<> {
     let mut families = Vec::new();
     if metrics.is_active() {
-        page.family("kong_nginx_metric_errors_total", "counter", "Number of nginx-lua-prometheus errors");
-        page.sample("kong_nginx_metric_errors_total", "", 0);
+        page.counter("kong_nginx_metric_errors_total", "Number of nginx-lua-prometheus errors").value(0);
         let help = "Whether there are too many values of a label, so that further ones are counted as `other`.";
-        page.family("tidegate_metric_label_full", "gauge", help);
-        for (label, is_full) in metrics.full_labels() {
-            page.sample("tidegate_metric_label_full", &format!("label=\"{label}\""), u64::from(is_full));
-        }
+        page.gauge("tidegate_metric_label_full", help);
+        page.by("label", metrics.full_labels().map(|(label, is_full)| (label, u64::from(is_full))));
         let costs = metrics.model_costs();
         if !costs.is_empty() {
-            page.family(
-                "kong_ai_llm_cost_total",
-                "counter",
-                "Cost of calls to language models, by the configured prices",
-            );
+            page.counter("kong_ai_llm_cost_total", "Cost of calls to language models, by the configured prices");
         }
-        costs.iter().for_each(|(labels, cost)| page.sample("kong_ai_llm_cost_total", labels, cost));
+        costs.iter().for_each(|(labels, cost)| page.sample(labels, cost));
         families = metrics.families();
     }
     let mut lines = families.into_iter().flat_map(|family| {
@@ -181,11 +172,11 @@ enum ExchangeLine {
 /// Adds the numbers of log entries and spans that plugins delivered and dropped, with the plugin as a label.
 fn plugin_queues(page: &mut MetricsPage, plugins: &BTreeMap<String, QueueTotals>) {
     let help = "Log entries and spans that plugins had to deliver, by result.";
-    page.family("tidegate_plugin_entries_total", "counter", help);
+    page.counter("tidegate_plugin_entries_total", help);
     for (plugin, totals) in plugins {
         for (result, count) in [("delivered", totals.delivered), ("dropped", totals.dropped())] {
             let labels = format!("plugin=\"{plugin}\",result=\"{result}\"");
-            page.sample("tidegate_plugin_entries_total", &labels, count);
+            page.sample(&labels, count);
         }
     }
 }
@@ -195,12 +186,8 @@ fn revisions(page: &mut MetricsPage, handles: &AdminHandles) {
     let known = handles.ledger.read(|catalog| catalog.revision());
     let live = handles.live.load().map(|snapshot| snapshot.revision).unwrap_or_default();
     let revisions = [("known", known), ("live", live)];
-    page.family("tidegate_revision_epoch", "gauge", "The epoch of the configuration.");
-    for (of, revision) in revisions {
-        page.sample("tidegate_revision_epoch", &format!("of=\"{of}\""), revision.epoch);
-    }
-    page.family("tidegate_revision_number", "gauge", "The number of the configuration in its epoch.");
-    for (of, revision) in revisions {
-        page.sample("tidegate_revision_number", &format!("of=\"{of}\""), revision.number);
-    }
+    page.gauge("tidegate_revision_epoch", "The epoch of the configuration.");
+    page.by("of", revisions.map(|(of, revision)| (of, revision.epoch)));
+    page.gauge("tidegate_revision_number", "The number of the configuration in its epoch.");
+    page.by("of", revisions.map(|(of, revision)| (of, revision.number)));
 }

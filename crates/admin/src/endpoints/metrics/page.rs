@@ -21,6 +21,8 @@ pub(super) enum MetricsFormat {
 pub(super) struct MetricsPage {
     pub text: String,
     format: MetricsFormat,
+    /// The name of the metric that was begun last, to which samples are added.
+    metric: &'static str,
 }
 
 impl MetricsFormat {
@@ -43,11 +45,22 @@ impl MetricsFormat {
 
 impl MetricsPage {
     pub(super) fn new(format: MetricsFormat) -> Self {
-        Self { text: String::with_capacity(8192), format }
+        Self { text: String::with_capacity(8192), format, metric: "" }
+    }
+
+    pub(super) fn gauge(&mut self, name: &'static str, help: &str) -> &mut Self {
+        self.family(name, "gauge", help);
+        self
+    }
+
+    pub(super) fn counter(&mut self, name: &'static str, help: &str) -> &mut Self {
+        self.family(name, "counter", help);
+        self
     }
 
     /// Begins a metric: name, type (`counter`, `gauge` or `histogram`) and description.
-    pub(super) fn family(&mut self, name: &str, metric_type: &str, help: &str) {
+    pub(super) fn family(&mut self, name: &'static str, metric_type: &str, help: &str) {
+        self.metric = name;
         let (name, metric_type) = match (self.format, metric_type) {
             // The names of counters are declared without the ending that their samples have.
             (MetricsFormat::OpenMetrics, "counter") => match name.strip_suffix("_total") {
@@ -60,9 +73,21 @@ impl MetricsPage {
     }
 
     /// Adds a sample. `labels` are given without braces.
-    pub(super) fn sample(&mut self, name: &str, labels: &str, value: impl Display) {
+    pub(super) fn sample(&mut self, labels: &str, value: impl Display) {
         let (open, close) = if labels.is_empty() { ("", "") } else { ("{", "}") };
-        let _ = writeln!(self.text, "{name}{open}{labels}{close} {value}");
+        let _ = writeln!(self.text, "{}{open}{labels}{close} {value}", self.metric);
+    }
+
+    /// Adds the sample of a metric without labels.
+    pub(super) fn value(&mut self, value: impl Display) {
+        self.sample("", value);
+    }
+
+    /// Adds the samples of a metric with one label, given as the value of the label and that of the sample.
+    pub(super) fn by<'a>(&mut self, label: &str, samples: impl IntoIterator<Item = (&'a str, impl Display)>) {
+        for (text, value) in samples {
+            self.sample(&format!("{label}=\"{}\"", escaped(text)), value);
+        }
     }
 
     /// Adds a sample of the metric `name`, in OpenMetrics with its exemplar.

@@ -5,7 +5,6 @@ use tidegate_core::balancer::pool::{PoolAddress, PoolTarget, TargetResolution};
 use tidegate_snapshot::target_groups::TargetGroups;
 use tidegate_snapshot::upstream_group::UpstreamGroup;
 
-const NAME: &str = "kong_upstream_target_health";
 const HELP: &str = "Health status of targets of upstream. \
     States = healthchecks_off|healthy|unhealthy|dns_error, value is 1 when state is populated.";
 const STATES: [&str; 4] = ["healthchecks_off", "healthy", "unhealthy", "dns_error"];
@@ -13,7 +12,7 @@ const STATES: [&str; 4] = ["healthchecks_off", "healthy", "unhealthy", "dns_erro
 /// Adds four series for each address of each target: 1 for its state, 0 for the others. As in Kong, a target whose name
 /// cannot be resolved has series with an empty address.
 pub(super) fn render(page: &mut MetricsPage, groups: &TargetGroups) {
-    page.family(NAME, "gauge", HELP);
+    page.gauge("kong_upstream_target_health", HELP);
     let mut groups: Vec<_> = groups.iter().collect();
     groups.sort_unstable_by(|one, other| one.name.cmp(&other.name));
     groups.into_iter().for_each(|group| upstream(page, group));
@@ -45,6 +44,6 @@ fn series(page: &mut MetricsPage, group: &UpstreamGroup, target: &PoolTarget, ad
     for state in STATES {
         let target = format!("upstream=\"{upstream}\",target=\"{host}:{port}\",address=\"{address}\"");
         let labels = format!("{target},state=\"{state}\",subsystem=\"http\"");
-        page.sample(NAME, &labels, u64::from(state == current));
+        page.sample(&labels, u64::from(state == current));
     }
 }

@@ -3,15 +3,14 @@
 use crate::endpoints::metrics::page::{MetricsPage, escaped};
 use tidegate_snapshot::target_groups::TargetGroups;
 
-const AVAILABLE: &str = "tidegate_upstream_address_available";
-
 pub(crate) fn render(page: &mut MetricsPage, upstreams: &TargetGroups) {
-    page.family(AVAILABLE, "gauge", "Whether the address of an upstream is available: it is healthy and not paused.");
+    let help = "Whether the address of an upstream is available: it is healthy and not paused.";
+    page.gauge("tidegate_upstream_address_available", help);
     for group in upstreams.iter() {
         let upstream = escaped(&group.name);
         for address in &group.pool.current().addresses {
             let labels = format!("upstream=\"{upstream}\",address=\"{}\"", address.socket);
-            page.sample(AVAILABLE, &labels, u64::from(address.health.state().is_available()));
+            page.sample(&labels, u64::from(address.health.state().is_available()));
         }
     }
 }
