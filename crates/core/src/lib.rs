@@ -3,6 +3,7 @@
 
 pub mod balancer;
 pub mod clock;
+mod compat;
 pub mod durable_file;
 pub mod entity;
 pub mod hex;

@@ -5,6 +5,7 @@
 //! `books` is the stored form of counts, and `places` counts requests in progress.
 
 pub mod books;
+mod compat;
 pub mod counter;
 pub mod lock;
 pub mod places;

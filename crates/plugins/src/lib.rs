@@ -5,6 +5,7 @@ pub mod auth;
 pub(crate) mod aws;
 pub mod broken;
 pub mod bundled;
+mod compat;
 pub mod decode;
 pub mod delivery;
 pub mod descriptions;

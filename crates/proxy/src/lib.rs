@@ -2,7 +2,7 @@
 //!
 //! Each worker is a thread with its own single-threaded runtime, listening sockets and upstream connections. Workers
 //! share only the configuration snapshot (read-only), the rate-limit counters, the cache of resolved names and the log
-//! queue. This module does not depend on `store`; it serves the snapshot that is currently published.
+//! queue. They never read a store, only the snapshot that is currently published.
 //!
 //! `exchange` runs the steps of one request in order. `client` implements the protocols of client connections,
 //! `upstream` the connections to upstreams; both use the HTTP/1 codec in `tidegate_core::http1`. `stream` proxies TCP,
@@ -11,6 +11,7 @@
 #[doc(hidden)]
 pub mod benchmark;
 mod client;
+mod compat;
 mod custom_plugins;
 mod exchange;
 mod grpc;
@@ -103,17 +104,6 @@ struct WorkerArguments {
 impl Proxy {
     /// Binds all listeners and starts the workers. Call it after the first snapshot is published: load balancers treat
     /// an open port as ready.
-    pub fn start(
-        options: ProxyOptions,
-        live: Arc<LiveSnapshot>,
-        counters: Arc<Counters>,
-        traffic: Arc<Traffic>,
-        probe_sharing: Arc<ProbeSharing>,
-    ) -> Result<Self> {
-        Self::start_with(options, BodyOptions::default(), None, live, counters, traffic, probe_sharing)
-    }
-
-    /// As `start`, with options for bodies and streams.
     pub fn start_with(
         options: ProxyOptions,
         bodies: BodyOptions,

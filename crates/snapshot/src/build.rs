@@ -24,7 +24,7 @@ use crate::compile::{
     self, CompiledCredential, CompiledPlugin, CompiledRoute, CompiledService, RouteConditions, RunningPlugin,
 };
 use crate::compile_cache::compile_output;
-use crate::compiled::{BuildError, EntityList, Snapshot};
+use crate::compiled::{BuildError, Snapshot};
 use crate::compiled_kind::{AnyCompiledKind, CompiledKind, UpdatesByKind};
 use crate::consumer_groups::GroupLinks;
 use crate::deletions;
@@ -203,13 +203,8 @@ impl SnapshotBuilder {
         kinds.into_iter().chain(credentials).chain(tickets)
     }
 
-    /// Builds the snapshot of `entities`, which may be in any order, at `revision`. Returns it with the errors of all
-    /// entities that could not be compiled, also of those that did not change since the previous build.
-    pub fn build(&mut self, entities: EntityList, revision: Revision) -> (Snapshot, Vec<BuildError>) {
-        self.update(EntitiesInForce::All(entities), revision)
-    }
-
-    /// Like `build`, but `entities` can also be the changes since the previous build.
+    /// Builds the snapshot at `revision` from all entities, in any order, or from the changes since the previous build.
+    /// Returns it with the errors of all entities that could not be compiled, also of those that did not change.
     pub fn update(&mut self, entities: EntitiesInForce, revision: Revision) -> (Snapshot, Vec<BuildError>) {
         let mut updates = UpdatesByKind::group(entities);
         self.refresh_vaults(&mut updates);

@@ -10,6 +10,7 @@ pub mod affinity;
 pub mod build;
 mod certificates;
 pub(crate) mod client_authentication;
+mod compat;
 mod compile;
 pub mod compile_cache;
 pub mod compiled;

@@ -28,7 +28,7 @@ impl DeclarativeStore {
     /// about a configuration that cannot be saved.
     pub fn open(prefix: &Path, entities: Option<Vec<Arc<Entity>>>) -> (Self, Vec<String>) {
         let local = LocalSnapshot::new(prefix, "declarative", "off");
-        let found = local.load();
+        let (found, _) = local.load_with_instances();
         let mut warnings = found.skipped;
         let saved = found.contents.unwrap_or_default();
         let contents = match entities {

@@ -1,6 +1,6 @@
 //! Durable storage of entities.
 //!
-//! A store persists entities and, in `postgres`, a log of their changes. It does not validate writes: `entity::catalog`
+//! A store persists entities and, in `postgres`, a log of their changes. It does not validate writes: the `Catalog`
 //! decides beforehand which changes are allowed, so all stores accept the same ones.
 //!
 //! A revision consists of an epoch and a number. The number grows with each transaction. The epoch grows when the
@@ -11,6 +11,7 @@
 //! `embedded`, each node has a store of its own and accepts writes; the nodes exchange their changes and resolve
 //! conflicts by timestamp (multi-leader replication).
 
+mod compat;
 pub mod counts;
 pub mod declarative;
 pub mod embedded;
@@ -180,7 +181,7 @@ pub struct ConfirmedRevision {
 pub struct ReplicatedContents {
     /// The name under which this store's node wrote its last transactions.
     pub origin: String,
-    /// An origin that was never used, for the transactions of this process (`cluster::core::writer`).
+    /// An origin that was never used, for the transactions of this process (`tidegate_cluster::core::writer`).
     pub next_origin: String,
     /// Number of transactions of each origin that this store contains.
     pub vector: VersionVector,
@@ -202,7 +203,7 @@ pub struct MergeCommit {
     pub vector: VersionVector,
 }
 
-/// Encoded count books (`cluster::core::count_book`) in a store that nodes share.
+/// Encoded count books (`tidegate_limits::books`) in a store that nodes share.
 pub trait CountTable: Send + Sync {
     /// Adds a book. Returns whether the books should be replaced with their merge.
     fn append<'a>(&'a self, book: &'a [u8]) -> BoxFuture<'a, Result<bool, StoreError>>;

@@ -67,12 +67,8 @@ impl LocalSnapshot {
         Self { current: file(""), previous: file(".previous"), origin: origin.into() }
     }
 
-    /// Loads the current snapshot, or the previous one if the current one cannot be read.
-    pub fn load(&self) -> LoadedSnapshot {
-        self.load_with_instances().0
-    }
-
-    /// Like `load`; also returns the instances of the database.
+    /// Loads the current snapshot, or the previous one if the current one cannot be read. Also returns the instances of
+    /// the database.
     pub fn load_with_instances(&self) -> (LoadedSnapshot, Vec<u64>) {
         let mut found = LoadedSnapshot::default();
         for path in [&self.current, &self.previous] {
@@ -108,12 +104,8 @@ impl LocalSnapshot {
         self.write(revision, entities, None, &[])
     }
 
-    /// Saves the contents as the current snapshot. They are durable when this function returns.
-    pub fn save(&self, contents: &StoreContents) -> io::Result<()> {
-        self.save_with_instances(contents, &[])
-    }
-
-    /// Like `save`, with the instances of the database.
+    /// Saves the contents and the instances of the database as the current snapshot, which is durable when this function
+    /// returns.
     pub fn save_with_instances(&self, contents: &StoreContents, instances: &[u64]) -> io::Result<()> {
         self.write(contents.revision, &contents.entities, contents.confirmed, instances)
     }

@@ -9,6 +9,9 @@ use smallvec::SmallVec;
 
 use crate::http1::header_name::{StaticHeaderName, is_spelling_of};
 
+#[doc(hidden)]
+pub use crate::compat::append_to_list;
+
 /// Number of headers stored without an allocation: the most that the gateway adds to a request. An ordinary request
 /// gets 10.
 const INLINE_HEADERS: usize = 12;
@@ -131,14 +134,6 @@ impl<'a> AddedHeaders<'a> {
 }
 
 /// Returns the comma-separated list of the `existing` values and `value` as one field value.
-pub fn append_to_list<'a, 'v>(
-    existing: impl Iterator<Item = &'v HeaderValue>,
-    value: &'a HeaderValue,
-) -> AddedValue<'a> {
-    append_to_values(existing.map(HeaderValue::as_bytes), value)
-}
-
-/// As `append_to_list`, for the bytes of values.
 #[inline]
 pub fn append_to_values<'a, 'v>(
     mut existing: impl Iterator<Item = &'v [u8]>,

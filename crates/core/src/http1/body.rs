@@ -32,7 +32,7 @@ pub fn slices_at<'a>(segments: &Segments, buffer: &'a [u8], into: &mut Slices<'a
 /// Decoder of one message body. The caller's buffer always starts with the first byte that was not consumed.
 #[derive(Debug, Default)]
 pub struct BodyDecoder {
-    rest: Remaining,
+    pub(crate) rest: Remaining,
     /// Decoded data that was not consumed: start in the buffer, and length.
     segments: Segments,
     /// Number of bytes of the buffer that were decoded, including framing.
@@ -43,7 +43,7 @@ pub struct BodyDecoder {
 
 /// Part of the body that is still to be decoded.
 #[derive(Debug, Default)]
-enum Remaining {
+pub(crate) enum Remaining {
     #[default]
     Nothing,
     Length(u64),
@@ -183,12 +183,6 @@ impl BodyDecoder {
     #[inline]
     pub fn is_ended(&self) -> bool {
         self.ready == 0 && self.is_decoded()
-    }
-
-    /// Whether the body ends when the connection is closed.
-    #[doc(hidden)]
-    pub fn ends_with_connection(&self) -> bool {
-        matches!(self.rest, Remaining::UntilClose)
     }
 
     /// Reports the end of the connection. Fails if the body is incomplete; the error is the reason, for logs.

@@ -117,7 +117,7 @@ impl FieldList {
 
     /// Forgets the head. Frees memory that an unusually large one needed.
     #[inline]
-    pub(super) fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         if !self.is_small() {
             *self = Self::default();
         }

@@ -158,11 +158,6 @@ const HOP_BY_HOP: NameSet = NameSet::new(&[
 
 impl HopByHop {
     /// Returns the names for a request with these headers.
-    pub fn new(headers: &HeaderMap, fields: &RequestFields) -> Self {
-        Self::of(HeadFields::Mapped(headers), fields)
-    }
-
-    /// Returns the names for a request like `new`, but needs no `HeaderMap`.
     #[inline]
     pub fn of(headers: HeadFields<'_>, fields: &RequestFields) -> Self {
         let mut hop = Self { listed: SmallVec::new(), bloom_filter: HOP_BY_HOP.bloom_filter() };

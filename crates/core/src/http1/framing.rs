@@ -3,7 +3,7 @@
 //! Contradictory framing in a response is rejected. Otherwise bytes of one response could be taken for the next
 //! response on the same connection.
 
-use http::header::{CONTENT_LENGTH, HeaderMap, HeaderValue};
+use http::header::{CONTENT_LENGTH, HeaderValue};
 use http::{StatusCode, Version};
 
 use crate::http1::head_fields::HeadFieldsMut;
@@ -53,11 +53,6 @@ impl Framing {
 
     /// Makes `Content-Length` agree with this framing: removes the field if the length is not known in advance or the
     /// status forbids it, and replaces repeated fields by one.
-    pub fn correct_content_length(self, status: StatusCode, headers: &mut HeaderMap) {
-        self.correct_length_field(status, HeadFieldsMut::Mapped(headers));
-    }
-
-    /// Makes `Content-Length` agree with this framing, like `correct_content_length`, but needs no `HeaderMap`.
     pub fn correct_length_field(self, status: StatusCode, mut fields: HeadFieldsMut<'_>) {
         match self {
             Self::Chunked | Self::UntilClose => fields.remove(&CONTENT_LENGTH),

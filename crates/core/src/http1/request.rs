@@ -32,7 +32,7 @@ pub struct RequestHead {
     /// Set by `parse`.
     pub spelling: Spelling,
     /// The fields after `parse_lazily`.
-    list: FieldList,
+    pub(crate) list: FieldList,
     /// The result of `header_map` while `headers` is not filled.
     requested_map: OnceLock<HeaderMap>,
     memory: HeadMemory,
@@ -69,13 +69,6 @@ impl RequestHead {
     fn clear_maps(&mut self) {
         clear_map(&mut self.headers);
         self.requested_map.take();
-    }
-
-    /// Returns a copy of this head with `headers` in place of its own.
-    #[must_use]
-    pub fn with_headers(&self, headers: HeaderMap) -> Self {
-        let (method, target, spelling) = (self.method.clone(), self.target.clone(), self.spelling.clone());
-        Self { method, target, version: self.version, headers, spelling, ..Self::default() }
     }
 
     /// Returns the header fields, without building a map.
@@ -116,18 +109,7 @@ impl RequestHead {
     /// Parses the head at the start of `bytes`. The caller has to remove empty lines before the head first, with
     /// `skip_empty_lines`.
     /// `self` is valid only after `ParsedHead::Complete`. Pass the same `scan` on each call for the same head.
-    pub fn parse(&mut self, bytes: &[u8], limits: &HeadLimits, scan: &mut HeadScan) -> ParsedHead {
-        let parsed = self.parse_lazily(bytes, limits, scan);
-        if let ParsedHead::Complete(_) = parsed {
-            self.fill_map();
-            // The caller may change the map, so the list stands only for the spelling.
-            std::mem::swap(&mut self.list, &mut self.spelling.0);
-            self.list.clear();
-        }
-        parsed
-    }
-
-    /// As `parse`, but leaves `headers` empty, which saves most of the cost of each field.
+    /// Leaves `headers` empty, which saves most of the cost of each field.
     pub fn parse_lazily(&mut self, bytes: &[u8], limits: &HeadLimits, scan: &mut HeadScan) -> ParsedHead {
         if scan.scanned > 0 && !scan.scan_for_end(bytes) {
             return scan.check_limits(bytes, limits);

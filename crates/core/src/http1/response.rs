@@ -76,14 +76,7 @@ impl ResponseHead {
     }
 
     /// Parses the head at the start of `bytes`. `self` is valid only after `ParsedHead::Complete`. The caller limits
-    /// the length.
-    pub fn parse(&mut self, bytes: &[u8]) -> ParsedHead {
-        let parsed = self.parse_lazily(bytes);
-        self.header_map();
-        parsed
-    }
-
-    /// As `parse`, but leaves `headers` empty, which saves most of the cost of each field.
+    /// the length. Leaves `headers` empty, which saves most of the cost of each field.
     pub fn parse_lazily(&mut self, bytes: &[u8]) -> ParsedHead {
         self.clear_fields();
         if let Some(line) = usual_head::status_line(bytes)

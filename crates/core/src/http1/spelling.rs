@@ -7,7 +7,7 @@ use crate::http1::header_name::{StaticHeaderName, is_spelling_of};
 
 /// Original spelling of all field names of one message head: the list from which its map was filled.
 #[derive(Clone, Debug, Default)]
-pub struct Spelling(pub(super) FieldList);
+pub struct Spelling(pub(crate) FieldList);
 
 impl Spelling {
     /// Whether the received head may contain this name. `false` is certain; `true` must be confirmed by a search.

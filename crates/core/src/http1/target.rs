@@ -64,14 +64,7 @@ impl RequestTarget {
         Some(())
     }
 
-    /// Returns the target of an HTTP/2 request.
-    pub fn from_uri(uri: &Uri) -> Self {
-        let mut target = Self::default();
-        target.read_uri(uri);
-        target
-    }
-
-    /// As `from_uri`, into the memory of this target.
+    /// Replaces this target with that of an HTTP/2 request, and reuses its memory.
     pub fn read_uri(&mut self, uri: &Uri) {
         self.clear();
         self.append_path_and_query(uri.path_and_query().map_or("", |target| target.as_str()).as_bytes());

@@ -17,27 +17,8 @@ use crate::http1::request::RequestHead;
 use crate::http1::response::ResponseHead;
 use crate::http1::spelling::Spelling;
 
-/// Parts from which the header lines of a request to an upstream are written.
-#[derive(Clone, Copy)]
-pub struct OutgoingRequestHeaders<'a, 'v> {
-    /// Headers as received from the client.
-    pub map: &'a HeaderMap,
-    pub spelling: &'a Spelling,
-    /// Fields of `map` that are not forwarded.
-    pub hop_by_hop: &'a HopByHop,
-    /// Changes made by plugins.
-    pub edits: &'a HeaderEdits,
-    /// Headers that the gateway adds. They replace all others of the same name.
-    pub added: &'a AddedHeaders<'v>,
-}
-
-/// Parts from which the header lines of a response to a client are written.
-#[derive(Clone, Copy)]
-pub struct OutgoingResponseHeaders<'a, 'v> {
-    pub map: &'a HeaderMap,
-    pub spelling: &'a Spelling,
-    pub added: &'a AddedHeaders<'v>,
-}
+#[doc(hidden)]
+pub use crate::compat::{OutgoingRequestHeaders, OutgoingResponseHeaders, write_request, write_response};
 
 /// The header fields of a request that reach its upstream, without those that the gateway adds.
 #[derive(Clone, Copy)]
@@ -77,7 +58,7 @@ impl<'a> PassedFields<'a> {
         self.write_from(out, (request.fields(), &request.spelling));
     }
 
-    fn write_from(&self, out: &mut Vec<u8>, received: (HeadFields<'_>, &Spelling)) {
+    pub(crate) fn write_from(&self, out: &mut Vec<u8>, received: (HeadFields<'_>, &Spelling)) {
         let filter = self.hop_by_hop.bloom_filter() | self.edits.bloom_filter() | self.added_filter;
         write_received(out, received, NameCase::Lower, |line| filter & line.bloom_bit != 0 && self.leaves_out(line));
         for (name, value) in self.edited() {
@@ -93,25 +74,6 @@ enum NameCase {
     Capitalised,
 }
 
-/// Writes the request line, `Host`, and the other headers, without the empty line at the end. `target` appends the
-/// request target.
-pub fn write_request(
-    out: &mut Vec<u8>,
-    method: &Method,
-    target: impl FnOnce(&mut Vec<u8>),
-    host: &HeaderValue,
-    headers: OutgoingRequestHeaders<'_, '_>,
-) {
-    let OutgoingRequestHeaders { map, spelling, hop_by_hop, edits, added } = headers;
-    write_request_line(out, method, target, host);
-    let is_added = |line: FieldLine<'_>| added.replaces_spelled(line.name, line.bloom_bit);
-    let passed = PassedFields { hop_by_hop, edits, added_filter: added.bloom_filter(), is_added: &is_added };
-    passed.write_from(out, (HeadFields::Mapped(map), spelling));
-    for (name, value) in added.lines() {
-        write_line(out, name.lower.as_bytes(), value);
-    }
-}
-
 /// Writes the request line and `Host`.
 pub fn write_request_line(out: &mut Vec<u8>, method: &Method, target: impl FnOnce(&mut Vec<u8>), host: &HeaderValue) {
     out.extend_from_slice(method.as_str().as_bytes());
@@ -122,22 +84,15 @@ pub fn write_request_line(out: &mut Vec<u8>, method: &Method, target: impl FnOnc
     out.extend_from_slice(b"\r\n");
 }
 
-/// Writes the status line and the headers, without the empty line at the end. If `reason` is empty, the standard phrase
-/// of the status is written.
-pub fn write_response(out: &mut Vec<u8>, status: StatusCode, reason: &[u8], headers: OutgoingResponseHeaders<'_, '_>) {
-    let OutgoingResponseHeaders { map, spelling, added } = headers;
-    write_status_line(out, status, reason);
-    write_response_fields(out, (HeadFields::Mapped(map), spelling), added);
-}
-
-/// Writes the status line and the headers like `write_response`, but needs no `HeaderMap`.
+/// Writes the status line and the headers, without the empty line at the end. If the reason is empty, the standard
+/// phrase of the status is written.
 pub fn write_response_head(out: &mut Vec<u8>, head: &ResponseHead, added: &AddedHeaders<'_>) {
     write_status_line(out, head.status, &head.reason);
     write_response_fields(out, (head.fields(), &head.spelling), added);
 }
 
 #[inline]
-fn write_status_line(out: &mut Vec<u8>, status: StatusCode, reason: &[u8]) {
+pub(crate) fn write_status_line(out: &mut Vec<u8>, status: StatusCode, reason: &[u8]) {
     let mut start = *b"HTTP/1.1 000 ";
     start[9..12].copy_from_slice(status.as_str().as_bytes());
     out.extend_from_slice(&start);
@@ -146,7 +101,11 @@ fn write_status_line(out: &mut Vec<u8>, status: StatusCode, reason: &[u8]) {
     out.extend_from_slice(b"\r\n");
 }
 
-fn write_response_fields(out: &mut Vec<u8>, received: (HeadFields<'_>, &Spelling), added: &AddedHeaders<'_>) {
+pub(crate) fn write_response_fields(
+    out: &mut Vec<u8>,
+    received: (HeadFields<'_>, &Spelling),
+    added: &AddedHeaders<'_>,
+) {
     write_received(out, received, NameCase::Capitalised, |line| added.replaces_spelled(line.name, line.bloom_bit));
     for (name, value) in added.lines() {
         write_line(out, name.capitalised.as_bytes(), value);

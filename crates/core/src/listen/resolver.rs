@@ -1,7 +1,7 @@
 //! Resolves host names for all outgoing connections other than those to upstreams: of plugins, to PostgreSQL, and to
 //! the seeds of the cluster. The settings `dns_*` apply to them as they do to upstreams.
 //!
-//! A process has one resolver, as it has one log. `proxy::upstream::node_resolver` installs it.
+//! A process has one resolver, as it has one log. `tidegate_proxy::upstream::node_resolver` installs it.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::OnceLock;

@@ -41,7 +41,6 @@ use uuid::Uuid;
 
 use crate::entity::Doc;
 use crate::entity::kind::plugin_declaration::PluginDeclaration;
-use crate::http1::head_fields::HeadFields;
 use crate::http1::header_name::StaticHeaderName;
 use crate::http1::request::RequestHead;
 use crate::http1::response::ResponseHead;
@@ -58,6 +57,9 @@ use crate::plugin::trace::report::TraceReport;
 use crate::traffic::models::ModelCall;
 use tidegate_limits::counter::Counters;
 use tidegate_limits::counter::usage::Meter;
+
+#[doc(hidden)]
+pub use crate::compat::{StreamSession, may_hide_any, may_hide_fields};
 
 #[doc(hidden)]
 pub use crate::plugin::body_filter::BodyFilter;
@@ -370,18 +372,6 @@ pub struct Exchange<'a> {
     pub details: &'a dyn ExchangeDetails,
 }
 
-/// A released name. Plugins see all header fields of a message.
-#[doc(hidden)]
-pub fn may_hide_fields(_: &HeaderMap) -> bool {
-    false
-}
-
-/// A released name; see `may_hide_fields`.
-#[doc(hidden)]
-pub fn may_hide_any(_: HeadFields<'_>) -> bool {
-    false
-}
-
 impl Exchange<'_> {
     /// Returns the query string for the upstream, with the edits of earlier plugins; empty if there is none.
     pub fn query(&self) -> &[u8] {
@@ -430,18 +420,6 @@ impl Exchange<'_> {
     }
 }
 
-/// The client of a TCP, TLS or UDP stream, as `Plugin::preread` receives it.
-#[doc(hidden)]
-pub struct StreamSession<'a> {
-    pub client_ip: IpAddr,
-    /// Port of the listener that accepted the session.
-    pub port: u16,
-    /// TLS server name (SNI) that the client sent.
-    pub server_name: Option<&'a str>,
-    /// Current Unix time in milliseconds.
-    pub now_ms: u64,
-}
-
 /// A plugin that is compiled into this program: its declaration and the function that builds instances.
 pub struct PluginDefinition {
     pub declaration: &'static PluginDeclaration,
@@ -451,12 +429,7 @@ pub struct PluginDefinition {
     pub build: Option<fn(BuildContext<'_>) -> BuildResult>,
 }
 
-impl PluginDefinition {
-    /// Returns the definition of a plugin that this version cannot run.
-    pub const fn declared(declaration: &'static PluginDeclaration) -> Self {
-        Self { declaration, credentials: None, build: None }
-    }
-}
+impl PluginDefinition {}
 
 /// Input for building an instance.
 pub struct BuildContext<'a> {

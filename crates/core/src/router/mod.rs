@@ -116,11 +116,6 @@ impl Router {
         Router { flavor, ..Router::default() }
     }
 
-    /// Builds a router of the flavor `traditional_compatible`. [`RouteMatch::rule`] is the position in `rules`.
-    pub fn build(rules: &[Arc<CompiledRule>]) -> Router {
-        Router::default().rebuild(rules.iter().cloned().enumerate())
-    }
-
     /// Returns a copy of this router with other rules at some positions; `None` removes a rule. Unchanged parts are
     /// shared.
     pub fn with_changes(&self, changes: &[(usize, Option<Arc<CompiledRule>>)]) -> Router {
@@ -135,7 +130,7 @@ impl Router {
     }
 
     /// Builds a router of the same flavor with other rules.
-    fn rebuild(&self, rules: impl Iterator<Item = (usize, Arc<CompiledRule>)>) -> Router {
+    pub(crate) fn rebuild(&self, rules: impl Iterator<Item = (usize, Arc<CompiledRule>)>) -> Router {
         let mut builder = RouterBuilder { router: Router::new(self.flavor), unsorted: Vec::new() };
         rules.for_each(|(position, rule)| builder.set(position, Some(rule)));
         builder.finish()

@@ -44,7 +44,7 @@ pub fn admin_path(path: &str, exists: impl Fn(Kind, Uuid) -> bool) -> String {
 /// Returns the path and query of a request to the proxy without credentials: see `proxy_query`, and `admin_path` for a
 /// route that leads to the Admin API.
 #[inline]
-pub fn proxy_target(target: &[u8], is_key: impl Fn(&[u8]) -> bool) -> Cow<'_, [u8]> {
+pub(crate) fn proxy_target(target: &[u8], is_key: impl Fn(&[u8]) -> bool) -> Cow<'_, [u8]> {
     let (path, query) = target.split_at(memchr::memchr(b'?', target).unwrap_or(target.len()));
     let shown_query = query.get(1..).map(|query| proxy_query(query, is_key));
     match (proxy_path(path), shown_query) {
@@ -70,7 +70,7 @@ pub fn proxy_path(path: &[u8]) -> Cow<'_, [u8]> {
 
 /// Returns a query without the values of the arguments in which authentication plugins expect a credential by default,
 /// and without the values for which `is_key` is true.
-pub fn proxy_query(query: &[u8], is_key: impl Fn(&[u8]) -> bool) -> Cow<'_, [u8]> {
+pub(crate) fn proxy_query(query: &[u8], is_key: impl Fn(&[u8]) -> bool) -> Cow<'_, [u8]> {
     let (mut shown, mut copied, mut start) = (Vec::new(), 0, 0);
     for end in memchr::memchr_iter(b'&', query).chain([query.len()]) {
         let argument = &query[start..end];

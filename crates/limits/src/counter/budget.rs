@@ -15,7 +15,7 @@ use smallvec::SmallVec;
 use crate::counter::Counters;
 use crate::counter::calendar::{AnyWindow, Window};
 use crate::counter::keys::key_of;
-use crate::counter::limit::AnyLimit;
+use crate::counter::limit::{AnyLimit, Charge};
 use crate::counter::period::Consistency;
 use crate::counter::strict::{CounterFamily, ReservationWait, StrictSubject};
 
@@ -132,7 +132,7 @@ impl Counters {
         amounts.insert(budget.key(), reserved.saturating_add(*amount));
         drop(amounts);
         let window = Window::at(budget.limit.period, self.cluster_ms(unix_ms) / 1000);
-        Some((window, self.add_any(budget.subject, budget.consistency, &[budget.limit], 0, unix_ms)))
+        Some((window, self.charge(budget.subject, budget.consistency, &[budget.limit], Charge::spent(0), unix_ms)))
     }
 
     /// Returns what is left of a budget that is not strict, with its credits and less what it admitted while it was.
@@ -153,7 +153,7 @@ impl Counters {
             return self.strict.release(budget.subject, (budget.limit, window), (amount, spent), unix_ms);
         }
         if spent > 0 {
-            self.add_any(budget.subject, budget.consistency, &[budget.limit], spent, unix_ms);
+            self.charge(budget.subject, budget.consistency, &[budget.limit], Charge::spent(spent), unix_ms);
         }
         let mut amounts = self.reservations.of(budget.subject);
         let rest = amounts.remove(&budget.key()).map_or(0, |reserved| reserved.saturating_sub(amount));

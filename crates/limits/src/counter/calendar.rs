@@ -58,13 +58,6 @@ impl<P: Copy + Into<AnyPeriod>> Window<P> {
     }
 }
 
-impl AnyWindow {
-    /// Returns the same window if its period is one of the calendar.
-    pub fn calendar(self) -> Option<Window> {
-        Some(Window { period: self.period.calendar()?, number: self.number })
-    }
-}
-
 #[inline]
 fn number_at(period: AnyPeriod, unix_s: u64) -> u64 {
     match period.calendar() {

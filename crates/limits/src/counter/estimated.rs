@@ -57,7 +57,7 @@ impl EstimatedCounters {
         }
     }
 
-    /// Decides a request and counts it in all limits if it is admitted; see [`crate::counter::Counters::hit`].
+    /// Decides a request and counts it in all limits if it is admitted; see [`crate::counter::Counters::hit_any`].
     pub(crate) fn hit<P: Copy + Into<AnyPeriod>>(
         &self,
         subject: u64,
@@ -139,7 +139,7 @@ impl EstimatedCounters {
         found.unwrap_or(WindowCounts { window: hit.window, current: 0, previous: 0, at_ms })
     }
 
-    /// See [`crate::counter::Counters::add`]. With `has_penalty`, limits that are reached count `amount` too.
+    /// See [`crate::counter::Counters::charge`].
     pub(crate) fn add<P: Copy + Into<AnyPeriod>>(
         &self,
         subject: u64,
@@ -177,6 +177,7 @@ impl EstimatedCounters {
 
 /// Adds the outcome for one limit to the verdict. A request that was counted in the next window is reported as decided
 /// at the start of that window.
+#[inline]
 fn add_outcome(verdict: &mut Verdict, window: AnyWindow, outcome: &HitOutcome) {
     verdict.usage.push(outcome.usage);
     if outcome.in_next_window {
@@ -185,6 +186,7 @@ fn add_outcome(verdict: &mut Verdict, window: AnyWindow, outcome: &HitOutcome) {
 }
 
 /// Updates the statistics with the decision of one request. Returns whether it is admitted.
+#[inline]
 fn record_decision(counters: &EstimatedCounters, refusals: &[Option<RefusalReason>], is_shadow: bool) -> bool {
     let (shard, admitted) = (counters.stats.local(), refusals.iter().all(Option::is_none));
     if admitted || is_shadow {

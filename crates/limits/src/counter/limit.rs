@@ -72,6 +72,11 @@ impl AdjustedLimits {
 impl Charge {
     /// One request, counted if it is admitted.
     pub const ONE: Charge = Charge { amount: 1, has_penalty: false, is_shadow: false };
+
+    /// Returns the charge for an amount that was already used, and so also counts in limits that are reached.
+    pub const fn spent(amount: u64) -> Charge {
+        Charge { amount, has_penalty: true, is_shadow: false }
+    }
 }
 
 impl<P: Copy + Into<AnyPeriod>> Limit<P> {

@@ -1,10 +1,10 @@
 //! Counts requests per subject and time window, and decides whether a request is within its limits.
 //!
-//! [`Counters::hit`] reads the counters of a subject, decides, and increments them. Time is an argument. A count is
+//! [`Counters::hit_any`] reads the counters of a subject, decides, and increments them. Time is an argument. A count is
 //! stored in one word together with the window it belongs to, so it can never be read as the count of another window.
 //!
 //! A node's own count of a window only grows, by admitted requests and by the penalty. One task writes what other nodes
-//! reported (`publish`): their counts, and a forecast of the requests they have admitted since. `hit` decides from
+//! reported (`publish`): their counts, and a forecast of the requests they have admitted since. A hit is decided from
 //! these numbers alone; on an existing counter it takes no lock and allocates nothing. Limits that must never be
 //! exceeded in the whole cluster are decided by `strict` instead.
 //!
@@ -12,7 +12,7 @@
 //! count of the previous one, and no window should begin with an allocation.
 //!
 //! A [`Period`] is a unit of the calendar. An [`AnyPeriod`] may also be a length in seconds, with fixed or sliding
-//! windows. The types that contain a period exist for both, and methods whose names end in `_any` use the second.
+//! windows. The types that contain a period are generic over both.
 
 mod admission;
 mod any_period;
@@ -146,15 +146,10 @@ impl Counters {
     /// Admits a request if it is within every limit, and then counts it in all of them; otherwise counts it in none.
     /// `limits` contains each period at most once. Limits that are not strict have an exception: if a concurrent
     /// request exhausts one of them during the call, this request is refused, but may remain counted in limits that are
-    /// earlier in the list.
+    /// earlier in the list. Strict limits need fixed windows, and treat every charge as `Charge::ONE`.
     ///
     /// The request counts in the window that contains `unix_ms`, corrected to cluster time. If other requests have
     /// already moved the counter to the following window, the request counts there.
-    pub fn hit(&self, subject: u64, consistency: Consistency, limits: &[Limit], unix_ms: u64) -> Verdict {
-        self.hit_any(subject, consistency, limits, Charge::ONE, unix_ms)
-    }
-
-    /// Like `hit`, for limits of any period. Strict limits need fixed windows, and treat every charge as `Charge::ONE`.
     #[inline]
     pub fn hit_any<P: Copy + Into<AnyPeriod>>(
         &self,
@@ -212,28 +207,21 @@ impl Counters {
         usage
     }
 
-    /// Counts `amount` at once in each limit that is not reached, even if the limit is exceeded then. Not for limits
-    /// with `Consistency::Strict`. Returns whether the caller should provide a display name through `set_name`.
-    pub fn add(&self, subject: u64, consistency: Consistency, limits: &[Limit], amount: u64, unix_ms: u64) -> bool {
-        let charge = Charge { amount, ..Charge::ONE };
+    /// Counts the amount of `charge` at once, even if a limit is exceeded then; in limits that are already reached only
+    /// with the penalty. Not for limits with `Consistency::Strict`. Returns whether the caller should provide a display
+    /// name through `set_name`.
+    pub fn charge<P: Copy + Into<AnyPeriod>>(
+        &self,
+        subject: u64,
+        consistency: Consistency,
+        limits: &[Limit<P>],
+        charge: Charge,
+        unix_ms: u64,
+    ) -> bool {
         match self.adjust(subject, consistency, limits, unix_ms) {
             None => self.estimated.add(subject, consistency, limits, charge, unix_ms),
             Some(adjusted) => self.estimated.add(subject, consistency, &adjusted.limits, charge, unix_ms),
         }
-    }
-
-    /// Like `add`, for limits of any period, and also in limits that are reached.
-    pub fn add_any(
-        &self,
-        subject: u64,
-        consistency: Consistency,
-        limits: &[AnyLimit],
-        amount: u64,
-        unix_ms: u64,
-    ) -> bool {
-        let adjusted = self.adjust(subject, consistency, limits, unix_ms);
-        let limits = adjusted.as_ref().map_or(limits, |adjusted| &adjusted.limits);
-        self.estimated.add(subject, consistency, limits, Charge { amount, has_penalty: true, ..Charge::ONE }, unix_ms)
     }
 
     /// Returns the counts of a subject, less its credits, without counting anything. Not for strict limits.
@@ -283,11 +271,6 @@ impl Counters {
     pub fn drain(&self, into: &mut Vec<CounterHandle>, max: usize) -> DrainStatus {
         let take = |entry| into.extend(self.estimated.table.take(entry));
         DrainStatus { overflowed: self.estimated.dirty.drain(max, take) }
-    }
-
-    /// Like `read_any`, and `None` if the period is not one of the calendar.
-    pub fn read(&self, handle: CounterHandle, now_ms: u64) -> Option<CounterReading> {
-        self.read_any(handle, now_ms)?.calendar()
     }
 
     /// Returns the numbers of a counter; `None` if it no longer exists. `now_ms` is cluster time.

@@ -59,24 +59,6 @@ pub struct CounterReading<P = Period> {
 /// The numbers of a counter of any period.
 pub type AnyReading = CounterReading<AnyPeriod>;
 
-impl AnyReading {
-    /// Returns the same numbers if the period is one of the calendar.
-    pub(crate) fn calendar(self) -> Option<CounterReading> {
-        let CounterReading { key, window, own, previous, refused, limit, consistency, has_refusals } = self;
-        let previous = previous.and_then(|(window, count)| Some((window.calendar()?, count)));
-        Some(CounterReading {
-            key,
-            window: window.calendar()?,
-            own,
-            previous,
-            refused,
-            limit,
-            consistency,
-            has_refusals,
-        })
-    }
-}
-
 /// The usage that peers reported for one counter, and the admission mode that follows from it for this node.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct PeerUsage<P = Period> {

@@ -30,9 +30,9 @@ pub struct AssignmentVersion {
 pub struct ShareAssignment {
     version: AssignmentVersion,
     /// Disjoint shares of all nodes, by node id. A share may be empty.
-    shares: BTreeMap<String, Share>,
+    pub(crate) shares: BTreeMap<String, Share>,
     /// Nodes that will never run again.
-    gone: BTreeSet<String>,
+    pub(crate) gone: BTreeSet<String>,
     /// The automatic weights from which the shares were computed, or those that an operator's weights replace.
     automatic: AutomaticWeights,
     is_automatic: bool,
@@ -142,11 +142,6 @@ impl ShareAssignment {
         self.shares.values().map(|share| share.bounds().1).max().unwrap_or(0)
     }
 
-    /// Returns the assignment with the greatest version; `None` if there is none.
-    pub fn latest(all: impl IntoIterator<Item = StrictWeights>) -> Option<ShareAssignment> {
-        all.into_iter().map(|weights| ShareAssignment::new(&weights)).max_by_key(ShareAssignment::version)
-    }
-
     pub fn version(&self) -> AssignmentVersion {
         self.version
     }
@@ -159,16 +154,6 @@ impl ShareAssignment {
     /// Returns all nodes with a share, also an empty one. Their promises are required before a share can grow.
     pub fn nodes(&self) -> impl Iterator<Item = &String> {
         self.shares.keys()
-    }
-
-    /// Returns the nodes that will never run again.
-    pub fn gone(&self) -> &BTreeSet<String> {
-        &self.gone
-    }
-
-    /// Whether the assignment lists a node, with a share or as gone.
-    pub fn lists(&self, node: &str) -> bool {
-        self.shares.contains_key(node) || self.gone.contains(node)
     }
 }
 

@@ -176,7 +176,6 @@ pub use crate::rights::problems::Surroundings;
 pub use crate::rights::share_protocol::StrictStatus;
 pub use crate::rights::transfer::TransferStats;
 
-use crate::counter::strict::share::Share;
 use crate::counter::strict::{ConfiguredLimit, CounterFamily, LostWindows, RightProspect, ShareSchedule};
 use crate::counter::{Counters, Period};
 use crate::rights::share_protocol::ShareProtocol;
@@ -199,7 +198,7 @@ const DEFERRED_MAX: usize = 1_024;
 pub struct Rights {
     me: String,
     counters: Arc<Counters>,
-    shares: ShareProtocol,
+    pub(crate) shares: ShareProtocol,
     transfers: RightsTransfers,
     /// Last reported status.
     status: Option<StrictStatus>,
@@ -393,12 +392,6 @@ impl Rights {
 
     pub fn stats(&self) -> TransferStats {
         self.transfers.stats
-    }
-
-    /// For tests: returns this node's share in windows that start at `start_s`.
-    #[doc(hidden)]
-    pub fn share_at(&self, start_s: u64) -> Share {
-        self.shares.share(start_s)
     }
 
     /// Answers the request of a peer, or defers it until the family of its counter is on the disk.

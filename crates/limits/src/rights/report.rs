@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::counter::strict::share::SHARE_PLACES;
 use crate::counter::strict::{CounterFamily, WindowRights};
 use crate::counter::{AnyPeriod, Counters, Window};
-use crate::report::{CounterUsage, keep_most_used, of_calendar};
+use crate::report::{CounterUsage, keep_most_used};
 use crate::rights::Rights;
 use crate::rights::assignment::ShareAssignment;
 use crate::rights::events::Now;
@@ -44,11 +44,6 @@ impl Rights {
             is_unconfirmed: self.needs_confirmation(),
             has_disk_failed: self.has_disk_failed,
         }
-    }
-
-    /// Returns those of `most_used_any` whose period is one of the calendar.
-    pub fn most_used(&self, max: usize, now: Now) -> Vec<CounterUsage> {
-        of_calendar(self.most_used_any(max, now))
     }
 
     /// Returns the strict counters that have used the largest part of their limit, at most `max`.

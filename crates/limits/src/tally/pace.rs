@@ -46,7 +46,8 @@ impl Pace {
         }
         let admitted = own.admitted as f64;
         if self.updated_ms == 0 {
-            // The random fraction keeps the nodes from getting their tokens at the same time.
+            // Each node starts with a random part of a token, so that the buckets of the nodes do not reach their next
+            // whole token at the same time.
             *self = Pace { admitted_max: admitted + conditions.random, updated_ms: conditions.now_ms };
         }
         let share = own.rate.per_ms() / (own.rate.per_ms() + peer_demand);

@@ -1,16 +1,11 @@
 //! Counter usage and statistics for the Admin API and metrics.
 
 use crate::counter::{AnyPeriod, Window};
-use crate::report::{CounterUsage, LimitStats, keep_most_used, of_calendar};
+use crate::report::{CounterUsage, LimitStats, keep_most_used};
 use crate::tally::Tally;
 use crate::tally::shared_counter::SharedCounter;
 
 impl Tally {
-    /// Returns those of `most_used_any` whose period is one of the calendar.
-    pub fn most_used(&self, max: usize, now_ms: u64) -> Vec<CounterUsage> {
-        of_calendar(self.most_used_any(max, now_ms))
-    }
-
     /// Returns the shared counters that have used the largest part of their limit, at most `max`.
     pub fn most_used_any(&self, max: usize, now_ms: u64) -> Vec<CounterUsage<AnyPeriod>> {
         let mut rows: Vec<_> =

@@ -1,6 +1,6 @@
 //! The data that Lua functions keep from one phase of an exchange to the next.
 
-use std::cell::{Ref, RefCell};
+use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -12,10 +12,12 @@ use tidegate_core::entity::Doc;
 use tidegate_core::http1::edits::HeaderEdits;
 use tidegate_core::plugin::entry::LogEntry;
 use tidegate_core::plugin::exchange::extensions::Extensions;
-use uuid::Uuid;
 
 #[cfg(feature = "lua")]
 use crate::lua::engine::state::StateData;
+
+#[doc(hidden)]
+pub use crate::compat::ContextTable;
 
 /// The data that Lua functions keep during one exchange. Clones share the data.
 #[derive(Clone, Default)]
@@ -24,6 +26,9 @@ pub struct LuaContext(Rc<ContextData>);
 /// A Lua state, and its data, whose references count the users of the state.
 #[cfg(feature = "lua")]
 pub(super) type PinnedState = (WeakLua, Rc<StateData>);
+
+/// The body of a response as far as it was sent, and whether a filter keeps it.
+type KeptBody = RefCell<Option<(Vec<u8>, bool)>>;
 
 #[derive(Default)]
 struct ContextData {
@@ -35,8 +40,8 @@ struct ContextData {
     state: std::cell::OnceCell<PinnedState>,
     /// Response headers that were set before the response existed.
     response_headers: RefCell<HeaderEdits>,
-    /// Only the released methods use it: the proxy buffers responses.
-    response_body: RefCell<Option<KeptBody>>,
+    /// Only `compat` uses it: the proxy buffers responses.
+    kept_body: KeptBody,
     /// Members for the log document that were set while the response's body was sent.
     log_members: RefCell<Doc>,
     /// Changes that depend on the members of the log document, which does not exist yet.
@@ -76,26 +81,6 @@ pub(super) enum LogEditMode {
     Add,
     /// Only if the member is present.
     Replace,
-}
-
-/// The body of a response, as far as it was sent.
-#[derive(Default)]
-struct KeptBody {
-    bytes: Vec<u8>,
-    /// Whether a filter keeps the body.
-    has_begun: bool,
-}
-
-/// A released name. Nothing uses it.
-#[doc(hidden)]
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ContextTable {
-    /// `kong.ctx.shared`
-    Shared,
-    /// `kong.ctx.plugin` of the plugin instance with this id.
-    Plugin(Uuid),
-    /// `ngx.ctx`
-    Nginx,
 }
 
 impl LuaContext {
@@ -150,35 +135,8 @@ impl LuaContext {
         context.0.log_edits.take().into_iter().for_each(|edit| edit.apply(Arc::make_mut(entry)));
     }
 
-    /// Makes the next filter of the response's body keep a copy for the phase `log`.
-    #[doc(hidden)]
-    pub fn keep_response_body(&self) {
-        self.0.response_body.borrow_mut().get_or_insert_default();
-    }
-
-    /// Whether the response's body has to be kept and no filter does so yet. The caller has to keep it then.
-    #[doc(hidden)]
-    pub fn begin_response_body(&self) -> bool {
-        match &mut *self.0.response_body.borrow_mut() {
-            Some(body) => !std::mem::replace(&mut body.has_begun, true),
-            None => false,
-        }
-    }
-
-    /// Keeps a piece of the response's body, unless the body gets longer than `bytes_max`.
-    #[doc(hidden)]
-    pub fn extend_response_body(&self, piece: &[u8], bytes_max: usize) {
-        if let Some(body) = &mut *self.0.response_body.borrow_mut()
-            && body.bytes.len() + piece.len() <= bytes_max
-        {
-            body.bytes.extend_from_slice(piece);
-        }
-    }
-
-    /// Returns the kept part of the response's body; `None` if it was not to be kept.
-    #[doc(hidden)]
-    pub fn response_body(&self) -> Option<Ref<'_, [u8]>> {
-        Ref::filter_map(self.0.response_body.borrow(), |body| Some(&*body.as_ref()?.bytes)).ok()
+    pub(crate) fn kept_body(&self) -> &KeptBody {
+        &self.0.kept_body
     }
 
     /// The log members that functions set while the response was sent.

@@ -50,16 +50,16 @@ const LOG: TableDefinition<(u64, u32), Logged> = TableDefinition::new("log");
 type Logged = (&'static str, u128, Option<&'static [u8]>);
 
 /// The file, which is opened when it is needed.
-pub struct DatabaseFile<F> {
+pub struct DatabaseFile {
     /// `None` before the first job and after an I/O error.
     pub database: Option<Database>,
-    pub open: F,
+    pub open: Box<dyn Fn() -> Result<Database, redb::Error> + Send>,
     /// Part of the origin that a new file gets.
     pub node_id: String,
     pub path: PathBuf,
 }
 
-impl<F: Fn() -> Result<Database, redb::Error>> DatabaseFile<F> {
+impl DatabaseFile {
     /// Runs `job` on the database. After an I/O error the database is closed, because redb cannot use the file any
     /// more.
     pub fn run<T>(&mut self, job: impl FnOnce(&Database) -> Result<T, redb::Error>) -> Result<T, StoreError> {

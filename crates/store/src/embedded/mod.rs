@@ -8,7 +8,7 @@
 //! needed after the disk was full for a while.
 //!
 //! Each node of a cluster has its own file. An operator may replace it by an older copy: the node then receives the
-//! missing changes from its peers (`cluster::core::writer`). The node never replaces a damaged file by an empty one.
+//! missing changes from its peers (`tidegate_cluster::core::writer`). The node never replaces a damaged file by an empty one.
 
 mod disk;
 mod file;
@@ -41,24 +41,8 @@ pub struct EmbeddedStore {
 /// Revision of the file after the last commit. `None` before the first commit and after a failed one.
 type LastCommit = Option<Revision>;
 
-/// A job that runs on the thread that opens the file.
-type FirstJob<T> = fn(&Database) -> Result<T, redb::Error>;
-
-/// A job for the thread, with the channel for its result. The job is executed even if the caller does not wait any
-/// more.
-enum Job {
-    Load(oneshot::Sender<Result<StoreContents, StoreError>>),
-    Since(Revision, oneshot::Sender<Result<StoreUpdates, StoreError>>),
-    Commit(CommitChanges, OwnedMutexGuard<LastCommit>, oneshot::Sender<Result<Revision, StoreError>>),
-}
-
-/// The changes of a commit.
-enum CommitChanges {
-    /// Changes of this node that have no timestamps yet.
-    Unstamped(Vec<Change>),
-    /// Changes of any node, with their timestamps.
-    Stamped(Box<MergeCommit>),
-}
+/// A job for the thread. It is executed even if the caller does not wait any more.
+type Job = Box<dyn FnOnce(&mut DatabaseFile) + Send>;
 
 /// An open transaction.
 struct EmbeddedTransaction {
@@ -70,51 +54,47 @@ struct EmbeddedTransaction {
 
 impl EmbeddedStore {
     /// Opens the file `tidegate.redb` in `directory`. Creates the directory and the file if they do not exist. A new
-    /// file gets an origin that contains `node_id`. Blocking.
-    pub fn open(directory: &Path, node_id: &str) -> Result<Self, StoreError> {
-        Self::open_with(directory, node_id, |_| Ok(())).map(|(store, ())| store)
-    }
-
-    /// Like `open`, and reads the contents on the calling thread. That thread can then reuse the memory that only reading
+    /// file gets an origin that contains `node_id`.
+    ///
+    /// Blocks, and reads the contents on the calling thread. That thread can then reuse the memory that only reading
     /// needed; the allocator keeps free memory per thread.
     pub fn open_and_load(directory: &Path, node_id: &str) -> Result<(Self, StoreContents), StoreError> {
-        Self::open_with(directory, node_id, disk::load)
-    }
-
-    fn open_with<T>(directory: &Path, node_id: &str, first_job: FirstJob<T>) -> Result<(Self, T), StoreError> {
         let path = directory.join(STORE_FILE);
         std::fs::create_dir_all(directory).map_err(|error| broken(&error))?;
         file::create_if_missing(&path)?;
         let file = path.clone();
-        Self::start(path, node_id, move || file::open(&file), first_job)
+        Self::start(path, node_id, move || file::open(&file))
     }
 
     /// Creates a store in memory, for tests.
     #[cfg(test)]
     pub fn in_memory(node_id: &str) -> Result<Self, StoreError> {
         let open = || Ok(Database::builder().create_with_backend(redb::backends::InMemoryBackend::new())?);
-        Self::start(PathBuf::new(), node_id, open, |_| Ok(())).map(|(store, ())| store)
+        Self::start(PathBuf::new(), node_id, open).map(|(store, _)| store)
     }
 
     /// Starts the thread for the file that `open` opens.
-    fn start<T>(
+    fn start(
         path: PathBuf,
         node_id: &str,
         open: impl Fn() -> Result<Database, redb::Error> + Send + 'static,
-        first_job: FirstJob<T>,
-    ) -> Result<(Self, T), StoreError> {
-        let mut file = DatabaseFile { database: None, open, node_id: node_id.to_owned(), path };
-        let result = file.run(first_job)?;
-        let (jobs, queue) = mpsc::channel(JOBS_MAX);
-        let run = move || run_jobs(file, queue);
+    ) -> Result<(Self, StoreContents), StoreError> {
+        let mut file = DatabaseFile { database: None, open: Box::new(open), node_id: node_id.to_owned(), path };
+        let contents = file.run(disk::load)?;
+        let (jobs, mut queue) = mpsc::channel::<Job>(JOBS_MAX);
+        let run = move || {
+            while let Some(job) = queue.blocking_recv() {
+                job(&mut file);
+            }
+        };
         thread::Builder::new().name("store".into()).spawn(run).map_err(|error| broken(&error))?;
-        Ok((Self { jobs, write_lock: Arc::default() }, result))
+        Ok((Self { jobs, write_lock: Arc::default() }, contents))
     }
 }
 
 impl Store for EmbeddedStore {
     fn load(&self) -> BoxFuture<'_, Result<StoreContents, StoreError>> {
-        Box::pin(run_job(self.jobs.clone(), Job::Load))
+        Box::pin(run_job(self.jobs.clone(), |file| file.run(disk::load)))
     }
 
     fn begin(&self, seen: Revision) -> BoxFuture<'_, Result<Box<dyn Transaction>, StoreError>> {
@@ -130,7 +110,7 @@ impl Store for EmbeddedStore {
     }
 
     fn since(&self, seen: Revision) -> BoxFuture<'_, Result<StoreUpdates, StoreError>> {
-        Box::pin(run_job(self.jobs.clone(), move |reply| Job::Since(seen, reply)))
+        Box::pin(run_job(self.jobs.clone(), move |file| file.run(|database| disk::since(database, seen))))
     }
 
     fn name(&self) -> &'static str {
@@ -145,49 +125,42 @@ impl Transaction for EmbeddedTransaction {
     }
 
     fn commit(self: Box<Self>, changes: Vec<Change>) -> BoxFuture<'static, Result<Revision, StoreError>> {
-        let EmbeddedTransaction { jobs, write_lock, .. } = *self;
-        Box::pin(run_job(jobs, move |reply| Job::Commit(CommitChanges::Unstamped(changes), write_lock, reply)))
+        Box::pin(self.finish(move |database| disk::commit(database, changes)))
     }
 
     fn merge(self: Box<Self>, commit: MergeCommit) -> BoxFuture<'static, Result<Revision, StoreError>> {
-        let EmbeddedTransaction { jobs, write_lock, .. } = *self;
-        Box::pin(run_job(jobs, move |reply| Job::Commit(CommitChanges::Stamped(Box::new(commit)), write_lock, reply)))
+        Box::pin(self.finish(move |database| disk::merge(database, &commit)))
+    }
+}
+
+impl EmbeddedTransaction {
+    /// Runs `commit` on the thread, which holds the write lock until the commit is on disk.
+    fn finish(
+        self,
+        commit: impl FnOnce(&Database) -> Result<Revision, redb::Error> + Send + 'static,
+    ) -> impl Future<Output = Result<Revision, StoreError>> {
+        let Self { jobs, mut write_lock, .. } = self;
+        run_job(jobs, move |file| {
+            // After a failed sync, only reopening the file shows whether the changes were written.
+            let committed = file.run(commit).map_err(|error| match error {
+                StoreError::Unavailable(reason) => StoreError::Unknown(reason),
+                other => other,
+            });
+            *write_lock = committed.as_ref().ok().copied();
+            committed
+        })
     }
 }
 
 /// Sends a job to the thread and waits for its result.
-async fn run_job<T>(
+async fn run_job<T: Send + 'static>(
     jobs: mpsc::Sender<Job>,
-    job: impl FnOnce(oneshot::Sender<Result<T, StoreError>>) -> Job,
+    job: impl FnOnce(&mut DatabaseFile) -> Result<T, StoreError> + Send + 'static,
 ) -> Result<T, StoreError> {
     let thread_ended = || StoreError::Broken("the thread of the embedded store has ended".into());
     let (sender, reply) = oneshot::channel();
-    jobs.send(job(sender)).await.map_err(|_| thread_ended())?;
+    jobs.send(Box::new(move |file| drop(sender.send(job(file))))).await.map_err(|_| thread_ended())?;
     reply.await.map_err(|_| thread_ended())?
-}
-
-/// The thread: executes jobs until the last sender is dropped.
-fn run_jobs<F: Fn() -> Result<Database, redb::Error>>(mut file: DatabaseFile<F>, mut queue: mpsc::Receiver<Job>) {
-    while let Some(job) = queue.blocking_recv() {
-        match job {
-            Job::Load(reply) => drop(reply.send(file.run(disk::load))),
-            Job::Since(seen, reply) => drop(reply.send(file.run(|database| disk::since(database, seen)))),
-            Job::Commit(changes, mut write_lock, reply) => {
-                let committed = file.run(|database| match changes {
-                    CommitChanges::Unstamped(changes) => disk::commit(database, changes),
-                    CommitChanges::Stamped(commit) => disk::merge(database, &commit),
-                });
-                // After a failed sync, only reopening the file shows whether the changes were written.
-                let committed = committed.map_err(|error| match error {
-                    StoreError::Unavailable(reason) => StoreError::Unknown(reason),
-                    other => other,
-                });
-                *write_lock = committed.as_ref().ok().copied();
-                drop(write_lock);
-                drop(reply.send(committed));
-            }
-        }
-    }
 }
 
 fn broken(error: &dyn std::error::Error) -> StoreError {
@@ -256,7 +229,7 @@ mod tests {
             let file = std::fs::File::options().read(true).write(true).create(true).truncate(false).open(&file)?;
             Ok(Database::builder().create_with_backend(FullDisk(FileBackend::new(file)?, switch.clone()))?)
         };
-        let (store, ()) = EmbeddedStore::start(path, "node", open, |_| Ok(())).unwrap();
+        let (store, _) = EmbeddedStore::start(path, "node", open).unwrap();
         let service = |number: u128| {
             let text = format!(r#"{{"id":"{}"}}"#, Uuid::from_u128(number));
             let entity = Entity::from_text(Kind::SERVICES, &text).map(Arc::new);

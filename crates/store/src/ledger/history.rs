@@ -8,7 +8,7 @@
 //! | peers | another instance than before | The same: a restore or a failover has lost the changes |
 //! | peers | the same instance, or the first | A rollback: this node drops the changes, and writes nothing |
 //!
-//! `cluster::core::databases` explains instances.
+//! `tidegate_cluster::core::databases` explains instances.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;

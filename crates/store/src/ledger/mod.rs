@@ -22,7 +22,7 @@ pub mod proposal;
 pub mod replacement;
 mod replicate;
 mod spans;
-mod state;
+pub(crate) mod state;
 
 use std::collections::HashMap;
 use std::pin::pin;
@@ -68,7 +68,7 @@ const REPLACE_LIMIT: Duration = Duration::from_secs(60);
 
 /// The entities of this node, for all readers and writers.
 pub struct Ledger {
-    state: Arc<LedgerState>,
+    pub(crate) state: Arc<LedgerState>,
     store: Arc<dyn Store>,
     /// Held while a writer decides on its changes, and while a transaction is committed.
     write_lock: WriteLock,
@@ -232,13 +232,6 @@ impl Ledger {
             let (entities, position) = catalog.in_force_since(position);
             (entities, position, catalog.revision())
         })
-    }
-
-    /// Applies updates that do not come from this node's store. Updates that are not newer than the catalog are
-    /// ignored.
-    #[doc(hidden)]
-    pub fn apply_updates(&self, updates: StoreUpdates) {
-        self.state.apply_if_newer(PreparedUpdates::new(updates));
     }
 
     /// Replaces all entities with a declarative configuration. Indexes them on the calling thread, which should be the

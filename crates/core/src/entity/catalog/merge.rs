@@ -1,6 +1,6 @@
 //! Stamped changes: updates of the catalog in a cluster where several nodes write.
 //!
-//! `cluster::core::registers` has already selected the newest change of each entity, and the store has written the
+//! `tidegate_cluster::core::registers` has already selected the newest change of each entity, and the store has written the
 //! change. The catalog keeps the stamp of each entity to decide which entity owns a unique key that several entities
 //! have.
 

@@ -1,4 +1,4 @@
-//! The kind `limit_credits`: credits and resets of rate limits; see `counter::usage::credits`.
+//! The kind `limit_credits`: credits and resets of rate limits; see `tidegate_limits::counter::usage::credits`.
 //!
 //! Kong has no such entity, and the Admin API has no endpoint for the kind. An entity expires with its window.
 

@@ -36,7 +36,7 @@ pub struct TreeReader {
     /// Whether a name that occurs twice in an object below the root is an error. If not, the last value counts.
     rejects_repeated_members: bool,
     /// Names that occur more than once in the root object. The last value of each counts.
-    repeated: RefCell<Vec<String>>,
+    pub(crate) repeated: RefCell<Vec<String>>,
 }
 
 impl TreeReader {
@@ -64,11 +64,6 @@ impl TreeReader {
     /// Whether a document was rejected because its tree would take too much memory.
     pub fn is_exhausted(&self) -> bool {
         self.is_exhausted.get()
-    }
-
-    /// Returns the names that occur more than once in the root object.
-    pub fn into_repeated(self) -> Vec<String> {
-        self.repeated.into_inner()
     }
 
     /// Returns a reader of one value below the root.

@@ -69,17 +69,13 @@ pub(super) enum Part {
 /// Kong's default format.
 impl Default for LogFormat {
     fn default() -> Self {
-        Self::parse("kong").unwrap_or_else(|_| Self::of_parts(ParsedParts::default(), Escaping::Default))
+        Self::parse_with("kong", DeclaredVariables::default())
+            .unwrap_or_else(|_| Self::of_parts(ParsedParts::default(), Escaping::Default))
     }
 }
 
 impl LogFormat {
     /// Parses `json`, `combined`, `kong`, or text with variables. The error names an unknown variable.
-    pub fn parse(text: &str) -> Result<Self, String> {
-        Self::parse_with(text, DeclaredVariables::default())
-    }
-
-    /// As `parse`, with further variables.
     pub fn parse_with(text: &str, declared: DeclaredVariables) -> Result<Self, String> {
         let (text, escaping) = match text {
             "" | "kong" | "kong_log_format" => (KONG, Escaping::Default),
@@ -105,16 +101,11 @@ impl LogFormat {
 
     /// Parses the arguments of nginx's directive `log_format` and returns the name and the format. They are a name,
     /// optionally `escape=default`, `escape=json` or `escape=none`, and one or more texts.
-    pub fn parse_directive(arguments: &str) -> Result<(String, Self), String> {
-        Self::parse_arguments(ParsedParts::default(), arguments)
-    }
-
-    /// As `parse_directive`, with further variables.
     pub fn parse_directive_with(arguments: &str, declared: DeclaredVariables) -> Result<(String, Self), String> {
         Self::parse_arguments(ParsedParts { declared, ..ParsedParts::default() }, arguments)
     }
 
-    /// As `parse_directive`, with the variables of streams.
+    /// As `parse_directive_with`, with the variables of streams.
     pub fn parse_directive_for_streams(arguments: &str) -> Result<(String, Self), String> {
         Self::parse_arguments(ParsedParts::for_streams(), arguments)
     }

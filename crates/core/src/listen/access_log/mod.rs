@@ -144,12 +144,7 @@ impl AccessLog {
         &self.format
     }
 
-    /// Adds a line. If too many are waiting, the line is dropped and counted.
-    pub fn write(&self, line: AccessLine) {
-        self.write_with(line, None);
-    }
-
-    /// As `write`, with the values of further variables.
+    /// Adds a line with the values of further variables. If too many lines are waiting, it is dropped and counted.
     pub fn write_with(&self, line: AccessLine, values: Option<Box<LineValues>>) {
         self.write_borrowed(&line.borrowed(), values.as_deref(), Instant::now());
     }

@@ -89,13 +89,7 @@ impl Certificates {
         self.tickets.set_secret(secret);
     }
 
-    /// Returns a rustls configuration that uses these certificates. `http2`: offer `h2` by ALPN.
-    #[doc(hidden)]
-    pub fn server_config(self: &Arc<Self>, http2: bool) -> Result<Arc<ServerConfig>, io::Error> {
-        self.build_config(self.clone(), WebPkiClientVerifier::no_client_auth(), http2)
-    }
-
-    /// Like `server_config`, but `resolver` selects the certificates.
+    /// Returns a rustls configuration in which `resolver` selects the certificates. `http2`: offer `h2` by ALPN.
     pub fn server_config_with(
         &self,
         resolver: Arc<dyn ResolvesServerCert>,
@@ -104,7 +98,7 @@ impl Certificates {
         self.build_config(resolver, WebPkiClientVerifier::no_client_auth(), http2)
     }
 
-    /// Like `server_config`, for a listener that verifies the certificates of its clients.
+    /// Returns a rustls configuration that uses these certificates. `clients` verifies those of clients.
     pub fn server_config_for(
         self: &Arc<Self>,
         clients: Arc<dyn ClientCertVerifier>,

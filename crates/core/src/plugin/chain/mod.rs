@@ -26,14 +26,14 @@ use crate::plugin::exchange::body_members::{EditorsApplied, MemberEdits, MemberU
 use crate::plugin::exchange::summary::ExchangeSummary;
 use crate::plugin::trace::recorder::{ExchangePart, TracedPhase};
 use crate::plugin::trace::report::TraceReport;
-use crate::plugin::{BodyFilter, Exchange, Phases, Plugin, Resume, Step, StreamSession};
+use crate::plugin::{BodyFilter, Exchange, Phases, Plugin, Resume, Step};
 use crate::traffic::models::ModelCall;
 
 /// The plugins of one route, highest priority first, each with its candidate instances.
 #[derive(Default)]
 pub struct PluginChain {
     /// In execution order: descending priority, then descending name.
-    plugins: Box<[Candidates]>,
+    pub(crate) plugins: Box<[Candidates]>,
     /// The phases that at least one instance implements.
     phases: Phases,
     reads_response_variables: bool,
@@ -355,18 +355,6 @@ impl PluginChain {
     pub fn log(&self, run: &ChainRun, exchange: &mut Exchange<'_>, entry: &mut Arc<LogEntry>) {
         let instances = self.selected_instances(run).filter(|instance| instance.plugin.phases().log);
         instances.for_each(|instance| instance.plugin.log(exchange, entry));
-    }
-
-    /// Runs `preread` of the instances that are not scoped to a consumer, until one ends the session.
-    #[doc(hidden)]
-    pub fn preread(&self, session: &mut StreamSession<'_>) -> Step {
-        for instance in self.plugins.iter().filter_map(|plugin| plugin.any_consumer.as_ref()) {
-            match instance.plugin.preread(session) {
-                Step::Continue => {}
-                ended => return ended,
-            }
-        }
-        Step::Continue
     }
 
     /// Returns the instances that run for a consumer, in execution order. `None`: for requests without a consumer.

@@ -1,7 +1,7 @@
 //! Operations that the node provides to plugins: calls to other servers (`outbound`), writes of entities
 //! (`entity_writer`), and background tasks (`tasks`).
 //!
-//! Plugins run on worker threads, each with a runtime of its own. The module `node` implements these traits on its main
+//! Plugins run on worker threads, each with a runtime of its own. The program implements these traits on its main
 //! runtime. The returned futures are `Send` and may be polled on any runtime. Dropping a future cancels its operation,
 //! unless the trait says otherwise.
 

@@ -159,24 +159,6 @@ pub struct HttpReply {
 pub const SHOWN_BYTES_MAX: usize = 500;
 
 impl HttpReply {
-    /// Returns the beginning of the body for an error message.
-    pub fn shown_body(&self) -> Cow<'_, str> {
-        String::from_utf8_lossy(&self.body[..self.body.len().min(SHOWN_BYTES_MAX)])
-    }
-
-    /// As `shown_body`, without the path and the query of `target`. They can contain a token, and error pages often
-    /// repeat them.
-    pub fn shown_body_without(&self, target: &str) -> String {
-        let start = &self.body[..self.body.len().min(SHOWN_BYTES_MAX + target.len())];
-        let mut text = String::from_utf8_lossy(start).into_owned();
-        for part in target.split(['?', '&']).filter(|part| part.len() > 1) {
-            // The length stays, so that a part that `start` has cut remains beyond the limit.
-            text = text.replace(part, &"*".repeat(part.len()));
-        }
-        text.truncate(text.floor_char_boundary(SHOWN_BYTES_MAX));
-        text
-    }
-
     /// Returns the pause that the header `Retry-After` requests, in seconds or as a date; zero without a valid header.
     pub fn retry_after(&self, now: SystemTime) -> Duration {
         let text = self.headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()).unwrap_or_default();
@@ -269,21 +251,6 @@ pub enum OutboundError {
 }
 
 impl OutboundError {
-    /// Whether the server may have received the data although the call failed.
-    #[doc(hidden)]
-    pub fn may_have_arrived(&self) -> bool {
-        match self {
-            Self::Timeout { .. } | Self::Broken { .. } | Self::ReplyTooLarge { .. } => true,
-            Self::Invalid(_)
-            | Self::Busy
-            | Self::Stopped(_)
-            | Self::Resolve { .. }
-            | Self::Connect { .. }
-            | Self::Handshake { .. }
-            | Self::ConnectTimeout { .. } => false,
-        }
-    }
-
     pub fn connect(remote: &RemoteServer, error: &io::Error) -> Self {
         Self::Connect { remote: remote.to_string(), reason: error.to_string() }
     }

@@ -55,7 +55,7 @@ impl HeaderLines {
     }
 
     /// Replaces the values for which `is_secret` is true by `REDACTED`.
-    pub fn redact(&mut self, is_secret: impl Fn(&[u8]) -> bool) {
+    pub(crate) fn redact(&mut self, is_secret: impl Fn(&[u8]) -> bool) {
         let mut redacted = Self { text: Vec::with_capacity(self.text.len() + REDACTED.len()) };
         for (name, value) in self.lines() {
             redacted.push_spelled(name, if is_secret(value) { REDACTED.as_bytes() } else { value });

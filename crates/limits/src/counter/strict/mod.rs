@@ -1,7 +1,7 @@
 //! Counters of limits with `Consistency::Strict`: the whole cluster never admits more than the limit.
 //!
 //! Each node may admit as many requests as it has rights. In each window of a counter it begins with its share of the
-//! limit, and it can give rights to peers and receive some. `cluster::core::rights` moves the rights between nodes; its
+//! limit, and it can give rights to peers and receive some. `crate::rights` moves the rights between nodes; its
 //! module page describes the model and proves the bound. The proof relies on six properties of this module:
 //!
 //! - A window that was dropped, or that is older than the two windows a counter keeps, is never opened again.
@@ -300,23 +300,10 @@ impl StrictCounters {
         self.shards.first().map_or(Share::EMPTY, |shard| shard.locked().schedule.share(start_s))
     }
 
-    /// Returns whether a request was refused since the last call because its window may not be opened yet.
-    pub fn take_refused_early(&self) -> bool {
-        self.take_early_length_s() > 0
-    }
-
     /// Returns the length of the longest window that a request needed since the last call and that may not be opened
     /// yet; 0 if there was none.
     pub fn take_early_length_s(&self) -> u64 {
         self.early_length_s.swap(0, Ordering::AcqRel)
-    }
-
-    /// Like `drain_changed_any`, and drops the counters whose period is not one of the calendar.
-    pub fn drain_changed(&self, into: &mut Vec<(u64, Period)>, max: usize) -> bool {
-        let mut changed = Vec::new();
-        let is_complete = self.drain_changed_any(&mut changed, max.saturating_sub(into.len()));
-        into.extend(changed.into_iter().filter_map(|(key, period)| Some((key, period.calendar()?))));
-        is_complete
     }
 
     /// Appends the counters that were hit since the last call that returned them, until `into` has `max` elements.
@@ -376,14 +363,6 @@ impl StrictCounters {
             let dropped_names = shard.locked().expire(now_ms);
             self.names.fetch_sub(dropped_names, Ordering::Relaxed);
         }
-    }
-
-    /// Like `for_each_any`, for the counters whose period is one of the calendar.
-    pub fn for_each(&self, mut visit: impl FnMut(&StrictReading) -> bool) {
-        self.for_each_any(|reading| {
-            let period = reading.windows.first().and_then(|rights| rights.window.period.calendar());
-            period.is_none_or(|period| visit(&reading.clone().with_period(period)))
-        });
     }
 
     /// Calls `visit` with each counter until it returns `false`. One shard is locked at a time, and none during the

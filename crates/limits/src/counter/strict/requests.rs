@@ -17,7 +17,7 @@ use crate::counter::strict::family::StrictSubject;
 use crate::counter::strict::wait::RightWait;
 
 impl StrictCounters {
-    /// Decides a request and spends its rights if it is admitted; see [`crate::counter::Counters::hit`].
+    /// Decides a request and spends its rights if it is admitted; see [`crate::counter::Counters::hit_any`].
     pub fn hit<P: Copy + Into<AnyPeriod>>(&self, subject: StrictSubject, limits: &[Limit<P>], unix_ms: u64) -> Verdict {
         let (windows, mut outcome) = (self.window_limits(subject, limits, unix_ms), StrictHitOutcome::default());
         let verdict = self.shard_of(subject.hash).hit(&windows, self.cluster_ms(unix_ms), &mut outcome);

@@ -49,7 +49,7 @@ impl Share {
         Share::new(self.from.max(other.from), self.to.min(other.to))
     }
 
-    #[doc(hidden)]
+    /// Whether all places of this interval are in `other`.
     pub fn is_within(self, other: Share) -> bool {
         self.intersection(other) == self
     }

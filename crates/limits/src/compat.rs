@@ -1,0 +1,142 @@
+//! Items of earlier releases that the program no longer uses.
+//!
+//! Most of them are the forms for a `Period` of the calendar of functions that take any period.
+
+use std::collections::BTreeSet;
+
+use crate::counter::strict::share::Share;
+use crate::counter::strict::{StrictCounters, StrictReading};
+use crate::counter::{
+    AnyLimit, AnyWindow, Charge, Consistency, CounterHandle, CounterReading, Counters, Limit, Period, Verdict, Window,
+};
+use crate::report::{CounterUsage, of_calendar};
+use crate::rights::weights::StrictWeights;
+use crate::rights::{Now, Rights, ShareAssignment};
+use crate::tally::Tally;
+
+#[doc(hidden)]
+impl Counters {
+    /// Like `hit_any`, for one request.
+    pub fn hit(&self, subject: u64, consistency: Consistency, limits: &[Limit], unix_ms: u64) -> Verdict {
+        self.hit_any(subject, consistency, limits, Charge::ONE, unix_ms)
+    }
+
+    /// Like `charge` without the penalty.
+    pub fn add(&self, subject: u64, consistency: Consistency, limits: &[Limit], amount: u64, unix_ms: u64) -> bool {
+        self.charge(subject, consistency, limits, Charge { amount, ..Charge::ONE }, unix_ms)
+    }
+
+    /// Like `charge` with the penalty.
+    pub fn add_any(
+        &self,
+        subject: u64,
+        consistency: Consistency,
+        limits: &[AnyLimit],
+        amount: u64,
+        at_ms: u64,
+    ) -> bool {
+        self.charge(subject, consistency, limits, Charge::spent(amount), at_ms)
+    }
+
+    /// Like `read_any`, and `None` if the period is not one of the calendar.
+    pub fn read(&self, handle: CounterHandle, now_ms: u64) -> Option<CounterReading> {
+        let CounterReading { key, window, own, previous, refused, limit, consistency, has_refusals } =
+            self.read_any(handle, now_ms)?;
+        let window = window.calendar()?;
+        let previous = previous.and_then(|(window, count)| Some((window.calendar()?, count)));
+        Some(CounterReading { key, window, own, previous, refused, limit, consistency, has_refusals })
+    }
+}
+
+#[doc(hidden)]
+impl AnyWindow {
+    /// Returns the same window if its period is one of the calendar.
+    pub fn calendar(self) -> Option<Window> {
+        Some(Window { period: self.period.calendar()?, number: self.number })
+    }
+}
+
+#[doc(hidden)]
+impl StrictCounters {
+    /// Returns whether a request was refused since the last call because its window may not be opened yet.
+    pub fn take_refused_early(&self) -> bool {
+        self.take_early_length_s() > 0
+    }
+
+    /// Like `drain_changed_any`, and drops the counters whose period is not one of the calendar.
+    pub fn drain_changed(&self, into: &mut Vec<(u64, Period)>, max: usize) -> bool {
+        let mut changed = Vec::new();
+        let is_complete = self.drain_changed_any(&mut changed, max.saturating_sub(into.len()));
+        into.extend(changed.into_iter().filter_map(|(key, period)| Some((key, period.calendar()?))));
+        is_complete
+    }
+
+    /// Like `for_each_any`, for the counters whose period is one of the calendar.
+    pub fn for_each(&self, mut visit: impl FnMut(&StrictReading) -> bool) {
+        self.for_each_any(|reading| {
+            let period = reading.windows.first().and_then(|rights| rights.window.period.calendar());
+            period.is_none_or(|period| visit(&reading.clone().with_period(period)))
+        });
+    }
+}
+
+#[doc(hidden)]
+impl Tally {
+    /// Returns those of `most_used_any` whose period is one of the calendar.
+    pub fn most_used(&self, max: usize, now_ms: u64) -> Vec<CounterUsage> {
+        of_calendar(self.most_used_any(max, now_ms))
+    }
+}
+
+#[doc(hidden)]
+impl Rights {
+    /// Returns those of `most_used_any` whose period is one of the calendar.
+    pub fn most_used(&self, max: usize, now: Now) -> Vec<CounterUsage> {
+        of_calendar(self.most_used_any(max, now))
+    }
+
+    /// Returns this node's share in windows that start at `start_s`.
+    pub fn share_at(&self, start_s: u64) -> Share {
+        self.shares.share(start_s)
+    }
+}
+
+#[doc(hidden)]
+impl ShareAssignment {
+    /// Returns the assignment with the greatest version; `None` if there is none.
+    pub fn latest(all: impl IntoIterator<Item = StrictWeights>) -> Option<ShareAssignment> {
+        all.into_iter().map(|weights| ShareAssignment::new(&weights)).max_by_key(ShareAssignment::version)
+    }
+
+    /// Returns the nodes that will never run again.
+    pub fn gone(&self) -> &BTreeSet<String> {
+        &self.gone
+    }
+
+    /// Whether the assignment lists a node, with a share or as gone.
+    pub fn lists(&self, node: &str) -> bool {
+        self.shares.contains_key(node) || self.gone.contains(node)
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+    use crate::counter::AnyPeriod;
+
+    #[test]
+    fn only_add_any_counts_in_a_reached_limit_and_read_skips_other_periods() {
+        let (counters, local, now_ms) = (Counters::default(), Consistency::Local, 1_800_000_000_000);
+        let minute = Limit { period: Period::Minute, limit: 2.0 };
+        let own = |period: AnyPeriod| {
+            counters.read(counters.find(Counters::key(1, period)).unwrap(), now_ms).map(|reading| reading.own)
+        };
+        assert!(counters.hit(1, local, &[minute], now_ms).admitted);
+        (0..2).for_each(|_| _ = counters.add(1, local, &[minute], 3, now_ms));
+        assert_eq!(own(Period::Minute.into()), Some(4));
+        let other = Limit { period: AnyPeriod::fixed(30).unwrap(), limit: 2.0 };
+        counters.add_any(1, local, &[minute.any(), other], 3, now_ms);
+        assert_eq!((own(Period::Minute.into()), own(other.period)), (Some(7), None));
+    }
+}

@@ -1,0 +1,26 @@
+//! Items of earlier releases that the program no longer uses.
+
+use std::io::Result;
+use std::sync::Arc;
+
+use tidegate_core::balancer::probe_sharing::ProbeSharing;
+use tidegate_core::traffic::Traffic;
+use tidegate_limits::counter::Counters;
+use tidegate_snapshot::live::LiveSnapshot;
+
+use crate::Proxy;
+use crate::options::{BodyOptions, ProxyOptions};
+
+#[doc(hidden)]
+impl Proxy {
+    /// Like `start_with`, with the default options for bodies, and without streams.
+    pub fn start(
+        options: ProxyOptions,
+        live: Arc<LiveSnapshot>,
+        counters: Arc<Counters>,
+        traffic: Arc<Traffic>,
+        probe_sharing: Arc<ProbeSharing>,
+    ) -> Result<Self> {
+        Self::start_with(options, BodyOptions::default(), None, live, counters, traffic, probe_sharing)
+    }
+}
