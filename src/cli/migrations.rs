@@ -71,20 +71,18 @@ fn bootstrap(access: &PostgresAccess, print_unless_quiet: &dyn Fn(&str)) -> Resu
         return Ok(());
     }
     print_unless_quiet("Bootstrapping database...\n");
-    let applied = apply(access, async |options| postgres::bootstrap(options).await)?;
+    let applied = apply(access, postgres::bootstrap)?;
     print_applied(&applied, print_unless_quiet);
-    print_unless_quiet("Database is up-to-date\n");
     Ok(())
 }
 
 fn up(access: &PostgresAccess, print_unless_quiet: &dyn Fn(&str)) -> Result<(), CommandFailure> {
-    let applied = apply(access, async |options| postgres::up(options).await)?;
+    let applied = apply(access, postgres::up)?;
     if applied.is_empty() {
         print_unless_quiet("Database is already up-to-date\n");
         return Ok(());
     }
     print_applied(&applied, print_unless_quiet);
-    print_unless_quiet("Database is up-to-date\n");
     Ok(())
 }
 
@@ -103,7 +101,7 @@ fn finish(access: &PostgresAccess, print_unless_quiet: &dyn Fn(&str)) -> Result<
 fn list(access: &PostgresAccess, print_unless_quiet: &dyn Fn(&str)) -> Result<(), CommandFailure> {
     let status = status(access)?;
     if !status.is_bootstrapped() {
-        return Err(CommandFailure { message: problem(&status), status: 3 });
+        return Err(CommandFailure { message: status.problem().unwrap_or_default(), status: 3 });
     }
     for (title, names) in [("Executed migrations", &status.applied), ("New migrations available", &status.pending)] {
         if !names.is_empty() {
@@ -131,7 +129,7 @@ fn print_status(access: &PostgresAccess) -> Result<(), CommandFailure> {
 }
 
 fn status(access: &PostgresAccess) -> Result<MigrationStatus, CommandFailure> {
-    apply(access, async |options| postgres::status(options).await)
+    apply(access, postgres::status)
 }
 
 fn apply<T>(
@@ -143,8 +141,5 @@ fn apply<T>(
 
 fn print_applied(applied: &[String], print_unless_quiet: &dyn Fn(&str)) {
     applied.iter().for_each(|name| print_unless_quiet(&format!("  {name}\n")));
-}
-
-fn problem(status: &MigrationStatus) -> String {
-    status.problem().unwrap_or_default()
+    print_unless_quiet("Database is up-to-date\n");
 }

@@ -73,7 +73,6 @@ impl PostgresSettings {
         if let Some(Err(why)) = reader.text("pg_host").map(|host| ServerAddress::parse_list(&host, 1)) {
             reader.add_problem(format!("pg_host is not valid: {why}; a URL belongs into database_url"));
         }
-        let bundles = reader.list("lua_ssl_trusted_certificate");
         let poll = reader.seconds("db_update_frequency").unwrap_or(Duration::from_secs(1));
         Self {
             host,
@@ -85,7 +84,7 @@ impl PostgresSettings {
             timeout: Duration::from_millis(reader.whole("pg_timeout", 1..=3_600_000).unwrap_or(5_000)),
             ssl: reader.flag("pg_ssl") || reader.flag("pg_ssl_required"),
             ssl_verify: reader.flag("pg_ssl_verify"),
-            trusted_certificates: bundles.iter().filter(|path| *path != "system").map(PathBuf::from).collect(),
+            trusted_certificates: reader.trusted_bundles(None),
             poll_interval: poll.max(Duration::from_millis(100)),
         }
     }

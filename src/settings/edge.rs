@@ -10,7 +10,7 @@ use ipnet::IpNet;
 use crate::settings::dns::dns_options;
 use crate::settings::gzip::gzip_options;
 use crate::settings::listen::ListenEntry;
-use crate::settings::reader::{SettingsReader, duration, size};
+use crate::settings::reader::{SettingsReader, duration, memory, size};
 use crate::settings::{log_target, tls};
 use tidegate_core::http1::HeadLimits;
 use tidegate_core::listen::access_log::LogTarget;
@@ -129,7 +129,9 @@ impl ProxySettings {
             response_headers: response_headers(reader),
             request_id_upstream: request_id_upstream(reader),
             client_max_body_size: client_max_body_size(reader),
-            body_buffer_bytes: body_buffer_bytes(reader),
+            body_buffer_bytes: reader
+                .parsed("nginx_http_client_body_buffer_size", "bytes, as in 8k", memory)
+                .unwrap_or(BODY_BUFFER_BYTES),
             port_maps: reader.each(
                 "port_maps",
                 |item| format!("invalid port mapping (`port_maps`): {item}"),
@@ -154,9 +156,7 @@ impl ProxySettings {
 
 impl AdminSettings {
     pub fn read(reader: &mut SettingsReader) -> Self {
-        let max_body = reader.parsed("nginx_admin_client_max_body_size", "bytes, as in 10m", |text| {
-            size(text).and_then(|bytes| usize::try_from(bytes).ok())
-        });
+        let max_body = reader.parsed("nginx_admin_client_max_body_size", "bytes, as in 10m", memory);
         Self {
             listen: reader.listeners("admin_listen"),
             certificates: certificates(reader, "admin_ssl_cert", "admin_ssl_cert_key"),
@@ -300,11 +300,6 @@ fn request_id_upstream(reader: &mut SettingsReader) -> bool {
     !switches.is_empty() && switches.into_iter().all(|on| on)
 }
 
-fn body_buffer_bytes(reader: &mut SettingsReader) -> usize {
-    let bytes = |text: &str| size(text).and_then(|bytes| usize::try_from(bytes).ok());
-    reader.parsed("nginx_http_client_body_buffer_size", "bytes, as in 8k", bytes).unwrap_or(BODY_BUFFER_BYTES)
-}
-
 /// Reads the body limit. The setting without the prefix `nginx_http_` takes precedence.
 fn client_max_body_size(reader: &mut SettingsReader) -> u64 {
     const ALLOWED: &str = "bytes, as in 10m; 0: no limit";
@@ -316,9 +311,7 @@ fn client_max_body_size(reader: &mut SettingsReader) -> u64 {
 
 /// Reads an amount of memory. Less than 128 KiB would not suffice for a single request.
 fn memory_size(reader: &mut SettingsReader, name: &str) -> Option<usize> {
-    let parse =
-        |text: &str| size(text).and_then(|bytes| usize::try_from(bytes).ok()).filter(|bytes| *bytes >= 128 << 10);
-    reader.parsed(name, "at least 128k bytes, as in 64m", parse)
+    reader.parsed(name, "at least 128k bytes, as in 64m", |text| memory(text).filter(|bytes| *bytes >= 128 << 10))
 }
 
 /// Reads the idle timeout of client connections; zero turns keep-alive off. nginx announces a second time in the header
@@ -344,11 +337,10 @@ fn client_timeouts(reader: &mut SettingsReader, keepalive: Option<Duration>) -> 
     let default = ClientTimeouts::default();
     let head = [timeout("nginx_http_client_header_timeout"), keepalive.filter(|idle| !idle.is_zero())];
     ClientTimeouts {
-        first_byte: default.first_byte,
-        handshake: default.handshake,
         head: head.into_iter().flatten().min().unwrap_or(default.head),
         body: timeout("nginx_http_client_body_timeout").unwrap_or(default.body),
         send: timeout("nginx_http_send_timeout").unwrap_or(default.send),
+        ..default
     }
 }
 
@@ -358,7 +350,7 @@ fn head_limits(reader: &mut SettingsReader) -> HeadLimits {
     let parse = |text: &str| {
         let (count, bytes) = text.trim().split_once(char::is_whitespace)?;
         let count: usize = count.parse().ok().filter(|count| (1..=1_024).contains(count))?;
-        let line_bytes = usize::try_from(size(bytes.trim())?).ok().filter(|bytes| (512..=1 << 20).contains(bytes))?;
+        let line_bytes = memory(bytes.trim()).filter(|bytes| (512..=1 << 20).contains(bytes))?;
         Some(HeadLimits { line_bytes, head_bytes: (count * line_bytes).min(HEAD_BYTES_MAX) })
     };
     let allowed = "a number of buffers and the size of one, as in 8 8k";
@@ -371,8 +363,6 @@ const HEAD_BYTES_MAX: usize = 4 << 20;
 /// Reads the options for connections to upstreams. `ListenerResources` sets the maximum number of connections and the
 /// client certificate.
 fn upstream_options(reader: &mut SettingsReader) -> UpstreamOptions {
-    let mut bundles = reader.list("lua_ssl_trusted_certificate");
-    bundles.extend(reader.text("nginx_proxy_proxy_ssl_trusted_certificate").filter(|path| !path.is_empty()));
     let tls = UpstreamTlsDefaults {
         verify: reader.flag("nginx_proxy_proxy_ssl_verify"),
         verify_depth: reader.whole("nginx_proxy_proxy_ssl_verify_depth", 0..=64).map(|depth| depth as u32),
@@ -383,7 +373,7 @@ fn upstream_options(reader: &mut SettingsReader) -> UpstreamOptions {
         keepalive_pool_size: reader.whole("upstream_keepalive_pool_size", 0..=1_000_000).unwrap_or(0) as usize,
         keepalive_max_requests: reader.whole("upstream_keepalive_max_requests", 0..=u64::from(u32::MAX)).unwrap_or(0),
         keepalive_idle_timeout: reader.seconds("upstream_keepalive_idle_timeout").unwrap_or_default(),
-        trusted_certificates: bundles.iter().filter(|path| *path != "system").map(Into::into).collect(),
+        trusted_certificates: reader.trusted_bundles(Some("nginx_proxy_proxy_ssl_trusted_certificate")),
         tls,
         dns: dns_options(reader),
         head_bytes: response_head_bytes(reader),

@@ -7,7 +7,7 @@ use tidegate_plugins::lua::options::{self, LuaOptions};
 use tidegate_plugins::{bundled, installed};
 
 use crate::settings::general::lua_policy;
-use crate::settings::reader::{SettingsReader, duration, size};
+use crate::settings::reader::{SettingsReader, duration, memory};
 use tidegate_core::plugin::tools::Tools;
 
 /// The allowed limits on the memory of a Lua state, in bytes. A state needs a few MB for its own code.
@@ -30,15 +30,14 @@ impl LuaSettings {
         if let Some(time) = reader.parsed("lua_time_limit", "a time above zero, as in 500ms or 2s", time) {
             options.run_time_max = time;
         }
-        let bytes = |text: &str| usize::try_from(size(text)?).ok().filter(|bytes| MEMORY_BYTES.contains(bytes));
+        let bytes = |text: &str| memory(text).filter(|bytes| MEMORY_BYTES.contains(bytes));
         if let Some(bytes) = reader.parsed("lua_memory_limit", "a size from 8m to 2g", bytes) {
             options.memory_bytes_max = bytes;
         }
         if let Some(size) = reader.whole("lua_socket_pool_size", 1..=1_000_000) {
             options.socket_pool_size = size as usize;
         }
-        let bundles = reader.list("lua_ssl_trusted_certificate");
-        options.trusted_certificates = bundles.iter().filter(|path| *path != "system").map(Into::into).collect();
+        options.trusted_certificates = reader.trusted_bundles(None);
         Self { options, enabled: enabled(&reader.list("plugins")) }
     }
 

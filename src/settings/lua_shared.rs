@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use tidegate_plugins::lua::node::LuaSharedOptions;
 
-use crate::settings::reader::{SettingsReader, size};
+use crate::settings::reader::{SettingsReader, memory};
 
 /// Minimum size of a dict in bytes, as in nginx.
 const DICT_BYTES_MIN: usize = 8 << 10;
@@ -13,7 +13,7 @@ pub(super) fn read(reader: &mut SettingsReader) -> LuaSharedOptions {
     let mut options = LuaSharedOptions::default();
     let allowed = "a name that is declared once and a size of at least 8k, as in: sessions 10m";
     options.dicts = reader.parsed("nginx_http_lua_shared_dict", allowed, dicts).unwrap_or_default();
-    options.cache_bytes = reader.parsed("mem_cache_size", "bytes, as in 128m", bytes).unwrap_or(options.cache_bytes);
+    options.cache_bytes = reader.parsed("mem_cache_size", "bytes, as in 128m", memory).unwrap_or(options.cache_bytes);
     options.ttl = reader.seconds("db_cache_ttl").unwrap_or(options.ttl);
     options.neg_ttl = reader.seconds("db_cache_neg_ttl").unwrap_or(options.ttl);
     options.resurrect_ttl = reader.seconds("db_resurrect_ttl").unwrap_or(options.resurrect_ttl);
@@ -25,16 +25,12 @@ fn dicts(text: &str) -> Option<BTreeMap<String, usize>> {
     let mut dicts = BTreeMap::new();
     for declaration in text.split(',') {
         let (name, size) = declaration.trim().split_once(char::is_whitespace)?;
-        let size = bytes(size.trim()).filter(|size| *size >= DICT_BYTES_MIN)?;
+        let size = memory(size.trim()).filter(|size| *size >= DICT_BYTES_MIN)?;
         if dicts.insert(name.to_owned(), size).is_some_and(|earlier| earlier != size) {
             return None;
         }
     }
     Some(dicts)
-}
-
-fn bytes(text: &str) -> Option<usize> {
-    size(text)?.try_into().ok()
 }
 
 #[cfg(test)]

@@ -134,7 +134,7 @@ impl RawSettings {
     /// Reads the environment variables that begin with `marker`.
     fn add_environment(&mut self, marker: &str, sources: &SettingsSources<'_>) {
         for (variable, value) in &sources.environment {
-            // An environment file can leave these around a name.
+            // An environment file can leave a byte order mark or blanks around a name.
             let variable = variable.trim_start_matches('\u{feff}').trim();
             let Some(name) = variable.strip_prefix(marker).map(str::to_lowercase) else {
                 if let Some(name) = variable.to_lowercase().strip_prefix(&marker.to_lowercase()) {

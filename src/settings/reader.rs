@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -143,6 +144,13 @@ impl SettingsReader {
         all
     }
 
+    /// Returns the files of `lua_ssl_trusted_certificate`, and the one of the setting `also`. The entry `system` names no
+    /// file: the system's certificates are always trusted.
+    pub(super) fn trusted_bundles(&self, also: Option<&str>) -> Vec<PathBuf> {
+        let bundles = self.list("lua_ssl_trusted_certificate").into_iter().chain(also.and_then(|name| self.text(name)));
+        bundles.filter(|path| !path.is_empty() && path != "system").map(PathBuf::from).collect()
+    }
+
     /// Returns the entries of a listener setting.
     pub fn listeners(&mut self, name: &str) -> Vec<listen::ListenEntry> {
         let items = self.list(name);
@@ -183,6 +191,11 @@ pub fn size(text: &str) -> Option<u64> {
         _ => return None,
     };
     digits.parse::<u64>().ok()?.checked_mul(unit)
+}
+
+/// As `size`, for an amount of memory.
+pub(super) fn memory(text: &str) -> Option<usize> {
+    size(text)?.try_into().ok()
 }
 
 /// Parses a time in nginx's format: `60`, `500ms`, `1h`, or several parts with falling units, as in `1m30s`.

@@ -51,15 +51,13 @@ impl StreamSettings {
                            the load balancer to trusted_ips";
             reader.warnings.push(warning.to_owned());
         }
-        let mut bundles = reader.list("lua_ssl_trusted_certificate");
-        bundles.extend(reader.text("nginx_sproxy_proxy_ssl_trusted_certificate"));
         let (access_log, format_name) = log_target::read(reader, "proxy_stream_access_log", prefix);
         let log_format = log_format(reader.text("nginx_stream_log_format"), format_name.as_deref().unwrap_or("basic"));
         let sends_header = reader.flag("nginx_sproxy_proxy_protocol");
         Some(Self {
             listen,
             proxy_protocol: if sends_header { ProxyProtocol::V1 } else { ProxyProtocol::Off },
-            trusted_certificates: bundles.iter().filter(|path| *path != "system").map(Into::into).collect(),
+            trusted_certificates: reader.trusted_bundles(Some("nginx_sproxy_proxy_ssl_trusted_certificate")),
             upstream_tls: UpstreamTlsDefaults {
                 verify: reader.flag("nginx_sproxy_proxy_ssl_verify"),
                 verify_depth: reader.whole("nginx_sproxy_proxy_ssl_verify_depth", 0..=64).map(|depth| depth as u32),

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use backon::{BackoffBuilder, ExponentialBuilder};
 use tokio::net::TcpStream;
 
 use crate::client::accept::{self, HandshakePermits};
@@ -19,10 +20,11 @@ use crate::stream::options::StreamOptions;
 use crate::stream::tcp;
 use crate::stream::udp::UdpListener;
 
-/// First pause after a failed accept, for example when no file descriptor is free. The pause doubles with each failure.
-const ACCEPT_BACKOFF_MIN: Duration = Duration::from_millis(10);
-/// Maximum pause after a failed accept.
-const ACCEPT_BACKOFF_MAX: Duration = Duration::from_secs(1);
+/// The pauses after failed accepts, for example when no file descriptor is free. They double with each failure.
+const ACCEPT_PAUSES: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(Duration::from_millis(10))
+    .with_max_delay(Duration::from_secs(1))
+    .without_max_times();
 /// Maximum number of connections accepted per round of the event loop. A thousand connections accepted at once would
 /// delay all exchanges.
 const ACCEPTS_PER_ROUND: u32 = 16;
@@ -93,7 +95,7 @@ impl Worker {
             Ok(socket) => socket,
             Err(error) => return tracing::error!(%error, "cannot use listening socket"),
         };
-        let (mut pause, mut accepts) = (ACCEPT_BACKOFF_MIN, 0_u32);
+        let (mut pauses, mut accepts) = (None, 0_u32);
         loop {
             let accepted = tokio::select! {
                 biased;
@@ -102,7 +104,7 @@ impl Worker {
             };
             match accepted {
                 Ok((stream, peer)) => {
-                    pause = ACCEPT_BACKOFF_MIN;
+                    pauses = None;
                     self.spawn_connection(stream, peer, &listener);
                     accepts = accepts.wrapping_add(1);
                     if accepts.is_multiple_of(ACCEPTS_PER_ROUND) {
@@ -111,9 +113,9 @@ impl Worker {
                 }
                 Err(error) if is_connection_error(&error) => {}
                 Err(error) => {
+                    let pause = pauses.get_or_insert_with(|| ACCEPT_PAUSES.build()).next().unwrap_or(Duration::MAX);
                     tracing::warn!(%error, pause_ms = pause.as_millis(), "cannot accept client connections: retrying");
                     tokio::time::sleep(pause).await;
-                    pause = (pause * 2).min(ACCEPT_BACKOFF_MAX);
                 }
             }
         }

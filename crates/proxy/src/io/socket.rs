@@ -13,8 +13,8 @@ use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
 
-/// Maximum length in bytes of a direct write. A longer one may fill the socket's buffer, which tokio notices without
-/// another system call.
+/// Maximum length in bytes of a direct write. Longer writes go through tokio, because they often fill the socket's
+/// buffer: tokio detects that from the partial write, where a direct write would need another system call that fails.
 const DIRECT_WRITE_BYTES_MAX: usize = 32 * 1024;
 
 /// A TCP connection that writes with `poll_write`.
@@ -49,6 +49,36 @@ pub fn reset_on_close(stream: &TcpStream, resets: bool) {
 pub fn follows_orderly_end(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::BrokenPipe | ErrorKind::NotConnected)
 }
+
+/// Implements the methods of `AsyncWrite` by those of a field.
+macro_rules! forward_writes {
+    ($field:ident) => {
+        fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+            Pin::new(&mut self.$field).poll_write(cx, bytes)
+        }
+
+        fn poll_write_vectored(
+            mut self: Pin<&mut Self>,
+            cx: &mut Context<'_>,
+            slices: &[io::IoSlice<'_>],
+        ) -> Poll<io::Result<usize>> {
+            Pin::new(&mut self.$field).poll_write_vectored(cx, slices)
+        }
+
+        fn is_write_vectored(&self) -> bool {
+            self.$field.is_write_vectored()
+        }
+
+        fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+            Pin::new(&mut self.$field).poll_flush(cx)
+        }
+
+        fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+            Pin::new(&mut self.$field).poll_shutdown(cx)
+        }
+    };
+}
+pub(crate) use forward_writes;
 
 impl AsyncRead for DirectSocket {
     #[inline]

@@ -75,7 +75,7 @@ impl PostgresConnector {
     pub async fn connect_verified(&self) -> Result<PostgresConnection, PostgresError> {
         let connection = self.connect().await?;
         if !self.verified.load(Ordering::Relaxed) {
-            let status = within(self.options.timeout, schema::check(&connection.client, &self.options)).await?;
+            let status = within(self.options.timeout, schema::check(&connection.client, self.options.schema())).await?;
             if let Some(problem) = status.problem() {
                 return Err(PostgresError::schema(problem));
             }

@@ -29,24 +29,21 @@ pub struct PostgresError {
     pub error: StoreError,
     /// Whether the connection was closed, so that another connection may succeed.
     pub connection_lost: bool,
+    /// Whether the server refused the connection because all that it allows are in use.
+    pub is_server_full: bool,
 }
 
 impl PostgresError {
     pub fn unavailable(reason: impl Into<String>) -> Self {
-        Self { error: StoreError::Unavailable(reason.into()), connection_lost: false }
+        StoreError::Unavailable(reason.into()).into()
     }
 
     pub fn schema(reason: impl Into<String>) -> Self {
-        Self { error: StoreError::Schema(reason.into()), connection_lost: false }
-    }
-
-    /// Whether the server refused the connection because all that it allows are in use.
-    pub fn is_server_full(&self) -> bool {
-        self.error.to_string().contains(&format!("({})", SqlState::TOO_MANY_CONNECTIONS.code()))
+        StoreError::Schema(reason.into()).into()
     }
 
     pub fn broken(reason: impl Into<String>) -> Self {
-        Self { error: StoreError::Broken(reason.into()), connection_lost: false }
+        StoreError::Broken(reason.into()).into()
     }
 
     /// Returns the same error with another text.
@@ -62,6 +59,12 @@ impl PostgresError {
     }
 }
 
+impl From<StoreError> for PostgresError {
+    fn from(error: StoreError) -> Self {
+        Self { error, connection_lost: false, is_server_full: false }
+    }
+}
+
 impl From<PostgresError> for StoreError {
     fn from(error: PostgresError) -> Self {
         error.error
@@ -73,8 +76,8 @@ impl From<tokio_postgres::Error> for PostgresError {
         match error.as_db_error() {
             Some(error) => from_server(error),
             None => Self {
-                error: StoreError::Unavailable(format!("cannot reach the database: {}", with_causes(&error))),
                 connection_lost: true,
+                ..Self::unavailable(format!("cannot reach the database: {}", with_causes(&error)))
             },
         }
     }
@@ -139,6 +142,7 @@ fn from_server(error: &DbError) -> PostgresError {
     PostgresError {
         error: if outage { StoreError::Unavailable(text) } else { StoreError::Broken(text) },
         connection_lost,
+        is_server_full: *code == SqlState::TOO_MANY_CONNECTIONS,
     }
 }
 

@@ -13,9 +13,7 @@ use crate::StoreError;
 use crate::postgres::connect::PostgresConnector;
 use crate::postgres::error::{PostgresError, within};
 use crate::postgres::options::{PostgresAccess, quoted};
-use crate::postgres::schema::{
-    ADDITIONS, HAS_KONG_TABLES, MIGRATIONS, MigrationStatus, REQUIRED, check, read, without_migrations,
-};
+use crate::postgres::schema::{ADDITIONS, MIGRATIONS, MigrationStatus, REQUIRED, check};
 
 /// Time limit for waiting for another migration and for the migrations themselves.
 const LIMIT: Duration = Duration::from_secs(120);
@@ -41,12 +39,12 @@ pub async fn up(access: impl Into<PostgresAccess>) -> Result<Vec<String>, StoreE
 pub async fn status(access: impl Into<PostgresAccess>) -> Result<MigrationStatus, StoreError> {
     let connector = PostgresConnector::new(access)?;
     let connection = connector.connect().await?;
-    Ok(within(connector.options.timeout, check(&connection.client, &connector.options)).await?)
+    Ok(within(connector.options.timeout, check(&connection.client, connector.options.schema())).await?)
 }
 
 /// Connects and applies the migrations. `create` allows creating the schema.
 async fn migrate(access: PostgresAccess, create: bool) -> Result<Vec<String>, PostgresError> {
-    let connector = PostgresConnector::new(access).map_err(|error| PostgresError { error, connection_lost: false })?;
+    let connector = PostgresConnector::new(access)?;
     let connection = connector.connect().await?;
     within(LIMIT, run(&connection.client, connector.options.schema(), create)).await
 }
@@ -59,33 +57,25 @@ async fn run(client: &Client, schema: &str, create: bool) -> Result<Vec<String>,
     client
         .batch_execute(&format!("{begin}; SELECT pg_advisory_xact_lock({LOCK}); SET LOCAL search_path TO {name}"))
         .await?;
-    let named: [(&(dyn ToSql + Sync), Type); 1] = [(&name, Type::TEXT)];
-    let query = format!(
-        "SELECT to_regnamespace($1) IS NOT NULL, to_regclass($1 || '.{REQUIRED}') IS NOT NULL, \
-         {HAS_KONG_TABLES}, to_regclass($1 || '.{ADDITIONS}') IS NOT NULL"
-    );
-    let found = client.query_typed_one(&query, &named).await?;
-    let (has_schema, has_table): (bool, bool) = (found.try_get(0)?, found.try_get(1)?);
-    let status = if has_table {
-        read(client, &name, found.try_get(3)?).await?
-    } else {
-        without_migrations(found.try_get(2)?, schema)
-    };
+    let status = check(client, schema).await?;
     if let Some(problem) = status.blocking_problem() {
         return Err(PostgresError::schema(problem));
     }
     if !create && !status.is_bootstrapped() {
         return Err(PostgresError::schema(status.problem().unwrap_or_default()));
     }
-    if !has_table {
+    if !status.is_bootstrapped() {
         check_encoding(client).await?;
     }
-    if !has_schema {
-        client.batch_execute(&format!("CREATE SCHEMA {name}")).await?;
-    }
-    for (table, exists) in [(REQUIRED, has_table), (ADDITIONS, found.try_get(3)?)] {
-        if !exists {
-            client.batch_execute(&format!("CREATE TABLE {table} ({COLUMNS})")).await?;
+    // Not `IF NOT EXISTS`, which needs the right to create the object even if it exists.
+    for (lookup, object, statement) in [
+        ("to_regnamespace", name.clone(), format!("CREATE SCHEMA {name}")),
+        ("to_regclass", format!("{name}.{REQUIRED}"), format!("CREATE TABLE {REQUIRED} ({COLUMNS})")),
+        ("to_regclass", format!("{name}.{ADDITIONS}"), format!("CREATE TABLE {ADDITIONS} ({COLUMNS})")),
+    ] {
+        let is_missing = format!("SELECT {lookup}($1) IS NULL");
+        if client.query_typed_one(&is_missing, &[(&object, Type::TEXT)]).await?.try_get(0)? {
+            client.batch_execute(&statement).await?;
         }
     }
     for migration in MIGRATIONS.iter().filter(|migration| status.pending.contains(&migration.title())) {

@@ -7,15 +7,16 @@
 //! A pooler in transaction mode delivers no notifications. `LISTEN` would stay on one of its connections, which it
 //! closes with a warning at the next notification. So the node does not listen once it finds that its session is shared.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use backon::{BackoffBuilder, ExponentialBuilder};
 use tidegate_core::lock::Lock;
 use tidegate_proto::Revision;
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tokio_postgres::Client;
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::postgres::connect::PostgresConnector;
 use crate::postgres::error::{PostgresError, within};
@@ -28,11 +29,9 @@ const SESSION: &str = "SELECT pg_backend_pid(), source = 'client' FROM pg_settin
 /// Number of tests for a shared session. In one test, the pooler's other clients can hide the sharing by chance.
 const SHARING_TESTS: usize = 4;
 
-/// Pause before the connection is retried for the first time; it doubles with each failure.
-const PAUSE_MIN: Duration = Duration::from_secs(1);
-
-/// Maximum pause before the connection is retried.
-const PAUSE_MAX: Duration = Duration::from_secs(60);
+/// The pauses before the connection is retried: 1 s, and twice as long after each failure, up to a minute.
+const PAUSES: ExponentialBuilder =
+    ExponentialBuilder::new().with_max_delay(Duration::from_secs(60)).without_max_times();
 
 /// Time since the last call of `next` after which the connection is closed.
 const UNUSED_MAX: Duration = Duration::from_secs(60);
@@ -48,7 +47,7 @@ pub struct RevisionNotifications {
     /// Time of the last call of `next`.
     last_used: Arc<Mutex<Instant>>,
     /// The task that owns the connection.
-    listening: Mutex<Option<JoinHandle<()>>>,
+    listening: Mutex<Option<AbortOnDropHandle<()>>>,
 }
 
 /// Why a connection that has not failed was closed.
@@ -78,27 +77,17 @@ impl RevisionNotifications {
 
     /// Closes the connection. The next call of `next` opens another one.
     pub fn close(&self) {
-        if let Some(task) = self.listening.locked().take() {
-            task.abort();
-        }
+        *self.listening.locked() = None;
     }
 
     /// Records the use of the connection, and starts its task if necessary.
     fn mark_used(&self) {
         *self.last_used.locked() = Instant::now();
         let mut listening = self.listening.locked();
-        if listening.as_ref().is_none_or(JoinHandle::is_finished) {
+        if listening.as_ref().is_none_or(AbortOnDropHandle::is_finished) {
             let (connector, announced, last_used) =
                 (self.connector.clone(), self.announced.clone(), self.last_used.clone());
-            *listening = Some(tokio::spawn(listen(connector, announced, last_used)));
-        }
-    }
-}
-
-impl Drop for RevisionNotifications {
-    fn drop(&mut self) {
-        if let Some(task) = self.listening.get_mut().unwrap_or_else(PoisonError::into_inner) {
-            task.abort();
+            *listening = Some(AbortOnDropHandle::new(tokio::spawn(listen(connector, announced, last_used))));
         }
     }
 }
@@ -110,10 +99,10 @@ async fn listen(
     last_used: Arc<Mutex<Instant>>,
 ) {
     let is_used = || last_used.locked().elapsed() < UNUSED_MAX;
-    let mut pause = PAUSE_MIN;
+    let mut pauses = PAUSES.build();
     while is_used() {
         match receive(&connector, &announced, &is_used).await {
-            Ok(ListeningEnd::Unused) => pause = PAUSE_MIN,
+            Ok(ListeningEnd::Unused) => pauses = PAUSES.build(),
             Ok(ListeningEnd::SharedSession) => {
                 tracing::info!("a pooler in transaction mode delivers no notifications: polling finds all changes");
                 // A finished task would be started again.
@@ -123,8 +112,7 @@ async fn listen(
                 tracing::debug!(error = %error.error, "cannot listen for notifications of the database; retrying")
             }
         }
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(PAUSE_MAX);
+        tokio::time::sleep(pauses.next().unwrap_or(Duration::MAX)).await;
     }
 }
 

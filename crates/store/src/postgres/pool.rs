@@ -156,7 +156,7 @@ impl SingleConnectionPool {
         let deadline = Instant::now() + self.connector.options.timeout;
         loop {
             match self.connector.connect_verified().await {
-                Err(error) if error.is_server_full() && Instant::now() < deadline => {
+                Err(error) if error.is_server_full && Instant::now() < deadline => {
                     let pause_ms = Uuid::new_v4().as_u64_pair().1 % FULL_PAUSE_MAX_MS;
                     tokio::time::sleep(Duration::from_millis(pause_ms)).await;
                 }

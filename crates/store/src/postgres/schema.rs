@@ -3,9 +3,9 @@
 use aws_lc_rs::digest;
 use tidegate_core::hex::hex;
 use tokio_postgres::Client;
-use tokio_postgres::types::{ToSql, Type};
+use tokio_postgres::types::Type;
 
-use crate::postgres::options::{PostgresOptions, quoted};
+use crate::postgres::options::quoted;
 
 /// SQL condition: the schema `$1`, quoted, has Kong's own tables. Only Kong's table `schema_meta` has this column.
 pub const HAS_KONG_TABLES: &str = "EXISTS (SELECT FROM pg_attribute \
@@ -97,37 +97,23 @@ impl MigrationStatus {
     }
 }
 
-/// Reads the state of the schema. No transaction may be open on the connection.
-pub async fn check(client: &Client, options: &PostgresOptions) -> Result<MigrationStatus, tokio_postgres::Error> {
-    let schema = quoted(options.schema());
-    let named: [(&(dyn ToSql + Sync), Type); 1] = [(&schema, Type::TEXT)];
+/// Compares the migrations that `schema` records with this program's.
+pub async fn check(client: &Client, schema: &str) -> Result<MigrationStatus, tokio_postgres::Error> {
+    let name = quoted(schema);
     let query = format!(
         "SELECT to_regclass($1 || '.{REQUIRED}') IS NOT NULL, {HAS_KONG_TABLES}, \
          to_regclass($1 || '.{ADDITIONS}') IS NOT NULL"
     );
-    let found = client.query_typed_one(&query, &named).await?;
-    if found.try_get(0)? {
-        return read(client, &schema, found.try_get(2)?).await;
+    let found = client.query_typed_one(&query, &[(&name, Type::TEXT)]).await?;
+    let (has_required, has_kong_tables, has_additions): (bool, bool, bool) =
+        (found.try_get(0)?, found.try_get(1)?, found.try_get(2)?);
+    if !has_required {
+        return Ok(MigrationStatus { kong_schema: has_kong_tables.then(|| schema.to_owned()), ..compare(&[]) });
     }
-    Ok(without_migrations(found.try_get(1)?, options.schema()))
-}
-
-/// Returns the state of a schema to which no migration was applied.
-pub fn without_migrations(has_kong_tables: bool, schema: &str) -> MigrationStatus {
-    MigrationStatus { kong_schema: has_kong_tables.then(|| schema.to_owned()), ..compare(&[]) }
-}
-
-/// Compares the migrations recorded in `schema`, which is quoted, with this program's. `has_additions`: whether the
-/// table `ADDITIONS` exists.
-pub async fn read(
-    client: &Client,
-    schema: &str,
-    has_additions: bool,
-) -> Result<MigrationStatus, tokio_postgres::Error> {
-    let mut query = format!("SELECT number, name, checksum FROM {schema}.{REQUIRED}");
+    let mut query = format!("SELECT number, name, checksum FROM {name}.{REQUIRED}");
     if has_additions {
         let last = MIGRATIONS.last().map_or(0, |migration| migration.number);
-        query += &format!(" UNION ALL SELECT number, name, checksum FROM {schema}.{ADDITIONS} WHERE number <= {last}");
+        query += &format!(" UNION ALL SELECT number, name, checksum FROM {name}.{ADDITIONS} WHERE number <= {last}");
     }
     let mut rows = Vec::new();
     for row in client.query_typed(&format!("{query} ORDER BY number"), &[]).await? {

@@ -94,7 +94,7 @@ impl PostgresServers {
             failures.push(failure.reworded(|reason| format!("at {endpoint}: {reason}")));
         }
         // A server without a free connection may be the primary, and the caller retries.
-        standby.filter(|_| !failures.iter().any(PostgresError::is_server_full)).ok_or_else(|| combined(failures))
+        standby.filter(|_| !failures.iter().any(|failure| failure.is_server_full)).ok_or_else(|| combined(failures))
     }
 
     /// Returns host and port of the latest primary, or else of the first host.
@@ -203,7 +203,7 @@ fn combined(failures: Vec<PostgresError>) -> PostgresError {
     let reasons: Vec<_> = failures.iter().map(|failure| failure.error.to_string()).collect();
     let chosen = failures
         .into_iter()
-        .max_by_key(PostgresError::is_server_full)
+        .max_by_key(|failure| failure.is_server_full)
         .unwrap_or_else(|| PostgresError::unavailable(""));
     chosen.reworded(|_| format!("cannot connect to the database {}", reasons.join("; ")))
 }

@@ -26,13 +26,9 @@ pub static DECLARATION: Declaration = Declaration {
 
 static FILTER: Field = Field::record(
     "",
-    &RecordSchema {
-        fields: &[
-            Field::string("name").required(),
-            Field::boolean("enabled").required().default(Literal::Bool(true)),
-            Field::string("config"),
-        ],
-        shorthands: &[],
-        rules: &[],
-    },
+    &RecordSchema::of(&[
+        Field::string("name").required(),
+        Field::boolean("enabled").required().default(Literal::Bool(true)),
+        Field::string("config"),
+    ]),
 );

@@ -37,11 +37,8 @@ pub static DECLARATION: Declaration = Declaration {
     ..Declaration::EMPTY
 };
 
-static PEM: RecordSchema = RecordSchema {
-    fields: &[Field::string("private_key").referenceable(), Field::string("public_key").referenceable()],
-    shorthands: &[],
-    rules: &[],
-};
+static PEM: RecordSchema =
+    RecordSchema::of(&[Field::string("private_key").referenceable(), Field::string("public_key").referenceable()]);
 
 fn check_jwk(doc: &Doc) -> Vec<Violation> {
     let Some(text) = value_at(doc, "jwk").as_str() else { return Vec::new() };

@@ -26,7 +26,7 @@ pub static DECLARATION: Declaration = Declaration {
         Field::foreign("service", "services", OnDelete::Cascade),
         Field::foreign("consumer", "consumers", OnDelete::Cascade),
         // The declaration of the plugin `name` provides the fields.
-        Field::record("config", &RecordSchema { fields: &[], shorthands: &[], rules: &[] }).required(),
+        Field::record("config", &RecordSchema::EMPTY).required(),
         Field::set("protocols", &PROTOCOL).required().default(Literal::Strs(&["grpc", "grpcs", "http", "https"])),
         Field::boolean("enabled").required().default(Literal::Bool(true)),
         TAGS,

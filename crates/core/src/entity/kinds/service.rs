@@ -67,11 +67,8 @@ pub static DECLARATION: Declaration = Declaration {
     ..Declaration::EMPTY
 };
 
-static TLS_SANS: RecordSchema = RecordSchema {
-    fields: &[Field::array("dnsnames", &Field::string("")), Field::array("uris", &Field::string(""))],
-    shorthands: &[],
-    rules: &[],
-};
+static TLS_SANS: RecordSchema =
+    RecordSchema::of(&[Field::array("dnsnames", &Field::string("")), Field::array("uris", &Field::string(""))]);
 
 static CA_CERTIFICATE: Field = Field::string("").checks(&[Check::Uuid]);
 

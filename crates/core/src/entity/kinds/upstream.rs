@@ -117,91 +117,66 @@ static HEADER: Field = Field::string("").checks(HEADER_NAME);
 static HEADER_VALUES: Field = Field::array("", &HEADER_VALUE);
 static HEADER_VALUE: Field = Field::string("");
 
-static HEALTHCHECKS: RecordSchema = RecordSchema {
-    fields: &[
-        Field::record("active", &ACTIVE).required(),
-        Field::record("passive", &PASSIVE).required(),
-        // Percentage of the targets' total weight that must be healthy for the upstream to be healthy.
-        Field::number("threshold").default(Literal::Int(0)).checks(&[Check::Between(0, 100)]),
-    ],
-    shorthands: &[],
-    rules: &[],
-};
+static HEALTHCHECKS: RecordSchema = RecordSchema::of(&[
+    Field::record("active", &ACTIVE).required(),
+    Field::record("passive", &PASSIVE).required(),
+    // Percentage of the targets' total weight that must be healthy for the upstream to be healthy.
+    Field::number("threshold").default(Literal::Int(0)).checks(&[Check::Between(0, 100)]),
+]);
 
 /// Active health checks: requests that the gateway sends to the targets.
-static ACTIVE: RecordSchema = RecordSchema {
-    fields: &[
-        probe_type(),
-        Field::number("timeout").default(Literal::Int(1)).checks(SECONDS),
-        Field::integer("concurrency").default(Literal::Int(10)).checks(&[Check::Between(1, 2_147_483_648)]),
-        Field::string("http_path").default(Literal::Str("/")).checks(PATH),
-        Field::string("https_sni").checks(&[Check::Format(&format::SNI)]),
-        Field::boolean("https_verify_certificate").required().default(Literal::Bool(true)),
-        Field::map("headers", &HEADER, &HEADER_VALUES),
-        Field::record(
-            "healthy",
-            &RecordSchema {
-                fields: &[
-                    Field::number("interval").default(Literal::Int(0)).checks(SECONDS),
-                    statuses(&[200, 302]),
-                    count("successes"),
-                ],
-                shorthands: &[],
-                rules: &[],
-            },
-        )
-        .required(),
-        Field::record(
-            "unhealthy",
-            &RecordSchema {
-                fields: &[
-                    Field::number("interval").default(Literal::Int(0)).checks(SECONDS),
-                    statuses(&[429, 404, 500, 501, 502, 503, 504, 505]),
-                    count("tcp_failures"),
-                    count("timeouts"),
-                    count("http_failures"),
-                ],
-                shorthands: &[],
-                rules: &[],
-            },
-        )
-        .required(),
-    ],
-    shorthands: &[],
-    rules: &[],
-};
+static ACTIVE: RecordSchema = RecordSchema::of(&[
+    probe_type(),
+    Field::number("timeout").default(Literal::Int(1)).checks(SECONDS),
+    Field::integer("concurrency").default(Literal::Int(10)).checks(&[Check::Between(1, 2_147_483_648)]),
+    Field::string("http_path").default(Literal::Str("/")).checks(PATH),
+    Field::string("https_sni").checks(&[Check::Format(&format::SNI)]),
+    Field::boolean("https_verify_certificate").required().default(Literal::Bool(true)),
+    Field::map("headers", &HEADER, &HEADER_VALUES),
+    Field::record(
+        "healthy",
+        &RecordSchema::of(&[
+            Field::number("interval").default(Literal::Int(0)).checks(SECONDS),
+            statuses(&[200, 302]),
+            count("successes"),
+        ]),
+    )
+    .required(),
+    Field::record(
+        "unhealthy",
+        &RecordSchema::of(&[
+            Field::number("interval").default(Literal::Int(0)).checks(SECONDS),
+            statuses(&[429, 404, 500, 501, 502, 503, 504, 505]),
+            count("tcp_failures"),
+            count("timeouts"),
+            count("http_failures"),
+        ]),
+    )
+    .required(),
+]);
 
 /// Passive health checks, based on the responses to clients' requests.
-static PASSIVE: RecordSchema = RecordSchema {
-    fields: &[
-        probe_type(),
-        Field::record(
-            "healthy",
-            &RecordSchema {
-                fields: &[
-                    statuses(&[
-                        200, 201, 202, 203, 204, 205, 206, 207, 208, 226, 300, 301, 302, 303, 304, 305, 306, 307, 308,
-                    ]),
-                    count("successes"),
-                ],
-                shorthands: &[],
-                rules: &[],
-            },
-        )
-        .required(),
-        Field::record(
-            "unhealthy",
-            &RecordSchema {
-                fields: &[statuses(&[429, 500, 503]), count("tcp_failures"), count("timeouts"), count("http_failures")],
-                shorthands: &[],
-                rules: &[],
-            },
-        )
-        .required(),
-    ],
-    shorthands: &[],
-    rules: &[],
-};
+static PASSIVE: RecordSchema = RecordSchema::of(&[
+    probe_type(),
+    Field::record(
+        "healthy",
+        &RecordSchema::of(&[
+            statuses(&[200, 201, 202, 203, 204, 205, 206, 207, 208, 226, 300, 301, 302, 303, 304, 305, 306, 307, 308]),
+            count("successes"),
+        ]),
+    )
+    .required(),
+    Field::record(
+        "unhealthy",
+        &RecordSchema::of(&[
+            statuses(&[429, 500, 503]),
+            count("tcp_failures"),
+            count("timeouts"),
+            count("http_failures"),
+        ]),
+    )
+    .required(),
+]);
 
 const fn hash_input(name: &'static str) -> Field {
     Field::string(name).default(Literal::Str("none")).checks(&[Check::OneOf(HASH_INPUTS)])

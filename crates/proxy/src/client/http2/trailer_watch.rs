@@ -3,7 +3,7 @@
 //! closes those with the most expensive requests before they are decoded.
 
 use std::cell::RefCell;
-use std::io::{self, IoSlice};
+use std::io;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
@@ -15,6 +15,7 @@ use crate::client::client_stream::{ClientStream, Transport};
 use crate::client::http2::trailer_fields::FieldCounter;
 use crate::exchange::connection::context::WorkerContext;
 use crate::io::slow_lane::SlowLaneTurn;
+use crate::io::socket::forward_writes;
 
 /// Maximum number of entries in `TrailerCounts`; then the oldest is removed. Entries of refused requests are never
 /// taken.
@@ -110,27 +111,5 @@ impl<S: AsyncRead + Unpin> AsyncRead for TrailerWatch<S> {
 }
 
 impl<S: Transport> AsyncWrite for TrailerWatch<S> {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(cx, bytes)
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        slices: &[IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write_vectored(cx, slices)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.stream.is_write_vectored()
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(cx)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(cx)
-    }
+    forward_writes!(stream);
 }
