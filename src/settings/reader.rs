@@ -144,8 +144,8 @@ impl SettingsReader {
         all
     }
 
-    /// Returns the files of `lua_ssl_trusted_certificate`, and the one of the setting `also`. The entry `system` names no
-    /// file: the system's certificates are always trusted.
+    /// Returns the files of `lua_ssl_trusted_certificate`, and the one of the setting `also`. The entry `system` names
+    /// no file: the system's certificates are always trusted.
     pub(super) fn trusted_bundles(&self, also: Option<&str>) -> Vec<PathBuf> {
         let bundles = self.list("lua_ssl_trusted_certificate").into_iter().chain(also.and_then(|name| self.text(name)));
         bundles.filter(|path| !path.is_empty() && path != "system").map(PathBuf::from).collect()

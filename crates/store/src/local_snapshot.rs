@@ -104,8 +104,8 @@ impl LocalSnapshot {
         self.write(revision, entities, None, &[])
     }
 
-    /// Saves the contents and the instances of the database as the current snapshot, which is durable when this function
-    /// returns.
+    /// Saves the contents and the instances of the database as the current snapshot, which is durable when this
+    /// function returns.
     pub fn save_with_instances(&self, contents: &StoreContents, instances: &[u64]) -> io::Result<()> {
         self.write(contents.revision, &contents.entities, contents.confirmed, instances)
     }

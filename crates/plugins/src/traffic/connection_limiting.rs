@@ -15,7 +15,7 @@ use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::entity::kinds::streams::STREAM_PROTOCOLS;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, Scope, Step};
 use tidegate_limits::counter::usage::Meter;
-use tidegate_limits::counter::{Consistency, CounterName, Limit};
+use tidegate_limits::counter::{Charge, Consistency, CounterName, Limit};
 use tidegate_limits::places::{PlaceLimit, PlaceOutcome};
 use uuid::Uuid;
 
@@ -133,7 +133,7 @@ impl Plugin for ConnectionLimiting {
             }
         };
         if !self.rates.is_empty() {
-            let verdict = counters.hit(subject, self.consistency, &self.rates, exchange.now_ms);
+            let verdict = counters.hit_any(subject, self.consistency, &self.rates, Charge::ONE, exchange.now_ms);
             if verdict.needs_name {
                 counters.set_name(subject, &self.rates, || {
                     let (limit_by, identifier) = self.limit_by.display_name(exchange);

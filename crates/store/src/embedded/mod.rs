@@ -8,7 +8,8 @@
 //! needed after the disk was full for a while.
 //!
 //! Each node of a cluster has its own file. An operator may replace it by an older copy: the node then receives the
-//! missing changes from its peers (`tidegate_cluster::core::writer`). The node never replaces a damaged file by an empty one.
+//! missing changes from its peers (`tidegate_cluster::core::writer`). The node never replaces a damaged file by an
+//! empty one.
 
 mod disk;
 mod file;

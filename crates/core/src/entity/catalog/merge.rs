@@ -1,8 +1,8 @@
 //! Stamped changes: updates of the catalog in a cluster where several nodes write.
 //!
-//! `tidegate_cluster::core::registers` has already selected the newest change of each entity, and the store has written the
-//! change. The catalog keeps the stamp of each entity to decide which entity owns a unique key that several entities
-//! have.
+//! `tidegate_cluster::core::registers` has already selected the newest change of each entity, and the store has written
+//! the change. The catalog keeps the stamp of each entity to decide which entity owns a unique key that several
+//! entities have.
 
 use tidegate_proto::Revision;
 

@@ -182,8 +182,8 @@ pub struct ChildList {
     pub key: &'static str,
     /// Foreign key of the child that refers to the parent entity.
     pub parent: &'static str,
-    /// `Some` if the Admin API also finds the parent by a listed string, as in `/certificates/example.com`. The value is
-    /// the message of the 404 response for a string that no parent lists.
+    /// `Some` if the Admin API also finds the parent by a listed string, as in `/certificates/example.com`. The value
+    /// is the message of the 404 response for a string that no parent lists.
     pub not_found: Option<&'static str>,
 }
 

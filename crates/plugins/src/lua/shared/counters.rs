@@ -91,7 +91,8 @@ impl LuaCounter {
     }
 
     fn add(&self, counters: &Counters, key: &LuaString, amount: u64) {
-        if counters.add_any(self.subject(counters, key), Consistency::Cluster, &[self.limit], amount, unix_ms()) {
+        let subject = self.subject(counters, key);
+        if counters.charge(subject, Consistency::Cluster, &[self.limit], Charge::spent(amount), unix_ms()) {
             self.set_name(counters, key);
         }
     }

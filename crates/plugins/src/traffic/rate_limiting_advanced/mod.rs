@@ -243,7 +243,7 @@ impl LimitRules {
 
     /// Counts one request in all windows, without a decision.
     fn count(&self, exchange: &Exchange<'_>, subject: u64, unix_ms: u64) {
-        if exchange.counters.add_any(subject, self.consistency, &self.limits, 1, unix_ms) {
+        if exchange.counters.charge(subject, self.consistency, &self.limits, Charge::spent(1), unix_ms) {
             exchange.counters.set_name(subject, &self.limits[..], || self.name(exchange));
         }
     }

@@ -17,7 +17,7 @@ use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::exchange::response_control::ReplayedResponse;
 use tidegate_core::plugin::{BodyFilter, BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
 use tidegate_limits::counter::usage::Meter;
-use tidegate_limits::counter::{Consistency, CounterName, Limit};
+use tidegate_limits::counter::{Charge, Consistency, CounterName, Limit};
 use uuid::Uuid;
 
 use crate::decode::header_config::header_name;
@@ -240,7 +240,8 @@ impl ResponseRateLimiting {
     fn count(&self, exchange: &Exchange<'_>, used: &[u64]) {
         for (unit, used) in self.limits.iter().zip(used).filter(|(_, used)| **used > 0) {
             let (subject, now_ms) = (self.subject(exchange, &unit.unit), exchange.now_ms);
-            if exchange.counters.add(subject, self.consistency, &unit.limits, *used, now_ms) {
+            let charge = Charge { amount: *used, ..Charge::ONE };
+            if exchange.counters.charge(subject, self.consistency, &unit.limits, charge, now_ms) {
                 exchange.counters.set_name(subject, &unit.limits, || self.name(exchange, &unit.unit));
             }
         }
