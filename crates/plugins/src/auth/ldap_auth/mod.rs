@@ -28,7 +28,7 @@ use crate::auth::authentication::{
 use crate::auth::digest::digest;
 use crate::auth::ldap_auth::login_cache::{LoginCache, LoginDigest};
 use crate::auth::login::Login;
-use crate::decode::request_headers::forward_only_first;
+use crate::decode::request_headers::{forward_only_first, spelled_values};
 use crate::delivery::log_plugin::{keepalive_ms, timeout_ms};
 use crate::fields::{flag, host, port};
 use crate::identity::accept_token;
@@ -253,7 +253,12 @@ impl LdapLogin {
                 if self.config.hide_credentials {
                     AUTHORIZATION_HEADERS.iter().for_each(|name| exchange.request_edits.headers.remove(name));
                 }
-                AUTHORIZATION_HEADERS.iter().for_each(|name| forward_only_first(exchange, name));
+                // A header without a login may have the credentials that another plugin checks.
+                for name in &AUTHORIZATION_HEADERS {
+                    if spelled_values(exchange, name).any(|value| self.parse(value).is_some()) {
+                        forward_only_first(exchange, name);
+                    }
+                }
                 // A directory may have two users whose names differ only in case.
                 accept_token(exchange, login.user().as_bytes().into());
                 let credential = CredentialRef { id: self.credential_id(login.user()) };
