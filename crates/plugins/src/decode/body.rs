@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use std::ops::Range;
 
 use bytes::Bytes;
-use http::header::CONTENT_TYPE;
+use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use memchr::memmem;
 use serde_json::{Value, json};
 use tidegate_core::entity::Doc;
@@ -15,10 +15,14 @@ use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::entry::document::LoggedArguments;
 use tidegate_core::plugin::values::parameter::{ParameterValue, form_value, form_without};
 
+use crate::decode::content_coding::ContentCoding;
 use crate::decode::json_object::JsonObject;
 
 /// The beginnings of the names of charsets in which ASCII characters have no other encoding and no other meaning.
 const CHARSETS: [&str; 8] = ["utf-8", "utf8", "us-ascii", "ascii", "iso-8859-", "iso8859", "latin", "windows-125"];
+
+/// Maximum length in bytes to which a body is decompressed. A longer one has no fields.
+const DECODED_BYTES_MAX: usize = 1 << 20;
 
 /// A parsed request body.
 pub enum BodyFields {
@@ -56,7 +60,7 @@ impl BodyFields {
     /// Parses the body for the upstream, for calls of `value`. Of a JSON object only the strings at the top level are
     /// decoded, so that no other value, however deep, hides them. A repeated member is `Multiple`.
     pub(crate) fn of(exchange: &Exchange<'_>) -> Option<Self> {
-        let body = forwarded_body(exchange)?;
+        let body = &decompressed(exchange).or_else(|| forwarded_body(exchange).cloned())?;
         let content_type = exchange.header_bytes(&CONTENT_TYPE).next()?.to_vec();
         if !is_json(&content_type) {
             return Self::parse(&content_type, body);
@@ -156,18 +160,29 @@ pub(crate) fn has_foreign_charset(content_type: &[u8]) -> bool {
     charsets.any(|charset| !CHARSETS.iter().any(|known| charset.starts_with(known)))
 }
 
-/// Removes a field from the body for the upstream. The other members of a JSON object keep their text.
+/// Removes a field from the body for the upstream. The other members of a JSON object keep their text. A compressed body
+/// that has the field is sent uncompressed.
 pub(crate) fn remove_field(exchange: &mut Exchange<'_>, name: &str) {
-    let content_type = exchange.header_bytes(&CONTENT_TYPE).next().map(<[u8]>::to_vec);
-    let Some((body, content_type)) = forwarded_body(exchange).zip(content_type) else { return };
+    let (content_type, decoded) =
+        (exchange.header_bytes(&CONTENT_TYPE).next().map(<[u8]>::to_vec), decompressed(exchange));
+    let Some((body, content_type)) = decoded.as_ref().or(forwarded_body(exchange)).zip(content_type) else { return };
     let rest = if is_json(&content_type) {
         JsonObject::parse_tolerantly(body).and_then(|mut object| object.remove(name).map(|_| object.encode()))
     } else {
         BodyFields::parse(&content_type, body).map(|fields| fields.without(name))
     };
-    if rest.is_some() {
-        exchange.request_edits.body = rest;
+    if let Some(rest) = rest.filter(|rest| rest != body) {
+        exchange.request_edits.body = Some(rest);
+        if decoded.is_some() {
+            exchange.request_edits.headers.remove(&CONTENT_ENCODING);
+        }
     }
+}
+
+/// Returns the body for the upstream without its coding; `None` if it has none that can be removed.
+fn decompressed(exchange: &Exchange<'_>) -> Option<Bytes> {
+    let coding = ContentCoding::named(exchange.header_bytes(&CONTENT_ENCODING).next()?)?;
+    coding.decode(forwarded_body(exchange)?, DECODED_BYTES_MAX).ok()?.map(Bytes::from)
 }
 
 fn is_json(content_type: &[u8]) -> bool {
