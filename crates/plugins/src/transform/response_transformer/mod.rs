@@ -125,8 +125,7 @@ impl Plugin for ResponseTransformer {
 impl ResponseTransformer {
     fn json_filter(&self, exchange: &mut Exchange<'_>, head: &ResponseHead) -> Option<Box<dyn BodyFilter>> {
         let operations = self.json.as_ref()?;
-        // A later plugin may have declared the body to be JSON.
-        let late = || BodyTreatment::of(head, false);
+        let late = || BodyTreatment::of_final(head, operations.restrict() && !is_bodiless(head.status));
         Some(match exchange.extensions.remove().or_else(late)? {
             BodyTreatment::Edit(plan) => Box::new(JsonFilter::new(Arc::clone(operations), plan)),
             BodyTreatment::Refuse(_) => Box::new(RefusalBody),

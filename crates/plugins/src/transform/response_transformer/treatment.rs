@@ -35,7 +35,13 @@ impl BodyTreatment {
         // Kong does not change types such as `application/problem+json`, so no members are added to them.
         let has_members = is_json || has_type(has_json_suffix);
         // The answer to `If-Range` may leave out the type (RFC 9110 §15.3.7).
-        if head.status == StatusCode::PARTIAL_CONTENT
+        // Another plugin may have changed the status.
+        let has_range = head
+            .headers
+            .get_all(CONTENT_RANGE)
+            .iter()
+            .any(|range| range.as_bytes().starts_with(b"bytes ") && range.as_bytes().contains(&b'-'));
+        if (head.status == StatusCode::PARTIAL_CONTENT || has_range)
             && (has_members
                 || !head.headers.contains_key(CONTENT_TYPE)
                 || has_type(|name| name.eq_ignore_ascii_case(b"multipart/byteranges")))
@@ -46,6 +52,14 @@ impl BodyTreatment {
         let is_foreign = || head.headers.get_all(CONTENT_TYPE).iter().any(|line| has_foreign_charset(line.as_bytes()));
         let edit = |coding| Self::Edit(JsonPlan { coding, adds: is_json, is_foreign: is_foreign() });
         has_members.then(|| coding.map_or(unknown, edit))
+    }
+
+    /// Like `of`, for a head that can no longer be changed, because a later plugin has given it a body or a type.
+    pub(super) fn of_final(head: &ResponseHead, restricts: bool) -> Option<Self> {
+        Some(match Self::of(head, restricts)? {
+            Self::Edit(plan) if plan.coding != ContentCoding::Identity => Self::Refuse("it is compressed"),
+            treatment => treatment,
+        })
     }
 }
 

@@ -56,7 +56,7 @@ pub(crate) fn convert(output: JsonOutput, exchange: &mut Exchange<'_>, head: &mu
 /// Withholds the response with which the phase `response` has replaced that of the service, if it still has the type of
 /// gRPC. It may contain the messages, and no plugin could edit them.
 pub(crate) fn check_replacement(exchange: &mut Exchange<'_>, head: &mut ResponseHead) {
-    let has_editors = exchange.extensions.find::<MemberEdits>().is_some_and(|edits| !edits.editors.is_empty());
+    let has_editors = exchange.extensions.find::<MemberEdits>().is_some_and(MemberEdits::changes_response);
     let is_grpc = head.headers.get(CONTENT_TYPE).is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"));
     if has_editors && is_grpc && head.status.is_success() && exchange.extensions.find::<BufferedResponse>().is_some() {
         GrpcEnd::broken("a plugin has replaced the response of the gRPC service, but not by JSON").write_to(head);
