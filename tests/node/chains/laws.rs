@@ -106,15 +106,18 @@ fn hits_equal_fresh_answers(case: &Case<'_>, gateway: &mut Gateway) -> Result<bo
 
 /// A header, argument or member that a plugin removes reaches neither the service nor the client, in any spelling.
 ///
-/// Members are those of JSON and of forms. The messages in the frames of gRPC-Web have none.
+/// Members are those of JSON and of forms. The messages in the frames of gRPC-Web have none. A name in camel case is
+/// a spelling only for a gRPC service, not for a function that a plugin calls in its place.
 fn removals_hold(case: &Case<'_>, _: &mut Gateway) -> Result<bool, Violation> {
     let Case { chain, request, exchange, .. } = *case;
     let exists = |part: Part| part != Part::Member || !request.has_frames();
     let kept = |at: usize, value: &str| format!("{} does not remove {value}", chain.plugins[at].0);
+    let calls_function = chain.promises().any(|(_, promise)| promise == Promise::CallsService);
     let mut applies = false;
     for (at, promise) in chain.promises_about_requests() {
         if let Promise::HidesFromService(part, value) = promise
             && exists(part)
+            && !(calls_function && request.has_in_camel_case(value))
         {
             require(!has_reached(exchange, value), || kept(at, value))?;
             applies |= exchange.reached_service();

@@ -18,7 +18,6 @@ mod service;
 mod tally;
 
 use std::collections::BTreeSet;
-use std::ops::Range;
 use std::sync::Mutex;
 
 use serde_json::Value;
@@ -47,6 +46,12 @@ fn random_chains_obey_the_laws() {
     check(first..first + count);
 }
 
+/// These seeds have found faults that the default number of chains misses.
+#[test]
+fn rare_chains_obey_the_laws() {
+    check([1_019, 14_182, 20_670, 29_774, 30_194, 32_317, 46_868, 76_180, 89_776].into_iter());
+}
+
 #[test]
 #[ignore = "takes more than a minute"]
 fn many_random_chains_obey_the_laws() {
@@ -63,8 +68,8 @@ fn the_table_has_every_bundled_plugin_in_the_order_of_execution() {
     assert!(TABLE.iter().map(|row| (available[row.0]["priority"].as_i64().unwrap(), row.0)).rev().is_sorted());
 }
 
-fn check(seeds: Range<u64>) {
-    let is_representative = seeds.end - seeds.start >= CHAINS;
+fn check(seeds: impl Iterator<Item = u64> + Send) {
+    let is_representative = seeds.size_hint().0 as u64 >= CHAINS;
     let (seeds, tally) = (Mutex::new(seeds), Mutex::new(Tally::default()));
     let next_batch = || Some(Vec::from_iter(seeds.lock().unwrap().by_ref().take(BATCH))).filter(|all| !all.is_empty());
     let run_batches = || {

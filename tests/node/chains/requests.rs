@@ -134,6 +134,12 @@ impl Request {
         self.headers.iter().find(|(own, _)| own.eq_ignore_ascii_case(name)).map(|(_, value)| value.as_str())
     }
 
+    /// Whether the argument or member with this value has the name that gRPC gives it in JSON.
+    pub fn has_in_camel_case(&self, value: &str) -> bool {
+        let is_camel_case = |name: &str| name.chars().all(char::is_alphabetic) && name.contains(char::is_uppercase);
+        self.arguments.iter().chain(&self.members).any(|(name, text)| text.contains(value) && is_camel_case(name))
+    }
+
     pub fn target(&self) -> String {
         if self.arguments.is_empty() { self.path.clone() } else { format!("{}?{}", self.path, form(&self.arguments)) }
     }
