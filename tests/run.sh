@@ -338,7 +338,8 @@ run_ignored_tests() {
 # ---- What a change seldom breaks ------------------------------------------------------------------------------------
 
 check_other_builds() {
-    local minimal=(--workspace --exclude tidegate-bench --exclude tidegate-features --locked --no-default-features --quiet)
+    # The tests of the other crates enable the features again.
+    local minimal=(--package tidegate --package tidegate-plugins --locked --no-default-features --quiet)
     check "documentation (rustdoc)" env RUSTDOCFLAGS="-D warnings" cargo doc --workspace --locked --no-deps --lib --quiet
     check "documentation tests" cargo test --workspace --locked --doc
     check "lints without default features" cargo clippy "${minimal[@]}" --all-targets -- -D warnings

@@ -323,7 +323,9 @@ fn the_data_plane_uses_no_store() {
 
 #[test]
 fn limits_use_no_socket_file_or_clock() {
-    let words = ["std::fs", "std::net", "tokio::fs", "tokio::net", "Instant::now", "SystemTime", "Timestamp::now"];
+    // A request that waits for a right or a place uses the timer of its runtime, which tests can pause.
+    let words =
+        ["std::fs", "std::net", "tokio::fs", "tokio::net", "std::time::Instant", "SystemTime", "Timestamp::now"];
     let mut violations = Vec::new();
     for source in rust_files().iter().filter(|source| source.path.starts_with("crates/limits/")) {
         let named = source.code().filter(|(_, line)| words.iter().any(|word| line.contains(word)));
@@ -337,8 +339,9 @@ fn imports_are_written_without_root_groups_and_super() {
     let mut violations = Vec::new();
     for source in rust_files() {
         for (number, line) in source.lines() {
-            if line.contains(concat!("use crate::", "{")) {
-                violations.push(format!("{}:{number}: grouped import from the crate root", source.path));
+            let group = line.split_once(concat!("use crate::", "{")).map(|(_, group)| group);
+            if group.is_some_and(|group| group.is_empty() || group.contains("::")) {
+                violations.push(format!("{}:{number}: grouped paths from the crate root", source.path));
             }
         }
         for (number, line) in source.code() {
@@ -452,6 +455,7 @@ fn generic_code_names_no_entity_kind() {
 #[test]
 fn only_the_exchange_runs_plugin_chains() {
     let allowed = [
+        "crates/core/src/compat.rs",
         "crates/core/src/plugin/",
         "crates/snapshot/src/",
         "crates/proxy/src/exchange/",

@@ -1,5 +1,5 @@
-//! All that decides about a limit or a count. Nothing here uses a socket, a file or a clock: frames and the time are
-//! arguments, and `tidegate-cluster` drives the state machines.
+//! All that decides about a limit or a count. Nothing here uses a socket or a file: frames and the time are arguments,
+//! and `tidegate-cluster` drives the state machines. Only a request that waits uses the timer of its runtime.
 //!
 //! `counter` decides on the request path. `tally` shares its counts with peers, `rights` does the same for strict limits,
 //! `books` is the stored form of counts, and `places` counts requests in progress.

@@ -5,10 +5,11 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::call::FRAME_OVERHEAD;
 use crate::codec;
 use crate::kind::FrameKind;
 
+/// Bytes of a `Query` or `Report` frame that are reserved for all but the message.
+pub(super) const FRAME_OVERHEAD: usize = 128;
 /// Length in bytes of the parts of a binary message.
 const PART_LEN: usize = 512 << 10;
 /// Number of rows in a report, if they fit. Nodes of version 0.2.0 read no more reports than this number needs.

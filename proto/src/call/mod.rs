@@ -10,11 +10,8 @@ pub mod topics;
 use std::fmt;
 use std::time::Duration;
 
-use crate::call::format::Format;
+use crate::call::format::{FRAME_OVERHEAD, Format};
 use crate::kind::FrameKind;
-
-/// Bytes of a `Query` or `Report` frame that are reserved for all but the message.
-const FRAME_OVERHEAD: usize = 128;
 
 /// A kind of call.
 pub struct Call<Request, Response> {

@@ -19,7 +19,7 @@ const DEPTH_MIN: f64 = 2.0;
 
 /// The room of a sliding window, in hits.
 #[derive(Clone, Copy, Debug)]
-pub struct Room {
+pub struct WindowRoom {
     /// By the reported counts and the forecast; negative after an overshoot.
     pub now: f64,
     /// Rate at which room is gained.
@@ -38,7 +38,13 @@ pub struct Pace {
 impl Pace {
     /// Returns the own count up to which the node may admit now; `None` if the counts and the forecast decide alone.
     /// `peer_demand`: hits per ms that the peers receive.
-    pub fn update(&mut self, own: &OwnCounts, room: Room, peer_demand: f64, conditions: &Conditions) -> Option<u64> {
+    pub fn update(
+        &mut self,
+        own: &OwnCounts,
+        room: WindowRoom,
+        peer_demand: f64,
+        conditions: &Conditions,
+    ) -> Option<u64> {
         let round_ms = conditions.round_interval_ms() as f64;
         if !own.stopped || peer_demand * round_ms < PEER_HITS_MIN {
             self.updated_ms = 0;

@@ -7,7 +7,7 @@ use crate::tally::caps::{BurstCap, Quota};
 use crate::tally::conditions::Conditions;
 use crate::tally::forecast::Forecast;
 use crate::tally::own_counts::OwnCounts;
-use crate::tally::pace::{PACED_MS, Pace, Room};
+use crate::tally::pace::{PACED_MS, Pace, WindowRoom};
 use crate::tally::peer_slot::{PeerSlot, SlotChange, SlotReport};
 use crate::tally::sources::{CountSources, SourceIndex};
 
@@ -203,7 +203,8 @@ impl SharedCounter {
         // The request path reads a clock in whole ms, which is half a ms late on average.
         let age_ms = if rate_per_ms > 0.0 { (unreported / rate_per_ms + 0.5).round() as u64 } else { 0 };
         let burst_max = if self.has_short_window() { self.burst_max(conditions) } else { 0 };
-        let paced = self.window.period.is_sliding().then(|| Room { now: self.left(), per_ms: self.freed_per_ms() });
+        let paced =
+            self.window.period.is_sliding().then(|| WindowRoom { now: self.left(), per_ms: self.freed_per_ms() });
         let paced = paced.and_then(|room| self.pace.update(&self.own, room, next_rate_per_ms, conditions));
         let mode = if let Some(admitted_max) = paced {
             AdmissionMode::Quota(admitted_max)
