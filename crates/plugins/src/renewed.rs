@@ -18,8 +18,8 @@ impl<T: Clone> Renewed<T> {
         Self(Mutex::default())
     }
 
-    /// Returns the value, without waiting unless it is missing or due. Concurrent calls share one renewal; after an error
-    /// the next call starts another. `renew` receives the value that is due.
+    /// Returns the value, without waiting unless it is missing or due. Concurrent calls share one renewal; after an
+    /// error the next call starts another. `renew` receives the value that is due.
     pub(crate) fn current(
         &self,
         now_s: u64,
@@ -34,5 +34,27 @@ impl<T: Clone> Renewed<T> {
         };
         *last = Some(renewal.clone());
         renewal.map(|renewed| renewed.map(|(value, _)| value))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::ready;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_renewal_is_shared_and_survives_the_request_that_began_it() {
+        let value = Renewed::new();
+        let slow = async {
+            tokio::task::yield_now().await;
+            Ok((1, 10))
+        };
+        let slow = slow.shared();
+        let next = |due: Option<u32>| ready(due.map(|due| (due + 1, 20)).ok_or("nothing is due".to_owned())).boxed();
+        assert_eq!(value.current(0, &|_| slow.clone().boxed()).now_or_never(), None);
+        assert_eq!(value.current(0, &next).await, Ok(1));
+        assert_eq!(value.current(9, &next).now_or_never(), Some(Ok(1)));
+        assert_eq!(value.current(10, &next).await, Ok(2));
     }
 }

@@ -176,6 +176,7 @@ pub(crate) fn printable(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::ExchangeFixture;
 
     #[test]
     fn names_are_bounded_and_secrets_are_not_shown() {
@@ -191,5 +192,27 @@ mod tests {
         check(tenant, &"0123456789".repeat(9), "01234567\u{2026}");
         check(AUTHORIZATION, "Basic YQ==", "\u{2026}");
         assert_eq!(printable(&"x".repeat(200)).chars().count(), NAME_LEN_MAX + 1);
+    }
+
+    /// Stored counts and the nodes of other versions find a counter by these bytes.
+    #[test]
+    fn the_identifier_of_each_attribute_is_fixed() {
+        let (route, service, group) = (Uuid::from_u128(1), Uuid::from_u128(2), Uuid::from_u128(3));
+        let mut fixture = ExchangeFixture::get("/a");
+        let (route_id, service_id, client_ip) = (Some(route), Some(service), [10, 0, 0, 1].into());
+        let exchange = Exchange { route_id, service_id, client_ip, path: b"/a", ..fixture.exchange() };
+        for (limit_by, tag, bytes) in [
+            (LimitBy::Route, b'r', &route.as_bytes()[..]),
+            (LimitBy::Service, b'i', service.as_bytes()),
+            (LimitBy::ServiceOrNone, b's', service.as_bytes()),
+            (LimitBy::ConsumerGroup(Some(group)), b'g', group.as_bytes()),
+            (LimitBy::Path("/a".into()), b't', b"/a"),
+            (LimitBy::Address, b'a', &[10, 0, 0, 1]),
+            (LimitBy::ConsumerGroup(None), b'a', &[10, 0, 0, 1]),
+            (LimitBy::Username, b'a', &[10, 0, 0, 1]),
+            (LimitBy::CustomId, b'a', &[10, 0, 0, 1]),
+        ] {
+            assert_eq!(limit_by.identifier(&exchange).split_first(), Some((&tag, bytes)));
+        }
     }
 }

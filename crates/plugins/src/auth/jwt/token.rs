@@ -127,3 +127,19 @@ impl<'j, const N: usize> Visitor<'j> for MembersVisitor<'_, N> {
         Ok(found)
     }
 }
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn escapes_are_decoded_and_the_last_value_of_a_name_counts() {
+        let claims = r#"{"iss": "a", "\u0069ss" : "\u0062" , "exp": 1e400, "nbf": 7}"#;
+        let text = [r#"{"alg":"HS256"}"#, claims, ""].map(|part| URL_SAFE_NO_PAD.encode(part)).join(".");
+        let token = JsonWebToken::decode(text.as_bytes()).unwrap();
+        let claims = token.claims("iss").unwrap();
+        assert_eq!(claims.key.and_then(string).as_deref(), Some("b"));
+        assert_eq!(claims.times, TokenTimes { expires_at: None, not_before: Some(7.0) });
+    }
+}
