@@ -52,7 +52,7 @@ pub(crate) fn hide_unused(exchange: &mut Exchange<'_>, is_own: impl Fn(&[u8]) ->
     }
 }
 
-/// Returns the data of a credential that does not expire, and whose `name` both finds it and identifies it to upstreams.
+/// Returns the data of a credential that does not expire. `name` is its lookup key and its identifier for upstreams.
 pub(crate) fn named_credential(name: &str, consumer: Uuid) -> CredentialData {
     CredentialData {
         lookup_key: name.into(),

@@ -1,7 +1,7 @@
 //! A JSON object whose values stay text, so that a long body is checked once, and edits change nothing else.
 //!
-//! Parsers disagree about repeated names, and some ignore the case of names. What a plugin reads or removes must be what
-//! the service reads, so each object follows a `NameRule`.
+//! Parsers disagree about repeated names, and some ignore the case of names. What a plugin reads or removes must be
+//! what the service reads, so each object follows a `NameRule`.
 
 use std::fmt;
 

@@ -94,7 +94,6 @@ struct ConnectionLimiting {
 fn build(build: BuildContext<'_>) -> BuildResult {
     let config = Config::deserialize(build.config).map_err(|error| error.to_string())?;
     let is_shared = config.policy == "cluster";
-
     Ok(Box::new(ConnectionLimiting {
         id: build.id,
         scope: build.scope,
@@ -111,12 +110,8 @@ fn build(build: BuildContext<'_>) -> BuildResult {
 impl Plugin for ConnectionLimiting {
     fn meters(&self, exchange: &Exchange<'_>) -> Vec<Meter> {
         let places = self.open.map(|open| open.places.into());
-        let open = Meter::new(
-            self.subject(exchange),
-            self.limit_by.display_name(exchange),
-            self.consistency,
-            places.unwrap_or(0),
-        );
+        let name = self.limit_by.display_name(exchange);
+        let open = Meter::new(self.subject(exchange), name, self.consistency, places.unwrap_or(0));
         let mut meters = open.for_limits(&self.rates);
         meters.extend(places.map(|_| open));
         meters

@@ -82,7 +82,7 @@ struct ReceivedCall {
     arguments: String,
 }
 
-/// Collects the pieces of an answer that is sent as one JSON document. After the last piece, `render` builds the document.
+/// Collects the pieces of an answer that is sent as one JSON document, which `render` builds after the last piece.
 pub(crate) struct WholeAnswer {
     pub text: String,
     pub reasoning: String,

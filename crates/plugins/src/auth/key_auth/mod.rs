@@ -162,15 +162,14 @@ impl KeyAuth {
             let credential = match self.parameter(name, exchange, fields.as_ref()) {
                 ParameterValue::Missing | ParameterValue::NotText => continue,
                 ParameterValue::Multiple => return Err(AuthenticationError::Duplicated),
-                ParameterValue::Text(key) => match find_credential(exchange, &key) {
-                    Ok(_)
-                        if !self.config.hide_credentials
-                            && self.has_other_key(name, &key, exchange, fields.as_ref()) =>
-                    {
-                        Err(AuthenticationError::Duplicated)
+                ParameterValue::Text(key) => {
+                    let is_ambiguous =
+                        || !self.config.hide_credentials && self.has_other_key(name, &key, exchange, fields.as_ref());
+                    match find_credential(exchange, &key) {
+                        Ok(_) if is_ambiguous() => Err(AuthenticationError::Duplicated),
+                        found => found,
                     }
-                    found => found,
-                },
+                }
             };
             if self.config.hide_credentials {
                 self.hide(name, exchange);

@@ -110,7 +110,6 @@ struct Responses {
 
 fn build(build: BuildContext<'_>) -> BuildResult {
     let config = Config::deserialize(build.config).map_err(|error| error.to_string())?;
-
     Ok(Box::new(ConcurrencyLimiting {
         id: build.id,
         limit: PlaceLimit { places: config.limit, queue_len: config.queue_size, is_shared: config.policy == "cluster" },

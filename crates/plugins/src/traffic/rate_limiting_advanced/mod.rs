@@ -237,7 +237,6 @@ impl LimitRules {
             }
         }
         self.report(exchange, subject, verdict);
-
         refuse(self.error_code, self.error_message.clone())
     }
 

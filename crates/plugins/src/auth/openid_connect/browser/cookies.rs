@@ -1,4 +1,4 @@
-//! The plugin's cookies: their attributes, their key, and their removal from requests.
+//! The plugin's cookies: their attributes and their key.
 
 use http::header::SET_COOKIE;
 use tidegate_core::entity::write::random_secret;
