@@ -7,7 +7,7 @@ use tidegate_proto::VersionVector;
 use tidegate_proto::frame::{EntityChange, Extensions, Frame, FullSyncRequired, Heartbeat, Pull, Span, Spans};
 
 use crate::node::EPOCH_MS;
-use crate::random::seeds;
+use crate::random::some_seeds;
 use crate::replication::connected_cluster;
 use crate::world::World;
 
@@ -160,6 +160,6 @@ fn check(lie: &Lie, seed: u64) {
 #[test]
 fn a_lying_member_cannot_suppress_or_revert_writes_of_others() {
     for lie in LIES {
-        seeds(6, |seed| check(lie, seed));
+        some_seeds(1..=2, 6, |seed| check(lie, seed));
     }
 }

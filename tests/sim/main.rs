@@ -1,7 +1,8 @@
 //! Simulation of a whole cluster in one thread: the production state machines with a virtual clock, a simulated
 //! network, and faults determined by a seed.
 //!
-//! `SEED=7 cargo test --test sim NAME` repeats a run that a failure named.
+//! `SEED=7 cargo test --test sim NAME` repeats a run that a failure named. Slow searches run only some of their
+//! seeds, unless `ALL_SEEDS` is set.
 //!
 //! After each step the simulation checks that the applied revisions of each node never decrease, that each frame comes
 //! from the peer whose identity the connection proved, and that no node processes events in an endless loop. Most tests
@@ -31,3 +32,10 @@ mod replication;
 mod restore;
 mod strict;
 mod world;
+
+#[test]
+#[ignore = "repeats the other tests with all their seeds"]
+fn all_seeds_pass() {
+    let run = std::process::Command::new(std::env::current_exe().unwrap()).env("ALL_SEEDS", "1").output().unwrap();
+    assert!(run.status.success(), "{}", String::from_utf8_lossy(&run.stdout));
+}

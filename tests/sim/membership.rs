@@ -2,7 +2,7 @@
 
 use tidegate_cluster::core::view::{Member, MemberState, Reachability};
 
-use crate::random::seeds;
+use crate::random::{seeds, some_seeds};
 use crate::replication::connected_cluster;
 use crate::world::World;
 
@@ -109,7 +109,7 @@ fn write_everywhere(world: &mut World, rounds: u8) {
 
 #[test]
 fn two_sides_of_a_partition_converge_within_1_s() {
-    seeds(10, |seed| {
+    some_seeds(1..=2, 10, |seed| {
         let mut world = connected_cluster(6, seed, false);
         world.partition(&[&[0, 1, 2], &[3, 4, 5]]);
         write_everywhere(&mut world, 10);
@@ -123,7 +123,7 @@ fn two_sides_of_a_partition_converge_within_1_s() {
 
 #[test]
 fn three_sides_of_a_partition_converge_within_1_s() {
-    seeds(10, |seed| {
+    some_seeds(1..=2, 10, |seed| {
         let mut world = connected_cluster(7, seed, seed % 2 == 0);
         world.partition(&[&[0, 1, 2], &[3, 4], &[5, 6]]);
         if world.database.is_some() {
@@ -142,7 +142,7 @@ fn three_sides_of_a_partition_converge_within_1_s() {
 
 #[test]
 fn nodes_converge_after_repeated_partitions() {
-    seeds(5, |seed| {
+    some_seeds(1..=1, 5, |seed| {
         let mut world = connected_cluster(5, seed, false);
         for round in 0..20 {
             world.partition(&[&[0, 1], &[2, 3, 4]]);
@@ -234,7 +234,7 @@ fn all_members_learn_that_a_node_has_left_despite_a_cut() {
 
 #[test]
 fn a_node_that_was_isolated_learns_which_members_have_left_meanwhile() {
-    seeds(5, |seed| {
+    some_seeds(1..=1, 5, |seed| {
         let mut world = connected_cluster(16, seed, false);
         world.partition(&[&[0], &Vec::from_iter(1..16)]);
         world.run_ms(20_000);

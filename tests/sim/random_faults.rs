@@ -1,6 +1,6 @@
 //! Random sequences of faults and writes, one per seed. After the faults have ended, all nodes must converge.
 
-use crate::random::seeds;
+use crate::random::some_seeds;
 use crate::replication::connected_cluster;
 use crate::world::World;
 
@@ -82,15 +82,15 @@ fn end_faults(world: &mut World) {
 
 #[test]
 fn embedded_stores_converge_after_random_faults() {
-    seeds(40, |seed| run(seed, false, false));
+    some_seeds(1..=8, 40, |seed| run(seed, false, false));
 }
 
 #[test]
 fn embedded_stores_converge_after_random_faults_and_lost_disks() {
-    seeds(30, |seed| run(seed, false, true));
+    some_seeds(9..=14, 30, |seed| run(seed, false, true));
 }
 
 #[test]
 fn nodes_converge_after_random_faults_with_a_database_that_fails_and_is_restored() {
-    seeds(40, |seed| run(seed, true, false));
+    some_seeds(1..=8, 40, |seed| run(seed, true, false));
 }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::random::seeds;
+use crate::random::{seeds, some_seeds};
 use crate::world::World;
 
 /// Returns a cluster of `count` nodes that have all connected to each other.
@@ -220,7 +220,7 @@ fn nodes_start_without_the_database_from_disk_or_from_peers() {
 
 #[test]
 fn concurrent_writes_converge_despite_skewed_and_stepping_clocks() {
-    seeds(10, |seed| {
+    some_seeds(1..=3, 10, |seed| {
         let mut world = connected_cluster(5, seed, false);
         for index in 0..5 {
             world.nodes[index].skew_ms = world.network.random.between(0, 8_000) as i64 - 4_000;

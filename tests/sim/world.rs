@@ -265,7 +265,11 @@ impl World {
     /// Whether each running node sees all other running nodes as alive.
     pub fn is_one_cluster(&self) -> bool {
         let up: Vec<usize> = (0..self.nodes.len()).filter(|index| self.nodes[*index].process.is_some()).collect();
-        up.iter().all(|viewer| up.iter().all(|index| self.state_of(*viewer, *index) == Some(MemberState::Alive)))
+        up.iter().map(|viewer| self.view(*viewer)).all(|view| {
+            let alive = view.nodes.iter().filter(|member| member.state == MemberState::Alive);
+            let alive: BTreeSet<&String> = alive.map(|member| &member.node_id).collect();
+            up.iter().all(|index| alive.contains(&self.nodes[*index].name))
+        })
     }
 
     pub fn run_until_ms(&mut self, limit_ms: u64, expected: &str, condition: impl Fn(&Self) -> bool) -> u64 {

@@ -18,7 +18,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
 use tidegate_limits::counter::{Limit, Period};
 
-use crate::random::{Random, seeds};
+use crate::random::{Random, some_seeds};
 use crate::strict::automatic::Writer;
 use crate::strict::faults::{Fault, NODES, plan};
 use crate::strict::world::{BEGIN_MS, StrictWorld};
@@ -70,7 +70,7 @@ fn check(seed: u64, until_ms: u64, hits_per_ms: f64) -> RunTotals {
 /// a window, partitions, and changes of weights on both sides of a partition.
 #[test]
 fn limits_are_never_exceeded_under_faults() {
-    seeds(2, |seed| {
+    some_seeds(2..=2, 2, |seed| {
         let RunTotals { requests, admitted, .. } = check(seed, SHORT_MS, 1.5);
         assert!(requests > 100_000 && admitted > 1_000, "seed {seed}: {admitted} of {requests}");
     });
@@ -233,7 +233,7 @@ fn check_changes(seed: u64) {
 
 #[test]
 fn a_changed_limit_holds_once_all_nodes_have_it_and_can_be_used_up() {
-    seeds(4, check_changes);
+    some_seeds(1..=1, 4, check_changes);
     // In these runs, frames with a lower limit arrive after the last raise.
     [1_160, 2_714].into_iter().for_each(check_changes);
 }

@@ -7,7 +7,7 @@ use tidegate_limits::counter::budget::{Budget, BudgetClaim, Reservation};
 use tidegate_limits::counter::strict::ReservationWait;
 use tidegate_limits::counter::{Consistency, Counters, Limit, Period, Window};
 
-use crate::random::seeds;
+use crate::random::some_seeds;
 use crate::strict::automatic::Writer;
 use crate::strict::faults::{NODES, SUBJECTS, plan};
 use crate::strict::world::{CounterWindow, StrictWorld, TICK_MS, WAIT_MS, strict_subject};
@@ -119,7 +119,7 @@ fn finish(world: &mut StrictWorld, callers: &mut [Caller]) {
 /// Requests that take one right each use the same counters.
 #[test]
 fn reservations_never_exceed_limits_under_faults() {
-    seeds(4, |seed| {
+    some_seeds(1..=1, 4, |seed| {
         let writer = [Writer::Database, Writer::Embedded, Writer::Database, Writer::Operator][seed as usize % 4];
         let mut world = StrictWorld::new(seed, writer, NODES, 0.02);
         let caller = |at: usize| {
