@@ -1,6 +1,6 @@
 //! Connections between the simulated nodes, which behave like QUIC on a lossy network.
 //!
-//! A handshake takes one round trip. Frames on the control stream arrive in order; each frame with spans has its own
+//! A handshake takes one round trip. Frames on a stream arrive in order; each call and each frame with spans has its own
 //! stream. An end that receives nothing for 8 s closes the connection. A process that does not have a connection,
 //! because it has restarted, answers its packets with a reset.
 
@@ -36,11 +36,27 @@ pub struct End {
     pub incarnation: u64,
     pub open: bool,
     last_received_us: u64,
-    /// Numbers of ordered frames that were sent and delivered, and the frames that arrived too early.
+    /// By number of the call; `None` is the control stream.
+    streams: BTreeMap<Option<u64>, Stream>,
+}
+
+/// Numbers of items that were sent and delivered, and the items that arrived too early.
+#[derive(Default)]
+struct Stream {
     sent: u64,
     delivered: u64,
-    held: BTreeMap<u64, Rc<Frame>>,
+    held: BTreeMap<u64, Rc<StreamItem>>,
 }
+
+#[derive(Clone)]
+pub enum StreamItem {
+    Frame(Frame),
+    /// The stream is finished, or reset with a code.
+    End(Option<u32>),
+}
+
+/// The key of a stream, and a position in it.
+pub type Position = (Option<u64>, u64);
 
 impl Connections {
     /// Returns the ends of a connection at `me` and at `peer`.
@@ -53,6 +69,12 @@ impl Connections {
         let used = self.ends.iter().filter(|(_, end)| end.open || now_us - end.last_received_us < 2 * IDLE_US);
         let used: Vec<u64> = used.map(|((connection, _), _)| *connection).collect();
         self.ends.retain(|(connection, _), _| used.binary_search(connection).is_ok());
+    }
+
+    fn next_position(&mut self, connection: u64, sender: usize, key: Option<u64>) -> Position {
+        let stream = self.ends.get_mut(&(connection, sender)).unwrap().streams.entry(key).or_default();
+        stream.sent += 1;
+        (key, stream.sent - 1)
     }
 }
 
@@ -140,6 +162,7 @@ impl World {
         let name = self.nodes[peer].name.clone();
         if self.link(me, &name) == Some((connection, peer)) {
             self.nodes[me].process.as_mut().unwrap().links.remove(&name);
+            self.end_calls_on(connection, me);
             self.on_member_event(me, MemberEvent::Disconnected { node_id: name.clone() });
             self.on_replica_input(me, ReplicaInput::Disconnected { peer: name });
             self.after_event(me);
@@ -160,26 +183,59 @@ impl World {
         if self.count_frames {
             self.network.count_frame(index, to, frame.encode(VERSION).expect("a frame can be encoded").len() as u64);
         }
-        if matches!(frame, Frame::Spans(_)) {
-            return self.network.send_unordered(index, to, Packet::Frame(connection, None, Rc::new(frame)));
+        let (is_ordered, item) = (!matches!(frame, Frame::Spans(_)), Rc::new(StreamItem::Frame(frame)));
+        if is_ordered {
+            let position = self.connections.next_position(connection, index, None);
+            self.network.send_reliably(index, to, Packet::Item(connection, Some(position), item));
+        } else {
+            self.network.send_unordered(index, to, Packet::Item(connection, None, item));
         }
-        let own = self.connections.ends.get_mut(&(connection, index)).unwrap();
-        self.network.send_reliably(index, to, Packet::Frame(connection, Some(own.sent), Rc::new(frame)));
-        own.sent += 1;
     }
 
-    /// Handles the packet of a frame. `position`: that of an ordered frame in its stream.
-    pub fn arrive(&mut self, connection: u64, from: usize, to: usize, position: Option<u64>, frame: Rc<Frame>) {
-        if !self.accepts(connection, from, to, || Packet::Frame(connection, position, frame.clone())) {
+    /// Sends an item on the stream of a call.
+    pub fn send_for_call(&mut self, connection: u64, from: usize, to: usize, call: u64, item: StreamItem) {
+        let position = self.connections.next_position(connection, from, Some(call));
+        self.network.send_unordered(from, to, Packet::Item(connection, Some(position), Rc::new(item)));
+    }
+
+    pub fn arrive(
+        &mut self,
+        connection: u64,
+        from: usize,
+        to: usize,
+        position: Option<Position>,
+        item: Rc<StreamItem>,
+    ) {
+        if !self.accepts(connection, from, to, || Packet::Item(connection, position, item.clone())) {
             return;
         }
-        let Some(position) = position else { return self.deliver(connection, from, to, frame) };
-        self.connections.ends.get_mut(&(connection, to)).unwrap().held.insert(position, frame);
+        let Some((key, position)) = position else { return self.deliver(connection, from, to, None, item) };
+        self.connections
+            .ends
+            .get_mut(&(connection, to))
+            .unwrap()
+            .streams
+            .entry(key)
+            .or_default()
+            .held
+            .insert(position, item);
         while let Some(own) = self.connections.ends.get_mut(&(connection, to)).filter(|own| own.open)
-            && let Some(frame) = own.held.remove(&own.delivered)
+            && let Some(stream) = own.streams.get_mut(&key)
+            && let Some(item) = stream.held.remove(&stream.delivered)
         {
-            own.delivered += 1;
-            self.deliver(connection, from, to, frame);
+            stream.delivered += 1;
+            self.deliver(connection, from, to, key, item);
+        }
+    }
+
+    /// Passes an item to its node. Checks that it comes from the peer whose identity the connection has proved.
+    fn deliver(&mut self, connection: u64, from: usize, to: usize, call: Option<u64>, item: Rc<StreamItem>) {
+        let peer = self.nodes[from].name.clone();
+        assert_eq!(self.link(to, &peer), Some((connection, from)), "the connection does not belong to {peer}");
+        match (call, Rc::unwrap_or_clone(item)) {
+            (Some(call), item) => self.on_call_item(connection, from, to, call, item),
+            (None, StreamItem::Frame(frame)) => self.on_frame(to, peer, frame),
+            (None, StreamItem::End(_)) => panic!("only the streams of calls end"),
         }
     }
 

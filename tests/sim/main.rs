@@ -5,11 +5,12 @@
 //! seeds, unless `ALL_SEEDS` is set.
 //!
 //! After each step the simulation checks that the applied revisions of each node never decrease, that each frame comes
-//! from the peer whose identity the connection proved, and that no node processes events in an endless loop. Most tests
-//! end with the check that all nodes are equal, and equal to the acknowledged writes.
+//! from the peer whose identity the connection proved, that calls obey their law, and that no node processes events in
+//! an endless loop. Most tests end with the check that all nodes are equal, and equal to the acknowledged writes.
 
 #![allow(clippy::unwrap_used, clippy::print_stderr, clippy::print_stdout)]
 
+mod calls;
 mod connections;
 mod database;
 mod lies;

@@ -10,6 +10,7 @@ use tidegate_cluster::core::writer::{Writer, origin_of};
 use tidegate_proto::VersionVector;
 use tidegate_proto::frame::{EntityChange, EntityRecord, Hello, Span};
 
+use crate::calls::OpenCalls;
 use crate::network::regions::REGIONS;
 
 /// Unix time in ms at virtual time 0.
@@ -38,6 +39,7 @@ pub struct Disk {
 pub struct Process {
     pub members: Members,
     pub replica: Replica,
+    pub calls: OpenCalls,
     /// Connections by peer name: (connection number, index of the peer).
     pub links: BTreeMap<String, (u64, usize)>,
     /// Number of full copies of the configuration that the process is sending.
@@ -227,6 +229,7 @@ impl Node {
         self.process = Some(Process {
             members,
             replica,
+            calls: OpenCalls::default(),
             links: BTreeMap::new(),
             copies_in_progress: 0,
             inputs: 0,

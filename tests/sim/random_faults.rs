@@ -1,5 +1,8 @@
-//! Random sequences of faults and writes, one per seed. After the faults have ended, all nodes must converge.
+//! Random sequences of faults, writes and calls, one per seed. After the faults have ended, all nodes converge.
 
+use tidegate_proto::call::CallError;
+
+use crate::calls::{ROWS, SINGLE};
 use crate::random::some_seeds;
 use crate::replication::connected_cluster;
 use crate::world::World;
@@ -7,7 +10,7 @@ use crate::world::World;
 fn apply_random_fault(world: &mut World, with_lost_disks: bool) {
     let count = world.nodes.len();
     let node = world.network.random.below(count);
-    match world.network.random.below(12) {
+    match world.network.random.below(13) {
         0 => world.crash(node),
         1 | 2 if world.nodes[node].process.is_none() => world.start(node),
         3 if with_lost_disks && world.nodes[node].process.is_none() => world.nodes[node].lose_disk(),
@@ -28,7 +31,20 @@ fn apply_random_fault(world: &mut World, with_lost_disks: bool) {
                 world.nodes[node].disk_fails = !world.nodes[node].disk_fails;
             }
         }
+        12 => world.links(node).into_iter().for_each(|(connection, peer)| world.close(connection, node, peer)),
         _ => {}
+    }
+}
+
+/// Lets random nodes call one peer at the same time.
+fn make_random_calls(world: &mut World) {
+    let count = world.nodes.len();
+    let to = world.network.random.below(count);
+    for _ in 0..world.network.random.below(4) {
+        let (from, call) = (world.network.random.below(count), [ROWS, ROWS, SINGLE][world.network.random.below(3)]);
+        if from != to && world.nodes[from].process.is_some() {
+            world.call(from, to, call);
+        }
     }
 }
 
@@ -47,6 +63,7 @@ fn run(seed: u64, postgres: bool, with_lost_disks: bool) {
         let (writer, id) = (world.network.random.below(5), world.network.random.below(8) as u8);
         let text = if number % 4 == 0 { String::new() } else { format!("{number}") };
         world.write(writer, id, &text);
+        make_random_calls(&mut world);
         let pause_ms = world.network.random.between(0, 500);
         world.run_ms(pause_ms);
     }
@@ -56,6 +73,10 @@ fn run(seed: u64, postgres: bool, with_lost_disks: bool) {
         world.assert_oracle();
     }
     world.run_until_ms(15_000, "one cluster", World::is_one_cluster);
+    world.run_until_ms(10_000, "all calls end", World::have_calls_ended);
+    for result in [Ok(()), Err(CallError::Lost)] {
+        assert!(world.calls.results.contains(&Some(result)), "no call has ended with {result:?}");
+    }
     assert!(
         world.disconnected.is_empty(),
         "a node was disconnected although it followed the protocol: {:?}",

@@ -9,9 +9,11 @@ use tidegate_cluster::core::replica::{ReplicaInput, ReplicaOutput};
 use tidegate_cluster::core::view::{ClusterView, MemberState};
 use tidegate_cluster::core::writer::WriterComparison;
 use tidegate_proto::VersionVector;
+use tidegate_proto::call::CallError;
 use tidegate_proto::frame::{EntityRecord, Frame, Leave, Span, Spans};
 
-use crate::connections::Connections;
+use crate::calls::CallLog;
+use crate::connections::{Connections, Position, StreamItem};
 use crate::database::Database;
 use crate::network::{Delays, Event, Faults, Network, PACKET_OVERHEAD, cuts_between};
 use crate::node::{EPOCH_MS, EntityKey, Node};
@@ -57,8 +59,8 @@ pub enum Packet {
     SynAck(u64),
     /// The last packet of a handshake.
     Established(u64),
-    /// A frame. An ordered one has its position in the stream.
-    Frame(u64, Option<u64>, Rc<Frame>),
+    /// A frame with spans has no position.
+    Item(u64, Option<Position>, Rc<StreamItem>),
     Reset(u64),
     Members(Rc<ClusterView>),
     RequestCopy(u64),
@@ -77,12 +79,16 @@ pub enum Timer {
     Apply(Vec<Span>),
     AdoptCopy(FullCopy),
     CopySent,
+    /// The next report of the call with this number is due.
+    Answer(u64),
+    CallOverdue(u64),
 }
 
 pub struct World {
     /// A timer has the index of its node and the incarnation of its process, with which it ends.
     pub network: Network<Packet, (usize, u64, Timer)>,
     pub connections: Connections,
+    pub calls: CallLog,
     pub nodes: Vec<Node>,
     pub database: Option<Database>,
     /// The newest acknowledged write of each entity: (time, writer, text).
@@ -117,6 +123,7 @@ impl World {
         let mut world = Self {
             network: Network::new(count, Delays::Regions { stretch: 1 }, seed),
             connections: Connections::default(),
+            calls: CallLog::default(),
             nodes: (0..count).map(|index| Node::new(index, postgres)).collect(),
             database: postgres.then(Database::default),
             oracle: BTreeMap::new(),
@@ -139,6 +146,7 @@ impl World {
 
     pub fn start(&mut self, index: usize) {
         self.nodes[index].start(self.network.now_us);
+        self.open_call_table(index);
         let offset = self.network.random.between(0, TICK_US);
         self.after(index, offset, Timer::Tick);
         self.after(index, offset * 9, Timer::Gossip);
@@ -317,7 +325,7 @@ impl World {
             Packet::Syn { incarnation, until_us } => self.on_syn(from, to, incarnation, until_us),
             Packet::SynAck(connection) => self.establish(connection, to, from, true),
             Packet::Established(connection) => self.establish(connection, to, from, false),
-            Packet::Frame(connection, position, frame) => self.arrive(connection, from, to, position, frame),
+            Packet::Item(connection, position, item) => self.arrive(connection, from, to, position, item),
             Packet::Reset(connection) => self.close(connection, to, from),
             Packet::Members(view) => self.on_members_received(to, &view),
             Packet::RequestCopy(connection) => self.send_copy(connection, to, from),
@@ -349,6 +357,8 @@ impl World {
                 self.on_disk_written(index);
             }
             Timer::CopySent => process.copies_in_progress -= 1,
+            Timer::Answer(call) => self.continue_answer(index, call),
+            Timer::CallOverdue(call) => self.end_call(index, call, Some(CallError::Lost)),
         }
     }
 
@@ -465,11 +475,7 @@ impl World {
         self.after_event(index);
     }
 
-    /// Delivers a frame. Checks that it comes from the peer whose identity the connection has proved.
-    pub fn deliver(&mut self, connection: u64, sender: usize, me: usize, frame: Rc<Frame>) {
-        let (peer, frame) = (self.nodes[sender].name.clone(), Rc::unwrap_or_clone(frame));
-        let proved = self.link(me, &peer);
-        assert_eq!(proved, Some((connection, sender)), "a frame came over a connection that does not belong to {peer}");
+    pub fn on_frame(&mut self, me: usize, peer: String, frame: Frame) {
         match frame {
             Frame::Heartbeat(beat) => {
                 self.on_member_event(me, MemberEvent::Heartbeat { node_id: peer.clone(), heartbeat: beat.clone() });
@@ -504,9 +510,8 @@ impl World {
             | Frame::Chunk(_)
             | Frame::Gossip(_)
             | Frame::TargetHealth(_)
-            | Frame::ProbeFailures(_)
-            | Frame::Query(_)
-            | Frame::Report(_) => {}
+            | Frame::ProbeFailures(_) => {}
+            Frame::Query(_) | Frame::Report(_) => panic!("a frame of a call outside its stream"),
         }
         self.after_event(me);
     }
