@@ -230,11 +230,11 @@ impl World {
 
     /// Passes an item to its node. Checks that it comes from the peer whose identity the connection has proved.
     fn deliver(&mut self, connection: u64, from: usize, to: usize, call: Option<u64>, item: Rc<StreamItem>) {
-        let peer = self.nodes[from].name.clone();
-        assert_eq!(self.link(to, &peer), Some((connection, from)), "the connection does not belong to {peer}");
+        let peer = &self.nodes[from].name;
+        assert_eq!(self.link(to, peer), Some((connection, from)), "the connection does not belong to {peer}");
         match (call, Rc::unwrap_or_clone(item)) {
             (Some(call), item) => self.on_call_item(connection, from, to, call, item),
-            (None, StreamItem::Frame(frame)) => self.on_frame(to, peer, frame),
+            (None, StreamItem::Frame(frame)) => self.on_frame(to, from, frame),
             (None, StreamItem::End(_)) => panic!("only the streams of calls end"),
         }
     }

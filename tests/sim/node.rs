@@ -33,6 +33,8 @@ pub struct Disk {
     pub clock: HybridClock,
     /// Whether the cluster uses PostgreSQL. Then all writes have one order, and no registers are needed.
     pub postgres: bool,
+    /// The instance of the database that the node has read last.
+    pub instance: u64,
 }
 
 /// The volatile state of a node, lost in a crash.
@@ -73,7 +75,7 @@ impl Disk {
     pub fn new(writer: Writer, postgres: bool) -> Self {
         let vector = VersionVector { epoch: 1, ..VersionVector::default() };
         let (registers, docs, clock) = (Registers::default(), BTreeMap::new(), HybridClock::default());
-        Self { writer, vector, registers, docs, clock, postgres }
+        Self { writer, vector, registers, docs, clock, postgres, instance: 0 }
     }
 
     /// Commits writes of this node to the embedded store.

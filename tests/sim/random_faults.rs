@@ -56,7 +56,7 @@ fn run(seed: u64, postgres: bool, with_lost_disks: bool) {
             apply_random_fault(&mut world, with_lost_disks);
         }
         if postgres && world.network.random.chance(0.02) {
-            world.database = backup.clone();
+            world.database.as_mut().unwrap().restore(backup.as_ref().unwrap());
         } else if world.network.random.chance(0.05) {
             backup = world.database.clone();
         }

@@ -475,9 +475,13 @@ impl World {
         self.after_event(index);
     }
 
-    pub fn on_frame(&mut self, me: usize, peer: String, frame: Frame) {
+    pub fn on_frame(&mut self, me: usize, sender: usize, frame: Frame) {
+        let peer = self.nodes[sender].name.clone();
         match frame {
             Frame::Heartbeat(beat) => {
+                if self.nodes[sender].disk.instance > self.nodes[me].disk.instance {
+                    self.catch_up(me);
+                }
                 self.on_member_event(me, MemberEvent::Heartbeat { node_id: peer.clone(), heartbeat: beat.clone() });
                 self.on_replica_input(me, ReplicaInput::Heartbeat { peer, heartbeat: beat });
             }
@@ -634,8 +638,8 @@ impl World {
     fn catch_up(&mut self, index: usize) -> bool {
         let Some(database) = self.database.as_mut().filter(|database| database.up) else { return false };
         let disk = &mut self.nodes[index].disk;
-        let updates = database.since(&disk.vector);
-        match updates {
+        disk.instance = database.instance;
+        match database.since(disk) {
             Some(spans) => {
                 for span in spans {
                     self.nodes[index].disk.apply(std::slice::from_ref(&span), 0);
