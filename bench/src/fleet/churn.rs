@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 use tidegate_bench::{BenchResult, client, cpu};
 
-use crate::fleet::Fleet;
+use crate::harness::fleet::Fleet;
+use crate::harness::process::Node;
 use crate::interrupt;
-use crate::node::FleetNode;
 
 /// Interval between two cycles of five writes, which makes 50 writes per second.
 const CYCLE: Duration = Duration::from_millis(100);
@@ -19,7 +19,7 @@ const REPORTS: u32 = 12;
 /// Writes to the nodes in turn for `duration`, and prints their resident memory at intervals.
 pub fn measure(fleet: &Fleet, duration: Duration) -> BenchResult<()> {
     let first = &fleet.nodes[0];
-    first.admin("POST", "/services", &json!({"name": "churn", "url": "http://127.0.0.1:1"}))?;
+    first.admin_ok("POST", "/services", &json!({"name": "churn", "url": "http://127.0.0.1:1"}));
     let metrics = json!({"per_consumer": true, "status_code_metrics": true, "latency_metrics": true});
     for (name, config) in [
         ("key-auth", json!({})),
@@ -27,7 +27,7 @@ pub fn measure(fleet: &Fleet, duration: Duration) -> BenchResult<()> {
         ("prometheus", metrics),
         ("request-termination", json!({"status_code": 200})),
     ] {
-        first.admin("POST", "/services/churn/plugins?wait=all", &json!({"name": name, "config": config}))?;
+        first.admin_ok("POST", "/services/churn/plugins?wait=all", &json!({"name": name, "config": config}));
     }
     let (start, mut number, mut refused) = (Instant::now(), 0, 0);
     for report in 1..=REPORTS {
@@ -36,7 +36,7 @@ pub fn measure(fleet: &Fleet, duration: Duration) -> BenchResult<()> {
             number += 1;
             interrupt::sleep((CYCLE * u32::try_from(number)?).saturating_sub(start.elapsed()))?;
         }
-        let most_kb = fleet.nodes.iter().filter_map(FleetNode::pid).map(cpu::resident_kb).max().unwrap_or_default();
+        let most_kb = fleet.nodes.iter().map(Node::pid).map(cpu::resident_kb).max().unwrap_or_default();
         let label = format!("churn, after {} s", start.elapsed().as_secs());
         let most_mb = most_kb as f64 / 1024.0;
         println!("{label:<24} {most_mb:.1} MB in the largest node; {number} routes so far, {refused} requests refused");
@@ -49,12 +49,12 @@ pub fn measure(fleet: &Fleet, duration: Duration) -> BenchResult<()> {
 fn cycle(fleet: &Fleet, number: usize) -> BenchResult<bool> {
     let node_of = |number: usize| &fleet.nodes[number % fleet.nodes.len()];
     let (node, name) = (node_of(number), format!("churn-{number}"));
-    node.admin("POST", "/services/churn/routes", &json!({"name": name, "paths": [format!("/{name}/")]}))?;
-    node.admin("POST", "/consumers", &json!({"username": name}))?;
-    node.admin("POST", &format!("/consumers/{name}/key-auth"), &json!({"key": name}))?;
+    node.admin_ok("POST", "/services/churn/routes", &json!({"name": name, "paths": [format!("/{name}/")]}));
+    node.admin_ok("POST", "/consumers", &json!({"username": name}));
+    node.admin_ok("POST", &format!("/consumers/{name}/key-auth"), &json!({"key": name}));
     if let Some(old) = number.checked_sub(LIFETIME) {
-        node_of(old).admin("DELETE", &format!("/routes/churn-{old}"), &json!({}))?;
-        node_of(old).admin("DELETE", &format!("/consumers/churn-{old}"), &json!({}))?;
+        node_of(old).admin_ok("DELETE", &format!("/routes/churn-{old}"), &json!({}));
+        node_of(old).admin_ok("DELETE", &format!("/consumers/churn-{old}"), &json!({}));
     }
     let Some(used) = number.checked_sub(LIFETIME / 2) else { return Ok(true) };
     let path = format!("/churn-{used}/?apikey=churn-{used}");

@@ -9,9 +9,9 @@ use tidegate_bench::random;
 use tidegate_bench::{BenchResult, cpu};
 
 use crate::cpu_limit::CpuLimit;
-use crate::fleet::Fleet;
+use crate::harness::fleet::{Fleet, node_name};
+use crate::harness::process::Node;
 use crate::interrupt;
-use crate::node::FleetNode;
 
 /// Maximum time until the cluster has formed, or has recovered from a failure.
 const COMPLETE_MAX: Duration = Duration::from_secs(300);
@@ -36,8 +36,8 @@ const WRITE_MAX: Duration = Duration::from_secs(20);
 /// core for each node meanwhile.
 pub fn form(fleet: &mut Fleet, cpu_share: Option<f64>) -> BenchResult<()> {
     let start = Instant::now();
-    fleet.start()?;
-    let limit = cpu_share.map(|share| CpuLimit::start(fleet.nodes.iter().filter_map(FleetNode::pid).collect(), share));
+    fleet.nodes.iter_mut().for_each(Node::start);
+    let limit = cpu_share.map(|share| CpuLimit::start(fleet.nodes.iter().map(Node::pid).collect(), share));
     fleet.until_complete(COMPLETE_MAX)?;
     let taken = start.elapsed();
     drop(limit);
@@ -72,9 +72,9 @@ pub fn idle(fleet: &Fleet) -> BenchResult<()> {
 /// Measures the time from the request that adds a route until the proxies of other nodes use the route.
 pub fn writes(fleet: &Fleet) -> BenchResult<()> {
     let writer = &fleet.nodes[0];
-    writer.admin("POST", "/services?wait=all", &json!({"name": "fleet", "url": "http://127.0.0.1:1"}))?;
+    writer.admin_ok("POST", "/services?wait=all", &json!({"name": "fleet", "url": "http://127.0.0.1:1"}));
     let termination = json!({"name": "request-termination", "config": {"status_code": 200}});
-    writer.admin("POST", "/services/fleet/plugins?wait=all", &termination)?;
+    writer.admin_ok("POST", "/services/fleet/plugins?wait=all", &termination);
     write_series(fleet, "write to effect", WRITE_PAUSE)?;
     write_series(fleet, "the same without pauses", Duration::ZERO)
 }
@@ -107,7 +107,7 @@ fn write_time(fleet: &Fleet, path: &str, writer: usize, others: &[usize]) -> Ben
         let observers: Vec<_> = observers.iter().map(observe).collect();
         ready.wait();
         let start = Instant::now();
-        fleet.nodes[writer].admin("POST", "/services/fleet/routes", &json!({"paths": [path]}))?;
+        fleet.nodes[writer].admin_ok("POST", "/services/fleet/routes", &json!({"paths": [path]}));
         let mut times = Vec::new();
         for observer in observers {
             let used = observer.join().map_err(|_| "an observer panicked")??;
@@ -118,7 +118,7 @@ fn write_time(fleet: &Fleet, path: &str, writer: usize, others: &[usize]) -> Ben
 }
 
 /// Sends requests to the proxy of a node until it uses the route. Returns the time of the first such response.
-fn observe(node: &FleetNode, path: &str, ready: &Barrier) -> BenchResult<Instant> {
+fn observe(node: &Node, path: &str, ready: &Barrier) -> BenchResult<Instant> {
     let connected = client::connect(node.proxy);
     ready.wait();
     let (start, mut stream) = (Instant::now(), connected?);
@@ -128,15 +128,15 @@ fn observe(node: &FleetNode, path: &str, ready: &Barrier) -> BenchResult<Instant
         }
         std::thread::sleep(OBSERVER_INTERVAL);
     }
-    Err(format!("{} does not use the route {path}", node.name).into())
+    Err(format!("the proxy at {} does not use the route {path}", node.proxy).into())
 }
 
 /// Cuts all links for a while, and writes on some nodes meanwhile. Measures the time from the end of the cut until
 /// all nodes are connected again and have the same configuration.
 pub fn cut(fleet: &Fleet, duration: Duration) -> BenchResult<()> {
     (0..fleet.nodes.len()).for_each(|from| (0..fleet.nodes.len()).for_each(|to| fleet.relay.cut_one_way(from, to)));
-    for node in fleet.nodes.iter().take(CUT_WRITERS) {
-        node.admin("POST", "/consumers", &json!({"username": node.name}))?;
+    for (number, node) in fleet.nodes.iter().enumerate().take(CUT_WRITERS) {
+        node.admin_ok("POST", "/consumers", &json!({"username": node_name(number)}));
     }
     interrupt::sleep(duration)?;
     let cpu_before = fleet.cpu_s();
@@ -155,11 +155,11 @@ pub fn cut(fleet: &Fleet, duration: Duration) -> BenchResult<()> {
 
 /// Kills the last node. Measures the time until no other node sees it as alive.
 pub fn kill(fleet: &mut Fleet) -> BenchResult<()> {
-    let Some(last) = fleet.nodes.last_mut() else { return Ok(()) };
-    let killed = last.name.clone();
-    last.kill();
-    let taken =
-        fleet.until_all("have noticed the end of a node", COMPLETE_MAX, |view| !view.alive.contains(&killed))?;
+    drop(fleet.nodes.pop());
+    let killed = node_name(fleet.nodes.len());
+    let taken = fleet.until_all("have noticed the end of a node", COMPLETE_MAX, |_, members| {
+        !members.iter().any(|member| member["node_id"] == *killed && member["state"] == "alive")
+    })?;
     print("killed node", &format!("noticed by all others after {:.1} s", taken.as_secs_f64()));
     Ok(())
 }

@@ -13,7 +13,7 @@ use crate::workload::{KEY, ROUTES, SHARED_PATHS, TARGETS, WorkloadKind, prefix, 
 
 /// Secret of a cluster. It has the form of 32 random bytes; from other secrets, each node would derive its keys with a
 /// password hash that takes 0.2 s and tens of megabytes.
-pub const CLUSTER_SECRET: &str = "3d1f86c0a97be25448d0f7136cbe92a05f7c3e81d4b60a9927e5c81f46ad70b3";
+const CLUSTER_SECRET: &str = "3d1f86c0a97be25448d0f7136cbe92a05f7c3e81d4b60a9927e5c81f46ad70b3";
 
 /// Plugins in Lua: the name, the fields of the config, and the code of the phase `access`.
 const CUSTOM_PLUGINS: [(&str, &str, &str); 2] = [

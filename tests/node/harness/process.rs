@@ -32,7 +32,7 @@ pub fn other_program() -> Option<OsString> {
 
 /// Returns the path of the program under test.
 pub fn program() -> OsString {
-    other_program().unwrap_or_else(|| env!("CARGO_BIN_EXE_tidegate").into())
+    other_program().or(option_env!("CARGO_BIN_EXE_tidegate").map(OsString::from)).expect("a program to run")
 }
 
 /// A node with its settings and ports. Its process may be stopped.

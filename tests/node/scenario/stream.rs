@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, ServerConfig, ServerConnection, StreamOwned};
-use tidegate::listen::no_verification::NoCertificateVerification;
+use tidegate_core::listen::no_verification::NoCertificateVerification;
 
 pub enum Stream {
     Plain(TcpStream),
