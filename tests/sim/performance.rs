@@ -15,6 +15,7 @@ fn simulated_round_trip_times_equal_measured_ones() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "35 nodes are slow in a debug build")]
 fn a_write_reaches_35_nodes_within_250_ms_at_1_percent_loss() {
     let mut times = Vec::new();
     let mut world = connected_cluster(COUNT, 35, false);
@@ -45,6 +46,7 @@ fn a_write_reaches_35_nodes_within_250_ms_at_1_percent_loss() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "35 nodes are slow in a debug build")]
 fn nodes_converge_within_1_s_after_a_partition_of_60_s() {
     seeds(1, |seed| {
         let mut world = connected_cluster(COUNT, seed, false);
@@ -77,6 +79,7 @@ fn idle_nodes_send_at_most_16_kib_per_second() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "35 nodes are slow in a debug build")]
 fn a_joining_node_has_all_entities_within_3_s() {
     let mut world = World::new(COUNT, 5, false);
     world.crash(34);
