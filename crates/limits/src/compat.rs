@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use crate::counter::strict::share::Share;
 use crate::counter::strict::{StrictCounters, StrictReading};
 use crate::counter::{
-    AnyLimit, AnyWindow, Charge, Consistency, CounterHandle, CounterReading, Counters, Limit, Period, Verdict, Window,
+    AnyLimit, AnyWindow, Charge, Consistency, CounterHandle, CounterReading, Counters, Limit, Period, Window,
 };
 use crate::report::{CounterUsage, of_calendar};
 use crate::rights::weights::StrictWeights;
@@ -16,11 +16,6 @@ use crate::tally::Tally;
 
 #[doc(hidden)]
 impl Counters {
-    /// Like `hit_any`, for one request.
-    pub fn hit(&self, subject: u64, consistency: Consistency, limits: &[Limit], unix_ms: u64) -> Verdict {
-        self.hit_any(subject, consistency, limits, Charge::ONE, unix_ms)
-    }
-
     /// Like `charge` without the penalty.
     pub fn add(&self, subject: u64, consistency: Consistency, limits: &[Limit], amount: u64, unix_ms: u64) -> bool {
         self.charge(subject, consistency, limits, Charge { amount, ..Charge::ONE }, unix_ms)

@@ -174,6 +174,11 @@ impl Counters {
         }
     }
 
+    /// Like `hit_any`, for one request. It is not generic, so it is compiled here for speed, and not by its caller.
+    pub fn hit(&self, subject: u64, consistency: Consistency, limits: &[Limit], unix_ms: u64) -> Verdict {
+        self.hit_any(subject, consistency, limits, Charge::ONE, unix_ms)
+    }
+
     /// Returns the limits, raised by the credits of a subject and lowered by the requests that were admitted while they
     /// were strict; `None` if that changes nothing.
     #[inline]

@@ -25,7 +25,7 @@ use tidegate_core::entity::{Doc, Entity};
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, Step};
 use tidegate_limits::counter::strict::{ConfiguredLimit, CounterFamily, StrictSubject};
 use tidegate_limits::counter::usage::Meter;
-use tidegate_limits::counter::{Charge, Consistency, CounterName, Limit, Period, Verdict};
+use tidegate_limits::counter::{Consistency, CounterName, Limit, Period, Verdict};
 use uuid::Uuid;
 
 use crate::limiting::strict;
@@ -131,7 +131,7 @@ impl Plugin for RateLimiting {
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
         self.limit_by.forward_only_subject(exchange);
         let subject = exchange.counters.subject(self.route, self.service, &self.limit_by.identifier(exchange));
-        let verdict = exchange.counters.hit_any(subject, self.consistency, &self.limits, Charge::ONE, exchange.now_ms);
+        let verdict = exchange.counters.hit(subject, self.consistency, &self.limits, exchange.now_ms);
         self.apply(exchange, subject, &verdict)
     }
 }
