@@ -2,6 +2,11 @@
 
 use std::path::PathBuf;
 
+use tidegate_core::entity::syntax::pem;
+use tidegate_core::listen::certificate_verifier::read_bundles;
+use tidegate_core::listen::tls;
+use tidegate_store::postgres::PostgresStore;
+
 use crate::cli::arguments::GlobalOptions;
 use crate::cli::failure::CommandFailure;
 use crate::cli::load::load_from;
@@ -12,10 +17,6 @@ use crate::settings::Settings;
 use crate::settings::database::Database;
 use crate::settings::edge::ClientCertificates;
 use crate::settings::listen::ListenEntry;
-use tidegate_core::entity::syntax::pem;
-use tidegate_core::listen::certificate_verifier::read_bundles;
-use tidegate_core::listen::tls;
-use tidegate_store::postgres::PostgresStore;
 
 pub(crate) fn run(global: &GlobalOptions, file: Option<String>) -> Result<(), CommandFailure> {
     let file = file.or_else(|| global.conf.clone()).map(PathBuf::from);

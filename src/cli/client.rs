@@ -16,6 +16,8 @@ use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
 use rustls::{CertificateError, ClientConfig};
 use serde_json::Value;
+use tidegate_core::listen::certificate_verifier::{CertificateVerifier, TrustedCertificates, read_bundles};
+use tidegate_core::listen::resolver;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -23,8 +25,6 @@ use tokio_rustls::TlsConnector;
 
 use crate::cli::admin_url::AdminUrl;
 use crate::cli::terminal::{shortened, without_controls};
-use tidegate_core::listen::certificate_verifier::{CertificateVerifier, TrustedCertificates, read_bundles};
-use tidegate_core::listen::resolver;
 
 /// Default time limit for a whole request.
 const TIMEOUT: Duration = Duration::from_secs(10);

@@ -6,7 +6,10 @@ use std::time::Duration;
 
 use http::StatusCode;
 use tidegate_core::clock::unix_s;
+use tidegate_core::entity::declarative;
 use tidegate_plugins::bundled;
+use tidegate_store::embedded::STORE_FILE;
+use tidegate_store::ledger::WriteError;
 
 use crate::cli::arguments::{ConfigCommand, ExportOptions, GlobalOptions};
 use crate::cli::database;
@@ -19,9 +22,6 @@ use crate::node::process::pid_file;
 use crate::node::stores::read_declarative;
 use crate::settings::Settings;
 use crate::settings::database::Database;
-use tidegate_core::entity::declarative;
-use tidegate_store::embedded::STORE_FILE;
-use tidegate_store::ledger::WriteError;
 
 /// The file that `tidegate config init` creates.
 const EXAMPLE: &str = include_str!("example.yml");

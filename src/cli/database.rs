@@ -1,10 +1,11 @@
 //! Access to the store for commands that run without a node.
 
+use tidegate_store::ledger::Ledger;
+
 use crate::cli::failure::CommandFailure;
 use crate::cli::progress::StepProgress;
 use crate::node::stores;
 use crate::settings::Settings;
-use tidegate_store::ledger::Ledger;
 
 /// Opens the store, loads its current contents into a ledger and runs `work` with it.
 pub fn with_ledger(

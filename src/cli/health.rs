@@ -1,6 +1,7 @@
 //! `tidegate health`: checks whether a node runs and whether it is ready.
 
 use http::StatusCode;
+use tidegate_admin::status::EMPTY_CONFIGURATION;
 
 use crate::cli::arguments::GlobalOptions;
 use crate::cli::arguments::remote::RemoteOptions;
@@ -9,7 +10,6 @@ use crate::cli::load::load;
 use crate::cli::selected_node::SelectedNode;
 use crate::cli::terminal::{print, without_controls};
 use crate::node::process::pid_file;
-use tidegate_admin::status::EMPTY_CONFIGURATION;
 
 pub(crate) async fn run(global: &GlobalOptions, remote: &RemoteOptions) -> Result<(), String> {
     if remote.admin.is_some() {

@@ -9,20 +9,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidegate_core::clock::unix_s;
+use tidegate_core::entity::catalog::Catalog;
+use tidegate_core::entity::declarative::kong_import::{KongImport, SkippedRows};
+use tidegate_core::entity::kind::plugin_declaration::UnsupportedPlugins;
+use tidegate_core::entity::{Change, Entity, Kind};
 use tidegate_plugins::installed;
 use tidegate_proto::Revision;
+use tidegate_store::postgres::{self, KongTables, PostgresAccess, PostgresStore};
+use tidegate_store::{Store, StoreError, StoreUpdates};
 use tokio::time::timeout;
 
 use crate::cli::arguments::MigrationOptions;
 use crate::cli::database;
 use crate::cli::failure::CommandFailure;
 use crate::cli::progress::StepProgress;
-use tidegate_core::entity::catalog::Catalog;
-use tidegate_core::entity::declarative::kong_import::{KongImport, SkippedRows};
-use tidegate_core::entity::kind::plugin_declaration::UnsupportedPlugins;
-use tidegate_core::entity::{Change, Entity, Kind};
-use tidegate_store::postgres::{self, KongTables, PostgresAccess, PostgresStore};
-use tidegate_store::{Store, StoreError, StoreUpdates};
 
 /// Schema that the configuration is copied to if `pg_schema` is Kong's own.
 const NEW_SCHEMA: &str = "tidegate";

@@ -2,10 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
+use tidegate_proxy::upstream::node_resolver;
+
 use crate::cli::arguments::GlobalOptions;
 use crate::settings::Settings;
 use crate::settings::raw::{self, SettingsSources};
-use tidegate_proxy::upstream::node_resolver;
 
 /// Loads the settings with the options `--conf` and `--prefix`. The error contains only the first mistake.
 pub(crate) fn load(global: &GlobalOptions) -> Result<Settings, String> {

@@ -4,6 +4,8 @@
 //! entrypoints always call them.
 
 use serde_json::json;
+use tidegate_store::StoreError;
+use tidegate_store::postgres::{self, MigrationStatus, PostgresAccess};
 
 use crate::cli::arguments::{MigrationCommand, MigrationOptions};
 use crate::cli::database;
@@ -13,8 +15,6 @@ use crate::cli::terminal::print;
 use crate::node::stores;
 use crate::settings::Settings;
 use crate::settings::database::Database;
-use tidegate_store::StoreError;
-use tidegate_store::postgres::{self, MigrationStatus, PostgresAccess};
 
 pub(crate) fn run(options: &MigrationOptions, settings: &Settings) -> Result<(), CommandFailure> {
     let print_unless_quiet = |text: &str| {

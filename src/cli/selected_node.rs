@@ -7,6 +7,8 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::PathBuf;
 
+use tidegate_core::listen::certificate_verifier::read_bundles;
+
 use crate::cli::admin_url::AdminUrl;
 use crate::cli::arguments::GlobalOptions;
 use crate::cli::arguments::remote::RemoteOptions;
@@ -15,7 +17,6 @@ use crate::cli::listeners::LocalListeners;
 use crate::cli::load::load;
 use crate::cli::terminal::print_error;
 use crate::settings::Settings;
-use tidegate_core::listen::certificate_verifier::read_bundles;
 
 /// Maximum size of a file with a token in bytes.
 const TOKEN_BYTES_MAX: usize = 64 << 10;

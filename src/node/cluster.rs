@@ -10,21 +10,6 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tidegate_cluster::core::calls::CallTable;
-use tidegate_core::clock::unix_ms;
-use tidegate_core::supervisor::Supervisor;
-use tidegate_proto::frame::{EntityRecord, Hello, Span};
-use tidegate_proto::{Revision, VersionVector};
-use tokio::sync::{broadcast, watch};
-use tokio_util::sync::CancellationToken;
-
-use crate::node::counts::CountWait;
-use crate::node::join;
-use crate::node::process::{build_id, identity};
-use crate::node::strict::NodeRights;
-use crate::settings::Settings;
-use crate::settings::cluster::ClusterSettings;
-use crate::settings::database::Database;
-use crate::settings::listen::IpOrName;
 use tidegate_cluster::core::databases::OwnDatabase;
 use tidegate_cluster::core::replica_storage::ReplicaStorage;
 use tidegate_cluster::core::single_node::SingleNodeCluster;
@@ -36,12 +21,27 @@ use tidegate_cluster::transport;
 use tidegate_cluster::transport::Identity;
 use tidegate_cluster::transport::auth::secret::ClusterSecret;
 use tidegate_core::balancer::probe_sharing::ProbeSharing;
+use tidegate_core::clock::unix_ms;
 use tidegate_core::listen::resolver;
 use tidegate_core::problems::ProblemBoard;
+use tidegate_core::supervisor::Supervisor;
 use tidegate_limits::counter::{Counters, ScanCursor};
 use tidegate_limits::tally;
+use tidegate_proto::frame::{EntityRecord, Hello, Span};
+use tidegate_proto::{Revision, VersionVector};
 use tidegate_snapshot::live::LiveSnapshot;
 use tidegate_store::ledger::Ledger;
+use tokio::sync::{broadcast, watch};
+use tokio_util::sync::CancellationToken;
+
+use crate::node::counts::CountWait;
+use crate::node::join;
+use crate::node::process::{build_id, identity};
+use crate::node::strict::NodeRights;
+use crate::settings::Settings;
+use crate::settings::cluster::ClusterSettings;
+use crate::settings::database::Database;
+use crate::settings::listen::IpOrName;
 
 /// Pause after a failed attempt to store the id of the cluster.
 const CLUSTER_ID_RETRY_PAUSE: Duration = Duration::from_secs(1);

@@ -6,10 +6,11 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use crate::settings::Settings;
-use crate::settings::database::Database;
 use tidegate_core::entity::{Entity, Kind};
 use tidegate_store::ledger::Ledger;
+
+use crate::settings::Settings;
+use crate::settings::database::Database;
 
 /// The plugins that can share counts, each with the field that selects it.
 const SHARING_FIELDS: [(&str, &str); 7] = [
@@ -87,10 +88,10 @@ impl CountingAlone {
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, json};
+    use tidegate_core::entity::write::{Intent, prepare_standalone};
     use tidegate_plugins::bundled;
 
     use super::*;
-    use tidegate_core::entity::write::{Intent, prepare_standalone};
 
     #[test]
     fn enabled_limits_that_ask_for_the_counts_of_other_nodes_are_found() {

@@ -6,17 +6,16 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use tidegate_cluster::core::database_distance::{self, Candidate};
+use tidegate_cluster::core::view::{Cluster, Member, MemberState, Reachability};
 use tidegate_core::clock::until_next;
 use tidegate_core::lock::Lock;
 use tidegate_proto::call::CallError;
+use tidegate_store::ledger::Ledger;
+use tidegate_store::ledger::near_peers::{NearPeer, NearPeers, WRITE};
 use tidegate_store::ledger::proposal::{Answer, Request};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
-
-use tidegate_cluster::core::database_distance::{self, Candidate};
-use tidegate_cluster::core::view::{Cluster, Member, MemberState, Reachability};
-use tidegate_store::ledger::Ledger;
-use tidegate_store::ledger::near_peers::{NearPeer, NearPeers, WRITE};
 
 /// Key of a node's round trip to the database in ms. The value is empty while the node does not reach the database.
 const DISTANCE: &str = "database_rtt_ms";

@@ -9,10 +9,9 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use tidegate_proto::Revision;
-
 use tidegate_cluster::core::view::{Cluster, ClusterView, Member, MemberState};
 use tidegate_cluster::membership::seeds::look_up;
+use tidegate_proto::Revision;
 
 /// Interval between two lookups of the seeds' names.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
@@ -70,10 +69,10 @@ fn may_serve(view: &ClusterView, seeds: &BTreeSet<SocketAddr>, listen: SocketAdd
 
 #[cfg(test)]
 mod tests {
+    use tidegate_cluster::core::view::Reachability;
     use tidegate_proto::VersionVector;
 
     use super::*;
-    use tidegate_cluster::core::view::Reachability;
 
     const LISTEN: &str = "127.0.0.1:1";
 

@@ -6,6 +6,12 @@ use std::time::Duration;
 
 use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::CertifiedKey;
+use tidegate_core::listen::access_log::{ADMIN_QUEUE_LINES, AccessLog, LogFormat, LogTarget, PROXY_QUEUE_LINES};
+use tidegate_core::listen::bind::ListenAddress;
+use tidegate_core::listen::tls::{self, Certificates, client_verifier};
+use tidegate_proxy::options::{BodyOptions, ClientLimits, ProxyOptions};
+use tidegate_proxy::stream::options::StreamOptions;
+use tidegate_proxy::upstream::options::{UpstreamOptions, UpstreamTlsDefaults};
 
 use crate::node::process::identity;
 use crate::node::process::process_limits::{self, ConnectionShares};
@@ -13,12 +19,6 @@ use crate::settings::Settings;
 use crate::settings::edge::ClientCertificates;
 use crate::settings::listen::ListenEntry;
 use crate::settings::streams::StreamEntry;
-use tidegate_core::listen::access_log::{ADMIN_QUEUE_LINES, AccessLog, LogFormat, LogTarget, PROXY_QUEUE_LINES};
-use tidegate_core::listen::bind::ListenAddress;
-use tidegate_core::listen::tls::{self, Certificates, client_verifier};
-use tidegate_proxy::options::{BodyOptions, ClientLimits, ProxyOptions};
-use tidegate_proxy::stream::options::StreamOptions;
-use tidegate_proxy::upstream::options::{UpstreamOptions, UpstreamTlsDefaults};
 
 /// Certificates and access logs of all listeners.
 pub struct ListenerResources {

@@ -5,13 +5,12 @@ use std::fmt;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
-use tidegate_plugins::installed;
-use tidegate_plugins::lua::custom::registry;
-
 use tidegate_cluster::core::plugin_lists::{self, PeerPluginLists};
 use tidegate_cluster::core::view::Cluster;
 use tidegate_core::entity::Doc;
 use tidegate_core::entity::kind::plugin_declaration::{ConfigReview, Plugins};
+use tidegate_plugins::installed;
+use tidegate_plugins::lua::custom::registry;
 
 /// Compares written plugins with those of the peers.
 struct PeerPlugins(AssertUnwindSafe<Arc<dyn Cluster>>);

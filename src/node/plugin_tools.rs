@@ -6,11 +6,6 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use tidegate_core::clock::unix_s;
-use tidegate_core::supervisor::Supervisor;
-use tokio::runtime::Handle;
-use uuid::Uuid;
-
-use crate::node::outbound::NodeOutbound;
 use tidegate_core::entity::kind::plugin_declaration::Plugins;
 use tidegate_core::entity::write::{Intent, prepare, present};
 use tidegate_core::entity::{Doc, Kind};
@@ -18,8 +13,13 @@ use tidegate_core::plugin::tools::entity_writer::{EntityWriteError, EntityWriter
 use tidegate_core::plugin::tools::tasks::{BackgroundTask, Tasks, TasksEnded};
 use tidegate_core::plugin::tools::{BODY_BUFFER_BYTES, NodeIdentity, Tools};
 use tidegate_core::plugin::trace::sampling::TraceSettings;
+use tidegate_core::supervisor::Supervisor;
 use tidegate_snapshot::live::LiveSnapshot;
 use tidegate_store::ledger::{Ledger, WriteError};
+use tokio::runtime::Handle;
+use uuid::Uuid;
+
+use crate::node::outbound::NodeOutbound;
 
 /// Returns the tools of this node, with no secrets, new metrics, an empty cache, and defaults for what depends on
 /// settings. Call this on the main runtime.
@@ -150,15 +150,14 @@ fn write_failed(error: WriteError) -> EntityWriteError {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use serde_json::json;
-    use tidegate_plugins::bundled;
-
-    use tokio_util::sync::CancellationToken;
-
-    use super::*;
     use tidegate_core::entity::validate::rejection::Rejection;
+    use tidegate_plugins::bundled;
     use tidegate_store::Store;
     use tidegate_store::declarative::DeclarativeStore;
     use tidegate_store::embedded::EmbeddedStore;
+    use tokio_util::sync::CancellationToken;
+
+    use super::*;
 
     struct TestTools {
         tools: Tools,

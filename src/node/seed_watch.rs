@@ -16,8 +16,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use tidegate_admin::readiness::Readiness;
+use tidegate_cluster::core::refusal::{HandshakeRefusal, RefusalCause};
+use tidegate_cluster::core::view::Cluster;
+use tidegate_cluster::membership::seeds::look_up;
+use tidegate_cluster::transport::Identity;
 use tidegate_core::lock::Lock;
+use tidegate_core::problems::ProblemBoard;
 use tidegate_core::supervisor::Supervisor;
+use tidegate_store::ledger::Ledger;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
@@ -25,13 +32,6 @@ use crate::node::cluster;
 use crate::node::process::identity;
 use crate::settings::Settings;
 use crate::settings::database::Database;
-use tidegate_admin::readiness::Readiness;
-use tidegate_cluster::core::refusal::{HandshakeRefusal, RefusalCause};
-use tidegate_cluster::core::view::Cluster;
-use tidegate_cluster::membership::seeds::look_up;
-use tidegate_cluster::transport::Identity;
-use tidegate_core::problems::ProblemBoard;
-use tidegate_store::ledger::Ledger;
 
 /// Interval between two lookups of the seeds' names, until the node has a peer.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(5);

@@ -5,22 +5,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidegate_core::clock::unix_s;
-use tidegate_proto::Revision;
-use uuid::Uuid;
-
-use crate::node::process::identity;
-use crate::settings::Settings;
-use crate::settings::database::{Database, DeclarativeSettings, PostgresSettings};
 use tidegate_core::entity::Entity;
 use tidegate_core::entity::declarative::{self, LoadedConfig};
 use tidegate_core::entity::kind::plugin_declaration::Plugins;
 use tidegate_core::entity::stored::batch::EntityBatch;
+use tidegate_proto::Revision;
 use tidegate_store::declarative::DeclarativeStore;
 use tidegate_store::embedded::EmbeddedStore;
 use tidegate_store::ledger::Ledger;
 use tidegate_store::local_snapshot::LocalSnapshot;
 use tidegate_store::postgres::{PostgresAccess, PostgresOptions, PostgresStore};
 use tidegate_store::{ConfirmedRevision, Store, StoreContents};
+use uuid::Uuid;
+
+use crate::node::process::identity;
+use crate::settings::Settings;
+use crate::settings::database::{Database, DeclarativeSettings, PostgresSettings};
 
 /// An open store and the ledger on top of it.
 pub struct OpenedStore {

@@ -1,11 +1,12 @@
 //! Finds settings that are meant to protect the Admin API or the cluster, but do not.
 
+use tidegate_core::entity::write::placeholders::is_placeholder;
+
 use crate::settings::edge::{AdminSettings, ClientCertificates};
 use crate::settings::listen::ListenEntry;
 use crate::settings::raw::GUARDS;
 use crate::settings::reader::SettingsReader;
 use crate::settings::stray_characters::unquoted;
-use tidegate_core::entity::write::placeholders::is_placeholder;
 
 /// Reports each of `attempts`, which describe a protection of the Admin API that has no effect: as a mistake if the
 /// Admin API has no other protection, else as a warning. Also reports guards whose text is a placeholder.

@@ -5,9 +5,10 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use tidegate_cluster::transport::auth::secret;
+
 use crate::settings::listen::{IpOrName, host_and_port, host_name};
 use crate::settings::reader::SettingsReader;
-use tidegate_cluster::transport::auth::secret;
 
 /// Error for a secret that is easy to guess. It also says how to replace such a secret while the cluster runs: unlike
 /// `cluster_secret`, `cluster_secret_previous` is not checked.

@@ -9,7 +9,6 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use percent_encoding::percent_decode_str;
-
 use tidegate_store::postgres::{ConnectionParameters, ServerAddress};
 
 const SCHEMES: [&str; 2] = ["postgres://", "postgresql://"];

@@ -3,8 +3,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::settings::reader::SettingsReader;
 use tidegate_store::postgres::ServerAddress;
+
+use crate::settings::reader::SettingsReader;
 
 /// The store that holds the entities.
 #[derive(Clone, Debug)]

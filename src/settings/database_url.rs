@@ -5,13 +5,14 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use tidegate_store::local_snapshot::LocalSnapshot;
+use tidegate_store::postgres::ConnectionParameters;
+
 use crate::settings::connection_url::{self, ConnectionUrl};
 use crate::settings::raw::RawSettings;
 use crate::settings::reader::SettingsReader;
 use crate::settings::stray_characters;
 use crate::settings::value::SettingValue;
-use tidegate_store::local_snapshot::LocalSnapshot;
-use tidegate_store::postgres::ConnectionParameters;
 
 const VARIABLE: &str = "DATABASE_URL";
 

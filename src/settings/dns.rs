@@ -2,8 +2,9 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use crate::settings::reader::SettingsReader;
 use tidegate_proxy::upstream::dns_options::{CacheTimes, DnsOptions, OrderEntry, RecordOrder};
+
+use crate::settings::reader::SettingsReader;
 
 /// Reads the settings `dns_*` and `resolver_*`.
 pub fn dns_options(reader: &mut SettingsReader) -> DnsOptions {

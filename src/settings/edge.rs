@@ -6,12 +6,6 @@ use std::time::Duration;
 
 use http::HeaderName;
 use ipnet::IpNet;
-
-use crate::settings::dns::dns_options;
-use crate::settings::gzip::gzip_options;
-use crate::settings::listen::ListenEntry;
-use crate::settings::reader::{SettingsReader, duration, memory, size};
-use crate::settings::{log_target, tls};
 use tidegate_core::http1::HeadLimits;
 use tidegate_core::listen::access_log::LogTarget;
 use tidegate_core::listen::tls::CertificateSources;
@@ -20,6 +14,12 @@ use tidegate_core::plugin::tools::BODY_BUFFER_BYTES;
 use tidegate_proxy::gzip::GzipOptions;
 use tidegate_proxy::options::{ClientTimeouts, EnabledHeaders};
 use tidegate_proxy::upstream::options::{UpstreamOptions, UpstreamTlsDefaults};
+
+use crate::settings::dns::dns_options;
+use crate::settings::gzip::gzip_options;
+use crate::settings::listen::ListenEntry;
+use crate::settings::reader::{SettingsReader, duration, memory, size};
+use crate::settings::{log_target, tls};
 
 /// Settings of the proxy.
 #[derive(Clone, Debug)]

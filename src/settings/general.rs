@@ -5,12 +5,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidegate_plugins::installed;
-
-use crate::settings::log_target;
-use crate::settings::reader::SettingsReader;
-use crate::settings::stream_ports::StreamPorts;
-use crate::settings::tracing::{TraceReview, trace_settings};
 use tidegate_core::entity::kind::plugin_declaration::{Plugins, UnsupportedPlugins};
 use tidegate_core::entity::secrets::Secrets;
 use tidegate_core::listen::access_log::variable::DeclaredVariables;
@@ -18,6 +12,12 @@ use tidegate_core::listen::access_log::{LogFormat, LogTarget};
 use tidegate_core::plugin::tools::lua_policy::{LuaPolicy, UntrustedLua};
 use tidegate_core::plugin::trace::sampling::TraceSettings;
 use tidegate_core::router::flavor::RouterFlavor;
+use tidegate_plugins::installed;
+
+use crate::settings::log_target;
+use crate::settings::reader::SettingsReader;
+use crate::settings::stream_ports::StreamPorts;
+use crate::settings::tracing::{TraceReview, trace_settings};
 
 /// Settings of the node.
 #[derive(Clone, Debug)]

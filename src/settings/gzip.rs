@@ -2,10 +2,10 @@
 
 use fancy_regex::{Regex, RegexBuilder};
 use http::Version;
-
-use crate::settings::reader::{SettingsReader, size};
 use tidegate_core::listen::directive;
 use tidegate_proxy::gzip::{GzipOptions, ProxiedCondition};
+
+use crate::settings::reader::{SettingsReader, size};
 
 /// Maximum number of backtracking steps of one search in `User-Agent`. It keeps a search below a few milliseconds.
 const BACKTRACK_STEPS_MAX: usize = 100_000;

@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
-use crate::settings::reader::SettingsReader;
 use tidegate_core::listen::access_log::LogTarget;
 use tidegate_core::listen::directive;
+
+use crate::settings::reader::SettingsReader;
 
 /// Reads a log setting. Returns its target, and the name of the format if it has one. Arguments that would change the
 /// content of the log in nginx cause a warning.

@@ -3,12 +3,12 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use tidegate_core::plugin::tools::Tools;
 use tidegate_plugins::lua::options::{self, LuaOptions};
 use tidegate_plugins::{bundled, installed};
 
 use crate::settings::general::lua_policy;
 use crate::settings::reader::{SettingsReader, duration, memory};
-use tidegate_core::plugin::tools::Tools;
 
 /// The allowed limits on the memory of a Lua state, in bytes. A state needs a few MB for its own code.
 const MEMORY_BYTES: RangeInclusive<usize> = 8 << 20..=2 << 30;

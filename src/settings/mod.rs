@@ -37,14 +37,14 @@ mod vault;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use tidegate_core::entity::syntax::invisible;
+use tidegate_core::plugin::tools::Tools;
 use tidegate_plugins::installed;
 use tidegate_plugins::lua::node::{LuaNode, LuaSharedOptions};
+use tidegate_store::postgres::ConnectionParameters;
 
 use crate::settings::raw::{RawSettings, SettingsSources};
 use crate::settings::reader::SettingsReader;
-use tidegate_core::entity::syntax::invisible;
-use tidegate_core::plugin::tools::Tools;
-use tidegate_store::postgres::ConnectionParameters;
 
 /// All settings, converted and validated.
 #[derive(Clone, Debug)]

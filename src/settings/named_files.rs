@@ -4,9 +4,10 @@ use std::fs::{self, OpenOptions};
 use std::io;
 use std::path::Path;
 
-use crate::settings::Settings;
 use tidegate_core::listen::access_log::LogTarget;
 use tidegate_proxy::upstream::dns_options::DnsOptions;
+
+use crate::settings::Settings;
 
 impl Settings {
     /// Returns an error for each log that cannot be written, and for a given hosts file that cannot be read.

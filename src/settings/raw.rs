@@ -8,12 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use tidegate_core::entity::syntax::{invisible, saved_text};
+
 use crate::settings::conf_file::{self, ConfPair};
 use crate::settings::property::{Effect, Property};
 use crate::settings::table::{self, PROPERTIES};
 use crate::settings::unknown_names::{self, NameVerdict};
 use crate::settings::{directives, listen, stray_characters, value};
-use tidegate_core::entity::syntax::{invisible, saved_text};
 
 /// Configuration files that are tried in this order if none is given on the command line.
 pub const DEFAULT_FILES: [&str; 3] = ["/etc/tidegate/tidegate.conf", "/etc/kong/kong.conf", "/etc/kong.conf"];

@@ -6,12 +6,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidegate_core::entity::secrets::Secrets;
+
 use crate::settings::property::Property;
 use crate::settings::raw::{RawSettings, is_guard};
 use crate::settings::table::PROPERTIES;
 use crate::settings::value::SettingValue;
 use crate::settings::{listen, vault};
-use tidegate_core::entity::secrets::Secrets;
 
 /// The values of all settings, and the mistakes found so far.
 pub struct SettingsReader {

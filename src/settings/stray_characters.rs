@@ -2,9 +2,10 @@
 //!
 //! Where they could be part of the value, as in a password, they stay and cause a warning.
 
+use tidegate_core::entity::syntax::invisible;
+
 use crate::settings::property::Property;
 use crate::settings::value::ValueType;
-use tidegate_core::entity::syntax::invisible;
 
 /// Pairs of quotation marks, with those of word processors.
 const QUOTES: [(char, char); 4] = [('"', '"'), ('\'', '\''), ('“', '”'), ('‘', '’')];

@@ -1,12 +1,12 @@
 //! Warns about entities for streams that no listener of this node serves.
 
 use serde_json::Value;
-
-use crate::settings::streams::StreamEntry;
 use tidegate_core::entity::kind::plugin_declaration::EntityReview;
 use tidegate_core::entity::kinds::streams::has_stream_protocol;
 use tidegate_core::entity::kinds::upstream::tcp_checks_notice;
 use tidegate_core::entity::{Doc, Kind};
+
+use crate::settings::streams::StreamEntry;
 
 /// The ports of `stream_listen` after `port_maps`, each with the protocols of the routes that it serves.
 #[derive(Debug, Default)]

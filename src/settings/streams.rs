@@ -6,14 +6,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use socket2::TcpKeepalive;
-
-use crate::settings::listen::{self, ListenEntry};
-use crate::settings::log_target;
-use crate::settings::reader::{SettingsReader, duration};
 use tidegate_core::entity::kinds::streams::ProxyProtocol;
 use tidegate_core::listen::access_log::{LogFormat, LogTarget};
 use tidegate_proxy::stream::options::StreamAddress;
 use tidegate_proxy::upstream::options::UpstreamTlsDefaults;
+
+use crate::settings::listen::{self, ListenEntry};
+use crate::settings::log_target;
+use crate::settings::reader::{SettingsReader, duration};
 
 /// Maximum of the times of `so_keepalive` in Linux.
 const KEEPALIVE_MAX: Duration = Duration::from_secs(32_767);

@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use proptest::prelude::*;
+use tidegate_core::listen::access_log::LogTarget;
 
 use crate::settings::Settings;
 use crate::settings::database::Database;
 use crate::settings::listen::IpOrName;
 use crate::settings::raw::SettingsSources;
-use tidegate_core::listen::access_log::LogTarget;
 
 fn load_bytes(file: &[u8], environment: &[(&str, &str)]) -> Result<Settings, Vec<String>> {
     Settings::load(&SettingsSources {

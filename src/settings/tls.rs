@@ -1,9 +1,9 @@
 //! Settings for TLS versions, cipher suites and session tickets of the listeners.
 
 use rustls::CipherSuite;
+use tidegate_core::listen::tls::options::{ServerTlsOptions, TLS12_SUITES};
 
 use crate::settings::reader::SettingsReader;
-use tidegate_core::listen::tls::options::{ServerTlsOptions, TLS12_SUITES};
 
 /// Reads the profile in `ssl_cipher_suite`. As in Kong, the settings for versions and ciphers apply to the profile
 /// `custom` only, unless they are given as directives of nginx.

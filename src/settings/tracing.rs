@@ -1,9 +1,10 @@
 //! Settings of traces. Errors have Kong's wording.
 
-use crate::settings::reader::SettingsReader;
 use tidegate_core::entity::Doc;
 use tidegate_core::entity::kind::plugin_declaration::ConfigReview;
 use tidegate_core::plugin::trace::sampling::{SpanSelection, TraceSettings};
+
+use crate::settings::reader::SettingsReader;
 
 /// Warns of an `opentelemetry` that has an endpoint for traces while the node records none.
 #[derive(Debug)]

@@ -1,8 +1,9 @@
 //! Decides what to say about a name that is not a setting. Kong ignores such names, so a typo can turn off a guard.
 
+use tidegate_core::entity::syntax::misspelling;
+
 use crate::settings::directives;
 use crate::settings::table::PROPERTIES;
-use tidegate_core::entity::syntax::misspelling;
 
 /// Settings whose absence gives more access.
 const RESTRICTING: [&str; 21] = [

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use http::request::Parts;
 use http::{Method, Request, StatusCode};
 use tidegate_core::clock::{unix_ms, unix_s};
+use tidegate_core::entity::catalog::draft::Draft;
 use tokio::sync::Semaphore;
 
 use crate::endpoints::audit::{self, AuditSubject};
@@ -28,7 +29,6 @@ use crate::message::reply::{self, Reply};
 use crate::paths::{self, AdminEndpoint, PathKey};
 use crate::server::service::{self, AdminHeaderOptions, AdminService, ClientIp};
 use crate::server::token::TokenAuth;
-use tidegate_core::entity::catalog::draft::Draft;
 
 /// Size in bytes above which bodies are parsed one at a time. Parsed JSON can take 30 times the memory of its text.
 const LARGE_BODY_BYTES: usize = 256 * 1024;

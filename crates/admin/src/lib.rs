@@ -33,27 +33,26 @@ use std::time::Duration;
 
 use http::HeaderValue;
 use rustls::server::danger::ClientCertVerifier;
+use tidegate_core::listen::access_log::AccessLog;
+use tidegate_core::listen::bind::ListenAddress;
+use tidegate_core::listen::tls::Certificates;
 use tokio::sync::Semaphore;
-
-pub use crate::handles::{AdminHandles, LogLevel};
-pub use crate::server::cross_site::web_origin;
 
 use crate::api::AdminApi;
 use crate::console::listeners::{ApiListener, ConsoleListener};
 use crate::console::service::Console;
 use crate::endpoints::config::ConfigLoader;
 use crate::endpoints::info::NodeInfo;
+pub use crate::handles::{AdminHandles, LogLevel};
 use crate::readiness::Readiness;
 use crate::server::cross_site::SitePolicy;
+pub use crate::server::cross_site::web_origin;
 use crate::server::memory::MemoryBudget;
 use crate::server::service::AdminHeaderOptions;
 use crate::server::token::TokenAuth;
 use crate::server::unsent_responses::UnsentResponses;
 use crate::server::{ConnectionLimits, ServerContext, ServerShutdown, listen};
 use crate::status::StatusApi;
-use tidegate_core::listen::access_log::AccessLog;
-use tidegate_core::listen::bind::ListenAddress;
-use tidegate_core::listen::tls::Certificates;
 
 /// Maximum size of a request body on the status listener, in bytes. Its longest body is `{"status":"draining"}`.
 const STATUS_BODY_BYTES: usize = 4096;

@@ -9,11 +9,10 @@
 use std::borrow::Cow;
 
 use percent_encoding::percent_decode_str;
-use tidegate_plugins::bundled;
-
 use tidegate_core::entity::Kind;
 use tidegate_core::entity::declare::{FieldType, KindEndpoint};
 use tidegate_core::entity::kind::plugin_declaration::Plugins;
+use tidegate_plugins::bundled;
 
 /// A percent-decoded path segment that identifies something, such as an entity by its id or name.
 pub(crate) type PathKey<'a> = Cow<'a, str>;

@@ -1,10 +1,10 @@
 //! The targets of requests to the Admin API and the console, in the form in which logs get them: without secrets.
 
+use tidegate_core::entity::Kind;
+use tidegate_core::traffic::redaction::{REDACTED, admin_path};
 use uuid::Uuid;
 
 use crate::handles::AdminHandles;
-use tidegate_core::entity::Kind;
-use tidegate_core::traffic::redaction::{REDACTED, admin_path};
 
 /// The query arguments whose values are logged. Not a list of the secret ones, because searches, URLs and headers can
 /// contain a key, and a client can send one under any name.

@@ -9,10 +9,6 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use http::Version;
 use http::header::HeaderValue;
-
-use crate::exchange::request::admission::admit;
-use crate::exchange::request::forwarded::{ForwardedFacts, ForwardedHeaders, passed_fields};
-use crate::exchange::request::request_id::RequestId;
 use tidegate_core::entity::syntax::path;
 use tidegate_core::http1::edits::HeaderEdits;
 use tidegate_core::http1::fields::{HopByHop, RequestFields};
@@ -20,6 +16,10 @@ use tidegate_core::http1::request::{HeadScan, RequestHead};
 use tidegate_core::http1::write::write_request_line;
 use tidegate_core::http1::{HeadLimits, ParsedHead};
 use tidegate_snapshot::upstream_path::{self, RequestPath, UpstreamPath};
+
+use crate::exchange::request::admission::admit;
+use crate::exchange::request::forwarded::{ForwardedFacts, ForwardedHeaders, passed_fields};
+use crate::exchange::request::request_id::RequestId;
 
 /// Rewrites client request heads into upstream request heads. Reuses its buffers between heads, as a connection does.
 pub struct HeadRewriter {

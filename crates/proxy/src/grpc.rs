@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
+use tidegate_core::http1::parse_decimal;
 
 use crate::header_names::{GRPC_MESSAGE, GRPC_STATUS};
-use tidegate_core::http1::parse_decimal;
 
 /// The units of `grpc-timeout` with their lengths in nanoseconds, the shortest first.
 const TIMEOUT_UNITS: [(u8, u64); 6] =

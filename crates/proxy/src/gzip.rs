@@ -8,10 +8,10 @@ use http::header::{
     HeaderMap, HeaderValue, LAST_MODIFIED, USER_AGENT, VARY, VIA,
 };
 use http::{StatusCode, Version};
-
-use crate::representation;
 use tidegate_core::http1::fields::{list_contains, list_members};
 use tidegate_core::http1::request::RequestHead;
+
+use crate::representation;
 
 /// The options of compression.
 #[derive(Clone, Debug)]

@@ -36,6 +36,11 @@ use std::time::Duration;
 
 use http::HeaderValue;
 use rustls::ServerConfig;
+use tidegate_core::balancer::probe_sharing::ProbeSharing;
+use tidegate_core::listen::bind::{self, ListenAddress};
+use tidegate_core::traffic::Traffic;
+use tidegate_limits::counter::Counters;
+use tidegate_snapshot::live::LiveSnapshot;
 use tokio::runtime::{Builder, LocalOptions};
 use tokio::sync::{oneshot, watch};
 use tokio_rustls::TlsAcceptor;
@@ -49,11 +54,6 @@ use crate::stream::listener::{StreamListener, StreamSocket};
 use crate::stream::options::StreamOptions;
 use crate::upstream::{SharedNameCache, monitor};
 use crate::worker::Worker;
-use tidegate_core::balancer::probe_sharing::ProbeSharing;
-use tidegate_core::listen::bind::{self, ListenAddress};
-use tidegate_core::traffic::Traffic;
-use tidegate_limits::counter::Counters;
-use tidegate_snapshot::live::LiveSnapshot;
 
 /// The running data plane.
 pub struct Proxy {

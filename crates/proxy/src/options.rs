@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ipnet::IpNet;
-
-use crate::gzip::GzipOptions;
-use crate::upstream::options::UpstreamOptions;
 use tidegate_core::http1::HeadLimits;
 use tidegate_core::listen::access_log::AccessLog;
 use tidegate_core::listen::bind::ListenAddress;
 use tidegate_core::listen::tls::Certificates;
+
+use crate::gzip::GzipOptions;
+use crate::upstream::options::UpstreamOptions;
 
 /// Options of the proxy listeners, their clients and upstreams.
 pub struct ProxyOptions {

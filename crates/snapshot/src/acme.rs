@@ -7,9 +7,8 @@ use arc_swap::ArcSwap;
 use futures_util::future::BoxFuture;
 use rustls::pki_types::CertificateDer;
 use rustls::sign::CertifiedKey;
-use x509_parser::prelude::{FromDer, X509Certificate};
-
 use tidegate_core::entity::syntax::pem;
+use x509_parser::prelude::{FromDer, X509Certificate};
 
 /// Connects the task to those that use it.
 #[derive(Default)]

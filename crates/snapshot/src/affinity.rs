@@ -6,14 +6,14 @@ use std::io::Write;
 use std::net::IpAddr;
 
 use http::header::{COOKIE, HeaderMap, HeaderValue};
-use uuid::Uuid;
-
-use crate::compiled::Snapshot;
-use crate::upstream_group::{HashInput, UpstreamGroup};
 use tidegate_core::balancer::pool::Algorithm;
 use tidegate_core::balancer::xxhash32::xxhash32;
 use tidegate_core::router::RouteMatch;
 use tidegate_core::router::compiled::PathCaptures;
+use uuid::Uuid;
+
+use crate::compiled::Snapshot;
+use crate::upstream_group::{HashInput, UpstreamGroup};
 
 /// Selects the target of a request.
 #[derive(Clone, Copy, Debug, Default)]

@@ -14,6 +14,22 @@ use std::sync::Arc;
 
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
+use tidegate_core::entity::Kind;
+use tidegate_core::entity::catalog::conflicts::EntitiesInForce;
+use tidegate_core::entity::kind::plugin_declaration::UnsupportedPlugins;
+use tidegate_core::entity::kinds::vault::Vault;
+use tidegate_core::listen::tls::by_name::CertificatesByName;
+use tidegate_core::listen::tls::stored_certificate::{ParsedCertificates, StoredCertificate};
+use tidegate_core::pace;
+use tidegate_core::plugin::chain::PluginChain;
+use tidegate_core::plugin::chain::scoped_instances::{RouteScope, ScopedInstances};
+use tidegate_core::plugin::directory::tickets::TicketData;
+use tidegate_core::plugin::directory::{Directory, Principal};
+use tidegate_core::plugin::tools::Tools;
+use tidegate_core::router::Router;
+use tidegate_core::router::chunked_vec::ChunkedVec;
+use tidegate_core::router::compiled::CompiledRule;
+use tidegate_core::router::flavor::RouterFlavor;
 use tidegate_plugins::bundled;
 use tidegate_plugins::lua::custom::configs::CustomInstances;
 use tidegate_proto::Revision;
@@ -36,22 +52,6 @@ use crate::secrets;
 use crate::stream_routes::{StreamRoutes, stream_hosts};
 use crate::target_groups::{self, CompiledTarget, CompiledUpstream, TargetGroups};
 use crate::upstream_tls::UpstreamTlsLinks;
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::catalog::conflicts::EntitiesInForce;
-use tidegate_core::entity::kind::plugin_declaration::UnsupportedPlugins;
-use tidegate_core::entity::kinds::vault::Vault;
-use tidegate_core::listen::tls::by_name::CertificatesByName;
-use tidegate_core::listen::tls::stored_certificate::{ParsedCertificates, StoredCertificate};
-use tidegate_core::pace;
-use tidegate_core::plugin::chain::PluginChain;
-use tidegate_core::plugin::chain::scoped_instances::{RouteScope, ScopedInstances};
-use tidegate_core::plugin::directory::tickets::TicketData;
-use tidegate_core::plugin::directory::{Directory, Principal};
-use tidegate_core::plugin::tools::Tools;
-use tidegate_core::router::Router;
-use tidegate_core::router::chunked_vec::ChunkedVec;
-use tidegate_core::router::compiled::CompiledRule;
-use tidegate_core::router::flavor::RouterFlavor;
 
 /// Builds snapshots and keeps the results of the last build for the next one.
 pub struct SnapshotBuilder {

@@ -7,10 +7,6 @@ use std::sync::Arc;
 
 use rustls::pki_types::CertificateDer;
 use tidegate_core::clock::unix_s;
-use uuid::Uuid;
-
-use crate::compile_cache::{CompileCache, CompileOutput};
-use crate::secrets;
 use tidegate_core::entity::Entity;
 use tidegate_core::entity::kinds::ca_certificate::CaCertificate;
 use tidegate_core::entity::kinds::certificate::CertificatePairs;
@@ -23,6 +19,10 @@ use tidegate_core::listen::tls::certified_key;
 use tidegate_core::listen::tls::stored_certificate::{ParsedCertificate, ParsedCertificates, StoredCertificate};
 use tidegate_core::pace;
 use tidegate_core::plugin::tools::Tools;
+use uuid::Uuid;
+
+use crate::compile_cache::{CompileCache, CompileOutput};
+use crate::secrets;
 
 /// The compiled form of an SNI.
 pub(crate) struct CompiledSni {

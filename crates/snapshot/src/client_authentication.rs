@@ -9,15 +9,15 @@ use std::sync::Arc;
 
 use rustls::DistinguishedName;
 use rustls::pki_types::CertificateDer;
+use tidegate_core::entity::Entity;
+use tidegate_core::entity::kinds::route::Route;
+use tidegate_core::pace;
 use tidegate_plugins::auth::mtls_auth::{self, MtlsState};
 use uuid::Uuid;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::certificates::CompiledAuthority;
 use crate::compile::{CompiledPlugin, CompiledRoute};
-use tidegate_core::entity::Entity;
-use tidegate_core::entity::kinds::route::Route;
-use tidegate_core::pace;
 
 /// Maximum number of authorities that a handshake names. The list has to fit into 64 KiB.
 const NAMED_MAX: usize = 64;

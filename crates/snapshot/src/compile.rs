@@ -5,17 +5,6 @@
 use std::sync::Arc;
 
 use http::StatusCode;
-use tidegate_plugins::broken;
-use tidegate_plugins::bundled::definition;
-use tidegate_plugins::lua::custom::configs::InstanceConfig;
-use tidegate_plugins::lua::custom::registry::CustomPlugin;
-use tidegate_plugins::lua::custom::{self, registry};
-use uuid::Uuid;
-
-use crate::compile_cache::CompileOutput;
-use crate::plan::{Destination, Protocols, RoutePlan, ServiceBackend};
-use crate::upstream_tls::ServiceTls;
-use crate::{notices, secrets};
 use tidegate_core::entity::declare::rules::value_at;
 use tidegate_core::entity::kind::plugin_declaration::{Plugins, UnsupportedPlugins};
 use tidegate_core::entity::kinds::consumer::Consumer;
@@ -34,6 +23,17 @@ use tidegate_core::router::expression::compile::ExpressionRule;
 use tidegate_core::router::flavor::RouterFlavor;
 use tidegate_core::router::stream::StreamRule;
 use tidegate_core::router::{RouteRule, expression};
+use tidegate_plugins::broken;
+use tidegate_plugins::bundled::definition;
+use tidegate_plugins::lua::custom::configs::InstanceConfig;
+use tidegate_plugins::lua::custom::registry::CustomPlugin;
+use tidegate_plugins::lua::custom::{self, registry};
+use uuid::Uuid;
+
+use crate::compile_cache::CompileOutput;
+use crate::plan::{Destination, Protocols, RoutePlan, ServiceBackend};
+use crate::upstream_tls::ServiceTls;
+use crate::{notices, secrets};
 
 /// The compiled form of a route.
 pub(crate) struct CompiledRoute {

@@ -7,10 +7,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use uuid::Uuid;
-
 use tidegate_core::entity::{Change, Entity};
 use tidegate_core::pace;
+use uuid::Uuid;
 
 /// The compiled form of an entity, and the error if it cannot be compiled. Neither: the entity is skipped. Both: the
 /// compiled form is a placeholder.
@@ -186,8 +185,9 @@ impl<T> CompileCache<T> {
 mod tests {
     use std::cell::RefCell;
 
-    use super::*;
     use tidegate_core::entity::Kind;
+
+    use super::*;
 
     fn entity(id: u128, name: &str) -> Arc<Entity> {
         let doc = serde_json::json!({"id": Uuid::from_u128(id), "name": name});

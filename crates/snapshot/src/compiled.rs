@@ -3,6 +3,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use tidegate_core::entity::{Entity, Kind};
+use tidegate_core::listen::tls::by_name::CertificatesByName;
+use tidegate_core::plugin::chain::PluginChain;
+use tidegate_core::plugin::directory::Directory;
+use tidegate_core::router::chunked_vec::ChunkedVec;
+use tidegate_core::router::compiled::PathCaptures;
+use tidegate_core::router::{RouteMatch, RouteQuery, Router};
 use tidegate_plugins::lua::custom::configs::CustomInstances;
 use tidegate_proto::Revision;
 use uuid::Uuid;
@@ -11,13 +18,6 @@ use crate::client_authentication::ClientAuthentication;
 use crate::plan::RoutePlan;
 use crate::stream_routes::StreamRoutes;
 use crate::target_groups::TargetGroups;
-use tidegate_core::entity::{Entity, Kind};
-use tidegate_core::listen::tls::by_name::CertificatesByName;
-use tidegate_core::plugin::chain::PluginChain;
-use tidegate_core::plugin::directory::Directory;
-use tidegate_core::router::chunked_vec::ChunkedVec;
-use tidegate_core::router::compiled::PathCaptures;
-use tidegate_core::router::{RouteMatch, RouteQuery, Router};
 
 /// A compiled configuration. Each request uses one snapshot from start to end.
 pub struct Snapshot {

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use uuid::Uuid;
-
-use crate::compile_cache::{CompileCache, CompileOutput, Recompiled};
-use crate::compiled::{BuildError, EntityList};
 use tidegate_core::entity::catalog::conflicts::EntitiesInForce;
 use tidegate_core::entity::{Change, Entity, Kind};
 use tidegate_core::pace;
 use tidegate_core::plugin::tools::Tools;
+use uuid::Uuid;
+
+use crate::compile_cache::{CompileCache, CompileOutput, Recompiled};
+use crate::compiled::{BuildError, EntityList};
 
 /// All entities of one kind, each compiled independently. `build` links the compiled forms of different kinds
 /// afterwards.

@@ -4,11 +4,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
-use uuid::Uuid;
-
-use crate::compile_cache::{CompileOutput, compile_output};
-use crate::compiled_kind::CompiledKind;
-use crate::directory_links::ByConsumer;
 use tidegate_core::entity::kinds::consumer_group::ConsumerGroup;
 use tidegate_core::entity::kinds::consumer_group_consumer::GroupMembership;
 use tidegate_core::entity::kinds::credentials::acl::AclMembership;
@@ -17,6 +12,11 @@ use tidegate_core::pace;
 use tidegate_core::plugin::directory::groups::{GroupDirectory, GroupList};
 use tidegate_core::plugin::directory::sharded_map::ShardedMap;
 use tidegate_core::plugin::tools::Tools;
+use uuid::Uuid;
+
+use crate::compile_cache::{CompileOutput, compile_output};
+use crate::compiled_kind::CompiledKind;
+use crate::directory_links::ByConsumer;
 
 /// The entities from which the groups of consumers are collected.
 pub(crate) struct GroupLinks {

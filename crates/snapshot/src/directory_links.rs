@@ -4,13 +4,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use tidegate_core::pace;
+use tidegate_core::plugin::directory::tickets::TicketData;
+use tidegate_core::plugin::directory::{Credential, Directory, Principal};
 use uuid::Uuid;
 
 use crate::compile::CompiledCredential;
 use crate::compiled_kind::CompiledKind;
-use tidegate_core::pace;
-use tidegate_core::plugin::directory::tickets::TicketData;
-use tidegate_core::plugin::directory::{Credential, Directory, Principal};
 
 /// Entities of one kind by their consumer: pairs of the consumer's id and the entity's id.
 #[derive(Default)]
@@ -126,12 +126,12 @@ pub(crate) fn update_tickets(directory: &mut Directory, tickets: &CompiledKind<T
 mod tests {
     use proptest::prelude::*;
     use serde_json::{Value, json};
+    use tidegate_core::entity::catalog::Catalog;
+    use tidegate_core::entity::{Change, Entity, Kind};
     use tidegate_proto::Revision;
 
     use super::*;
     use crate::build::SnapshotBuilder;
-    use tidegate_core::entity::catalog::Catalog;
-    use tidegate_core::entity::{Change, Entity, Kind};
 
     const NAMES: [&str; 3] = ["a", "b", "c"];
     const CONSUMERS: std::ops::Range<u128> = 0..4;

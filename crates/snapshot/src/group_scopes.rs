@@ -10,14 +10,14 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
-use uuid::Uuid;
-
-use crate::compile::RunningPlugin;
 use tidegate_core::entity::kinds::consumer_group::ConsumerGroup;
 use tidegate_core::entity::kinds::consumer_group_consumer::GroupMembership;
 use tidegate_core::plugin::Scope;
 use tidegate_core::plugin::chain::Instance;
 use tidegate_core::plugin::directory::groups::ClaimedGroups;
+use uuid::Uuid;
+
+use crate::compile::RunningPlugin;
 
 /// Returns all plugin instances with their scopes. Of two instances with the same plugin name and scope the later one
 /// applies. `service_of` returns the service of a route.

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use http::StatusCode;
+use tidegate_core::entity::Entity;
+use tidegate_core::entity::kinds::service_tags;
+use tidegate_core::plugin::chain::PluginChain;
 use uuid::Uuid;
 
 use crate::upstream_group::UpstreamGroup;
 use crate::upstream_tls::UpstreamTls;
-use tidegate_core::entity::Entity;
-use tidegate_core::entity::kinds::service_tags;
-use tidegate_core::plugin::chain::PluginChain;
 
 /// How requests that match a route are handled.
 #[derive(Clone)]

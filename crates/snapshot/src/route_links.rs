@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use tidegate_core::plugin::chain::PluginChain;
+
 use crate::compile::CompiledService;
 use crate::compile_cache::CompileCache;
 use crate::plan::{Destination, RoutePlan};
-use tidegate_core::plugin::chain::PluginChain;
 
 /// Returns the destination of a route, or the reason why the route cannot be served. `None`: the service is disabled,
 /// so the route is not routed.

@@ -4,8 +4,6 @@ use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-
-use crate::compile_cache::CompileOutput;
 use tidegate_core::entity::kind::plugin_declaration::{PluginDeclaration, Plugins};
 use tidegate_core::entity::kinds::plugin::PluginInstance;
 use tidegate_core::entity::kinds::vault::Vault;
@@ -13,6 +11,8 @@ use tidegate_core::entity::secrets::Secrets;
 use tidegate_core::entity::validate::recheck::recheck;
 use tidegate_core::entity::{Doc, Entity};
 use tidegate_core::plugin::tools::Tools;
+
+use crate::compile_cache::CompileOutput;
 
 /// Compiles a vault.
 pub(crate) fn vault(entity: &Arc<Entity>, _: Option<&Vault>, _: &Tools) -> CompileOutput<Vault> {

@@ -4,13 +4,14 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
+use tidegate_core::plugin::chain::PluginChain;
+use tidegate_core::plugin::chain::scoped_instances::ScopedInstances;
+use tidegate_core::router::stream::{StreamQuery, StreamRouter};
+
 use crate::compile::{CompiledRoute, CompiledService, RouteConditions, StreamService};
 use crate::compile_cache::CompileCache;
 use crate::plan::{RoutePlan, ServiceBackend};
 use crate::route_links::{destination, update_plan};
-use tidegate_core::plugin::chain::PluginChain;
-use tidegate_core::plugin::chain::scoped_instances::ScopedInstances;
-use tidegate_core::router::stream::{StreamQuery, StreamRouter};
 
 /// All routes of streams.
 #[derive(Default)]

@@ -6,13 +6,6 @@ use std::time::Instant;
 
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
-use uuid::Uuid;
-
-use crate::compile_cache::{CompileCache, CompileOutput};
-use crate::notices;
-use crate::plan::ServiceBackend;
-use crate::upstream_group::{UpstreamGroup, UpstreamSettings};
-use crate::upstream_tls::UpstreamTls;
 use tidegate_core::balancer::checks::ProbeKind;
 use tidegate_core::balancer::pool::PoolTarget;
 use tidegate_core::balancer::region::region_of;
@@ -23,6 +16,13 @@ use tidegate_core::entity::kinds::target::Target;
 use tidegate_core::entity::kinds::upstream::Upstream;
 use tidegate_core::listen::tls::stored_certificate::StoredCertificate;
 use tidegate_core::plugin::tools::Tools;
+use uuid::Uuid;
+
+use crate::compile_cache::{CompileCache, CompileOutput};
+use crate::notices;
+use crate::plan::ServiceBackend;
+use crate::upstream_group::{UpstreamGroup, UpstreamSettings};
+use crate::upstream_tls::UpstreamTls;
 
 /// The compiled form of a target.
 pub(crate) struct CompiledTarget {

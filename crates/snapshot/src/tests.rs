@@ -5,15 +5,6 @@ use std::sync::Arc;
 
 use http::{HeaderMap, StatusCode};
 use serde_json::{Value, json};
-use tidegate_plugins::bundled;
-use tidegate_plugins::testing::{ExchangeFixture, describe};
-use tidegate_proto::Revision;
-use uuid::Uuid;
-
-use crate::build::SnapshotBuilder;
-use crate::compiled::{EntityList, Snapshot};
-use crate::live::{AWAITED_BUILD_MAX, LiveSnapshot, WAIT_MAX};
-use crate::plan::{RoutePlan, ServiceBackend};
 use tidegate_core::entity::kind::plugin_declaration::UnsupportedPlugins;
 use tidegate_core::entity::secrets::Secrets;
 use tidegate_core::entity::write::{Intent, prepare_standalone};
@@ -23,6 +14,15 @@ use tidegate_core::plugin::directory::Credential;
 use tidegate_core::plugin::tools::Tools;
 use tidegate_core::router::RouteQuery;
 use tidegate_core::router::flavor::RouterFlavor;
+use tidegate_plugins::bundled;
+use tidegate_plugins::testing::{ExchangeFixture, describe};
+use tidegate_proto::Revision;
+use uuid::Uuid;
+
+use crate::build::SnapshotBuilder;
+use crate::compiled::{EntityList, Snapshot};
+use crate::live::{AWAITED_BUILD_MAX, LiveSnapshot, WAIT_MAX};
+use crate::plan::{RoutePlan, ServiceBackend};
 
 const SERVICE: u128 = 1;
 const ROUTE: u128 = 2;

@@ -5,9 +5,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use http::HeaderName;
-use uuid::Uuid;
-
-use crate::upstream_tls::UpstreamTls;
 use tidegate_core::balancer::checks::{CheckRules, GRPC_PROBE_HEADER, ProbeKind, ProbeOptions};
 use tidegate_core::balancer::health::HealthLimits;
 use tidegate_core::balancer::manual_health::ManualHealth;
@@ -15,6 +12,9 @@ use tidegate_core::balancer::pool::{Algorithm, Locality, PoolOptions, PoolTarget
 use tidegate_core::balancer::shared_pool::SharedPool;
 use tidegate_core::entity::kinds::upstream::{ActiveChecks, HealthyRule, UnhealthyRule, Upstream};
 use tidegate_core::entity::kinds::upstream_tags::{LocalityTag, UpstreamTags};
+use uuid::Uuid;
+
+use crate::upstream_tls::UpstreamTls;
 
 /// An upstream with its targets.
 pub struct UpstreamGroup {

@@ -104,9 +104,9 @@ fn join(into: &mut Vec<u8>, base: &[u8], path: &[u8], matched_len: usize, strip:
 #[allow(clippy::unwrap_used)]
 mod tests {
     use bytes::Bytes;
+    use tidegate_core::http1::target::RequestTarget;
 
     use super::*;
-    use tidegate_core::http1::target::RequestTarget;
 
     fn path_of(base: Option<&str>, matched_len: usize, sent: &str, strip: bool, query: Option<&str>) -> String {
         let sent = RequestTarget::parse(Bytes::copy_from_slice(sent.as_bytes())).unwrap();

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use aws_lc_rs::digest::{Context, SHA256};
 use rustls::pki_types::CertificateDer;
+use tidegate_core::entity::kinds::service::{Service, TlsSans};
+use tidegate_core::listen::tls::stored_certificate::StoredCertificate;
 use uuid::Uuid;
 
 use crate::certificates::CompiledAuthority;
 use crate::compile_cache::CompileCache;
-use tidegate_core::entity::kinds::service::{Service, TlsSans};
-use tidegate_core::listen::tls::stored_certificate::StoredCertificate;
 
 /// TLS settings of the connections to the targets of a service. Connections with equal settings are interchangeable.
 #[derive(Debug)]

@@ -8,7 +8,6 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use tidegate_core::durable_file;
-
 use tidegate_limits::books::CountBook;
 
 /// The first bytes of the file, with the version of its format.
@@ -99,8 +98,9 @@ impl CountFile {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use super::*;
     use tidegate_limits::books::{HashKey, MergeRules, ProcessTable};
+
+    use super::*;
 
     fn book(created_ms: u64) -> CountBook {
         CountBook::new(Some(HashKey { created_ms, bytes: [7; 16] }), ProcessTable::default(), Vec::new())

@@ -8,13 +8,13 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use futures_util::future::BoxFuture;
+use tidegate_core::entity::Entity;
 use tidegate_core::lock::Lock;
+use tidegate_core::pace;
 use tidegate_proto::Revision;
 
 use crate::local_snapshot::LocalSnapshot;
 use crate::{Store, StoreContents, StoreError, StoreUpdates, Transaction};
-use tidegate_core::entity::Entity;
-use tidegate_core::pace;
 
 /// Holds the declarative configuration in memory and saves it on disk.
 pub struct DeclarativeStore {

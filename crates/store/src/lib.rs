@@ -24,10 +24,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use tidegate_core::entity::{Change, Entity, StampedChange};
 use tidegate_proto::{Revision, VersionVector};
 use uuid::Uuid;
-
-use tidegate_core::entity::{Change, Entity, StampedChange};
 
 /// Persists entities.
 pub trait Store: Send + Sync + 'static {

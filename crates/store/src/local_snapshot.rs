@@ -13,12 +13,12 @@ use std::sync::Arc;
 
 use aws_lc_rs::digest;
 use tidegate_core::durable_file;
+use tidegate_core::entity::{Entity, Kind};
+use tidegate_core::pace;
 use tidegate_proto::{Revision, SNAPSHOT_LEN_MAX, Snapshot, SnapshotRecord, SnapshotWriter};
 use uuid::Uuid;
 
 use crate::{ConfirmedRevision, StoreContents};
-use tidegate_core::entity::{Entity, Kind};
-use tidegate_core::pace;
 
 /// Kind name of the record that holds the confirmed revision: its id is the fingerprint and its text the revision.
 /// Older program versions skip the record.

@@ -12,7 +12,6 @@ use http_body_util::{BodyExt, Full};
 use instant_acme::{BodyWrapper, BytesResponse, CertificateIdentifier, Error, HttpClient};
 use serde::Deserialize;
 use serde_json::Value;
-
 use tidegate_core::plugin::tools::http_url::HttpUrl;
 use tidegate_core::plugin::tools::outbound::{HttpCall, HttpReply, Outbound};
 use tidegate_snapshot::acme::ManagedCertificate;

@@ -11,15 +11,15 @@ use instant_acme::{
 use rcgen::{CertificateParams, DistinguishedName, KeyPair, PKCS_RSA_SHA256, RsaKeySize};
 use serde_json::json;
 use tidegate_core::clock::unix_s;
+use tidegate_core::listen::tls::certified_key;
 use tidegate_core::supervisor::retry_pauses;
 use tidegate_plugins::security::issuance::AcmeInstance;
 use tidegate_plugins::security::issuance::records::{NameRecord, OrderClaim, PendingOrder, RenewalAdvice, account_key};
 use tidegate_plugins::security::issuance::schedule::LEASE_S;
+use tidegate_snapshot::acme::ManagedCertificate;
 
 use crate::node::acme::authority::{AcmeDirectory, AuthorityClient};
 use crate::node::acme::store::{AcmeStore, NewCertificate, NotStored, PemPair};
-use tidegate_core::listen::tls::certified_key;
-use tidegate_snapshot::acme::ManagedCertificate;
 
 /// Time limit for an order, which ends before its claim.
 const ORDER_TIMEOUT: Duration = Duration::from_secs(LEASE_S.unsigned_abs() - 30);

@@ -8,12 +8,12 @@ use futures_util::future::BoxFuture;
 use tidegate_core::clock::unix_s;
 use tidegate_plugins::security::issuance::records::{CHALLENGE_PATH, NameRecord};
 use tidegate_plugins::security::issuance::schedule::{LEASE_S, WantedName};
+use tidegate_snapshot::acme::{AcmeOrders, NameReport, OrderRefusal};
 use uuid::Uuid;
 
 use crate::node::acme::authority::AuthorityClient;
 use crate::node::acme::store::NotStored;
 use crate::node::acme::task::AcmeTask;
-use tidegate_snapshot::acme::{AcmeOrders, NameReport, OrderRefusal};
 
 /// Time for which a request waits for its certificate.
 const ORDER_WAIT: Duration = Duration::from_secs(LEASE_S.unsigned_abs());

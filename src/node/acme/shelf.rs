@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use serde_json::json;
+use tidegate_cluster::core::view::Cluster;
 use tidegate_core::clock::{unix_ms, unix_s};
 use tidegate_core::durable_file;
 use tidegate_core::lock::Lock;
@@ -17,11 +18,9 @@ use tidegate_plugins::security::issuance::records::challenge_token;
 use tidegate_proto::call::CallError;
 use tidegate_proto::call::messages::{ShelfEntries, ShelfEntry, ShelfQuery};
 use tidegate_proto::call::topics::ACME;
+use tidegate_snapshot::live::LiveSnapshot;
 use tokio::sync::watch;
 use uuid::Uuid;
-
-use tidegate_cluster::core::view::Cluster;
-use tidegate_snapshot::live::LiveSnapshot;
 
 const FILE: &str = "acme.json";
 /// Maximum number of entries, of which a name has up to three. Further keys are dropped.

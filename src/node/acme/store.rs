@@ -6,21 +6,21 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use tidegate_core::clock::unix_s;
-use tidegate_plugins::security::issuance::config::AcmeConfig;
-use tidegate_plugins::security::issuance::records::{AcmeEntry, NameRecord, challenge_key, name_key};
-use uuid::Uuid;
-
-use crate::node::acme::shelf::Shelf;
 use tidegate_cluster::core::view::Cluster;
+use tidegate_core::clock::unix_s;
 use tidegate_core::entity::catalog::draft::Draft;
 use tidegate_core::entity::kind::plugin_declaration::Plugins;
 use tidegate_core::entity::kinds::sni::Sni;
 use tidegate_core::entity::validate::rejection::Rejection;
 use tidegate_core::entity::write::{Intent, prepare};
 use tidegate_core::entity::{Entity, Kind};
+use tidegate_plugins::security::issuance::config::AcmeConfig;
+use tidegate_plugins::security::issuance::records::{AcmeEntry, NameRecord, challenge_key, name_key};
 use tidegate_snapshot::live::LiveSnapshot;
 use tidegate_store::ledger::{Ledger, WriteError};
+use uuid::Uuid;
+
+use crate::node::acme::shelf::Shelf;
 
 /// The tag of the certificates and SNIs that the plugin may replace, as in Kong.
 pub(super) const TAG: &str = "managed-by-acme";

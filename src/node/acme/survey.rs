@@ -4,20 +4,20 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use rustls::sign::CertifiedKey;
-use tidegate_plugins::security::issuance::AcmeInstance;
-use tidegate_plugins::security::issuance::config::AcmeConfig;
-use tidegate_plugins::security::issuance::records::{NameRecord, account_key, name_key, recorded_name};
-use tidegate_plugins::security::issuance::schedule::WantedName;
-use uuid::Uuid;
-
-use crate::node::acme::shelf;
-use crate::node::acme::store::{AcmeStore, CERTIFICATE_PREFIX, PemPair, is_managed};
 use tidegate_core::entity::kinds::route::Route;
 use tidegate_core::entity::kinds::sni::Sni;
 use tidegate_core::entity::{Entity, Kind};
 use tidegate_core::listen::tls::by_name::CertificatesByName;
 use tidegate_core::listen::tls::certified_key;
+use tidegate_plugins::security::issuance::AcmeInstance;
+use tidegate_plugins::security::issuance::config::AcmeConfig;
+use tidegate_plugins::security::issuance::records::{NameRecord, account_key, name_key, recorded_name};
+use tidegate_plugins::security::issuance::schedule::WantedName;
 use tidegate_snapshot::acme::{ManagedCertificate, NameReport, NameState};
+use uuid::Uuid;
+
+use crate::node::acme::shelf;
+use crate::node::acme::store::{AcmeStore, CERTIFICATE_PREFIX, PemPair, is_managed};
 
 /// Time for which a failed order is reported that will not be repeated.
 const REPORTED_S: i64 = 86_400;

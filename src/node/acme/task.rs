@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use tidegate_cluster::core::view::{ClusterView, MemberState};
 use tidegate_core::clock::unix_s;
+use tidegate_core::plugin::tools::outbound::Outbound;
 use tidegate_plugins::security::issuance::schedule::{AcmeJob, AcmeScheduler, IssuerPeers, WantedName};
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -16,8 +18,6 @@ use crate::node::acme::authority::AuthorityClient;
 use crate::node::acme::job::NameJob;
 use crate::node::acme::store::{AcmeStore, NotStored};
 use crate::node::acme::survey::{Survey, SurveyInput};
-use tidegate_cluster::core::view::{ClusterView, MemberState};
-use tidegate_core::plugin::tools::outbound::Outbound;
 
 /// The longest sleep while a job is planned, because the wall clock can jump.
 const SLEEP_MAX_S: i64 = 600;

@@ -8,17 +8,17 @@ use std::time::{Duration, Instant};
 
 use backon::BackoffBuilder;
 use tidegate_core::supervisor::retry_pauses;
+use tidegate_limits::books::{CountBook, MergeRules};
 use tidegate_proto::call::CallError;
 use tidegate_proto::call::messages::BookReceipt;
 use tidegate_proto::call::topics::STORE_COUNTS;
+use tidegate_store::ledger::near_peers::{NearPeer, NearPeers};
+use tidegate_store::{CountTable, StoreError};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use crate::node::counts::keeper::has_running_peer;
 use crate::node::counts::shared::SharedCounts;
-use tidegate_limits::books::{CountBook, MergeRules};
-use tidegate_store::ledger::near_peers::{NearPeer, NearPeers};
-use tidegate_store::{CountTable, StoreError};
 
 /// Number of totals, and maximum number of bytes, in one call. A `Query` frame has at most 256 KiB.
 const PART_LEN: usize = 12_000;

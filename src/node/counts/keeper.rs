@@ -6,9 +6,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use tidegate_core::clock::unix_ms;
-
 use tidegate_cluster::core::view::{Cluster, MemberState};
+use tidegate_core::clock::unix_ms;
 use tidegate_core::problems::ProblemBoard;
 use tidegate_limits::books::{
     CountBook, CounterId, CountingProcess, FOLDED, HashKey, MergeRules, ProcessId, ProcessTable, SIGN_OF_LIFE_MS, Total,

@@ -7,7 +7,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use backon::{BackoffBuilder, ExponentialBackoff};
+use tidegate_cluster::core::view::{ClusterView, Member, MemberState, Reachability};
 use tidegate_core::supervisor::retry_pauses;
+use tidegate_limits::books::{CountBook, CountingProcess};
 use tidegate_proto::call::CallError;
 use tidegate_proto::call::messages::BookQuery;
 use tidegate_proto::call::topics::COUNT_BOOK;
@@ -16,8 +18,6 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::node::counts::keeper::CountKeeper;
 use crate::node::counts::shared::SharedCounts;
-use tidegate_cluster::core::view::{ClusterView, Member, MemberState, Reachability};
-use tidegate_limits::books::{CountBook, CountingProcess};
 
 /// A peer is asked for all totals unless this many older ones were.
 const DONORS: usize = 2;

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
+use tidegate_cluster::core::view::Cluster;
+use tidegate_store::ledger::Ledger;
 use tokio::sync::{Notify, watch};
 
 use crate::node::counts::keeper::CountKeeper;
 use crate::node::database_access::DatabaseAccess;
-use tidegate_cluster::core::view::Cluster;
-use tidegate_store::ledger::Ledger;
 
 /// The keeper, and the progress of the exchange with the database and the peers.
 pub(super) struct SharedCounts {

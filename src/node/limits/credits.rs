@@ -10,19 +10,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::json;
+use tidegate_admin::endpoints::usage;
 use tidegate_cluster::core::calls::Handlers;
+use tidegate_cluster::core::view::{Cluster, ClusterView, MemberState};
 use tidegate_core::clock::{unix_ms, unix_s};
 use tidegate_core::durable_file;
-use tidegate_core::supervisor::Supervisor;
-use tidegate_proto::call::{Call, topics};
-use tokio::time::{sleep, timeout};
-
-use tidegate_admin::endpoints::usage;
-use tidegate_cluster::core::view::{Cluster, ClusterView, MemberState};
 use tidegate_core::entity::Kind;
+use tidegate_core::supervisor::Supervisor;
 use tidegate_limits::counter::Counters;
 use tidegate_limits::counter::usage::credits::Credit;
+use tidegate_proto::call::{Call, topics};
 use tidegate_store::ledger::Ledger;
+use tokio::time::{sleep, timeout};
 
 const CREDITS: Call<(), Vec<Credit>> = topics::credits();
 /// Key under which a node publishes the digest of its credits.

@@ -11,19 +11,18 @@ use std::time::Duration;
 use futures_util::stream::{self, BoxStream, FuturesUnordered};
 use futures_util::{FutureExt, StreamExt};
 use tidegate_cluster::core::calls::Handlers;
+use tidegate_cluster::core::view::{Cluster, MemberState};
 use tidegate_core::clock::unix_ms;
+use tidegate_core::entity::Kind;
 use tidegate_core::supervisor::Supervisor;
+use tidegate_limits::places::{InProgress, PeerPlaces, PlaceReport};
 use tidegate_plugins::traffic::{concurrency_limiting, connection_limiting, rate_limiting_advanced};
 use tidegate_proto::call::CallError;
 use tidegate_proto::call::messages::PlaceRow;
 use tidegate_proto::call::topics::IN_PROGRESS;
+use tidegate_store::ledger::Ledger;
 use tokio::sync::broadcast;
 use tokio::time::{sleep, timeout};
-
-use tidegate_cluster::core::view::{Cluster, MemberState};
-use tidegate_core::entity::Kind;
-use tidegate_limits::places::{InProgress, PeerPlaces, PlaceReport};
-use tidegate_store::ledger::Ledger;
 
 /// Minimum pause between two reports, and the pause for each peer that receives them if that is more.
 const REPORT_PAUSE_MIN: Duration = Duration::from_millis(20);
@@ -168,8 +167,9 @@ fn rows(reports: &[(u64, PlaceReport)]) -> Vec<PlaceRow> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use tidegate_limits::places::{PlaceLimit, PlaceOutcome};
+
+    use super::*;
 
     const ONE: PlaceLimit = PlaceLimit { places: 1, queue_len: 0, is_shared: true };
 

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use backon::{BackoffBuilder, ExponentialBuilder};
 use tidegate_cluster::core::calls::Handlers;
+use tidegate_cluster::core::view::Cluster;
 use tidegate_core::lock::Lock;
 use tidegate_core::supervisor::{Supervisor, retry_pauses};
 use tidegate_plugins::lua::node::LuaNode;
@@ -22,7 +23,6 @@ use tokio::time::sleep;
 use uuid::Uuid;
 
 use crate::node::lua::outbox::{EventInbox, EventOutbox};
-use tidegate_cluster::core::view::Cluster;
 
 /// Pause between two looks for new peers while events arrive. It also collects events into batches.
 const PAUSE: Duration = Duration::from_millis(10);

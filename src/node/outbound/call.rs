@@ -1,13 +1,13 @@
 //! Calls over TCP and TLS with one reply, in protocols whose messages contain their length.
 
 use bytes::Bytes;
+use tidegate_core::plugin::tools::outbound::{OutboundError, TcpCall};
 use tokio::time::timeout;
 
 use crate::node::outbound::connect::{OutboundConnector, ResolvedServer};
 use crate::node::outbound::idle::IdlePool;
 use crate::node::outbound::message::request;
 use crate::node::outbound::send::{PooledStream, if_reusable};
-use tidegate_core::plugin::tools::outbound::{OutboundError, TcpCall};
 
 /// Sends a request on a pooled connection, or on a new one, and returns the reply. After any failure on a pooled
 /// connection, also a timeout, the request is sent again on a new one.

@@ -12,6 +12,11 @@ use rustls::client::Resumption;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::ServerName;
+use tidegate_core::listen::certificate_verifier::{CertificateVerifier, TrustedCertificates, read_bundles};
+use tidegate_core::listen::no_verification::NoCertificateVerification;
+use tidegate_core::listen::resolver;
+use tidegate_core::listen::socket_budget::{SOCKETS, SocketPermit, SocketUse};
+use tidegate_core::plugin::tools::outbound::{OutboundError, RemoteServer, Security, StartTls};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::OnceCell;
@@ -20,11 +25,6 @@ use tokio_rustls::TlsConnector;
 
 use crate::node::outbound::socket::CountedSocket;
 use crate::node::outbound::{message, tunnel};
-use tidegate_core::listen::certificate_verifier::{CertificateVerifier, TrustedCertificates, read_bundles};
-use tidegate_core::listen::no_verification::NoCertificateVerification;
-use tidegate_core::listen::resolver;
-use tidegate_core::listen::socket_budget::{SOCKETS, SocketPermit, SocketUse};
-use tidegate_core::plugin::tools::outbound::{OutboundError, RemoteServer, Security, StartTls};
 
 /// Maximum number of addresses of a host that are tried.
 const ADDRESSES_MAX: usize = 8;

@@ -11,11 +11,11 @@ use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
+use tidegate_core::plugin::tools::outbound::{HttpCall, HttpReply, OutboundError, RemoteServer, Security};
 use tokio::time::timeout;
 
 use crate::node::outbound::connect::{OutboundConnector, ResolvedServer};
 use crate::node::outbound::idle::IdlePool;
-use tidegate_core::plugin::tools::outbound::{HttpCall, HttpReply, OutboundError, RemoteServer, Security};
 
 /// The sending half of an HTTP connection. When this half is dropped, the task that drives the connection ends.
 pub(super) type PooledHttp = SendRequest<Full<Bytes>>;

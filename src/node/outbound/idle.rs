@@ -4,12 +4,12 @@ use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use tidegate_core::listen::socket_budget::{SOCKETS, SocketUse};
 use tidegate_core::lock::Lock;
+use tidegate_core::plugin::tools::outbound::RemoteServer;
 use tokio::time::Instant;
 
 use crate::node::outbound::connect::ResolvedServer;
-use tidegate_core::listen::socket_budget::{SOCKETS, SocketUse};
-use tidegate_core::plugin::tools::outbound::RemoteServer;
 
 /// Maximum number of connections in a pool. If it is full, the connection that has been idle longest is closed.
 const IDLE_MAX: usize = 256;

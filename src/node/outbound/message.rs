@@ -3,9 +3,8 @@
 use std::io;
 
 use bytes::Bytes;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-
 use tidegate_core::plugin::tools::outbound::{OutboundError, RemoteServer};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 /// Sends a request and reads the reply. `reply_len` returns the length of the reply once its first bytes determine it.
 pub(super) async fn request<S: AsyncRead + AsyncWrite + Unpin>(

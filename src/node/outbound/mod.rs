@@ -22,6 +22,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use tidegate_core::listen::socket_budget::{SOCKETS, SocketUse};
+use tidegate_core::plugin::tools::outbound::{HttpCall, HttpReply, Outbound, OutboundError, TcpCall, TcpSend, UdpSend};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio_util::task::AbortOnDropHandle;
@@ -30,8 +32,6 @@ use crate::node::outbound::connect::OutboundConnector;
 use crate::node::outbound::http::PooledHttp;
 use crate::node::outbound::idle::IdlePool;
 use crate::node::outbound::send::PooledStream;
-use tidegate_core::listen::socket_budget::{SOCKETS, SocketUse};
-use tidegate_core::plugin::tools::outbound::{HttpCall, HttpReply, Outbound, OutboundError, TcpCall, TcpSend, UdpSend};
 
 /// Maximum number of calls that run at a time. Each occupies a socket and the memory for a request and a reply.
 const CALLS_MAX: usize = 256;

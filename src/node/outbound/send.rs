@@ -3,13 +3,13 @@
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use futures_util::FutureExt;
+use tidegate_core::plugin::tools::outbound::{OutboundError, TcpSend, UdpSend};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
 use crate::node::outbound::connect::{OutboundConnector, OutboundStream, ResolvedServer, addresses, permit};
 use crate::node::outbound::idle::IdlePool;
-use tidegate_core::plugin::tools::outbound::{OutboundError, TcpSend, UdpSend};
 
 /// An open TCP or TLS connection that can be reused.
 pub(super) type PooledStream = Box<dyn OutboundStream>;

@@ -4,10 +4,9 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
+use tidegate_core::listen::socket_budget::SocketPermit;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
-
-use tidegate_core::listen::socket_budget::SocketPermit;
 
 pub(super) struct CountedSocket {
     stream: TcpStream,

@@ -7,6 +7,8 @@ use ::http::{HeaderValue, StatusCode};
 use bytes::Bytes;
 use rcgen::{CertificateParams, KeyPair};
 use rustls::pki_types::PrivateKeyDer;
+use tidegate_core::plugin::tools::outbound::{HttpProxy, RemoteServer, Security, StartTls};
+use tidegate_core::plugin::tools::queue_totals::QueueTotals;
 use tidegate_plugins::delivery::queue::driver::{DeliveryQueue, Sink};
 use tidegate_plugins::delivery::queue::options::QueueOptions;
 use tidegate_plugins::testing::sink::LogServer;
@@ -18,8 +20,6 @@ use tokio_rustls::TlsAcceptor;
 
 use super::*;
 use crate::node::outbound::connect::{OutboundConnector, OutboundStream};
-use tidegate_core::plugin::tools::outbound::{HttpProxy, RemoteServer, Security, StartTls};
-use tidegate_core::plugin::tools::queue_totals::QueueTotals;
 
 const OK: &str = "HTTP/1.1 200 OK\r\nx-a: 1\r\nx-a: 2\r\ncontent-length: 4\r\n\r\nbody";
 

@@ -1,8 +1,9 @@
 //! Tunnels through HTTP proxies, for calls to TLS servers.
 
+use tidegate_core::plugin::tools::outbound::{HttpProxy, OutboundError, RemoteServer, bracketed};
+
 use crate::node::outbound::message;
 use crate::node::outbound::socket::CountedSocket;
-use tidegate_core::plugin::tools::outbound::{HttpProxy, OutboundError, RemoteServer, bracketed};
 
 /// Maximum length in bytes of the proxy's response to `CONNECT`.
 const RESPONSE_MAX: usize = 16 << 10;

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tidegate_core::lock::Lock;
+use tidegate_limits::rights::{Estate, Rights};
 use tidegate_proto::call::CallError;
 use tidegate_proto::call::messages::BequestPart;
 use tidegate_proto::call::topics::STRICT_BEQUEST;
@@ -15,7 +16,6 @@ use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
 
 use crate::node::strict::context::StrictContext;
-use tidegate_limits::rights::{Estate, Rights};
 
 /// Bytes of a bequest in one call.
 const PART_LEN: usize = 192 << 10;

@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use tidegate_plugins::bundled::strict_limits;
-use tokio::sync::watch;
-
-use crate::node::strict::context::StrictContext;
 use tidegate_cluster::driver::strict::StrictConfig;
 use tidegate_core::entity::Kind;
 use tidegate_limits::counter::strict::ConfiguredLimit;
 use tidegate_limits::rights::RightsInput;
+use tidegate_plugins::bundled::strict_limits;
 use tidegate_snapshot::compile_cache::CompileCache;
+use tokio::sync::watch;
+
+use crate::node::strict::context::StrictContext;
 
 /// Pause after a failed attempt to read the weights from the database.
 const CONFIRM_RETRY_PAUSE: Duration = Duration::from_secs(1);

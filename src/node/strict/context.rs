@@ -4,8 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use serde_json::Value;
-use tokio::sync::watch;
-
 use tidegate_cluster::core::databases::DatabaseRelation;
 use tidegate_cluster::core::view::{Cluster, Member, MemberState, Reachability};
 use tidegate_cluster::core::weights_entity;
@@ -17,6 +15,7 @@ use tidegate_core::entity::{Doc, Kind};
 use tidegate_limits::counter::Counters;
 use tidegate_limits::rights::{Roster, ShareAssignment, StrictFacts};
 use tidegate_store::ledger::Ledger;
+use tokio::sync::watch;
 
 /// Key under which a node publishes its `StrictFacts`, as JSON.
 pub(super) const FACTS: &str = "strict";

@@ -11,18 +11,18 @@ mod weights;
 use std::sync::{Arc, Mutex};
 
 use tidegate_cluster::core::calls::Handlers;
+use tidegate_cluster::core::view::Cluster;
+use tidegate_cluster::driver::rights_handle::RightsHandle;
 use tidegate_cluster::driver::strict::StrictConfig;
 use tidegate_core::supervisor::Supervisor;
+use tidegate_limits::counter::Counters;
 use tidegate_proto::call::topics::STRICT_BEQUEST;
+use tidegate_store::ledger::Ledger;
 use tokio::sync::watch;
 
 use crate::node::strict::bequest::Heir;
 use crate::node::strict::context::StrictContext;
 use crate::settings::Settings;
-use tidegate_cluster::core::view::Cluster;
-use tidegate_cluster::driver::rights_handle::RightsHandle;
-use tidegate_limits::counter::Counters;
-use tidegate_store::ledger::Ledger;
 
 /// The tasks for strict limits.
 pub(crate) struct StrictLimits(Arc<StrictContext>);

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tidegate_core::lock::Lock;
+use tidegate_limits::rights::{StrictFacts, Surroundings};
 use tokio::time::Instant;
 
 use crate::node::strict::context::{FACTS, StrictContext};
-use tidegate_limits::rights::{StrictFacts, Surroundings};
 
 const INTERVAL: Duration = Duration::from_millis(500);
 /// Time for which a state has to last to be a problem. Shorter ones are part of every change of the weights.

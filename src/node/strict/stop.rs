@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use crate::node::strict::context::StrictContext;
-use crate::node::strict::{bequest, weights};
 use tidegate_cluster::core::view::Member;
 use tidegate_limits::rights::{Rights, StrictFacts};
+
+use crate::node::strict::context::StrictContext;
+use crate::node::strict::{bequest, weights};
 
 /// Time limits for the departure from the weights, and for a write of the file.
 const DEPARTURE_TIMEOUT: Duration = Duration::from_secs(5);

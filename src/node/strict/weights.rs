@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
+use tidegate_cluster::core::weights_entity;
 use tidegate_core::clock::unix_s;
+use tidegate_core::entity::kinds::automatic_weights::AutomaticWeights;
 use tidegate_core::lock::Lock;
+use tidegate_limits::rights::Roster;
+use tidegate_store::ledger::WriteError;
 use tokio::time::Instant;
 
 use crate::node::strict::context::{StoredWeights, StrictContext};
-use tidegate_cluster::core::weights_entity;
-use tidegate_core::entity::kinds::automatic_weights::AutomaticWeights;
-use tidegate_limits::rights::Roster;
-use tidegate_store::ledger::WriteError;
 
 /// Interval at which the weights are compared with the members.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);

@@ -4,12 +4,11 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use uuid::Uuid;
-
 use tidegate_core::entity::{Entity, Kind};
 use tidegate_core::plugin::tools::response_cache::ResponseCache;
 use tidegate_core::plugin::tools::response_cache::key::CacheKey;
 use tidegate_store::ledger::Ledger;
+use uuid::Uuid;
 
 /// Executes each new purge once.
 pub async fn run(ledger: &Ledger, cache: &ResponseCache) {

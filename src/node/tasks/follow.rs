@@ -9,10 +9,9 @@ use std::time::Duration;
 
 use backon::BackoffBuilder;
 use tidegate_core::supervisor::retry_pauses;
-use tokio::sync::{oneshot, watch};
-
 use tidegate_store::StoreError;
 use tidegate_store::ledger::Ledger;
+use tokio::sync::{oneshot, watch};
 
 /// Minimum and maximum pause before the next attempt while the store does not respond; the pause doubles after each
 /// attempt.
@@ -127,9 +126,9 @@ mod tests {
 
     use futures_util::future::BoxFuture;
     use tidegate_proto::Revision;
+    use tidegate_store::{Store, StoreContents, StoreUpdates, Transaction};
 
     use super::*;
-    use tidegate_store::{Store, StoreContents, StoreUpdates, Transaction};
 
     const POLL: Duration = Duration::from_millis(1);
 

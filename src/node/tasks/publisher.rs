@@ -12,19 +12,18 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidegate_plugins::lua::node::LuaNode;
-use tidegate_proto::Revision;
-use tokio::sync::watch;
-
 use tidegate_core::entity::catalog::journal::JournalPosition;
 use tidegate_core::entity::kind::plugin_declaration::UnsupportedPlugins;
 use tidegate_core::pace;
 use tidegate_core::plugin::tools::Tools;
 use tidegate_core::router::flavor::RouterFlavor;
+use tidegate_plugins::lua::node::LuaNode;
+use tidegate_proto::Revision;
 use tidegate_snapshot::build::SnapshotBuilder;
 use tidegate_snapshot::compiled::{BuildError, Snapshot};
 use tidegate_snapshot::live::LiveSnapshot;
 use tidegate_store::ledger::Ledger;
+use tokio::sync::watch;
 
 /// Maximum number of problems per build that are logged individually.
 const LOGGED_MAX: usize = 20;
@@ -197,10 +196,11 @@ impl Publisher {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use tidegate_core::entity::{Entity, Kind};
     use tidegate_store::declarative::DeclarativeStore;
     use tidegate_store::{StoreContents, StoreUpdates};
+
+    use super::*;
 
     fn contents(number: u64) -> StoreContents {
         let text = r#"{"id":"00000000-0000-0000-0000-000000000001","username":"ann"}"#;

@@ -3,9 +3,8 @@
 
 use std::time::Duration;
 
-use tidegate_core::version::split_build;
-
 use tidegate_cluster::core::view::{Cluster, ClusterView, MemberState};
+use tidegate_core::version::split_build;
 use tidegate_store::ledger::Ledger;
 
 /// Pause between two checks.
@@ -42,10 +41,10 @@ fn is_responsible(view: &ClusterView) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use tidegate_cluster::core::view::{Member, Reachability};
     use tidegate_proto::{Revision, VersionVector};
 
     use super::*;
-    use tidegate_cluster::core::view::{Member, Reachability};
 
     fn view(me: &str, others: &[(&str, MemberState, &str)], converged: bool) -> ClusterView {
         let member = |(node_id, state, version): &(&str, MemberState, &str)| Member {

@@ -3,13 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidegate_proto::Revision;
-use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
-
 use tidegate_core::pace;
+use tidegate_proto::Revision;
 use tidegate_store::ledger::Ledger;
 use tidegate_store::local_snapshot::LocalSnapshot;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 /// Pause after a write, as a multiple of the duration of the write. So at most 5 % of the time is spent writing, unless
 /// a write takes so long that `PAUSE_MAX` applies.
@@ -74,9 +73,10 @@ async fn write(ledger: &Arc<Ledger>, local: &LocalSnapshot, written: Option<Writ
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use tidegate_store::declarative::DeclarativeStore;
     use tidegate_store::{StoreContents, StoreUpdates};
+
+    use super::*;
 
     fn contents(number: u64) -> StoreContents {
         StoreContents { revision: Revision::new(1, number), ..StoreContents::default() }

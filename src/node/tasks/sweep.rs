@@ -4,12 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidegate_core::clock::unix_s;
-use uuid::Uuid;
-
 use tidegate_core::entity::Kind;
 use tidegate_core::entity::stored::checked::expired;
 use tidegate_core::pace;
 use tidegate_store::ledger::{Ledger, WriteError};
+use uuid::Uuid;
 
 /// Pause between two runs.
 const PAUSE: Duration = Duration::from_secs(300);
@@ -54,10 +53,11 @@ fn find_expired(ledger: &Ledger, now_s: i64) -> Vec<(Kind, Uuid)> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use tidegate_core::entity::Entity;
     use tidegate_store::Store;
     use tidegate_store::embedded::EmbeddedStore;
+
+    use super::*;
 
     const NOW_S: i64 = 1_000;
 

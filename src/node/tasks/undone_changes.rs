@@ -7,18 +7,17 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use tidegate_core::durable_file;
+use tidegate_core::entity::{Entity, declarative};
+use tidegate_core::pace;
 use tidegate_core::supervisor::Supervisor;
 use tidegate_plugins::bundled;
 use tidegate_proto::Revision;
-use tokio::sync::broadcast;
-use tokio::sync::broadcast::error::RecvError;
-use tokio_util::sync::CancellationToken;
-
-use tidegate_core::entity::{Entity, declarative};
-use tidegate_core::pace;
 use tidegate_store::StoreContents;
 use tidegate_store::ledger::Ledger;
 use tidegate_store::ledger::replacement::{Replacement, ReplacementEffect, differences};
+use tokio::sync::broadcast;
+use tokio::sync::broadcast::error::RecvError;
+use tokio_util::sync::CancellationToken;
 
 /// Start and end of the names of saved files. The time between them makes the names sort by age.
 const FILE_NAME: (&str, &str) = ("replaced-", ".yml");
@@ -132,10 +131,10 @@ fn remove_old_files(prefix: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use tidegate_core::entity::Kind;
     use uuid::Uuid;
 
     use super::*;
-    use tidegate_core::entity::Kind;
 
     #[test]
     fn a_name_stays_within_its_line() {

@@ -8,9 +8,8 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread;
 use std::time::Duration;
 
-use tracing_subscriber::fmt::MakeWriter;
-
 use tidegate_core::listen::access_log::{LogOutput, LogTarget};
+use tracing_subscriber::fmt::MakeWriter;
 
 /// Maximum number of lines in the queue.
 const QUEUE_LINES: usize = 4_096;

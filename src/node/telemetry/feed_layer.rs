@@ -4,13 +4,13 @@ use std::fmt::{self, Write};
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use tidegate_core::plugin::tools::log_feed::{LogFeed, LogLine};
 use tracing::field::{Field, Visit};
 use tracing::{Event, Subscriber};
 use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
 
 use crate::node::telemetry::kong_line::level_name;
-use tidegate_core::plugin::tools::log_feed::{LogFeed, LogLine};
 
 /// The module whose lines are not passed on. Each failure to export a line would otherwise create another one.
 const EXCLUDED: &str = "tidegate_plugins::delivery::queue";

@@ -11,7 +11,9 @@ mod kong_line;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use tidegate_admin::LogLevel;
 use tidegate_core::lock::Lock;
+use tidegate_core::plugin::tools::log_feed::LogFeed;
 use tokio::runtime::Handle;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::filter::Targets;
@@ -23,8 +25,6 @@ use crate::node::telemetry::error_log::ErrorLog;
 use crate::node::telemetry::feed_layer::FeedLayer;
 use crate::node::telemetry::kong_line::KongLineFormat;
 use crate::settings::general::LogSettings;
-use tidegate_admin::LogLevel;
-use tidegate_core::plugin::tools::log_feed::LogFeed;
 
 /// Handles to the error log for the rest of the node.
 pub struct Telemetry {

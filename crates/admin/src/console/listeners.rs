@@ -8,6 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::Request;
 use http::request::Parts;
+use tidegate_core::entity::Kind;
 use uuid::Uuid;
 
 use crate::console::response;
@@ -15,7 +16,6 @@ use crate::console::service::{Console, ROOT, is_own};
 use crate::message::reply::Reply;
 use crate::redaction;
 use crate::server::service::{AdminHeaderOptions, AdminService};
-use tidegate_core::entity::Kind;
 
 /// The Admin API, with the console below `/console`.
 pub(crate) struct ApiListener(pub Arc<Console>);

@@ -1,5 +1,7 @@
 //! The operations on the configuration as a whole: batches, declarative files, the audit log, tags and schemas.
 
+use tidegate_core::entity::Kind;
+
 use crate::contract::cluster::MISSING;
 use crate::contract::operation::{ApiOperation, PathOperations, empty, json};
 use crate::contract::shape::JsonShape::{
@@ -7,7 +9,6 @@ use crate::contract::shape::JsonShape::{
 };
 use crate::contract::shape::{EntityForm, JsonShape, member, optional};
 use crate::contract::shared::{DRY_RUN, ERROR, MESSAGE, PAGING, SIZE, TIMEOUT_MS, WAIT, WRITING};
-use tidegate_core::entity::Kind;
 
 pub(crate) const AUDIT: PathOperations = &[ApiOperation::own(
     "GET",

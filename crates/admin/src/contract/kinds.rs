@@ -1,5 +1,7 @@
 //! The operations that single kinds of entities have in addition to those of all kinds.
 
+use tidegate_core::entity::Kind;
+
 use crate::contract::configuration::SCHEMA;
 use crate::contract::operation::{ApiOperation, PathOperations, empty, json};
 use crate::contract::shape::JsonShape::{
@@ -7,7 +9,6 @@ use crate::contract::shape::JsonShape::{
 };
 use crate::contract::shape::{EntityForm, JsonMember, JsonShape, member, optional};
 use crate::contract::shared::{NEXT_OFFSET, NEXT_PAGE, OFFSET, PAGING, SIZE, WRITING};
-use tidegate_core::entity::Kind;
 
 pub(crate) const ENABLED_PLUGINS: PathOperations = &[ApiOperation::kong(
     "GET",

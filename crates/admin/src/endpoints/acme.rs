@@ -6,6 +6,7 @@ use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use http::{Method, StatusCode};
 use serde::Serialize;
 use serde_json::{Value, json};
+use tidegate_snapshot::acme::{NameReport, NameState, OrderRefusal};
 use x509_parser::objects::{oid_registry, oid2sn};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
@@ -14,7 +15,6 @@ use crate::handles::AdminHandles;
 use crate::message::query::QueryArguments;
 use crate::message::reply::{self, Reply};
 use crate::message::typed;
-use tidegate_snapshot::acme::{NameReport, NameState, OrderRefusal};
 
 /// The response to `GET /acme/names`.
 #[derive(Serialize)]

@@ -12,6 +12,9 @@ use std::net::IpAddr;
 use http::Method;
 use serde::Deserialize;
 use tidegate_core::clock::unix_s;
+use tidegate_core::entity::Kind;
+use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_core::traffic::redaction::{ADDRESSED_BY_SECRET, admin_path};
 use uuid::Uuid;
 
 use crate::entities::address::EntityAddress;
@@ -24,9 +27,6 @@ use crate::message::reply::{REVISION, Reply, ReplyResult};
 use crate::message::typed::{self, ClusterRows};
 use crate::paths::AdminEndpoint;
 use crate::redaction::exists;
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::traffic::redaction::{ADDRESSED_BY_SECRET, admin_path};
 
 /// Maximum number of characters of a path or a name in an entry.
 const TEXT_LEN_MAX: usize = 200;

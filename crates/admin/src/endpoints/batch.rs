@@ -6,6 +6,10 @@
 use http::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tidegate_core::entity::Doc;
+use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_core::entity::syntax::bounded_tree::LIST_BYTES_PER_BYTE;
+use tidegate_core::pace;
 
 use crate::endpoints::kind_endpoints;
 use crate::entities::conditional::RequestConditions;
@@ -15,10 +19,6 @@ use crate::message::body::{self, ParsedBody};
 use crate::message::query::QueryArguments;
 use crate::message::reply::{self, Reply};
 use crate::paths;
-use tidegate_core::entity::Doc;
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::entity::syntax::bounded_tree::LIST_BYTES_PER_BYTE;
-use tidegate_core::pace;
 
 /// Maximum number of operations. They are validated while no other write can begin, which takes about 0.1 ms each.
 const OPERATIONS_MAX: usize = 1_000;

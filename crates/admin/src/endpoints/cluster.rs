@@ -7,6 +7,12 @@ use std::collections::BTreeMap;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use serde::{Serialize, Serializer};
 use serde_json::{Value, json};
+use tidegate_cluster::core::databases::DatabaseRelation;
+use tidegate_cluster::core::plugin_lists::{self, PeerPluginLists};
+use tidegate_cluster::core::view::{ClusterView, Member, MemberState, Reachability};
+use tidegate_core::entity::catalog::conflicts::{DanglingReference, KeyConflict};
+use tidegate_core::entity::{Doc, Kind};
+use tidegate_core::pace;
 use tidegate_core::version::split_build;
 use tidegate_plugins::bundled;
 use tidegate_plugins::lua::custom::registry;
@@ -21,12 +27,6 @@ use crate::message::query::{encode_offset, link};
 use crate::message::reply::{self, Reply};
 use crate::message::typed;
 use crate::server::cross_site;
-use tidegate_cluster::core::databases::DatabaseRelation;
-use tidegate_cluster::core::plugin_lists::{self, PeerPluginLists};
-use tidegate_cluster::core::view::{ClusterView, Member, MemberState, Reachability};
-use tidegate_core::entity::catalog::conflicts::{DanglingReference, KeyConflict};
-use tidegate_core::entity::{Doc, Kind};
-use tidegate_core::pace;
 
 /// Maximum number of missing plugins that a problem names.
 const MISSING_PLUGINS_MAX: usize = 5;

@@ -12,9 +12,14 @@ use http::header::{HeaderMap, HeaderValue, RETRY_AFTER};
 use http::{Method, Response, StatusCode};
 use serde_json::{Value, json};
 use tidegate_core::clock::unix_s;
+use tidegate_core::entity::Doc;
+use tidegate_core::entity::declarative::{self, JsonProblem, LoadedConfig, Outline};
 use tidegate_core::hex::hex;
 use tidegate_core::lock::Lock;
+use tidegate_core::pace;
 use tidegate_proto::Revision;
+use tidegate_store::StoreError;
+use tidegate_store::ledger::Ledger;
 
 use crate::endpoints::config_reply;
 use crate::entities::AdminRequest;
@@ -22,11 +27,6 @@ use crate::handles::AdminHandles;
 use crate::message::body::{BodyError, MediaType, ParsedBody};
 use crate::message::query::{QueryArguments, is_on};
 use crate::message::reply::{self, Reply};
-use tidegate_core::entity::Doc;
-use tidegate_core::entity::declarative::{self, JsonProblem, LoadedConfig, Outline};
-use tidegate_core::pace;
-use tidegate_store::StoreError;
-use tidegate_store::ledger::Ledger;
 
 /// Hash of a configuration without entities, as in Kong.
 const EMPTY_HASH: &str = "00000000000000000000000000000000";

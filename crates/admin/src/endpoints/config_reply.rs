@@ -10,13 +10,13 @@ use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use http::header::CONTENT_LENGTH;
 use serde_json::Value;
-
-use crate::message::reply::{self, Reply};
-use crate::message::reply_stream::ReplyStream;
 use tidegate_core::entity::Entity;
 use tidegate_core::entity::kind::plugin_declaration::Plugins;
 use tidegate_core::entity::write::present_for_export;
 use tidegate_core::pace;
+
+use crate::message::reply::{self, Reply};
+use crate::message::reply_stream::ReplyStream;
 
 /// Number of entities in one part of the text.
 const PART_ENTITIES: usize = 1_000;
@@ -71,11 +71,11 @@ impl ListedEntities {
 
 #[cfg(test)]
 mod tests {
+    use tidegate_core::entity::Kind;
     use tidegate_plugins::bundled;
     use uuid::Uuid;
 
     use super::*;
-    use tidegate_core::entity::Kind;
 
     #[tokio::test]
     async fn a_response_in_parts_is_one_document_of_the_stated_length() {

@@ -7,6 +7,10 @@ use std::sync::Arc;
 
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
+use tidegate_core::entity::catalog::ListFilter;
+use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_core::entity::validate::{foreign_id, foreign_key};
+use tidegate_core::entity::{Entity, Kind};
 use uuid::Uuid;
 
 use crate::entities::address::EntityAddress;
@@ -14,10 +18,6 @@ use crate::entities::linked::linked_entities;
 use crate::entities::planned_write::PlanResult;
 use crate::entities::{AdminRequest, EntityApi, list};
 use crate::message::reply::{self, ReplyResult};
-use tidegate_core::entity::catalog::ListFilter;
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::entity::validate::{foreign_id, foreign_key};
-use tidegate_core::entity::{Entity, Kind};
 
 const MEMBERSHIPS: Kind = Kind::CONSUMER_GROUP_CONSUMERS;
 

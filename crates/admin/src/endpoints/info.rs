@@ -9,7 +9,13 @@ use std::sync::{Mutex, OnceLock};
 use bytes::Bytes;
 use http::StatusCode;
 use serde_json::{Value, json};
+use tidegate_core::entity::Kind;
+use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_core::entity::kind::plugin_declaration::Plugins;
+use tidegate_core::listen::access_log::AccessLog;
 use tidegate_core::lock::Lock;
+use tidegate_core::version::KONG_VERSION;
+use tidegate_core::version::VERSION;
 use tidegate_plugins::lua::custom::registry;
 use tidegate_proto::Revision;
 use uuid::Uuid;
@@ -20,12 +26,6 @@ use crate::handles::AdminHandles;
 use crate::message::query::QueryArguments;
 use crate::message::reply::{self, Reply};
 use crate::paths::{children, enabled_kinds, parents};
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
-use tidegate_core::entity::kind::plugin_declaration::Plugins;
-use tidegate_core::listen::access_log::AccessLog;
-use tidegate_core::version::KONG_VERSION;
-use tidegate_core::version::VERSION;
 
 /// Namespace for deriving a version 5 UUID from a node id, since Kong's tools expect a UUID as `node_id`.
 const NODE_IDS: Uuid = Uuid::from_u128(0x6a9c_7f0a_1d6b_4a5e_9f3c_2b8d_0e47_51c2);

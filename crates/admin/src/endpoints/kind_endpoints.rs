@@ -2,6 +2,9 @@
 //! `/upstreams/{upstream}/health`: one row for each, with its operations and handlers. A test compares the rows with
 //! the declarations. `plan_write` is the entry point for all requests that write entities.
 
+use tidegate_cluster::core::view::Cluster;
+use tidegate_core::entity::Kind;
+use tidegate_core::entity::declare::KindEndpoint;
 use uuid::Uuid;
 
 use crate::contract::kinds;
@@ -14,9 +17,6 @@ use crate::entities::planned_write::PlanResult;
 use crate::entities::{AdminRequest, EntityApi};
 use crate::message::reply::{self, Reply, ReplyResult};
 use crate::paths::{AdminEndpoint, PathKey};
-use tidegate_cluster::core::view::Cluster;
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::declare::KindEndpoint;
 
 static TABLE: &[KindRow] = &[
     KindRow {

@@ -6,12 +6,12 @@
 
 use serde::Serialize;
 use serde_json::{Value, json};
+use tidegate_cluster::core::view::{ClusterView, CounterUsage, LimitStats, Member, MemberState};
+use tidegate_limits::counter::{AnyPeriod, Window};
 
 use crate::handles::AdminHandles;
 use crate::message::query::QueryArguments;
 use crate::message::reply::{self, Reply};
-use tidegate_cluster::core::view::{ClusterView, CounterUsage, LimitStats, Member, MemberState};
-use tidegate_limits::counter::{AnyPeriod, Window};
 
 /// Number of counters in the response of `GET /cluster/limits` if the query has no `size`.
 const SIZE_DEFAULT: usize = 20;
@@ -113,10 +113,10 @@ fn row(row: &CounterUsage<AnyPeriod>, identifiers: bool) -> Value {
 
 #[cfg(test)]
 mod tests {
+    use tidegate_cluster::core::view::Reachability;
     use tidegate_proto::{Revision, VersionVector};
 
     use super::*;
-    use tidegate_cluster::core::view::Reachability;
 
     fn member(node_id: String, state: MemberState) -> Member {
         Member {

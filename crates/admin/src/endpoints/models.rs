@@ -5,6 +5,9 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 use tidegate_core::clock::unix_s;
+use tidegate_core::entity::Kind;
+use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_core::traffic::models::{HOURS_MAX, ModelTotals, ModelUse};
 use uuid::Uuid;
 
 use crate::handles::node_queries::MODELS;
@@ -12,9 +15,6 @@ use crate::handles::{AdminHandles, node_answers};
 use crate::message::query::QueryArguments;
 use crate::message::reply::{self, ReplyResult};
 use crate::message::typed::{self, NamedEntity};
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::traffic::models::{HOURS_MAX, ModelTotals, ModelUse};
 
 #[derive(Serialize)]
 pub(crate) struct ModelReport {

@@ -1,16 +1,16 @@
 //! Executes the endpoints that plugins bring.
 
 use http::StatusCode;
-
-use crate::entities::AdminRequest;
-use crate::handles::AdminHandles;
-use crate::message::reply::{self, Reply};
-use crate::paths::PathKey;
 use tidegate_core::entity::write::{Intent, prepare};
 use tidegate_core::entity::{Doc, Kind};
 use tidegate_core::plugin::endpoint::{EndpointOutcome, PluginCall, PluginEndpoint};
 use tidegate_store::StoreError;
 use tidegate_store::ledger::WriteError;
+
+use crate::entities::AdminRequest;
+use crate::handles::AdminHandles;
+use crate::message::reply::{self, Reply};
+use crate::paths::PathKey;
 
 pub(crate) async fn respond(
     endpoint: &PluginEndpoint,

@@ -3,10 +3,6 @@
 use http::StatusCode;
 use serde_json::{Value, json};
 use tidegate_core::entity::descriptions;
-use tidegate_plugins::descriptions::of_plugin as plugin_description;
-use tidegate_plugins::lua::custom::registry;
-
-use crate::message::reply::{self, Reply};
 use tidegate_core::entity::kind::plugin_declaration::{PluginDeclaration, Plugins};
 use tidegate_core::entity::kinds::vault;
 use tidegate_core::entity::stored::checked::Checked;
@@ -14,6 +10,10 @@ use tidegate_core::entity::validate::rejection::Rejection;
 use tidegate_core::entity::write::child_list;
 use tidegate_core::entity::write::{Intent, input_warnings, prepare_standalone, supported, warnings};
 use tidegate_core::entity::{Doc, Kind, schema};
+use tidegate_plugins::descriptions::of_plugin as plugin_description;
+use tidegate_plugins::lua::custom::registry;
+
+use crate::message::reply::{self, Reply};
 
 pub(crate) fn of_kind(name: &str, plugins: &Plugins) -> Reply {
     if name == "tags" {

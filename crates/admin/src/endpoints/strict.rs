@@ -5,10 +5,6 @@ use std::time::Duration;
 
 use http::StatusCode;
 use serde_json::Value;
-use tidegate_plugins::bundled::strict_limits;
-
-use crate::handles::AdminHandles;
-use crate::message::reply::{self, Reply};
 use tidegate_cluster::core::view::MemberState;
 use tidegate_cluster::core::weights_entity;
 use tidegate_core::entity::Kind;
@@ -17,6 +13,10 @@ use tidegate_core::entity::catalog::draft::Draft;
 use tidegate_core::entity::declare::EntityLookup;
 use tidegate_core::entity::kinds::automatic_weights::AutomaticWeights;
 use tidegate_limits::counter::Window;
+use tidegate_plugins::bundled::strict_limits;
+
+use crate::handles::AdminHandles;
+use crate::message::reply::{self, Reply};
 
 /// Time for which a response waits for the first weights, so that the client's next request is admitted.
 const WEIGHTS_WAIT: Duration = Duration::from_secs(3);

@@ -9,6 +9,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, Method, StatusCode};
 use serde_json::json;
+use tidegate_core::plugin::endpoint::PluginEndpoint;
 use tidegate_plugins::bundled;
 
 use crate::contract::operation::{PathOperations, allowed_methods};
@@ -29,7 +30,6 @@ use crate::message::query::QueryArguments;
 use crate::message::reply::{self, Reply, ReplyResult};
 use crate::openapi;
 use crate::paths::{self, PathKey};
-use tidegate_core::plugin::endpoint::PluginEndpoint;
 
 /// If the paths of several rows match, the first one counts.
 static TABLE: &[FixedEndpoint] = &[

@@ -1,16 +1,16 @@
 //! `/tags`: read-only lists of the tags of all entities.
 
 use serde_json::{Value, json};
-use uuid::Uuid;
-
-use crate::entities::{AdminRequest, list};
-use crate::message::query::{encode_offset, is_utf8, link};
-use crate::message::reply::{self, Reply};
 use tidegate_core::entity::Kind;
 use tidegate_core::entity::declare::check;
 use tidegate_core::entity::declare::violations::Violations;
 use tidegate_core::entity::validate::rejection::Rejection;
 use tidegate_store::ledger::Ledger;
+use uuid::Uuid;
+
+use crate::entities::{AdminRequest, list};
+use crate::message::query::{encode_offset, is_utf8, link};
+use crate::message::reply::{self, Reply};
 
 /// A tag, and the kind and id of an entity that has it.
 type Row = (String, Kind, Uuid);

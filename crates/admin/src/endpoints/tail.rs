@@ -13,6 +13,7 @@ use futures_util::stream;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
 use http::{Response, StatusCode};
 use serde_json::json;
+use tidegate_core::traffic::requests::{RequestFilter, WATCHERS_MAX};
 
 use crate::handles::AdminHandles;
 use crate::handles::node_queries::REQUESTS;
@@ -20,7 +21,6 @@ use crate::message::query::QueryArguments;
 use crate::message::reply::{self, Reply};
 use crate::message::reply_stream::ReplyStream;
 use crate::message::typed::InvalidArgument;
-use tidegate_core::traffic::requests::{RequestFilter, WATCHERS_MAX};
 
 /// Interval of the comments.
 const COMMENT_INTERVAL: Duration = Duration::from_secs(10);

@@ -5,6 +5,9 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 use tidegate_core::clock::unix_s;
+use tidegate_core::entity::Kind;
+use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_core::traffic::history::{RouteTraffic, SECONDS_MAX};
 use tidegate_proto::call::messages::{NodeTraffic, TrafficQuery};
 use uuid::Uuid;
 
@@ -14,9 +17,6 @@ use crate::handles::node_queries::TRAFFIC;
 use crate::message::query::QueryArguments;
 use crate::message::reply::{self, Reply, ReplyResult};
 use crate::message::typed::{self, NamedEntity};
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::traffic::history::{RouteTraffic, SECONDS_MAX};
 
 /// Default length of the period in seconds.
 const WINDOW_S: u64 = 60;

@@ -6,7 +6,13 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use serde_json::{Map, Value, json};
+use tidegate_cluster::core::view::Cluster;
+use tidegate_core::balancer::manual_health::ManualHealth;
+use tidegate_core::balancer::pool::{AddressPool, PoolAddress, TargetResolution};
 use tidegate_core::clock::unix_ms;
+use tidegate_core::entity::Kind;
+use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_snapshot::upstream_group::UpstreamGroup;
 use uuid::Uuid;
 
 use crate::entities::address::EntityAddress;
@@ -14,12 +20,6 @@ use crate::entities::writer::ParentInPath;
 use crate::entities::{AdminRequest, EntityApi};
 use crate::message::reply::{self, ReplyResult};
 use crate::paths::{NestedCollection, PathKey};
-use tidegate_cluster::core::view::Cluster;
-use tidegate_core::balancer::manual_health::ManualHealth;
-use tidegate_core::balancer::pool::{AddressPool, PoolAddress, TargetResolution};
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_snapshot::upstream_group::UpstreamGroup;
 
 const OFF: &str = "HEALTHCHECKS_OFF";
 const DNS_ERROR: &str = "DNS_ERROR";

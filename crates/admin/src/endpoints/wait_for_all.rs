@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use http::StatusCode;
 use serde_json::json;
+use tidegate_cluster::core::databases::DatabaseRelation;
 
 use crate::handles::AdminHandles;
 use crate::message::query::QueryArguments;
 use crate::message::reply::{self, REVISION, Reply};
-use tidegate_cluster::core::databases::DatabaseRelation;
 
 const TIMEOUT_MS_DEFAULT: u64 = 5_000;
 const TIMEOUT_MS_MAX: u64 = 60_000;

@@ -11,14 +11,14 @@ use std::sync::Arc;
 
 use http::header::{ETAG, HeaderMap, HeaderName, HeaderValue, IF_MATCH, IF_NONE_MATCH};
 use http::{Method, StatusCode};
+use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_core::entity::{Entity, Kind};
 
 use crate::entities::address::EntityAddress;
 use crate::entities::linked::linked_entities;
 use crate::entities::writer::{ChildInPath, ParentInPath};
 use crate::message::reply::{self, Reply};
 use crate::paths::AdminEndpoint;
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::entity::{Entity, Kind};
 
 /// The conditions in the headers of a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

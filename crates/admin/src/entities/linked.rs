@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
-use uuid::Uuid;
-
 use tidegate_core::entity::catalog::draft::Draft;
 use tidegate_core::entity::validate::foreign_id;
 use tidegate_core::entity::{Entity, Kind};
+use uuid::Uuid;
 
 /// Returns the entities that are linked to the entity of `kind` with this id, as `Declaration::linked` describes. They
 /// are sorted by the ids of the linking entities.

@@ -1,13 +1,13 @@
 //! Query arguments of lists: page size and offset, tag filter, and lookup by a unique field.
 
-use uuid::Uuid;
-
-use crate::message::query::{QueryArguments, encode_offset, link};
 use tidegate_core::entity::Kind;
 use tidegate_core::entity::catalog::TagFilter;
 use tidegate_core::entity::declare::check;
 use tidegate_core::entity::declare::{Field, FieldType};
 use tidegate_core::entity::validate::rejection::Rejection;
+use uuid::Uuid;
+
+use crate::message::query::{QueryArguments, encode_offset, link};
 
 /// Maximum number of tags in a tag filter, as in Kong.
 const TAGS_MAX: usize = 5;
@@ -113,8 +113,9 @@ fn parse_tags(text: &str, element: &Field) -> Result<TagFilter, Rejection> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use tidegate_core::entity::declare::Check;
+
+    use super::*;
 
     static TAG: Field = Field::string("tag").checks(&[Check::LenMin(1)]);
 

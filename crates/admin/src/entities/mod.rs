@@ -17,14 +17,6 @@ use std::sync::Arc;
 
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
-
-use crate::entities::address::{EntityAddress, addressing_list};
-use crate::entities::list::{NextPage, PageRequest};
-use crate::entities::writer::{ChildInPath, DraftWriter, ParentInPath};
-use crate::message::body::ParsedBody;
-use crate::message::query::QueryArguments;
-use crate::message::reply::{self, Reply, ReplyResult};
-use crate::paths::NestedCollection;
 use tidegate_core::entity::catalog::ListFilter;
 use tidegate_core::entity::catalog::draft::Draft;
 use tidegate_core::entity::declare::Nesting;
@@ -36,6 +28,14 @@ use tidegate_core::entity::write::present;
 use tidegate_core::entity::{Entity, Kind};
 use tidegate_snapshot::live::LiveSnapshot;
 use tidegate_store::ledger::Ledger;
+
+use crate::entities::address::{EntityAddress, addressing_list};
+use crate::entities::list::{NextPage, PageRequest};
+use crate::entities::writer::{ChildInPath, DraftWriter, ParentInPath};
+use crate::message::body::ParsedBody;
+use crate::message::query::QueryArguments;
+use crate::message::reply::{self, Reply, ReplyResult};
+use crate::paths::NestedCollection;
 
 /// Implements the endpoints for entities. Created for each request.
 #[derive(Clone, Copy)]

@@ -4,6 +4,11 @@
 //! write, tries it out (`?dry_run=1`), and combines several writes (`POST /batch`).
 
 use http::{Method, StatusCode};
+use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_core::entity::declare::Nesting;
+use tidegate_core::entity::validate::rejection::Rejection;
+use tidegate_core::entity::write::{link_warning, may_have_warnings, warnings};
+use tidegate_core::entity::{Doc, Kind};
 
 use crate::entities::address::EntityAddress;
 use crate::entities::conditional;
@@ -12,11 +17,6 @@ use crate::entities::{AdminRequest, EntityApi};
 use crate::message::body::ParsedBody;
 use crate::message::reply::{self, Reply};
 use crate::paths::{AdminEndpoint, NestedCollection};
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::entity::declare::Nesting;
-use tidegate_core::entity::validate::rejection::Rejection;
-use tidegate_core::entity::write::{link_warning, may_have_warnings, warnings};
-use tidegate_core::entity::{Doc, Kind};
 
 /// Executes a write on a draft and returns the response. After an error response, the draft has no changes of this
 /// write. After a `Rejection` it may have some, so the draft must be dropped. A forwarded write may be

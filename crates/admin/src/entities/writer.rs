@@ -6,10 +6,6 @@
 use std::sync::Arc;
 
 use serde_json::{Value, json};
-use uuid::Uuid;
-
-use crate::entities::address::EntityAddress;
-use crate::paths::NestedCollection;
 use tidegate_core::entity::catalog::draft::Draft;
 use tidegate_core::entity::kind::plugin_declaration::Plugins;
 use tidegate_core::entity::stored::checked::Checked;
@@ -17,6 +13,10 @@ use tidegate_core::entity::validate::rejection::Rejection;
 use tidegate_core::entity::write::child_list::{self, RequestedChildren};
 use tidegate_core::entity::write::{Intent, prepare};
 use tidegate_core::entity::{Doc, Entity, Kind};
+use uuid::Uuid;
+
+use crate::entities::address::EntityAddress;
+use crate::paths::NestedCollection;
 
 /// The result of a valid write.
 #[derive(Debug, PartialEq, Eq)]

@@ -8,9 +8,6 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use tokio_util::sync::CancellationToken;
-
-use crate::handles::node_queries::NodeQueries;
 use tidegate_cluster::core::view::Cluster;
 use tidegate_core::entity::kind::plugin_declaration::Plugins;
 use tidegate_core::plugin::tools::exchange_metrics::ExchangeMetrics;
@@ -19,6 +16,9 @@ use tidegate_core::plugin::tools::response_cache::ResponseCache;
 use tidegate_core::traffic::Traffic;
 use tidegate_snapshot::live::LiveSnapshot;
 use tidegate_store::ledger::Ledger;
+use tokio_util::sync::CancellationToken;
+
+use crate::handles::node_queries::NodeQueries;
 
 /// Shared parts of the node, which the Admin API and the status listener use.
 #[derive(Clone)]

@@ -11,9 +11,6 @@ use http::HeaderMap;
 use http::header::CONTENT_TYPE;
 use multer::Multipart;
 use serde_json::Value;
-
-use crate::message::query::ARGUMENTS_MAX;
-use crate::message::reply::{self, Reply};
 use tidegate_core::entity::kind::plugin_declaration::Plugins;
 use tidegate_core::entity::syntax::bounded_tree::TreeReader;
 use tidegate_core::entity::syntax::saved_text;
@@ -21,6 +18,9 @@ use tidegate_core::entity::validate::form::{self, FormPairs};
 use tidegate_core::entity::write::input_warnings;
 use tidegate_core::entity::{Doc, Kind};
 use tidegate_core::pace;
+
+use crate::message::query::ARGUMENTS_MAX;
+use crate::message::reply::{self, Reply};
 
 /// Memory that the parsed JSON of an entity may take, in bytes for each byte of the text and in addition to
 /// `TREE_BYTES_MIN`. The config of a plugin takes about three.

@@ -8,12 +8,11 @@ use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, WARNING};
 use http::{Response, StatusCode};
 use serde::Serialize;
 use serde_json::{Value, json};
-use tidegate_proto::Revision;
-use uuid::Uuid;
-
 use tidegate_core::entity::validate::rejection::Rejection;
+use tidegate_proto::Revision;
 use tidegate_store::StoreError;
 use tidegate_store::ledger::WriteError;
+use uuid::Uuid;
 
 pub(crate) type Reply = Response<Bytes>;
 

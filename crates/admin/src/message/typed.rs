@@ -9,10 +9,10 @@ use std::sync::Arc;
 use http::StatusCode;
 use serde::Serialize;
 use serde_json::Value;
+use tidegate_core::entity::validate::foreign_id;
 use uuid::Uuid;
 
 use crate::message::reply::{self, Reply};
-use tidegate_core::entity::validate::foreign_id;
 
 /// The value whose JSON is the body of a response.
 pub(crate) type TypedBody = Arc<dyn Any + Send + Sync>;

@@ -1,5 +1,9 @@
 //! Declares the operations that follow from the kinds of entities: those of the paths in `admin::paths`.
 
+use tidegate_core::entity::Kind;
+use tidegate_core::entity::declare::Nesting;
+use tidegate_core::entity::kind::plugin_declaration::Plugins;
+
 use crate::contract::operation::{ApiOperation, empty, json};
 use crate::contract::shape::{EntityForm, JsonMember, JsonShape, optional};
 use crate::contract::shared::{PAGING, TAGS, WRITING};
@@ -7,9 +11,6 @@ use crate::entities::list::tag_field;
 use crate::openapi::paths::DescribedPaths;
 use crate::openapi::schemas::singular;
 use crate::paths::{children, enabled_kinds, parents};
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::declare::Nesting;
-use tidegate_core::entity::kind::plugin_declaration::Plugins;
 
 /// The entities of one kind below one path.
 struct Subject<'a> {

@@ -4,11 +4,11 @@
 //! that the schema accepts.
 
 use serde_json::{Value, json};
-
-use crate::contract::shape::EntityForm;
 use tidegate_core::entity::Doc;
 use tidegate_core::entity::declare::{Check, Field, FieldType, Literal, RecordSchema, Replacement, Shorthand};
 use tidegate_core::entity::validate::validate_value;
+
+use crate::contract::shape::EntityForm;
 
 /// Name of the schema of a foreign key in requests.
 pub(super) const REFERENCE_INPUT: &str = "ReferenceInput";

@@ -8,14 +8,14 @@ mod paths;
 mod schemas;
 
 use serde_json::{Value, json};
-
-use crate::contract::operation::{ApiOperation, ApiResponse, PathOperations, ResponseContent, empty, json};
-use crate::contract::shape::JsonShape;
-use crate::openapi::paths::DescribedPaths;
 use tidegate_core::entity::Kind;
 use tidegate_core::entity::kind::plugin_declaration::Plugins;
 use tidegate_core::plugin::endpoint::PluginEndpoint;
 use tidegate_core::version::VERSION;
+
+use crate::contract::operation::{ApiOperation, ApiResponse, PathOperations, ResponseContent, empty, json};
+use crate::contract::shape::JsonShape;
+use crate::openapi::paths::DescribedPaths;
 
 const INTRODUCTION: &str = "The Admin API of tidegate, with the plugins and fields that this node has. `x-origin` says \
     whether Kong has an operation too. Every path also answers OPTIONS, and HEAD if it answers GET. Entities can also be \

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use tidegate_core::entity::kind::plugin_declaration::Plugins;
+use tidegate_core::entity::{Doc, Kind};
 
 use crate::contract::operation::{ApiOperation, ApiResponse, ResponseContent};
 use crate::contract::shape::{JsonMember, JsonShape};
 use crate::contract::shared::{DRY_RUN, ERROR, OFFSET, SIZE, TAGS, TIMEOUT_MS, WAIT};
 use crate::openapi::fields::described;
 use crate::openapi::schemas::{NamedSchemas, singular};
-use tidegate_core::entity::kind::plugin_declaration::Plugins;
-use tidegate_core::entity::{Doc, Kind};
 
 /// The query arguments that operations refer to instead of repeating them.
 const SHARED_ARGUMENTS: [JsonMember; 6] = [SIZE, OFFSET, TAGS, DRY_RUN, WAIT, TIMEOUT_MS];

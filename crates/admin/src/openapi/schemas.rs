@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use tidegate_core::entity::declare::{Field, FieldType, PluginFields, Variants};
 use tidegate_core::entity::descriptions::of_kind;
+use tidegate_core::entity::kind::plugin_declaration::{PluginDeclaration, Plugins};
+use tidegate_core::entity::{Doc, Kind};
 use tidegate_plugins::descriptions::of_plugin;
 
 use crate::contract::shape::{EntityForm, JsonMember, JsonShape};
 use crate::contract::shared::{NEXT_OFFSET, NEXT_PAGE, REFERENCE};
 use crate::openapi::fields::{self, FieldSchemas, REFERENCE_INPUT, described, integer, list, nullable, reference};
-use tidegate_core::entity::declare::{Field, FieldType, PluginFields, Variants};
-use tidegate_core::entity::kind::plugin_declaration::{PluginDeclaration, Plugins};
-use tidegate_core::entity::{Doc, Kind};
 
 /// Converts shapes to JSON Schema, and collects the named schemas to which the results refer.
 pub(super) struct NamedSchemas<'a> {

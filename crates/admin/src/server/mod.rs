@@ -30,6 +30,11 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
+use tidegate_core::listen::access_log::values::LineValues;
+use tidegate_core::listen::access_log::{AccessLine, AccessLog};
+use tidegate_core::listen::bind::{self, ListenAddress};
+use tidegate_core::listen::tls::Certificates;
+use tidegate_core::pace;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
@@ -45,11 +50,6 @@ use crate::server::open_connections::{AdminConnection, ConnectionPlaces};
 use crate::server::service::AdminService;
 use crate::server::unsent_responses::{UnsentBody, UnsentResponses};
 use crate::server::write_timeout::WriteTimeoutStream;
-use tidegate_core::listen::access_log::values::LineValues;
-use tidegate_core::listen::access_log::{AccessLine, AccessLog};
-use tidegate_core::listen::bind::{self, ListenAddress};
-use tidegate_core::listen::tls::Certificates;
-use tidegate_core::pace;
 
 /// Pause after a failed `accept`, which usually means that no file descriptors are left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);

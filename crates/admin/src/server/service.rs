@@ -14,12 +14,12 @@ use http::header::{
 };
 use http::request::Parts;
 use http::{Method, Request, StatusCode};
+use tidegate_core::entity::Kind;
 use uuid::Uuid;
 
 use crate::message::reply::{self, Reply};
 use crate::message::reply_stream::ReplyStream;
 use crate::server::cross_site::{PageOrigin, SitePolicy};
-use tidegate_core::entity::Kind;
 
 /// Response header with the time in milliseconds that the request took, as in Kong.
 pub(crate) const ADMIN_LATENCY: HeaderName = HeaderName::from_static("x-kong-admin-latency");

@@ -4,6 +4,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use tidegate_core::listen::access_log::{LogFormat, LogTarget};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
@@ -13,7 +14,6 @@ use super::*;
 use crate::server::cross_site::SitePolicy;
 use crate::server::service::AdminHeaderOptions;
 use crate::server::token::TokenAuth;
-use tidegate_core::listen::access_log::{LogFormat, LogTarget};
 
 /// Memory budget in bytes for all requests of a test server, and for its unread responses.
 const MEMORY_BYTES: usize = 8_000;

@@ -10,10 +10,9 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use tidegate_core::pace;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep};
-
-use tidegate_core::pace;
 
 /// Maximum number of bytes per write to the socket. Copying them takes some tens of microseconds.
 const WRITE_BYTES_MAX: usize = 32 * 1024;

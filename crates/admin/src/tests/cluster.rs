@@ -6,11 +6,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use serde_json::{Value, json};
-use tidegate_proto::{Revision, Stamp, VersionVector};
-use uuid::Uuid;
-
-use crate::endpoints::info::uuid_of_node;
-use crate::tests::{AdminTestNode, request, send_to};
 use tidegate_cluster::core::view::{
     Cluster, ClusterStats, ClusterView, CounterUsage, LimitStats, Member, MemberState, Reachability,
 };
@@ -18,7 +13,12 @@ use tidegate_core::balancer::manual_health::ManualHealth;
 use tidegate_core::entity::{Change, Entity, Kind, StampedChange};
 use tidegate_core::listen::bind::ListenAddress;
 use tidegate_limits::counter::{CounterName, Period};
+use tidegate_proto::{Revision, Stamp, VersionVector};
 use tidegate_store::{ReplicatedContents, StoreContents};
+use uuid::Uuid;
+
+use crate::endpoints::info::uuid_of_node;
+use crate::tests::{AdminTestNode, request, send_to};
 
 /// A cluster layer that returns the values set by the test.
 #[derive(Default)]

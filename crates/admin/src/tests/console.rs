@@ -4,13 +4,13 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use http::request::Builder;
 use serde_json::{Value, json};
+use tidegate_cluster::core::view::{Member, MemberState};
 
 use crate::console::listeners::ConsoleListener;
 use crate::message::reply_stream::ReplyStream;
 use crate::server::service::{self, AdminService};
 use crate::tests::cluster::member;
 use crate::tests::{AdminTestNode, AdminTestResponse, request, send_to};
-use tidegate_cluster::core::view::{Member, MemberState};
 
 const PAGES: [&str; 5] = ["/console", "/console/models", "/console/limits", "/console/traffic", "/console/upstreams"];
 

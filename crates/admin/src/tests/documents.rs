@@ -6,13 +6,13 @@
 use bytes::Bytes;
 use proptest::prelude::*;
 use serde_json::{Value, json};
-use tidegate_plugins::bundled;
-
-use crate::tests::{AdminTestNode, AdminTestResponse, request};
 use tidegate_core::entity::declare::{Check, Field, FieldType};
 use tidegate_core::entity::kind::plugin_declaration::Plugins;
 use tidegate_core::entity::syntax::x509::test_keys::{EC_CERTIFICATE, EC_KEY};
 use tidegate_core::entity::{Doc, Kind};
+use tidegate_plugins::bundled;
+
+use crate::tests::{AdminTestNode, AdminTestResponse, request};
 
 const ID: &str = "11111111-2222-4333-8444-555555555555";
 

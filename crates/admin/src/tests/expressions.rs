@@ -1,10 +1,10 @@
 //! Tests of routes with the setting `router_flavor = expressions`.
 
 use serde_json::{Value, json};
+use tidegate_core::router::flavor::RouterFlavor;
 use tidegate_plugins::bundled;
 
 use crate::tests::AdminTestNode;
-use tidegate_core::router::flavor::RouterFlavor;
 
 fn node() -> AdminTestNode {
     let plugins = bundled::declarations().with_kind(RouterFlavor::Expressions.route_kind());

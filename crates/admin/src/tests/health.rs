@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use serde_json::{Value, json};
+use tidegate_core::plugin::tools::exchange_metrics::selection::MetricSelection;
 use tidegate_plugins::testing::log::{proxied_entry, summary};
 use tidegate_proto::Revision;
+use tidegate_snapshot::build::SnapshotBuilder;
 
 use crate::tests::AdminTestNode;
-use tidegate_core::plugin::tools::exchange_metrics::selection::MetricSelection;
-use tidegate_snapshot::build::SnapshotBuilder;
 
 /// Publishes an empty snapshot, so that the node can serve requests.
 fn go_live(node: &AdminTestNode) {

@@ -2,11 +2,11 @@
 //! endpoints.
 
 use serde_json::{Value, json};
+use tidegate_core::entity::kind::plugin_declaration::UnsupportedPlugins;
+use tidegate_core::entity::syntax::x509::test_keys::{CA_CERTIFICATE, CA_KEY, EC_CERTIFICATE, EC_KEY};
 use tidegate_plugins::bundled;
 
 use crate::tests::AdminTestNode;
-use tidegate_core::entity::kind::plugin_declaration::UnsupportedPlugins;
-use tidegate_core::entity::syntax::x509::test_keys::{CA_CERTIFICATE, CA_KEY, EC_CERTIFICATE, EC_KEY};
 
 const ID: &str = "11111111-2222-4333-8444-555555555555";
 

@@ -28,8 +28,14 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, Request, Response};
 use serde_json::{Value, json};
+use tidegate_core::entity::kind::plugin_declaration::Plugins;
+use tidegate_core::entity::{Change, Entity};
+use tidegate_core::listen::access_log::{AccessLog, LogFormat, LogTarget};
 use tidegate_plugins::bundled;
 use tidegate_proto::Revision;
+use tidegate_snapshot::build::SnapshotBuilder;
+use tidegate_store::ledger::Ledger;
+use tidegate_store::{Store, StoreContents, StoreError, StoreUpdates, Transaction};
 use tokio_util::sync::CancellationToken;
 
 use crate::console::listeners::ApiListener;
@@ -38,12 +44,6 @@ use crate::server::service::{self, AdminService};
 use crate::status::StatusApi;
 use crate::tests::cluster::FakeCluster;
 use crate::{AdminHandles, AdminOptions, LogLevel, services};
-use tidegate_core::entity::kind::plugin_declaration::Plugins;
-use tidegate_core::entity::{Change, Entity};
-use tidegate_core::listen::access_log::{AccessLog, LogFormat, LogTarget};
-use tidegate_snapshot::build::SnapshotBuilder;
-use tidegate_store::ledger::Ledger;
-use tidegate_store::{Store, StoreContents, StoreError, StoreUpdates, Transaction};
 
 /// A store in memory. It can be made unavailable, or reject writes of single entities like a declarative store.
 #[derive(Default)]

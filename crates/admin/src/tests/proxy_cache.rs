@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use http::{HeaderName, HeaderValue, StatusCode};
 use serde_json::{Value, json};
-
-use crate::tests::AdminTestNode;
 use tidegate_core::entity::Kind;
 use tidegate_core::plugin::tools::response_cache::key::CacheKey;
 use tidegate_core::plugin::tools::response_cache::{CacheContent, StoredResponse};
+
+use crate::tests::AdminTestNode;
 
 /// Stores a response and returns its key.
 fn store(node: &AdminTestNode) -> String {

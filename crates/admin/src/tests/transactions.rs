@@ -1,9 +1,9 @@
 //! Tests of conditional requests, dry runs and batches.
 
 use serde_json::{Value, json};
+use tidegate_core::entity::syntax::x509::test_keys::{EC_CERTIFICATE, EC_KEY};
 
 use crate::tests::{AdminTestNode, AdminTestResponse, request};
-use tidegate_core::entity::syntax::x509::test_keys::{EC_CERTIFICATE, EC_KEY};
 
 /// Sends a request with a JSON body and the given header.
 async fn call_with(node: &AdminTestNode, line: &str, header: (&str, &str), body: Value) -> AdminTestResponse {

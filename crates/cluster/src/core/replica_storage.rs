@@ -4,12 +4,12 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use tidegate_core::problems::ProblemBoard;
 use tidegate_proto::VersionVector;
 use tidegate_proto::frame::{EntityRecord, Span};
 use tokio::sync::watch;
 
 use crate::core::databases::OwnDatabase;
-use tidegate_core::problems::ProblemBoard;
 
 /// Entities of this node and the transactions that led to them.
 pub trait ReplicaStorage: Send + Sync + 'static {

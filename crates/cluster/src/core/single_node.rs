@@ -5,14 +5,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use tidegate_proto::VersionVector;
-use uuid::Uuid;
-
-use crate::core::view::{Cluster, ClusterStats, ClusterView, CounterUsage, LimitStats, Member, keep_most_used};
 use tidegate_core::balancer::manual_health::ManualHealth;
 use tidegate_limits::counter::{AnyPeriod, AnyWindow, Consistency, Counters, ScanCursor, Window};
 use tidegate_limits::report::of_calendar;
 use tidegate_limits::rights::StrictStatus;
+use tidegate_proto::VersionVector;
+use uuid::Uuid;
+
+use crate::core::view::{Cluster, ClusterStats, ClusterView, CounterUsage, LimitStats, Member, keep_most_used};
 
 /// Number of counters read at a time, which bounds the memory of a scan.
 const PART: usize = 4_096;
@@ -127,9 +127,10 @@ impl Cluster for SingleNodeCluster {
 mod tests {
     #![allow(clippy::unwrap_used)]
 
+    use tidegate_limits::counter::{Limit, Period};
+
     use super::*;
     use crate::core::view::{MemberState, Reachability};
-    use tidegate_limits::counter::{Limit, Period};
 
     const NOW_MS: u64 = 1_795_519_399_500;
 

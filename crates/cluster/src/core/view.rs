@@ -5,6 +5,11 @@ use std::collections::BTreeMap;
 
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
+use tidegate_core::balancer::manual_health::ManualHealth;
+use tidegate_limits::books::CountBook;
+use tidegate_limits::counter::{self, AnyPeriod};
+#[doc(hidden)]
+pub use tidegate_limits::report::{CounterUsage, LimitStats, keep_most_used};
 use tidegate_proto::call::{CallError, Priority, Topic};
 use tidegate_proto::{Revision, VersionVector};
 use tokio::sync::watch;
@@ -12,12 +17,6 @@ use uuid::Uuid;
 
 use crate::core::databases::DatabaseRelation;
 use crate::core::refusal::HandshakeRefusal;
-use tidegate_core::balancer::manual_health::ManualHealth;
-use tidegate_limits::books::CountBook;
-use tidegate_limits::counter::{self, AnyPeriod};
-
-#[doc(hidden)]
-pub use tidegate_limits::report::{CounterUsage, LimitStats, keep_most_used};
 
 /// Extension number in `Hello::extensions` of the machine's host name, UTF-8.
 pub const HOSTNAME: u16 = 1;

@@ -1,7 +1,6 @@
 //! Reads and writes the only entity of the kind `automatic_weights`.
 
 use serde_json::{Value, json};
-
 use tidegate_core::entity::catalog::draft::Draft;
 use tidegate_core::entity::kind::plugin_declaration::Plugins;
 use tidegate_core::entity::kinds::automatic_weights::{AutomaticWeights, ENTITY_ID};
@@ -23,8 +22,9 @@ pub fn write(draft: &mut Draft<'_>, weights: &AutomaticWeights, now_s: i64) -> R
 mod tests {
     #![allow(clippy::unwrap_used)]
 
-    use super::*;
     use tidegate_core::entity::catalog::Catalog;
+
+    use super::*;
 
     #[test]
     fn weights_are_read_as_they_were_written() {

@@ -6,9 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidegate_proto::{Revision, VersionVector};
-use tokio::sync::watch;
-
 use tidegate_snapshot::live::LiveSnapshot;
+use tokio::sync::watch;
 
 /// Maximum number of version vectors that wait for their snapshot. At the bound, the newest one is replaced.
 const WAITING_MAX: usize = 64;
@@ -54,10 +53,11 @@ impl AnnouncedVector {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use tidegate_core::entity::kind::plugin_declaration::UnsupportedPlugins;
     use tidegate_core::plugin::tools::Tools;
     use tidegate_snapshot::build::SnapshotBuilder;
+
+    use super::*;
 
     #[test]
     fn a_vector_is_announced_once_its_snapshot_is_in_use() {

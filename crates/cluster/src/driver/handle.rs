@@ -9,8 +9,14 @@ use std::time::{Duration, Instant};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, poll_fn};
+use tidegate_core::balancer::manual_health::ManualHealth;
 use tidegate_core::clock::unix_ms;
 use tidegate_core::lock::Lock;
+use tidegate_core::problems::ProblemBoard;
+use tidegate_limits::books::CountBook;
+use tidegate_limits::counter::AnyPeriod;
+use tidegate_limits::counter::Counters;
+use tidegate_limits::report::of_calendar;
 use tidegate_proto::VersionVector;
 use tidegate_proto::call::Topic;
 use tidegate_proto::frame::{Frame, Query, TargetHealth};
@@ -29,12 +35,6 @@ use crate::driver::peer_positions::PeerPositions;
 use crate::driver::target_health;
 use crate::membership::facts::Facts;
 use crate::transport::Mesh;
-use tidegate_core::balancer::manual_health::ManualHealth;
-use tidegate_core::problems::ProblemBoard;
-use tidegate_limits::books::CountBook;
-use tidegate_limits::counter::AnyPeriod;
-use tidegate_limits::counter::Counters;
-use tidegate_limits::report::of_calendar;
 
 /// Handle to the running cluster layer; implements `Cluster` for the Admin API.
 pub struct ClusterHandle {

@@ -8,15 +8,15 @@ use std::sync::{Arc, Mutex};
 
 use tidegate_core::clock::unix_ms;
 use tidegate_core::lock::Lock;
+use tidegate_limits::counter::{AnyPeriod, Counters};
+use tidegate_limits::rights;
+use tidegate_limits::rights::{Now, PersistedShares, Promise, Rights};
+use tidegate_limits::tally::{Tally, TallyIdentity, TallyInput, TallyOptions};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::core::view::{CounterUsage, LimitStats, keep_most_used};
 use crate::driver::strict;
-use tidegate_limits::counter::{AnyPeriod, Counters};
-use tidegate_limits::rights;
-use tidegate_limits::rights::{Now, PersistedShares, Promise, Rights};
-use tidegate_limits::tally::{Tally, TallyIdentity, TallyInput, TallyOptions};
 
 /// Shared state of the exchange of counts (`tally`) and of the strict limits (`rights`).
 pub struct LimitSync {

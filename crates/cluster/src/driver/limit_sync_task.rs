@@ -11,6 +11,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tidegate_core::clock::{unix_ms, until_next};
+use tidegate_limits::rights;
+use tidegate_limits::tally::{TallyInput, TallyOutput};
 use tidegate_proto::frame::Frame;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
@@ -21,8 +23,6 @@ use crate::driver::handle::ClusterHandle;
 use crate::driver::limit_sync::LimitSync;
 use crate::driver::strict;
 use crate::transport::{Mesh, MeshEvent};
-use tidegate_limits::rights;
-use tidegate_limits::tally::{TallyInput, TallyOutput};
 
 /// Interval at which the clock correction, the round-trip times and the list of peers are updated.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(1);

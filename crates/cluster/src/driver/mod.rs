@@ -23,8 +23,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidegate_core::balancer::probe_sharing::ProbeSharing;
 use tidegate_core::supervisor::Supervisor;
+use tidegate_limits::counter::Counters;
+use tidegate_limits::tally;
 use tidegate_proto::frame::Span;
+use tidegate_snapshot::live::LiveSnapshot;
 use tokio::sync::{broadcast, mpsc};
 use tokio_util::sync::CancellationToken;
 
@@ -48,10 +52,6 @@ use crate::membership::Membership;
 use crate::membership::seeds::Seeds;
 use crate::transport;
 use crate::transport::{EventSenders, Mesh};
-use tidegate_core::balancer::probe_sharing::ProbeSharing;
-use tidegate_limits::counter::Counters;
-use tidegate_limits::tally;
-use tidegate_snapshot::live::LiveSnapshot;
 
 /// Maximum number of events from the transport that wait for `ClusterTask`. At the bound, the transport stops reading
 /// from peers.

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use tidegate_limits::rights::{Now, Rights};
+
 use crate::driver::limit_sync::LimitSync;
 use crate::driver::strict::StandaloneRights;
-use tidegate_limits::rights::{Now, Rights};
 
 /// The rights of a node with or without peers.
 #[derive(Clone)]

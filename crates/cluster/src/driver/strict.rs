@@ -10,13 +10,12 @@ use std::time::Duration;
 use tidegate_core::clock::unix_ms;
 use tidegate_core::durable_file;
 use tidegate_core::lock::Lock;
-use tokio::sync::{Notify, watch};
-use tokio::time::Instant;
-
 use tidegate_limits::counter::Counters;
 use tidegate_limits::rights::{
     Now, PersistedShares, Rights, RightsIdentity, RightsInput, RightsOutput, ShareAssignment, StrictStatus,
 };
+use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
 
 /// Interval at which a node without peers checks whether it has to renew its rights to admit requests.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -11,14 +11,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidegate_core::balancer::manual_health::ManualHealth;
+use tidegate_core::balancer::probe_sharing::ProbeSharing;
 use tidegate_proto::frame::{Frame, HealthChange, ProbeFailures, TargetHealth};
+use tidegate_snapshot::live::LiveSnapshot;
 use uuid::Uuid;
 
 use crate::core::plausibility::AHEAD_MAX_MS;
 use crate::transport::Mesh;
-use tidegate_core::balancer::manual_health::ManualHealth;
-use tidegate_core::balancer::probe_sharing::ProbeSharing;
-use tidegate_snapshot::live::LiveSnapshot;
 
 /// Interval at which all manual changes are sent to one of the peers.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(10);

@@ -11,21 +11,20 @@ use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream};
 use serde_json::{Value, json};
+use tidegate_core::balancer::manual_health::ManualHealth;
 use tidegate_core::clock::unix_ms;
+use tidegate_core::entity::{Entity, Kind};
+use tidegate_limits::counter::{self, Consistency, Limit, Period};
 use tidegate_proto::call::{CallError, Extent, Topic, topics};
-use tidegate_proto::{Revision, VersionVector};
-use uuid::Uuid;
-
 use tidegate_proto::frame::{EntityChange, EntityRecord, Hello, Span, VERSION, VERSION_OLDEST};
+use tidegate_proto::{Revision, VersionVector};
+use tidegate_snapshot::build::SnapshotBuilder;
+use uuid::Uuid;
 
 use super::*;
 use crate::core::view::{MemberState, Reports};
 use crate::transport::Identity;
 use crate::transport::auth::secret::ClusterSecret;
-use tidegate_core::balancer::manual_health::ManualHealth;
-use tidegate_core::entity::{Entity, Kind};
-use tidegate_limits::counter::{self, Consistency, Limit, Period};
-use tidegate_snapshot::build::SnapshotBuilder;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Hash key of the counters.

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quinn::SendStream;
+use tidegate_core::pace;
 use tidegate_proto::VersionVector;
 use tidegate_proto::close::CloseReason;
 use tidegate_proto::frame::{Busy, Chunk, FRAME_LEN_MAX, Fetch, Frame, Records};
@@ -22,7 +23,6 @@ use crate::transport::events::MeshEvent;
 use crate::transport::framing;
 use crate::transport::framing::FramingError;
 use crate::transport::state::MeshState;
-use tidegate_core::pace;
 
 /// Length of the records in a chunk before compression, in bytes.
 const CHUNK_LEN: usize = 256 << 10;

@@ -37,13 +37,19 @@ use futures_util::stream::LocalBoxStream;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use serde_json::Value;
+use tidegate_limits::counter::Counters;
+use tidegate_limits::counter::usage::Meter;
 use uuid::Uuid;
 
+#[doc(hidden)]
+pub use crate::compat::{StreamSession, may_hide_any, may_hide_fields};
 use crate::entity::Doc;
 use crate::entity::kind::plugin_declaration::PluginDeclaration;
 use crate::http1::header_name::StaticHeaderName;
 use crate::http1::request::RequestHead;
 use crate::http1::response::ResponseHead;
+#[doc(hidden)]
+pub use crate::plugin::body_filter::BodyFilter;
 use crate::plugin::directory::{CredentialKind, CredentialRef, Directory, Principal};
 use crate::plugin::entry::LogEntry;
 use crate::plugin::exchange::body_members::MemberUse;
@@ -55,14 +61,6 @@ use crate::plugin::tools::Tools;
 use crate::plugin::trace::recorder::TraceRecorder;
 use crate::plugin::trace::report::TraceReport;
 use crate::traffic::models::ModelCall;
-use tidegate_limits::counter::Counters;
-use tidegate_limits::counter::usage::Meter;
-
-#[doc(hidden)]
-pub use crate::compat::{StreamSession, may_hide_any, may_hide_fields};
-
-#[doc(hidden)]
-pub use crate::plugin::body_filter::BodyFilter;
 
 /// An instance of a plugin, built from one plugin entity. Its phases are methods, which do nothing by default.
 pub trait Plugin: Send + Sync {

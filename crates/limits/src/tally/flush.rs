@@ -13,7 +13,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use hashbrown::HashSet;
-
 use tidegate_proto::demand;
 use tidegate_proto::frame::{Counts, Frame, Slot};
 

@@ -12,6 +12,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use bytes::{Bytes, BytesMut};
 use rustls::server::Acceptor;
 use rustls::{CipherSuite, HandshakeKind, ProtocolVersion};
+use tidegate_core::plugin::exchange::client_certificate::ClientCertificate;
+use tidegate_core::traffic::Traffic;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
@@ -29,8 +31,6 @@ use crate::exchange::connection::{ClientAddress, ClientConnection, TlsSession};
 use crate::exchange::request::admission::InvalidRequest;
 use crate::exchange::request::client_address::canonical;
 use crate::io::socket::DirectSocket;
-use tidegate_core::plugin::exchange::client_certificate::ClientCertificate;
-use tidegate_core::traffic::Traffic;
 
 /// First bytes of an HTTP/2 connection (RFC 9113 §3.4). No HTTP/1 method begins with them.
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0";

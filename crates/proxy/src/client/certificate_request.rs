@@ -12,9 +12,8 @@ use rustls::pki_types::{CertificateDer, SubjectPublicKeyInfoDer, UnixTime};
 use rustls::server::NoServerSessionStorage;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, ServerConfig, SignatureScheme};
-use x509_parser::prelude::{FromDer, X509Certificate, X509Version};
-
 use tidegate_core::listen::tls::Certificates;
+use x509_parser::prelude::{FromDer, X509Certificate, X509Version};
 
 /// Maximum length in bytes of all certificates of a client, which its connection keeps.
 const CHAIN_BYTES_MAX: usize = 16 * 1024;

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
-
 use tidegate_core::listen::tls::Certificates;
 use tidegate_core::listen::tls::certificate_set::choose_for_client;
 use tidegate_snapshot::live::LiveSnapshot;

@@ -6,10 +6,10 @@
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 
+use tidegate_core::entity::kinds::streams::ProxyProtocol;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 use crate::exchange::request::client_address::canonical;
-use tidegate_core::entity::kinds::streams::ProxyProtocol;
 
 /// First bytes of a version 2 header.
 const SIGNATURE: [u8; 12] = *b"\r\n\r\n\0\r\nQUIT\n";

@@ -7,11 +7,11 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use tidegate_core::http1::body::{Segments, Slices, slices_at};
 
 use crate::exchange::held_memory::HeldMemory;
 use crate::io::buffer::Buffer;
 use crate::upstream::spooled_body::SpooledBody;
-use tidegate_core::http1::body::{Segments, Slices, slices_at};
 
 /// Maximum size in bytes of a body that is buffered.
 pub const BUFFERED_BODY_BYTES_MAX: usize = 64 * 1024;

@@ -7,6 +7,13 @@ use std::task::Poll;
 use bytes::Bytes;
 use http::header::{CONTENT_LENGTH, HeaderMap, SET_COOKIE};
 use http::{Method, StatusCode};
+use tidegate_core::http1::body::Slices;
+use tidegate_core::http1::framing::Framing;
+use tidegate_core::http1::head_fields::HeadFieldsMut;
+use tidegate_core::plugin::exchange::response_control::{
+    BUFFERED_RESPONSE_BYTES_MAX, BufferedResponse, BufferedTrailers, ResponseBuffering, ResponseInPhase,
+};
+use tidegate_core::plugin::{BodyFilter, PluginResponse, Step};
 
 use crate::exchange::client::ClientExchange;
 use crate::exchange::early_end::EarlyEnd;
@@ -19,13 +26,6 @@ use crate::io::deadline::Deadline;
 use crate::representation;
 use crate::upstream::failure::{ResponseFault, UpstreamFailure, UpstreamTiming};
 use crate::upstream::tries::UpstreamResponse;
-use tidegate_core::http1::body::Slices;
-use tidegate_core::http1::framing::Framing;
-use tidegate_core::http1::head_fields::HeadFieldsMut;
-use tidegate_core::plugin::exchange::response_control::{
-    BUFFERED_RESPONSE_BYTES_MAX, BufferedResponse, BufferedTrailers, ResponseBuffering, ResponseInPhase,
-};
-use tidegate_core::plugin::{BodyFilter, PluginResponse, Step};
 
 /// Initial and maximum size in bytes of one read from the upstream.
 const READ_BYTES: (usize, usize) = (16 * 1024, 128 * 1024);

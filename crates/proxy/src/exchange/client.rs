@@ -1,13 +1,14 @@
 //! The interface between an exchange and the client's connection, independent of the HTTP version.
 
+use tidegate_core::http1::added::AddedHeaders;
+use tidegate_core::http1::framing::Framing;
+use tidegate_core::http1::response::ResponseHead;
+
 use crate::exchange::buffered_body::BufferedBody;
 use crate::exchange::record::ExchangeRecord;
 use crate::exchange::response_body::ResponseBody;
 use crate::io::scratch::Scratch;
 use crate::upstream::body_source::{BodySource, ClientFault};
-use tidegate_core::http1::added::AddedHeaders;
-use tidegate_core::http1::framing::Framing;
-use tidegate_core::http1::response::ResponseHead;
 
 /// The client's side of one exchange: the source of the request's body and the receiver of the response.
 pub trait ClientExchange: BodySource {

@@ -1,12 +1,12 @@
 //! A request that a plugin has diverted to a server of its choice, and its outcome as the plugin receives it.
 
 use http::StatusCode;
-
-use crate::exchange::early_end::EarlyEnd;
-use crate::upstream::tries::UpstreamResponse;
 use tidegate_core::plugin::diversion::{Diversion, TryOutcome};
 use tidegate_core::plugin::exchange::request_edits::RequestEdits;
 use tidegate_core::plugin::trace::report::TryRecord;
+
+use crate::exchange::early_end::EarlyEnd;
+use crate::upstream::tries::UpstreamResponse;
 
 /// How a diverted request is sent. It is not part of the exchange's record, from which logs are made.
 pub(super) struct DivertedRequest {

@@ -6,17 +6,17 @@ use std::rc::Rc;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use http::{Method, Version};
+use tidegate_core::http1::fields::RequestFields;
+use tidegate_core::http1::request::RequestHead;
+use tidegate_core::plugin::directory::{Directory, Principal};
+use tidegate_core::plugin::exchange::external_consumers::ExternalConsumers;
+use tidegate_core::plugin::trace::report::ExchangeClock;
 use uuid::Uuid;
 
 use crate::exchange::connection::ClientConnection;
 use crate::exchange::error_body;
 use crate::exchange::request::request_id::RequestId;
 use crate::header_names::DEBUG;
-use tidegate_core::http1::fields::RequestFields;
-use tidegate_core::http1::request::RequestHead;
-use tidegate_core::plugin::directory::{Directory, Principal};
-use tidegate_core::plugin::exchange::external_consumers::ExternalConsumers;
-use tidegate_core::plugin::trace::report::ExchangeClock;
 
 /// The fixed properties of one exchange.
 pub struct ExchangeFacts {

@@ -7,6 +7,9 @@ use std::time::Instant;
 use bytes::Bytes;
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, LOCATION, UPGRADE};
 use http::{StatusCode, header};
+use tidegate_core::plugin::exchange::details::ResponseSource;
+use tidegate_core::plugin::exchange::request_edits::BODY_LIMIT_EXCEEDED;
+use tidegate_core::plugin::{PluginResponse, ResponseStream};
 
 use crate::exchange::error_body::{ErrorFormat, ErrorSource, default_message};
 use crate::exchange::request::admission::InvalidRequest;
@@ -14,9 +17,6 @@ use crate::exchange::request::request_id::RequestId;
 use crate::header_names::{GRPC_MESSAGE, GRPC_STATUS};
 use crate::upstream::body_source::ClientFault;
 use crate::upstream::failure::{UpstreamFailure, UpstreamTiming};
-use tidegate_core::plugin::exchange::details::ResponseSource;
-use tidegate_core::plugin::exchange::request_edits::BODY_LIMIT_EXCEEDED;
-use tidegate_core::plugin::{PluginResponse, ResponseStream};
 
 /// The status with which a plugin closes the connection without a response, as in nginx.
 const NO_RESPONSE: u16 = 444;

@@ -5,8 +5,6 @@ use std::rc::Rc;
 use std::time::Instant;
 
 use http::header::{HeaderMap, HeaderValue, TRANSFER_ENCODING};
-
-use crate::exchange::request::forwarded::ForwardedHeaders;
 use tidegate_core::http1::added::AddedHeaders;
 use tidegate_core::http1::framing::Framing;
 use tidegate_core::http1::head_fields::HeadFields;
@@ -16,6 +14,8 @@ use tidegate_core::plugin::chain::BodyFilters;
 use tidegate_core::plugin::entry::LogSource;
 use tidegate_core::plugin::trace::report::TryRecord;
 use tidegate_core::plugin::values::header_lines::HeaderLines;
+
+use crate::exchange::request::forwarded::ForwardedHeaders;
 
 /// Captured data of one exchange.
 #[derive(Default)]
@@ -182,10 +182,10 @@ pub fn field_bytes(name: impl AsRef<[u8]>, value: &[u8]) -> usize {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use http::HeaderValue;
-
-    use super::*;
     use tidegate_core::http1::added::AddedValue;
     use tidegate_core::http1::header_name::{StaticHeaderName, header_name};
+
+    use super::*;
 
     #[test]
     fn the_size_of_the_head_is_that_of_its_lines() {

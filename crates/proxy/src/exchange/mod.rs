@@ -30,14 +30,15 @@ mod steps;
 
 use std::rc::Rc;
 
+use tidegate_core::http1::fields::RequestFields;
+use tidegate_core::http1::request::RequestHead;
+
 use crate::exchange::client::ClientExchange;
 use crate::exchange::connection::ClientConnection;
 use crate::exchange::early_end::EarlyEnd;
 use crate::exchange::record::ExchangeRecord;
 use crate::exchange::request::admission::InvalidRequest;
 use crate::exchange::respond::StartedResponse;
-use tidegate_core::http1::fields::RequestFields;
-use tidegate_core::http1::request::RequestHead;
 
 /// A request whose head was received.
 pub struct ReceivedRequest {

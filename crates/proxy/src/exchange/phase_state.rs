@@ -4,8 +4,6 @@ use std::cell::{Ref, RefCell, RefMut};
 
 use bytes::Bytes;
 use http::header::HeaderValue;
-use uuid::Uuid;
-
 use tidegate_core::entity::Doc;
 use tidegate_core::http1::header_name::StaticHeaderName;
 use tidegate_core::plugin::chain::ChainRun;
@@ -13,6 +11,7 @@ use tidegate_core::plugin::directory::CredentialRef;
 use tidegate_core::plugin::exchange::extensions::Extensions;
 use tidegate_core::plugin::exchange::request_edits::RequestEdits;
 use tidegate_core::plugin::trace::recorder::TraceRecorder;
+use uuid::Uuid;
 
 /// A shared `PhaseState`. The cell allows the exchange's record to return the memory to the worker's pool when the
 /// record is dropped.

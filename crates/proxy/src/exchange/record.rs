@@ -8,6 +8,17 @@ use std::borrow::Cow;
 use std::rc::Rc;
 
 use http::StatusCode;
+use tidegate_core::balancer::selector::TargetLease;
+use tidegate_core::entity::syntax::path_readings::request_path;
+use tidegate_core::http1::fields::{HopByHop, RequestFields};
+use tidegate_core::http1::request::RequestHead;
+use tidegate_core::plugin::directory::Principal;
+use tidegate_core::plugin::exchange::request_edits::RequestEdits;
+use tidegate_snapshot::affinity::AffinityRequest;
+use tidegate_snapshot::compiled::MatchedRoute;
+use tidegate_snapshot::live::SnapshotHandle;
+use tidegate_snapshot::plan::{Destination, RoutePlan};
+use tidegate_snapshot::upstream_path::{RequestPath, UpstreamPath, stripped_prefix};
 
 use crate::exchange::connection::ClientConnection;
 use crate::exchange::facts::ExchangeFacts;
@@ -20,17 +31,6 @@ use crate::exchange::request::forwarded::ForwardedFacts;
 use crate::exchange::request_view::RequestView;
 use crate::grpc::GrpcStatus;
 use crate::upstream::failure::UpstreamTiming;
-use tidegate_core::balancer::selector::TargetLease;
-use tidegate_core::entity::syntax::path_readings::request_path;
-use tidegate_core::http1::fields::{HopByHop, RequestFields};
-use tidegate_core::http1::request::RequestHead;
-use tidegate_core::plugin::directory::Principal;
-use tidegate_core::plugin::exchange::request_edits::RequestEdits;
-use tidegate_snapshot::affinity::AffinityRequest;
-use tidegate_snapshot::compiled::MatchedRoute;
-use tidegate_snapshot::live::SnapshotHandle;
-use tidegate_snapshot::plan::{Destination, RoutePlan};
-use tidegate_snapshot::upstream_path::{RequestPath, UpstreamPath, stripped_prefix};
 
 /// Status that nginx logs when the client closes the connection before a response.
 const CLIENT_CLOSED_REQUEST: u16 = 499;

@@ -6,10 +6,6 @@ use std::sync::Arc;
 
 use http::Version;
 use rustls::pki_types::CertificateDer;
-use uuid::Uuid;
-
-use crate::exchange::facts::ExchangeFacts;
-use crate::exchange::request::admission::RequestHost;
 use tidegate_core::entity::Entity;
 use tidegate_core::http1::request::RequestHead;
 use tidegate_core::plugin::exchange::client_certificate::ClientCertificate;
@@ -21,6 +17,10 @@ use tidegate_core::router::compiled::PathCaptures;
 use tidegate_snapshot::compiled::Snapshot;
 use tidegate_snapshot::plan::RoutePlan;
 use tidegate_snapshot::upstream_path::{RequestPath, UpstreamPath};
+use uuid::Uuid;
+
+use crate::exchange::facts::ExchangeFacts;
+use crate::exchange::request::admission::RequestHost;
 
 /// The request as plugins see it.
 #[derive(Clone, Copy)]

@@ -4,6 +4,16 @@
 use bytes::Bytes;
 use http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderValue, SET_COOKIE};
 use http::{StatusCode, Version};
+use tidegate_core::http1::added::{AddedHeaders, AddedValue};
+use tidegate_core::http1::framing::{Framing, is_bodiless};
+use tidegate_core::http1::head_fields::HeadFields;
+use tidegate_core::http1::parse_decimal;
+use tidegate_core::http1::response::ResponseHead;
+use tidegate_core::plugin::chain::BodyFilters;
+use tidegate_core::plugin::entry::LogSource;
+use tidegate_core::plugin::exchange::details::ResponseSource;
+use tidegate_core::plugin::exchange::response_control::{BufferedTrailers, ReplayedResponse, ResponseOverride};
+use tidegate_snapshot::plan::RoutePlan;
 use uuid::Uuid;
 
 use crate::exchange::buffering::{ReceivedPart, is_sent_as_head};
@@ -20,16 +30,6 @@ use crate::header_names::{REQUEST_ID, ROUTE_ID, ROUTE_NAME, SERVICE_ID, SERVICE_
 use crate::representation;
 use crate::upstream::failure::{UpstreamFailure, UpstreamTiming};
 use crate::upstream::tries::UpstreamResponse;
-use tidegate_core::http1::added::{AddedHeaders, AddedValue};
-use tidegate_core::http1::framing::{Framing, is_bodiless};
-use tidegate_core::http1::head_fields::HeadFields;
-use tidegate_core::http1::parse_decimal;
-use tidegate_core::http1::response::ResponseHead;
-use tidegate_core::plugin::chain::BodyFilters;
-use tidegate_core::plugin::entry::LogSource;
-use tidegate_core::plugin::exchange::details::ResponseSource;
-use tidegate_core::plugin::exchange::response_control::{BufferedTrailers, ReplayedResponse, ResponseOverride};
-use tidegate_snapshot::plan::RoutePlan;
 
 /// Initial and maximum size in bytes of one read of a long response body for an HTTP/1 client. This many bytes stay in
 /// memory while the client is slow. Smaller reads cost more CPU time per MiB.

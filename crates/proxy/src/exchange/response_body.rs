@@ -6,6 +6,11 @@ use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes};
 use http::HeaderMap;
+use tidegate_core::http1::body::Slices;
+use tidegate_core::http1::response::ResponseHead;
+use tidegate_core::plugin::BodyFilter;
+use tidegate_core::plugin::ResponseStream;
+use tidegate_core::plugin::chain::BodyFilters;
 
 use crate::exchange::compressor::{Compressor, STEP_BYTES_MAX};
 use crate::grpc::GrpcStatus;
@@ -14,11 +19,6 @@ use crate::representation;
 use crate::upstream::body_source::BodySource;
 use crate::upstream::download::Download;
 use crate::upstream::failure::ResponseFault;
-use tidegate_core::http1::body::Slices;
-use tidegate_core::http1::response::ResponseHead;
-use tidegate_core::plugin::BodyFilter;
-use tidegate_core::plugin::ResponseStream;
-use tidegate_core::plugin::chain::BodyFilters;
 
 /// The body of one response.
 pub struct ResponseBody {

@@ -8,6 +8,11 @@ use std::time::{Duration, Instant};
 
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderName, HeaderValue};
 use http::{StatusCode, Version};
+use tidegate_core::http1::added::{AddedHeaders, AddedValue, append_to_values};
+use tidegate_core::http1::field_list::FieldLine;
+use tidegate_core::http1::fields::members;
+use tidegate_core::http1::head_fields::{HeadFields, HeadFieldsMut};
+use tidegate_core::http1::header_name::{NameSet, bloom_bit, is_spelling_of};
 
 use crate::exchange::request::identity_headers::IdentityHeaders;
 use crate::header_names::{
@@ -15,11 +20,6 @@ use crate::header_names::{
 };
 use crate::options::EnabledHeaders;
 use crate::upstream::failure::UpstreamTiming;
-use tidegate_core::http1::added::{AddedHeaders, AddedValue, append_to_values};
-use tidegate_core::http1::field_list::FieldLine;
-use tidegate_core::http1::fields::members;
-use tidegate_core::http1::head_fields::{HeadFields, HeadFieldsMut};
-use tidegate_core::http1::header_name::{NameSet, bloom_bit, is_spelling_of};
 
 /// The fields of a response that concern only one connection.
 const HOP_BY_HOP: NameSet =

@@ -7,6 +7,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll};
 
 use http::StatusCode;
+use tidegate_core::http1::body::Slices;
 
 use crate::exchange::buffered_body::BufferedBody;
 use crate::exchange::connection::ClientConnection;
@@ -17,7 +18,6 @@ use crate::io::deadline::Deadline;
 use crate::io::spool::Spool;
 use crate::upstream::body_source::{BodySource, ClientFault};
 use crate::upstream::spooled_body::{PIECE_BYTES, SpooledBody};
-use tidegate_core::http1::body::Slices;
 
 /// Number of bytes from which a piece is written although the client has sent no more yet. Fewer bytes stay in memory, so
 /// that a slow client does not cause a write for each byte.

@@ -6,6 +6,20 @@ use std::sync::LazyLock;
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use http::{HeaderMap, HeaderValue, StatusCode, Version};
+use tidegate_core::http1::body::Slices;
+use tidegate_core::http1::field_list::FieldLine;
+use tidegate_core::http1::fields::HopByHop;
+use tidegate_core::http1::framing::Framing;
+use tidegate_core::http1::write::{write_line, write_request_line};
+use tidegate_core::plugin::diversion::Diversion;
+use tidegate_core::plugin::exchange::body_demand::BodyDemand;
+use tidegate_core::plugin::exchange::variables::VariableEdits;
+use tidegate_core::plugin::trace::recorder::{ExchangePart, TracedPhase};
+use tidegate_core::plugin::{Resume, Step};
+use tidegate_core::router::{RequestOrigin, RouteQuery};
+use tidegate_snapshot::affinity::{TargetKey, has_affinity, sticky_cookie, target_key};
+use tidegate_snapshot::evaded_route;
+use tidegate_snapshot::plan::{RoutePlan, ServiceBackend};
 
 use crate::exchange::buffered_body::{BUFFERED_BODY_BYTES_MAX, BufferedBody};
 use crate::exchange::client::ClientExchange;
@@ -23,20 +37,6 @@ use crate::io::scratch::Scratch;
 use crate::upstream::failure::UpstreamFailure;
 use crate::upstream::http2::request::{GrpcCall, Http2Head, Http2Request};
 use crate::upstream::tries::{self, RequestBody, UpstreamRequest, UpstreamResponse};
-use tidegate_core::http1::body::Slices;
-use tidegate_core::http1::field_list::FieldLine;
-use tidegate_core::http1::fields::HopByHop;
-use tidegate_core::http1::framing::Framing;
-use tidegate_core::http1::write::{write_line, write_request_line};
-use tidegate_core::plugin::diversion::Diversion;
-use tidegate_core::plugin::exchange::body_demand::BodyDemand;
-use tidegate_core::plugin::exchange::variables::VariableEdits;
-use tidegate_core::plugin::trace::recorder::{ExchangePart, TracedPhase};
-use tidegate_core::plugin::{Resume, Step};
-use tidegate_core::router::{RequestOrigin, RouteQuery};
-use tidegate_snapshot::affinity::{TargetKey, has_affinity, sticky_cookie, target_key};
-use tidegate_snapshot::evaded_route;
-use tidegate_snapshot::plan::{RoutePlan, ServiceBackend};
 
 /// Runs the steps in order.
 pub(super) async fn run<C: ClientExchange>(

@@ -12,10 +12,9 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
+use tidegate_core::listen::log_interval::LogInterval;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::JoinHandle;
-
-use tidegate_core::listen::log_interval::LogInterval;
 
 /// Maximum number of threads that wait for the disk. They start on demand and end when they are idle.
 const THREADS_MAX: usize = 2;

@@ -7,11 +7,10 @@ use std::task::{Context, Poll, ready};
 
 use http::HeaderMap;
 use smallvec::SmallVec;
-use tokio::io::AsyncWrite;
-
 use tidegate_core::http1::body::SEGMENTS_MAX;
 use tidegate_core::http1::chunked::{LAST_CHUNK, write_size};
 use tidegate_core::http1::write::write_trailers;
+use tokio::io::AsyncWrite;
 
 /// Maximum capacity in bytes that `clear` keeps for the next message; a larger allocation is freed.
 const CAPACITY_MAX: usize = 16 * 1024;

@@ -5,12 +5,13 @@ use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use tidegate_core::listen::log_interval::LogInterval;
+
 use crate::client::accept::HandshakePermits;
 use crate::exchange::connection::context::WorkerContext;
 use crate::stream::options::StreamOptions;
 use crate::stream::pipe::PipePool;
 use crate::upstream::dial::StreamTls;
-use tidegate_core::listen::log_interval::LogInterval;
 
 /// Maximum number of pipes of a worker. Only streams whose receiver is slow hold one for longer than a system call.
 const PIPES_MAX: usize = 16;

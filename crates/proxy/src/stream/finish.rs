@@ -4,15 +4,15 @@ use std::time::{Instant, SystemTime};
 
 use http::{Method, Version};
 use tidegate_core::clock::unix_ms;
-
-use crate::exchange::finish::log_entry::{logged_try, milliseconds};
-use crate::stream::session::StreamRecord;
 use tidegate_core::listen::access_log::values::{ExchangeValue, LineValues};
 use tidegate_core::listen::access_log::{AccessDetails, AccessLine, UpstreamTry};
 use tidegate_core::plugin::entry::{HttpLatencies, LogEntry, LogSource, LoggedSession, LoggedTraffic};
 use tidegate_core::plugin::exchange::summary::ExchangeSummary;
 use tidegate_core::router::stream::StreamProtocol;
 use tidegate_core::traffic::requests::{FinishedRequest, NamedId};
+
+use crate::exchange::finish::log_entry::{logged_try, milliseconds};
+use crate::stream::session::StreamRecord;
 
 impl Drop for StreamRecord {
     fn drop(&mut self) {

@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use rustls::ServerConfig;
 use socket2::SockRef;
+use tidegate_core::listen::bind;
 
 use crate::stream::options::StreamAddress;
-use tidegate_core::listen::bind;
 
 /// The socket of one worker for one address.
 pub(crate) enum StreamSocket {

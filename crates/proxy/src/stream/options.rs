@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 
 use socket2::TcpKeepalive;
-
-use crate::upstream::options::UpstreamTlsDefaults;
 use tidegate_core::entity::kinds::streams::ProxyProtocol;
 use tidegate_core::listen::access_log::AccessLog;
 use tidegate_core::listen::bind::ListenAddress;
+
+use crate::upstream::options::UpstreamTlsDefaults;
 
 /// Options of a node that has listeners for streams.
 pub struct StreamOptions {

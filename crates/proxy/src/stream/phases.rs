@@ -4,10 +4,6 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use tidegate_core::clock::unix_ms;
-
-use crate::exchange::connection::context::WorkerContext;
-use crate::exchange::phase_state::PhaseState;
-use crate::exchange::request::request_id::RequestId;
 use tidegate_core::entity::Entity;
 use tidegate_core::http1::request::RequestHead;
 use tidegate_core::plugin::chain::{ChainRun, PluginChain};
@@ -19,6 +15,10 @@ use tidegate_core::router::compiled::PathCaptures;
 use tidegate_core::router::stream::StreamProtocol;
 use tidegate_snapshot::compiled::Snapshot;
 use tidegate_snapshot::stream_routes::StreamPlan;
+
+use crate::exchange::connection::context::WorkerContext;
+use crate::exchange::phase_state::PhaseState;
+use crate::exchange::request::request_id::RequestId;
 
 /// What is known about a stream before it is forwarded.
 pub(super) struct StreamFacts {

@@ -9,6 +9,14 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use tidegate_core::clock::unix_ms;
+use tidegate_core::entity::kinds::streams::ProxyProtocol;
+use tidegate_core::plugin::entry::tls::LoggedTls;
+use tidegate_core::plugin::trace::report::{ExchangeClock, TryRecord};
+use tidegate_core::plugin::{PluginResponse, Step};
+use tidegate_core::router::stream::{StreamProtocol, StreamQuery};
+use tidegate_core::traffic::streams::SessionCounts;
+use tidegate_snapshot::affinity::{TargetKey, stream_key};
+use tidegate_snapshot::plan::ServiceBackend;
 
 use crate::client::proxy_header::ProxiedAddresses;
 use crate::exchange::connection::open_connections::OpenConnection;
@@ -18,14 +26,6 @@ use crate::stream::relay::ByteCounts;
 use crate::upstream::dial::StreamTries;
 use crate::upstream::failure::UpstreamFailure;
 use crate::upstream::origin::Origin;
-use tidegate_core::entity::kinds::streams::ProxyProtocol;
-use tidegate_core::plugin::entry::tls::LoggedTls;
-use tidegate_core::plugin::trace::report::{ExchangeClock, TryRecord};
-use tidegate_core::plugin::{PluginResponse, Step};
-use tidegate_core::router::stream::{StreamProtocol, StreamQuery};
-use tidegate_core::traffic::streams::SessionCounts;
-use tidegate_snapshot::affinity::{TargetKey, stream_key};
-use tidegate_snapshot::plan::ServiceBackend;
 
 /// Number of streams that were opened in this process.
 static OPENED: AtomicU64 = AtomicU64::new(0);

@@ -10,6 +10,8 @@ use std::sync::Arc;
 
 use rustls::ServerConfig;
 use socket2::SockRef;
+use tidegate_core::plugin::entry::tls::LoggedTls;
+use tidegate_core::router::stream::StreamProtocol;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::server::{StartHandshake, TlsStream};
@@ -25,8 +27,6 @@ use crate::stream::listener::StreamListener;
 use crate::stream::relay::{Relay, RelaySide};
 use crate::stream::session::{Dispatch, Refused, StreamRecord};
 use crate::upstream::dial::StreamConnection;
-use tidegate_core::plugin::entry::tls::LoggedTls;
-use tidegate_core::router::stream::StreamProtocol;
 
 /// Memory in bytes for each byte of a `ClientHello`: it is kept here and by rustls, in buffers that double.
 const HELLO_MEMORY_FACTOR: usize = 4;

@@ -16,6 +16,8 @@ use quinn_udp::{RecvMeta, Transmit, UdpSocketState};
 use rustix::io::Errno;
 use rustix::net::sockopt::{self, Ipv4PathMtuDiscovery};
 use socket2::SockRef;
+use tidegate_core::router::stream::StreamProtocol;
+use tidegate_core::traffic::streams::StreamTraffic;
 use tokio::io::Interest;
 use tokio::net::UdpSocket;
 use tokio::sync::Notify;
@@ -26,8 +28,6 @@ use crate::stream::listener::StreamListener;
 use crate::stream::session::{Dispatch, Refused, StreamRecord};
 use crate::stream::udp_flows::{Flow, FlowKey, FlowTable};
 use crate::upstream::dial::StreamTries;
-use tidegate_core::router::stream::StreamProtocol;
-use tidegate_core::traffic::streams::StreamTraffic;
 
 /// Size in bytes of a buffer for the longest datagram.
 const DATAGRAM_BYTES_MAX: usize = 64 * 1024;

@@ -8,13 +8,13 @@ use http_body_util::Empty;
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::json;
+use tidegate_core::listen::tls::options::ServerTlsOptions;
+use tidegate_core::listen::tls::{CertificateSources, Certificates};
 use tokio::net::TcpStream;
 
 use crate::options::ProxyOptions;
 use crate::tests::backend::TestBackend;
 use crate::tests::gateway::Gateway;
-use tidegate_core::listen::tls::options::ServerTlsOptions;
-use tidegate_core::listen::tls::{CertificateSources, Certificates};
 
 const HELLO: &str = "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello";
 const SHORT: Duration = Duration::from_millis(200);

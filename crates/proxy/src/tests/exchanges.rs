@@ -1,11 +1,11 @@
 //! Successful exchanges: forwarded heads and bodies, connection reuse, and access log lines.
 
 use serde_json::json;
+use tidegate_core::entity::Kind;
 
 use crate::benchmark::HeadRewriter;
 use crate::tests::backend::TestBackend;
 use crate::tests::gateway::{Gateway, entity, plain_route, plain_service};
-use tidegate_core::entity::Kind;
 
 const HELLO: &str = "HTTP/1.1 200 OK\r\nContent-Length: 5\r\nX-Mixed-Case: 1\r\n\r\nhello";
 

@@ -7,14 +7,6 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use tidegate_proto::Revision;
-use uuid::Uuid;
-
-use crate::Proxy;
-use crate::options::{BodyOptions, ClientLimits, ClientTimeouts, EnabledHeaders, ProxyOptions};
-use crate::tests::client::{TestClient, TestResponse};
-use crate::upstream::dns_options::DnsOptions;
-use crate::upstream::options::{UpstreamOptions, UpstreamTlsDefaults};
 use tidegate_core::entity::kind::plugin_declaration::UnsupportedPlugins;
 use tidegate_core::entity::{Entity, Kind};
 use tidegate_core::http1::HeadLimits;
@@ -23,8 +15,16 @@ use tidegate_core::listen::bind::ListenAddress;
 use tidegate_core::plugin::tools::Tools;
 use tidegate_core::traffic::Traffic;
 use tidegate_limits::counter::Counters;
+use tidegate_proto::Revision;
 use tidegate_snapshot::build::SnapshotBuilder;
 use tidegate_snapshot::live::LiveSnapshot;
+use uuid::Uuid;
+
+use crate::Proxy;
+use crate::options::{BodyOptions, ClientLimits, ClientTimeouts, EnabledHeaders, ProxyOptions};
+use crate::tests::client::{TestClient, TestResponse};
+use crate::upstream::dns_options::DnsOptions;
+use crate::upstream::options::{UpstreamOptions, UpstreamTlsDefaults};
 
 /// A running proxy. Dropping it stops the proxy.
 pub struct Gateway {

@@ -13,15 +13,15 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use serde_json::{Value, json};
+use tidegate_core::entity::Kind;
+use tidegate_core::listen::no_verification::NoCertificateVerification;
+use tidegate_core::listen::tls::options::ServerTlsOptions;
+use tidegate_core::listen::tls::{CertificateSources, Certificates};
 use tokio::net::TcpStream;
 use uuid::Uuid;
 
 use crate::tests::backend::TestBackend;
 use crate::tests::gateway::{Gateway, entity, loopback};
-use tidegate_core::entity::Kind;
-use tidegate_core::listen::no_verification::NoCertificateVerification;
-use tidegate_core::listen::tls::options::ServerTlsOptions;
-use tidegate_core::listen::tls::{CertificateSources, Certificates};
 
 const HELLO: &str = "HTTP/1.1 200 OK\r\nContent-Length: 5\r\nConnection: keep-alive\r\nKeep-Alive: 5\r\n\r\nhello";
 const UPGRADE: &[u8] = b"GET /chat HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n";

@@ -12,11 +12,11 @@ use http_body_util::{BodyExt, Empty};
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::json;
+use tidegate_core::entity::Kind;
 use tokio::net::TcpStream;
 
 use crate::tests::backend::TestBackend;
 use crate::tests::gateway::{Gateway, entity, plain_route, plain_service, until};
-use tidegate_core::entity::Kind;
 
 /// Number of connections, and of concurrent requests on each.
 const CONNECTIONS: usize = 100;

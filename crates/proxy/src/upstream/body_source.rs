@@ -3,9 +3,8 @@
 use std::task::{Context, Poll};
 
 use http::HeaderMap;
-use tokio::time::Instant;
-
 use tidegate_core::http1::body::Slices;
+use tokio::time::Instant;
 
 /// The body of one request, read while it arrives.
 pub trait BodySource {

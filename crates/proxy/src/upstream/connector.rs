@@ -4,6 +4,8 @@ use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use tidegate_core::traffic::Traffic;
+
 use crate::io::buffer::BufferPool;
 use crate::io::receive_window::WindowBudget;
 use crate::upstream::connection_count::{UpstreamConnectionCount, UpstreamPermit};
@@ -12,7 +14,6 @@ use crate::upstream::options::UpstreamOptions;
 use crate::upstream::pool::ConnectionPool;
 use crate::upstream::resolve::{NameResolver, SharedNameCache};
 use crate::upstream::tls::TlsClientConfigs;
-use tidegate_core::traffic::Traffic;
 
 /// Maximum number of rounds of the event loop for which a request waits until another connection to an upstream is
 /// closed.

@@ -10,6 +10,10 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
 use http::HeaderValue;
+use tidegate_core::balancer::selector::TargetLease;
+use tidegate_core::plugin::entry::TryFailureKind;
+use tidegate_core::plugin::trace::report::TryRecord;
+use tidegate_snapshot::affinity::TargetKey;
 use tokio::net::UdpSocket;
 
 use crate::upstream::connect::connect_with_preface;
@@ -21,10 +25,6 @@ use crate::upstream::options::UpstreamTlsDefaults;
 use crate::upstream::origin::{Origin, SelectedTarget, TargetSelection};
 use crate::upstream::stream::UpstreamStream;
 use crate::upstream::tls::TlsClientConfigs;
-use tidegate_core::balancer::selector::TargetLease;
-use tidegate_core::plugin::entry::TryFailureKind;
-use tidegate_core::plugin::trace::report::TryRecord;
-use tidegate_snapshot::affinity::TargetKey;
 
 /// The TLS client configurations of one worker for streams, whose defaults differ from those of requests.
 pub(crate) struct StreamTls(TlsClientConfigs);

@@ -4,6 +4,9 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use http::HeaderMap;
+use tidegate_core::http1::body::Slices;
+use tidegate_core::http1::framing::Framing;
+use tidegate_core::http1::response::ResponseHead;
 
 use crate::grpc::GrpcStatus;
 use crate::io::buffer::Buffer;
@@ -14,9 +17,6 @@ use crate::upstream::failure::ResponseFault;
 use crate::upstream::http1_download::Http1Download;
 use crate::upstream::http2::download::Http2Download;
 use crate::upstream::stream::UpstreamStream;
-use tidegate_core::http1::body::Slices;
-use tidegate_core::http1::framing::Framing;
-use tidegate_core::http1::response::ResponseHead;
 
 /// The body of a response that is being received. Dropping the value before the end cancels the request.
 pub struct Download(pub(super) Transfer);

@@ -9,7 +9,6 @@ use std::sync::Arc;
 
 use foldhash::fast::RandomState;
 use hashbrown::HashTable;
-
 use tidegate_core::entity::kinds::service::TlsSans;
 use tidegate_core::plugin::exchange::request_edits::{DestinationEdits, TargetEdit};
 use tidegate_snapshot::plan::{Destination, ServiceBackend};

@@ -6,6 +6,10 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use http::{StatusCode, Version};
+use tidegate_core::http1::ParsedHead;
+use tidegate_core::http1::body::{BodyDecoder, Slices};
+use tidegate_core::http1::fields::has_member;
+use tidegate_core::http1::response::ResponseHead;
 use tokio::time::Instant;
 
 use crate::header_names::{CONNECTION, UPGRADE};
@@ -19,10 +23,6 @@ use crate::upstream::origin::IoTimeouts;
 use crate::upstream::retry::TryProgress;
 use crate::upstream::stream::UpstreamStream;
 use crate::upstream::upload::{Upload, UploadFault};
-use tidegate_core::http1::ParsedHead;
-use tidegate_core::http1::body::{BodyDecoder, Slices};
-use tidegate_core::http1::fields::has_member;
-use tidegate_core::http1::response::ResponseHead;
 
 /// Initial size in bytes of the read buffer; enough for most response heads and the start of the body.
 pub(super) const READ_BYTES: usize = 8 * 1024;

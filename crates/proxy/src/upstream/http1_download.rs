@@ -4,6 +4,9 @@ use std::rc::Rc;
 use std::task::{Context, Poll};
 
 use http::HeaderMap;
+use tidegate_core::http1::body::{BodyDecoder, Slices};
+use tidegate_core::http1::framing::Framing;
+use tidegate_core::http1::response::ResponseHead;
 
 use crate::io::buffer::{Buffer, BufferPool};
 use crate::io::deadline::{Deadline, IdleTime};
@@ -15,9 +18,6 @@ use crate::upstream::origin::IoTimeouts;
 use crate::upstream::pool::ConnectionPool;
 use crate::upstream::stream::UpstreamStream;
 use crate::upstream::upload::UploadFault;
-use tidegate_core::http1::body::{BodyDecoder, Slices};
-use tidegate_core::http1::framing::Framing;
-use tidegate_core::http1::response::ResponseHead;
 
 /// The body of a response that is being received. At its end, the connection returns to the pool. Dropping the value
 /// earlier closes the connection.

@@ -7,14 +7,14 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::OnceLock;
 
+use tidegate_core::balancer::resolved_hosts::HostAddress;
+use tidegate_core::listen::resolver;
 use tokio::runtime::{Builder, LocalOptions};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::upstream::dns_options::DnsOptions;
 use crate::upstream::resolve::name_service::ResolveError;
 use crate::upstream::resolve::{NameResolver, SharedNameCache};
-use tidegate_core::balancer::resolved_hosts::HostAddress;
-use tidegate_core::listen::resolver;
 
 /// Maximum number of queries that wait for the thread. Further callers wait until there is room.
 const QUERIES_MAX: usize = 256;

@@ -14,12 +14,6 @@ use std::time::{Duration, Instant};
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use http::HeaderValue;
-
-use crate::upstream::connection_key::TlsParameters;
-use crate::upstream::failure::UpstreamFailure;
-use crate::upstream::resolve::NameResolver;
-use crate::upstream::resolve::name_service::ResolveError;
-use crate::upstream::upstream_targets::{SelectedPoolTarget, TriedTargets, UpstreamTargets, WorkerSelectors};
 use tidegate_core::balancer::pool::PoolTarget;
 use tidegate_core::balancer::resolved_hosts::HostAddress;
 use tidegate_core::balancer::retry_budget::RetryBudget;
@@ -27,6 +21,12 @@ use tidegate_core::balancer::selector::TargetLease;
 use tidegate_core::balancer::{AddressSequence, RoundRobin};
 use tidegate_snapshot::affinity::TargetKey;
 use tidegate_snapshot::plan::{Destination, ServiceBackend};
+
+use crate::upstream::connection_key::TlsParameters;
+use crate::upstream::failure::UpstreamFailure;
+use crate::upstream::resolve::NameResolver;
+use crate::upstream::resolve::name_service::ResolveError;
+use crate::upstream::upstream_targets::{SelectedPoolTarget, TriedTargets, UpstreamTargets, WorkerSelectors};
 
 /// Maximum number of cached origins. When it is reached, origins whose destination is in no snapshot any more are
 /// removed. If none is removed, the whole cache is cleared and fills up again with use.
@@ -394,10 +394,10 @@ fn tls_name(host: &[u8]) -> Box<str> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use tidegate_core::entity::Kind;
     use tidegate_plugins::testing::empty_entity;
 
     use super::*;
-    use tidegate_core::entity::Kind;
 
     fn destination(tls: bool, host: &str, port: u16) -> Destination {
         let id = uuid::Uuid::nil();

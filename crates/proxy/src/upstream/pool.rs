@@ -9,10 +9,11 @@ use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
 use std::time::{Duration, Instant};
 
+use tidegate_core::listen::socket_budget::SOCKETS;
+
 use crate::upstream::connection_key::ConnectionKey;
 use crate::upstream::http1::Http1Connection;
 use crate::upstream::options::UpstreamOptions;
-use tidegate_core::listen::socket_budget::SOCKETS;
 
 /// Interval between two sweeps over all idle connections.
 const SWEEP_EVERY: Duration = Duration::from_secs(1);

@@ -8,13 +8,13 @@ use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes};
 use http::HeaderMap;
+use tidegate_core::http1::body::Slices;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use crate::io::spool::SpoolFile;
 use crate::upstream::body_source::{BodySource, ClientFault};
 use crate::upstream::connection_count::UpstreamPermit;
-use tidegate_core::http1::body::Slices;
 
 /// Size in bytes of the pieces in which a file is written and read.
 pub const PIECE_BYTES: usize = 64 * 1024;

@@ -16,12 +16,12 @@ use rustls::ClientConfig;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::CryptoProvider;
 use rustls::sign::SingleCertAndKey;
-
-use crate::upstream::options::UpstreamTlsDefaults;
 use tidegate_core::entity::kinds::service::TlsSans;
 use tidegate_core::listen::certificate_verifier::{CertificateVerifier, TrustedCertificates, read_bundles};
 use tidegate_core::listen::no_verification::NoCertificateVerification;
 use tidegate_snapshot::upstream_tls::UpstreamTls;
+
+use crate::upstream::options::UpstreamTlsDefaults;
 
 /// Number of intermediate certificates that are accepted if neither the service nor the node sets `tls_verify_depth`,
 /// as in Kong.

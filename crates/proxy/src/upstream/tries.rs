@@ -12,6 +12,10 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::Poll;
 
 use http::{HeaderValue, Method};
+use tidegate_core::http1::response::ResponseHead;
+use tidegate_core::plugin::entry::TryFailureKind;
+use tidegate_core::plugin::trace::report::TryRecord;
+use tidegate_snapshot::affinity::TargetKey;
 use tokio::time::{Instant, timeout_at};
 
 use crate::io::deadline::Deadline;
@@ -33,10 +37,6 @@ use crate::upstream::origin::{Origin, SelectedTarget, TargetSelection, TargetUse
 use crate::upstream::retry::{FailedTry, RetryDecision, TryProgress, decide_retry};
 use crate::upstream::spooled_body::{SpoolReader, SpooledBody};
 use crate::upstream::upload::{Upload, UploadBody};
-use tidegate_core::http1::response::ResponseHead;
-use tidegate_core::plugin::entry::TryFailureKind;
-use tidegate_core::plugin::trace::report::TryRecord;
-use tidegate_snapshot::affinity::TargetKey;
 
 /// Maximum number of HTTP/2 connections that one try uses, if each ends before it has processed the request.
 const HTTP2_CONNECTIONS_MAX: u32 = 3;

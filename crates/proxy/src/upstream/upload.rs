@@ -5,6 +5,7 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
+use tidegate_core::http1::body::Slices;
 use tokio::io::AsyncWrite;
 use tokio::time::Instant;
 
@@ -12,7 +13,6 @@ use crate::io::write_buffer::{DataFraming, WriteBuffer};
 use crate::upstream::body_source::{BodySource, ClientFault};
 use crate::upstream::spooled_body::SpoolReader;
 use crate::upstream::stream::UpstreamStream;
-use tidegate_core::http1::body::Slices;
 
 /// The request of one try.
 #[derive(Debug, Default)]

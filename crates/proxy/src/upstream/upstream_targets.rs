@@ -9,16 +9,16 @@ use std::time::{Duration, Instant};
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
-use tidegate_core::clock::unix_s;
-use tidegate_core::lock::Lock;
-
-use crate::upstream::failure::UpstreamFailure;
 use tidegate_core::balancer::health::HealthEvent;
 use tidegate_core::balancer::pool::{Algorithm, PoolTarget};
 use tidegate_core::balancer::selector::{ChoiceInput, Selector, TargetLease, WorkerAddress};
 use tidegate_core::balancer::shared_pool::SharedPool;
+use tidegate_core::clock::unix_s;
+use tidegate_core::lock::Lock;
 use tidegate_snapshot::affinity::TargetKey;
 use tidegate_snapshot::upstream_group::UpstreamGroup;
+
+use crate::upstream::failure::UpstreamFailure;
 
 /// Maximum time for which a request waits until the host names of a new target are resolved.
 const RESOLVE_WAIT_MAX: Duration = Duration::from_secs(5);

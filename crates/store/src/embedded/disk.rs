@@ -14,13 +14,13 @@ use redb::{
     Database, ReadTransaction, ReadableDatabase, ReadableTable, ReadableTableMetadata, TableDefinition,
     WriteTransaction,
 };
+use tidegate_cluster::core::writer;
+use tidegate_core::entity::{Change, Entity, Kind, StampedChange};
 use tidegate_proto::{Revision, Stamp, VersionVector};
 use uuid::Uuid;
 
 use crate::embedded::file;
 use crate::{MergeCommit, ReplicatedContents, StoreContents, StoreError, StoreUpdates};
-use tidegate_cluster::core::writer;
-use tidegate_core::entity::{Change, Entity, Kind, StampedChange};
 
 /// The epoch of all revisions: in multi-leader replication the history is never replaced.
 const EPOCH: u64 = 1;

@@ -20,12 +20,12 @@ use std::thread;
 
 use futures_util::future::BoxFuture;
 use redb::Database;
+use tidegate_core::entity::Change;
 use tidegate_proto::Revision;
 use tokio::sync::{Mutex, OwnedMutexGuard, mpsc, oneshot};
 
 use crate::embedded::disk::DatabaseFile;
 use crate::{MergeCommit, Store, StoreContents, StoreError, StoreUpdates, Transaction};
-use tidegate_core::entity::Change;
 
 /// Name of the store's file in the prefix.
 pub const STORE_FILE: &str = "tidegate.redb";
@@ -177,10 +177,10 @@ mod tests {
 
     use redb::StorageBackend;
     use redb::backends::FileBackend;
+    use tidegate_core::entity::{Entity, Kind};
     use uuid::Uuid;
 
     use super::*;
-    use tidegate_core::entity::{Entity, Kind};
 
     /// A file on a simulated disk, which is full while the flag is set.
     #[derive(Debug)]

@@ -11,6 +11,10 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use tidegate_core::entity::Change;
+use tidegate_core::entity::catalog::Catalog;
+use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_core::entity::validate::rejection::Rejection;
 use tidegate_proto::Revision;
 use tokio::time::{Instant, timeout, timeout_at};
 use uuid::Uuid;
@@ -19,10 +23,6 @@ use crate::ledger::near_peers::{NearPeer, NearPeers, WriteForwarding};
 use crate::ledger::proposal::{Answer, Decision, Proposal, Request};
 use crate::ledger::{Ledger, WriteError, too_many_writes};
 use crate::{StoreError, Transaction};
-use tidegate_core::entity::Change;
-use tidegate_core::entity::catalog::Catalog;
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::entity::validate::rejection::Rejection;
 
 /// Number of proposals for one write. Then the node takes the database's lock itself, so that no write starves.
 const ATTEMPTS_MAX: usize = 4;

@@ -11,6 +11,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidegate_core::entity::Change;
+use tidegate_core::pace;
 use tidegate_proto::Revision;
 use tokio::sync::{Mutex, OwnedMutexGuard, oneshot};
 use tokio::time::{Instant, timeout_at};
@@ -18,8 +20,6 @@ use tokio::time::{Instant, timeout_at};
 use crate::ledger::clock::random;
 use crate::ledger::state::{CatalogState, LedgerState, WriteMode};
 use crate::{StoreError, Transaction};
-use tidegate_core::entity::Change;
-use tidegate_core::pace;
 
 /// Number of changes from which on a group accepts no further writers. Each writer processes the changes of all earlier
 /// ones, which takes some microseconds per change.

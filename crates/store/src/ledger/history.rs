@@ -13,6 +13,8 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
+use tidegate_cluster::core::databases::{INSTANCES_MAX, OwnDatabase, ReadStatus};
+use tidegate_core::pace;
 use tokio::sync::{broadcast, watch};
 
 use crate::ledger::replacement::{Replacement, differences, has_same_document};
@@ -20,8 +22,6 @@ use crate::ledger::replicate::run_sized;
 use crate::ledger::state::{CatalogState, PreparedUpdates, StorePosition, UpdateOutcome};
 use crate::ledger::{Ledger, history_unstable};
 use crate::{StoreError, StoreUpdates};
-use tidegate_cluster::core::databases::{INSTANCES_MAX, OwnDatabase, ReadStatus};
-use tidegate_core::pace;
 
 impl Ledger {
     /// Applies all changes that the store has and this node lacks. Returns whether there were any.

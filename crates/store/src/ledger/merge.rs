@@ -3,18 +3,18 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tidegate_proto::frame::{EntityRecord, Span};
-use tidegate_proto::{Stamp, VersionVector};
-use uuid::Uuid;
-
-use crate::ledger::spans::{self, DecodedSpan};
-use crate::{MergeCommit, ReplicatedContents};
 use tidegate_cluster::core::hybrid_clock::HybridClock;
 use tidegate_cluster::core::registers::{AdoptionPlan, Presence, Registers, TOMBSTONES_MAX};
 use tidegate_cluster::core::retired_origins::{self, RetiredOrigins};
 use tidegate_cluster::core::writer::{Writer, WriterComparison};
 use tidegate_core::entity::catalog::Catalog;
 use tidegate_core::entity::{Change, Kind, StampedChange};
+use tidegate_proto::frame::{EntityRecord, Span};
+use tidegate_proto::{Stamp, VersionVector};
+use uuid::Uuid;
+
+use crate::ledger::spans::{self, DecodedSpan};
+use crate::{MergeCommit, ReplicatedContents};
 
 /// Interval in ms at which expired tombstones are purged.
 const PURGE_INTERVAL_MS: u64 = 3_600_000;

@@ -30,6 +30,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use tidegate_core::entity::catalog::Catalog;
+use tidegate_core::entity::catalog::conflicts::EntitiesInForce;
+use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_core::entity::catalog::journal::JournalPosition;
+use tidegate_core::entity::validate::rejection::Rejection;
+use tidegate_core::entity::{Change, Entity, Kind};
+use tidegate_core::pace;
+use tidegate_core::problems::ProblemBoard;
 use tidegate_proto::Revision;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::error::Elapsed;
@@ -40,14 +48,6 @@ use crate::ledger::near_peers::WriteForwarding;
 use crate::ledger::peers::Peers;
 use crate::ledger::state::{LedgerState, PreparedUpdates, UpdateOutcome};
 use crate::{ConfirmedRevision, Store, StoreContents, StoreError, StoreUpdates, Transaction};
-use tidegate_core::entity::catalog::Catalog;
-use tidegate_core::entity::catalog::conflicts::EntitiesInForce;
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::entity::catalog::journal::JournalPosition;
-use tidegate_core::entity::validate::rejection::Rejection;
-use tidegate_core::entity::{Change, Entity, Kind};
-use tidegate_core::pace;
-use tidegate_core::problems::ProblemBoard;
 
 /// Maximum number of writers that wait for their transaction to begin; further ones fail as unavailable.
 pub const WAITING_MAX: usize = 256;

@@ -2,6 +2,7 @@
 //! module detects that this node's store is an older copy, or that another member uses this process's origin. It also
 //! retires origins that are idle: it removes them from the version vector, which would grow with each restart.
 
+use tidegate_cluster::core::writer::WriterComparison;
 use tidegate_proto::VersionVector;
 use tidegate_proto::frame::Span;
 
@@ -10,7 +11,6 @@ use crate::ledger::clock::random;
 use crate::ledger::replicate::run_sized;
 use crate::ledger::state::{CatalogState, WriteMode};
 use crate::ledger::{Ledger, WriteError, spans};
-use tidegate_cluster::core::writer::WriterComparison;
 
 impl Ledger {
     /// Compares the transactions of this node with those that `peer` has. Returns the origin of this process if the

@@ -3,11 +3,6 @@
 use std::sync::Mutex;
 
 use serde::{Deserialize, Serialize};
-use tidegate_core::lock::Lock;
-use tidegate_proto::Revision;
-use uuid::Uuid;
-
-use crate::ledger::spans;
 use tidegate_core::entity::catalog::Catalog;
 use tidegate_core::entity::catalog::draft::Draft;
 use tidegate_core::entity::catalog::lookup::Lookup;
@@ -15,6 +10,11 @@ use tidegate_core::entity::kind::plugin_declaration::Plugins;
 use tidegate_core::entity::validate::recheck::recheck;
 use tidegate_core::entity::validate::rejection::Rejection;
 use tidegate_core::entity::{Change, Kind};
+use tidegate_core::lock::Lock;
+use tidegate_proto::Revision;
+use uuid::Uuid;
+
+use crate::ledger::spans;
 
 /// A write with more lookups than this is not proposed: it would not fit into a frame.
 const LOOKUPS_MAX: usize = 4_096;

@@ -3,10 +3,11 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use crate::StoreContents;
 use tidegate_core::entity::Entity;
 use tidegate_core::entity::catalog::Catalog;
 use tidegate_core::pace;
+
+use crate::StoreContents;
 
 /// The configuration before and after a restore, a failover or a rollback.
 #[derive(Debug)]
@@ -65,10 +66,10 @@ pub(super) fn has_same_document(one: Option<&Arc<Entity>>, other: Option<&Arc<En
 
 #[cfg(test)]
 mod tests {
+    use tidegate_core::entity::Kind;
     use uuid::Uuid;
 
     use super::*;
-    use tidegate_core::entity::Kind;
 
     #[test]
     fn entities_differ_by_their_documents_in_any_order_of_members() {

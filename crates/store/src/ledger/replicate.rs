@@ -6,6 +6,10 @@
 
 use std::sync::Arc;
 
+use tidegate_cluster::core::registers::{Presence, Registers};
+use tidegate_core::entity::catalog::Catalog;
+use tidegate_core::entity::kind::plugin_declaration::Plugins;
+use tidegate_core::pace;
 use tidegate_plugins::installed;
 use tidegate_proto::VersionVector;
 use tidegate_proto::frame::{EntityRecord, Span};
@@ -18,10 +22,6 @@ use crate::ledger::spans::DecodedSpan;
 use crate::ledger::state::{CatalogState, LedgerState, PreparedUpdates, WriteMode};
 use crate::ledger::{Ledger, Turn, spans};
 use crate::{StoreContents, StoreError, StoreUpdates};
-use tidegate_cluster::core::registers::{Presence, Registers};
-use tidegate_core::entity::catalog::Catalog;
-use tidegate_core::entity::kind::plugin_declaration::Plugins;
-use tidegate_core::pace;
 
 /// Spans with more changes than this are decoded on a background thread.
 const INLINE_MAX: usize = 100;

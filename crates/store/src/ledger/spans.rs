@@ -6,16 +6,15 @@
 
 use std::sync::Arc;
 
-use tidegate_proto::frame::{EntityChange, EntityRecord, FRAME_LEN_MAX, Span};
-use tidegate_proto::{Revision, Stamp};
-use uuid::Uuid;
-
 use tidegate_cluster::core::hybrid_clock::TIMESTAMP_MAX;
 use tidegate_cluster::core::plausibility::span_violation;
 use tidegate_cluster::core::registers::RegisterEntry;
 use tidegate_core::entity::kind::plugin_declaration::Plugins;
 use tidegate_core::entity::validate::recheck::recheck;
 use tidegate_core::entity::{Change, Entity, Kind, StampedChange};
+use tidegate_proto::frame::{EntityChange, EntityRecord, FRAME_LEN_MAX, Span};
+use tidegate_proto::{Revision, Stamp};
+use uuid::Uuid;
 
 /// Maximum size in bytes of a transaction that is sent as a span. For a longer one only its position is sent, and peers
 /// request the complete contents.

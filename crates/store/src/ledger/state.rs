@@ -10,6 +10,10 @@ use std::collections::HashSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 
+use tidegate_cluster::core::databases::OwnDatabase;
+use tidegate_core::entity::catalog::Catalog;
+use tidegate_core::entity::{Change, Kind};
+use tidegate_core::pace;
 use tidegate_proto::frame::Span;
 use tidegate_proto::{Revision, VersionVector};
 use tokio::sync::{broadcast, watch};
@@ -19,10 +23,6 @@ use crate::ledger::merge::{MergeState, MergeStep};
 use crate::ledger::replacement::{Replacement, contents_of};
 use crate::ledger::spans::{self, DecodedSpan};
 use crate::{StoreContents, StoreError, StoreUpdates};
-use tidegate_cluster::core::databases::OwnDatabase;
-use tidegate_core::entity::catalog::Catalog;
-use tidegate_core::entity::{Change, Kind};
-use tidegate_core::pace;
 
 /// Maximum number of spans, which are encoded transactions for peers, that wait for a slow receiver. Beyond that the
 /// receiver loses the oldest ones and gets `RecvError::Lagged`.

@@ -8,6 +8,7 @@ use std::fmt;
 use std::time::Duration;
 
 use futures_util::TryStreamExt;
+use tidegate_core::entity::Doc;
 use tokio_postgres::types::{ToSql, Type};
 
 use crate::StoreError;
@@ -15,7 +16,6 @@ use crate::postgres::connect::{PostgresConnection, PostgresConnector};
 use crate::postgres::error::{PostgresError, within};
 use crate::postgres::options::{PostgresAccess, quoted};
 use crate::postgres::schema::HAS_KONG_TABLES;
-use tidegate_core::entity::Doc;
 
 /// Begins the transaction in which all tables are read.
 const READING: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL timezone TO 'UTC'";

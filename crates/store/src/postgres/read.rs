@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use futures_util::TryStreamExt;
 use futures_util::future::try_join5;
+use tidegate_core::entity::{Change, Entity};
 use tidegate_proto::Revision;
 use tokio_postgres::Row;
 use tokio_postgres::types::{ToSql, Type};
@@ -14,7 +15,6 @@ use crate::postgres::fingerprints::short_hash;
 use crate::postgres::pool::LeasedConnection;
 use crate::postgres::rows::{change, entity};
 use crate::{StoreContents, StoreUpdates};
-use tidegate_core::entity::{Change, Entity};
 
 /// Mode of reading transactions.
 const READING: &str = "ISOLATION LEVEL REPEATABLE READ READ ONLY";

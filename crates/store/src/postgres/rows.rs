@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use uuid::Uuid;
-
 use tidegate_core::entity::{Change, Entity, Kind};
+use uuid::Uuid;
 
 /// Decodes an entity. `jsonb` does not keep the order of members, so the order of the declaration is restored. Returns
 /// `None` if the kind name or the document is not valid.

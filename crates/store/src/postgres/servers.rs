@@ -10,6 +10,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use tidegate_core::listen::resolver;
 use tidegate_core::lock::Lock;
 use tokio_postgres::config::{ChannelBinding, SslMode, SslNegotiation};
 use tokio_postgres::error::SqlState;
@@ -20,7 +21,6 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 use crate::postgres::error::{PostgresError, while_connecting};
 use crate::postgres::options::{PostgresAccess, ServerAddress};
 use crate::postgres::tls;
-use tidegate_core::listen::resolver;
 
 /// A client, and the connection that must be polled for it.
 type Session = (Client, Connection<Socket, <MakeRustlsConnect as MakeTlsConnect<Socket>>::Stream>);

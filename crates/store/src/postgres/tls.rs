@@ -10,14 +10,14 @@ use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, verify_tls13_sig
 use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
 use rustls::sign::CertifiedKey;
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, SignatureScheme};
-use x509_parser::prelude::{X509Certificate, X509Version};
-
-use crate::postgres::options::PostgresAccess;
-use crate::postgres::version_1::{self, is_signed_by, parse};
 use tidegate_core::entity::syntax::pem;
 use tidegate_core::listen::certificate_verifier::{
     CertificateVerifier, TrustedCertificates, is_common_name, read_bundles,
 };
+use x509_parser::prelude::{X509Certificate, X509Version};
+
+use crate::postgres::options::PostgresAccess;
+use crate::postgres::version_1::{self, is_signed_by, parse};
 
 /// Verifies servers like libpq. Handshake signatures are verified with the bare key of the certificate, because rustls
 /// parses only certificates of version 3.

@@ -4,6 +4,9 @@ use std::time::Duration;
 
 use aws_lc_rs::digest;
 use futures_util::future::{BoxFuture, try_join, try_join_all, try_join3};
+use tidegate_core::entity::catalog::{references, unique_keys};
+use tidegate_core::entity::declare::{FieldType, OnDelete};
+use tidegate_core::entity::{Change, Doc, Kind};
 use tidegate_core::hex::hex;
 use tidegate_proto::Revision;
 use tokio_postgres::Client;
@@ -15,9 +18,6 @@ use crate::postgres::pool::{LeasedConnection, SingleConnectionPool};
 use crate::postgres::rows::entity;
 use crate::postgres::{outcome, read};
 use crate::{StoreError, StoreUpdates, Transaction};
-use tidegate_core::entity::catalog::{references, unique_keys};
-use tidegate_core::entity::declare::{FieldType, OnDelete};
-use tidegate_core::entity::{Change, Doc, Kind};
 
 /// Maximum number of changes in the log. A reader that lacks more gets the complete contents.
 const LOG_MAX: i64 = 100_000;

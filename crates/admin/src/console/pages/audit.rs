@@ -1,6 +1,8 @@
 //! The page Audit: the last changes through any node, and the writes that contradict each other.
 
 use maud::{Markup, html};
+use tidegate_core::entity::Kind;
+use tidegate_core::entity::validate::foreign_id;
 use uuid::Uuid;
 
 use crate::console::page::{Outcome, Page, Section};
@@ -15,8 +17,6 @@ use crate::console::visit::Visit;
 use crate::endpoints::cluster::{ConflictReport, ShownConflict, ShownReference};
 use crate::handles::audit_log::AuditEntry;
 use crate::message::typed::ClusterRows;
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::validate::foreign_id;
 
 const CHANGES: &str = "/console/audit";
 const CONFLICTS: &str = "/console/audit/conflicts";

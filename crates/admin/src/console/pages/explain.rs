@@ -1,6 +1,7 @@
 //! The page Explain: what the gateway would do with a request, as a chain of steps.
 
 use maud::{Markup, html};
+use tidegate_core::entity::Kind;
 
 use crate::console::page::{ApiAnswer, Outcome, Page, Section};
 use crate::console::pages::config::stored::StoredEntities;
@@ -8,7 +9,6 @@ use crate::console::parts::{self, Tone};
 use crate::console::visit::Visit;
 use crate::endpoints::explain::explanation::{ExplainedResult, ExplainedUpstream, Explanation, LOWER_PRIORITY};
 use crate::message::query::link;
-use tidegate_core::entity::Kind;
 
 /// Optional arguments of `GET /debug/match` that have one line, each with its label and its default.
 const OPTIONS: [(&str, &str, &str); 3] = [

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use maud::{Markup, html};
+use tidegate_core::traffic::requests::{RequestEvent, ShownRequest};
 use tidegate_proto::call::messages::NodeEvent;
 
 use crate::console::page::{ApiAnswer, Outcome, Page, Section};
 use crate::console::parts::{self, Tone, units};
 use crate::console::visit::Visit;
 use crate::message::query::link;
-use tidegate_core::traffic::requests::{RequestEvent, ShownRequest};
 
 const PATH: &str = "/console/requests";
 

@@ -8,19 +8,9 @@ mod request;
 use std::sync::Arc;
 use std::time::Instant;
 
-use tidegate_core::clock::unix_s;
-
-use crate::endpoints::explain::explanation::ExplainedResult::{self, Forwarded, Refused};
-use crate::endpoints::explain::explanation::{
-    ExplainedPlugin, ExplainedTarget, ExplainedUpstream, Explanation, LOWER_PRIORITY, OtherRoute, RoutedRequest,
-};
-use crate::endpoints::explain::request::ExplainedRequest;
-use crate::handles::AdminHandles;
-use crate::message::query::QueryArguments;
-use crate::message::reply::{self, Reply};
-use crate::message::typed::{self, InvalidArgument, NamedEntity};
 use tidegate_core::balancer::pool::{Algorithm, PoolTarget};
 use tidegate_core::balancer::selector::{ChoiceInput, Selector};
+use tidegate_core::clock::unix_s;
 use tidegate_core::entity::Kind;
 use tidegate_core::entity::catalog::draft::Draft;
 use tidegate_core::pace;
@@ -32,6 +22,16 @@ use tidegate_snapshot::plan::{Destination, RoutePlan, ServiceBackend};
 use tidegate_snapshot::upstream_group::{HashInput, UpstreamGroup};
 use tidegate_snapshot::upstream_path::{RequestPath, UpstreamPath};
 use tidegate_store::ledger::Ledger;
+
+use crate::endpoints::explain::explanation::ExplainedResult::{self, Forwarded, Refused};
+use crate::endpoints::explain::explanation::{
+    ExplainedPlugin, ExplainedTarget, ExplainedUpstream, Explanation, LOWER_PRIORITY, OtherRoute, RoutedRequest,
+};
+use crate::endpoints::explain::request::ExplainedRequest;
+use crate::handles::AdminHandles;
+use crate::message::query::QueryArguments;
+use crate::message::reply::{self, Reply};
+use crate::message::typed::{self, InvalidArgument, NamedEntity};
 
 /// Maximum number of other routes in the response.
 const CANDIDATES_MAX: usize = 20;

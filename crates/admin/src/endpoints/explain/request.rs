@@ -4,12 +4,12 @@ use std::net::IpAddr;
 
 use http::uri::Scheme;
 use http::{HeaderMap, HeaderName, HeaderValue, Uri};
-
-use crate::message::query::QueryArguments;
-use crate::message::typed::InvalidArgument;
 use tidegate_core::entity::syntax::path;
 use tidegate_core::entity::syntax::path_readings::request_path;
 use tidegate_core::router::{RequestOrigin, RouteQuery};
+
+use crate::message::query::QueryArguments;
+use crate::message::typed::InvalidArgument;
 
 /// The request to explain. It is never sent.
 #[derive(Debug)]

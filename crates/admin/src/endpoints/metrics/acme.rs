@@ -1,7 +1,8 @@
 //! The metrics of the plugin `acme`, by name. All nodes report the same values.
 
-use crate::endpoints::metrics::page::MetricsPage;
 use tidegate_snapshot::acme::{NameReport, NameState};
+
+use crate::endpoints::metrics::page::MetricsPage;
 
 pub(super) fn render(page: &mut MetricsPage, report: &[NameReport]) {
     let names = || report.iter().filter(|name| name.state != NameState::OwnCertificate);

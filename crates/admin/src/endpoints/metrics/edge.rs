@@ -2,8 +2,9 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::endpoints::metrics::page::MetricsPage;
 use tidegate_core::traffic::Traffic;
+
+use crate::endpoints::metrics::page::MetricsPage;
 
 pub(super) fn render(page: &mut MetricsPage, traffic: &Traffic) {
     let help = "Client connections closed by a limit: idle ones for new connections, or expensive ones to free memory \

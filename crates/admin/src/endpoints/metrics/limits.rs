@@ -3,11 +3,12 @@
 //! There are no labels for consumers or addresses, because each value would create another time series. `GET
 //! /cluster/limits` shows individual counters.
 
-use crate::endpoints::limits::LimitMode;
-use crate::endpoints::metrics::page::MetricsPage;
 use tidegate_cluster::core::view::LimitStats;
 use tidegate_limits::places::PlaceStats;
 use tidegate_limits::rights::StrictStatus;
+
+use crate::endpoints::limits::LimitMode;
+use crate::endpoints::metrics::page::MetricsPage;
 
 pub(crate) fn render(page: &mut MetricsPage, stats: &LimitStats, mode: &LimitMode) {
     decisions(page, stats);

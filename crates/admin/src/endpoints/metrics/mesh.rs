@@ -3,6 +3,8 @@
 //! All label values are node ids and regions of members, frame kinds or fixed reasons, so unauthenticated peers cannot
 //! create time series.
 
+use tidegate_cluster::core::databases::DatabaseRelation;
+use tidegate_cluster::core::view::{Cluster, ClusterStats, ClusterView, Member, MemberState};
 use tidegate_proto::Revision;
 
 use crate::endpoints::cluster;
@@ -10,8 +12,6 @@ use crate::endpoints::limits::LimitMode;
 use crate::endpoints::metrics::limits;
 use crate::endpoints::metrics::page::{MetricsPage, escaped};
 use crate::handles::AdminHandles;
-use tidegate_cluster::core::databases::DatabaseRelation;
-use tidegate_cluster::core::view::{Cluster, ClusterStats, ClusterView, Member, MemberState};
 
 const STATES: [MemberState; 4] = [MemberState::Alive, MemberState::Suspect, MemberState::Dead, MemberState::Left];
 

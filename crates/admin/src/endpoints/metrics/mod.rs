@@ -22,17 +22,17 @@ use futures_util::StreamExt;
 use futures_util::stream;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue};
+use tidegate_core::plugin::tools::exchange_metrics::ExchangeMetrics;
+use tidegate_core::plugin::tools::exchange_metrics::families::{MetricFamily, MetricSample};
+use tidegate_core::plugin::tools::queue_totals::QueueTotals;
+use tidegate_core::version::KONG_VERSION;
+use tidegate_core::version::VERSION;
 
 use crate::endpoints::info::NodeInfo;
 use crate::endpoints::metrics::page::{MetricsFormat, MetricsPage, escaped};
 use crate::handles::AdminHandles;
 use crate::message::reply::{self, Reply};
 use crate::message::reply_stream::ReplyStream;
-use tidegate_core::plugin::tools::exchange_metrics::ExchangeMetrics;
-use tidegate_core::plugin::tools::exchange_metrics::families::{MetricFamily, MetricSample};
-use tidegate_core::plugin::tools::queue_totals::QueueTotals;
-use tidegate_core::version::KONG_VERSION;
-use tidegate_core::version::VERSION;
 
 /// Length in bytes from which on a part is sent.
 const PART_LEN: usize = 64 * 1024;

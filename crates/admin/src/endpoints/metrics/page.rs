@@ -4,7 +4,6 @@ use std::fmt::{Display, Write};
 
 use http::HeaderMap;
 use http::header::ACCEPT;
-
 use tidegate_core::plugin::tools::exchange_metrics::families::MetricSample;
 
 /// A format of metrics.

@@ -2,8 +2,9 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::endpoints::metrics::page::MetricsPage;
 use tidegate_core::traffic::streams::StreamTraffic;
+
+use crate::endpoints::metrics::page::MetricsPage;
 
 pub(super) fn render(page: &mut MetricsPage, streams: &StreamTraffic) {
     page.gauge("tidegate_streams_open", "Open TCP connections, with and without TLS, and UDP sessions.");

@@ -1,9 +1,10 @@
 //! The metric `kong_upstream_target_health`: the state of the targets of all upstreams, as this node sees them.
 
-use crate::endpoints::metrics::page::{MetricsPage, escaped};
 use tidegate_core::balancer::pool::{PoolAddress, PoolTarget, TargetResolution};
 use tidegate_snapshot::target_groups::TargetGroups;
 use tidegate_snapshot::upstream_group::UpstreamGroup;
+
+use crate::endpoints::metrics::page::{MetricsPage, escaped};
 
 const HELP: &str = "Health status of targets of upstream. \
     States = healthchecks_off|healthy|unhealthy|dns_error, value is 1 when state is populated.";

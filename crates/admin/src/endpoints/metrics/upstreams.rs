@@ -1,7 +1,8 @@
 //! The metric `tidegate_upstream_address_available`: which addresses of upstreams receive requests from this node.
 
-use crate::endpoints::metrics::page::{MetricsPage, escaped};
 use tidegate_snapshot::target_groups::TargetGroups;
+
+use crate::endpoints::metrics::page::{MetricsPage, escaped};
 
 pub(crate) fn render(page: &mut MetricsPage, upstreams: &TargetGroups) {
     let help = "Whether the address of an upstream is available: it is healthy and not paused.";

@@ -5,6 +5,8 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
+use tidegate_cluster::core::view::{Cluster, CounterUsage};
+use tidegate_limits::counter::{AnyPeriod, Window};
 use tidegate_proto::call::messages::{CounterRow, RowName};
 use tidegate_proto::call::topics::FULLEST_COUNTERS;
 
@@ -13,8 +15,6 @@ use crate::handles::node_answers::{self, NodeAnswer};
 use crate::message::query::QueryArguments;
 use crate::message::reply::ReplyResult;
 use crate::message::typed::{self, ClusterRows, EntityId};
-use tidegate_cluster::core::view::{Cluster, CounterUsage};
-use tidegate_limits::counter::{AnyPeriod, Window};
 
 /// Maximum number of counters in the answer of a node, which then stays below 1 MB.
 const COUNTERS_MAX: usize = 1_000;

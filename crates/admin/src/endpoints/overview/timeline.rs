@@ -7,6 +7,8 @@ use std::num::NonZeroU64;
 
 use serde::Serialize;
 use tidegate_core::clock::unix_s;
+use tidegate_core::traffic::Traffic;
+use tidegate_core::traffic::history::{Timeline, TimelineStep};
 use tidegate_proto::call::messages::TrafficQuery;
 use tidegate_proto::call::{Call, topics};
 
@@ -16,8 +18,6 @@ use crate::handles::node_answers::{self, NodeAnswer};
 use crate::message::query::QueryArguments;
 use crate::message::reply::ReplyResult;
 use crate::message::typed;
-use tidegate_core::traffic::Traffic;
-use tidegate_core::traffic::history::{Timeline, TimelineStep};
 
 /// Maximum number of steps. Nodes derive the length of a step from it, so it is part of the protocol.
 const STEPS_MAX: u64 = 180;

@@ -6,10 +6,14 @@
 use std::collections::HashMap;
 
 use serde::Serialize;
+use tidegate_core::balancer::health::HealthState;
+use tidegate_core::balancer::pool::{PoolTarget, TargetResolution};
 use tidegate_core::clock::unix_s;
 use tidegate_core::lock::Lock;
 use tidegate_proto::call::messages::{RetryFigures, TargetProblem, UpstreamFinding};
 use tidegate_proto::call::topics::UPSTREAM_STATES;
+use tidegate_snapshot::live::LiveSnapshot;
+use tidegate_snapshot::upstream_group::UpstreamGroup;
 use uuid::Uuid;
 
 use crate::handles::AdminHandles;
@@ -17,10 +21,6 @@ use crate::handles::node_answers::{self, NodeAnswer};
 use crate::message::query::QueryArguments;
 use crate::message::reply::{self, ReplyResult};
 use crate::message::typed;
-use tidegate_core::balancer::health::HealthState;
-use tidegate_core::balancer::pool::{PoolTarget, TargetResolution};
-use tidegate_snapshot::live::LiveSnapshot;
-use tidegate_snapshot::upstream_group::UpstreamGroup;
 
 #[derive(Serialize)]
 pub(crate) struct UpstreamReport {

@@ -10,7 +10,14 @@ use std::collections::BTreeSet;
 use http::StatusCode;
 use serde_json::{Value, json};
 use tidegate_core::clock::{unix_ms, unix_s};
+use tidegate_core::entity::Kind;
+use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_core::entity::kind::plugin_declaration::Plugins;
+use tidegate_core::entity::write::{Intent, prepare};
+use tidegate_limits::counter::Consistency;
+use tidegate_limits::counter::usage::credits::{CREDITS_MAX, Credit, Credits};
 use tidegate_proto::Revision;
+use tidegate_store::ledger::{Ledger, WriteError};
 
 use crate::endpoints::usage::probe::{FoundMeter, MeterSearch};
 use crate::endpoints::usage::reading::UsageReading;
@@ -19,13 +26,6 @@ use crate::entities::AdminRequest;
 use crate::handles::AdminHandles;
 use crate::message::reply::{self, Reply};
 use crate::message::typed::{self, ClusterRows};
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::entity::kind::plugin_declaration::Plugins;
-use tidegate_core::entity::write::{Intent, prepare};
-use tidegate_limits::counter::Consistency;
-use tidegate_limits::counter::usage::credits::{CREDITS_MAX, Credit, Credits};
-use tidegate_store::ledger::{Ledger, WriteError};
 
 /// Greatest credit. With it, a limit still fits the 40 bits of a count.
 const AMOUNT_MAX: u64 = 1_000_000_000_000;

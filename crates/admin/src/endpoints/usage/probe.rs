@@ -7,9 +7,6 @@ use std::collections::HashSet;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use uuid::Uuid;
-
-use crate::endpoints::usage::selection::{UsageError, UsageSelection};
 use tidegate_core::http1::request::RequestHead;
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::chain::Instance;
@@ -19,6 +16,9 @@ use tidegate_limits::counter::Counters;
 use tidegate_limits::counter::usage::Meter;
 use tidegate_snapshot::compiled::Snapshot;
 use tidegate_snapshot::plan::RoutePlan;
+use uuid::Uuid;
+
+use crate::endpoints::usage::selection::{UsageError, UsageSelection};
 
 /// Maximum number of counters in one request.
 const METERS_MAX: usize = 1_000;

@@ -5,15 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::join_all;
 use serde::{Serialize, Serializer};
 use serde_json::Value;
+use tidegate_cluster::core::view::{Cluster, MemberState};
+use tidegate_limits::counter::usage::credits::{Credit, Credits};
+use tidegate_limits::counter::usage::{NodeUsage, UsageQuery};
+use tidegate_limits::counter::{AnyWindow, Consistency, Counters, WindowCounts};
 use tidegate_proto::call::{Call, topics};
 use uuid::Uuid;
 
 use crate::endpoints::usage::probe::FoundMeter;
 use crate::message::typed::EntityId;
-use tidegate_cluster::core::view::{Cluster, MemberState};
-use tidegate_limits::counter::usage::credits::{Credit, Credits};
-use tidegate_limits::counter::usage::{NodeUsage, UsageQuery};
-use tidegate_limits::counter::{AnyWindow, Consistency, Counters, WindowCounts};
 
 pub(crate) const USAGE: Call<UsageQuery, Vec<NodeUsage>> = topics::usage();
 

@@ -4,16 +4,16 @@ use std::net::IpAddr;
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 use serde_json::Value;
-use tidegate_plugins::bundled;
-use uuid::Uuid;
-
-use crate::entities::AdminRequest;
-use crate::entities::address::EntityAddress;
 use tidegate_core::entity::Kind;
 use tidegate_core::entity::catalog::draft::Draft;
 use tidegate_core::entity::syntax::path;
 use tidegate_core::entity::validate::foreign_id;
 use tidegate_limits::counter::{AnyPeriod, Period};
+use tidegate_plugins::bundled;
+use uuid::Uuid;
+
+use crate::entities::AdminRequest;
+use crate::entities::address::EntityAddress;
 
 /// The arguments that identify counters; at least one is required.
 const IDENTIFIERS: [&str; 7] = ["consumer", "credential", "ip", "header", "path", "service", "route"];

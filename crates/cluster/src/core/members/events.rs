@@ -1,10 +1,10 @@
 //! Inputs of `Members`.
 
+use tidegate_limits::rights::Promise;
 use tidegate_proto::VersionVector;
 use tidegate_proto::frame::{Heartbeat, Hello, Spans};
 
 use crate::core::writer::is_origin_of;
-use tidegate_limits::rights::Promise;
 
 /// Event that changes what is known about members. `now_ms` is monotonic time.
 #[derive(Clone, Debug)]

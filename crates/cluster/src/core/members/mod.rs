@@ -21,15 +21,15 @@ mod schedule;
 #[cfg(test)]
 mod tests;
 
+use tidegate_limits::rights::{PROMISE, Promise};
 use tidegate_proto::VersionVector;
 use tidegate_proto::frame::{Heartbeat, Hello, extension};
 
+use crate::core::cluster_id::{CLUSTER_ID, is_replaced_by};
 pub use crate::core::members::events::MemberEvent;
 pub use crate::core::members::known_peer::{DEAD_MS, SUSPECT_MS};
-pub use crate::core::members::peer_table::PEERS_MAX;
-
-use crate::core::cluster_id::{CLUSTER_ID, is_replaced_by};
 use crate::core::members::known_peer::{KnownPeer, UNHEARD_MS};
+pub use crate::core::members::peer_table::PEERS_MAX;
 use crate::core::members::peer_table::PeerTable;
 use crate::core::members::removals::{REMOVALS, removals_in};
 use crate::core::members::reports::{
@@ -37,7 +37,6 @@ use crate::core::members::reports::{
 };
 use crate::core::members::schedule::{HeartbeatKind, HeartbeatSchedule, round_interval_ms};
 use crate::core::view::{ClusterView, Member, MemberState, Reachability};
-use tidegate_limits::rights::{PROMISE, Promise};
 
 /// Extension number in `Heartbeat::extensions`, without content. With it, a node asks one of its nearest peers to
 /// forward new transactions to it, in case their writer's own message was lost on a long path.

@@ -14,6 +14,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tidegate_core::clock::unix_ms;
+use tidegate_limits::rights::{PROMISE, Promise};
 use tidegate_proto::frame::{Frame, Heartbeat, Hello, Leave, Span, extension};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{broadcast, mpsc, oneshot};
@@ -32,7 +33,6 @@ use crate::driver::target_health::HealthExchange;
 use crate::membership::Membership;
 use crate::membership::seeds::{Seeds, look_up};
 use crate::transport::{Mesh, MeshEvent};
-use tidegate_limits::rights::{PROMISE, Promise};
 
 /// Maximum time between two ticks, which check for failed members and due connection attempts.
 const TICK_INTERVAL: Duration = Duration::from_millis(100);

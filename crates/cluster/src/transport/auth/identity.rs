@@ -26,12 +26,12 @@ use rustls::RootCertStore;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use rustls::sign::CertifiedKey;
+use tidegate_core::entity::syntax::pem;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::transport::auth::derivation::{RootKey, invalid_input};
 use crate::transport::auth::secret::ClusterSecret;
-use tidegate_core::entity::syntax::pem;
 
 /// Start of an Ed25519 private key in PKCS#8 version 1 (RFC 8410). The 32 bytes of the key's seed follow.
 const ED25519_PREFIX: [u8; 16] = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::header::HeaderValue;
 use http::{HeaderName, Version};
+use tidegate_limits::counter::{CounterOptions, Counters};
 use uuid::Uuid;
 
 use crate::entity::kinds::consumer::Consumer;
@@ -23,7 +24,6 @@ use crate::plugin::exchange::request_edits::RequestEdits;
 use crate::plugin::testing::details::FixedDetails;
 use crate::plugin::trace::recorder::TraceRecorder;
 use crate::plugin::{Exchange, Plugin, PluginResponse, Step};
-use tidegate_limits::counter::{CounterOptions, Counters};
 
 /// Unix time of all fixtures: 2025-11-24T16:00:20Z.
 pub const NOW_S: u64 = 1_764_000_020;

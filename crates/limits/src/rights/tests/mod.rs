@@ -2,12 +2,13 @@ mod changes;
 
 use std::collections::BTreeMap;
 
+use tidegate_proto::frame::{Frame, RightsGrant};
+
 use super::*;
 use crate::counter::strict::StrictSubject;
 use crate::counter::{Consistency, CounterOptions, Limit};
 use crate::rights::weights::AutomaticWeights;
 use crate::rights::weights::StrictWeights;
-use tidegate_proto::frame::{Frame, RightsGrant};
 
 /// Cluster time at which the tests begin, Unix ms.
 const BEGIN_MS: u64 = 1_795_519_380_000;

@@ -8,6 +8,12 @@ use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
 use http::{HeaderMap, Version};
+use tidegate_core::http1::body::{BodyDecoder, Slices};
+use tidegate_core::http1::fields::RequestFields;
+use tidegate_core::http1::framing::Framing;
+use tidegate_core::http1::head_memory::mapped_head_bytes;
+use tidegate_core::http1::request::{HeadScan, RequestHead, skip_empty_lines};
+use tidegate_core::http1::{InvalidHead, ParsedHead};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::time::Instant;
 
@@ -20,12 +26,6 @@ use crate::io::deadline::{Deadline, IdleTime};
 use crate::io::scratch::Scratch;
 use crate::io::write_buffer::WriteBuffer;
 use crate::upstream::body_source::{BodySource, ClientFault};
-use tidegate_core::http1::body::{BodyDecoder, Slices};
-use tidegate_core::http1::fields::RequestFields;
-use tidegate_core::http1::framing::Framing;
-use tidegate_core::http1::head_memory::mapped_head_bytes;
-use tidegate_core::http1::request::{HeadScan, RequestHead, skip_empty_lines};
-use tidegate_core::http1::{InvalidHead, ParsedHead};
 
 /// Initial size in bytes of the read buffer for a head.
 pub(super) const READ_BYTES_MIN: usize = 2 * 1024;

@@ -8,6 +8,7 @@ use std::future::poll_fn;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
+use tidegate_core::http1::body::Slices;
 use tokio::io::AsyncWrite;
 
 use crate::client::client_stream::Transport;
@@ -17,7 +18,6 @@ use crate::exchange::response_body::ResponseBody;
 use crate::io::deadline::Deadline;
 use crate::io::write_buffer::DataFraming;
 use crate::upstream::body_source::BodySource;
-use tidegate_core::http1::body::Slices;
 
 /// Maximum size in bytes of data that is copied behind the head, so that one plain write sends both.
 const COPIED_BYTES_MAX: usize = 8 * 1024;

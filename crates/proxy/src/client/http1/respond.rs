@@ -4,6 +4,10 @@ use std::future::poll_fn;
 
 use http::header::{CONNECTION, DATE};
 use http::{StatusCode, Version};
+use tidegate_core::http1::body::Segments;
+use tidegate_core::http1::framing::Framing;
+use tidegate_core::http1::response::ResponseHead;
+use tidegate_core::http1::write::{write_line, write_response_head};
 use tokio::io::AsyncWriteExt;
 
 use crate::client::client_stream::Transport;
@@ -18,10 +22,6 @@ use crate::exchange::response_body::ResponseBody;
 use crate::io::scratch::Scratch;
 use crate::io::socket::reset_on_close;
 use crate::upstream::body_source::{BodySource, ClientFault};
-use tidegate_core::http1::body::Segments;
-use tidegate_core::http1::framing::Framing;
-use tidegate_core::http1::response::ResponseHead;
-use tidegate_core::http1::write::{write_line, write_response_head};
 
 impl<S: Transport> ClientExchange for Http1Client<S> {
     fn framing(&self) -> Framing {

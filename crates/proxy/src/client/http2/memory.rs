@@ -12,11 +12,11 @@ use std::task::{Context, Poll, Waker};
 use bytes::{Buf, Bytes};
 use h2::RecvStream;
 use http::HeaderMap;
+use tidegate_core::http1::head_memory::header_list_bytes;
 
 use crate::exchange::connection::ClientConnection;
 use crate::io::inbox::Inbox;
 use crate::io::receive_window::ReceiveWindow;
-use tidegate_core::http1::head_memory::header_list_bytes;
 
 /// Number of streams for which the connection's limit applies; the default of nginx for a whole connection. The limit
 /// applies again for each further such number, as it would if the client had opened another connection.

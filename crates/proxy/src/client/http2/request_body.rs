@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::{Buf, Bytes, BytesMut};
 use h2::{Reason, RecvStream, StreamId};
 use http::HeaderMap;
+use tidegate_core::http1::body::{SEGMENTS_MAX, Slices};
 use tokio::time::Instant;
 
 use crate::client::http2::connection::Http2Connection;
@@ -20,7 +21,6 @@ use crate::exchange::request::body_allowance::BodyAllowance;
 use crate::io::deadline::{Deadline, IdleTime};
 use crate::io::inbox::Inbox;
 use crate::upstream::body_source::{BodySource, ClientFault};
-use tidegate_core::http1::body::{SEGMENTS_MAX, Slices};
 
 /// Maximum time for which the rest of a body is discarded after the response. It is shorter than for HTTP/1, because the
 /// reset of a stream stops the upload without an error, and some clients show the response only then.

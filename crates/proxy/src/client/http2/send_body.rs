@@ -10,6 +10,7 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use h2::{Reason, SendStream};
+use tidegate_core::http1::body::Slices;
 
 use crate::client::http2::activity::BusyGuard;
 use crate::client::http2::connection::Http2Connection;
@@ -20,7 +21,6 @@ use crate::exchange::response_body::ResponseBody;
 use crate::io::deadline::Deadline;
 use crate::upstream::body_source::ClientFault;
 use crate::upstream::failure::ResponseFault;
-use tidegate_core::http1::body::Slices;
 
 /// Maximum payload of one DATA frame in bytes; the initial limit of HTTP/2 (RFC 9113 §6.5.2).
 const FRAME_BYTES_MAX: usize = 16 * 1024;

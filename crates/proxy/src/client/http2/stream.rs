@@ -9,6 +9,13 @@ use h2::server::SendResponse;
 use h2::{Reason, RecvStream};
 use http::header::{COOKIE, DATE, HeaderMap, HeaderValue};
 use http::{Request, Response, Version};
+use tidegate_core::http1::HeadLimits;
+use tidegate_core::http1::body::Slices;
+use tidegate_core::http1::fields::RequestFields;
+use tidegate_core::http1::framing::Framing;
+use tidegate_core::http1::header_name::NameSet;
+use tidegate_core::http1::request::RequestHead;
+use tidegate_core::http1::response::ResponseHead;
 use tokio::time::Instant;
 
 use crate::client::date::date_value;
@@ -27,13 +34,6 @@ use crate::grpc;
 use crate::header_names::REQUEST_ID;
 use crate::io::scratch::Scratch;
 use crate::upstream::body_source::{BodySource, ClientFault};
-use tidegate_core::http1::HeadLimits;
-use tidegate_core::http1::body::Slices;
-use tidegate_core::http1::fields::RequestFields;
-use tidegate_core::http1::framing::Framing;
-use tidegate_core::http1::header_name::NameSet;
-use tidegate_core::http1::request::RequestHead;
-use tidegate_core::http1::response::ResponseHead;
 
 /// Fields that make an HTTP/2 response malformed (RFC 9113 §8.2.2).
 const CONNECTION_FIELDS: NameSet =

@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::io::receive_window::WindowBudget;
 use tidegate_core::listen::log_interval::LogInterval;
+
+use crate::io::receive_window::WindowBudget;
 
 /// The node's memory limit for client connections, of which each worker claims a part.
 #[derive(Debug)]

@@ -11,6 +11,12 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use http::HeaderValue;
+use tidegate_core::http1::request::RequestHead;
+use tidegate_core::listen::access_log::AccessLog;
+use tidegate_core::traffic::Traffic;
+use tidegate_core::traffic::history::HistoryRecorder;
+use tidegate_limits::counter::Counters;
+use tidegate_snapshot::live::{LiveSnapshot, SnapshotHandle, SnapshotReader};
 use tokio::sync::Notify;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
@@ -35,12 +41,6 @@ use crate::upstream::SharedNameCache;
 use crate::upstream::connector::UpstreamConnector;
 use crate::upstream::edited_destinations::EditedDestinations;
 use crate::upstream::origin::OriginCache;
-use tidegate_core::http1::request::RequestHead;
-use tidegate_core::listen::access_log::AccessLog;
-use tidegate_core::traffic::Traffic;
-use tidegate_core::traffic::history::HistoryRecorder;
-use tidegate_limits::counter::Counters;
-use tidegate_snapshot::live::{LiveSnapshot, SnapshotHandle, SnapshotReader};
 
 /// Maximum number of open client connections per worker, whatever the limit of open files is.
 const CONNECTIONS_MAX: usize = 16_384;

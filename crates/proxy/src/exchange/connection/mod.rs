@@ -11,12 +11,12 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
 use rustls::{CipherSuite, ProtocolVersion};
+use tidegate_core::plugin::entry::tls::LoggedTls;
+use tidegate_core::plugin::exchange::client_certificate::ClientCertificate;
 
 use crate::exchange::connection::context::{Listener, WorkerContext};
 use crate::exchange::connection::open_connections::OpenConnection;
 use crate::exchange::request::client_address::address_text;
-use tidegate_core::plugin::entry::tls::LoggedTls;
-use tidegate_core::plugin::exchange::client_certificate::ClientCertificate;
 
 /// Number of connections that were opened in this process.
 static OPENED: AtomicU64 = AtomicU64::new(0);

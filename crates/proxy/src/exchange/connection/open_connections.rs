@@ -18,11 +18,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use tidegate_core::traffic::Traffic;
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 
 use crate::exchange::connection::client_memory::ClientMemory;
-use tidegate_core::traffic::Traffic;
 
 /// Estimated memory in bytes of an exchange: its future, its record, and the small buffers of both connections.
 const EXCHANGE_BYTES: usize = 16 * 1024;

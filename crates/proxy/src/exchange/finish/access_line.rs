@@ -3,15 +3,15 @@
 use std::time::Instant;
 
 use http::header::{HeaderValue, REFERER, USER_AGENT};
+use tidegate_core::listen::access_log::values::joined_header;
+use tidegate_core::listen::access_log::{AccessDetails, AccessLog, BorrowedLine, LogFormat, UpstreamTry};
+use tidegate_core::plugin::entry::LogSource;
 use uuid::Uuid;
 
 use crate::exchange::finish::access_values::line_values;
 use crate::exchange::finish::log_entry::{redaction, summary};
 use crate::exchange::record::ExchangeRecord;
 use crate::exchange::request_view::host_name;
-use tidegate_core::listen::access_log::values::joined_header;
-use tidegate_core::listen::access_log::{AccessDetails, AccessLog, BorrowedLine, LogFormat, UpstreamTry};
-use tidegate_core::plugin::entry::LogSource;
 
 /// Writes the access-log line of an exchange that ended at `ended_at`. Details that are slow to collect are included only
 /// if the format shows them.

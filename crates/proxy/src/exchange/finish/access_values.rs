@@ -5,12 +5,6 @@ use std::time::Duration;
 
 use http::Version;
 use http::header::HeaderMap;
-
-use crate::exchange::connection::TlsSession;
-use crate::exchange::finish::log_entry::upstream_uri;
-use crate::exchange::log_capture::{LogCapture, field_bytes};
-use crate::exchange::record::ExchangeRecord;
-use crate::header_names::AUTHORIZATION;
 use tidegate_core::listen::access_log::LogFormat;
 use tidegate_core::listen::access_log::values::{
     ExchangeValue, LineValues, joined_header, query_argument, request_cookie, response_cookie,
@@ -18,6 +12,12 @@ use tidegate_core::listen::access_log::values::{
 use tidegate_core::plugin::entry::TryFailureKind;
 use tidegate_core::plugin::exchange::variables::VariableEdits;
 use tidegate_core::plugin::trace::report::TryRecord;
+
+use crate::exchange::connection::TlsSession;
+use crate::exchange::finish::log_entry::upstream_uri;
+use crate::exchange::log_capture::{LogCapture, field_bytes};
+use crate::exchange::record::ExchangeRecord;
+use crate::header_names::AUTHORIZATION;
 
 /// Returns the values that `format` needs of an exchange that has ended; `None` if there are none.
 pub fn line_values(record: &ExchangeRecord, format: &LogFormat) -> Option<Box<LineValues>> {

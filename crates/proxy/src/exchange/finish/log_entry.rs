@@ -3,11 +3,6 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-
-use crate::exchange::connection::TlsSession;
-use crate::exchange::log_capture::field_bytes;
-use crate::exchange::record::ExchangeRecord;
-use crate::exchange::request_view::host_name;
 use tidegate_core::entity::Doc;
 use tidegate_core::http1::request::RequestHead;
 use tidegate_core::plugin::entry::redaction::RequestRedaction;
@@ -19,6 +14,11 @@ use tidegate_core::plugin::exchange::request_edits::RequestEdits;
 use tidegate_core::plugin::exchange::summary::ExchangeSummary;
 use tidegate_core::plugin::trace::report::{ExchangeClock, TryRecord, nanoseconds};
 use tidegate_core::plugin::values::header_lines::HeaderLines;
+
+use crate::exchange::connection::TlsSession;
+use crate::exchange::log_capture::field_bytes;
+use crate::exchange::record::ExchangeRecord;
+use crate::exchange::request_view::host_name;
 
 /// Returns the summary of an exchange that ended at this time.
 pub fn summary(record: &ExchangeRecord, ended_at: Instant) -> ExchangeSummary<'_> {

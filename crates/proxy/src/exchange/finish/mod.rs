@@ -10,13 +10,14 @@ mod plugin_variables;
 use std::sync::Arc;
 use std::time::Instant;
 
+use tidegate_core::plugin::exchange::model_calls::ModelCalls;
+use tidegate_core::plugin::trace::report::TraceReport;
+use tidegate_core::traffic::requests::{FinishedRequest, NamedId};
+
 use crate::exchange::finish::access_line::write_access_line;
 use crate::exchange::finish::log_entry::{entry, milliseconds, redaction, summary};
 use crate::exchange::record::ExchangeRecord;
 use crate::exchange::request_view::host_name;
-use tidegate_core::plugin::exchange::model_calls::ModelCalls;
-use tidegate_core::plugin::trace::report::TraceReport;
-use tidegate_core::traffic::requests::{FinishedRequest, NamedId};
 
 impl Drop for ExchangeRecord {
     fn drop(&mut self) {

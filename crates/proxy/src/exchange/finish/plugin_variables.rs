@@ -5,16 +5,16 @@
 use std::time::Instant;
 
 use http::HeaderMap;
+use tidegate_core::http1::fields::HopByHop;
+use tidegate_core::listen::access_log::values::ExchangeValue;
+use tidegate_core::listen::access_log::variable::DeclaredVariables;
+use tidegate_core::plugin::exchange::variables::{ExchangeProgress, VariableSource};
 
 use crate::exchange::finish::access_line::upstream_tries;
 use crate::exchange::finish::access_values::value;
 use crate::exchange::finish::log_entry::{latencies, request_head_bytes};
 use crate::exchange::record::ExchangeRecord;
 use crate::exchange::request::forwarded::ForwardedHeaders;
-use tidegate_core::http1::fields::HopByHop;
-use tidegate_core::listen::access_log::values::ExchangeValue;
-use tidegate_core::listen::access_log::variable::DeclaredVariables;
-use tidegate_core::plugin::exchange::variables::{ExchangeProgress, VariableSource};
 
 impl VariableSource for ExchangeRecord {
     fn value(&self, variable: &ExchangeValue) -> Option<Vec<u8>> {

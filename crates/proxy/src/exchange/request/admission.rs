@@ -3,7 +3,6 @@
 
 use http::header::{HOST, HeaderMap, HeaderValue};
 use http::{Method, Version};
-
 use tidegate_core::entity::syntax::path;
 use tidegate_core::http1::request::RequestHead;
 use tidegate_core::http1::{FIELDS_MAX, HeadLimits, InvalidHead};
@@ -149,9 +148,9 @@ fn is_port(text: &[u8]) -> bool {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use bytes::Bytes;
+    use tidegate_core::http1::target::RequestTarget;
 
     use super::*;
-    use tidegate_core::http1::target::RequestTarget;
 
     fn check(method: &str, target: &str, version: Version, headers: &[(&'static str, &str)], expected: Option<&str>) {
         let target = RequestTarget::parse(Bytes::copy_from_slice(target.as_bytes())).unwrap();

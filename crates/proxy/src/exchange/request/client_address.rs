@@ -9,7 +9,6 @@ use std::net::{IpAddr, SocketAddr};
 use http::HeaderName;
 use ipnet::IpNet;
 use smallvec::SmallVec;
-
 use tidegate_core::http1::head_fields::HeadFields;
 use tidegate_core::listen::address_text::write_address;
 

@@ -5,14 +5,14 @@
 //! plugins, logs and services all get the same values.
 
 use http::{HeaderName, HeaderValue};
+use tidegate_core::http1::fields::RequestFields;
+use tidegate_core::http1::head_fields::HeadFieldsMut;
+use tidegate_core::http1::header_name::StaticHeaderName;
 
 use crate::header_names::{
     FLY_CLIENT_IP, FLY_FORWARDED_PORT, FLY_FORWARDED_PROTO, FLY_FORWARDED_SSL, X_FORWARDED_HOST, X_FORWARDED_PATH,
     X_FORWARDED_PORT, X_FORWARDED_PREFIX, X_FORWARDED_PROTO, X_FORWARDED_SSL,
 };
-use tidegate_core::http1::fields::RequestFields;
-use tidegate_core::http1::head_fields::HeadFieldsMut;
-use tidegate_core::http1::header_name::StaticHeaderName;
 
 /// Whether this value of the setting `real_ip_header` means that the trusted peers are Fly's proxy, and that clients
 /// connect to it directly. Behind a further proxy, `Fly-Client-IP` is the address of that proxy.

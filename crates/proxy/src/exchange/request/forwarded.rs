@@ -9,13 +9,6 @@ use std::net::IpAddr;
 
 use http::HeaderValue;
 use smallvec::SmallVec;
-
-use crate::exchange::request::client_address::address_text;
-use crate::exchange::request::request_id::RequestId;
-use crate::header_names::{
-    CONNECTION, REQUEST_ID, TE, UPGRADE, VIA, X_FORWARDED_FOR, X_FORWARDED_HOST, X_FORWARDED_PATH, X_FORWARDED_PORT,
-    X_FORWARDED_PREFIX, X_FORWARDED_PROTO, X_REAL_IP,
-};
 use tidegate_core::http1::added::AddedValue;
 use tidegate_core::http1::edits::HeaderEdits;
 use tidegate_core::http1::field_list::FieldLine;
@@ -24,6 +17,13 @@ use tidegate_core::http1::head_fields::HeadFields;
 use tidegate_core::http1::header_name::{NameSet, StaticHeaderName};
 use tidegate_core::http1::write::PassedFields;
 use tidegate_core::plugin::exchange::variables::VariableEdits;
+
+use crate::exchange::request::client_address::address_text;
+use crate::exchange::request::request_id::RequestId;
+use crate::header_names::{
+    CONNECTION, REQUEST_ID, TE, UPGRADE, VIA, X_FORWARDED_FOR, X_FORWARDED_HOST, X_FORWARDED_PATH, X_FORWARDED_PORT,
+    X_FORWARDED_PREFIX, X_FORWARDED_PROTO, X_REAL_IP,
+};
 
 /// The text of a header, without control characters. `None`: the header is not sent.
 type Value<'a> = Option<Cow<'a, [u8]>>;
@@ -231,9 +231,9 @@ fn without_port(host: &[u8]) -> &[u8] {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use http::HeaderMap;
+    use tidegate_core::http1::write::write_line;
 
     use super::*;
-    use tidegate_core::http1::write::write_line;
 
     const ID: &str = "77777777777777777777777777777777";
 

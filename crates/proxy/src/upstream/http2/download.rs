@@ -9,6 +9,8 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use h2::Reason;
 use http::HeaderMap;
+use tidegate_core::http1::body::Slices;
+use tidegate_core::http1::framing::Framing;
 
 use crate::grpc::GrpcStatus;
 use crate::io::deadline::{Deadline, IdleTime};
@@ -19,8 +21,6 @@ use crate::upstream::http2::connection::StreamLease;
 use crate::upstream::http2::request::GrpcCall;
 use crate::upstream::http2::upload::{Http2Upload, UploadState};
 use crate::upstream::origin::IoTimeouts;
-use tidegate_core::http1::body::Slices;
-use tidegate_core::http1::framing::Framing;
 
 /// A stream from its request on. Dropping it before the end of the response cancels the request.
 pub(super) struct OpenStream {

@@ -7,16 +7,16 @@ use http::header::{CONNECTION, CONTENT_LENGTH, HOST, HeaderName, HeaderValue, TE
 use http::uri::{Authority, Parts, PathAndQuery, Scheme};
 use http::{HeaderMap, Method, Request, Uri, Version};
 use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
-use tokio::time::Instant;
-
-use crate::grpc;
-use crate::header_names::{GRPC_TIMEOUT, REQUEST_ID};
-use crate::upstream::http2::upload::OutgoingBody;
 use tidegate_core::http1::edits::HeaderEdits;
 use tidegate_core::http1::field_list::FieldLine;
 use tidegate_core::http1::header_name::StaticHeaderName;
 use tidegate_core::http1::write::PassedFields;
 use tidegate_snapshot::upstream_path::UpstreamPath;
+use tokio::time::Instant;
+
+use crate::grpc;
+use crate::header_names::{GRPC_TIMEOUT, REQUEST_ID};
+use crate::upstream::http2::upload::OutgoingBody;
 
 /// Characters to percent-encode for HTTP/2: HTTP/1 clients may send them in a query, but `http::Uri` rejects them.
 const NOT_IN_URI: &AsciiSet = &CONTROLS.add(b'"').add(b'<').add(b'>');

@@ -9,6 +9,8 @@ use h2::client::ResponseFuture;
 use h2::{Reason, RecvStream};
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
 use http::{Response, StatusCode, Version};
+use tidegate_core::http1::FIELDS_MAX;
+use tidegate_core::http1::response::ResponseHead;
 
 use crate::grpc::{self, GrpcStatus};
 use crate::io::deadline::Deadline;
@@ -21,8 +23,6 @@ use crate::upstream::http2::request::Http2Request;
 use crate::upstream::http2::upload::{Http2Upload, OutgoingBody, UploadState};
 use crate::upstream::origin::IoTimeouts;
 use crate::upstream::retry::TryProgress;
-use tidegate_core::http1::FIELDS_MAX;
-use tidegate_core::http1::response::ResponseHead;
 
 /// The head and the body of a response.
 type Answer = (Box<ResponseHead>, Box<Http2Download>);

@@ -8,10 +8,10 @@ use std::task::{Context, Poll};
 use bytes::{Bytes, BytesMut};
 use h2::{Reason, SendStream};
 use http::HeaderMap;
+use tidegate_core::http1::body::Slices;
 
 use crate::upstream::body_source::{BodySource, ClientFault};
 use crate::upstream::spooled_body::SpoolReader;
-use tidegate_core::http1::body::Slices;
 
 /// Maximum payload of one DATA frame in bytes; the initial limit of HTTP/2 (RFC 9113 §6.5.2).
 const FRAME_BYTES_MAX: usize = 16 * 1024;

@@ -14,6 +14,14 @@ use std::time::{Duration, Instant};
 
 use futures_util::{FutureExt, StreamExt};
 use hashbrown::{HashMap, HashSet};
+use tidegate_core::balancer::health::HealthEvent;
+use tidegate_core::balancer::probe_schedule::{ProbeSchedule, ProbedAddress};
+use tidegate_core::balancer::probe_sharing::ProbeSharing;
+use tidegate_core::balancer::resolved_hosts::{HostAddress, HostResult};
+use tidegate_core::listen::socket_budget::{SOCKETS, SocketUse};
+use tidegate_snapshot::live::LiveSnapshot;
+use tidegate_snapshot::target_groups::TargetGroups;
+use tidegate_snapshot::upstream_group::UpstreamGroup;
 use tokio::runtime::{Builder, LocalOptions};
 use tokio::sync::{Notify, watch};
 use uuid::Uuid;
@@ -23,14 +31,6 @@ use crate::upstream::options::UpstreamOptions;
 use crate::upstream::resolve::name_service::ResolveError;
 use crate::upstream::resolve::{NameResolver, SharedNameCache};
 use crate::upstream::tls::TlsClientConfigs;
-use tidegate_core::balancer::health::HealthEvent;
-use tidegate_core::balancer::probe_schedule::{ProbeSchedule, ProbedAddress};
-use tidegate_core::balancer::probe_sharing::ProbeSharing;
-use tidegate_core::balancer::resolved_hosts::{HostAddress, HostResult};
-use tidegate_core::listen::socket_budget::{SOCKETS, SocketUse};
-use tidegate_snapshot::live::LiveSnapshot;
-use tidegate_snapshot::target_groups::TargetGroups;
-use tidegate_snapshot::upstream_group::UpstreamGroup;
 
 /// Interval at which host names are looked up again, and regions are sorted by their measured distance. The name cache
 /// answers lookups until the TTL of a DNS response ends, or for one second if a name does not exist. As this interval is

@@ -9,6 +9,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
 
+use tidegate_core::balancer::address_health::AddressHealth;
+use tidegate_core::balancer::health::HealthEvent;
+use tidegate_snapshot::upstream_group::UpstreamGroup;
+use tidegate_snapshot::upstream_tls::UpstreamTls;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
@@ -17,10 +21,6 @@ use crate::upstream::connection_key::{ConnectionKey, TlsParameters};
 use crate::upstream::monitor::grpc_probe;
 use crate::upstream::stream::UpstreamStream;
 use crate::upstream::tls::TlsClientConfigs;
-use tidegate_core::balancer::address_health::AddressHealth;
-use tidegate_core::balancer::health::HealthEvent;
-use tidegate_snapshot::upstream_group::UpstreamGroup;
-use tidegate_snapshot::upstream_tls::UpstreamTls;
 
 /// Maximum length of a status line in bytes.
 const STATUS_LINE_MAX: usize = 1_024;

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
+use tidegate_core::listen::socket_budget::{SOCKETS, SocketUse};
 
 use crate::upstream::resolve::name_service::{
     NameService, RecordSource, ResolveError, ResolveResult, ResolvedAddresses,
 };
-use tidegate_core::listen::socket_budget::{SOCKETS, SocketUse};
 
 /// TTL of the addresses, because `getaddrinfo` returns none.
 const GETADDRINFO_TTL: Duration = Duration::from_secs(10);

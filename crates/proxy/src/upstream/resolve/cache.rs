@@ -8,9 +8,10 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use tidegate_core::balancer::resolved_hosts::HostAddress;
+
 use crate::upstream::dns_options::CacheTimes;
 use crate::upstream::resolve::name_service::{RecordSource, ResolveError, ResolveResult};
-use tidegate_core::balancer::resolved_hosts::HostAddress;
 
 /// Maximum number of cached names. When it is reached, unusable entries are removed; if there are none, an arbitrary
 /// entry is.

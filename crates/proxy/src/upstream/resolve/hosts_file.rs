@@ -5,7 +5,6 @@ use std::path::Path;
 
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
-
 use tidegate_core::entity::syntax::saved_text;
 
 /// Addresses by host name in lower case.

@@ -18,6 +18,7 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use tidegate_core::balancer::resolved_hosts::HostAddress;
 use tidegate_core::lock::Lock;
 use tokio::sync::watch;
 
@@ -26,7 +27,6 @@ use crate::upstream::resolve::c_library::CLibrary;
 use crate::upstream::resolve::cache::{CacheLookup, NameCache};
 use crate::upstream::resolve::dns::DnsClient;
 use crate::upstream::resolve::name_service::{NameService, ResolveError, ResolveResult};
-use tidegate_core::balancer::resolved_hosts::HostAddress;
 
 /// Time for which a request waits for the renewal of an expired entry. After it, the expired addresses are used.
 const RENEWAL_WAIT: Duration = Duration::from_secs(1);

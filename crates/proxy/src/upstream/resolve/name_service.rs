@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
 use hickory_resolver::proto::rr::{Name, RecordType};
-
 use tidegate_core::balancer::resolved_hosts::HostAddress;
 
 /// Why a name could not be resolved.

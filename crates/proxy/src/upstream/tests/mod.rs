@@ -17,7 +17,18 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use http::{HeaderMap, HeaderValue, Method};
+use tidegate_core::balancer::pool::PoolTarget;
+use tidegate_core::balancer::resolved_hosts::HostAddress;
+use tidegate_core::balancer::shared_pool::SharedPool;
+use tidegate_core::entity::Kind;
+use tidegate_core::entity::kinds::upstream::Upstream;
+use tidegate_core::http1::body::Slices;
+use tidegate_core::http1::framing::Framing;
+use tidegate_core::http1::write::write_line;
 use tidegate_plugins::testing::empty_entity;
+use tidegate_snapshot::affinity::TargetKey;
+use tidegate_snapshot::plan::{Destination, ServiceBackend};
+use tidegate_snapshot::upstream_group::{UpstreamGroup, UpstreamSettings};
 use tokio::task::LocalSet;
 use tokio::time::{Instant, Sleep};
 
@@ -34,17 +45,6 @@ use crate::upstream::resolve::SharedNameCache;
 use crate::upstream::resolve::name_service::ResolvedAddresses;
 use crate::upstream::tries::{RequestBody, UpstreamRequest, UpstreamResponse, send};
 use crate::upstream::upstream_targets::WorkerSelectors;
-use tidegate_core::balancer::pool::PoolTarget;
-use tidegate_core::balancer::resolved_hosts::HostAddress;
-use tidegate_core::balancer::shared_pool::SharedPool;
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::kinds::upstream::Upstream;
-use tidegate_core::http1::body::Slices;
-use tidegate_core::http1::framing::Framing;
-use tidegate_core::http1::write::write_line;
-use tidegate_snapshot::affinity::TargetKey;
-use tidegate_snapshot::plan::{Destination, ServiceBackend};
-use tidegate_snapshot::upstream_group::{UpstreamGroup, UpstreamSettings};
 
 /// Longer than any test takes.
 const LONG: Duration = Duration::from_secs(30);

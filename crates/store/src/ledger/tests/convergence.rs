@@ -3,19 +3,18 @@
 
 use std::collections::BTreeMap;
 
+use proptest::prelude::*;
+use tidegate_cluster::core::retired_origins;
+use tidegate_core::entity::catalog::conflicts::KeyConflict;
+use tidegate_core::pace::thread_cpu_time;
 use tidegate_proto::VersionVector;
 use tidegate_proto::frame::{EntityChange, EntityRecord, Span};
 use tokio::sync::broadcast;
-
-use proptest::prelude::*;
 
 use super::*;
 use crate::embedded::EmbeddedStore;
 use crate::ledger::spans;
 use crate::{MergeCommit, ReplicatedContents};
-use tidegate_cluster::core::retired_origins;
-use tidegate_core::entity::catalog::conflicts::KeyConflict;
-use tidegate_core::pace::thread_cpu_time;
 
 const NODES: usize = 3;
 /// Number of different consumers.

@@ -9,14 +9,14 @@ use std::sync::atomic::AtomicUsize;
 
 use futures_util::future::{BoxFuture, pending};
 use serde_json::json;
+use tidegate_core::entity::Doc;
+use tidegate_core::entity::stored::checked::Checked;
 use tokio::sync::Notify;
 use uuid::Uuid;
 
 use super::*;
 use crate::Transaction;
 use crate::ledger::group::COMMIT_LIMIT;
-use tidegate_core::entity::Doc;
-use tidegate_core::entity::stored::checked::Checked;
 
 /// A store in memory that behaves as the test determines.
 #[derive(Clone, Default)]

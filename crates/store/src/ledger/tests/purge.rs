@@ -1,14 +1,14 @@
 //! Tombstones of deleted entities are removed after a while ("purged").
 
+use tidegate_cluster::core::hybrid_clock::timestamp_at;
+use tidegate_cluster::core::registers::{Presence, TOMBSTONE_AGE_MS, TOMBSTONES_MAX};
+use tidegate_core::entity::StampedChange;
 use tidegate_proto::{Stamp, VersionVector};
 
 use super::*;
 use crate::ReplicatedContents;
 use crate::embedded::EmbeddedStore;
 use crate::ledger::merge::MergeState;
-use tidegate_cluster::core::hybrid_clock::timestamp_at;
-use tidegate_cluster::core::registers::{Presence, TOMBSTONE_AGE_MS, TOMBSTONES_MAX};
-use tidegate_core::entity::StampedChange;
 
 const NOW_MS: u64 = 1_764_000_000_000;
 

@@ -9,6 +9,8 @@ use std::collections::BTreeMap;
 
 use http::Method;
 use maud::{Markup, html};
+use tidegate_cluster::core::databases::DatabaseRelation;
+use tidegate_cluster::core::view::{MemberState, Reachability};
 use tidegate_proto::Revision;
 
 use crate::console::page::{Outcome, Page, Section};
@@ -19,8 +21,6 @@ use crate::console::visit::Visit;
 use crate::endpoints::cluster::{ClusterReport, ShownMember};
 use crate::endpoints::limits::LimitMode;
 use crate::endpoints::overview::timeline::TimelineReport;
-use tidegate_cluster::core::databases::DatabaseRelation;
-use tidegate_cluster::core::view::{MemberState, Reachability};
 
 pub(crate) async fn show(visit: &Visit) -> Outcome {
     let traffic = visit.recent::<TimelineReport>("/cluster/traffic/timeline?window=60").await?;

@@ -1,11 +1,11 @@
 //! The names of the plugin `acme`, above the list of certificates.
 
 use maud::{Markup, html};
+use tidegate_snapshot::acme::NameState;
 
 use crate::console::parts::{self, Tone};
 use crate::console::visit::Visit;
 use crate::endpoints::acme::AcmeNames;
-use tidegate_snapshot::acme::NameState;
 
 /// Number of names that the table shows.
 const NAMES_MAX: usize = 100;

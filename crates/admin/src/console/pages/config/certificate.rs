@@ -2,10 +2,10 @@
 
 use maud::{Markup, html};
 use serde_json::Value;
+use tidegate_core::entity::syntax::pem;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 use crate::console::parts::{self, Tone, units};
-use tidegate_core::entity::syntax::pem;
 
 /// A certificate is marked when it expires within this number of seconds: 30 days, when ACME clients renew.
 const EXPIRES_SOON_S: i64 = 30 * 86_400;

@@ -5,6 +5,10 @@ use std::collections::BTreeMap;
 use http::{Method, StatusCode};
 use maud::{Markup, html};
 use tidegate_core::clock::unix_s;
+use tidegate_core::entity::Kind;
+use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_core::entity::validate::foreign_id;
+use tidegate_core::entity::validate::rejection::Rejection;
 use uuid::Uuid;
 
 use crate::console::page::{Outcome, Page};
@@ -13,10 +17,6 @@ use crate::console::pages::config::progress::{after_write, require_writable};
 use crate::console::pages::config::stored::{OpenedEntity, StoredEntities, if_match};
 use crate::console::parts::{self, Tone, units};
 use crate::console::visit::Visit;
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::entity::validate::foreign_id;
-use tidegate_core::entity::validate::rejection::Rejection;
 
 /// Number of the entities of one kind that the confirmation names.
 const NAMED_MAX: usize = 10;

@@ -3,6 +3,9 @@
 use maud::{Markup, html};
 use serde_json::Value;
 use tidegate_core::clock::unix_s;
+use tidegate_core::entity::Kind;
+use tidegate_core::entity::validate::foreign_id;
+use tidegate_core::entity::write::warnings;
 use tidegate_plugins::descriptions::of_plugin;
 
 use crate::console::page::{ApiAnswer, Outcome};
@@ -18,9 +21,6 @@ use crate::console::pages::config::stored::{OpenedEntity, StoredEntities, page_b
 use crate::console::parts::{self, Tone, units};
 use crate::console::visit::Visit;
 use crate::message::query::link;
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::validate::foreign_id;
-use tidegate_core::entity::write::warnings;
 
 /// Number of the entities of one kind that are listed on the page of the entity to which they refer.
 const REFERRERS_SHOWN: usize = 10;

@@ -8,6 +8,9 @@
 use http::{HeaderMap, Method, StatusCode};
 use maud::{Markup, html};
 use serde_json::Value;
+use tidegate_core::entity::descriptions::of_kind;
+use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_core::entity::validate::{foreign_id, foreign_key};
 use tidegate_plugins::descriptions::of_plugin;
 use uuid::Uuid;
 
@@ -27,9 +30,6 @@ use crate::console::parts::{self, Tone};
 use crate::console::visit::Visit;
 use crate::message::query::link;
 use crate::message::reply;
-use tidegate_core::entity::descriptions::of_kind;
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
-use tidegate_core::entity::validate::{foreign_id, foreign_key};
 
 /// Name of the buttons that lead to a step: `edit`, `review` or `save`.
 const STEP: &str = "_step";

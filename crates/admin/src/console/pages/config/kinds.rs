@@ -1,13 +1,13 @@
 //! How the console presents each kind of entity: its names, and the fields that matter most.
 
 use serde_json::Value;
+use tidegate_core::entity::Kind;
+use tidegate_core::entity::declare::FieldType;
+use tidegate_core::entity::kind::plugin_declaration::Plugins;
 use uuid::Uuid;
 
 use crate::console::parts::segment;
 use crate::paths::enabled_kinds;
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::declare::FieldType;
-use tidegate_core::entity::kind::plugin_declaration::Plugins;
 
 /// Path of the overview.
 pub(crate) const CONFIG_PATH: &str = "/console/config";
@@ -187,9 +187,10 @@ fn id_in(doc: &Value, foreign_key: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use tidegate_core::traffic::redaction::ADDRESSED_BY_SECRET;
+
     use super::*;
     use crate::console::pages::config::form::model::is_secret_of;
-    use tidegate_core::traffic::redaction::ADDRESSED_BY_SECRET;
 
     #[test]
     fn each_kind_with_entities_in_the_admin_api_has_a_view() {

@@ -1,6 +1,8 @@
 //! The overview of all kinds with a search through them, and the list of one kind.
 
 use maud::{Markup, html};
+use tidegate_core::entity::Kind;
+use tidegate_core::entity::descriptions::of_kind as description;
 use uuid::Uuid;
 
 use crate::console::page::{ApiAnswer, Outcome, Page, Section};
@@ -14,8 +16,6 @@ use crate::console::pages::paging::{Paging, search_form};
 use crate::console::parts::{self, units};
 use crate::console::visit::Visit;
 use crate::message::query::link;
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::descriptions::of_kind as description;
 
 /// Number of entities of each kind that the search through all kinds shows.
 const FOUND_PER_KIND: usize = 5;

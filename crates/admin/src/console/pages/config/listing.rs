@@ -6,6 +6,10 @@ use http::StatusCode;
 use maud::{Markup, html};
 use serde_json::Value;
 use tidegate_core::clock::unix_s;
+use tidegate_core::entity::stored::checked::expired;
+use tidegate_core::entity::validate::foreign_id;
+use tidegate_core::entity::{Entity, Kind};
+use tidegate_core::pace;
 use uuid::Uuid;
 
 use crate::console::page::ApiAnswer;
@@ -15,10 +19,6 @@ use crate::console::pages::config::kinds::KindView;
 use crate::console::pages::config::stored::{StoredEntities, title};
 use crate::console::parts::{self, Tone, units};
 use crate::console::visit::Visit;
-use tidegate_core::entity::stored::checked::expired;
-use tidegate_core::entity::validate::foreign_id;
-use tidegate_core::entity::{Entity, Kind};
-use tidegate_core::pace;
 
 /// Maximum number of the elements of a list that a cell shows.
 const CELL_ELEMENTS_MAX: usize = 3;

@@ -7,6 +7,10 @@ use http::{HeaderMap, HeaderValue, StatusCode};
 use maud::{Markup, html};
 use serde_json::Value;
 use tidegate_core::clock::unix_s;
+use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_core::entity::validate::foreign_id;
+use tidegate_core::entity::{Entity, Kind};
 use uuid::Uuid;
 
 use crate::console::page::{ApiAnswer, Page, Section};
@@ -18,10 +22,6 @@ use crate::entities::EntityApi;
 use crate::entities::address::EntityAddress;
 use crate::entities::conditional::entity_tag;
 use crate::handles::AdminHandles;
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
-use tidegate_core::entity::validate::foreign_id;
-use tidegate_core::entity::{Entity, Kind};
 
 /// Number of characters of an id that name an entity without a name.
 const SHORT_ID_LEN: usize = 8;

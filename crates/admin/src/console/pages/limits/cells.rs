@@ -2,6 +2,7 @@
 
 use maud::{Markup, html};
 use serde_json::Value;
+use tidegate_core::entity::Kind;
 use uuid::Uuid;
 
 use crate::console::parts::units::{self, part};
@@ -9,7 +10,6 @@ use crate::console::parts::{self, Tone};
 use crate::console::visit::Visit;
 use crate::message::query::link;
 use crate::message::typed::EntityId;
-use tidegate_core::entity::Kind;
 
 pub(super) const PATH: &str = "/console/limits";
 /// The part of a limit from which a counter is pointed out.

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use futures_util::future::{OptionFuture, join, try_join3};
 use maud::{Markup, html};
+use tidegate_core::entity::Kind;
 
 use crate::console::page::{Outcome, Page, Section};
 use crate::console::parts::chart::{self, ChartLayer};
@@ -19,7 +20,6 @@ use crate::endpoints::overview::counters::FullCounter;
 use crate::endpoints::overview::timeline::TimelineReport;
 use crate::endpoints::shadow::ShadowedClient;
 use crate::message::typed::{ClusterRows, EntityId};
-use tidegate_core::entity::Kind;
 
 /// The classes of the regions with the most requests in a bar. All further regions are one piece, with `REST`.
 const SHADES: [&str; 3] = ["accent", "accent-2", "accent-3"];

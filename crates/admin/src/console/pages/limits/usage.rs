@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use http::Method;
 use maud::{Markup, html};
 use serde_json::Value;
+use tidegate_limits::counter::Consistency;
 use uuid::Uuid;
 
 use crate::console::page::{Outcome, Page};
@@ -15,7 +16,6 @@ use crate::console::visit::Visit;
 use crate::endpoints::usage::reading::UsageRow;
 use crate::message::query::link;
 use crate::message::typed::ClusterRows;
-use tidegate_limits::counter::Consistency;
 
 /// The fields of the forms, which are the arguments of `POST /usage/reset` and `POST /usage/credit`.
 const FIELDS: [&str; 9] = ["consumer", "ip", "credential", "plugin", "route", "service", "period", "unit", "amount"];

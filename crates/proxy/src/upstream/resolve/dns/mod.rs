@@ -25,14 +25,14 @@ use hickory_resolver::net::NetError;
 use hickory_resolver::net::runtime::TokioRuntimeProvider;
 use hickory_resolver::proto::rr::rdata::SRV;
 use hickory_resolver::proto::rr::{Name, RData, Record, RecordType};
+use tidegate_core::balancer::resolved_hosts::HostAddress;
+use tidegate_core::listen::socket_budget::{SOCKETS, SocketUse};
 
 use crate::upstream::dns_options::{DnsOptions, RecordOrder};
 use crate::upstream::resolve::hosts_file::HostsFile;
 use crate::upstream::resolve::name_service::{
     NameService, RecordSource, ResolveError, ResolveResult, ResolvedAddresses,
 };
-use tidegate_core::balancer::resolved_hosts::HostAddress;
-use tidegate_core::listen::socket_budget::{SOCKETS, SocketUse};
 
 /// Maximum number of addresses of a name. Further ones are ignored.
 const ADDRESSES_MAX: usize = 1_000;

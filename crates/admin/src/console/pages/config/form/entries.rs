@@ -13,9 +13,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
+use tidegate_core::entity::Doc;
 
 use crate::console::pages::config::form::model::{FormControl, FormField, ScalarType, joined};
-use tidegate_core::entity::Doc;
 
 /// The value of a checked box.
 pub(crate) const CHECKED: &str = "on";

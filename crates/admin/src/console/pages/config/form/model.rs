@@ -1,13 +1,12 @@
 //! The model of a form: the control with which each declared field is edited.
 
 use serde_json::Value;
-use tidegate_plugins::descriptions::of_plugin;
-
 use tidegate_core::entity::declare::rules::is_vault_reference;
 use tidegate_core::entity::declare::{Auto, Check, Field, FieldType, Literal, Variants};
 use tidegate_core::entity::descriptions::of_kind;
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::entity::{Doc, Kind};
+use tidegate_plugins::descriptions::of_plugin;
 
 /// Names of lists whose elements are no secrets, although they accept references to a vault.
 const PUBLIC_LISTS: &[&str] =

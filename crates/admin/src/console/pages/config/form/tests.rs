@@ -1,13 +1,13 @@
 //! Conversions between documents and entries. `tests/counterparts/console` sends every form through a browser.
 
 use serde_json::{Value, json};
+use tidegate_core::entity::Kind;
 use tidegate_plugins::bundled;
 
 use crate::console::pages::config::form::entries::FormEntries;
 use crate::console::pages::config::form::leaves::{comparison, differences};
 use crate::console::pages::config::form::model::{FormControl, FormField};
 use crate::console::pages::config::form::problems::FormProblems;
-use tidegate_core::entity::Kind;
 
 fn plugin_form(name: &str) -> FormField {
     FormField::of_entity(Kind::PLUGINS, bundled::declarations().named(name))
