@@ -72,7 +72,7 @@ fn every_call_has_a_sample_and_a_specification() {
 async fn a_tail_beyond_the_maximum_is_refused_until_another_ends() {
     let node = AdminTestNode::new();
     let mut others: Vec<_> =
-        (0..WATCHERS_MAX).map(|_| node.handles.traffic.feed.watch(RequestFilter::default())).collect();
+        (0..WATCHERS_MAX).map(|_| node.handles.queries.traffic.feed.watch(RequestFilter::default())).collect();
     let refusal = json!({ "message": "16 clients follow the requests already, which is the maximum: end one of them" });
     node.call("GET /cluster/tail", Value::Null).await.check(503, refusal);
     others.pop();

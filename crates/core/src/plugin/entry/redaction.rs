@@ -1,5 +1,5 @@
-//! Finds the API key of an exchange in its request, whatever the header or argument is called, so that logs and traces
-//! can leave it out.
+//! Finds the API keys in an authenticated request, whatever the header or argument is called, so that logs and traces
+//! can leave them out.
 
 use std::borrow::Cow;
 
@@ -48,7 +48,6 @@ impl RequestRedaction<'_> {
 
     fn is_key(&self, value: &[u8]) -> bool {
         let credentials = &self.directory.credentials;
-        let found = str::from_utf8(value).ok().and_then(|key| credentials.find(Kind::KEYAUTH_CREDENTIALS, key));
-        found.is_some_and(|found| Some(found.reference) == self.credential)
+        str::from_utf8(value).is_ok_and(|key| credentials.find(Kind::KEYAUTH_CREDENTIALS, key).is_some())
     }
 }
