@@ -240,6 +240,7 @@ fn use_credentials_at_the_proxy(gateway: &Gateway) {
         ("GET", "/bykeyauth".to_owned(), ("own", &key), 200),
         ("GET", format!("/bykeyauth?a=1&own={key}"), ("a", "1"), 200),
         ("GET", format!("/bykeyauth?apikey={UUID_KEY}"), ("a", "1"), 200),
+        ("GET", format!("/bykeyauth?own={UUID_KEY}"), ("apikey", &key), 200),
         ("GET", format!("/bykeyauth?apikey={wrong}"), ("a", "1"), 401),
         ("GET", "/bybasicauth".to_owned(), ("Authorization", &basic("ann", &secret("password"))), 200),
         ("GET", format!("/byjwt?jwt={wrong}"), ("a", "1"), 401),
