@@ -121,6 +121,7 @@ impl Client {
 
     /// Sends a request once, and fails if bytes follow its response. After status 101, it sends `message` through the
     /// tunnel, and the body is all that arrives until the tunnel is closed.
+    #[cfg(feature = "lua")]
     pub fn request_strictly(
         &mut self,
         (method, path): (&str, &str),
