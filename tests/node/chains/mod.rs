@@ -49,7 +49,7 @@ fn random_chains_obey_the_laws() {
 /// These seeds have found faults that the default number of chains misses.
 #[test]
 fn rare_chains_obey_the_laws() {
-    check([1_019, 14_182, 20_670, 29_774, 30_194, 32_317, 46_868, 76_180, 89_776].into_iter());
+    check([1_019, 14_182, 20_670, 29_774, 30_194, 32_317, 46_868, 72_441, 76_180, 83_773, 89_776].into_iter());
 }
 
 #[test]

@@ -158,16 +158,17 @@ fn authorize(random: &mut Random, request: &mut Request, headers: &[&str], schem
 }
 
 fn key_auth(random: &mut Random, _: Ports) -> Instance {
-    authentication(random, json!({"key_names": ["api-key"], "key_in_body": true}), Some(KEY)).facet(
-        |random, request| {
-            let key = random.mostly(KEY, 0.4, &["bob", "bob", "wrong"]);
-            for _ in 0..random.mostly(1, 0.2, &[0, 2]) {
-                random.pick(&[Request::add_header, Request::add_header, Request::add_argument, Request::add_member])(
-                    request, "api-key", key,
-                );
-            }
-        },
-    )
+    let instance = authentication(random, json!({"key_names": ["api-key"], "key_in_body": true}), Some(KEY));
+    // Hiding the key decompresses the body.
+    let rewrites_body = instance.config["hide_credentials"] == true;
+    instance.promise_if(rewrites_body, Supplies(Body)).facet(|random, request| {
+        let key = random.mostly(KEY, 0.4, &["bob", "bob", "wrong"]);
+        for _ in 0..random.mostly(1, 0.2, &[0, 2]) {
+            random.pick(&[Request::add_header, Request::add_header, Request::add_argument, Request::add_member])(
+                request, "api-key", key,
+            );
+        }
+    })
 }
 
 fn jwt(random: &mut Random, _: Ports) -> Instance {

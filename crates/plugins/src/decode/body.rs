@@ -16,7 +16,7 @@ use tidegate_core::plugin::entry::document::LoggedArguments;
 use tidegate_core::plugin::values::parameter::{ParameterValue, form_value, form_without};
 
 use crate::decode::content_coding::ContentCoding;
-use crate::decode::json_object::JsonObject;
+use crate::decode::json_object::{JsonObject, has_json_suffix};
 
 /// The beginnings of the names of charsets in which ASCII characters have no other encoding and no other meaning.
 const CHARSETS: [&str; 8] = ["utf-8", "utf8", "us-ascii", "ascii", "iso-8859-", "iso8859", "latin", "windows-125"];
@@ -186,8 +186,8 @@ fn decompressed(exchange: &Exchange<'_>) -> Option<Bytes> {
 }
 
 fn is_json(content_type: &[u8]) -> bool {
-    let media_type = content_type.split(|byte| *byte == b';').next().unwrap_or_default();
-    media_type.trim_ascii().eq_ignore_ascii_case(b"application/json")
+    let media_type = content_type.split(|byte| *byte == b';').next().unwrap_or_default().trim_ascii();
+    media_type.eq_ignore_ascii_case(b"application/json") || has_json_suffix(media_type)
 }
 
 /// Splits a multipart body into its parts. Returns `None` if the closing delimiter is missing or a part has no name. Also
