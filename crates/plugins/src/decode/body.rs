@@ -187,7 +187,7 @@ fn decompressed(exchange: &Exchange<'_>) -> Option<Bytes> {
 
 fn is_json(content_type: &[u8]) -> bool {
     let media_type = content_type.split(|byte| *byte == b';').next().unwrap_or_default().trim_ascii();
-    media_type.eq_ignore_ascii_case(b"application/json") || has_json_suffix(media_type)
+    has_json_suffix(media_type)
 }
 
 /// Splits a multipart body into its parts. Returns `None` if the closing delimiter is missing or a part has no name. Also
