@@ -121,7 +121,7 @@ impl Client {
 
     /// Sends a request once, and fails if bytes follow its response. After status 101, it sends `message` through the
     /// tunnel, and the body is all that arrives until the tunnel is closed.
-    #[cfg(feature = "lua")]
+    #[allow(dead_code, reason = "only the chains use it, and they need Lua")]
     pub fn request_strictly(
         &mut self,
         (method, path): (&str, &str),
