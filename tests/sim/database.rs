@@ -58,7 +58,7 @@ impl Database {
         span
     }
 
-    /// Replaces the database by a copy.
+    /// Restores a backup. The result is a new instance, by which nodes notice the restore.
     pub fn restore(&mut self, backup: &Self) {
         *self = Self { instance: self.instance + 1, ..backup.clone() };
     }

@@ -127,7 +127,7 @@ pub struct OutgoingRequestHeaders<'a, 'v> {
     pub added: &'a AddedHeaders<'v>,
 }
 
-/// Parts from which the header lines of a response to a client are written.
+/// The headers that `write_response` sends to a client: those of the response, their spelling, and the gateway's own.
 #[derive(Clone, Copy)]
 pub struct OutgoingResponseHeaders<'a, 'v> {
     pub map: &'a HeaderMap,

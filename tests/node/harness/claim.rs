@@ -15,7 +15,8 @@ use std::time::Duration;
 const FIRST_PORT: u16 = 20_000;
 const BLOCK_LEN: u16 = 100;
 const BLOCKS: u16 = 120;
-/// Number of blocks that a process keeps. Only a process with hundreds of tests releases its oldest.
+/// Maximum number of blocks of ports that a process holds. Beyond that it releases the oldest, which happens only when
+/// `cargo test` runs hundreds of tests in one process.
 const KEPT_BLOCKS_MAX: usize = 60;
 
 /// A name that no other test can claim until this value is dropped.

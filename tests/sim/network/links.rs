@@ -30,8 +30,8 @@ pub struct Link {
 }
 
 impl<M: Clone, T> Network<M, T> {
-    /// Returns the time from now until a handshake is complete. The handshake starts after a random part of `pause_us`,
-    /// the pause between two attempts to connect.
+    /// Returns how long the nodes `a` and `b` need to connect: the wait for the next attempt, and the handshake.
+    /// `pause_us` is the interval of the attempts.
     pub fn handshake_us(&mut self, a: usize, b: usize, pause_us: u64) -> u64 {
         self.random.between(0, pause_us) + self.rtt_us(a, b) + JITTER_US + self.retransmissions_us(300_000)
     }

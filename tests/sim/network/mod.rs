@@ -1,5 +1,5 @@
-//! The network and the clock of all simulations: one queue of messages and timers in virtual time, with delays, loss,
-//! duplication and cuts that a seed determines.
+//! The network and the clock of all simulations: one queue of messages and timers in virtual time. A seed
+//! determines how long each message takes, and whether it is lost or duplicated. Links between nodes can be cut.
 //!
 //! A world sends messages, sets timers, and handles the events that [`Network::next_event`] returns. The order of the
 //! random draws is part of a run: the published figures and the seeds that tests name depend on it.

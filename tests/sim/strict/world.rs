@@ -195,7 +195,7 @@ impl StrictWorld {
 
     pub fn run_until(&mut self, until_ms: u64) {
         while self.network.now_ms() < until_ms {
-            // All events of a tick are handled at its end.
+            // The clock advances by a whole tick first, so all events that are due within it see the same time.
             self.network.now_us += TICK_MS * 1_000;
             while let Some(event) = self.network.next_event(self.network.now_us) {
                 match event {

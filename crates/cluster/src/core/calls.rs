@@ -30,7 +30,7 @@ struct Handler {
 pub struct CallTable(Arc<SetOnce<Handlers>>);
 
 impl Handlers {
-    /// Answers a call with what `handle` returns for a copy of `state`.
+    /// Registers the handler of a call. Each request gets its own clone of `state`.
     pub fn on<State, Request: 'static, Response: 'static, Handled>(
         &mut self,
         call: Call<Request, Response>,
@@ -44,7 +44,7 @@ impl Handlers {
         self.on_stream(call, move |request| stream::once(handle(state.clone(), request)));
     }
 
-    /// Like `on`, for a handler that neither waits nor fails.
+    /// Registers a handler that computes its response from `state` at once, and cannot fail.
     pub fn on_read<State, Request: 'static, Response: Send + 'static>(
         &mut self,
         call: Call<Request, Response>,
@@ -57,7 +57,7 @@ impl Handlers {
         self.on_stream(call, move |request| stream::once(ready(Ok(read(&state, request)))));
     }
 
-    /// Answers a call with a series of responses.
+    /// Registers a handler that returns a stream of responses.
     pub fn on_stream<Request: 'static, Response: 'static, Responses>(
         &mut self,
         call: Call<Request, Response>,
@@ -72,11 +72,6 @@ impl Handlers {
         let Topic { name, priority, concurrent_max, .. } = call.topic;
         let permits = Arc::new(Semaphore::new(concurrent_max));
         self.0.insert(name, Handler { priority, permits, answer: Box::new(answer) });
-    }
-
-    /// Returns the names of the topics that have a handler.
-    pub fn topics(&self) -> impl Iterator<Item = &'static str> {
-        self.0.keys().copied()
     }
 
     fn begin(&self, topic: &str, arguments: Vec<u8>) -> Result<Reports, CallError> {

@@ -1,7 +1,7 @@
 //! Parts that the proxy and the Admin API both need to serve clients: listening sockets, TLS certificates, access logs.
 //! Also what all outgoing connections share: the resolver, the verifier of certificates, and the budget of files.
 //!
-//! They are in this crate, because the proxy and the Admin API must not depend on each other.
+//! Both the proxy and the Admin API need these parts, and neither may depend on the other.
 
 pub mod access_log;
 pub mod address_text;

@@ -66,7 +66,7 @@ impl JsonObject {
         object
     }
 
-    /// Returns the names, and the values as JSON text.
+    /// Returns the name and the value of each member. A value is its JSON text, not parsed.
     pub(crate) fn members(&self) -> impl Iterator<Item = (&[u8], &Bytes)> {
         self.members.iter().map(|member| (&member.name[..], &member.value))
     }

@@ -59,7 +59,7 @@ impl DatabaseClaim {
 }
 
 /// Adds the hash of the database's address to the extensions of a `Hello`.
-pub fn add_address(address: u64, extensions: &mut Extensions) {
+pub(crate) fn add_address(address: u64, extensions: &mut Extensions) {
     extensions.push((ADDRESS, address.to_le_bytes().to_vec()));
     extensions.sort_by_key(|(number, _)| *number);
 }

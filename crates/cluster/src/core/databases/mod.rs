@@ -25,7 +25,8 @@ use tidegate_proto::Revision;
 use tidegate_proto::frame::{Heartbeat, Hello};
 
 use crate::core::databases::claim::DatabaseClaim;
-pub use crate::core::databases::claim::{INSTANCES_MAX, add_address};
+pub use crate::core::databases::claim::INSTANCES_MAX;
+pub(crate) use crate::core::databases::claim::add_address;
 
 /// Maximum number of checked instances, and of disconnected peers on other databases, that are kept.
 const KEPT_MAX: usize = 256;

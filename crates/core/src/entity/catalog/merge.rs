@@ -1,8 +1,8 @@
 //! Stamped changes: updates of the catalog in a cluster where several nodes write.
 //!
-//! `tidegate_cluster::core::registers` has already selected the newest change of each entity, and the store has written
-//! the change. The catalog keeps the stamp of each entity to decide which entity owns a unique key that several
-//! entities have.
+//! A stamp is the time and the origin of a change. Conflicts about one entity are settled before a change arrives here
+//! (`tidegate_cluster::core::registers`). Two entities can still have the same unique key, such as a name, so the catalog
+//! keeps their stamps to decide which one owns it.
 
 use tidegate_proto::Revision;
 

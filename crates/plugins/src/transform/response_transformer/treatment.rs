@@ -54,7 +54,8 @@ impl BodyTreatment {
         has_members.then(|| coding.map_or(unknown, edit))
     }
 
-    /// Like `of`, for a head that can no longer be changed, because a later plugin has given it a body or a type.
+    /// Decides again after all plugins have edited the head, because a later one may have changed its status or type.
+    /// `Content-Encoding` can no longer be removed then, so a compressed body is refused instead of edited.
     pub(super) fn of_final(head: &ResponseHead, restricts: bool) -> Option<Self> {
         Some(match Self::of(head, restricts)? {
             Self::Edit(plan) if plan.coding != ContentCoding::Identity => Self::Refuse("it is compressed"),
