@@ -7,11 +7,11 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tidegate_proto::VersionVector;
 use tidegate_proto::codec::Decoded;
-use tidegate_proto::frame::{EntityChange, Extensions, Frame, Hello, Span, Spans};
+use tidegate_proto::frame::{EntityChange, Extensions, Frame, Hello, Pull, Span, Spans};
 
 use crate::harness::process::{Node, free_addresses};
 use crate::mesh::hostile::hello;
-use crate::mesh::raw_peer::RawPeer;
+use crate::mesh::raw_peer::{RawPeer, receive_frame};
 use crate::mesh::{SECRET, secret, secret_text, until};
 
 const WAIT_MAX: Duration = Duration::from_secs(60);
@@ -65,28 +65,46 @@ impl Pair {
         names
     }
 
-    /// Joins the cluster as [`MEMBER`], whose tidegate has this version. `store`: kind of the nodes' store.
-    pub async fn join(&self, version: &str, store: &str) -> RawPeer {
-        let hello = Hello { version: version.to_owned(), store: store.to_owned(), ..hello(MEMBER) };
-        let member = RawPeer::join(self.address, &secret(SECRET, None), hello).await;
+    /// Writes the consumer `first`, and joins the cluster as [`MEMBER`], whose tidegate has this version. `store`: kind of
+    /// the nodes' store. Also returns the version vector of node 0.
+    pub async fn join(&self, version: &str, store: &str) -> (RawPeer, VersionVector) {
         let node = &self.nodes[0];
+        node.admin_ok("POST", "/consumers?wait=all&timeout_ms=20000", &json!({ "username": "first" }));
+        let hello = Hello { version: version.to_owned(), store: store.to_owned(), ..hello(MEMBER) };
+        let mut member = RawPeer::join(self.address, &secret(SECRET, None), hello).await;
         until("the third node is no member", || {
             node.get(node.status, "/cluster").is_ok_and(|response| response.text().contains(MEMBER))
         })
         .await;
-        member
+        // No push is certain: a node does not push its own transaction if a peer has read it from the database first.
+        let vector = VersionVector { epoch: 1, ..VersionVector::default() };
+        member.send_frame(&Frame::Pull(Pull { vector, extensions: Extensions::new() })).await;
+        let vector = tokio::time::timeout(WAIT_MAX, answered_vector(&mut member)).await.unwrap();
+        (member, vector)
     }
+}
 
-    /// Writes a consumer on node 0, and returns the version vector that this node sends to `member`.
-    pub async fn vector(&self, member: &RawPeer, username: &str) -> VersionVector {
-        self.nodes[0].admin_ok("POST", "/consumers", &json!({ "username": username }));
+/// Returns the version vector in the answer to a pull, which has two forms.
+async fn answered_vector(member: &mut RawPeer) -> VersionVector {
+    let spans = async {
         loop {
-            let mut stream = tokio::time::timeout(WAIT_MAX, member.connection.accept_uni()).await.unwrap().unwrap();
+            let mut stream = member.connection.accept_uni().await.unwrap();
             let Ok(bytes) = stream.read_to_end(1 << 20).await else { continue };
             if let Ok(Decoded::Frame(Frame::Spans(spans))) = Frame::decode(&bytes) {
                 return spans.vector;
             }
         }
+    };
+    let full_sync = async {
+        loop {
+            if let Frame::FullSyncRequired(frame) = receive_frame(&mut member.recv).await {
+                return frame.vector;
+            }
+        }
+    };
+    tokio::select! {
+        vector = spans => vector,
+        vector = full_sync => vector,
     }
 }
 

@@ -12,7 +12,9 @@ use tidegate::cluster::transport::Identity;
 use tidegate::cluster::transport::auth::identity;
 use tidegate::cluster::transport::auth::identity::Credentials;
 use tidegate::listen::no_verification::NoCertificateVerification;
+use tidegate_proto::codec::Decoded;
 use tidegate_proto::frame::{Frame, Hello};
+use tokio::io::AsyncReadExt;
 
 /// Receive window in bytes: the maximum that a node can send to a peer that does not read.
 const WINDOW: u32 = 128 << 10;
@@ -78,6 +80,14 @@ pub fn client_config(certificate: Option<Arc<CertifiedKey>>, datagrams: bool) ->
     config
 }
 
+/// Reads the next frame of a control stream.
+pub async fn receive_frame(stream: &mut RecvStream) -> Frame {
+    let mut bytes = vec![0; stream.read_u32().await.unwrap() as usize];
+    stream.read_exact(&mut bytes).await.unwrap();
+    let Ok(Decoded::Frame(frame)) = Frame::decode(&bytes) else { panic!("no known frame: {bytes:?}") };
+    frame
+}
+
 impl RawPeer {
     /// Connects and completes the exchange of Hello frames.
     pub async fn join(address: SocketAddr, identity: &Identity, hello: Hello) -> Self {
@@ -89,8 +99,7 @@ impl RawPeer {
         let certificate = Some((identity, hello.node_id.as_str()));
         let mut raw_peer = dial_with(address, certificate, datagrams).await.unwrap();
         raw_peer.send_frame(&Frame::Hello(hello)).await;
-        let mut response = [0; 4];
-        raw_peer.recv.read_exact(&mut response).await.unwrap();
+        receive_frame(&mut raw_peer.recv).await;
         raw_peer
     }
 

@@ -17,8 +17,7 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_sends_forged_changes_is_logged_and_suppresses_no_write() {
     let pair = Pair::start(&[]).await;
-    let rogue = pair.join(VERSION, "embedded").await;
-    let vector = pair.vector(&rogue, "first").await;
+    let (rogue, vector) = pair.join(VERSION, "embedded").await;
     let (origin, count) = vector.counts.iter().next().map(|(origin, count)| (origin.clone(), *count)).unwrap();
 
     // Changes in the future and invalid documents are left out.
@@ -54,8 +53,7 @@ async fn a_member_that_sends_forged_changes_is_logged_and_suppresses_no_write() 
 async fn changes_that_the_database_does_not_have_are_dropped_and_their_sender_is_named() {
     let database = Server::shared().create_database();
     let pair = Pair::start(&settings_of(&database)).await;
-    let rogue = pair.join(VERSION, "postgres").await;
-    let vector = pair.vector(&rogue, "first").await;
+    let (rogue, vector) = pair.join(VERSION, "postgres").await;
     let text = json!({ "id": ROUTE, "username": "forged" }).to_string();
     let number = vector.count("") + 1;
     send(&rogue, &vector, "", number, vec![change("consumers", number, text)]).await;

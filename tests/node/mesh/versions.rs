@@ -89,8 +89,7 @@ async fn a_frame_in_another_version_than_negotiated_closes_the_connection() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_keep_entities_of_kinds_that_only_a_newer_version_has() {
     let mut pair = Pair::start(&[]).await;
-    let newer = pair.join("99.0.0", "embedded").await;
-    let vector = pair.vector(&newer, "first").await;
+    let (newer, vector) = pair.join("99.0.0", "embedded").await;
     let text = json!({ "id": ROUTE, "new": [1, { "a": null }], "tags": ["x"] }).to_string();
     let changes = vec![change("novelties", 1 << 16, text.clone()), route(1 << 16, "/new")];
     send(&newer, &vector, "newer.1", 1, changes).await;
