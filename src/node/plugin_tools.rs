@@ -30,10 +30,14 @@ pub fn of_node(
     entity_writer: LedgerEntityWriter,
     supervisor: Supervisor,
 ) -> Tools {
+    let functions = outbound.for_functions();
+    for (name, calls) in [("idle connections", &outbound), ("idle connections to functions", &functions)] {
+        supervisor.spawn(name, calls.clone(), |calls| Box::pin(calls.close_idle()));
+    }
     let tasks = NodeTasks { prefix, supervisor };
     Tools {
         node: Arc::new(node),
-        functions: Arc::new(outbound.for_functions()),
+        functions: Arc::new(functions),
         outbound: Arc::new(outbound),
         body_buffer_bytes: BODY_BUFFER_BYTES,
         entity_writer: Arc::new(entity_writer),

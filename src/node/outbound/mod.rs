@@ -17,7 +17,7 @@ mod socket;
 mod tunnel;
 
 use std::path::PathBuf;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -84,9 +84,17 @@ impl NodeOutbound {
             http: IdlePool::default(),
             streams: IdlePool::default(),
         };
-        let (runtime, shared) = (Handle::current(), Arc::new(shared));
-        runtime.spawn(close_idle(Arc::downgrade(&shared)));
-        Self { runtime, shared }
+        Self { runtime: Handle::current(), shared: Arc::new(shared) }
+    }
+
+    /// Closes idle connections that have expired, or whose files are needed. Never returns.
+    pub async fn close_idle(&self) {
+        loop {
+            tokio::time::sleep(SWEEP_PAUSE).await;
+            self.shared.http.close_expired();
+            self.shared.streams.close_expired();
+            self.shared.make_room();
+        }
     }
 
     /// Runs `call` on the main runtime once the number of running calls is below the limit. Dropping the future
@@ -121,17 +129,6 @@ impl Shared {
             self.http.close_all();
             self.streams.close_all();
         }
-    }
-}
-
-/// Closes expired idle connections, until the last `NodeOutbound` is dropped.
-async fn close_idle(shared: Weak<Shared>) {
-    loop {
-        tokio::time::sleep(SWEEP_PAUSE).await;
-        let Some(shared) = shared.upgrade() else { return };
-        shared.http.close_expired();
-        shared.streams.close_expired();
-        shared.make_room();
     }
 }
 

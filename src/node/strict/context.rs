@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use serde_json::Value;
 use tidegate_cluster::core::databases::DatabaseRelation;
@@ -56,7 +57,7 @@ impl StrictContext {
 
     /// Returns what this node knows for a decision about the weights.
     pub fn roster(&self) -> Roster {
-        let (mut roster, uptime_ms) = self.rights.read(|rights, now| (rights.roster(now), now.mono_ms));
+        let mut roster = self.rights.read(|rights, now| rights.roster(now));
         let databases = self.cluster.database_relations();
         for (peer, facts) in self.peers() {
             let is_elsewhere = databases.get(&peer.node_id) == Some(&DatabaseRelation::Other);
@@ -66,8 +67,14 @@ impl StrictContext {
             }
         }
         let is_alone = !self.has_mesh || !self.has_seeds && self.cluster.view().nodes.len() == 1;
-        let may_begin = is_alone || self.has_database() && uptime_ms >= DISCOVERY_MS;
+        let may_begin = is_alone || self.has_database() && self.remaining_discovery().is_none();
         Roster { removed: self.cluster.removed(), may_begin, ..roster }
+    }
+
+    /// Returns the time that the node still has to find its peers, or `None` if it is over.
+    pub fn remaining_discovery(&self) -> Option<Duration> {
+        let uptime_ms = self.rights.read(|_, now| now.mono_ms);
+        (uptime_ms < DISCOVERY_MS).then(|| Duration::from_millis(DISCOVERY_MS - uptime_ms))
     }
 
     pub fn has_database(&self) -> bool {

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use crate::node::strict::context::{FACTS, StrictContext};
 
+/// Requests only increase totals and wake no task, so their refusals are sampled at this interval.
 const INTERVAL: Duration = Duration::from_millis(500);
 /// Time for which a state has to last to be a problem. Shorter ones are part of every change of the weights.
 const PATIENCE: Duration = Duration::from_secs(3);

@@ -8,12 +8,12 @@ use tidegate_core::entity::kinds::automatic_weights::AutomaticWeights;
 use tidegate_core::lock::Lock;
 use tidegate_limits::rights::Roster;
 use tidegate_store::ledger::WriteError;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::node::strict::context::{StoredWeights, StrictContext};
 
-/// Interval at which the weights are compared with the members.
-const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// Longest time between two comparisons of the weights with the members. No event tells of a peer's promise.
+const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(5);
 /// Time for which a node leaves a change to each node with a lower id, for at most `TURNS_MAX` of them. So one node
 /// usually writes it.
 const TURN: Duration = Duration::from_millis(1_500);
@@ -23,7 +23,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Keeps the automatic weights current while the configuration needs them.
 pub(super) async fn maintain(context: &StrictContext) {
-    let mut is_needed = context.is_needed.subscribe();
+    let (mut is_needed, mut members) = (context.is_needed.subscribe(), context.cluster.member_changes());
     let mut due_since: Option<Instant> = None;
     while context.ledger.store().writable() && is_needed.wait_for(|is_needed| *is_needed).await.is_ok() {
         let (roster, stored) = (context.roster(), context.stored_weights());
@@ -32,13 +32,20 @@ pub(super) async fn maintain(context: &StrictContext) {
         let is_asked = stored.automatic.is_some_and(|weights| weights.number == 0);
         let before_me = roster.members.keys().take_while(|node| **node != roster.me && !is_asked).count();
         let turns = u32::try_from(before_me).unwrap_or(u32::MAX).min(TURNS_MAX);
-        if due_since.is_some_and(|since| since.elapsed() >= TURN * turns) {
+        let turn = due_since.map(|since| since + TURN * turns);
+        if turn.is_some_and(|turn| turn <= Instant::now()) {
             due_since = None;
             if !write(context, |stored| next_weights(context, &roster, stored)).await {
-                tokio::time::sleep(RETRY_PAUSE).await;
+                sleep(RETRY_PAUSE).await;
             }
+            continue;
         }
-        let _ = tokio::time::timeout(CHECK_INTERVAL, is_needed.changed()).await;
+        let next_check = Instant::now() + context.remaining_discovery().unwrap_or(CHECK_INTERVAL_MAX);
+        tokio::select! {
+            _ = is_needed.changed() => {}
+            () = members.next() => {}
+            () = sleep_until(turn.map_or(next_check, |turn| turn.min(next_check))) => {}
+        }
     }
 }
 

@@ -212,7 +212,8 @@ pub trait Cluster: Send + Sync {
     ) -> futures_util::future::BoxFuture<'_, Result<(), Vec<String>>>;
     /// Sends a manual change of a target's health to all peers. `upstream`: id of the target's upstream.
     fn send_health_change(&self, upstream: Uuid, change: ManualHealth);
-    /// Announces changes of the members, of their facts and databases, and of `refusals`.
+    /// Announces changes of the members, of their facts and databases, of `refusals`, and of this node's state in
+    /// strict limits.
     fn member_changes(&self) -> ClusterChanges {
         ClusterChanges::default()
     }

@@ -184,8 +184,12 @@ impl LimitSyncTask {
             rights::RightsOutput::Promise(promise) => {
                 let now_ms = self.handle.now_ms();
                 self.handle.with_state(|state| state.members.on(MemberEvent::Promise(promise), now_ms));
+                self.handle.notify_members_changed();
             }
-            rights::RightsOutput::Status(status) => strict::log_status(&status, self.in_use),
+            rights::RightsOutput::Status(status) => {
+                strict::log_status(&status, self.in_use);
+                self.handle.notify_members_changed();
+            }
         }
     }
 

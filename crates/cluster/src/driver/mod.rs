@@ -121,12 +121,8 @@ pub fn start_with_rights(
     let (database, databases) = storage.database().map(DatabaseWatch::new).unzip();
     let (event_sender, events) = mpsc::channel(EVENTS_MAX);
     let (limit_event_sender, limit_events) = mpsc::channel(LIMIT_EVENTS_MAX);
-    let mesh = Mesh::start(
-        transport,
-        storage.clone(),
-        queries,
-        EventSenders { cluster: event_sender, limits: limit_event_sender },
-    )?;
+    let senders = EventSenders { cluster: event_sender, limits: limit_event_sender };
+    let mesh = Mesh::start_supervised(transport, storage.clone(), queries, senders, supervisor)?;
 
     let vector = storage.vector();
     let me = mesh.hello().clone();

@@ -37,6 +37,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quinn::VarInt;
+use tidegate_core::supervisor::Supervisor;
 use tidegate_proto::call::{CallError, Extent, Topic};
 use tidegate_proto::close::CloseReason;
 use tidegate_proto::frame::{Chunk, Counts, Fetch, Frame, Hello, Query};
@@ -74,10 +75,24 @@ impl Mesh {
         queries: Arc<dyn QueryResponder>,
         events: EventSenders,
     ) -> io::Result<Self> {
+        Self::start_supervised(options, storage, queries, events, &Supervisor::new(Arc::default()))
+    }
+
+    pub(crate) fn start_supervised(
+        options: MeshOptions,
+        storage: Arc<dyn ReplicaStorage>,
+        queries: Arc<dyn QueryResponder>,
+        events: EventSenders,
+        supervisor: &Supervisor,
+    ) -> io::Result<Self> {
         let identity = options.identity.clone();
         let state = MeshState::bind(options, storage, queries, events)?;
-        state.tasks.spawn(connection_lifecycle::accept(state.clone()));
-        state.tasks.spawn(reload::reload_changed(state.clone(), identity));
+        supervisor.spawn("connections of peers", state.clone(), |state| {
+            Box::pin(state.tasks.track_future(connection_lifecycle::accept(state.clone())))
+        });
+        supervisor.spawn("cluster certificates", (state.clone(), identity), |(state, identity)| {
+            Box::pin(state.tasks.track_future(reload::reload_changed(state, identity)))
+        });
         Ok(Self { state })
     }
 

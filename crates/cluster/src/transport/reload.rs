@@ -17,8 +17,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Reloads the files after each change, until the transport stops. Invalid files are logged once, and the old
 /// certificates stay in use.
-pub async fn reload_changed(mesh: Arc<MeshState>, identity: Identity) {
-    let Identity::Files { cert, key, authority } = &identity else { return };
+pub async fn reload_changed(mesh: &MeshState, identity: &Identity) {
+    let Identity::Files { cert, key, authority } = identity else { return };
     let paths = [cert.as_path(), key.as_path(), authority.as_path()];
     let mut loaded = read_files(paths).await;
     loop {
@@ -31,7 +31,7 @@ pub async fn reload_changed(mesh: Arc<MeshState>, identity: Identity) {
             continue;
         }
         loaded = current;
-        match load(&mesh, &identity) {
+        match load(mesh, identity) {
             Ok(configs) => {
                 mesh.endpoint.set_server_config(Some(configs.server.clone()));
                 mesh.configs.store(Arc::new(configs));
