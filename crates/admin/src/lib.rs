@@ -6,6 +6,7 @@
 //! a small table of fixed paths.
 
 mod api;
+mod compat;
 mod console;
 mod contract;
 pub mod endpoints;
@@ -113,12 +114,6 @@ pub struct Admin {
 
 impl Admin {
     /// Binds the listeners and serves them on the current tokio runtime.
-    pub fn start(options: AdminOptions, handles: AdminHandles) -> io::Result<Self> {
-        let access_log = options.admin_access_log.clone();
-        Self::start_with(options, ConsoleOptions { listen: Vec::new(), certificates: None, access_log }, handles)
-    }
-
-    /// As `start`, with listeners for the console.
     pub fn start_with(options: AdminOptions, gui: ConsoleOptions, handles: AdminHandles) -> io::Result<Self> {
         let stop = ServerShutdown::default();
         let (console, status) = services(&options, handles);
