@@ -174,7 +174,7 @@ fn all_queries_of_the_dashboards_have_results() {
         queries.extend(fs::read_to_string(file).unwrap().lines().map(str::to_owned));
     }
     let count = queries.len();
-    let start = Instant::now();
+    let (start, mut next_query) = (Instant::now(), Duration::ZERO);
     while !queries.is_empty() {
         assert!(in_time(start.elapsed(), WAIT_MAX), "no results of {queries:#?}");
         let key = [("apikey".to_owned(), "secret".to_owned())];
@@ -182,7 +182,12 @@ fn all_queries_of_the_dashboards_have_results() {
             let response = client.request("GET", "/", &key, b"", WAIT_MAX).unwrap();
             assert!(matches!(response.status, 200 | 429), "{}: {}", response.status, response.text());
         }
-        queries.retain(|query| !prometheus.has_data(query));
+        // Answers change only once per second.
+        if start.elapsed() >= next_query {
+            queries.retain(|query| !prometheus.has_data(query));
+            next_query = start.elapsed() + Duration::from_secs(1);
+        }
+        thread::sleep(Duration::from_millis(5));
     }
     println!("{count} queries have results");
 

@@ -51,13 +51,15 @@ fn databases_of_releases_open() {
 #[test]
 fn local_snapshots_of_releases_open_while_the_database_is_silent() {
     let _silent_database = bind_recorded_database();
-    for release in Release::all() {
+    let check = |release: Release| {
         let (host, port) = (RECORDED_DATABASE.0, RECORDED_DATABASE.1.to_string());
         let mut node = Node::new([("database", "postgres"), ("pg_host", host), ("pg_port", &port)]);
         release.copy("postgres.snapshot", &node);
         start(&mut node);
         release.listing("postgres.json").check(&node);
-    }
+    };
+    // All at once, because each read of the Admin API waits for the database.
+    thread::scope(|scope| Release::all().into_iter().for_each(|release| _ = scope.spawn(move || check(release))));
 }
 
 #[test]
