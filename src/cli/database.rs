@@ -1,5 +1,6 @@
 //! Access to the store for commands that run without a node.
 
+use futures_util::FutureExt;
 use tidegate_store::ledger::Ledger;
 
 use crate::cli::failure::CommandFailure;
@@ -26,5 +27,6 @@ pub fn with_ledger(
 pub fn block_on<T>(work: impl Future<Output = Result<T, String>>) -> Result<T, CommandFailure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| format!("cannot start the runtime: {error}"))?;
-    Ok(runtime.block_on(work)?)
+    // Boxed, so that the runtime's loop is not compiled for each command.
+    Ok(runtime.block_on(work.boxed_local())?)
 }

@@ -6,6 +6,7 @@ use clap::Command;
 use clap_complete::Shell;
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, roman};
+use tidegate_core::order::Order;
 
 use crate::cli::arguments::CompletedShell;
 use crate::cli::command_line::commands;
@@ -47,7 +48,7 @@ pub(crate) fn man_page() -> io::Result<String> {
 /// Writes a section for each command below `parent`, without the options of the whole `program`.
 fn write_subcommands(program: &Command, parent: &Command, page: &mut Vec<u8>) -> io::Result<()> {
     let mut commands: Vec<_> = parent.get_subcommands().collect();
-    commands.sort_by_key(|command| command.get_display_order());
+    commands.order_by_key(|command| command.get_display_order());
     for command in commands {
         let title = command.get_bin_name().unwrap_or_default().to_uppercase();
         let about = command.get_about().map(|about| format!("{about}.")).unwrap_or_default();

@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 
 use clap::ValueEnum;
 use serde_json::Value;
+use tidegate_core::order::Order;
 
 use crate::cli::terminal::{elements, printable, table};
 
@@ -49,7 +50,7 @@ impl SortColumn {
 /// Sorts the routes of a response.
 pub(crate) fn sort(document: &mut Value, column: SortColumn, is_reversed: bool) {
     if let Some(routes) = document.get_mut("data").and_then(Value::as_array_mut) {
-        routes.sort_by(|one, other| if is_reversed { column.compare(other, one) } else { column.compare(one, other) });
+        routes.order_by(|one, other| if is_reversed { column.compare(other, one) } else { column.compare(one, other) });
     }
 }
 

@@ -5,6 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use tidegate_core::order::Order;
+
 /// Contexts whose directives apply to the proxy, from the outermost to the innermost.
 const PROXY_CONTEXTS: [&str; 3] = ["http", "proxy", "location"];
 /// Contexts of the listeners for HTTP.
@@ -141,7 +143,7 @@ pub(super) fn setting(name: &str, supported: impl Fn(&str) -> Option<&'static st
 /// Sorts the directives by context (`http`, `proxy`, `location`), so that an inner context overrides an outer one.
 pub(super) fn in_order(directives: BTreeMap<String, String>) -> Vec<(String, String)> {
     let mut directives = Vec::from_iter(directives);
-    directives.sort_by_key(|(name, _)| split(name).map(|(own, _)| PROXY_CONTEXTS.iter().position(|it| *it == own)));
+    directives.order_by_key(|(name, _)| split(name).map(|(own, _)| PROXY_CONTEXTS.iter().position(|it| *it == own)));
     directives
 }
 

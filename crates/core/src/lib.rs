@@ -9,6 +9,7 @@ pub mod entity;
 pub mod hex;
 pub mod http1;
 pub mod listen;
+pub mod order;
 pub mod pace;
 pub mod plugin;
 pub mod problems;

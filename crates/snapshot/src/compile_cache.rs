@@ -63,19 +63,7 @@ impl<T> CompileCache<T> {
         mut entities: Vec<Arc<Entity>>,
         compile: impl Fn(&Arc<Entity>, Option<&T>) -> CompileOutput<T>,
     ) -> Vec<Recompiled<T>> {
-        // The catalog lists entities in order of id, so sorting is rarely needed. It is avoided because reading an id
-        // usually misses the CPU cache.
-        let ascends = |pair: &[Arc<Entity>]| {
-            pace::yield_point();
-            pair.first().map(|entity| entity.id()) < pair.last().map(|entity| entity.id())
-        };
-        if !entities.windows(2).all(ascends) {
-            entities.sort_by_key(|entity| {
-                pace::yield_point();
-                entity.id()
-            });
-            entities.dedup_by_key(|entity| entity.id());
-        }
+        sort_by_id(&mut entities);
         let mut recompiled = Vec::new();
         let mut previous = std::mem::take(&mut self.items).into_iter().peekable();
         let mut items = Vec::with_capacity(entities.len());
@@ -116,7 +104,8 @@ impl<T> CompileCache<T> {
     ) -> Vec<Recompiled<T>> {
         let outdated = std::mem::take(&mut self.outdated).into_iter();
         let unchanged = outdated.filter_map(|id| Some((id, Some(self.items.get(&id)?.entity.clone()))));
-        let mut entities: BTreeMap<Uuid, Option<Arc<Entity>>> = unchanged.collect();
+        let mut entities = BTreeMap::new();
+        entities.extend(unchanged);
         let is_new = |change: &Change| change.entity.as_ref() != self.items.get(&change.id).map(|item| &item.entity);
         entities.extend(changes.into_iter().filter(is_new).map(|change| (change.id, change.entity)));
         let recompile = |(id, entity): (Uuid, Option<Arc<Entity>>)| {
@@ -177,6 +166,23 @@ impl<T> CompileCache<T> {
 
     pub fn compiled_mut(&mut self) -> impl Iterator<Item = &mut T> {
         self.items.values_mut().filter_map(|item| item.compiled.as_mut())
+    }
+}
+
+/// Also removes duplicates.
+fn sort_by_id(entities: &mut Vec<Arc<Entity>>) {
+    // The catalog lists entities in order of id, so sorting is rarely needed. It is avoided because reading an id
+    // usually misses the CPU cache.
+    let ascends = |pair: &[Arc<Entity>]| {
+        pace::yield_point();
+        pair.first().map(|entity| entity.id()) < pair.last().map(|entity| entity.id())
+    };
+    if !entities.windows(2).all(ascends) {
+        entities.sort_by_key(|entity| {
+            pace::yield_point();
+            entity.id()
+        });
+        entities.dedup_by_key(|entity| entity.id());
     }
 }
 

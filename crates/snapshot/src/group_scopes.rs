@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use tidegate_core::entity::kinds::consumer_group::ConsumerGroup;
 use tidegate_core::entity::kinds::consumer_group_consumer::GroupMembership;
+use tidegate_core::order::Order;
 use tidegate_core::plugin::Scope;
 use tidegate_core::plugin::chain::Instance;
 use tidegate_core::plugin::directory::groups::ClaimedGroups;
@@ -37,7 +38,7 @@ pub(crate) fn instances<'a>(
             members.entry(membership.consumer_group.id).or_default().push(membership.consumer.id);
         }
         // The groups are added in reverse order of name, so that the first name is added last.
-        limited.sort_by_key(|(group, plugin)| std::cmp::Reverse((names.get(group), plugin.instance.id)));
+        limited.order_by_key(|(group, plugin)| std::cmp::Reverse((names.get(group), plugin.instance.id)));
         let for_consumer_and_service: HashSet<(&str, Uuid, Uuid)> = plugins
             .iter()
             .filter(|plugin| plugin.scope.route.is_none())

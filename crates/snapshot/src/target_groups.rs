@@ -15,6 +15,7 @@ use tidegate_core::entity::kinds::service::TlsSans;
 use tidegate_core::entity::kinds::target::Target;
 use tidegate_core::entity::kinds::upstream::Upstream;
 use tidegate_core::listen::tls::stored_certificate::StoredCertificate;
+use tidegate_core::order::Order;
 use tidegate_core::plugin::tools::Tools;
 use uuid::Uuid;
 
@@ -73,7 +74,7 @@ impl TargetGroups {
         let now = Instant::now();
         let group = |upstream: &CompiledUpstream| {
             let mut targets = by_upstream.remove(&upstream.id).unwrap_or_default();
-            targets.sort_by(|one, other| {
+            targets.order_by(|one, other| {
                 one.created_at.total_cmp(&other.created_at).then(one.target.id.cmp(&other.target.id))
             });
             let targets: Arc<[PoolTarget]> = targets.into_iter().map(|target| target.target.clone()).collect();

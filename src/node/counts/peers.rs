@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use backon::{BackoffBuilder, ExponentialBackoff};
 use tidegate_cluster::core::view::{ClusterView, Member, MemberState, Reachability};
+use tidegate_core::order::Order;
 use tidegate_core::supervisor::retry_pauses;
 use tidegate_limits::books::{CountBook, CountingProcess};
 use tidegate_proto::call::CallError;
@@ -91,7 +92,7 @@ fn ask_new_processes(
     let is_connected = |member: &Member| member.state == MemberState::Alive && member.reachable == Reachability::Direct;
     let is_due = |peer: &PeerQueries| peer.due.is_some_and(|due| due <= Instant::now());
     members.retain(|member| is_connected(member) && peers.get(&member.node_id).is_some_and(is_due));
-    members.sort_by_key(|member| member.incarnation);
+    members.order_by_key(|member| member.incarnation);
     let started = view.nodes.first().map_or(0, |me| me.incarnation);
     for Member { node_id, incarnation, .. } in members {
         let donors = peers.values().filter(|peer| peer.is_donor && peer.incarnation <= *incarnation).count();

@@ -14,6 +14,7 @@ use serde::Deserialize;
 use tidegate_core::clock::unix_s;
 use tidegate_core::entity::Kind;
 use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_core::order::Order;
 use tidegate_core::traffic::redaction::{ADDRESSED_BY_SECRET, admin_path};
 use uuid::Uuid;
 
@@ -103,7 +104,7 @@ pub(crate) async fn show(handles: &AdminHandles, query: &QueryArguments) -> Repl
     let size = query.size()?;
     let (answers, missing) = node_answers::collect(handles, AUDIT, (), handles.queries.audit.all()).await;
     let mut entries: Vec<AuditEntry> = answers.into_iter().flat_map(|answer| answer.response).collect();
-    entries.sort_by(|a, b| (b.time_ms, &b.node).cmp(&(a.time_ms, &a.node)));
+    entries.order_by(|a, b| (b.time_ms, &b.node).cmp(&(a.time_ms, &a.node)));
     entries.truncate(size);
     entries.iter_mut().for_each(redact_received);
     Ok(typed::ok(ClusterRows { data: entries, missing }))

@@ -14,6 +14,7 @@ use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::entity::kind::plugin_declaration::Plugins;
 use tidegate_core::listen::access_log::AccessLog;
 use tidegate_core::lock::Lock;
+use tidegate_core::order::Order;
 use tidegate_core::version::KONG_VERSION;
 use tidegate_core::version::VERSION;
 use tidegate_plugins::lua::custom::registry;
@@ -197,7 +198,7 @@ pub(crate) fn endpoints(declared: impl Iterator<Item = &'static str>, plugins: &
             paths.push(format!("/{path}/{{{kind}}}/{nested}/{{{child}}}"));
         }
     }
-    paths.sort_by(|a, b| a.split('/').cmp(b.split('/')));
+    paths.order_by(|a, b| a.split('/').cmp(b.split('/')));
     paths.dedup();
     json!({ "data": paths })
 }

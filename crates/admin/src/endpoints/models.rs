@@ -7,6 +7,7 @@ use serde::Serialize;
 use tidegate_core::clock::unix_s;
 use tidegate_core::entity::Kind;
 use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_core::order::Order;
 use tidegate_core::traffic::models::{HOURS_MAX, ModelTotals, ModelUse};
 use uuid::Uuid;
 
@@ -80,7 +81,7 @@ pub(crate) async fn show(handles: &AdminHandles, query: &QueryArguments) -> Repl
 fn ranked<K>(sums: BTreeMap<K, ModelTotals>, size: usize) -> impl Iterator<Item = (K, ModelFigures)> {
     let mut sums: Vec<_> = sums.into_iter().collect();
     // The bits of floats that are not negative have the same order as their values.
-    sums.sort_by_key(|(_, totals)| Reverse((totals.cost.to_bits(), totals.tokens.total())));
+    sums.order_by_key(|(_, totals)| Reverse((totals.cost.to_bits(), totals.tokens.total())));
     sums.into_iter().take(size).map(|(key, totals)| (key, figures(&totals)))
 }
 

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use tidegate_cluster::core::view::Cluster;
 use tidegate_core::clock::unix_ms;
+use tidegate_core::order::Order;
 use tidegate_limits::counter::ShadowedSubject;
 use tidegate_proto::call::messages::ShadowRow;
 use tidegate_proto::call::topics::SHADOW;
@@ -64,7 +65,7 @@ pub(crate) async fn list(handles: &AdminHandles, query: &QueryArguments) -> Repl
         }
     }
     let mut data: Vec<_> = sums.into_values().collect();
-    data.sort_by_key(|sum| Reverse(sum.requests));
+    data.order_by_key(|sum| Reverse(sum.requests));
     data.truncate(size);
     Ok(typed::ok(ClusterRows { data, missing }))
 }

@@ -26,6 +26,7 @@ use tidegate_core::entity::validate::rejection::Rejection;
 use tidegate_core::entity::write::child_list;
 use tidegate_core::entity::write::present;
 use tidegate_core::entity::{Entity, Kind};
+use tidegate_core::order::Order;
 use tidegate_snapshot::live::LiveSnapshot;
 use tidegate_store::ledger::Ledger;
 
@@ -164,7 +165,7 @@ impl<'a> EntityApi<'a> {
         let Some(children) = children else { return Ok(None) };
         let created_at = |entity: &Arc<Entity>| entity.doc().get("created_at").and_then(Value::as_f64);
         let mut children: Vec<_> = children.into_iter().map(|entity| (created_at(&entity), entity)).collect();
-        children.sort_by(|(time, _), (other, _)| other.partial_cmp(time).unwrap_or(Ordering::Equal));
+        children.order_by(|(time, _), (other, _)| other.partial_cmp(time).unwrap_or(Ordering::Equal));
         let has_more = children.len() > first.saturating_add(size);
         let page = children.into_iter().skip(first).take(size).map(|(_, entity)| entity).collect();
         Ok(Some((page, has_more.then(|| list::next_numbered_page(request.path, first + size)))))

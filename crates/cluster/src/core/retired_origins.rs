@@ -17,6 +17,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use tidegate_core::order::Order;
 use tidegate_proto::VersionVector;
 use tidegate_proto::frame::Span;
 use uuid::Uuid;
@@ -100,7 +101,7 @@ pub fn choose(vector: &VersionVector, used: &BTreeMap<&str, u64>, own: &str, mem
     let surplus = vector.counts.len().saturating_sub(ORIGINS_KEPT + members);
     let candidates = vector.counts.iter().filter(|(origin, _)| *origin != SUM && *origin != own);
     let mut candidates: Vec<_> = candidates.collect();
-    candidates.sort_by_key(|(origin, _)| used.get(origin.as_str()).copied().unwrap_or(0));
+    candidates.order_by_key(|(origin, _)| used.get(origin.as_str()).copied().unwrap_or(0));
     candidates.into_iter().take(surplus).map(|(origin, count)| (origin.clone(), *count)).collect()
 }
 

@@ -2,6 +2,7 @@
 //! one (tags `locality:nearest` and `locality:region`).
 
 use crate::balancer::pool::{Algorithm, Locality, PoolAddress, PoolOptions, PoolTarget, UNUSED};
+use crate::order::Order;
 
 /// Connect times are rounded to powers of this factor before they are compared, so that the order of the regions does
 /// not change with every measurement.
@@ -35,7 +36,7 @@ pub(super) fn by_distance(options: &PoolOptions, targets: &[PoolTarget], address
             None => regions.push((distance, region)),
         }
     }
-    regions.sort_by(|(distance, region), (other_distance, other)| {
+    regions.order_by(|(distance, region), (other_distance, other)| {
         distance.total_cmp(other_distance).then_with(|| region.cmp(other))
     });
     regions.into_iter().map(|(_, region)| region.into()).collect()

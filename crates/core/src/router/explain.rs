@@ -4,6 +4,7 @@
 use std::cmp::Reverse;
 
 use crate::entity::syntax::bounded_regex::SearchBudget;
+use crate::order::Order;
 use crate::pace;
 use crate::router::Router;
 use crate::router::compiled::{CompiledRule, MethodSet, PathGroup};
@@ -44,7 +45,7 @@ impl Router {
             let best = groups.min_by_key(|(matcher, mismatches)| (mismatches.len(), Reverse(matcher.sort_key)));
             explained.extend(best.map(|(matcher, mismatches)| (matcher, ExplainedRule { rule: position, mismatches })));
         }
-        explained.sort_by(|(a, _), (b, _)| compare(&self.rules, b, a));
+        explained.order_by(|(a, _), (b, _)| compare(&self.rules, b, a));
         explained.into_iter().map(|(_, rule)| rule).collect()
     }
 }

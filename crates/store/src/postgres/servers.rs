@@ -12,6 +12,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tidegate_core::listen::resolver;
 use tidegate_core::lock::Lock;
+use tidegate_core::order::Order;
 use tokio_postgres::config::{ChannelBinding, SslMode, SslNegotiation};
 use tokio_postgres::error::SqlState;
 use tokio_postgres::tls::MakeTlsConnect;
@@ -75,7 +76,7 @@ impl PostgresServers {
             }
         }
         let primary = self.primary.locked().clone();
-        endpoints.sort_by_key(|endpoint| Some(endpoint) != primary.as_ref());
+        endpoints.order_by_key(|endpoint| Some(endpoint) != primary.as_ref());
         let (mut standby, limit) = (None, self.timeout * 2);
         for endpoint in endpoints {
             let failure = match tokio::time::timeout(limit, self.open(&endpoint)).await {

@@ -3,6 +3,7 @@
 use futures_util::future::try_join;
 use http::StatusCode;
 use maud::{Markup, html};
+use tidegate_core::order::Order;
 
 use crate::console::page::{Outcome, Page, Section};
 use crate::console::parts::chart::{self, ChartLayer};
@@ -222,7 +223,7 @@ fn busiest_regions(route: &RouteRow) -> Markup {
 
 fn by_requests(route: &RouteRow) -> Vec<&RegionRow> {
     let mut regions: Vec<_> = route.regions.iter().collect();
-    regions.sort_by_key(|region| std::cmp::Reverse(region.figures.requests));
+    regions.order_by_key(|region| std::cmp::Reverse(region.figures.requests));
     regions
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use http::Method;
 use maud::{Markup, html};
+use tidegate_core::order::Order;
 use tidegate_proto::call::messages::TargetProblem;
 use uuid::Uuid;
 
@@ -94,7 +95,7 @@ fn card(visit: &Visit, upstream: &ShownUpstream, nodes: usize, is_alone: bool) -
     // Problems come first only if not all targets fit, so that a row stays in its place when its button is pressed.
     let shown_max = if is_alone { ALL_TARGETS_MAX } else { TARGETS_MAX };
     let is_cut = targets.len() > shown_max;
-    targets.sort_by_key(|&target| (is_cut && target.problems.is_empty(), target.region.as_deref()));
+    targets.order_by_key(|&target| (is_cut && target.problems.is_empty(), target.region.as_deref()));
     let is_checked = upstream.is_checked;
     let has_buttons = is_checked && visit.may_write();
     let mut columns = vec!["Target", "Health", "Region", ">Weight", "Seen from"];

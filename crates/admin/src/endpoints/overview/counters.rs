@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 use tidegate_cluster::core::view::{Cluster, CounterUsage};
+use tidegate_core::order::Order;
 use tidegate_limits::counter::{AnyPeriod, Window};
 use tidegate_proto::call::messages::{CounterRow, RowName};
 use tidegate_proto::call::topics::FULLEST_COUNTERS;
@@ -101,7 +102,7 @@ fn fullest(reports: Vec<NodeAnswer<Vec<CounterRow>>>) -> Vec<FullCounter> {
     }
     let mut sums: Vec<_> = sums.into_values().filter(|sum| sum.counted > 0).collect();
     let part = |sum: &FullCounter| sum.used as f64 / sum.limit.max(1) as f64;
-    sums.sort_by(|a, b| part(b).total_cmp(&part(a)).then(b.used.cmp(&a.used)));
+    sums.order_by(|a, b| part(b).total_cmp(&part(a)).then(b.used.cmp(&a.used)));
     sums
 }
 

@@ -8,6 +8,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use tidegate_core::http1::request::RequestHead;
+use tidegate_core::order::Order;
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::chain::Instance;
 use tidegate_core::plugin::directory::CredentialRef;
@@ -75,7 +76,7 @@ impl MeterSearch {
                 return Err(UsageError::Invalid(text));
             }
         }
-        found.sort_by(|a, b| (&a.plugin_name, a.plugin_id).cmp(&(&b.plugin_name, b.plugin_id)));
+        found.order_by(|a, b| (&a.plugin_name, a.plugin_id).cmp(&(&b.plugin_name, b.plugin_id)));
         Ok(found)
     }
 

@@ -1,5 +1,6 @@
 //! What a node reports about its database, and the encoding in `Hello` and `Heartbeat` frames.
 
+use tidegate_core::order::Order;
 use tidegate_proto::frame::{Extensions, extension};
 
 /// Extension number in `Hello::extensions`: hash of the configured address of the sender's database. A node without
@@ -50,7 +51,7 @@ impl DatabaseClaim {
         if details != [0] {
             extensions.push((DETAILS, details));
         }
-        extensions.sort_by_key(|(number, _)| *number);
+        extensions.order_by_key(|(number, _)| *number);
     }
 
     pub fn instance(&self) -> Option<u64> {
@@ -61,7 +62,7 @@ impl DatabaseClaim {
 /// Adds the hash of the database's address to the extensions of a `Hello`.
 pub(crate) fn add_address(address: u64, extensions: &mut Extensions) {
     extensions.push((ADDRESS, address.to_le_bytes().to_vec()));
-    extensions.sort_by_key(|(number, _)| *number);
+    extensions.order_by_key(|(number, _)| *number);
 }
 
 /// Returns the hash of the database's address in the extensions of a `Hello`.

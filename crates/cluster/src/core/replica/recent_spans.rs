@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use tidegate_core::order::Order;
 use tidegate_proto::VersionVector;
 use tidegate_proto::frame::Span;
 
@@ -77,7 +78,7 @@ impl RecentSpans {
                 continue;
             }
             let spans = by_origin.get_mut(origin.as_str())?;
-            spans.sort_by_key(|span| span.after);
+            spans.order_by_key(|span| span.after);
             for span in spans.iter() {
                 if span.after <= reached && span.upto > reached && span.upto <= *count {
                     reached = span.upto;

@@ -29,6 +29,7 @@ use crate::entity::declare::FieldType;
 use crate::entity::doc::Doc;
 use crate::entity::kind::Kind;
 use crate::entity::stored::{Change, Entity};
+use crate::order::Order;
 use crate::pace;
 
 /// All entities at one revision.
@@ -359,7 +360,7 @@ pub fn unique_keys(kind: Kind, doc: &Doc) -> Vec<(String, Doc)> {
         };
         keys.push((text, Doc::from_iter([(field.name.to_owned(), member(doc, field.name))])));
     }
-    keys.sort_by_key(|(_, members)| {
+    keys.order_by_key(|(_, members)| {
         let first = members.keys().next().map(String::as_str);
         kind.fields.iter().position(|field| Some(field.name) == first)
     });

@@ -13,6 +13,7 @@ use crate::entity::doc::Doc;
 use crate::entity::kind::Kind;
 use crate::entity::syntax::{lua_table, saved_text};
 use crate::entity::validate::rejection::Rejection;
+use crate::order::Order;
 
 /// Maximum number of errors that are reported about one configuration. Each takes more than 1 kB of memory.
 const ERRORS_MAX: usize = 1_000;
@@ -169,7 +170,7 @@ impl ConfigErrors {
                 truncate(&mut tree, &mut (ERRORS_MAX - self.count));
                 flatten(&tree, String::new(), &mut errors);
                 // A misspelt name is often the cause of the other errors.
-                errors.sort_by_key(|error| error["message"] != UNKNOWN);
+                errors.order_by_key(|error| error["message"] != UNKNOWN);
                 add_at(&mut self.fields, &entity.path(entities), tree);
             }
             EntityError::WholeEntity(text) => {

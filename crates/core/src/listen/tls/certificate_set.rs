@@ -5,12 +5,14 @@ use std::sync::Arc;
 use rustls::sign::CertifiedKey;
 use rustls::{SignatureAlgorithm, SignatureScheme};
 
+use crate::order::Order;
+
 /// Alternative certificates for the same names, one per key type, ordered by the cost of a signature, cheapest first.
 pub type CertificateSet = Vec<Arc<CertifiedKey>>;
 
 /// Sorts certificates by the cost of a signature, cheapest first.
 pub fn sort_by_cost(set: &mut CertificateSet) {
-    set.sort_by_key(|certified| certified.key.algorithm() == SignatureAlgorithm::RSA);
+    set.order_by_key(|certified| certified.key.algorithm() == SignatureAlgorithm::RSA);
 }
 
 /// Returns the first certificate whose key supports a signature scheme of the client. If there is none, returns the

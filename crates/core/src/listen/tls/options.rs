@@ -5,6 +5,8 @@ use std::sync::Arc;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::{CipherSuite, NamedGroup, SupportedCipherSuite, SupportedProtocolVersion, version};
 
+use crate::order::Order;
+
 /// What the listeners accept in TLS handshakes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServerTlsOptions {
@@ -58,7 +60,7 @@ impl ServerTlsOptions {
             other => self.tls12_suites.iter().position(|enabled| *enabled == other.suite()).map(|at| at + 1),
         };
         provider.cipher_suites.retain(|suite| preference(suite).is_some());
-        provider.cipher_suites.sort_by_key(preference);
+        provider.cipher_suites.order_by_key(preference);
         if self.only_nist_curves {
             provider.kx_groups.retain(|group| matches!(group.name(), NamedGroup::secp256r1 | NamedGroup::secp384r1));
         }

@@ -6,6 +6,7 @@ use std::sync::atomic::AtomicU64;
 use http::StatusCode;
 use serde::Deserialize;
 use serde_json::json;
+use tidegate_core::order::Order;
 use tidegate_core::plugin::Scope;
 use tidegate_limits::counter::strict::STRICT_LIMIT_MAX;
 use tidegate_limits::counter::{AnyPeriod, Consistency, Limit, Period};
@@ -144,7 +145,7 @@ impl BudgetConfig {
             })
         };
         let mut limits = policy.limits.iter().map(limit).collect::<Result<Vec<_>, String>>()?;
-        limits.sort_by_key(|it| (it.limit.period.length_s(), it.measure, it.limit.max_requests()));
+        limits.order_by_key(|it| (it.limit.period.length_s(), it.measure, it.limit.max_requests()));
         limits.dedup_by_key(|it| (it.limit.period, it.measure));
         Ok(limits)
     }

@@ -8,6 +8,7 @@ use serde::Deserialize;
 use smallvec::SmallVec;
 use tidegate_core::balancer::wheel;
 use tidegate_core::balancer::xxhash32::xxhash32;
+use tidegate_core::order::Order;
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::diversion::TryOutcome;
 
@@ -64,7 +65,7 @@ impl Balancer {
     pub(crate) fn new(config: BalancerConfig, targets: &[BalancedTarget]) -> Result<Self, String> {
         let algorithm = config.algorithm.as_deref().unwrap_or_default();
         let mut members: Vec<(u32, u32)> = (0..).zip(targets.iter().map(|it| it.weight)).collect();
-        members.sort_by_key(|(_, weight)| Reverse(*weight));
+        members.order_by_key(|(_, weight)| Reverse(*weight));
         let hash_on = config.hash_on_header.filter(|_| algorithm == "consistent-hashing");
         Ok(Self {
             targets: targets.into(),

@@ -6,6 +6,7 @@ use std::sync::OnceLock;
 
 use serde_json::Value;
 use tidegate_core::entity::kind::plugin_declaration::{PluginDeclaration, SchemaProgram};
+use tidegate_core::order::Order;
 
 static LOADED: OnceLock<Vec<&'static CustomPlugin>> = OnceLock::new();
 
@@ -79,7 +80,7 @@ pub fn named(name: &str) -> Option<&'static CustomPlugin> {
 pub(crate) fn set_once<E>(load: impl FnOnce() -> Result<Vec<&'static CustomPlugin>, E>) -> Result<(), E> {
     if LOADED.get().is_none() {
         let mut plugins = load()?;
-        plugins.sort_by_key(|plugin| std::cmp::Reverse((plugin.declaration.priority, plugin.declaration.name)));
+        plugins.order_by_key(|plugin| std::cmp::Reverse((plugin.declaration.priority, plugin.declaration.name)));
         LOADED.get_or_init(|| plugins);
     }
     Ok(())

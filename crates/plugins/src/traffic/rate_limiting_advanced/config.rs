@@ -2,6 +2,7 @@
 
 use serde::Deserialize;
 use smallvec::SmallVec;
+use tidegate_core::order::Order;
 use tidegate_limits::counter::{AnyLimit, AnyPeriod, Consistency, Limit};
 use uuid::Uuid;
 
@@ -50,7 +51,7 @@ impl AdvancedConfig {
             let period = period(*size).ok_or_else(|| format!("{size} is not a valid window_size"))?;
             limits.push(Limit { period, limit: limit.floor() });
         }
-        limits.sort_by_key(|limit| (limit.period.length_s(), limit.max_requests()));
+        limits.order_by_key(|limit| (limit.period.length_s(), limit.max_requests()));
         limits.dedup_by_key(|limit| limit.period);
         Ok(limits)
     }

@@ -2,6 +2,7 @@
 
 use http::Method;
 use prost_reflect::{DynamicMessage, FieldDescriptor, MethodDescriptor};
+use tidegate_core::order::Order;
 use tidegate_core::plugin::Exchange;
 
 use crate::transform::transcoding::builtin_imports::HTTP_RULE_OPTION;
@@ -54,7 +55,7 @@ impl HttpRules {
                 rules.add(method, rule);
             }
         }
-        rules.bindings.sort_by_key(|binding| !binding.template.has_verb);
+        rules.bindings.order_by_key(|binding| !binding.template.has_verb);
         if rules.bindings.is_empty() {
             rules
                 .warnings

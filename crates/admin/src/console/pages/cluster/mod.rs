@@ -11,6 +11,7 @@ use http::Method;
 use maud::{Markup, html};
 use tidegate_cluster::core::databases::DatabaseRelation;
 use tidegate_cluster::core::view::{MemberState, Reachability};
+use tidegate_core::order::Order;
 use tidegate_proto::Revision;
 
 use crate::console::page::{Outcome, Page, Section};
@@ -27,7 +28,7 @@ pub(crate) async fn show(visit: &Visit) -> Outcome {
     let (cluster, traffic) = (visit.get::<ClusterReport>("/cluster").await?, traffic.as_deref());
     // The nodes that need attention come first.
     let mut nodes: Vec<_> = cluster.nodes.iter().collect();
-    nodes.sort_by_key(|&node| (node.state == MemberState::Left, is_alive(node), &node.region, &node.node_id));
+    nodes.order_by_key(|&node| (node.state == MemberState::Left, is_alive(node), &node.region, &node.node_id));
     let regions = regions(&nodes, &cluster.me, traffic);
     let content = html! {
         div #cluster .stack data-live {

@@ -1,6 +1,7 @@
 //! The names of the plugin `acme`, above the list of certificates.
 
 use maud::{Markup, html};
+use tidegate_core::order::Order;
 use tidegate_snapshot::acme::NameState;
 
 use crate::console::parts::{self, Tone};
@@ -17,7 +18,7 @@ pub(super) async fn names(visit: &Visit) -> Markup {
         Err(error) => return parts::notice(Tone::Bad, parts::text(error.message())),
     };
     let mut names: Vec<_> = answer.data.iter().collect();
-    names.sort_by_key(|name| name.last_error.is_none());
+    names.order_by_key(|name| name.last_error.is_none());
     let rows = html! {
         @for name in names.iter().take(NAMES_MAX) {
             tr {

@@ -6,6 +6,7 @@ use tidegate_core::clock::unix_s;
 use tidegate_core::entity::Kind;
 use tidegate_core::entity::validate::foreign_id;
 use tidegate_core::entity::write::warnings;
+use tidegate_core::order::Order;
 use tidegate_plugins::descriptions::of_plugin;
 
 use crate::console::page::{ApiAnswer, Outcome};
@@ -70,7 +71,7 @@ fn settings(stored: StoredEntities<'_>, entity: &OpenedEntity, shows_secrets: bo
         |leaf: &FormLeaf<'_>| !leaf.value.is_null() && leaf.value.as_array().is_none_or(|list| !list.is_empty());
     let (mut set, unset): (Vec<_>, Vec<_>) = leaves(&entity.form, &entity.doc).into_iter().partition(is_set);
     let leading = entity.view.leading;
-    set.sort_by_key(|leaf| leading.iter().position(|name| *name == leaf.path).unwrap_or(leading.len()));
+    set.order_by_key(|leaf| leading.iter().position(|name| *name == leaf.path).unwrap_or(leading.len()));
     html! {
         dl.facts.settings {
             @for leaf in &set {

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use futures_util::future::{OptionFuture, join, try_join3};
 use maud::{Markup, html};
 use tidegate_core::entity::Kind;
+use tidegate_core::order::Order;
 
 use crate::console::page::{Outcome, Page, Section};
 use crate::console::parts::chart::{self, ChartLayer};
@@ -119,7 +120,7 @@ fn shadowed(visit: &Visit, clients: &[ShadowedClient]) -> Markup {
 /// the bar that one request fills.
 fn by_region(regions: &BTreeMap<String, u64>, total: u64, unit: f64) -> Markup {
     let mut regions: Vec<_> = regions.iter().map(|(name, count)| (name.as_str(), *count)).collect();
-    regions.sort_by_key(|(_, count)| Reverse(*count));
+    regions.order_by_key(|(_, count)| Reverse(*count));
     let mut pieces: Vec<_> =
         regions.into_iter().zip(SHADES).map(|((name, count), class)| (name, count, class)).collect();
     let rest = pieces.iter().fold(total, |rest, (_, count, _)| rest.saturating_sub(*count));
