@@ -26,7 +26,7 @@ const BENCH: &str = "bench/src";
 /// Modules of `crates/core/src` and `src` by layer, from the lowest to the highest. A module may import from itself and
 /// from lower layers only. Cargo does the same for the crates.
 const LAYERS: &[&[&str]] = &[
-    &["clock", "hex", "pace", "problems", "sharded_table", "version"],
+    &["clock", "hex", "order", "pace", "problems", "sharded_table", "version"],
     &["durable_file", "entity", "supervisor"],
     &["http1", "router", "balancer", "listen", "traffic"],
     &["plugin"],
