@@ -141,6 +141,22 @@ fn a_peer_is_asked_again_if_its_answer_arrives_after_a_raise() {
 }
 
 #[test]
+fn after_a_raise_a_node_keeps_rights_only_if_it_is_hit_again() {
+    for (hits, given) in [(0, 29), (1, 14)] {
+        let (mut a, mut b) = half_spent();
+        for ms in [900, 1_000] {
+            assert_eq!(a.spend(daily(1, 100), ms, 30), 0);
+            a.poll(ms);
+        }
+        [&mut a, &mut b].into_iter().for_each(|node| node.configure(&[daily(1, 160)], 1_010));
+        let request = request_of_b(&mut b, 160, 1_010);
+        assert_eq!(answer_of_a(&mut a, RightsRequest { wanted_total: 1, ..request.clone() }, 1_010).total, 1);
+        assert_eq!(a.spend(daily(1, 160), 1_020, hits), hits);
+        assert_eq!(answer_of_a(&mut a, RightsRequest { wanted_total: 99, ..request }, 1_020).total, 1 + given);
+    }
+}
+
+#[test]
 fn a_peer_whose_limit_falls_below_that_of_its_denial_invites_another_request() {
     let (mut a, mut b) = half_spent();
     assert_eq!(answer_of_a(&mut a, request_of_b(&mut b, 100, 1_000), 1_000).spare, 0);

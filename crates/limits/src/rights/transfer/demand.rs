@@ -14,6 +14,8 @@ pub struct Demand {
     hits: u64,
     measured_ms: Option<u64>,
     per_ms: f64,
+    /// Number of hits at the last `pause`.
+    paused_at: Option<u64>,
 }
 
 impl Demand {
@@ -27,14 +29,22 @@ impl Demand {
         self.per_ms
     }
 
+    /// Reports no demand until the next hit.
+    pub fn pause(&mut self, rights: &WindowRights<AnyPeriod>) {
+        self.paused_at = Some(rights.admitted + rights.refused);
+    }
+
     /// Measures the hits since the last call, and returns the average rate per ms.
     pub fn update(&mut self, rights: &WindowRights<AnyPeriod>, now: Now) -> f64 {
         let hits = rights.admitted + rights.refused;
+        if self.paused_at == Some(hits) {
+            return 0.0;
+        }
         let Some(measured_ms) = self.measured_ms else {
             // The first measurement is the average since the start of the window.
             let since_ms = now.cluster_ms.saturating_sub(rights.window.start_s() * 1000).max(1);
             let mean = hits as f64 / since_ms as f64;
-            *self = Demand { hits, measured_ms: Some(now.mono_ms), per_ms: self.per_ms.max(mean) };
+            *self = Demand { hits, measured_ms: Some(now.mono_ms), per_ms: self.per_ms.max(mean), paused_at: None };
             return self.per_ms;
         };
         let elapsed_ms = now.mono_ms.saturating_sub(measured_ms);

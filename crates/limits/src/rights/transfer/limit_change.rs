@@ -6,6 +6,8 @@
 //! - A report of no spare rights holds up to the limit in its grant. A node whose limit is higher asks again.
 //! - A node whose limit falls below that of such a report cannot see which rights it has under the higher one. So it
 //!   offers one right (`watch`), and the peer asks again with its own limit.
+//! - After a raise, a node neither collects nor keeps rights for its earlier hits until the next one arrives. Rights on
+//!   their way to it would be missed by a peer that has requests now.
 
 use tidegate_proto::frame::{RightsGrant, RightsRequest};
 
@@ -31,8 +33,12 @@ impl RightsTransfers {
     /// If the limit of a window was raised, drops what is known about the rights of peers, and offers this node's.
     pub(super) fn notice_raise(&mut self, id: AccountId) {
         let Some(account) = self.accounts.get_mut(&id) else { return };
-        let limit = self.counters.strict().rights(id.0, id.1).map_or(0, |rights| rights.limit);
-        if std::mem::replace(&mut account.limit, limit) < limit {
+        let Some(rights) = self.counters.strict().rights(id.0, id.1) else { return };
+        let before = std::mem::replace(&mut account.limit, rights.limit);
+        if before < rights.limit {
+            if before > 0 {
+                account.demand.pause(&rights);
+            }
             account.urged.clear();
             account.spare.clear();
             self.counters.strict().set_exhausted(id.0, id.1, false);
