@@ -2,6 +2,8 @@
 //!
 //! Each node has all entries in the file `acme.json`. A write is sent to all peers, and nodes fetch what they have
 //! missed. The latest write to a key wins. Nothing is deleted; entries expire.
+//!
+//! Credits are replicated in a similar way, but their released bytes and their rule for merging differ.
 
 use std::collections::BTreeMap;
 use std::io;

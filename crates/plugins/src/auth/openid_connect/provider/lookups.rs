@@ -1,7 +1,7 @@
 //! Makes the calls that requests wait for: joins equal ones, limits their number, and caches their answers.
 //!
 //! A call runs as a task of the node. It completes even if its client leaves, because the provider accepts a code or a
-//! rotating refresh token only once.
+//! rotating refresh token only once. A cache such as moka would cancel the call together with its first waiter.
 
 use std::sync::{Arc, Mutex};
 
