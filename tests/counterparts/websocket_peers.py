@@ -7,6 +7,7 @@
 The page at /page?talk=URL&listen=URL does the same in a browser as the last two commands.
 """
 
+import asyncio
 import collections
 import contextlib
 import http.client
@@ -18,9 +19,10 @@ import sys
 import threading
 import urllib.parse
 
+# Not websockets.sync: it reads and writes one TLS socket from two threads, and can then lose its own request.
+from websockets.asyncio.client import connect
+from websockets.asyncio.server import serve
 from websockets.exceptions import WebSocketException
-from websockets.sync.client import connect
-from websockets.sync.server import serve
 
 FRAME_BYTES = 3 << 20
 EVENTS = 3
@@ -109,11 +111,11 @@ class Site(http.server.BaseHTTPRequestHandler):
         pass
 
 
-def echo(socket):
+async def echo(socket):
     with contextlib.suppress(WebSocketException):
-        socket.send(json.dumps(socket.request.headers.get("X-Consumer-Username")))
-        for message in socket:
-            socket.send(message)
+        await socket.send(json.dumps(socket.request.headers.get("X-Consumer-Username")))
+        async for message in socket:
+            await socket.send(message)
 
 
 def decline_deflate(_, request):
@@ -121,20 +123,17 @@ def decline_deflate(_, request):
         del request.headers["Sec-WebSocket-Extensions"]
 
 
-def run_servers(certificate, key):
+async def run_servers(certificate, key):
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     tls.load_cert_chain(certificate, key)
     options = {"subprotocols": ["chat"], "max_size": None, "process_request": decline_deflate}
     options |= {"open_timeout": WAIT_MAX_S, "close_timeout": WAIT_MAX_S, "ping_interval": None}
-    servers = {
-        "ws": serve(echo, "127.0.0.1", 0, **options),
-        "wss": serve(echo, "127.0.0.1", 0, ssl=tls, **options),
-        "http": http.server.ThreadingHTTPServer(("127.0.0.1", 0), Site),
-    }
-    for server in servers.values():
-        threading.Thread(target=server.serve_forever, daemon=True).start()
-    print(json.dumps({name: server.socket.getsockname()[1] for name, server in servers.items()}), flush=True)
-    sys.stdin.read()
+    site = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Site)
+    threading.Thread(target=site.serve_forever, daemon=True).start()
+    async with serve(echo, "127.0.0.1", 0, **options) as ws, serve(echo, "127.0.0.1", 0, ssl=tls, **options) as wss:
+        sockets = {"ws": ws.sockets[0], "wss": wss.sockets[0], "http": site.socket}
+        print(json.dumps({name: socket.getsockname()[1] for name, socket in sockets.items()}), flush=True)
+        await asyncio.to_thread(sys.stdin.read)
 
 
 def any_certificate():
@@ -143,19 +142,21 @@ def any_certificate():
     return tls
 
 
-def talk(url):
+async def talk(url):
     options = {"subprotocols": ["other", "chat"], "max_size": None, "proxy": None}
     options |= {"open_timeout": WAIT_MAX_S, "close_timeout": WAIT_MAX_S, "ping_interval": None}
+    tls = any_certificate() if url.startswith("wss:") else None
     try:
-        with connect(url, ssl=any_certificate() if url.startswith("wss:") else None, **options) as socket:
-            result = {"consumer": json.loads(socket.recv(WAIT_MAX_S)), "echoed": []}
+        async with asyncio.timeout(WAIT_MAX_S), connect(url, ssl=tls, **options) as socket:
+            result = {"consumer": json.loads(await socket.recv()), "echoed": []}
             # A list is sent as the fragments of one message.
             for message in [["zoë", " ", "🌊"], "", random.randbytes(FRAME_BYTES), "ë" * (FRAME_BYTES // 2)]:
-                socket.send(message)
+                await socket.send(message)
                 whole = "".join(message) if isinstance(message, list) else message
-                result["echoed"].append(socket.recv(WAIT_MAX_S) == whole)
-            assert socket.ping().wait(WAIT_MAX_S), "no pong"
-            socket.close(4000, "done")
+                result["echoed"].append(await socket.recv() == whole)
+            pong = await socket.ping()
+            await pong
+            await socket.close(4000, "done")
             deflate = any(extension.name == "permessage-deflate" for extension in socket.protocol.extensions)
             return result | {"protocol": socket.subprotocol, "deflate": deflate, "code": socket.close_code}
     except WebSocketException as error:
@@ -184,6 +185,6 @@ def listen(url):
 if __name__ == "__main__":
     command, *arguments = sys.argv[1:]
     if command == "serve":
-        run_servers(*arguments)
+        asyncio.run(run_servers(*arguments))
     else:
-        print(json.dumps([{"talk": talk, "listen": listen}[command](url) for url in arguments]))
+        print(json.dumps([asyncio.run(talk(url)) if command == "talk" else listen(url) for url in arguments]))
