@@ -133,7 +133,7 @@ impl HeadFieldsMut<'_> {
     }
 }
 
-/// An iterator over one of the two forms.
+/// An iterator over one of the two forms. Its loops choose the form once, instead of once for each item.
 enum OfForm<L, M> {
     Listed(L),
     Mapped(M),
@@ -142,7 +142,8 @@ enum OfForm<L, M> {
 impl<L: Iterator, M: Iterator<Item = L::Item>> Iterator for OfForm<L, M> {
     type Item = L::Item;
 
-    #[inline]
+    /// Always inlined: a call would cost more than the step in a list.
+    #[inline(always)]
     fn next(&mut self) -> Option<Self::Item> {
         match self {
             Self::Listed(lines) => lines.next(),
@@ -150,7 +151,14 @@ impl<L: Iterator, M: Iterator<Item = L::Item>> Iterator for OfForm<L, M> {
         }
     }
 
-    /// Chooses the form once, instead of once for each item.
+    #[inline]
+    fn any<F: FnMut(Self::Item) -> bool>(&mut self, is_wanted: F) -> bool {
+        match self {
+            Self::Listed(lines) => lines.any(is_wanted),
+            Self::Mapped(lines) => lines.any(is_wanted),
+        }
+    }
+
     #[inline]
     fn fold<B, F: FnMut(B, Self::Item) -> B>(self, initial: B, step: F) -> B {
         match self {

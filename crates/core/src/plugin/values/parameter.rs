@@ -56,7 +56,12 @@ pub fn header_value<'a>(values: impl Iterator<Item = &'a HeaderValue>) -> Parame
 
 /// As `header_value`, for the bytes of the values.
 pub fn text_value<'a>(values: impl Iterator<Item = &'a [u8]>) -> ParameterValue<'a> {
-    ParameterValue::from_occurrences(values.map(|value| ParameterValue::Text(Cow::Borrowed(value))))
+    // One loop over a chain of iterators takes fewer instructions than two calls of `next`.
+    match values.fold((0, &[][..]), |(count, _), value| (count + 1_usize, value)) {
+        (0, _) => ParameterValue::Missing,
+        (1, value) => ParameterValue::Text(Cow::Borrowed(value)),
+        _ => ParameterValue::Multiple,
+    }
 }
 
 /// Returns the value of the first cookie with this name. As in nginx, case does not matter in the name.
