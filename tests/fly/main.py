@@ -7,6 +7,7 @@ Everything runs in namespaces of its own, without a connection to other networks
 are printed. The look-alike has no limits of CPU or memory, and does not restart a Machine whose process ends.
 """
 
+import copy
 import re
 import statistics
 import sys
@@ -183,8 +184,16 @@ class Deployment:
         for block in re.findall(r"```toml\n(.*?)```", (REPOSITORY / "docs/install.md").read_text(), re.DOTALL):
             addition = tomllib.loads(block)
             self.app.config["env"] |= addition["env"]
-            self.app.config["services"] = self.app.config["services"] + addition["services"]
+            # The proxy compares them with those that it has.
+            services = self.app.config["services"] = copy.deepcopy(self.app.config["services"])
+            if isinstance(addition["services"], list):
+                services += addition["services"]
+            else:
+                # Without a [[services]] of its own, a block replaces ports of the proxy's service.
+                changed = {port["port"]: port for port in addition["services"]["ports"]}
+                services[0]["ports"] = [changed.get(port["port"], port) for port in services[0]["ports"]]
         self.app.deploy()
+        expect(public("/moved", KEY).status, 200)
         expect([public("/services", headers, port=10001).status for headers in [{}, TOKEN]], [401, 200])
         expect(admin(self.machines[0], "GET", "/services").status, 200)
 

@@ -13,7 +13,7 @@ import struct
 import threading
 from pathlib import Path
 
-from host import run, start
+from host import log_path, run, start, wait_for
 
 MTU = 1420
 RESOLVER = "fdaa::3"
@@ -45,6 +45,8 @@ class Network:
         options = "--keep-in-foreground --conf-file=/dev/null --pid-file= --log-facility=- --no-resolv --no-hosts"
         options += f" --bind-interfaces --listen-address={RESOLVER} --local=/#/ --local-ttl=5 --user=root"
         self.dns = start("dns", "dnsmasq", *options.split(), f"--addn-hosts={self.hosts}")
+        # Until then, the signal of `publish` would end it.
+        wait_for("the resolver starts", lambda: f"read {self.hosts}" in log_path("dns").read_text())
 
     def add_address(self, address: str, region: str | None) -> None:
         """Adds an address for a server that runs outside of the Machines."""
