@@ -119,7 +119,9 @@ pub struct StrictWorld {
     subjects: usize,
     /// For each window: number of admitted requests, and the greatest limit that any node had for it.
     pub windows: HashMap<CounterWindow, (u64, u64)>,
-    /// Whether a request is compared with the greatest limit that a node has at that moment instead.
+    /// The greatest limits that a node has now, by subject. A node without requests has them too, and gives their rights.
+    greatest_limits: Vec<Vec<u64>>,
+    /// Whether a request is also compared with `greatest_limits`.
     pub holds_latest_limit: bool,
     pub requests: u64,
     pub admitted: u64,
@@ -141,6 +143,7 @@ impl StrictWorld {
             hits_per_ms,
             subjects: SUBJECTS,
             windows: HashMap::new(),
+            greatest_limits: Vec::new(),
             holds_latest_limit: false,
             requests: 0,
             admitted: 0,
@@ -380,6 +383,13 @@ impl StrictWorld {
 
     /// Passes the limits of a node to its process.
     fn set_limits(&mut self, node: usize) {
+        let greatest = |subject: usize, at: usize| {
+            let limits = self.nodes.iter().filter_map(|node| node.limits.get(subject));
+            limits.map(|limits| limits[at].max_requests()).fold(0, u64::max)
+        };
+        let subjects = self.nodes[node].limits.iter().enumerate();
+        self.greatest_limits =
+            subjects.map(|(subject, limits)| (0..limits.len()).map(|at| greatest(subject, at)).collect()).collect();
         let (now, node) = (self.nodes[node].now(self.network.now_ms()), &mut self.nodes[node]);
         let limits = node.limits.iter().enumerate().flat_map(|(subject, limits)| {
             let (plugin, family) = (Uuid::from_u128(subject as u128), strict_subject(subject).family);
@@ -500,8 +510,6 @@ impl StrictWorld {
     fn traffic(&mut self, index: usize) {
         let shares: u64 = self.nodes.iter().map(|node| node.traffic_share).sum();
         let now_ms = self.network.now_ms();
-        let latest =
-            self.nodes.iter().filter(|_| self.holds_latest_limit).map(|node| node.limits[0][0].max_requests()).max();
         let node = &mut self.nodes[index];
         let unix_ms = node.now(now_ms).cluster_ms;
         node.latest_ms = node.latest_ms.max(unix_ms);
@@ -529,12 +537,12 @@ impl StrictWorld {
             };
             self.requests += 1;
             self.admitted += u64::from(admitted);
-            for limit in limits {
+            for (limit, latest) in limits.iter().zip(&self.greatest_limits[subject]) {
                 let window = Window::at(limit.period, unix_ms / 1000);
                 let (sum, greatest) = self.windows.entry((subject, window)).or_default();
-                (*sum, *greatest) = (*sum + u64::from(admitted), (*greatest).max(limit.max_requests()));
+                (*sum, *greatest) = (*sum + u64::from(admitted), (*greatest).max(*latest));
                 assert!(*sum <= *greatest, "{sum} admitted in {window:?} of subject {subject}, limit {greatest}");
-                assert!(!admitted || latest.is_none_or(|latest| *sum <= latest), "{sum} admitted, limit {latest:?}");
+                assert!(!admitted || !self.holds_latest_limit || *sum <= *latest, "{sum} admitted, limit {latest}");
             }
         }
     }
