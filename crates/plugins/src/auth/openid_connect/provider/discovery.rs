@@ -207,9 +207,11 @@ impl IdentityProvider {
         }
         let mut schedule = self.schedule.locked();
         schedule.is_fetching = false;
-        let version = state.version;
-        self.published.send_replace(Arc::new(state));
-        self.version.store(version, Ordering::Relaxed);
+        // Both change under one lock, so that no request finds an admission by old keys after one by the new keys.
+        self.published.send_modify(|published| {
+            self.version.store(state.version, Ordering::Relaxed);
+            *published = Arc::new(state);
+        });
     }
 
     async fn save(&self, documents: ProviderDocuments) {
