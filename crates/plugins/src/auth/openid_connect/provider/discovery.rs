@@ -207,7 +207,8 @@ impl IdentityProvider {
         }
         let mut schedule = self.schedule.locked();
         schedule.is_fetching = false;
-        // Both change under one lock, so that no request finds an admission by old keys after one by the new keys.
+        // Workers cache verified tokens by `version`. It changes under the same lock as the keys, because otherwise the
+        // cache could still admit a token of a withdrawn key while the new keys are in use.
         self.published.send_modify(|published| {
             self.version.store(state.version, Ordering::Relaxed);
             *published = Arc::new(state);
