@@ -46,6 +46,7 @@ pub(crate) struct NodeClient {
     /// Maximum size of a complete response in bytes.
     bytes_max: usize,
     token: Option<HeaderValue>,
+    pub idempotency_key: Option<HeaderValue>,
     /// PEM files with certificates that are trusted in addition to the system's.
     trusted: Vec<PathBuf>,
 }
@@ -61,7 +62,14 @@ pub(crate) struct NodeResponse {
 impl NodeClient {
     /// Returns a client that sends no token.
     pub(crate) fn new(url: AdminUrl) -> Self {
-        Self { url, timeout: TIMEOUT, bytes_max: RESPONSE_BYTES_MAX, token: None, trusted: Vec::new() }
+        Self {
+            url,
+            timeout: TIMEOUT,
+            bytes_max: RESPONSE_BYTES_MAX,
+            token: None,
+            idempotency_key: None,
+            trusted: Vec::new(),
+        }
     }
 
     pub(crate) fn with_token(self, token: Option<&str>) -> Result<Self, String> {
@@ -149,6 +157,9 @@ impl NodeClient {
         request = request.header(HOST, &self.url.authority);
         if let Some(token) = &self.token {
             request = request.header("kong-admin-token", token);
+        }
+        if let Some(key) = &self.idempotency_key {
+            request = request.header("idempotency-key", key);
         }
         if let Some((content_type, _)) = &body {
             request = request.header(CONTENT_TYPE, *content_type);

@@ -353,7 +353,11 @@ def check_traffic(api: Api, proxy: str) -> None:
     client = {"ip": "127.0.0.1", "route": "shop"}
     for suffix, keys in [("", []), ("_of_consumer", ["metered"])]:
         api.call(f"get_usage{suffix}", *keys, params=client)
-        api.call(f"credit_usage{suffix}", *keys, body={"amount": 1} | ({"route": "shop"} if keys else client))
+        credit, once = {"amount": 1} | ({"route": "shop"} if keys else client), {"Idempotency-Key": f"a{suffix}"}
+        given = api.call(f"credit_usage{suffix}", *keys, body=credit, headers=once)
+        api.call(f"credit_usage{suffix}", *keys, body=credit | {"amount": 2}, headers=once, status=422)
+        api.call(f"list_credits{suffix}", *keys, params={"size": 1})
+        api.call("revoke_credit", given["id"])
         api.call(f"reset_usage{suffix}", *keys, body=client)
     for url in ["/shop?a=b", "/s", "https://a.test/none"]:
         api.call("explain_request", params={"url": url, "header": ["A: 1", "B: 2"]})

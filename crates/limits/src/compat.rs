@@ -2,10 +2,13 @@
 //!
 //! Most of them are the forms for a `Period` of the calendar of functions that take any period.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+
+use uuid::Uuid;
 
 use crate::counter::strict::share::Share;
 use crate::counter::strict::{StrictCounters, StrictReading};
+use crate::counter::usage::credits::{Credit, Credits};
 use crate::counter::{
     AnyLimit, AnyWindow, Charge, Consistency, CounterHandle, CounterReading, Counters, Limit, Period, Window,
 };
@@ -13,6 +16,14 @@ use crate::report::{CounterUsage, of_calendar};
 use crate::rights::weights::StrictWeights;
 use crate::rights::{Now, Rights, ShareAssignment};
 use crate::tally::Tally;
+
+#[doc(hidden)]
+impl Credits {
+    /// Calls `read` with the credits of all `records` by id.
+    pub fn with_all<T>(&self, read: impl FnOnce(&BTreeMap<Uuid, Credit>) -> T) -> T {
+        read(&self.records().iter().map(|record| (record.credit.id, record.credit.clone())).collect())
+    }
+}
 
 #[doc(hidden)]
 impl Counters {

@@ -5,6 +5,8 @@
 
 use std::time::Duration;
 
+use uuid::Uuid;
+
 use crate::call::format::{Format, Message};
 use crate::call::messages::{
     BequestPart, BookQuery, BookReceipt, CounterRow, EventBatch, NodeEvent, NodeTraffic, PlaceRow, ShadowRow,
@@ -51,9 +53,13 @@ pub const IN_PROGRESS: Call<(), Vec<PlaceRow>> = Call {
 
 /// Returns all credits and resets of a peer without a store.
 pub const fn credits<Credit: Message>() -> Call<(), Vec<Credit>> {
-    let topic = finite("credits", 64 * MIB, 10_000, Priority::Normal);
+    let topic = finite("credits", 256 * MIB, 10_000, Priority::Normal);
     Call { topic, request: Format::NOTHING, response: Format::ENDED_ROWS }
 }
+
+/// Returns the JSON text of the credit with this id, if the peer has it.
+pub const CREDIT: Call<Uuid, Option<String>> =
+    Call { topic: finite("credit", MIB, 2_000, Priority::Urgent), request: Format::BINCODE, response: Format::BINCODE };
 
 /// Returns the counts of the peer for some counters.
 pub const fn usage<Query: Message, Usage: Message>() -> Call<Query, Vec<Usage>> {

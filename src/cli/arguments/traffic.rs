@@ -1,6 +1,8 @@
 //! The options of the commands that show requests and their limits.
 
 use clap::{Args, Subcommand};
+use http::HeaderValue;
+use uuid::Uuid;
 
 use crate::cli::arguments::remote::RemoteOptions;
 use crate::cli::traffic_table::SortColumn;
@@ -39,8 +41,22 @@ pub(crate) enum LimitsCommand {
     Credit {
         /// The number of further requests
         amount: u64,
+        /// Give the credit only once, however often the command runs with this key
+        #[arg(long, value_name = "KEY")]
+        idempotency_key: Option<HeaderValue>,
         #[command(flatten)]
         options: UsageOptions,
+    },
+    /// List the credits of a client, or all credits
+    #[command(after_help = examples!("tidegate limits credits", "tidegate limits credits --consumer ann"))]
+    Credits(UsageOptions),
+    /// Take a credit back, on all nodes
+    #[command(after_help = examples!("tidegate limits revoke 0b9f6c1e-52d4-4c8a-9e37-6a1d2f8b4c70"))]
+    Revoke {
+        /// The id of the credit
+        id: Uuid,
+        #[command(flatten)]
+        remote: RemoteOptions,
     },
 }
 

@@ -1,29 +1,29 @@
 //! Gives this node the credits and resets of rate limits that any node has received.
 //!
 //! With a store they are entities, which last and spread like all others. With `database = off`, each node keeps them
-//! in a file, publishes a digest of their ids, and fetches those of a peer whose digest is another.
+//! in a file, publishes their digest, and fetches those of a peer whose digest is another.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::json;
-use tidegate_admin::endpoints::usage;
+use tidegate_admin::endpoints::usage::credits::store;
 use tidegate_cluster::core::calls::Handlers;
 use tidegate_cluster::core::view::{Cluster, ClusterView, MemberState};
 use tidegate_core::clock::{unix_ms, unix_s};
 use tidegate_core::durable_file;
-use tidegate_core::entity::Kind;
+use tidegate_core::entity::{Entity, Kind};
 use tidegate_core::supervisor::Supervisor;
 use tidegate_limits::counter::Counters;
-use tidegate_limits::counter::usage::credits::Credit;
+use tidegate_limits::counter::usage::credits::CreditRecord;
 use tidegate_proto::call::{Call, topics};
 use tidegate_store::ledger::Ledger;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
-const CREDITS: Call<(), Vec<Credit>> = topics::credits();
+const CREDITS: Call<(), Vec<CreditRecord>> = topics::credits();
 /// Key under which a node publishes the digest of its credits.
 const DIGEST: &str = "credits";
 /// Name of the file under the prefix.
@@ -40,9 +40,26 @@ pub(crate) struct CreditKeeper {
     /// `None`: the credits are entities.
     prefix: Option<PathBuf>,
     /// Digest of the credits that were written last.
-    saved: u128,
+    saved: u64,
     /// Whether the last write failed. Of consecutive failures, only the first is logged.
     is_failing: bool,
+}
+
+/// The records of the entities that were read last, by the digest of the entity.
+#[derive(Default)]
+struct ParsedEntities(HashMap<u128, Arc<CreditRecord>>);
+
+impl ParsedEntities {
+    /// Returns the records in the catalog. Parses only the new ones.
+    fn read(&mut self, ledger: &Ledger) -> Vec<Arc<CreditRecord>> {
+        let entities = ledger.read(|catalog| Vec::from_iter(catalog.all(Kind::LIMIT_CREDITS).cloned()));
+        let parsed = |entity: &Arc<Entity>| {
+            let digest = entity.digest();
+            Some((digest, self.0.remove(&digest).or_else(|| entity.read().ok().map(Arc::new))?))
+        };
+        self.0 = entities.iter().filter_map(parsed).collect();
+        self.0.values().cloned().collect()
+    }
 }
 
 impl CreditKeeper {
@@ -67,44 +84,44 @@ impl CreditKeeper {
         }
         supervisor.spawn_graceful(
             "credits",
-            (self, cluster.clone(), supervisor.stopping()),
-            |(keeper, cluster, stop)| {
+            (self, ledger.clone(), cluster.clone(), supervisor.stopping()),
+            |(keeper, ledger, cluster, stop)| {
                 Box::pin(async {
-                    stop.run_until_cancelled(keeper.exchange(&**cluster)).await;
+                    stop.run_until_cancelled(keeper.exchange(ledger, &**cluster)).await;
                     keeper.save().await;
                 })
             },
         );
     }
 
-    /// Reads new entities whenever the configuration changes.
+    /// Keeps the credits equal to the entities, also if the Admin API has added one that the store has lost since.
     async fn follow(&self, ledger: &Ledger) {
-        let (mut revisions, mut known) = (ledger.revisions(), None);
+        let (credits, mut revisions) = (self.counters.credits(), ledger.revisions());
+        let (mut entities, digest) = (ParsedEntities::default(), || ledger.read(|it| it.digest(Kind::LIMIT_CREDITS)));
         loop {
-            revisions.borrow_and_update();
-            let mut entities = ledger.read(|catalog| {
-                let digest = catalog.digest(Kind::LIMIT_CREDITS);
-                let has_changed = known.replace(digest) != Some(digest);
-                Vec::from_iter(catalog.all(Kind::LIMIT_CREDITS).take_while(|_| has_changed).cloned())
-            });
-            if !entities.is_empty() {
-                self.counters.credits().with_all(|all| entities.retain(|entity| !all.contains_key(&entity.id())));
-                self.merge(entities.iter().filter_map(|entity| entity.read().ok()).collect());
-            }
-            match timeout(EXPIRE_INTERVAL, revisions.changed()).await {
-                Ok(Ok(())) => {}
-                Ok(Err(_)) => return,
-                Err(_) => self.merge(Vec::new()),
+            let followed = digest();
+            credits.follow(entities.read(ledger), &self.node_id, unix_ms() / 1000);
+            let change = async {
+                while digest() == followed {
+                    revisions.changed().await.ok()?;
+                }
+                Some(())
+            };
+            tokio::select! {
+                Some(()) = change => {}
+                () = credits.changed() => {}
+                () = sleep(EXPIRE_INTERVAL) => {}
             }
         }
     }
 
-    /// Saves and publishes the credits of this node, and fetches those of peers.
-    async fn exchange(&mut self, cluster: &dyn Cluster) {
+    /// Saves and publishes the credits of this node. Adds those of peers, and of an export that is its configuration.
+    async fn exchange(&mut self, ledger: &Ledger, cluster: &dyn Cluster) {
         let (mut published, mut fetched) = (0, BTreeMap::<String, String>::new());
-        let mut changes = cluster.member_changes();
+        let (mut changes, mut revisions) = (cluster.member_changes(), ledger.revisions());
+        let mut entities = ParsedEntities::default();
         loop {
-            self.merge(Vec::new());
+            self.counters.credits().add(entities.read(ledger), &self.node_id, unix_ms() / 1000);
             self.save().await;
             let digest = self.digest();
             if std::mem::replace(&mut published, digest) != digest {
@@ -123,6 +140,7 @@ impl CreditKeeper {
             if !self.is_failing && fetched.len() == peers.len() {
                 tokio::select! {
                     () = changes.next() => {}
+                    Ok(()) = revisions.changed() => {}
                     () = self.counters.credits().changed() => {}
                     () = sleep(EXPIRE_INTERVAL) => {}
                 }
@@ -151,12 +169,12 @@ impl CreditKeeper {
         }
     }
 
-    fn merge(&self, credits: Vec<Credit>) {
-        self.counters.credits().merge(credits, &self.node_id, unix_ms() / 1000);
+    fn merge(&self, records: Vec<CreditRecord>) {
+        self.counters.credits().add(records.into_iter().map(Arc::new), &self.node_id, unix_ms() / 1000);
     }
 
-    fn digest(&self) -> u128 {
-        self.counters.credits().with_all(|all| all.keys().fold(0, |digest, id| digest ^ id.as_u128()))
+    fn digest(&self) -> u64 {
+        self.counters.credits().digest()
     }
 }
 
@@ -168,8 +186,7 @@ pub(crate) fn take_over_resets(
     view: &ClusterView,
 ) -> impl Future<Output = ()> + use<> {
     let (credits, now_ms) = (counters.credits(), unix_ms());
-    let entities = ledger.read(|catalog| Vec::from_iter(catalog.all(Kind::LIMIT_CREDITS).cloned()));
-    credits.merge(entities.iter().filter_map(|entity| entity.read().ok()), &view.me, now_ms / 1000);
+    credits.add(ParsedEntities::default().read(&ledger), &view.me, now_ms / 1000);
     let runs =
         |node_id: &str| view.nodes.iter().any(|node| node.node_id == node_id && node.state == MemberState::Alive);
     let own_count = |key: u64, start_s: u64| {
@@ -177,10 +194,10 @@ pub(crate) fn take_over_resets(
         let mut counts = reading.previous.into_iter().chain([(reading.window, reading.own)]);
         counts.find(|(window, _)| window.start_s() == start_s).map(|(_, count)| count)
     };
-    let resets = credits.resets_to_take_over(&view.me, runs, own_count);
-    credits.merge(resets.clone(), &view.me, now_ms / 1000);
+    let resets = Vec::from_iter(credits.resets_to_take_over(&view.me, runs, own_count).into_iter().map(Into::into));
+    credits.hold(&resets, &view.me, now_ms / 1000);
     async move {
-        if usage::store(&ledger, &resets, unix_s()).await.is_err() {
+        if store(&ledger, &resets, unix_s()).await.is_err() {
             tracing::warn!("cannot store the resets of the replaced node: they apply, but /usage does not show them");
         }
     }
@@ -190,6 +207,6 @@ pub(crate) fn add_handlers(counters: &Arc<Counters>, handlers: &mut Handlers) {
     handlers.on_read(CREDITS, counters, |counters, ()| all(counters));
 }
 
-fn all(counters: &Counters) -> Vec<Credit> {
-    counters.credits().with_all(|all| all.values().cloned().collect())
+fn all(counters: &Counters) -> Vec<CreditRecord> {
+    counters.credits().records().into_iter().map(Arc::unwrap_or_clone).collect()
 }

@@ -61,6 +61,12 @@ def check_usage_is_credited_and_reset(console: Console) -> None:
     page.keyboard.press("Enter")
     expect(page.locator(".notice.good")).to_contain_text("A credit of 2")
     expect(row).to_contain_text("2 of 20")
+    credit = page.locator("#credits tr", has_text="bob")
+    page.once("dialog", lambda dialog: dialog.accept())
+    credit.get_by_role("button", name="Revoke").click()
+    expect(credit).to_contain_text("revoked")
+    expect(row).to_contain_text("4 of 20")
+    console.inspect()
     row.get_by_role("button", name="Reset").click()
     expect(row).to_contain_text("0 of 20")
     assert console.admin("GET", "/audit")["data"][0]["path"] == "/usage/reset"

@@ -1,6 +1,8 @@
 //! Rate limits on one node and in a cluster.
 
 mod advanced;
+mod credits;
+mod fullest;
 mod in_progress;
 mod lasting;
 mod limits;

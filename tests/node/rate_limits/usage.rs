@@ -9,11 +9,11 @@ use crate::harness::fleet::Fleet;
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, settings_of};
 
-const WAIT_MAX: Duration = Duration::from_secs(60);
+pub const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// Returns a configuration with the routes `/a` and `/b` of two services, the consumers `ann` and `bob` with two keys
 /// and one, and these plugins besides `key-auth`.
-fn configuration(backend: &Backend, plugins: Value) -> Value {
+pub fn configuration(backend: &Backend, plugins: Value) -> Value {
     let service = |name: &str| {
         let routes = [json!({"name": name, "paths": [format!("/{name}")]})];
         json!({"name": name, "url": backend.url(), "routes": routes})
@@ -28,7 +28,7 @@ fn configuration(backend: &Backend, plugins: Value) -> Value {
 }
 
 /// Returns a limit per year for the service `a` and all nodes, and one for the service `b` and each node.
-fn two_limits(backend: &Backend) -> Value {
+pub fn two_limits(backend: &Backend) -> Value {
     let limit = |service: &str, policy: &str| {
         let config = json!({"year": 4, "policy": policy});
         json!({"name": "rate-limiting", "service": service, "config": config})
@@ -36,19 +36,19 @@ fn two_limits(backend: &Backend) -> Value {
     configuration(backend, json!([limit("a", "cluster"), limit("b", "local")]))
 }
 
-fn without_store(configuration: &Value) -> Vec<(String, String)> {
+pub fn without_store(configuration: &Value) -> Vec<(String, String)> {
     let settings = [("database", "off".to_owned()), ("declarative_config_string", configuration.to_string())];
     settings.map(|(name, value)| (name.to_owned(), value)).into()
 }
 
 /// Sends requests with a key, and returns how many were admitted.
-fn admitted(node: &Node, path: &str, key: &str, requests: usize) -> usize {
+pub fn admitted(node: &Node, path: &str, key: &str, requests: usize) -> usize {
     let statuses = (0..requests).map(|_| node.get(node.proxy, &format!("{path}?apikey={key}")).unwrap().status);
     statuses.inspect(|status| assert!([200, 429].contains(status), "{status}")).filter(|status| *status == 200).count()
 }
 
 /// Returns these members of each counter in a response, in alphabetical order of the lines.
-fn lines(usage: &Value, members: &[&str]) -> Vec<String> {
+pub fn lines(usage: &Value, members: &[&str]) -> Vec<String> {
     let line =
         |row: &Value| Vec::from_iter(members.iter().map(|name| row[*name].to_string().replace('"', ""))).join(" ");
     let mut lines: Vec<_> = usage["data"].as_array().unwrap().iter().map(line).collect();
@@ -56,7 +56,7 @@ fn lines(usage: &Value, members: &[&str]) -> Vec<String> {
     lines
 }
 
-fn usage(node: &Node, query: &str, members: &[&str]) -> Vec<String> {
+pub fn usage(node: &Node, query: &str, members: &[&str]) -> Vec<String> {
     lines(&node.admin_ok("GET", &format!("/usage?{query}"), &Value::Null), members)
 }
 

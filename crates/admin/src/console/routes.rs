@@ -11,6 +11,7 @@ pub(super) async fn respond(visit: &Visit) -> Outcome {
         (true, ["nodes", node, "remove"]) => cluster::remove(visit, node).await,
         (false, ["limits"]) => limits::show(visit).await,
         (true, ["limits", action @ ("reset" | "credit")]) => limits::usage::correct(visit, action).await,
+        (true, ["limits", "credits", id, "revoke"]) => limits::credits::revoke(visit, id).await,
         (false, ["traffic"]) => traffic::list(visit).await,
         (false, ["traffic", route]) => traffic::show(visit, route).await,
         (false, ["upstreams"]) => upstreams::list(visit).await,

@@ -20,6 +20,8 @@ pub(crate) struct ApiOperation<'a> {
     pub responses: &'a [ApiResponse],
     /// Whether the operation evaluates `If-Match` and `If-None-Match`, and its responses have an `ETag`.
     pub is_conditional: bool,
+    /// Whether a repetition with the same `Idempotency-Key` has no effect.
+    pub takes_key: bool,
 }
 
 /// One status with which an operation responds.
@@ -45,7 +47,17 @@ pub(crate) enum ResponseContent {
 impl<'a> ApiOperation<'a> {
     /// Declares an operation that Kong has too.
     pub(crate) const fn kong(method: &'a str, id: &'a str, summary: &'a str, responses: &'a [ApiResponse]) -> Self {
-        Self { method, id, summary, is_own: false, query: &[], body: None, responses, is_conditional: false }
+        Self {
+            method,
+            id,
+            summary,
+            is_own: false,
+            query: &[],
+            body: None,
+            responses,
+            is_conditional: false,
+            takes_key: false,
+        }
     }
 
     /// Declares an operation that only tidegate has.

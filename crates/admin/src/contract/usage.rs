@@ -1,9 +1,9 @@
 //! The operations that read and correct the usage of limits.
 
-use crate::contract::operation::{ApiOperation, ApiResponse, PathOperations, json};
-use crate::contract::shape::JsonShape::{Integer, List, Map, Named, Nullable, Object, Text, Uuid, Word};
+use crate::contract::operation::{ApiOperation, ApiResponse, PathOperations, empty, json};
+use crate::contract::shape::JsonShape::{Boolean, Integer, List, Map, Named, Nullable, Object, Text, Uuid, Word};
 use crate::contract::shape::{JsonMember, JsonShape, member, optional};
-use crate::contract::shared::{ERROR, REFERENCE, TIMEOUT_MS, WAIT};
+use crate::contract::shared::{ERROR, NEXT_OFFSET, NEXT_PAGE, OFFSET, REFERENCE, SIZE, TIMEOUT_MS, WAIT};
 
 pub(crate) const SHOW: PathOperations = &[ApiOperation::own(
     "GET",
@@ -39,6 +39,29 @@ pub(crate) const CREDIT_OF_CONSUMER: PathOperations = &[correction(
 )
 .body(Named("ConsumerUsageCredit", &Object(ARGUMENTS.split_at(1).1)))];
 
+pub(crate) const CREDITS: PathOperations = &[ApiOperation::own(
+    "GET",
+    "list_credits",
+    "Lists the credits of a client, or without arguments all credits.",
+    LISTED,
+)
+.query(&followed_by::<{ SELECTION.len() + 2 }>(SELECTION, &[SIZE, OFFSET]))];
+
+pub(crate) const CREDITS_OF_CONSUMER: PathOperations =
+    &[ApiOperation::own("GET", "list_credits_of_consumer", "Lists the credits of a consumer.", LISTED)
+        .query(&followed_by::<{ WITHOUT_CONSUMER.len() + 2 }>(WITHOUT_CONSUMER, &[SIZE, OFFSET]))];
+
+pub(crate) const REVOKE: PathOperations = &[ApiOperation::own(
+    "DELETE",
+    "revoke_credit",
+    "Takes a credit back, on all nodes.",
+    &[
+        empty(204, "The credit is revoked, by this request or an earlier one."),
+        json(404, "No credit has this id.", ERROR),
+    ],
+)
+.query(&[WAIT, TIMEOUT_MS])];
+
 /// All arguments. The first is not for paths with a consumer, and the last is only for credits.
 const ARGUMENTS: &[JsonMember] = &[
     optional("consumer", Text, "The id or name of the client's consumer."),
@@ -60,13 +83,52 @@ const SHOWN: &[ApiResponse] = &[json(200, "The counters.", USAGE), json(404, "An
 const CORRECTED: &[ApiResponse] = &[
     json(200, "The counters after the correction.", USAGE),
     json(404, "An argument names no entity, or no rate limit counts such requests.", ERROR),
+    json(422, "The header `Idempotency-Key` has a key that was used with other arguments.", ERROR),
 ];
+const LISTED: &[ApiResponse] = &[
+    json(
+        200,
+        "A page of credits.",
+        Named(
+            "CreditPage",
+            &Object(&[member("data", List(&GIVEN), "The credits, the newest first."), NEXT_PAGE, NEXT_OFFSET]),
+        ),
+    ),
+    json(404, "An argument names no entity.", ERROR),
+];
+
+const GIVEN: JsonShape = Named(
+    "Credit",
+    &Object(&[
+        member("id", Uuid, "The id of the credit."),
+        member("amount", Integer, "The number of further requests or units."),
+        member(
+            "state",
+            Word(&["active", "revoked", "ended", "detached"]),
+            "Only an `active` credit has an effect. `detached`: it was imported into a cluster with other counters.",
+        ),
+        member(
+            "created_at",
+            Nullable(&Integer),
+            "When the credit was given, in Unix seconds; null if by version 0.2.0.",
+        ),
+        member("key", Text, "The hash that identifies the counter on all nodes."),
+        member("window_start", Integer, "Start of the window in Unix seconds."),
+        member("plugin", Nullable(&REFERENCE), "The plugin entity with the limit."),
+        member("limit_by", Nullable(&Text), "What the counted requests have in common."),
+        member("identifier", Nullable(&Text), "The client, as `/usage` showed it."),
+        member("unit", Nullable(&Text), "What is counted, if not requests."),
+        member("period", Nullable(&Text), "Such as `month` or `30s sliding`."),
+        member("window_end", Nullable(&Integer), "End of the window in Unix seconds."),
+    ]),
+);
 
 const USAGE: JsonShape = Named(
     "Usage",
     &Object(&[
         member("data", List(&COUNTER), "One element for each counter."),
         member("missing", List(&Text), "The nodes that did not answer; their requests may not be included."),
+        optional("id", Uuid, "In the answer to a credit: its id."),
     ]),
 );
 
@@ -80,6 +142,7 @@ const COUNTER: JsonShape = Named(
         member("identifier", Text, "The values of these attributes; of a header only the first characters."),
         member("unit", Nullable(&Text), "What `response-ratelimiting` counts."),
         member("policy", Word(&["local", "cluster", "strict"]), "With `local`, the numbers are of the busiest node."),
+        member("shadow", Boolean, "Whether the limit is in shadow mode, and refuses nothing."),
         member("period", Nullable(&Text), "Such as `month` or `30s sliding`; null for requests in progress."),
         member("window_start", Nullable(&Integer), "Start of the current window in Unix seconds."),
         member("window_end", Nullable(&Integer), "End of the current window in Unix seconds."),
@@ -104,5 +167,14 @@ const PLUGIN: JsonShape = Object(&[
 ]);
 
 const fn correction(id: &'static str, summary: &'static str) -> ApiOperation<'static> {
-    ApiOperation::own("POST", id, summary, CORRECTED).query(&[WAIT, TIMEOUT_MS])
+    ApiOperation { takes_key: true, ..ApiOperation::own("POST", id, summary, CORRECTED).query(&[WAIT, TIMEOUT_MS]) }
+}
+
+/// Joins two lists with `N` members in all.
+const fn followed_by<const N: usize>(first: &[JsonMember], second: &[JsonMember]) -> [JsonMember; N] {
+    let mut all = [SIZE; N];
+    let (start, end) = all.split_at_mut(first.len());
+    start.copy_from_slice(first);
+    end.copy_from_slice(second);
+    all
 }

@@ -1,7 +1,7 @@
 //! Answers the calls with which the endpoints of peers collect the data of all nodes.
 
 use tidegate_cluster::core::calls::Handlers;
-use tidegate_proto::call::topics::{FULLEST_COUNTERS, SHADOW, UPSTREAM_STATES};
+use tidegate_proto::call::topics::{CREDIT, FULLEST_COUNTERS, SHADOW, UPSTREAM_STATES};
 
 use crate::endpoints::overview::{counters, timeline, upstreams};
 use crate::endpoints::{shadow, usage};
@@ -15,5 +15,6 @@ pub fn add_handlers(handles: &AdminHandles, handlers: &mut Handlers) {
     handlers.on_read(SHADOW, &handles.cluster, |cluster, ()| shadow::answer(&**cluster));
     if let Some(counters) = handles.cluster.counters() {
         handlers.on_read(usage::reading::USAGE, counters, |counters, query| counters.node_usage(&query));
+        handlers.on_read(CREDIT, counters, |counters, id| usage::credits::answer(counters, id));
     }
 }

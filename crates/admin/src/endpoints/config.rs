@@ -12,8 +12,8 @@ use http::header::{HeaderMap, HeaderValue, RETRY_AFTER};
 use http::{Method, Response, StatusCode};
 use serde_json::{Value, json};
 use tidegate_core::clock::unix_s;
-use tidegate_core::entity::Doc;
 use tidegate_core::entity::declarative::{self, JsonProblem, LoadedConfig, Outline};
+use tidegate_core::entity::{Doc, Entity};
 use tidegate_core::hex::hex;
 use tidegate_core::lock::Lock;
 use tidegate_core::pace;
@@ -22,6 +22,7 @@ use tidegate_store::StoreError;
 use tidegate_store::ledger::Ledger;
 
 use crate::endpoints::config_reply;
+use crate::endpoints::usage::credits;
 use crate::entities::AdminRequest;
 use crate::handles::AdminHandles;
 use crate::message::body::{BodyError, MediaType, ParsedBody};
@@ -70,14 +71,14 @@ pub(super) async fn respond(
 ) -> Reply {
     if request.method == Method::GET && request.query.is_on("export") {
         let (loader, handles) = (loader.clone(), handles.clone());
-        let export = pace::run_in_background(move || loader.export(&handles));
+        let export = pace::run_in_background(move || loader.export(&handles, credits::unstored(&handles)));
         return export.await.unwrap_or_else(|panic| reply::unexpected(&panic));
     }
     if handles.ledger.store().writable() {
         return reply::bad_request("this endpoint is only available when Kong is configured to not use a database");
     }
     if request.method == Method::GET {
-        return loader.export(handles);
+        return loader.export(handles, Vec::new());
     }
     let (loader, handles, headers, query) = (loader.clone(), handles.clone(), headers.clone(), request.query);
     let load = async move { loader.load(&handles, media, &headers, &query, body, unix_s()).await };
@@ -107,9 +108,10 @@ impl ConfigLoader {
         ledger.read(|catalog| catalog.everything().next().is_none())
     }
 
-    /// `GET /config`: the current configuration as declarative YAML.
-    pub(crate) fn export(&self, handles: &AdminHandles) -> Reply {
-        let (entities, _) = handles.ledger.entities();
+    /// `GET /config`: the current configuration and `more` as declarative YAML.
+    fn export(&self, handles: &AdminHandles, more: Vec<Arc<Entity>>) -> Reply {
+        let (mut entities, _) = handles.ledger.entities();
+        entities.extend(more);
         reply::ok(&json!({ "config": declarative::export(&entities, &handles.plugins) }))
     }
 

@@ -7,8 +7,11 @@
 use serde::Serialize;
 use serde_json::{Value, json};
 use tidegate_cluster::core::view::{ClusterView, CounterUsage, LimitStats, Member, MemberState};
+use tidegate_core::order::Order;
 use tidegate_limits::counter::{AnyPeriod, Window};
 
+use crate::endpoints::overview::counters;
+use crate::endpoints::usage::current_limits::{self, CurrentLimit};
 use crate::handles::AdminHandles;
 use crate::message::query::QueryArguments;
 use crate::message::reply::{self, Reply};
@@ -79,7 +82,7 @@ pub(crate) fn list(handles: &AdminHandles, query: &QueryArguments, identifiers: 
     };
     let view = handles.cluster.view();
     let stats = handles.cluster.stats().limits;
-    let rows: Vec<Value> = handles.cluster.top_counters_any(size).iter().map(|usage| row(usage, identifiers)).collect();
+    let rows = Vec::from_iter(most_used(handles, size).iter().map(|(usage, current)| row(usage, current, identifiers)));
     let mut summary = json!(LimitMode::new(&view, &stats));
     summary["counters"] = stats.counters.into();
     summary["tracked"] = stats.tracked.into();
@@ -88,14 +91,40 @@ pub(crate) fn list(handles: &AdminHandles, query: &QueryArguments, identifiers: 
     reply::ok(&json!({ "self": view.me, "summary": summary, "data": rows }))
 }
 
+/// Returns the fullest counters with the limits that apply now, including their credits.
+fn most_used(handles: &AdminHandles, size: usize) -> Vec<(CounterUsage<AnyPeriod>, CurrentLimit)> {
+    let read = |max: usize| {
+        let usages = counters::most_used(&*handles.cluster, max);
+        let rows = counters::rows(&*handles.cluster, &usages);
+        (usages, current_limits::find(handles, &rows), rows)
+    };
+    let (mut usages, mut limits, mut rows) = read(size);
+    if rows.len() == size && rows.iter().any(|row| counters::is_overrated(row, &limits)) {
+        (usages, limits, rows) = read(counters::SEARCHED_MAX);
+    }
+    let current = usages.into_iter().zip(rows).filter_map(|(mut usage, row)| {
+        let current = limits.get(&row.key)?.clone();
+        let limit = current.limit.saturating_add(row.credit);
+        if limit != usage.limit && current.policy.is_some() {
+            let remaining = if usage.strict { usage.remaining } else { limit.saturating_sub(row.counted) };
+            (usage.limit, usage.remaining) = (limit, remaining);
+        }
+        Some((usage, current))
+    });
+    let mut current: Vec<_> = current.collect();
+    current.order_by(|(a, _), (b, _)| b.used_fraction().total_cmp(&a.used_fraction()));
+    current.truncate(size);
+    current
+}
+
 /// Returns a counter as JSON. Times are Unix seconds; the forecast is rounded to one decimal.
-fn row(row: &CounterUsage<AnyPeriod>, identifiers: bool) -> Value {
+fn row(row: &CounterUsage<AnyPeriod>, current: &CurrentLimit, identifiers: bool) -> Value {
     let window = Window::at(row.period, row.window_start_s);
-    let name = row.name.as_ref();
+    let name = current.name.as_ref();
     json!({
         "limit": row.limit,
         "period": row.period.to_string(),
-        "limit_by": name.map(|name| name.limit_by),
+        "limit_by": name.map(|name| &name.limit_by),
         "identifier": name.filter(|_| identifiers).map(|name| name.identifier.as_str()),
         "key": format!("{:016x}", row.key),
         "route": name.and_then(|name| name.route).map(|id| json!({ "id": id })),

@@ -81,6 +81,7 @@ static TABLE: &[FixedEndpoint] = &[
     awaited("/consumers/{consumers}/usage/credit", of_usage::CREDIT_OF_CONSUMER, |call| {
         usage_of(call, UsageAction::Credit)
     }),
+    awaited("/consumers/{consumers}/usage/credits", of_usage::CREDITS_OF_CONSUMER, credits),
     awaited("/consumers/{consumers}/usage/reset", of_usage::RESET_OF_CONSUMER, |call| {
         usage_of(call, UsageAction::Reset)
     }),
@@ -117,6 +118,10 @@ static TABLE: &[FixedEndpoint] = &[
     direct("/timers", node::TIMERS, |_| reply::ok(&info::timers())),
     awaited("/usage", of_usage::SHOW, |call| usage_of(call, UsageAction::Show)),
     awaited("/usage/credit", of_usage::CREDIT, |call| usage_of(call, UsageAction::Credit)),
+    awaited("/usage/credits", of_usage::CREDITS, credits),
+    awaited("/usage/credits/{id}", of_usage::REVOKE, |call| {
+        usage::credits::revoke(call.handles, &call.keys[0]).boxed()
+    }),
     awaited("/usage/reset", of_usage::RESET, |call| usage_of(call, UsageAction::Reset)),
 ];
 
@@ -293,7 +298,11 @@ fn declarative(call: EndpointCall<'_>) -> BoxFuture<'_, Reply> {
 }
 
 fn usage_of(call: EndpointCall<'_>, action: UsageAction) -> BoxFuture<'_, Reply> {
-    usage::respond(call.handles, action, call.keys.first().map(|key| &**key), call.request).boxed()
+    usage::respond(call.handles, action, call.keys.first().map(|key| &**key), call.headers, call.request).boxed()
+}
+
+fn credits(call: EndpointCall<'_>) -> BoxFuture<'_, Reply> {
+    usage::credit_list::respond(call.handles, call.keys.first().map(|key| &**key), call.request).boxed()
 }
 
 fn write_batch(call: EndpointCall<'_>) -> BoxFuture<'_, Reply> {

@@ -7,7 +7,7 @@ use std::any::Any;
 use std::sync::Arc;
 
 use http::StatusCode;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tidegate_core::entity::validate::foreign_id;
 use uuid::Uuid;
@@ -25,7 +25,7 @@ pub(crate) struct ClusterRows<T> {
     pub missing: Vec<String>,
 }
 
-#[derive(Clone, Copy, Serialize)]
+#[derive(Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct EntityId {
     pub id: Uuid,
 }

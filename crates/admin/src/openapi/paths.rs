@@ -49,6 +49,7 @@ impl<'a> DescribedPaths<'a> {
         if operation.is_conditional {
             parameters.extend(["If-Match", "If-None-Match"].map(|name| component("parameters", name)));
         }
+        parameters.extend(operation.takes_key.then(|| component("parameters", "Idempotency-Key")));
         let mut shown = json!({
             "operationId": operation.id,
             "summary": operation.summary,
@@ -77,6 +78,7 @@ impl<'a> DescribedPaths<'a> {
         for (name, meaning) in [
             ("If-Match", "Executes the request only if the entity or collection has this `ETag`."),
             ("If-None-Match", "Executes the request only if the `ETag` is another one; `*` if nothing exists."),
+            ("Idempotency-Key", "A repetition with this key, at any node, changes nothing and gets the same answer."),
         ] {
             parameters.insert(
                 name.to_owned(),

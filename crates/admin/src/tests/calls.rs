@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 use tidegate_core::traffic::requests::{RequestFilter, WATCHERS_MAX};
-use tidegate_limits::counter::usage::credits::Credit;
+use tidegate_limits::counter::usage::credits::CreditRecord;
 use tidegate_proto::call::{Call, Extent, topics};
 use tidegate_store::ledger::near_peers::WRITE;
 
@@ -52,7 +52,8 @@ fn every_call_has_a_sample_and_a_specification() {
         check(topics::STORE_COUNTS),
         check(topics::STRICT_BEQUEST),
         check(topics::IN_PROGRESS),
-        check(topics::credits::<Credit>()),
+        check(topics::credits::<CreditRecord>()),
+        check(topics::CREDIT),
         check(USAGE),
         check(topics::ACME),
         check(topics::LUA_EVENTS),

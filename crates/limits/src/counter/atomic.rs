@@ -213,7 +213,7 @@ impl Counter {
                 self.start_window(state.own, state.tag);
             }
             let newly_dirty = self.update_metadata(hit, state.tag, refusal.filter(|_| !hit.has_penalty));
-            let needs_name = !state.metadata.named && refusal.is_none() && after.count >= naming_threshold(hit.limit);
+            let needs_name = !state.metadata.named && (refusal.is_some() || after.count >= naming_threshold(hit.limit));
             let in_next_window = state.window != hit.window;
             let usage = state.reported_usage(hit, refusal);
             return Some(HitOutcome { usage, refusal, needs_name, newly_dirty, in_next_window });

@@ -80,7 +80,7 @@ impl EstimatedCounters {
             let outcome = hit_counter(self, &hit);
             add_outcome(&mut verdict, hit.window, &outcome);
             verdict.admitted = record_decision(self, &[outcome.refusal], is_shadow);
-            verdict.needs_name = outcome.needs_name && verdict.admitted;
+            verdict.needs_name = outcome.needs_name;
             return verdict;
         }
         let mut refusals: SmallVec<[Option<RefusalReason>; 6]> = SmallVec::new();
@@ -92,7 +92,7 @@ impl EstimatedCounters {
         }
         if refusals.iter().any(Option::is_some) {
             for (limit, _) in limits.iter().zip(&refusals).filter(|(_, refusal)| refusal.is_some()) {
-                hit_counter(self, &CounterHit { amount: 0, ..hit(limit) });
+                verdict.needs_name |= hit_counter(self, &CounterHit { amount: 0, ..hit(limit) }).needs_name;
             }
             verdict.admitted = record_decision(self, &refusals, is_shadow);
             return verdict;
@@ -109,7 +109,6 @@ impl EstimatedCounters {
             refusals.push(outcome.refusal);
         }
         verdict.admitted = record_decision(self, &refusals, is_shadow);
-        verdict.needs_name &= verdict.admitted;
         verdict
     }
 

@@ -1,16 +1,22 @@
 //! `GET /cluster/limits/fullest`: the fullest rate-limit counters of all nodes, each split by region.
 //!
-//! `GET /cluster/limits` shows the counters of one node, which has names only for the clients that it has served.
+//! `GET /cluster/limits` shows the counters of one node.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use serde::Serialize;
 use tidegate_cluster::core::view::{Cluster, CounterUsage};
+use tidegate_core::clock::unix_ms;
 use tidegate_core::order::Order;
-use tidegate_limits::counter::{AnyPeriod, Window};
+use tidegate_limits::counter::{AnyPeriod, Consistency, ScanCursor, Window};
+use tidegate_limits::report::keep_most_used;
 use tidegate_proto::call::messages::{CounterRow, RowName};
 use tidegate_proto::call::topics::FULLEST_COUNTERS;
+use uuid::Uuid;
 
+use crate::endpoints::usage::current_limits::{self, CurrentLimit};
+use crate::endpoints::usage::reading::policy_name;
 use crate::handles::AdminHandles;
 use crate::handles::node_answers::{self, NodeAnswer};
 use crate::message::query::QueryArguments;
@@ -19,6 +25,10 @@ use crate::message::typed::{self, ClusterRows, EntityId};
 
 /// Maximum number of counters in the answer of a node, which then stays below 1 MB.
 const COUNTERS_MAX: usize = 1_000;
+/// Number of its own counters among which a node looks for the fullest, if limits of the first ones have changed.
+pub(crate) const SEARCHED_MAX: usize = 10_000;
+/// Number of counters that are read at a time.
+const PART_LEN: usize = 4_096;
 
 /// The rows of one counter and window together.
 #[derive(Default, Serialize)]
@@ -31,6 +41,8 @@ pub(crate) struct FullCounter {
     pub period: String,
     pub window_end: u64,
     pub strict: bool,
+    pub policy: Option<&'static str>,
+    pub shadow: bool,
     pub limit: u64,
     pub counted: u64,
     /// `counted` without the credit.
@@ -43,9 +55,37 @@ pub(crate) struct FullCounter {
 /// Returns this node's answer to `FULLEST_COUNTERS`. It has twice as many counters as are asked for, because the nodes
 /// rank them a little differently.
 pub(crate) fn answer(cluster: &dyn Cluster, size: usize) -> Vec<CounterRow> {
-    let row = |usage: CounterUsage<AnyPeriod>| {
+    rows(cluster, &most_used(cluster, size.saturating_mul(2).min(COUNTERS_MAX)))
+}
+
+/// Returns the counters of this node that have used the largest part of the limit of their last request.
+pub(crate) fn most_used(cluster: &dyn Cluster, max: usize) -> Vec<CounterUsage<AnyPeriod>> {
+    let mut usages = cluster.top_counters_any(max);
+    // With a mesh, these are only the shared ones.
+    let Some(counters) = cluster.counters().filter(|_| cluster.view().has_mesh()) else { return usages };
+    let (now_ms, mut cursor, mut local) = (counters.cluster_ms(unix_ms()), ScanCursor::default(), Vec::new());
+    let parts = std::iter::repeat_with(|| Vec::from_iter(counters.scan(&mut cursor, PART_LEN)));
+    for part in parts.take_while(|part| !part.is_empty()) {
+        let readings = part.into_iter().filter_map(|handle| counters.read_any(handle, now_ms));
+        let readings = readings.filter(|it| it.consistency == Consistency::Local && it.own > 0);
+        let current = readings.filter(|it| it.window == Window::at(it.window.period, now_ms / 1000));
+        local.extend(current.map(|reading| CounterUsage::from_reading(&reading, None)));
+        if local.len() > 2 * max {
+            keep_most_used(&mut local, max);
+        }
+    }
+    let shared: HashSet<u64> = usages.iter().map(|usage| usage.key).collect();
+    local.retain(|usage| !shared.contains(&usage.key));
+    usages.extend(local.into_iter().map(|usage| CounterUsage { name: counters.name_of(usage.key), ..usage }));
+    keep_most_used(&mut usages, max);
+    usages
+}
+
+pub(crate) fn rows(cluster: &dyn Cluster, usages: &[CounterUsage<AnyPeriod>]) -> Vec<CounterRow> {
+    let me = cluster.view().me;
+    let row = |usage: &CounterUsage<AnyPeriod>| {
         let window = Window::at(usage.period, usage.window_start_s);
-        let credit = cluster.counters().map(|counters| counters.credits().in_window(usage.key, window).on_node(None));
+        let credit = cluster.counters().map(|it| it.credits().in_window(usage.key, window).on_node(Some(&me)));
         CounterRow {
             key: usage.key,
             period: usage.period.to_string(),
@@ -55,7 +95,7 @@ pub(crate) fn answer(cluster: &dyn Cluster, size: usize) -> Vec<CounterRow> {
             own: usage.own,
             counted: if usage.strict { usage.own } else { usage.own + usage.remote },
             credit: credit.unwrap_or_default(),
-            name: usage.name.map(|name| RowName {
+            name: usage.name.clone().map(|name| RowName {
                 limit_by: name.limit_by.to_owned(),
                 identifier: name.identifier,
                 route: name.route,
@@ -63,29 +103,63 @@ pub(crate) fn answer(cluster: &dyn Cluster, size: usize) -> Vec<CounterRow> {
             }),
         }
     };
-    cluster.top_counters_any(size.saturating_mul(2).min(COUNTERS_MAX)).into_iter().map(row).collect()
+    usages.iter().map(row).collect()
+}
+
+/// Whether a counter is less full than the limit of its last request says, so that others may be fuller.
+pub(crate) fn is_overrated(row: &CounterRow, limits: &HashMap<u64, CurrentLimit>) -> bool {
+    limits.get(&row.key).is_none_or(|current| current.limit > row.limit)
 }
 
 /// Responds with the `size` counters that have used the largest part of their limit.
 pub(crate) async fn list(handles: &AdminHandles, query: &QueryArguments) -> ReplyResult {
-    let size = query.size()?;
-    let own = answer(&*handles.cluster, size);
-    let (reports, missing) = node_answers::collect(handles, FULLEST_COUNTERS, size, own).await;
-    Ok(typed::ok(ClusterRows { data: fullest(reports).into_iter().take(size).collect(), missing }))
+    let (size, cluster) = (query.size()?, &*handles.cluster);
+    let mut asked = size;
+    loop {
+        let own = rows(cluster, &most_used(cluster, 2 * asked));
+        let (reports, missing) = node_answers::collect(handles, FULLEST_COUNTERS, asked, own).await;
+        let mut distinct = Vec::from_iter(reports.iter().flat_map(|report| report.response.clone()));
+        distinct.order_by_key(|row| (row.key, row.name.is_none(), Reverse(row.own)));
+        distinct.dedup_by_key(|row| row.key);
+        let limits = current_limits::find(handles, &distinct);
+        let hides_others = |rows: &[CounterRow]| {
+            rows.len() >= 2 * asked && rows.iter().filter(|row| !is_overrated(row, &limits)).count() < size
+        };
+        if asked > size || !reports.iter().any(|report| hides_others(&report.response)) {
+            let data = fullest(reports, &limits).into_iter().take(size).collect();
+            return Ok(typed::ok(ClusterRows { data, missing }));
+        }
+        asked = SEARCHED_MAX / 2;
+    }
 }
 
-fn fullest(reports: Vec<NodeAnswer<Vec<CounterRow>>>) -> Vec<FullCounter> {
+fn fullest(reports: Vec<NodeAnswer<Vec<CounterRow>>>, limits: &HashMap<u64, CurrentLimit>) -> Vec<FullCounter> {
     let mut sums = BTreeMap::<(u64, u64), FullCounter>::new();
     for NodeAnswer { region, response, .. } in reports {
         for row in response {
-            let sum = sums.entry((row.key, row.window_end)).or_insert_with(|| FullCounter {
-                key: format!("{:016x}", row.key),
+            let Some(CurrentLimit { key, limit, policy, is_shadow, name }) = limits.get(&row.key) else { continue };
+            let reference = |id: fn(&RowName) -> Option<Uuid>| name.as_ref().and_then(id).map(|id| EntityId { id });
+            let sum = sums.entry((*key, row.window_end)).or_insert_with(|| FullCounter {
+                key: format!("{key:016x}"),
+                limit_by: name.as_ref().map(|name| name.limit_by.clone()),
+                identifier: name.as_ref().map(|name| name.identifier.clone()),
+                route: reference(|name| name.route),
+                service: reference(|name| name.service),
                 period: row.period,
                 window_end: row.window_end,
-                strict: row.is_strict,
-                limit: row.limit,
+                strict: *policy == Some(Consistency::Strict),
+                policy: policy.map(policy_name),
+                shadow: *is_shadow,
+                limit: *limit,
                 ..FullCounter::default()
             });
+            if *policy == Some(Consistency::Local) {
+                let used = row.own.saturating_sub(row.credit);
+                if (used, row.own) > (sum.used, sum.counted) {
+                    (sum.used, sum.counted, sum.regions) = (used, row.own, [(region.clone(), row.own)].into());
+                }
+                continue;
+            }
             if row.own > 0 {
                 let in_region = sum.regions.entry(region.clone()).or_default();
                 *in_region = in_region.saturating_add(row.own);
@@ -94,10 +168,6 @@ fn fullest(reports: Vec<NodeAnswer<Vec<CounterRow>>>) -> Vec<FullCounter> {
             sum.counted = sum.counted.max(row.counted).max(sum.regions.values().copied().fold(0, u64::saturating_add));
             sum.credit = sum.credit.max(row.credit);
             sum.used = sum.counted.saturating_sub(sum.credit);
-            if let Some(name) = row.name.filter(|_| sum.limit_by.is_none()) {
-                (sum.limit_by, sum.identifier) = (Some(name.limit_by), Some(name.identifier));
-                [sum.route, sum.service] = [name.route, name.service].map(|id| id.map(|id| EntityId { id }));
-            }
         }
     }
     let mut sums: Vec<_> = sums.into_values().filter(|sum| sum.counted > 0).collect();
@@ -120,11 +190,14 @@ mod tests {
         };
         let name = RowName { limit_by: "consumer".into(), identifier: "ann".into(), route: None, service: None };
         let report = |region: &str, rows| NodeAnswer { node: String::new(), region: region.into(), response: rows };
-        let sums = fullest(vec![
+        let named = CounterRow { name: Some(name), ..row(1, 3, 3, 0) };
+        let limits = [&named, &row(2, 0, 0, 0), &row(3, 0, 0, 0)].map(|row| (row.key, CurrentLimit::reported(row)));
+        let reports = vec![
             report("fra", vec![row(1, 0, 3, 0), row(2, 4, 9, 6)]),
-            report("syd", vec![CounterRow { name: Some(name), ..row(1, 3, 3, 0) }]),
-            report("syd", vec![row(1, 2, 2, 0), row(3, 0, 0, 0)]),
-        ]);
+            report("syd", vec![named]),
+            report("syd", vec![row(1, 2, 2, 0), row(3, 0, 0, 0), row(4, 9, 9, 0)]),
+        ];
+        let sums = fullest(reports, &limits.into());
         let shown =
             |sum: &FullCounter| ["identifier", "counted", "used", "regions"].map(|name| json!(sum)[name].clone());
         let expected = json!([["ann", 5, 5, { "syd": 5 }], [null, 9, 3, { "fra": 4 }]]);

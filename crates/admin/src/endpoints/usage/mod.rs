@@ -1,30 +1,30 @@
 //! `/usage` and `/consumers/{consumer}/usage`: how much of its limits a client has used on all nodes, and corrections
 //! of that. Kong has no such endpoints.
 
+pub(crate) mod credit_list;
+pub mod credits;
+pub(crate) mod current_limits;
 mod probe;
 pub(crate) mod reading;
-mod selection;
+pub(crate) mod selection;
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use http::StatusCode;
+use http::HeaderMap;
 use serde_json::{Value, json};
-use tidegate_core::clock::{unix_ms, unix_s};
+use tidegate_core::clock::unix_ms;
 use tidegate_core::entity::Kind;
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::entity::kind::plugin_declaration::Plugins;
-use tidegate_core::entity::write::{Intent, prepare};
 use tidegate_limits::counter::Consistency;
-use tidegate_limits::counter::usage::credits::{CREDITS_MAX, Credit, Credits};
-use tidegate_proto::Revision;
-use tidegate_store::ledger::{Ledger, WriteError};
+use tidegate_limits::counter::usage::credits::{CREDITS_MAX, Credit, CreditRecord, Credits};
 
-use crate::endpoints::usage::probe::{FoundMeter, MeterSearch};
+use crate::endpoints::usage::credits::{CreditNote, IdempotencyKey};
+use crate::endpoints::usage::probe::FoundMeter;
 use crate::endpoints::usage::reading::UsageReading;
 use crate::endpoints::usage::selection::{UsageArguments, UsageError};
 use crate::entities::AdminRequest;
 use crate::handles::AdminHandles;
-use crate::message::reply::{self, Reply};
+use crate::message::reply::Reply;
 use crate::message::typed::{self, ClusterRows};
 
 /// Greatest credit. With it, a limit still fits the 40 bits of a count.
@@ -47,54 +47,66 @@ pub(crate) async fn respond(
     handles: &AdminHandles,
     action: UsageAction,
     consumer: Option<&str>,
+    headers: &HeaderMap,
     request: AdminRequest<'_>,
 ) -> Reply {
-    match execute(handles, action, consumer, request).await {
-        Ok(reply) => reply,
-        Err(UsageError::Invalid(text)) => reply::bad_request(&text),
-        Err(UsageError::Missing(text)) => reply::message(StatusCode::NOT_FOUND, &text),
-    }
+    execute(handles, action, consumer, headers, request).await.unwrap_or_else(UsageError::reply)
 }
 
 async fn execute(
     handles: &AdminHandles,
     action: UsageAction,
     consumer: Option<&str>,
+    headers: &HeaderMap,
     request: AdminRequest<'_>,
 ) -> Result<Reply, UsageError> {
     let is_credit = action == UsageAction::Credit;
     let arguments = UsageArguments::new(request, consumer, if is_credit { &["amount"] } else { &[] })?;
     let amount = is_credit.then(|| amount(arguments.first("amount"))).transpose()?;
-    let (now_ms, now_s) = (unix_ms(), unix_s());
-    let selection = handles.ledger.read(|catalog| arguments.select(&Draft::new(catalog, now_s)))?;
-    let (Some(snapshot), Some(counters)) = (handles.live.load(), handles.cluster.counters()) else {
-        return Ok(reply::message(StatusCode::SERVICE_UNAVAILABLE, "this node has no configuration: ask another"));
-    };
-    let names_plugin = selection.plugin.is_some();
-    let search = MeterSearch { snapshot, counters: counters.clone(), selection, now_ms };
-    let mut meters = match tokio::task::spawn_blocking(move || search.meters()).await {
-        Ok(meters) => meters?,
-        Err(error) => return Ok(reply::unexpected(&error)),
-    };
-    if action != UsageAction::Show {
-        meters = correctable(meters, names_plugin)?;
+    let key = if action == UsageAction::Show { None } else { IdempotencyKey::of(headers, &arguments)? };
+    if let Some(key) = key
+        && let Some(first) = credits::find(handles, key.id).await
+    {
+        return credits::commit(handles, vec![first], Some(key), None).await;
     }
+    let mut meters = probe::search(handles, &arguments).await?;
+    if action != UsageAction::Show {
+        meters = correctable(meters, arguments.first("plugin").is_some())?;
+    }
+    let (counters, now_ms) = (handles.cluster.counters().ok_or_else(UsageError::without_configuration)?, unix_ms());
     let (readings, missing) = reading::read(&*handles.cluster, counters, meters, now_ms).await;
-    let mut revision = None;
-    if action != UsageAction::Show {
-        let credits = corrections(&readings, counters.credits(), amount)?;
-        match store(&handles.ledger, &credits, now_s).await {
-            Ok(written) => revision = written,
-            Err(error) => return Ok(reply::write_failed(error)),
-        }
-        counters.credits().merge(credits, &handles.queries.node_id, now_s.unsigned_abs());
-    }
-    let row = |reading: &UsageReading| {
-        let plugin = handles.ledger.read(|catalog| catalog.get(Kind::PLUGINS, reading.found.plugin_id).cloned());
-        reading.row(counters.credits(), &plugin.map_or(Value::Null, |plugin| plugin.doc().into()))
+    let rows = |credits: &Credits| {
+        let row = |reading: &UsageReading| {
+            let plugin = handles.ledger.read(|catalog| catalog.get(Kind::PLUGINS, reading.found.plugin_id).cloned());
+            reading.row(credits, &plugin.map_or(Value::Null, |plugin| plugin.doc().into()))
+        };
+        ClusterRows { data: readings.iter().map(row).collect(), missing: missing.iter().cloned().collect() }
     };
-    let reply = typed::ok(ClusterRows { data: readings.iter().map(row).collect(), missing: Vec::from_iter(missing) });
-    Ok(revision.into_iter().fold(reply, reply::with_revision))
+    let first = readings.first().filter(|_| action != UsageAction::Show);
+    let Some((found, (counter, window))) = first.and_then(|first| Some((&first.found, first.counter()?))) else {
+        return Ok(typed::ok(rows(counters.credits())));
+    };
+    let mut new = corrections(&readings, counters.credits(), amount)?;
+    if let Some(key) = key {
+        // A reset has any number of records, so its key gets one that gives nothing.
+        if !is_credit {
+            new.insert(0, Credit::new(counter, window, 0));
+        }
+        new.iter_mut().take(1).for_each(|credit| key.mark(credit, now_ms / 1000));
+    }
+    // The answer is stored with the correction, so it is made before.
+    let (mut records, after): (Vec<Arc<CreditRecord>>, _) =
+        (new.into_iter().map(Into::into).collect(), Credits::default());
+    after.add(counters.credits().records().into_iter().chain(records.clone()), "", now_ms / 1000);
+    let mut answer = json!(rows(&after));
+    if let Some(record) = records.first_mut().filter(|_| is_credit || key.is_some()).map(Arc::make_mut) {
+        if is_credit {
+            answer["id"] = json!(record.credit.id);
+        }
+        let note = CreditNote::new(found, window, counters).answering(key, &answer);
+        (record.created_ms, record.note) = (Some(unix_ms()), Some(json!(note).to_string()));
+    }
+    credits::commit(handles, records, key, Some(answer)).await
 }
 
 /// Returns the counters that a correction applies to. The counter of a consumer group is shared with other consumers,
@@ -147,7 +159,7 @@ fn corrections(readings: &[UsageReading], credits: &Credits, amount: Option<u64>
             ));
         }
     };
-    if credits.with_all(|all| all.len()) + new.len() > CREDITS_MAX {
+    if credits.records().len() + new.len() > CREDITS_MAX {
         return refuse(format!(
             "current windows have the maximum of {CREDITS_MAX} credits and resets; raise the limit"
         ));
@@ -160,23 +172,4 @@ fn describe(reading: &UsageReading) -> String {
     let period = meter.period.map(|period| period.to_string()).unwrap_or_default();
     let unit = meter.unit.as_ref().map(|unit| format!(", unit {unit}")).unwrap_or_default();
     format!("period {period}{unit}, {} {}, plugin {}", meter.limit_by.join("+"), meter.identifier, found.plugin_id)
-}
-
-/// Stores credits. Returns the revision if they became entities; without a store, `node::limits::credits` saves them and
-/// passes them on.
-pub async fn store(ledger: &Ledger, credits: &[Credit], now_s: i64) -> Result<Option<Revision>, WriteError> {
-    if !ledger.store().writable() || credits.is_empty() {
-        return Ok(None);
-    }
-    let written = ledger.write_from_anywhere(now_s, |draft| {
-        let plugins = Plugins::default();
-        for credit in credits {
-            let mut doc = json!(credit).as_object().cloned().unwrap_or_default();
-            doc.insert("ttl".to_owned(), credit.until.saturating_sub(now_s.unsigned_abs()).max(1).into());
-            let checked = prepare(Kind::LIMIT_CREDITS, doc, Intent::Insert, draft, &plugins, now_s)?;
-            draft.insert(checked)?;
-        }
-        Ok(())
-    });
-    Ok(Some(written.await?.1))
 }

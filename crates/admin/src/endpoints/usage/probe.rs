@@ -7,6 +7,8 @@ use std::collections::HashSet;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use tidegate_core::clock::{unix_ms, unix_s};
+use tidegate_core::entity::catalog::draft::Draft;
 use tidegate_core::http1::request::RequestHead;
 use tidegate_core::order::Order;
 use tidegate_core::plugin::Exchange;
@@ -19,12 +21,15 @@ use tidegate_snapshot::compiled::Snapshot;
 use tidegate_snapshot::plan::RoutePlan;
 use uuid::Uuid;
 
-use crate::endpoints::usage::selection::{UsageError, UsageSelection};
+use crate::endpoints::usage::selection::{UsageArguments, UsageError, UsageSelection};
+use crate::handles::AdminHandles;
+use crate::message::reply;
 
 /// Maximum number of counters in one request.
 const METERS_MAX: usize = 1_000;
 
 /// A counter, and the plugin instance that uses it.
+#[derive(Clone)]
 pub(super) struct FoundMeter {
     pub plugin_id: Uuid,
     pub plugin_name: Box<str>,
@@ -37,6 +42,16 @@ pub(super) struct MeterSearch {
     pub counters: Arc<Counters>,
     pub selection: UsageSelection,
     pub now_ms: u64,
+}
+
+/// Returns the counters that the arguments select.
+pub(super) async fn search(handles: &AdminHandles, arguments: &UsageArguments) -> Result<Vec<FoundMeter>, UsageError> {
+    let selection = handles.ledger.read(|catalog| arguments.select(&Draft::new(catalog, unix_s())))?;
+    let (Some(snapshot), Some(counters)) = (handles.live.load(), handles.cluster.counters().cloned()) else {
+        return Err(UsageError::without_configuration());
+    };
+    let search = MeterSearch { snapshot, counters, selection, now_ms: unix_ms() };
+    tokio::task::spawn_blocking(move || search.meters()).await.map_err(|error| reply::unexpected(&error))?
 }
 
 impl MeterSearch {
@@ -80,7 +95,7 @@ impl MeterSearch {
         Ok(found)
     }
 
-    fn ask(
+    pub(super) fn ask(
         &self,
         instance: &Instance,
         plan: &RoutePlan,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
-use serde::{Serialize, Serializer};
+use serde::Serialize;
 use serde_json::Value;
 use tidegate_cluster::core::view::{Cluster, MemberState};
 use tidegate_limits::counter::usage::credits::{Credit, Credits};
@@ -37,8 +37,8 @@ pub(crate) struct UsageRow {
     pub limit_by: String,
     pub identifier: String,
     pub unit: Option<String>,
-    #[serde(serialize_with = "policy_name")]
-    pub policy: Consistency,
+    pub policy: &'static str,
+    pub shadow: bool,
     pub period: Option<String>,
     window_start: Option<u64>,
     pub window_end: Option<u64>,
@@ -145,7 +145,8 @@ impl UsageReading {
             limit_by: meter.limit_by.join("+"),
             identifier: meter.identifier.clone(),
             unit: meter.unit.clone(),
-            policy: meter.consistency,
+            policy: policy_name(meter.consistency),
+            shadow: is_shadow(plugin),
             period: meter.period.map(|period| period.to_string()),
             window_start: counter.map(|(_, window)| window.start_s()),
             window_end: counter.map(|(_, window)| window.end_s()),
@@ -185,10 +186,15 @@ fn windows(current: AnyWindow) -> impl Iterator<Item = AnyWindow> {
     std::iter::once(current).chain(current.period.is_sliding().then(|| current.previous()))
 }
 
-fn policy_name<S: Serializer>(consistency: &Consistency, out: S) -> Result<S::Ok, S::Error> {
-    out.serialize_str(match consistency {
+/// Whether the document of a plugin entity describes limits that refuse nothing.
+pub(super) fn is_shadow(plugin: &Value) -> bool {
+    plugin["config"]["shadow"] == true
+}
+
+pub(crate) fn policy_name(consistency: Consistency) -> &'static str {
+    match consistency {
         Consistency::Local => "local",
         Consistency::Cluster => "cluster",
         Consistency::Strict => "strict",
-    })
+    }
 }

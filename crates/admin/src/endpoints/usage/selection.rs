@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use http::{HeaderMap, HeaderName, HeaderValue};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use serde_json::Value;
 use tidegate_core::entity::Kind;
 use tidegate_core::entity::catalog::draft::Draft;
@@ -14,24 +14,27 @@ use uuid::Uuid;
 
 use crate::entities::AdminRequest;
 use crate::entities::address::EntityAddress;
+use crate::message::reply::{self, Reply};
 
 /// The arguments that identify counters; at least one is required.
-const IDENTIFIERS: [&str; 7] = ["consumer", "credential", "ip", "header", "path", "service", "route"];
+pub(crate) const IDENTIFIERS: [&str; 7] = ["consumer", "credential", "ip", "header", "path", "service", "route"];
 /// The arguments that leave out some of these counters.
-const FILTERS: [&str; 3] = ["plugin", "period", "unit"];
+pub(crate) const FILTERS: [&str; 3] = ["plugin", "period", "unit"];
 /// The arguments that the Admin API handles for every path.
 const GENERAL: [&str; 3] = ["wait", "timeout_ms", "dry_run"];
 
-/// The message of a response with status 400 or 404.
+/// The message of a response with status 400 or 404, or another response.
 pub(super) enum UsageError {
     Invalid(String),
     Missing(String),
+    Failed(Box<Reply>),
 }
 
 /// The arguments in the query and the body of a request.
-pub(super) struct UsageArguments(Vec<(String, String)>);
+pub(super) struct UsageArguments(pub Vec<(String, String)>);
 
 /// A client, or without one a route or service, and the filters.
+#[derive(Default)]
 pub(super) struct UsageSelection {
     pub consumer: Option<Uuid>,
     /// The credential that was named, or else all credentials of the consumer.
@@ -46,6 +49,26 @@ pub(super) struct UsageSelection {
     pub plugin: Option<String>,
     pub period: Option<AnyPeriod>,
     pub unit: Option<String>,
+}
+
+impl UsageError {
+    pub(super) fn reply(self) -> Reply {
+        match self {
+            Self::Invalid(text) => reply::bad_request(&text),
+            Self::Missing(text) => reply::message(StatusCode::NOT_FOUND, &text),
+            Self::Failed(reply) => *reply,
+        }
+    }
+
+    pub(super) fn without_configuration() -> Self {
+        reply::message(StatusCode::SERVICE_UNAVAILABLE, "this node has no configuration: ask another").into()
+    }
+}
+
+impl From<Reply> for UsageError {
+    fn from(reply: Reply) -> Self {
+        Self::Failed(Box::new(reply))
+    }
 }
 
 impl UsageArguments {
@@ -116,7 +139,7 @@ impl UsageArguments {
     /// Returns the consumer and the credentials of the client. A credential without an entity, such as one of LDAP, has
     /// no consumer.
     fn identity(&self, consumer: Option<Uuid>, draft: &Draft<'_>) -> Result<(Option<Uuid>, Vec<Uuid>), UsageError> {
-        let mut kinds = bundled::PLUGINS.iter().filter_map(|plugin| Some(plugin.credentials?.kind));
+        let mut kinds = credential_kinds();
         let Some(text) = self.first("credential") else {
             let entities =
                 kinds.flat_map(|kind| consumer.map_or(Vec::new(), |id| draft.children(kind, "consumer", id)));
@@ -156,8 +179,12 @@ impl UsageSelection {
     }
 }
 
+pub(crate) fn credential_kinds() -> impl Iterator<Item = Kind> {
+    bundled::PLUGINS.iter().filter_map(|plugin| Some(plugin.credentials?.kind))
+}
+
 /// Parses a period in the form in which responses show it.
-fn period(text: &str) -> Result<AnyPeriod, UsageError> {
+pub(super) fn period(text: &str) -> Result<AnyPeriod, UsageError> {
     let of_length =
         |suffix: &str, period: fn(u64) -> Option<AnyPeriod>| period(text.strip_suffix(suffix)?.parse().ok()?);
     let calendar = Period::ALL.into_iter().find(|period| period.name() == text).map(AnyPeriod::from);

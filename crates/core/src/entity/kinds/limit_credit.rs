@@ -1,6 +1,6 @@
 //! The kind `limit_credits`: credits and resets of rate limits; see `tidegate_limits::counter::usage::credits`.
 //!
-//! Kong has no such entity, and the Admin API has no endpoint for the kind. An entity expires with its window.
+//! Kong has no such entity, and only `/usage` of the Admin API writes the kind. An entity expires at `until`.
 
 use crate::entity::declare::fields::{CREATED_AT, ID};
 use crate::entity::declare::{Declaration, Field};
@@ -16,8 +16,9 @@ pub static DECLARATION: Declaration = Declaration {
         Field::integer("amount").required(),
         Field::boolean("is_reset").required(),
         Field::string("node"),
+        Field::integer("created_ms"),
+        Field::string("note"),
     ],
     ttl: true,
-    exported: false,
     ..Declaration::EMPTY
 };

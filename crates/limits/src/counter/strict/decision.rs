@@ -204,6 +204,7 @@ impl StrictShard {
                 counter.name.is_none() && (counted == NAMING_THRESHOLD || counted * 10 >= rights.limit);
         } else {
             rights.refused += 1;
+            verdict.needs_name |= counter.name.is_none() && rights.refused == 1;
         }
         if !counter.is_listed {
             self.list_changed(limit.key(), limit.window.period, outcome);

@@ -208,6 +208,11 @@ impl StrictCounters {
         self.read(key ^ TWIN_MASK, period)
     }
 
+    /// Returns the key of the estimated counter that also counts the requests of the strict counter with this key.
+    pub fn twin_of(key: u64) -> u64 {
+        key ^ TWIN_MASK
+    }
+
     /// Returns the windows in which the schedule gives no rights to some or all counters, whatever their family is.
     pub fn lost(&self) -> LostWindows {
         self.shards.iter().fold(LostWindows::default(), |lost, shard| lost.union(shard.locked().lost))

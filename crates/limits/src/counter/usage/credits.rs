@@ -1,10 +1,14 @@
 //! Credits and resets: amounts that an operator gives back to one counter in one window.
 //!
 //! A count is never lowered, because peers keep the highest one. The credits of a window are a second total, by which
-//! the limit is raised. They form a set that only grows until the window ends, so nodes may receive them in any order
-//! and several times. Credits add up. Of several resets the greatest counts, so two at the same time act as one.
+//! the limit is raised. Credits add up. Of several resets the greatest counts, so two at the same time act as one.
+//!
+//! No record is ever changed: a credit is revoked by a second record. So nodes may receive records in any order and
+//! several times, and neither a late copy nor an older export undoes a revocation. Without a store, a node has the union
+//! of all records (`Credits::add`). With a store it has those of the store, also after a restore (`Credits::follow`).
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::hash::BuildHasher;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -19,23 +23,38 @@ use crate::counter::keys::key_of;
 use crate::counter::sliding::WindowCounts;
 use crate::lock::Lock;
 
-/// Maximum number of credits and resets in current windows.
+/// Maximum number of credits and resets in current windows. As many revocations can be added.
 pub const CREDITS_MAX: usize = 100_000;
+/// The bits in which the id of a revocation differs from that of its credit.
+const REVOCATION_BITS: u128 = 0xffff_ffff_ffff;
 
-/// One credit or reset, with the members of an entity of the kind `limit_credits`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// One credit or reset.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Credit {
     pub id: Uuid,
     /// Key of the counter, in hexadecimal digits.
     pub counter: String,
     /// Start of the window in Unix seconds.
     pub window_start: u64,
-    /// Unix time in seconds from which no decision needs the window.
+    /// Unix time in seconds from which the credit is dropped; not before decisions stop needing the window.
     pub until: u64,
     pub amount: u64,
     pub is_reset: bool,
     /// The only node for which a reset applies, because each node has a count of its own.
     pub node: Option<String>,
+}
+
+/// A credit as it is stored and sent, with the members of an entity of the kind `limit_credits`. Nodes of version 0.2.0
+/// write and pass on only the members of `credit`.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct CreditRecord {
+    #[serde(flatten)]
+    pub credit: Credit,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub created_ms: Option<u64>,
+    /// What the Admin API keeps about the request. It has no effect on a limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub note: Option<String>,
 }
 
 /// The credits and resets of one window of one counter.
@@ -54,11 +73,19 @@ pub struct WindowCredit {
 /// All credits that a node has received.
 #[derive(Default)]
 pub struct Credits {
-    by_id: Mutex<BTreeMap<Uuid, Credit>>,
+    known: Mutex<KnownRecords>,
     /// By key of the counter and start of the window. Requests read this copy without a lock.
     totals: ArcSwap<HashMap<(u64, u64), WindowCredit, FixedState>>,
     exist: AtomicBool,
     changed: Notify,
+}
+
+#[derive(Default)]
+struct KnownRecords {
+    by_id: BTreeMap<Uuid, Arc<CreditRecord>>,
+    /// The ids of the records that apply although the store has not had them yet.
+    held: BTreeSet<Uuid>,
+    digest: u64,
 }
 
 impl Credit {
@@ -75,8 +102,31 @@ impl Credit {
         }
     }
 
-    fn key(&self) -> Option<u64> {
+    /// Returns the record that revokes this credit. It is the same on all nodes, and gives nothing itself.
+    pub fn revocation(&self) -> Self {
+        Self { id: self.revocation_id(), amount: 0, is_reset: false, ..self.clone() }
+    }
+
+    /// Returns the key of the counter; `None` if `counter` is invalid.
+    pub fn key(&self) -> Option<u64> {
         u64::from_str_radix(&self.counter, 16).ok().filter(|_| self.counter.len() == 16)
+    }
+
+    fn revocation_id(&self) -> Uuid {
+        Uuid::from_u128(self.id.as_u128() ^ REVOCATION_BITS)
+    }
+}
+
+impl CreditRecord {
+    /// Of two records with one id, the one with the lower rank applies: the earlier one, and one that is complete.
+    pub fn rank(&self) -> (u64, Option<&str>) {
+        (self.created_ms.unwrap_or(u64::MAX), self.note.as_deref())
+    }
+}
+
+impl From<Credit> for Arc<CreditRecord> {
+    fn from(credit: Credit) -> Self {
+        Arc::new(CreditRecord { credit, created_ms: None, note: None })
     }
 }
 
@@ -100,28 +150,66 @@ impl WindowCredit {
     }
 }
 
-impl Credits {
-    /// Adds the credits that are new, up to `CREDITS_MAX` in all, and drops expired ones. `node_id` is this node's.
-    pub fn merge(&self, credits: impl IntoIterator<Item = Credit>, node_id: &str, now_s: u64) {
-        let mut by_id = self.by_id.locked();
-        let before = by_id.len();
-        by_id.retain(|_, credit| credit.until > now_s);
-        let kept = by_id.len();
-        for credit in credits {
-            if credit.until > now_s && credit.key().is_some() && by_id.len() < CREDITS_MAX {
-                by_id.entry(credit.id).or_insert(credit);
+impl KnownRecords {
+    fn add(&mut self, records: impl IntoIterator<Item = Arc<CreditRecord>>, now_s: u64) {
+        self.by_id.retain(|_, record| record.credit.until > now_s);
+        for record in records.into_iter().filter(|it| it.credit.until > now_s && it.credit.key().is_some()) {
+            let has_room = self.by_id.len() < 2 * CREDITS_MAX;
+            if self.by_id.get(&record.credit.id).map_or(has_room, |other| record.rank() < other.rank()) {
+                self.by_id.insert(record.credit.id, record);
             }
         }
-        if before == kept && kept == by_id.len() {
+    }
+
+    fn in_force(&self) -> impl Iterator<Item = &Credit> {
+        let credits = self.by_id.values().map(|record| &record.credit);
+        credits.filter(|it| (it.amount > 0 || it.is_reset) && !self.by_id.contains_key(&it.revocation_id()))
+    }
+}
+
+impl Credits {
+    /// Adds the records that are new, and drops expired ones. `node_id` is this node's.
+    pub fn add(&self, records: impl IntoIterator<Item = Arc<CreditRecord>>, node_id: &str, now_s: u64) {
+        self.change(node_id, |known| known.add(records, now_s));
+    }
+
+    /// As `add`, for credits without a note.
+    pub fn merge(&self, credits: impl IntoIterator<Item = Credit>, node_id: &str, now_s: u64) {
+        self.add(credits.into_iter().map(Into::into), node_id, now_s);
+    }
+
+    /// As `add`, for records that apply before they are stored: `follow` keeps each until the store has had it.
+    pub fn hold(&self, records: &[Arc<CreditRecord>], node_id: &str, now_s: u64) {
+        self.change(node_id, |known| {
+            known.held.extend(records.iter().map(|record| record.credit.id));
+            known.add(records.iter().cloned(), now_s);
+        });
+    }
+
+    /// Replaces the records with those of the store that have not expired.
+    pub fn follow(&self, stored: Vec<Arc<CreditRecord>>, node_id: &str, now_s: u64) {
+        self.change(node_id, |known| {
+            stored.iter().for_each(|record| _ = known.held.remove(&record.credit.id));
+            known.by_id.retain(|id, _| known.held.contains(id));
+            known.add(stored, now_s);
+        });
+    }
+
+    fn change(&self, node_id: &str, change: impl FnOnce(&mut KnownRecords)) {
+        let mut known = self.known.locked();
+        change(&mut known);
+        let hashes = known.by_id.values().map(|record| foldhash::quality::FixedState::default().hash_one(record));
+        let digest = hashes.fold(0, u64::wrapping_add);
+        if std::mem::replace(&mut known.digest, digest) == digest {
             return;
         }
         let mut totals = HashMap::<_, WindowCredit, FixedState>::default();
-        for credit in by_id.values() {
+        for credit in known.in_force() {
             totals.entry((credit.key().unwrap_or(0), credit.window_start)).or_default().add(credit);
         }
         totals.values_mut().for_each(|total| total.here = total.on_node(Some(node_id)));
+        self.exist.store(!totals.is_empty(), Ordering::Release);
         self.totals.store(Arc::new(totals));
-        self.exist.store(!by_id.is_empty(), Ordering::Release);
         self.changed.notify_one();
     }
 
@@ -139,8 +227,8 @@ impl Credits {
         runs: impl Fn(&str) -> bool,
         count: impl Fn(u64, u64) -> Option<u64>,
     ) -> Vec<Credit> {
-        let (by_id, totals, mut resets) = (self.by_id.locked(), self.totals.load(), BTreeMap::<_, Credit>::new());
-        for reset in by_id.values().filter(|credit| credit.node.as_deref().is_some_and(|node| !runs(node))) {
+        let (known, totals, mut resets) = (self.known.locked(), self.totals.load(), BTreeMap::<_, Credit>::new());
+        for reset in known.in_force().filter(|credit| credit.node.as_deref().is_some_and(|node| !runs(node))) {
             let window = (reset.key().unwrap_or(0), reset.window_start);
             if totals.get(&window).is_some_and(|total| !total.node_resets.contains_key(node_id)) {
                 let own = || Credit { id: Uuid::new_v4(), amount: 0, node: Some(node_id.to_owned()), ..reset.clone() };
@@ -151,9 +239,18 @@ impl Credits {
         resets.into_values().collect()
     }
 
-    /// Calls `read` with all credits by id.
-    pub fn with_all<T>(&self, read: impl FnOnce(&BTreeMap<Uuid, Credit>) -> T) -> T {
-        read(&self.by_id.locked())
+    /// Returns all records, also revoked ones and revocations, in the order of their ids.
+    pub fn records(&self) -> Vec<Arc<CreditRecord>> {
+        self.known.locked().by_id.values().cloned().collect()
+    }
+
+    pub fn record(&self, id: Uuid) -> Option<Arc<CreditRecord>> {
+        self.known.locked().by_id.get(&id).cloned()
+    }
+
+    /// Returns a hash of all records; 0 without any. Nodes with the same records have the same digest.
+    pub fn digest(&self) -> u64 {
+        self.known.locked().digest
     }
 
     /// Returns the credits of a window of the counter with this key.

@@ -1,6 +1,8 @@
 //! Tests of the effect of credits on decisions.
 
-use crate::counter::usage::credits::Credit;
+use std::sync::Arc;
+
+use crate::counter::usage::credits::{Credit, CreditRecord, Credits};
 use crate::counter::usage::{Meter, UsageQuery};
 use crate::counter::{AnyLimit, AnyPeriod, AnyWindow, Charge, Consistency, CounterOptions, Counters, Limit, Period};
 
@@ -84,4 +86,61 @@ fn a_node_takes_over_the_resets_of_nodes_that_do_not_run_once_and_up_to_its_coun
     check(&[("old", 7)], 2, &[2]);
     check(&[("old", 7), ("new", 0)], 10, &[]);
     check(&[("peer", 9)], 10, &[]);
+}
+
+fn granted(credits: &Credits) -> u64 {
+    credits.in_window(Counters::key(SUBJECT, Period::Day), AnyWindow::at(Period::Day.into(), START_MS / 1000)).granted
+}
+
+#[test]
+fn records_give_the_same_credit_in_any_order() {
+    let (revoked, keyed) = (credit(Period::Day.into(), 500), credit(Period::Day.into(), 7));
+    let noted = |amount, created_ms| {
+        let credit = Credit { amount, ..keyed.clone() };
+        Arc::new(CreditRecord { credit, created_ms: Some(created_ms), note: Some("note".to_owned()) })
+    };
+    let mut records = [revoked.revocation().into(), revoked.into(), noted(7, 1), noted(9, 2), keyed.clone().into()];
+    let mut outcomes = Vec::new();
+    for turn in 0..10 {
+        if turn == 5 {
+            records.reverse()
+        } else {
+            records.rotate_left(1)
+        }
+        let credits = Credits::default();
+        records.iter().for_each(|record| credits.add([record.clone()], "here", START_MS / 1000));
+        assert_eq!((granted(&credits), credits.record(keyed.id)), (7, Some(noted(7, 1))));
+        outcomes.push(credits.digest());
+    }
+    outcomes.dedup();
+    assert_eq!(outcomes.len(), 1);
+}
+
+#[test]
+fn credits_follow_a_store_that_goes_back_and_held_ones_wait_for_it() {
+    let (credits, now_s) = (Credits::default(), START_MS / 1000);
+    let [first, second, held] =
+        [1, 20, 300].map(|amount| Arc::<CreditRecord>::from(credit(Period::Day.into(), amount)));
+    let check = |stored: &[&Arc<CreditRecord>], expected: u64| {
+        credits.follow(stored.iter().copied().cloned().collect(), "here", now_s);
+        assert_eq!((granted(&credits), credits.exist()), (expected, expected > 0), "{stored:?}");
+    };
+    check(&[&first, &second], 21);
+    check(&[&first, &second, &first.credit.revocation().into()], 20);
+    check(&[&first], 1);
+    credits.hold(std::slice::from_ref(&held), "here", now_s);
+    check(&[&first], 301);
+    check(&[&held], 300);
+    check(&[], 0);
+}
+
+#[test]
+fn a_refusal_asks_for_the_name_of_a_counter_that_an_earlier_process_has_filled() {
+    let limits = [Limit { period: Period::Hour, limit: 7.0 }, Limit { period: Period::Day, limit: 100.0 }];
+    for limits in [&limits[..1], &limits] {
+        let (counters, window) = (counters(), AnyWindow::at(Period::Hour.into(), START_MS / 1000));
+        counters.restore_shared(Counters::key(SUBJECT, Period::Hour), window, 7, [0, 7], START_MS);
+        let verdict = counters.hit(SUBJECT, Consistency::Cluster, limits, START_MS);
+        assert!(!verdict.admitted && verdict.needs_name, "{verdict:?}");
+    }
 }

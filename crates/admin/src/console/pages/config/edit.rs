@@ -213,6 +213,7 @@ impl Editor<'_> {
             @for warning in reply::notices(&tried.headers) {
                 (parts::notice(Tone::Warn, parts::text(warning)))
             }
+            @if let Some(warning) = self.counting_alone(&after) { (parts::notice(Tone::Warn, warning)) }
             @if is_unchanged {
                 (parts::empty("No changes", html! { "The form has the values that are stored." }))
             } @else if differences.is_empty() {
@@ -230,6 +231,18 @@ impl Editor<'_> {
             }
         };
         self.page(content)
+    }
+
+    /// Returns a warning if each node of a cluster counts a limit alone. That is Kong's default, which no comparison shows.
+    fn counting_alone(&self, plugin: &Value) -> Option<String> {
+        let is_local = |field: &&str| plugin["config"][*field] == "local";
+        let field = ["policy", "strategy"].into_iter().find(is_local)?;
+        self.visit.handles().cluster.view().has_mesh().then(|| {
+            format!(
+                "With {field} = local, this limit counts per node: a client gets the whole limit from each node. For one \
+                 limit on all nodes, go back and set {field} to cluster."
+            )
+        })
     }
 
     async fn form_page(&self, problems: &FormProblems, focus: Option<&str>) -> Outcome {

@@ -2,12 +2,15 @@
 
 use maud::{Markup, html};
 use serde_json::Value;
+use tidegate_core::clock::unix_s;
 use tidegate_core::entity::Kind;
+use tidegate_core::entity::catalog::draft::Draft;
 use uuid::Uuid;
 
 use crate::console::parts::units::{self, part};
 use crate::console::parts::{self, Tone};
 use crate::console::visit::Visit;
+use crate::entities::address::EntityAddress;
 use crate::message::query::link;
 use crate::message::typed::EntityId;
 
@@ -16,15 +19,25 @@ pub(super) const PATH: &str = "/console/limits";
 const NEARLY_FULL: f64 = 0.8;
 
 /// Returns whose requests a row counts, as a link to that client's usage if there is such a page.
-pub(super) fn client(limit_by: &str, identifier: &str) -> Markup {
+pub(super) fn client(visit: &Visit, limit_by: &str, identifier: &str) -> Markup {
     html! {
         @match limit_by {
             "" => { span.muted { "Unnamed counter" } }
-            "consumer" | "ip" => { a href=(link(PATH, &[(limit_by, Some(identifier))])) { (parts::name(identifier)) } }
+            "consumer" | "credential" | "ip" | "path" | "route" | "service" => {
+                // The name of a counter of units ends with the unit.
+                @let key = identifier.strip_suffix(')').and_then(|name| name.rsplit_once(" (")).filter(|_| !exists(visit, Kind::CONSUMERS, identifier));
+                a href=(link(PATH, &[(limit_by, Some(key.map_or(identifier, |(key, _)| key)))])) { (parts::name(identifier)) }
+            }
             _ => { (parts::name(identifier)) }
         }
-        span.below { (limit_by) }
+        span.below { (limit_by) @if limit_by == "header" { ": search for its value" } }
     }
+}
+
+/// Whether an entity has this id or name.
+pub(super) fn exists(visit: &Visit, kind: Kind, key: &str) -> bool {
+    let Ok(address) = EntityAddress::parse(kind, key) else { return false };
+    visit.handles().ledger.read(|catalog| address.find(kind, &Draft::new(catalog, unix_s())).is_some())
 }
 
 /// Returns the route or service to which a limit applies.
@@ -38,6 +51,19 @@ pub(super) fn scope(visit: &Visit, route: Option<EntityId>, service: Option<Enti
     html! { a href={ "/console/config/" (kind.name) "/" (id) } { (name) } span.below { (noun) } }
 }
 
+/// As `scope`, for the `document` of a plugin entity.
+pub(super) fn scope_of(visit: &Visit, plugin: &Value) -> Markup {
+    if plugin.is_null() {
+        unknown()
+    } else {
+        scope(visit, EntityId::of(&plugin["route"]), EntityId::of(&plugin["service"]))
+    }
+}
+
+pub(super) fn unknown() -> Markup {
+    html! { span.muted { "Unknown" } }
+}
+
 /// Returns the fields of an entity; null if it was deleted.
 pub(super) fn document(visit: &Visit, kind: Kind, id: Uuid) -> Value {
     let entity = visit.handles().ledger.read(|catalog| catalog.get(kind, id).cloned());
@@ -46,17 +72,19 @@ pub(super) fn document(visit: &Visit, kind: Kind, id: Uuid) -> Value {
 
 /// Returns the cells with the used part of a counter's limit, and with the end of its window. `window` is the period
 /// and its end in Unix seconds; `None` for requests in progress.
-pub(super) fn usage(used: u64, limit: u64, window: Option<(&str, u64)>, is_strict: bool) -> Markup {
+pub(super) fn usage(used: u64, limit: u64, window: Option<(&str, u64)>, policy: &str, is_shadow: bool) -> Markup {
     html! {
         td.num {
             strong { (units::count(used)) } " of " (units::count(limit))
             span.below {
                 @match window { Some((period, _)) => { "per " (period) } None => { "in progress" } }
-                @if is_strict { ", strict" }
+                @match policy { "strict" => { ", strict" } "local" => { ", per node" } _ => {} }
+                @if is_shadow { ", shadow" }
             }
         }
         td.minor.num {
             @match part(used, limit) {
+                _ if is_shadow => { (parts::badge(Tone::Neutral, "Not enforced")) }
                 _ if used >= limit => { (parts::badge(Tone::Bad, "Full")) }
                 share @ NEARLY_FULL.. => { (parts::badge(Tone::Warn, &units::percent(share))) }
                 share => { (units::percent(share)) }

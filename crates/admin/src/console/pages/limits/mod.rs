@@ -1,17 +1,20 @@
-//! The limits page: the fullest counters, refusals over time, and whom limits in shadow mode would refuse.
+//! The limits page: the fullest counters, credits, refusals over time, and whom limits in shadow mode would refuse.
 
 mod cells;
+pub(crate) mod credits;
+mod search;
 pub(crate) mod usage;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use futures_util::future::{OptionFuture, join, try_join3};
+use futures_util::future::{OptionFuture, join3, try_join3};
 use maud::{Markup, html};
 use tidegate_core::entity::Kind;
 use tidegate_core::order::Order;
 
 use crate::console::page::{Outcome, Page, Section};
+use crate::console::pages::limits::search::ClientSearch;
 use crate::console::parts::chart::{self, ChartLayer};
 use crate::console::parts::units::{self, part};
 use crate::console::parts::{self, Tone};
@@ -20,7 +23,7 @@ use crate::endpoints::limits::{LimitMode, current_mode};
 use crate::endpoints::overview::counters::FullCounter;
 use crate::endpoints::overview::timeline::TimelineReport;
 use crate::endpoints::shadow::ShadowedClient;
-use crate::message::typed::{ClusterRows, EntityId};
+use crate::message::typed::ClusterRows;
 
 /// The classes of the regions with the most requests in a bar. All further regions are one piece, with `REST`.
 const SHADES: [&str; 3] = ["accent", "accent-2", "accent-3"];
@@ -29,22 +32,24 @@ const REST: &str = "neutral";
 const REFUSALS: [ChartLayer; 1] = [ChartLayer { name: "with status 429", class: "warn", count: |step| step.refused }];
 
 pub(crate) async fn show(visit: &Visit) -> Outcome {
-    let client = usage::searched(visit);
+    let client = ClientSearch::of(visit);
     let reads = try_join3(
         visit.shared::<ClusterRows<FullCounter>>("/cluster/limits/fullest?size=15"),
         visit.shared::<TimelineReport>("/cluster/traffic/timeline?window=900"),
         visit.shared::<ClusterRows<ShadowedClient>>("/cluster/limits/shadow?size=15"),
     );
-    let (reads, of_client) = join(reads, OptionFuture::from(client.map(|client| usage::card(visit, client)))).await;
+    let of_client = OptionFuture::from((!client.0.is_empty()).then(|| usage::card(visit, &client)));
+    let (reads, of_client, credits) = join3(reads, of_client, credits::card(visit, &client)).await;
     let (counters, timeline, shadow) = reads?;
     let content = html! {
-        (usage::search_form(client))
+        (search::form(visit))
         div #limits .stack data-live {
             @if let LimitMode::Degraded(reason) = current_mode(visit.handles()) {
                 (parts::notice(Tone::Warn, parts::text(&format!("Rate limits use estimates for some nodes: {reason}."))))
             }
             (parts::missing_nodes(&counters.missing))
             @if let Some(card) = of_client { (card) }
+            (credits)
             section #fullest .card.counters { h2 { "Fullest counters" } (fullest(visit, &counters.data)) }
             section #refusals .card {
                 h2 { "Refusals per second" }
@@ -60,7 +65,7 @@ fn fullest(visit: &Visit, counters: &[FullCounter]) -> Markup {
     if counters.is_empty() {
         let next_step = html! {
             "Counters appear when requests pass a " a href="/console/config/plugins" { "plugin" } " such as "
-            code { "rate-limiting" } ". In a cluster, those with " code { "policy = local" } " appear only in the search."
+            code { "rate-limiting" } "."
         };
         return parts::empty("Nothing is counted now", next_step);
     }
@@ -70,10 +75,10 @@ fn fullest(visit: &Visit, counters: &[FullCounter]) -> Markup {
             @let unit = part(row.used, row.counted) / row.limit.max(row.used).max(1) as f64;
             @let [limit_by, identifier] = [&row.limit_by, &row.identifier].map(|text| text.as_deref().unwrap_or_default());
             tr id={ "counter-" (row.key) } {
-                th scope="row" { (cells::client(limit_by, identifier)) }
-                td { (cells::scope(visit, row.route, row.service)) }
+                th scope="row" { (cells::client(visit, limit_by, identifier)) }
+                td { @if row.limit_by.is_some() { (cells::scope(visit, row.route, row.service)) } @else { (cells::unknown()) } }
                 td.wide { (by_region(&row.regions, row.counted, unit)) }
-                (cells::usage(row.used, row.limit, Some((&row.period, row.window_end)), row.strict))
+                (cells::usage(row.used, row.limit, Some((&row.period, row.window_end)), row.policy.unwrap_or_default(), row.shadow))
             }
         }
     };
@@ -96,8 +101,8 @@ fn shadowed(visit: &Visit, clients: &[ShadowedClient]) -> Markup {
             @let id = row.plugin.id;
             @let plugin = cells::document(visit, Kind::PLUGINS, id);
             tr {
-                th scope="row" { (cells::client(&row.limit_by, &row.identifier)) }
-                td { (cells::scope(visit, EntityId::of(&plugin["route"]), EntityId::of(&plugin["service"]))) }
+                th scope="row" { (cells::client(visit, &row.limit_by, &row.identifier)) }
+                td { (cells::scope_of(visit, &plugin)) }
                 td.wide { (by_region(&row.regions, row.requests, part(1, most))) }
                 td.num { strong { (units::count(row.requests)) } span.below { "requests" } }
                 td.minor {

@@ -1,81 +1,76 @@
-//! The search for the usage of one client, and the forms that reset it or give credit.
+//! The usage of one client, and the forms that reset it or give credit.
 
-use std::net::IpAddr;
-
-use http::Method;
+use http::{HeaderMap, HeaderValue, Method};
 use maud::{Markup, html};
-use serde_json::Value;
-use tidegate_limits::counter::Consistency;
+use serde_json::{Value, json};
 use uuid::Uuid;
 
-use crate::console::page::{Outcome, Page};
-use crate::console::pages::limits::cells::{self, PATH};
+use crate::console::page::Outcome;
+use crate::console::pages::limits::cells;
+use crate::console::pages::limits::search::ClientSearch;
 use crate::console::parts::units::{self, part};
 use crate::console::parts::{self, Tone, chart};
 use crate::console::visit::Visit;
+use crate::endpoints::usage::credits::IDEMPOTENCY_KEY;
 use crate::endpoints::usage::reading::UsageRow;
 use crate::message::query::link;
 use crate::message::typed::ClusterRows;
 
-/// The fields of the forms, which are the arguments of `POST /usage/reset` and `POST /usage/credit`.
-const FIELDS: [&str; 9] = ["consumer", "ip", "credential", "plugin", "route", "service", "period", "unit", "amount"];
-
-/// The argument of `/usage` that names the searched client, and its value.
-type Client<'a> = (&'static str, &'a str);
-
-/// Returns the client that the query names. The search field takes addresses as well as consumers.
-pub(super) fn searched(visit: &Visit) -> Option<Client<'_>> {
-    let typed = visit.argument("q").map(|text| (if text.parse::<IpAddr>().is_ok() { "ip" } else { "consumer" }, text));
-    typed.or_else(|| ["consumer", "ip"].into_iter().find_map(|name| Some((name, visit.argument(name)?))))
-}
-
-pub(super) fn search_form(client: Option<Client<'_>>) -> Markup {
-    html! {
-        form.row role="search" action=(PATH) {
-            input.long type="search" name="q" value=[client.map(|(_, key)| key)]
-                aria-label="Consumer or IP address" placeholder="Consumer or IP address";
-            button { "Show usage" }
-        }
-    }
-}
-
 /// Returns the counters of a client on all nodes.
-pub(super) async fn card(visit: &Visit, client: Client<'_>) -> Markup {
-    let content = match visit.shared::<ClusterRows<UsageRow>>(&link("/usage", &[(client.0, Some(client.1))])).await {
+pub(super) async fn card(visit: &Visit, client: &ClientSearch) -> Markup {
+    let title = Vec::from_iter(client.0.iter().map(|(_, value)| value.as_str())).join(", ");
+    let content = match visit.shared::<ClusterRows<UsageRow>>(&client.link("/usage", &[])).await {
         Ok(usage) if usage.data.is_empty() => parts::empty(
             "No limit counts the requests of this client",
             html! { "Add " code { "rate-limiting" } " to a route, a service or a consumer in the " a href="/console/config/plugins" { "plugins" } "." },
         ),
         Ok(usage) => html! { (parts::missing_nodes(&usage.missing)) (table(visit, client, &usage.data)) },
-        Err(answer) if answer.status == http::StatusCode::NOT_FOUND => parts::empty(
-            "No consumer has this username or id",
-            html! { "Check the spelling, or " a href=(link("/console/config/consumers", &[("q", Some(client.1))])) { "search the consumers" } "." },
-        ),
+        Err(answer) if answer.status == http::StatusCode::NOT_FOUND && matches!(client.0[..], [("consumer", _)]) => {
+            parts::empty(
+                "No consumer has this username or id",
+                html! { "Check the spelling, or " a href=(link("/console/config/consumers", &[("q", Some(&title))])) { "search the consumers" } "." },
+            )
+        }
         Err(answer) => parts::notice(Tone::Warn, parts::text(answer.message())),
     };
-    html! { section #usage .card.counters { h2 { "Usage of " (parts::name(client.1)) } (content) } }
+    html! { section #usage .card.counters { h2 { "Usage of " (parts::name(&title)) } (content) } }
 }
 
 /// Executes a `reset` or a `credit`, and leads back to the client's usage.
 pub(crate) async fn correct(visit: &Visit, action: &str) -> Outcome {
-    let fields = FIELDS.into_iter().filter_map(|name| Some((name, visit.field(name)?)));
-    let answer = visit.call(Method::POST, &format!("/usage/{action}"), Some(&Value::from_iter(fields))).await;
-    let back = Page::redirect(&link(PATH, &["consumer", "ip"].map(|name| (name, visit.field(name)))));
+    let mut body = json!({});
+    for (name, value) in ClientSearch::named_in(&visit.form).0 {
+        match &mut body[name] {
+            Value::Array(values) => values.push(value.into()),
+            other => *other = json!([value]),
+        }
+    }
+    let mut headers = HeaderMap::new();
+    if let Some(amount) = visit.field("amount") {
+        body["amount"] = amount.into();
+        // A form that is sent twice gives one credit. The next form has another `seen`.
+        let key = Uuid::new_v5(&Uuid::nil(), json!(visit.form.pairs()).to_string().as_bytes());
+        let key = visit.field("seen").and(HeaderValue::try_from(key.to_string()).ok());
+        headers.extend(key.map(|key| (IDEMPOTENCY_KEY, key)));
+    }
+    let answer = visit.call_with(Method::POST, &format!("/usage/{action}"), headers, Some(&body)).await;
+    let back = ClientSearch::back(visit);
     Ok(match (answer.ok(), visit.field("amount")) {
-        (Ok(_), Some(amount)) => {
-            back.notice(Tone::Good, &format!("A credit of {amount} applies until the window ends."))
+        (Ok(answer), Some(amount)) => {
+            let place = if answer.body["data"][0]["policy"] == "local" { " on each node" } else { "" };
+            back.notice(Tone::Good, &format!("A credit of {amount} applies{place} until the window ends."))
         }
         (Ok(_), None) => back.notice(Tone::Good, "The usage was reset on all nodes."),
         (Err(answer), _) => back.notice(Tone::Bad, answer.message()),
     })
 }
 
-fn table(visit: &Visit, client: Client<'_>, counters: &[UsageRow]) -> Markup {
+fn table(visit: &Visit, client: &ClientSearch, counters: &[UsageRow]) -> Markup {
     let mut columns = vec!["Plugin", "Applies to", "Usage", ">Used", ">Share", "Window ends"];
     columns.extend(visit.may_write().then_some(">Correct"));
     let rows = html! {
         @for row in counters {
-            @let (plugin, is_strict) = (&row.plugin, row.policy == Consistency::Strict);
+            @let (plugin, is_strict) = (&row.plugin, row.policy == "strict");
             @let key = format!("{:?}", (plugin.id, &row.identifier, &row.period, &row.unit));
             // The id keeps a typed amount with its counter when the rows change.
             tr id=(format!("usage-{:08x}", crc32fast::hash(key.as_bytes()))) {
@@ -89,11 +84,11 @@ fn table(visit: &Visit, client: Client<'_>, counters: &[UsageRow]) -> Markup {
                 td.wide {
                     (chart::bar([(part(row.used, row.limit), "accent")]))
                     span.below {
-                        (units::count(row.remaining)) " left"
+                        (units::count(row.remaining)) " left" @if row.policy == "local" { " on the busiest node" }
                         @if row.credit > 0 { ", " (units::count(row.credit)) " credited or reset" }
                     }
                 }
-                (cells::usage(row.used, row.limit, row.period.as_deref().zip(row.window_end), is_strict))
+                (cells::usage(row.used, row.limit, row.period.as_deref().zip(row.window_end), row.policy, row.shadow))
                 @if visit.may_write() { td.controls { @if !is_strict && row.period.is_some() { (corrections(visit, client, row)) } } }
             }
         }
@@ -102,20 +97,25 @@ fn table(visit: &Visit, client: Client<'_>, counters: &[UsageRow]) -> Markup {
 }
 
 /// Returns the forms for one counter. Their hidden fields select no other.
-fn corrections(visit: &Visit, client: Client<'_>, row: &UsageRow) -> Markup {
+fn corrections(visit: &Visit, client: &ClientSearch, row: &UsageRow) -> Markup {
     // An identifier of several attributes is `NAME=VALUE, NAME=VALUE`.
     let attributes = row.identifier.split(", ").map(|part| part.split_once('=').unwrap_or((&row.limit_by, part)));
     let by_id =
         attributes.filter(|(name, id)| ["credential", "route", "service"].contains(name) && id.parse::<Uuid>().is_ok());
     let filters = [("period", &row.period), ("unit", &row.unit)];
     let filters = filters.into_iter().filter_map(|(name, value)| Some((name, value.as_deref()?)));
+    let plugin = row.plugin.id.to_string();
+    let own = Vec::from_iter(filters.chain(by_id).chain([("plugin", plugin.as_str())]));
+    let searched = client.0.iter().filter(|(name, _)| own.iter().all(|(other, _)| other != name));
     let fields = html! {
-        input type="hidden" name=(client.0) value=(client.1);
-        input type="hidden" name="plugin" value=(row.plugin.id);
-        @for (name, value) in filters.chain(by_id) { input type="hidden" name=(name) value=(value); }
+        (client.back_field())
+        @for (name, value) in searched { input type="hidden" name=(name) value=(value); }
+        @for (name, value) in &own { input type="hidden" name=(name) value=(value); }
     };
+    let seen = visit.handles().cluster.counters().map(|counters| counters.credits().digest());
     let credit = html! {
         (fields)
+        input type="hidden" name="seen" value=[seen];
         input.small type="number" name="amount" min="1" required aria-label="Amount of the credit" placeholder="Amount";
         button.small { "Credit" }
     };

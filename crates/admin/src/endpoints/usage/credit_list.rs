@@ -1,0 +1,104 @@
+//! `GET /usage/credits`: the credits of one client or of all, the newest first.
+
+use std::cmp::Reverse;
+use std::collections::HashMap;
+
+use serde::Serialize;
+use tidegate_core::clock::unix_ms;
+use tidegate_core::order::Order;
+use tidegate_limits::counter::usage::credits::CreditRecord;
+use tidegate_limits::counter::{AnyWindow, Counters};
+use uuid::Uuid;
+
+use crate::endpoints::usage::credits::{CreditNote, CreditedCounter, hashing, is_listed};
+use crate::endpoints::usage::probe::{self, FoundMeter};
+use crate::endpoints::usage::selection::{UsageArguments, UsageError};
+use crate::entities::AdminRequest;
+use crate::handles::AdminHandles;
+use crate::message::query::{encode_offset, link};
+use crate::message::reply::{self, Reply};
+use crate::message::typed;
+
+const PAGING: [&str; 2] = ["size", "offset"];
+
+#[derive(Serialize)]
+pub(crate) struct CreditPage {
+    pub data: Vec<CreditRow>,
+    next: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub offset: Option<String>,
+}
+
+/// A credit in a response. `contract::usage` describes the members.
+#[derive(Serialize)]
+pub(crate) struct CreditRow {
+    pub id: Uuid,
+    pub amount: u64,
+    pub state: &'static str,
+    pub created_at: Option<u64>,
+    pub key: String,
+    window_start: u64,
+    #[serde(flatten)]
+    pub counter: CreditedCounter,
+}
+
+/// `consumer` is from the path.
+pub(crate) async fn respond(handles: &AdminHandles, consumer: Option<&str>, request: AdminRequest<'_>) -> Reply {
+    page(handles, consumer, request).await.map_or_else(UsageError::reply, typed::ok)
+}
+
+async fn page(
+    handles: &AdminHandles,
+    consumer: Option<&str>,
+    request: AdminRequest<'_>,
+) -> Result<CreditPage, UsageError> {
+    let (path, query) = (request.path, request.query.clone());
+    let size = query.size().map_err(reply::rejected)?;
+    let after = query.offset::<(u64, Uuid)>().map_err(reply::rejected)?;
+    let arguments = UsageArguments::new(request, consumer, &PAGING)?;
+    let is_all = arguments.0.iter().all(|(name, _)| PAGING.contains(&name.as_str()));
+    let meters = if is_all { Vec::new() } else { probe::search(handles, &arguments).await? };
+    let by_key = meters.iter().filter_map(|it| Some((Counters::key(it.meter.subject, it.meter.period?), it)));
+    let by_key: HashMap<_, _> = by_key.collect();
+    let found = |record: &CreditRecord| by_key.get(&record.credit.key()?).copied();
+    let position = |record: &CreditRecord| (record.created_ms.unwrap_or(0), record.credit.id);
+    let counters = handles.cluster.counters().ok_or_else(UsageError::without_configuration)?;
+    let mut records = counters.credits().records();
+    records.retain(|record| is_listed(&record.credit) && (is_all || found(record).is_some()));
+    records.retain(|record| after.is_none_or(|after| position(record) < after));
+    records.order_by_key(|record| Reverse(position(record)));
+    let offset = records.get(size - 1).filter(|_| records.len() > size).map(|last| encode_offset(&position(last)));
+    let kept = query.pairs().iter().filter(|(name, _)| name != "offset");
+    let next = kept.map(|(name, value)| (name.as_str(), Some(value.as_str()))).chain([("offset", offset.as_deref())]);
+    let next = offset.is_some().then(|| link(path, &Vec::from_iter(next)));
+    let data = records.iter().take(size).map(|record| row(record, found(record), counters)).collect();
+    Ok(CreditPage { data, next, offset })
+}
+
+/// `found`: the counter of the credit, which describes it if the record has no note.
+fn row(record: &CreditRecord, found: Option<&FoundMeter>, counters: &Counters) -> CreditRow {
+    let credit = &record.credit;
+    let of_meter = || Some(CreditNote::new(found?, AnyWindow::at(found?.meter.period?, credit.window_start), counters));
+    let note = CreditNote::of(record).or_else(of_meter).unwrap_or_default();
+    let is_sliding = note.counter.period.as_ref().is_some_and(|period| period.ends_with("sliding"));
+    let fading_s = |end: u64| if is_sliding { end.saturating_sub(credit.window_start) } else { 0 };
+    let end_s = note.counter.window_end.map_or(credit.until, |end| end.saturating_add(fading_s(end)));
+    let state = if counters.credits().record(credit.revocation().id).is_some() {
+        "revoked"
+    } else if end_s <= counters.cluster_ms(unix_ms()) / 1000 {
+        "ended"
+    } else if note.hashing.is_some_and(|then| then != hashing(counters)) {
+        "detached"
+    } else {
+        "active"
+    };
+    CreditRow {
+        id: credit.id,
+        amount: credit.amount,
+        state,
+        created_at: record.created_ms.map(|ms| ms / 1000),
+        key: credit.counter.clone(),
+        window_start: credit.window_start,
+        counter: note.counter,
+    }
+}

@@ -1,0 +1,221 @@
+//! Stores credits and resets, once for each `Idempotency-Key`, and revokes credits.
+//!
+//! The id of a record follows from the key, so two nodes that get the same request write the same record. It contains
+//! the answer, which any node gives to a repetition.
+
+use std::sync::Arc;
+
+use http::{HeaderMap, HeaderName, StatusCode};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use tidegate_core::clock::unix_s;
+use tidegate_core::entity::kind::plugin_declaration::Plugins;
+use tidegate_core::entity::stored::checked::Checked;
+use tidegate_core::entity::validate::rejection::Rejection;
+use tidegate_core::entity::write::{Intent, prepare_standalone};
+use tidegate_core::entity::{Entity, Kind};
+use tidegate_core::order::Order;
+use tidegate_limits::counter::usage::credits::{Credit, CreditRecord};
+use tidegate_limits::counter::{AnyWindow, Counters};
+use tidegate_proto::Revision;
+use tidegate_proto::call::topics::CREDIT;
+use tidegate_store::ledger::{Ledger, WriteError};
+use uuid::Uuid;
+
+use crate::endpoints::usage::probe::FoundMeter;
+use crate::endpoints::usage::selection::{UsageArguments, UsageError};
+use crate::handles::AdminHandles;
+use crate::message::reply::{self, Reply};
+use crate::message::typed::EntityId;
+
+pub(crate) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
+/// The namespace of the ids that follow from keys. All versions must use the same one.
+const KEYS: Uuid = Uuid::from_u128(0x5c1d_7e0a_93b4_4f62_a8d1_2b6e_c470_f935);
+/// Maximum length of a key in bytes.
+const KEY_LEN_MAX: usize = 255;
+/// Minimum time in seconds for which a key is kept, so that a retry in a later window gives nothing.
+const KEY_KEPT_S: u64 = 86_400;
+/// Maximum length in bytes of a stored answer, which suffices for about 30 counters. A longer one loses its counters.
+const ANSWER_LEN_MAX: usize = 16 << 10;
+
+/// The `Idempotency-Key` of a request.
+#[derive(Clone, Copy)]
+pub(super) struct IdempotencyKey {
+    /// The id of the request's first record.
+    pub id: Uuid,
+    /// A hash of the arguments, whose order does not matter.
+    request: Uuid,
+}
+
+/// The member `note` of a record.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct CreditNote {
+    #[serde(flatten)]
+    pub counter: CreditedCounter,
+    /// Identifies the key of the subject hash. With another key, the client has another counter.
+    pub hashing: Option<u32>,
+    request: Option<Uuid>,
+    answer: Option<Value>,
+}
+
+/// The counter of a credit, as `/usage` showed it. A credit of version 0.2.0 has none of these members.
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct CreditedCounter {
+    pub plugin: Option<EntityId>,
+    pub limit_by: Option<String>,
+    pub identifier: Option<String>,
+    pub unit: Option<String>,
+    pub period: Option<String>,
+    pub window_end: Option<u64>,
+}
+
+impl IdempotencyKey {
+    pub(super) fn of(headers: &HeaderMap, arguments: &UsageArguments) -> Result<Option<Self>, UsageError> {
+        let id = match Vec::from_iter(headers.get_all(IDEMPOTENCY_KEY))[..] {
+            [] => return Ok(None),
+            [key] if (1..=KEY_LEN_MAX).contains(&key.len()) => Uuid::new_v5(&KEYS, key.as_bytes()),
+            _ => {
+                let text = format!("Idempotency-Key: send one value of 1 to {KEY_LEN_MAX} bytes, such as a UUID");
+                return Err(UsageError::Invalid(text));
+            }
+        };
+        let mut pairs = arguments.0.clone();
+        pairs.order_by(Ord::cmp);
+        Ok(Some(Self { id, request: Uuid::new_v5(&id, json!(pairs).to_string().as_bytes()) }))
+    }
+
+    /// Makes `credit` the record of this key.
+    pub(super) fn mark(self, credit: &mut Credit, now_s: u64) {
+        (credit.id, credit.until) = (self.id, credit.until.max(now_s + KEY_KEPT_S));
+    }
+}
+
+impl CreditNote {
+    pub(super) fn new(found: &FoundMeter, window: AnyWindow, counters: &Counters) -> Self {
+        let counter = CreditedCounter {
+            plugin: Some(EntityId { id: found.plugin_id }),
+            limit_by: Some(found.meter.limit_by.join("+")),
+            identifier: Some(found.meter.identifier.clone()),
+            unit: found.meter.unit.clone(),
+            period: Some(window.period.to_string()),
+            window_end: Some(window.end_s()),
+        };
+        Self { counter, hashing: Some(hashing(counters)), ..Self::default() }
+    }
+
+    pub(super) fn of(record: &CreditRecord) -> Option<Self> {
+        serde_json::from_str(record.note.as_ref()?).ok()
+    }
+
+    /// Adds what a repetition of a request with `key` needs.
+    pub(super) fn answering(self, key: Option<IdempotencyKey>, answer: &Value) -> Self {
+        let answer = key.filter(|_| answer.to_string().len() <= ANSWER_LEN_MAX).map(|_| answer.clone());
+        Self { request: key.map(|key| key.request), answer, ..self }
+    }
+}
+
+/// Returns the current value for `CreditNote::hashing`.
+pub(super) fn hashing(counters: &Counters) -> u32 {
+    counters.subject(KEYS, KEYS, b"") as u32
+}
+
+/// Returns the record with this id. It may be so new that only a peer has it.
+pub(super) async fn find(handles: &AdminHandles, id: Uuid) -> Option<Arc<CreditRecord>> {
+    let own = handles.cluster.counters()?.credits().record(id);
+    if own.as_ref().is_some_and(|record| record.note.is_some()) {
+        return own;
+    }
+    let texts = handles.cluster.call_all(CREDIT, &id).await.into_iter().filter_map(|(_, text)| text.ok()?);
+    let records = texts.filter_map(|text| serde_json::from_str(&text).ok().map(Arc::<CreditRecord>::new));
+    records.chain(own).filter(|record| record.credit.id == id).min_by(|a, b| a.rank().cmp(&b.rank()))
+}
+
+/// Returns this node's answer to `CREDIT`.
+pub(crate) fn answer(counters: &Counters, id: Uuid) -> Option<String> {
+    counters.credits().record(id).map(|record| json!(*record).to_string())
+}
+
+/// Stores and applies the records of a correction, and responds with `answer`. If the first record exists, or without
+/// `answer`, the request is a repetition and gets the answer in that record.
+pub(super) async fn commit(
+    handles: &AdminHandles,
+    records: Vec<Arc<CreditRecord>>,
+    key: Option<IdempotencyKey>,
+    answer: Option<Value>,
+) -> Result<Reply, UsageError> {
+    let first = records.first().cloned();
+    let (earlier, revision) = apply(handles, records).await?;
+    let answer = match (answer.filter(|_| earlier.is_none()), earlier.or(first)) {
+        (None, Some(record)) => {
+            let note = CreditNote::of(&record).unwrap_or_default();
+            if note.request.is_some() && note.request != key.map(|key| key.request) {
+                let text = "nothing was changed: this Idempotency-Key was used with other arguments; use a new key";
+                return Err(reply::message(StatusCode::UNPROCESSABLE_ENTITY, text).into());
+            }
+            note.answer.unwrap_or_else(|| json!({ "data": [], "missing": [], "id": record.credit.id }))
+        }
+        (answer, _) => answer.unwrap_or_default(),
+    };
+    Ok(revision.into_iter().fold(reply::ok(&answer), reply::with_revision))
+}
+
+/// `DELETE /usage/credits/{id}`
+pub(crate) async fn revoke(handles: &AdminHandles, id: &str) -> Reply {
+    let record = if let Ok(id) = id.parse() { find(handles, id).await } else { None };
+    let Some(record) = record.filter(|record| is_listed(&record.credit)) else {
+        let text = format!("no credit has the id '{id}': GET /usage/credits lists those of current windows");
+        return reply::message(StatusCode::NOT_FOUND, &text);
+    };
+    match apply(handles, vec![record.credit.revocation().into()]).await {
+        Ok((_, revision)) => revision.into_iter().fold(reply::empty(StatusCode::NO_CONTENT), reply::with_revision),
+        Err(error) => error.reply(),
+    }
+}
+
+/// Whether a record is a credit, and not a reset, the key of one, or a revocation.
+pub(super) fn is_listed(credit: &Credit) -> bool {
+    credit.amount > 0 && !credit.is_reset
+}
+
+/// The record that had the id of the first new one, so that nothing was written, and the revision of a store.
+type Stored = (Option<Arc<CreditRecord>>, Option<Revision>);
+
+/// Stores records, and applies them on this node at once.
+async fn apply(handles: &AdminHandles, records: Vec<Arc<CreditRecord>>) -> Result<Stored, UsageError> {
+    let credits = handles.cluster.counters().ok_or_else(UsageError::without_configuration)?.credits();
+    let (mut earlier, revision) = store(&handles.ledger, &records, unix_s()).await.map_err(reply::write_failed)?;
+    if revision.is_none() {
+        earlier = records.first().and_then(|first| credits.record(first.credit.id)).filter(|it| it.note.is_some());
+    }
+    credits.add(earlier.clone().map_or(records, |it| vec![it]), &handles.queries.node_id, unix_s().unsigned_abs());
+    Ok((earlier, revision))
+}
+
+/// Writes records as entities, unless the first one exists. Without a store, `node::limits::credits` saves records and
+/// passes them on.
+pub async fn store(ledger: &Ledger, records: &[Arc<CreditRecord>], now_s: i64) -> Result<Stored, WriteError> {
+    let Some(first) = records.first().filter(|_| ledger.store().writable()) else { return Ok((None, None)) };
+    let written = ledger.write_from_anywhere(now_s, |draft| {
+        if let Some(earlier) = draft.get(Kind::LIMIT_CREDITS, first.credit.id) {
+            return Ok(earlier.read().ok().map(Arc::new));
+        }
+        records.iter().try_for_each(|record| draft.insert(entity(record, now_s)?).map(drop)).map(|()| None)
+    });
+    written.await.map(|(earlier, revision)| (earlier, Some(revision)))
+}
+
+/// Returns the records that are not in the catalog as entities, for the export of a node without a store.
+pub(crate) fn unstored(handles: &AdminHandles) -> Vec<Arc<Entity>> {
+    let counters = handles.cluster.counters().filter(|_| !handles.ledger.store().writable());
+    let mut records = counters.map(|counters| counters.credits().records()).unwrap_or_default();
+    handles.ledger.read(|catalog| records.retain(|it| catalog.get(Kind::LIMIT_CREDITS, it.credit.id).is_none()));
+    records.iter().filter_map(|record| entity(record, unix_s()).ok()).map(Checked::into_entity).collect()
+}
+
+fn entity(record: &CreditRecord, now_s: i64) -> Result<Checked, Rejection> {
+    let mut doc = json!(record).as_object().cloned().unwrap_or_default();
+    // In a document, `ttl` is a point in time, which may be further away than the greatest duration.
+    doc.insert("ttl".to_owned(), record.credit.until.into());
+    prepare_standalone(Kind::LIMIT_CREDITS, doc, Intent::Document { hashes_secrets: true }, &Plugins::default(), now_s)
+}

@@ -1,0 +1,195 @@
+//! Credits are given once, can be listed and revoked, and follow restores and imports.
+
+use serde_json::{Value, json};
+
+use crate::harness::backend::Backend;
+use crate::harness::fleet::Fleet;
+use crate::harness::postgres::Server;
+use crate::harness::process::{Node, settings_of};
+use crate::rate_limits::usage::{WAIT_MAX, admitted, configuration, lines, two_limits, usage, without_store};
+use crate::scenario::client::Client;
+
+/// Sends a form with an `Idempotency-Key`, and returns the status and the body.
+fn keyed(node: &Node, path: &str, key: &str, form: &str) -> (u16, Value) {
+    let headers = [("Idempotency-Key", key), ("Content-Type", "application/x-www-form-urlencoded")];
+    let headers = headers.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    let response = Client::new(node.admin, false).request("POST", path, &headers, form.as_bytes(), WAIT_MAX).unwrap();
+    (response.status, response.json().unwrap())
+}
+
+fn credit(node: &Node, consumer: &str, amount: u64) -> String {
+    let body = json!({"consumer": consumer, "service": "a", "amount": amount});
+    node.admin_ok("POST", "/usage/credit", &body)["id"].as_str().unwrap().to_owned()
+}
+
+fn listed(node: &Node, path: &str) -> Vec<String> {
+    lines(&node.admin_ok("GET", path, &Value::Null), &["identifier", "amount", "state"])
+}
+
+pub fn run(node: &Node, words: &str) -> String {
+    let output = node.command(words).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+pub fn import(node: &Node, text: &str) {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), text).unwrap();
+    run(node, &format!("config db_import {}", file.path().display()));
+}
+
+/// Starts two nodes with a store that has `configuration`.
+pub fn fleet_with(configuration: &Value, settings: &[(String, String)]) -> Fleet {
+    let mut fleet = Fleet::new(2, |_| settings.to_vec());
+    import(&fleet.nodes[0], &configuration.to_string());
+    fleet.nodes.iter_mut().for_each(Node::start);
+    fleet.until("the nodes do not form one cluster", |fleet| fleet.is_converged(2));
+    fleet.nodes.iter_mut().for_each(|node| _ = node.wait_ready(WAIT_MAX));
+    fleet
+}
+
+pub fn embedded() -> Vec<(String, String)> {
+    vec![("database".to_owned(), "embedded".to_owned())]
+}
+
+fn until_ann_has(fleet: &Fleet, credit: u64) {
+    fleet.until(&format!("not all nodes have a credit of {credit}"), |fleet| {
+        fleet.nodes.iter().all(|node| usage(node, "consumer=ann&service=a", &["credit"]) == [credit.to_string()])
+    });
+}
+
+fn a_key_credits_once_and_a_revocation_lasts(mut fleet: Fleet) {
+    let give = |fleet: &Fleet, node: usize, form: &str| keyed(&fleet.nodes[node], "/usage/credit", "order-1", form);
+    let first = give(&fleet, 0, "consumer=ann&service=a&amount=500");
+    assert_eq!((first.0, lines(&first.1, &["credit", "remaining"])), (200, vec!["500 504".to_owned()]));
+    assert_eq!(give(&fleet, 1, "consumer=ann&service=a&amount=501").0, 422);
+    assert_eq!(admitted(&fleet.nodes[0], "/a", "ann", 1), 1);
+    for node in [1, 0] {
+        assert_eq!(give(&fleet, node, "amount=500&service=a&consumer=ann"), first);
+    }
+    assert_eq!(keyed(&fleet.nodes[1], "/usage/reset", "order-1", "consumer=ann&service=a").0, 422);
+    credit(&fleet.nodes[1], "ann", 20);
+    let of_bob = credit(&fleet.nodes[0], "bob", 3);
+    fleet.nodes[1].admin_ok("DELETE", &format!("/usage/credits/{of_bob}"), &Value::Null);
+    until_ann_has(&fleet, 520);
+
+    for node in [1, 0] {
+        fleet.nodes[node].admin_ok(
+            "DELETE",
+            &format!("/usage/credits/{}", first.1["id"].as_str().unwrap()),
+            &Value::Null,
+        );
+    }
+    fleet.nodes[1].stop(WAIT_MAX);
+    fleet.nodes[1].start();
+    fleet.nodes[1].wait_ready(WAIT_MAX);
+    assert_eq!(give(&fleet, 1, "consumer=ann&service=a&amount=500"), first);
+    until_ann_has(&fleet, 20);
+    let all = ["ann 20 active", "ann 500 revoked", "bob 3 revoked"];
+    fleet.until("the lists differ", |fleet| fleet.nodes.iter().all(|node| listed(node, "/usage/credits") == all));
+    assert_eq!(listed(&fleet.nodes[0], "/consumers/ann/usage/credits"), all[..2]);
+}
+
+#[test]
+fn credits_without_a_store_are_given_once_and_revoked() {
+    let backend = Backend::responding_ok();
+    a_key_credits_once_and_a_revocation_lasts(Fleet::start(2, |_| without_store(&two_limits(&backend))));
+}
+
+#[test]
+fn credits_in_the_embedded_store_are_given_once_and_revoked() {
+    a_key_credits_once_and_a_revocation_lasts(fleet_with(&two_limits(&Backend::responding_ok()), &embedded()));
+}
+
+#[test]
+fn credits_in_postgres_are_given_once_and_revoked() {
+    let (backend, database) = (Backend::responding_ok(), Server::shared().create_database());
+    a_key_credits_once_and_a_revocation_lasts(fleet_with(&two_limits(&backend), &settings_of(&database)));
+}
+
+#[test]
+fn all_nodes_have_the_credits_of_a_database_that_was_restored_in_place() {
+    let (backend, database) = (Backend::responding_ok(), Server::shared().create_database());
+    let fleet = fleet_with(&two_limits(&backend), &settings_of(&database));
+    let early = credit(&fleet.nodes[0], "ann", 7);
+    let dump = database.dump(&["--clean", "--if-exists"]);
+    credit(&fleet.nodes[0], "ann", 500);
+    fleet.nodes[1].admin_ok("DELETE", &format!("/usage/credits/{early}"), &Value::Null);
+    until_ann_has(&fleet, 500);
+    database.sql(&format!("BEGIN;\n{dump}\nCOMMIT;"));
+    until_ann_has(&fleet, 7);
+}
+
+#[test]
+fn an_export_carries_credits_and_revocations_to_another_store() {
+    let (backend, database) = (Backend::responding_ok(), Server::shared().create_database());
+    let mut node = Node::started(without_store(&two_limits(&backend)));
+    assert_eq!(admitted(&node, "/a", "ann", 5), 4);
+    let first = keyed(&node, "/usage/credit", "order-1", "consumer=ann&service=a&amount=3");
+    let revoked = credit(&node, "ann", 500);
+    let older = run(&node, "config db_export --running -");
+    run(&node, &format!("limits revoke {revoked}"));
+    let mut export = run(&node, "config db_export --running -");
+    let expected = ["ann 3 active", "ann 500 revoked"];
+    for settings in [embedded(), settings_of(&database)] {
+        assert_eq!(node.stop(WAIT_MAX), Some(0));
+        node.change_setting("declarative_config_string", "");
+        settings.iter().for_each(|(name, value)| node.change_setting(name, value));
+        [&export, &older].iter().for_each(|text| import(&node, text));
+        node.start();
+        node.wait_ready(WAIT_MAX);
+        assert_eq!(usage(&node, "consumer=ann&service=a", &["counted", "remaining"]), ["4 3"]);
+        assert_eq!(listed(&node, "/usage/credits"), expected);
+        assert_eq!(keyed(&node, "/usage/credit", "order-1", "consumer=ann&service=a&amount=3"), first);
+        export = run(&node, "config db_export -");
+    }
+    assert_eq!(admitted(&node, "/a", "ann", 5), 3);
+
+    let other = Node::started([("database", "off"), ("declarative_config_string", &export)]);
+    assert_eq!(listed(&other, "/usage/credits"), ["ann 3 detached", "ann 500 revoked"]);
+}
+
+#[test]
+fn a_key_outlasts_its_window_and_credits_have_pages() {
+    let backend = Backend::responding_ok();
+    let ten_years = json!({"limit": [4], "window_size": [315_360_000], "window_type": "sliding"});
+    let plugins = json!([
+        {"name": "rate-limiting", "service": "a", "config": {"hour": 4}},
+        {"name": "rate-limiting-advanced", "service": "b", "config": ten_years},
+    ]);
+    let mut node = Node::new(embedded());
+    import(&node, &configuration(&backend, plugins).to_string());
+    node.start();
+    node.wait_ready(WAIT_MAX);
+    let hour = std::time::Duration::from_secs(3_600);
+    node.clock.next_window(hour);
+    let reset = || keyed(&node, "/consumers/bob/usage/reset", "reset-1", "service=a");
+    let first = reset();
+    assert_eq!(admitted(&node, "/a", "bob", 5), 4);
+    assert_eq!((reset(), admitted(&node, "/a", "bob", 1)), (first, 0));
+
+    let command = "limits credit 5 --consumer ann --service a --idempotency-key order-1";
+    let printed = run(&node, command);
+    (0..2).for_each(|_| _ = node.clock.next_window(hour));
+    assert_eq!(run(&node, command), printed);
+    assert_eq!(admitted(&node, "/a", "ann", 5), 4);
+    run(&node, "limits credit 6 --consumer ann --service b");
+
+    let page = node.admin_ok("GET", "/usage/credits?consumer=ann&size=1", &Value::Null);
+    assert_eq!(lines(&page, &["amount", "state"]), ["6 active"]);
+    let page = node.admin_ok("GET", page["next"].as_str().unwrap(), &Value::Null);
+    assert_eq!((lines(&page, &["amount", "state"]), &page["next"]), (vec!["5 ended".to_owned()], &Value::Null));
+    let id = page["data"][0]["id"].as_str().unwrap();
+    assert!(printed.contains(id) && run(&node, "limits credits").contains(id), "{printed}");
+    assert_eq!(run(&node, "limits credits --consumer bob").lines().count(), 1);
+
+    assert_eq!(keyed(&node, "/usage/credit", &"k".repeat(256), "consumer=ann&service=a&amount=1").0, 400);
+    for (method, path, status) in [
+        ("DELETE", "/usage/credits/none", 404),
+        ("DELETE", "/usage/credits/0b9f6c1e-52d4-4c8a-9e37-6a1d2f8b4c70", 404),
+        ("GET", "/usage/credits?consumers=ann", 400),
+        ("GET", "/usage/credits?offset=x", 400),
+    ] {
+        assert_eq!(node.admin(method, path, &Value::Null).unwrap().status, status, "{path}");
+    }
+}
