@@ -435,7 +435,7 @@ impl Node {
             () = wind_down => {}
             () = next_stop_signal(signals) => tracing::warn!("second stop signal: stopping without waiting for running requests"),
         }
-        tokio::join!(self.strict.stop(self.leave.is_cancelled()), self.counts.save_last());
+        tokio::join!(self.strict.stop(), self.counts.save_last());
         let _ = tokio::time::timeout(CLEANUP_TIMEOUT, self.cluster.leave()).await;
         let _ = tokio::time::timeout(CLEANUP_TIMEOUT, self.counts.save_received()).await;
         self.supervisor.stop();

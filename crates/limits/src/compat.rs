@@ -10,11 +10,11 @@ use crate::counter::strict::share::Share;
 use crate::counter::strict::{StrictCounters, StrictReading};
 use crate::counter::usage::credits::{Credit, Credits};
 use crate::counter::{
-    AnyLimit, AnyWindow, Charge, Consistency, CounterHandle, CounterReading, Counters, Limit, Period, Window,
+    AnyLimit, AnyPeriod, AnyWindow, Charge, Consistency, CounterHandle, CounterReading, Counters, Limit, Period, Window,
 };
 use crate::report::{CounterUsage, of_calendar};
 use crate::rights::weights::StrictWeights;
-use crate::rights::{Now, Rights, ShareAssignment};
+use crate::rights::{Now, Rights, ShareAssignment, StrictFacts};
 use crate::tally::Tally;
 
 #[doc(hidden)]
@@ -108,6 +108,15 @@ impl Rights {
 }
 
 #[doc(hidden)]
+impl StrictFacts {
+    /// Whether this node has no share in a current window of an hour or more in which the other node has one.
+    pub fn lacks(&self, other: &StrictFacts) -> bool {
+        let is_long = |code: u32| AnyPeriod::from_code(code).is_some_and(AnyPeriod::is_lasting);
+        other.held.iter().any(|(code, places)| is_long(*code) && *places > 0 && self.held.get(code) == Some(&0))
+    }
+}
+
+#[doc(hidden)]
 impl ShareAssignment {
     /// Returns the assignment with the greatest version; `None` if there is none.
     pub fn latest(all: impl IntoIterator<Item = StrictWeights>) -> Option<ShareAssignment> {
@@ -129,7 +138,6 @@ impl ShareAssignment {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
-    use crate::counter::AnyPeriod;
 
     #[test]
     fn only_add_any_counts_in_a_reached_limit_and_read_skips_other_periods() {

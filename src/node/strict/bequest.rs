@@ -1,4 +1,4 @@
-//! Sends all rights of a node that leaves to its heir, and takes those of peers.
+//! Sends all rights of a node that stops to an heir, and takes those of peers.
 //!
 //! The rights travel as compressed JSON in a sequence of calls. No call is repeated, so they arrive at most once.
 
@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tidegate_core::lock::Lock;
-use tidegate_limits::rights::{Estate, Rights};
+use tidegate_limits::rights::Estate;
 use tidegate_proto::call::CallError;
 use tidegate_proto::call::messages::BequestPart;
 use tidegate_proto::call::topics::STRICT_BEQUEST;
@@ -24,8 +24,9 @@ const PACKED_LEN_MAX: usize = 16 << 20;
 const TEXT_LEN_MAX: u64 = 128 << 20;
 /// Maximum number of incomplete bequests. The oldest is dropped for a new one.
 const INCOMPLETE_MAX: usize = 8;
-/// Time limit for sending all parts.
+/// Time limits for all calls, and for the first one to each heir.
 const SEND_TIMEOUT: Duration = Duration::from_secs(6);
+const FIRST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Takes the bequests of peers.
 pub(super) struct Heir {
@@ -42,26 +43,39 @@ enum Received {
     Invalid,
 }
 
-/// Sends this node's rights to `heir`, or keeps them if it is certain that the heir has not taken them.
-pub(super) async fn send(context: &StrictContext, heir: &str) {
-    let Some(estate) = context.rights.change(Rights::bequest) else { return };
+/// Sends this node's rights to the first heir that takes them, or keeps them if it is certain that none has.
+pub(super) async fn send(context: &StrictContext, estate: Estate, heirs: &[String]) {
     let packed = serde_json::to_vec(&estate).ok().and_then(|text| zstd::bulk::compress(&text, 1).ok());
-    let packed = packed.filter(|packed| packed.len() <= PACKED_LEN_MAX).unwrap_or_default();
-    let (id, deadline) = (Uuid::now_v7(), Instant::now() + SEND_TIMEOUT);
-    for (index, bytes) in packed.chunks(PART_LEN).enumerate() {
-        let offset = index * PART_LEN;
-        let part = BequestPart { id, offset: offset as u32, len: packed.len() as u32, bytes: bytes.to_vec() };
-        let answer = timeout_at(deadline, context.cluster.call(STRICT_BEQUEST, heir, &part)).await;
-        match (answer.unwrap_or(Err(CallError::Lost)), offset + bytes.len() == packed.len()) {
-            (Ok(true), false) => {}
-            (Ok(true), true) => return tracing::info!(peer = heir, "gave the rights of strict limits to a peer"),
-            (Ok(false) | Err(CallError::Busy | CallError::TooLong), true) | (_, false) => break,
-            (Err(error @ (CallError::Unknown | CallError::Lost)), true) => {
-                return tracing::warn!(peer = heir, %error, "the peer has not confirmed the rights of strict limits");
+    let deadline = Instant::now() + SEND_TIMEOUT;
+    if let Some(packed) = packed.filter(|packed| packed.len() <= PACKED_LEN_MAX) {
+        for heir in heirs {
+            if Instant::now() + SEND_TIMEOUT / 2 < deadline && may_have_taken(context, heir, &packed, deadline).await {
+                return;
             }
         }
     }
+    tracing::warn!("no peer has taken the rights of strict limits: they stay on this node's disk");
     context.rights.change(|rights, _| rights.keep(estate));
+}
+
+/// Sends a bequest. The first part is empty, so that a peer that has just failed costs no rights.
+async fn may_have_taken(context: &StrictContext, heir: &str, packed: &[u8], deadline: Instant) -> bool {
+    let (id, mut offset) = (Uuid::now_v7(), 0);
+    for bytes in std::iter::once(&[][..]).chain(packed.chunks(PART_LEN)) {
+        let part = BequestPart { id, offset: offset as u32, len: packed.len() as u32, bytes: bytes.to_vec() };
+        let deadline = if bytes.is_empty() { Instant::now() + FIRST_TIMEOUT } else { deadline };
+        let answer = timeout_at(deadline, context.cluster.call(STRICT_BEQUEST, heir, &part)).await;
+        offset += bytes.len();
+        match (answer.unwrap_or(Err(CallError::Lost)), offset == packed.len()) {
+            (Ok(true), false) => {}
+            (Ok(true), true) => tracing::info!(peer = heir, "gave the rights of strict limits to a peer"),
+            (Ok(false) | Err(CallError::Busy | CallError::TooLong), true) | (_, false) => return false,
+            (Err(error @ (CallError::Unknown | CallError::Lost)), true) => {
+                tracing::warn!(peer = heir, %error, "the peer has not confirmed the rights of strict limits");
+            }
+        }
+    }
+    true
 }
 
 impl Heir {

@@ -69,8 +69,8 @@ impl StrictLimits {
     }
 
     /// Passes the rights on to peers or to the next process. To be called when the proxy is closed, and before the node
-    /// leaves the cluster. `is_for_good`: whether an operator has told the node to leave.
-    pub async fn stop(&self, is_for_good: bool) {
-        stop::pass_on(&self.0, is_for_good).await;
+    /// leaves the cluster.
+    pub async fn stop(&self) {
+        stop::pass_on(&self.0).await;
     }
 }

@@ -19,7 +19,8 @@ const MEMORY: Duration = Duration::from_secs(60);
 const TABLE_FULL: &str = "strict limits refuse further consumers or addresses until their windows end, because the \
                           table of counters or of transfers is full: increase limit_counters_max";
 const TIMED_OUT: &str = "strict limits refused requests within the last minute whose right did not arrive in time, and \
-                         do so until it does: check the connections between the nodes, or increase strict_wait_ms";
+                         do so until it does: check the connections between the nodes and the speed of the disk, or \
+                         increase strict_wait_ms";
 
 /// A total of refusals, and the time at which it last grew.
 #[derive(Default)]

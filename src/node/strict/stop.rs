@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use tidegate_cluster::core::databases::DatabaseRelation;
 use tidegate_cluster::core::view::Member;
-use tidegate_limits::rights::{Rights, StrictFacts};
+use tidegate_limits::rights::{Now, Rights, StrictFacts};
+use tokio::time::timeout;
 
 use crate::node::strict::context::StrictContext;
 use crate::node::strict::{bequest, weights};
@@ -17,69 +19,55 @@ const WRITE_CHECK_INTERVAL: Duration = Duration::from_millis(5);
 const NOTICE_MIN: Duration = Duration::from_millis(100);
 const NOTICE_MAX: Duration = Duration::from_secs(1);
 
-/// `is_for_good`: whether an operator has told the node to leave.
-pub(super) async fn pass_on(context: &StrictContext, is_for_good: bool) {
+pub(super) async fn pass_on(context: &StrictContext) {
     if context.has_mesh && *context.is_needed.borrow() {
         let rtt_ms = context.peers().iter().filter_map(|(peer, _)| peer.rtt_ms).reduce(f64::max);
         if let Some(rtt_ms) = rtt_ms {
             // Otherwise two nodes would give their rights to each other, and both would be gone before they arrive.
             tokio::time::sleep(Duration::from_millis((2.0 * rtt_ms) as u64).clamp(NOTICE_MIN, NOTICE_MAX)).await;
         }
-        let peers = context.peers();
-        let stopping: Vec<String> =
-            peers.iter().filter(|(peer, _)| peer.draining).map(|(peer, _)| peer.node_id.clone()).collect();
-        let heir = choose_heir(context, &peers, is_for_good);
-        if heir.is_none() {
+        let _ = timeout(DEPARTURE_TIMEOUT, depart(context)).await;
+        let (stopping, staying): (Vec<_>, Vec<_>) = context.peers().into_iter().partition(|(peer, _)| peer.draining);
+        let stopping: Vec<String> = stopping.into_iter().map(|(peer, _)| peer.node_id).collect();
+        let heirs = heirs(context, staying, &stopping);
+        if heirs.is_empty() || !context.rights.change(|rights, _| rights.give_up()) {
             context.rights.change(|rights, now| rights.hand_over(&stopping, now));
-        }
-        let has_departed = tokio::time::timeout(DEPARTURE_TIMEOUT, depart(context, heir.is_some())).await == Ok(true);
-        match heir {
-            Some(heir) if has_departed => bequest::send(context, &heir).await,
-            Some(_) => context.rights.change(|rights, now| rights.hand_over(&stopping, now)),
-            None => {}
+        } else if let Ok(estate) = timeout(WRITE_TIMEOUT, until(context, Rights::bequest)).await {
+            bequest::send(context, estate, &heirs).await;
         }
     }
     context.rights.change(Rights::save);
-    if tokio::time::timeout(WRITE_TIMEOUT, until(context, |rights| rights.is_saved().then_some(()))).await.is_err() {
-        tracing::error!("cannot save the rights of strict limits: they are lost in the current windows");
+    if timeout(WRITE_TIMEOUT, until(context, |rights, _| rights.is_saved().then_some(()))).await.is_err() {
+        tracing::error!("cannot save the rights of strict limits: they may be lost in the current windows");
     }
 }
 
-/// Takes this node out of the automatic weights, if it can come back in the same way. Returns whether it has.
-async fn depart(context: &StrictContext, has_heir: bool) -> bool {
+/// Takes this node out of the automatic weights, if it can come back in the same way.
+async fn depart(context: &StrictContext) {
     let (roster, stored) = (context.roster(), context.stored_weights());
     let may_depart = !stored.is_manual() && stored.automatic.is_some_and(|weights| roster.may_depart(&weights));
     let is_reachable = may_depart && (!context.has_database() || context.ledger.catch_up().await.is_ok());
-    if !is_reachable || !context.rights.change(|rights, _| rights.depart(has_heir)) {
-        return false;
+    if !is_reachable || !context.rights.change(|rights, _| rights.depart(false)) {
+        return;
     }
-    let departure_s = until(context, Rights::departure_s).await;
-    let has_departed =
-        weights::write(context, |stored| roster.without_me(stored.automatic.as_ref()?, departure_s)).await;
+    let departure_s = until(context, |rights, _| rights.departure_s()).await;
+    weights::write(context, |stored| roster.without_me(stored.automatic.as_ref()?, departure_s)).await;
     // With the embedded store, nobody else has the write.
     let _ = context.cluster.wait_until_applied(context.ledger.vector(), NOTICE_MAX).await;
-    has_departed
 }
 
-/// Returns the peer that gets all rights of this node: one that lacks a share in a window in which this node has one,
-/// and so may replace it. A node that leaves for good takes any peer otherwise. Nodes that stop together choose
-/// different heirs.
-fn choose_heir(context: &StrictContext, peers: &[(Member, Option<StrictFacts>)], is_for_good: bool) -> Option<String> {
-    let (own, me) = (context.rights.read(Rights::facts), context.cluster.view().me);
-    let members = context.roster().members;
-    let is_candidate = |peer: &Member| !peer.draining && members.contains_key(&peer.node_id);
-    let staying = || peers.iter().filter(|(peer, _)| is_candidate(peer));
-    let newcomers: Vec<_> =
-        staying().filter(|(_, facts)| facts.as_ref().is_some_and(|facts| facts.lacks(&own))).collect();
-    let heirs = if newcomers.is_empty() && is_for_good { staying().collect() } else { newcomers };
-    let rank = peers.iter().filter(|(peer, _)| peer.draining && peer.node_id < me).count();
-    Some(heirs.get(rank.checked_rem(heirs.len())?)?.0.node_id.clone())
+/// Returns the peers that can take all rights of this node, in the order in which they are asked.
+fn heirs(context: &StrictContext, staying: Vec<(Member, Option<StrictFacts>)>, stopping: &[String]) -> Vec<String> {
+    let (me, databases) = (context.cluster.view().me, context.cluster.database_relations());
+    let staying = staying.into_iter().filter_map(|(peer, facts)| Some((peer.node_id, facts?)));
+    let staying = staying.filter(|(peer, _)| databases.get(peer) != Some(&DatabaseRelation::Other));
+    StrictFacts::heirs(staying.collect(), stopping.iter().filter(|peer| **peer < me).count())
 }
 
-/// Waits until `read` returns a value.
-async fn until<T>(context: &StrictContext, read: impl Fn(&Rights) -> Option<T>) -> T {
+/// Waits until `take` returns a value.
+async fn until<T>(context: &StrictContext, take: impl Fn(&mut Rights, Now) -> Option<T>) -> T {
     loop {
-        if let Some(value) = context.rights.read(|rights, _| read(rights)) {
+        if let Some(value) = context.rights.change(&take) {
             return value;
         }
         tokio::time::sleep(WRITE_CHECK_INTERVAL).await;

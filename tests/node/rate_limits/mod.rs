@@ -11,4 +11,5 @@ mod limits_policy;
 mod million;
 mod strict;
 mod strict_automatic;
+mod strict_survival;
 mod usage;

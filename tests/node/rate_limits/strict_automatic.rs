@@ -14,12 +14,12 @@ use crate::harness::relay::Link;
 use crate::rate_limits::limits_cluster::{RequestCounts, limit_by_header, send_request};
 use crate::scenario::client::Client;
 
-const WAIT_MAX: Duration = Duration::from_secs(60);
+pub(super) const WAIT_MAX: Duration = Duration::from_secs(60);
 /// Longest wait for a right. It is never reached, however busy the machine is.
 const RIGHT_WAIT_MS: u64 = 10_000;
 
 /// Adds a route with a strict limit per value of `X-Who`. Returns the warning of the write.
-fn add_limit(node: &Node, backend: &Backend, period: &str, limit: u64) -> Option<String> {
+pub(super) fn add_limit(node: &Node, backend: &Backend, period: &str, limit: u64) -> Option<String> {
     node.admin_ok("POST", "/services", &json!({ "name": "s", "url": backend.url() }));
     node.admin_ok("POST", "/services/s/routes", &json!({ "paths": ["/"] }));
     let mut config = limit_by_header(period, limit);
@@ -31,7 +31,7 @@ fn add_limit(node: &Node, backend: &Backend, period: &str, limit: u64) -> Option
 }
 
 /// Sends `count` requests without a pause, and returns how many were admitted.
-fn admitted(node: &Node, who: &str, count: usize) -> u64 {
+pub(super) fn admitted(node: &Node, who: &str, count: usize) -> u64 {
     let (mut client, mut counts) = (Client::new(node.proxy, false), RequestCounts::default());
     (0..count).for_each(|_| send_request(&mut client, who, &mut counts));
     assert_eq!(counts.lost, 0);
@@ -45,14 +45,14 @@ fn restart(node: &mut Node) {
 }
 
 /// Returns the sentence of a problem that `GET /cluster` shows.
-fn problem(node: &Node, code: &str) -> Option<String> {
+pub(super) fn problem(node: &Node, code: &str) -> Option<String> {
     let cluster = node.admin_ok("GET", "/cluster", &Value::Null);
     let found = cluster["problems"].as_array()?.iter().find(|problem| problem["code"] == code)?;
     found["message"].as_str().map(str::to_owned)
 }
 
 /// Waits until these nodes follow the same weights, and together have the whole of the current window.
-fn until_settled(fleet: &Fleet, nodes: &[usize]) {
+pub(super) fn until_settled(fleet: &Fleet, nodes: &[usize]) {
     let is_settled = |fleet: &Fleet, node: usize| {
         let view = fleet.cluster_view(node);
         let alive = view["nodes"].as_array().into_iter().flatten().filter(|node| node["state"] == "alive").count();
@@ -77,6 +77,7 @@ fn a_single_node_admits_at_once_and_keeps_its_windows_over_a_regular_restart() {
     node.admin_ok("POST", "/strict_weights", &json!({ "name": "all", "epoch": 1, "weights": { "other": 1 } }));
 
     node.kill();
+    std::fs::remove_file(node.prefix().join("leases")).unwrap();
     node.start();
     node.wait_ready(WAIT_MAX);
     assert_eq!(admitted(&node, "bob", 20), 0, "the killed process may have spent the rest");

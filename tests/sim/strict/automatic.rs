@@ -63,12 +63,10 @@ impl StrictWorld {
         let (now, deadline_ms) = (self.nodes[node].now(self.network.now_ms()), self.network.now_ms() + STOP_MS);
         let Some(process) = self.process(node).filter(|process| process.stopping.is_none()) else { return };
         let heir = process.connected.keys().next_back().copied().filter(|_| has_heir);
+        let is_departing = may_depart && process.rights.depart(false);
+        let heir = heir.filter(|_| process.rights.give_up());
         if heir.is_none() {
             process.rights.hand_over(&[], now);
-        }
-        let is_departing = may_depart && process.rights.depart(heir.is_some());
-        if !is_departing {
-            process.rights.save(now);
         }
         process.stopping = Some(Stopping { pause_ms, deadline_ms, heir, is_departing });
     }
@@ -82,24 +80,22 @@ impl StrictWorld {
             self.nodes[node].process = None;
             return self.after(stopping.pause_ms, Timer::Start { node });
         }
-        let (Some(departure_s), Some(roster)) = (departure_s.filter(|_| stopping.is_departing), self.roster(node))
-        else {
-            return;
-        };
-        let has_departed = self.write(node, |stored| roster.without_me(stored?, departure_s));
+        if stopping.is_departing {
+            let (Some(departure_s), Some(roster)) = (departure_s, self.roster(node)) else { return };
+            self.write(node, |stored| roster.without_me(stored?, departure_s));
+            self.process(node)
+                .into_iter()
+                .for_each(|it| it.stopping = Some(Stopping { is_departing: false, ..stopping }));
+        }
         let now = self.nodes[node].now(self.network.now_ms());
-        if let Some(heir) = stopping.heir.filter(|_| has_departed)
-            && let Some(estate) = self.process(node).and_then(|process| process.rights.bequest(now))
-            && !self.network.is_separated(node, heir)
-            && !self.process(heir).is_some_and(|heir| heir.rights.inherit(&estate))
-            && let Some(process) = self.process(node)
-        {
-            process.rights.keep(estate);
+        if let Some(heir) = stopping.heir {
+            let Some(estate) = self.process(node).and_then(|process| process.rights.bequest(now)) else { return };
+            if self.network.is_separated(node, heir) || !self.process(heir).is_some_and(|it| it.rights.inherit(&estate))
+            {
+                self.process(node).into_iter().for_each(|process| process.rights.keep(estate.clone()));
+            }
         }
-        if let Some(process) = self.process(node) {
-            process.rights.save(now);
-            process.stopping = Some(Stopping { is_departing: false, ..stopping });
-        }
+        self.process(node).into_iter().for_each(|process| process.rights.save(now));
     }
 
     /// Removes a node like an operator, as far as the assumptions of the proof permit: the node does not run, the clocks

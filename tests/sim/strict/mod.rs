@@ -11,6 +11,7 @@
 
 mod automatic;
 mod faults;
+mod leases;
 mod reservations;
 mod world;
 
@@ -245,7 +246,7 @@ fn a_changed_limit_holds_in_2000_runs() {
 }
 
 #[test]
-fn a_limit_that_is_added_after_a_crash_is_whole() {
+fn a_crash_of_a_node_without_requests_costs_neither_an_old_limit_nor_a_new_one() {
     let month = Limit { period: Period::Month, limit: 90.0 };
     let mut world = StrictWorld::quiet(Writer::Database, month, &[1, 0, 0], 0.02);
     world.run_until(2_000);
@@ -253,8 +254,7 @@ fn a_limit_that_is_added_after_a_crash_is_whole() {
     world.run_until(6_000);
     world.add_limit(month);
     world.run_until(25_000);
-    assert!(admitted(&world, 0) < 90);
-    assert_eq!(admitted(&world, 1), 90);
+    assert_eq!((admitted(&world, 0), admitted(&world, 1)), (90, 90));
 }
 
 #[test]

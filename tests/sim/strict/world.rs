@@ -9,7 +9,8 @@ use tidegate_limits::counter::strict::{ConfiguredLimit, CounterFamily, RightWait
 use tidegate_limits::counter::{CounterOptions, Counters, Limit, Period, Window};
 use tidegate_limits::rights::weights::StrictWeights;
 use tidegate_limits::rights::{
-    Now, PersistedShares, Promise, Rights, RightsIdentity, RightsInput, RightsOutput, StrictStatus,
+    LeaseWrite, Now, PersistedShares, Promise, Rights, RightsIdentity, RightsInput, RightsOutput, StoredLeases,
+    StrictStatus,
 };
 use tidegate_proto::frame::Frame;
 use uuid::Uuid;
@@ -64,9 +65,11 @@ pub struct Node {
     pub name: String,
     /// The file with the node's rights. `None`: the disk is empty.
     disk: Option<String>,
+    /// The file with its leases.
+    pub leases: Vec<u8>,
     /// Whether writes to the disk fail.
-    disk_fails: bool,
-    incarnation: u64,
+    pub disk_fails: bool,
+    pub incarnation: u64,
     skew_ms: i64,
     /// The latest time that its clock has ever shown.
     latest_ms: u64,
@@ -97,6 +100,7 @@ pub enum Message {
 pub enum Timer {
     Written { node: usize, incarnation: u64, persisted: Box<PersistedShares>, fails: bool },
     Acknowledged { node: usize, incarnation: u64, fails: bool },
+    Leases { node: usize, incarnation: u64, write: Box<LeaseWrite> },
     Start { node: usize },
     Weights { node: usize, weights: Rc<StrictWeights> },
     Automatic { node: usize, weights: Written },
@@ -232,7 +236,7 @@ impl StrictWorld {
             Fault::Crash { node, pause_ms, new_disk } => {
                 if self.nodes[*node].process.take().is_some() {
                     if *new_disk {
-                        self.nodes[*node].disk = None;
+                        (self.nodes[*node].disk, self.nodes[*node].leases) = (None, Vec::new());
                     }
                     self.after(*pause_ms, Timer::Start { node: *node });
                 }
@@ -334,6 +338,7 @@ impl StrictWorld {
                     self.on_rights_input(node, if fails { RightsInput::PersistFailed } else { RightsInput::Persisted });
                 }
             }
+            Timer::Leases { node, incarnation, write } => self.write_leases(node, incarnation, &write),
             Timer::Start { node } if self.may_start(node) => self.start(node),
             Timer::Start { node } => self.after(1_000, Timer::Start { node }),
             Timer::Automatic { node, weights } => self.receive_weights(node, weights),
@@ -365,7 +370,8 @@ impl StrictWorld {
         let counters = Arc::new(Counters::new(options));
         let me = RightsIdentity { node_id: node.name.clone(), incarnation: node.incarnation, standalone: false };
         let now = node.now(now_ms);
-        let mut rights = Rights::new(me, counters.clone(), persisted, now);
+        let leases = StoredLeases::from_bytes(&node.leases, 0).ok();
+        let mut rights = Rights::with_leases(me, counters.clone(), persisted, leases, now);
         rights.on(RightsInput::InUse(true), now);
         node.process = Some(Process {
             counters,
@@ -419,8 +425,12 @@ impl StrictWorld {
     fn poll(&mut self, node: usize) {
         let now = self.nodes[node].now(self.network.now_ms());
         let Some(process) = self.process(node) else { return };
-        let outputs = process.rights.poll(now);
+        let (write, outputs) = (process.rights.poll_leases(now).map(Box::new), process.rights.poll(now));
         self.perform(node, outputs);
+        if let Some(write) = write {
+            let pause_ms = self.network.random.between(0, 20);
+            self.after(pause_ms, Timer::Leases { node, incarnation: self.nodes[node].incarnation, write });
+        }
     }
 
     fn perform(&mut self, node: usize, outputs: Vec<RightsOutput>) {
@@ -524,8 +534,8 @@ impl StrictWorld {
         let new = (0..hits as usize).map(|hit| ((first + hit) % self.subjects, now_ms + WAIT_MS));
         for (subject, until_ms) in woken.into_iter().chain(new) {
             let (limits, strict) = (&node.limits[subject], process.counters.strict());
-            let verdict = match limits[0].limit <= SMALL_LIMIT && now_ms < until_ms {
-                true => strict.hit_or_wait(strict_subject(subject), limits, unix_ms),
+            let verdict = match now_ms < until_ms {
+                true => strict.attempt(strict_subject(subject), limits, limits[0].limit <= SMALL_LIMIT, unix_ms),
                 false => Ok(strict.hit(strict_subject(subject), limits, unix_ms)),
             };
             let admitted = match verdict {
@@ -574,6 +584,7 @@ fn node(index: usize) -> Node {
     Node {
         name: format!("node-{index:02}"),
         disk: None,
+        leases: Vec::new(),
         disk_fails: false,
         incarnation: 0,
         skew_ms: 0,

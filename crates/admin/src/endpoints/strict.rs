@@ -79,7 +79,9 @@ pub(crate) async fn after_write(handles: &AdminHandles, reply: Reply, began_s: i
         .flat_map(|plugin| strict_limits(plugin))
         .map(|it| (it.family, Window::at(it.period, began_s.unsigned_abs())));
     let lost = windows.filter(|(family, window)| is_lost(*family, *window)).map(|(_, window)| window.period);
-    if let Some(period) = lost.max_by_key(|period| period.length_s()) {
+    // A node that has stopped regularly has given its rights to a peer.
+    let is_missing = view.nodes.len() == 1 || ledger.problems().list().iter().any(|it| it.0 == "strict_rights_missing");
+    if let Some(period) = lost.max_by_key(|period| period.length_s()).filter(|_| is_missing) {
         let text = format!(
             "this node has no rights of the strict limit per {period} until the window ends, because an earlier process \
              may have spent them: see 'tidegate cluster status'"

@@ -3,6 +3,7 @@
 //! `LimitSyncTask` updates the state, and the Admin API and the metrics read it. Each access takes a lock for a short
 //! time. Requests to the proxy never take these locks; they only use `Counters`.
 
+use std::path::Path;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -10,13 +11,13 @@ use tidegate_core::clock::unix_ms;
 use tidegate_core::lock::Lock;
 use tidegate_limits::counter::{AnyPeriod, Counters};
 use tidegate_limits::rights;
-use tidegate_limits::rights::{Now, PersistedShares, Promise, Rights};
+use tidegate_limits::rights::{Now, Promise, Rights};
 use tidegate_limits::tally::{Tally, TallyIdentity, TallyInput, TallyOptions};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::core::view::{CounterUsage, LimitStats, keep_most_used};
-use crate::driver::strict;
+use crate::driver::{lease_file, strict};
 
 /// Shared state of the exchange of counts (`tally`) and of the strict limits (`rights`).
 pub struct LimitSync {
@@ -33,12 +34,7 @@ pub struct LimitSync {
 }
 
 impl LimitSync {
-    pub fn new(
-        me: TallyIdentity,
-        counters: Arc<Counters>,
-        options: TallyOptions,
-        persisted: Option<PersistedShares>,
-    ) -> Self {
+    pub fn new(me: TallyIdentity, counters: Arc<Counters>, options: TallyOptions, strict_file: &Path) -> Self {
         let wake = Arc::new(Notify::new());
         let notify = wake.clone();
         counters.on_wakeup(Arc::new(move || notify.notify_one()));
@@ -46,11 +42,15 @@ impl LimitSync {
         let rights = {
             let me =
                 rights::RightsIdentity { node_id: me.node_id.clone(), incarnation: me.incarnation, standalone: false };
-            let now = Now { mono_ms: 0, cluster_ms: unix_ms() };
-            Mutex::new(Rights::new(me, counters.clone(), persisted, now))
+            Mutex::new(strict::load_rights(me, counters.clone(), strict_file))
         };
         let tally = Mutex::new(Tally::new(me, counters.clone(), options, unix_ms()));
         Self { tally, rights, started, counters, offset_ms: AtomicI64::new(0), wake, rights_changed: Notify::new() }
+    }
+
+    /// Writes the leases of strict limits. Never returns.
+    pub(super) async fn keep_leases(&self, strict_file: &Path) {
+        lease_file::keep(strict_file, &self.rights, &self.rights_changed, || self.now()).await;
     }
 
     /// Returns the `max` counters that have used the greatest part of their limits.

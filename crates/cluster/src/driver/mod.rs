@@ -8,6 +8,7 @@ mod cluster_task;
 mod config_transfer;
 mod database_watch;
 mod handle;
+mod lease_file;
 mod limit_sync;
 mod limit_sync_task;
 mod peer_positions;
@@ -134,7 +135,7 @@ pub fn start_with_rights(
     };
     let limit_sync = {
         let me = tally::TallyIdentity { node_id: me.node_id.clone(), incarnation: me.incarnation };
-        Arc::new(LimitSync::new(me, counters, limits, strict::load_at_start(&strict.file)))
+        Arc::new(LimitSync::new(me, counters, limits, &strict.file))
     };
     let ((leave_sender, leave), (drain_sender, drain)) = (mpsc::channel(1), mpsc::channel(1));
     let shutdown = ShutdownSenders { leave: leave_sender, drain: drain_sender };
@@ -147,6 +148,8 @@ pub fn start_with_rights(
     let (storage_queue, stored) = StorageQueue::start(storage.clone(), &supervisor);
     let (transfer_sender, transfers) = mpsc::channel(1);
     let (seed_address_sender, seed_addresses) = mpsc::channel(1);
+    let state = (handle.limit_sync.clone(), strict.file.clone());
+    supervisor.spawn("leases", state, |(limit_sync, file)| Box::pin(limit_sync.keep_leases(file)));
     let task = limit_sync_task::LimitSyncTask::new(handle.clone(), strict);
     let inputs = limit_sync_task::LimitSyncInputs { events: limit_events, drain };
     supervisor.spawn("limit sync", (task, inputs), |(task, inputs)| Box::pin(task.run(inputs)));

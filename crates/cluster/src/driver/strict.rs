@@ -17,6 +17,8 @@ use tidegate_limits::rights::{
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
+use crate::driver::lease_file;
+
 /// Interval at which a node without peers checks whether it has to renew its rights to admit requests.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -58,9 +60,15 @@ pub fn load(file: &Path) -> Option<PersistedShares> {
 }
 
 /// Like `load`, but a file that exists and cannot be read stands for rights that may have been spent.
-pub(super) fn load_at_start(file: &Path) -> Option<PersistedShares> {
+fn load_at_start(file: &Path) -> Option<PersistedShares> {
     let is_missing = matches!(file.try_exists(), Ok(false));
     load(file).or_else(|| (!is_missing).then(|| PersistedShares::after_loss(unix_ms() / 1000)))
+}
+
+/// Returns the rights with which a process starts, from the file and the leases beside it.
+pub(super) fn load_rights(me: RightsIdentity, counters: Arc<Counters>, file: &Path) -> Rights {
+    let now = Now { mono_ms: 0, cluster_ms: unix_ms() };
+    Rights::with_leases(me, counters, load_at_start(file), lease_file::load(file), now)
 }
 
 /// Replaces the content of the file and syncs it to the disk.
@@ -104,12 +112,17 @@ pub async fn run_standalone(node_id: String, incarnation: u64, counters: Arc<Cou
 impl StandaloneRights {
     pub fn new(node_id: String, incarnation: u64, counters: Arc<Counters>, file: &Path) -> Arc<StandaloneRights> {
         let me = RightsIdentity { node_id, incarnation, standalone: true };
-        let rights = Rights::new(me, counters, load_at_start(file), Now { mono_ms: 0, cluster_ms: unix_ms() });
+        let rights = load_rights(me, counters, file);
         Arc::new(StandaloneRights { rights: Mutex::new(rights), started: Instant::now(), changed: Notify::new() })
     }
 
-    /// Polls the rights and writes their file. Never returns.
+    /// Polls the rights and writes their files. Never returns.
     pub async fn run(&self, options: &mut StrictOptions) {
+        let file = options.file.clone();
+        tokio::join!(self.poll(options), lease_file::keep(&file, &self.rights, &self.changed, || self.now()));
+    }
+
+    async fn poll(&self, options: &mut StrictOptions) {
         loop {
             let outputs = self.with(Rights::poll);
             let content = outputs.into_iter().find_map(|output| match output {
@@ -131,7 +144,11 @@ impl StandaloneRights {
     }
 
     pub(super) fn with<T>(&self, f: impl FnOnce(&mut Rights, Now) -> T) -> T {
-        f(&mut self.rights.locked(), Now { mono_ms: as_millis(self.started.elapsed()), cluster_ms: unix_ms() })
+        f(&mut self.rights.locked(), self.now())
+    }
+
+    fn now(&self) -> Now {
+        Now { mono_ms: as_millis(self.started.elapsed()), cluster_ms: unix_ms() }
     }
 }
 

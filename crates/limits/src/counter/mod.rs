@@ -114,7 +114,8 @@ impl Counters {
         let estimated = Arc::new(EstimatedCounters::new(options.capacity));
         let credits = Arc::<Credits>::default();
         let shared = credits.clone();
-        let credit = Box::new(move |subject: u64, window: AnyWindow| shared.here(subject, window, 0).current);
+        let credit =
+            Box::new(move |subject, window| if shared.exist() { shared.here(subject, window, 0).current } else { 0 });
         Counters {
             key: [key as u64, (key >> 64) as u64].map(AtomicU64::new),
             strict: StrictCounters::beside(estimated.clone(), credit, options.capacity / 4),
@@ -381,7 +382,7 @@ impl Counters {
         &self.strict
     }
 
-    /// Returns the credits and resets, which raise all limits that are not strict.
+    /// Returns the credits and resets, which raise limits.
     pub fn credits(&self) -> &Credits {
         &self.credits
     }

@@ -20,7 +20,7 @@
 //!   a *debt*. Rights that it receives pay the debt first.
 //!
 //! `counter::strict` spends rights, `transfer` moves them, `share_protocol` changes shares, `automatic` decides the
-//! automatic weights, and `stop` passes the rights of a process on.
+//! automatic weights, `stop` passes the rights of a process on, and `leases` keeps them over a crash.
 //!
 //! # Example
 //!
@@ -32,7 +32,8 @@
 //!    it is lost, the right is lost, and the cluster admits at most 7.
 //! 2. C loses the connection to A and B. It can still admit 2 requests. A and B cannot use these rights.
 //! 3. B crashes and restarts. The new process has no base rights in this minute, because the old one may have spent
-//!    them. After a regular stop, it would have continued with the rights that were left.
+//!    them. After a regular stop, a peer would have got the rights that were left. In a window of an hour, B would
+//!    continue with them, less one lease.
 //! 4. The weights change to 0.5, 0 and 0.5. B promises to use its new, empty share in all minutes that it has not
 //!    opened yet. C keeps 2 base rights per minute until A, B and C have promised the new assignment. Only then does it
 //!    get 4.
@@ -43,7 +44,7 @@
 //! # Invariants
 //!
 //! For every counter and window, the cluster admits at most L requests, where L is the greatest value that the limit
-//! had while the window could be opened.
+//! had while the window could be opened, plus the credits that were given in it.
 //!
 //! Once a lowering to l has reached all nodes, a window of a minute or more admits a request only if it has admitted
 //! fewer than l. This second invariant has [further assumptions](#assumptions).
@@ -53,13 +54,15 @@
 //!
 //! # Proof
 //!
-//! **1. The admitted requests are at most the sum of all base rights.** Each request spends a right, and only base
-//! rights create rights. Spending and giving subtract a right under one lock. A grant contains the total that one
-//! process has given to another in this window, and the receiver adds only what exceeds the greatest total so far. So
-//! lost, repeated and reordered grants never add more than the giver subtracted. A restarted process has another
-//! incarnation, so it cannot receive again what its predecessor has spent. A return undoes a part of one subtraction:
-//! once, under the same lock, in the same window of the same process. Until then the rights count as spent, also in what
-//! a stopping process saves. A return only raises a balance to a value that it would have had without the reservation.
+//! **1. The admitted requests are at most the sum of all base rights and credits.** Each request spends a right, and
+//! only these create rights. Those of a credit are created once, by the process that has stored it, as if it had
+//! received them; no process derives rights from a stored credit (`counter::strict::credit`). Spending and giving
+//! subtract a right under one lock. A grant contains the total that one process has given to another in this window,
+//! and the receiver adds only what exceeds the greatest total so far. So lost, repeated and reordered grants never add
+//! more than the giver subtracted. A restarted process has another incarnation, so it cannot receive again what its
+//! predecessor has spent. A return undoes a part of one subtraction: once, under the same lock, in the same window of
+//! the same process. Until then the rights count as spent, also in what a stopping process saves. A return only raises
+//! a balance to a value that it would have had without the reservation.
 //!
 //! **2. Each base right of a node is created at most once.** A process opens a window once, and only if the window
 //! starts before `until_s` and is at most `longest_s` long; both are on the disk. If its share grows, an open window
@@ -69,12 +72,23 @@
 //!
 //! - *Regular stop.* The process closes its counters, then writes them to the disk. The next one removes them from the
 //!   disk, then continues with them as if it were the same process.
-//! - *Regular stop with an heir.* The process closes its counters, and writes that it has lost its shares in all windows
-//!   before `until_s`. Then it sends these shares and the counters to one peer, once. The peer takes the unspent rights
-//!   or the debts of these counters, and the base rights of all others.
+//! - *Regular stop with an heir.* The process closes its counters, and writes that it has lost its shares in all
+//!   windows before `until_s`. Then it sends these shares and the counters to one peer, and to another only if that one
+//!   has certainly not taken them. The peer takes the unspent rights or the debts of these counters, and the base
+//!   rights of all others.
 //! - *Crash.* The disk has no counters, and the next process has no base rights in these windows of the families on the
 //!   disk. It has none in any family if subjects get other hashes, and so other counters. Nodes with different hashes
 //!   transfer no rights.
+//! - *Crash with leases.* The same holds, and the next process also inherits from its disk, as from a peer: the recorded
+//!   windows, and the shares in all other windows of an hour or more. It so gets no right that was spent or sent:
+//!   - A process spends a right of such a window, or sends a grant, only if the record on the disk counts at least as
+//!     many as admitted or given. That also holds for a record that is being written. A record has no more received
+//!     rights than the process had, and a window without a record has spent nothing.
+//!   - The file has the inherited shares together with the windows that their first holder had opened, because it is
+//!     replaced as a whole after a bequest. It names the windows in which its writer had lost its own shares, so those
+//!     that an earlier crash has made inherited ones do not count again.
+//!   - The file is used only if `strict.json` has its id. The write that saves rights, or gives them up for an heir,
+//!     removes the id. A process that spends without records has removed the file.
 //! - *Loss of the disk.* The node has base rights only in windows that start later than any that the old disk
 //!   permitted; this case relies on its clock. The exception is the first weights of a cluster, if they list the new
 //!   term: no disk has had a share before them.
@@ -131,7 +145,8 @@
 //!   PostgreSQL, the database prevents this.
 //! - After the loss of a disk, the epoch of `strict_weights` is increased by one. The node does not promise weights that
 //!   are older than its disk, because it may have promised later ones before.
-//! - No disk is copied or set back, and no node without peers serves the same limits as other nodes.
+//! - No disk is copied or set back, and no node without peers serves the same limits as other nodes. Leases are not
+//!   used if their file is a copy or that of another node; a copy of the whole device cannot be recognised.
 //!
 //! Step 5 assumes the following. Otherwise the first invariant remains, and a node also refuses requests once the counts
 //! that it has received reach l.
@@ -151,6 +166,8 @@ mod assignment;
 mod automatic;
 mod configured;
 mod events;
+mod lease_log;
+mod leases;
 mod persisted;
 mod problems;
 mod report;
@@ -170,6 +187,7 @@ use tidegate_proto::frame::RightsRequest;
 pub use crate::rights::assignment::{AssignmentVersion, Promise, ShareAssignment};
 pub use crate::rights::automatic::{LEAD_S, Roster};
 pub use crate::rights::events::{Now, RightsIdentity, RightsInput, RightsOutput};
+pub use crate::rights::lease_log::{LeaseOutcome, LeaseWrite, StoredLeases};
 pub use crate::rights::persisted::{Estate, PersistedShares};
 pub use crate::rights::problems::StrictFacts;
 pub use crate::rights::problems::Surroundings;
@@ -178,6 +196,7 @@ pub use crate::rights::transfer::TransferStats;
 
 use crate::counter::strict::{ConfiguredLimit, CounterFamily, LostWindows, RightProspect, ShareSchedule};
 use crate::counter::{Counters, Period};
+use crate::rights::lease_log::Leases;
 use crate::rights::share_protocol::ShareProtocol;
 use crate::rights::transfer::{RightsTransfers, family_field, key_id};
 
@@ -200,6 +219,8 @@ pub struct Rights {
     counters: Arc<Counters>,
     pub(crate) shares: ShareProtocol,
     transfers: RightsTransfers,
+    /// `None` if the caller keeps no leases.
+    leases: Option<Leases>,
     /// Last reported status.
     status: Option<StrictStatus>,
     /// Last reported promise.
@@ -219,7 +240,7 @@ pub struct Rights {
     /// Whether the counters were closed, because the process stops.
     is_closed: bool,
     /// The lost windows when the counters were closed for an heir.
-    lost_at_close: Option<LostWindows>,
+    lost_at_close: Option<[LostWindows; 2]>,
     /// Time until which requests without a right wait for this node's share.
     settling_until_ms: u64,
     prospect: RightProspect,
@@ -229,7 +250,7 @@ pub struct Rights {
 
 impl Rights {
     /// Creates the state at the start of the process. `persisted`: content of the file on the disk; `None` if there is
-    /// none.
+    /// none. A crash loses all rights of such a process; see `with_leases`.
     pub fn new(
         me: RightsIdentity,
         counters: Arc<Counters>,
@@ -245,6 +266,7 @@ impl Rights {
         let rights = Rights {
             shares: ShareProtocol::new(&me.node_id, me.incarnation, state, has_file, now_s),
             transfers: RightsTransfers::new(&me.node_id, me.incarnation, counters.clone()),
+            leases: None,
             me: me.node_id,
             counters,
             status: None,
@@ -272,7 +294,10 @@ impl Rights {
             RightsInput::Disconnected { peer } => self.transfers.disconnected(&peer),
             RightsInput::Rtt { peer, rtt_ms } => self.transfers.set_rtt(&peer, rtt_ms),
             RightsInput::RightsRequest { peer, request } => return self.receive_request(peer, request, now),
-            RightsInput::RightsGrant { peer, grant } => return self.transfers.receive_grant(&peer, &grant, now),
+            RightsInput::RightsGrant { peer, grant } => {
+                let outputs = self.transfers.receive_grant(&peer, &grant, now);
+                return self.hold_unrecorded(outputs);
+            }
             RightsInput::Promise { peer, promise } => self.shares.receive_promise(&peer, promise),
             RightsInput::Assignment(assignment) => {
                 if assignment.is_some() && self.shares.assignment().is_none() {
@@ -292,7 +317,10 @@ impl Rights {
                 self.transfers.set_idle(skewed);
                 self.counters.strict().suspend(skewed);
             }
-            RightsInput::Leaving => return self.transfers.leave(now),
+            RightsInput::Leaving => {
+                let outputs = self.transfers.leave(now);
+                return self.hold_unrecorded(outputs);
+            }
             RightsInput::Persisted => self.write_finished(now),
             RightsInput::PersistFailed => {
                 self.shares.write_failed();
@@ -306,7 +334,8 @@ impl Rights {
     /// Does everything that is due, and returns the resulting actions.
     pub fn poll(&mut self, now: Now) -> Vec<RightsOutput> {
         let mut outputs = std::mem::take(&mut self.unsent);
-        outputs.extend(self.transfers.poll(now));
+        let frames = self.transfers.poll(now);
+        outputs.extend(self.hold_unrecorded(frames));
         self.early_length_s = self.early_length_s.max(self.counters.strict().take_early_length_s());
         let history = &self.transfers.history;
         let mut configured_s = history.families.keys().map(|period| period.length_s()).max().unwrap_or(0);
@@ -315,7 +344,9 @@ impl Rights {
             self.shares.record_family(CounterFamily::UNKNOWN, Period::Second.into());
         }
         self.shares.set_longest(configured_s.max(self.early_length_s));
+        outputs.extend(self.tend_leases(now));
         if now.mono_ms >= self.retry_ms
+            && !self.awaits_leases()
             && let Some(content) = self.shares.poll(now.cluster_ms / 1000)
         {
             outputs.push(RightsOutput::Persist(content));
@@ -338,7 +369,8 @@ impl Rights {
         let renewal_ms = self.shares.renewal_s().saturating_add(1).saturating_mul(1000);
         let renewal_ms = renewal_ms.saturating_sub(now.cluster_ms).saturating_add(now.mono_ms);
         let settled_ms = if self.prospect == RightProspect::FromShare { self.settling_until_ms } else { u64::MAX };
-        self.transfers.wake_ms().min(renewal_ms.max(self.retry_ms)).min(settled_ms)
+        let write_ms = if self.awaits_leases() { u64::MAX } else { renewal_ms.max(self.retry_ms) };
+        self.transfers.wake_ms().min(write_ms).min(settled_ms)
     }
 
     /// Sets the configured strict limits. A crash then closes no windows of other families and periods, and lowered
@@ -366,41 +398,14 @@ impl Rights {
         self.shares.confirm_first_disk();
     }
 
-    /// Returns the part of a roster that follows from the promises. This node is its only member.
-    pub fn roster(&self, now: Now) -> Roster {
-        let persisted = self.shares.persisted();
-        let with_term = |node: &String| (node.clone(), persisted.history.terms.get(node).copied().unwrap_or(0));
-        Roster {
-            me: self.me.clone(),
-            now_s: now.cluster_ms / 1000,
-            members: [(self.me.clone(), persisted.history.term)].into(),
-            promised: persisted.promised.map(|promise| promise.version),
-            required: persisted.nodes.iter().map(with_term).collect(),
-            has_peer_promise: self.shares.has_peer_promise(),
-            ..Roster::default()
-        }
-    }
-
-    pub fn status(&self) -> StrictStatus {
-        self.shares.status()
-    }
-
-    /// Returns this node's share of every limit in windows that start now, 0 to 1.
-    pub fn share(&self, now: Now) -> f64 {
-        self.shares.share(now.cluster_ms / 1000).fraction()
-    }
-
-    pub fn stats(&self) -> TransferStats {
-        self.transfers.stats
-    }
-
     /// Answers the request of a peer, or defers it until the family of its counter is on the disk.
     fn receive_request(&mut self, peer: String, request: RightsRequest, now: Now) -> Vec<RightsOutput> {
         if self.deferred.len() >= DEFERRED_MAX
             || family_field::with_period(&request)
                 .is_none_or(|(family, period)| self.shares.record_family(family, period))
         {
-            return self.transfers.receive_request(&peer, &request, now);
+            let outputs = self.transfers.receive_request(&peer, &request, now);
+            return self.hold_unrecorded(outputs);
         }
         self.deferred.push((peer, request));
         Vec::new()
@@ -439,6 +444,11 @@ impl Rights {
             strict.carry_counts_over();
         }
         strict.set_schedule(&ShareSchedule { until_s, ..persisted.schedule() });
+    }
+
+    /// Returns the windows in which this node's shares are lost: in all families, and in some.
+    fn lost_windows(&self) -> [LostWindows; 2] {
+        [self.counters.strict().lost(), self.shares.persisted().history.families.lost()]
     }
 
     /// Lets requests wait for a share, unless this node has one.

@@ -15,7 +15,7 @@ pub(super) const AHEAD_S: u64 = 15;
 /// Value of `format` in files that have all fields.
 const FORMAT: u8 = 1;
 /// Number of remembered shares from which on old ones are given up, unless a current window may start in their time.
-const SHARES_MAX: usize = 128;
+pub(super) const SHARES_MAX: usize = 128;
 /// Number of past days whose first share is kept, for windows of weeks and months.
 const DAYS_KEPT: u64 = 32;
 /// Shares that have ended within this many seconds are kept, for windows of any shorter length.
@@ -71,6 +71,9 @@ pub(super) struct DiskHistory {
     pub lost: LostWindows,
     #[serde(skip_serializing_if = "RecordedFamilies::is_empty")]
     pub families: RecordedFamilies,
+    /// The id of the file `leases` that is valid. Releases that do not write it drop the id before they spend its rights.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub leases: Option<u64>,
 }
 
 /// All rights of a process that has stopped.
@@ -170,8 +173,8 @@ impl PersistedShares {
         beyond.map(|(_, end_s, _)| end_s).fold(self.history.floor_s, u64::max)
     }
 
-    /// Returns this node's shares in the windows that start before `until_s`, for a peer.
-    pub(super) fn to_inherited(&self, until_s: u64, lost: LostWindows) -> Vec<InheritedShare> {
+    /// Returns this node's shares in the windows that start before `until_s` and are not lost, for another process.
+    pub(super) fn to_inherited(&self, until_s: u64, [lost, also_lost]: [LostWindows; 2]) -> Vec<InheritedShare> {
         let inherited = |(from_s, end_s, share): (u64, u64, Share)| InheritedShare {
             from_s,
             until_s: end_s.min(until_s),
@@ -179,7 +182,10 @@ impl PersistedShares {
             lost,
             ended_s: 0,
         };
-        self.spans().filter(|(from_s, ..)| *from_s < until_s).map(inherited).collect()
+        self.spans()
+            .filter(|(from_s, ..)| *from_s < until_s)
+            .flat_map(|span| inherited(span).without(also_lost))
+            .collect()
     }
 
     /// Gives up old shares beyond `SHARES_MAX`.

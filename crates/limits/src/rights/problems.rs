@@ -49,10 +49,14 @@ pub struct Surroundings<'a> {
 }
 
 impl StrictFacts {
-    /// Whether this node has no share in a current window of an hour or more in which the other node has one.
-    pub fn lacks(&self, other: &StrictFacts) -> bool {
-        let is_long = |code: u32| AnyPeriod::from_code(code).is_some_and(|period| period.length_s() >= 3_600);
-        other.held.iter().any(|(code, places)| is_long(*code) && *places > 0 && self.held.get(code) == Some(&0))
+    /// Returns the peers that a node which stops asks in turn to take its rights. Those with the least shares come
+    /// first, because they may replace it. `rank`: the number of peers that stop too and have lower ids, so that nodes
+    /// which stop together begin with different heirs.
+    pub fn heirs(mut staying: Vec<(String, StrictFacts)>, rank: usize) -> Vec<String> {
+        staying.sort_by_key(|(_, facts)| facts.held.values().copied().map(u64::from).sum::<u64>());
+        let first = rank.checked_rem(staying.len()).unwrap_or(0);
+        staying.rotate_left(first);
+        staying.into_iter().map(|(peer, _)| peer).collect()
     }
 }
 
@@ -60,8 +64,8 @@ impl StrictCondition {
     /// Returns the code of each possible problem, with its sentence if it exists now.
     pub fn problems(&self, around: &Surroundings<'_>) -> [(&'static str, Option<String>); 4] {
         let is_in_use = !self.periods.is_empty();
-        let disk = "strict limits refuse requests in new windows until the file strict.json can be written: check the \
-                    space and the permissions of the prefix";
+        let disk = "strict limits may refuse requests, and a crash loses their rights, until the files strict.json and \
+                    leases can be written: check the space and the permissions of the prefix";
         let unconfirmed = "strict limits refuse requests in new windows until this node reaches the database or most \
                            nodes, because it may have been removed while it did not run";
         [
@@ -123,8 +127,9 @@ impl StrictCondition {
             _ => "for a few seconds".to_owned(),
         };
         Some(format!(
-            "{part} {until}: the rest belongs to a node that was killed, was removed, lost its disk, or has stopped and \
-             not started again; or the window began before the weights"
+            "{part} {until}: the rest belongs to a node that was removed, lost its disk, was killed without leases, \
+             or has stopped without a peer and not started again; or the window began before the weights. To admit \
+             more, give a client a credit, or set guarantee=forecast until then"
         ))
     }
 }

@@ -8,10 +8,42 @@ use crate::counter::{AnyPeriod, Counters, Window};
 use crate::report::{CounterUsage, keep_most_used};
 use crate::rights::Rights;
 use crate::rights::assignment::ShareAssignment;
+use crate::rights::automatic::Roster;
 use crate::rights::events::Now;
+use crate::rights::lease_log::LeaseOutcome;
 use crate::rights::problems::{StrictCondition, StrictFacts};
+use crate::rights::share_protocol::StrictStatus;
+use crate::rights::transfer::TransferStats;
 
 impl Rights {
+    /// Returns the part of a roster that follows from the promises. This node is its only member.
+    pub fn roster(&self, now: Now) -> Roster {
+        let persisted = self.shares.persisted();
+        let with_term = |node: &String| (node.clone(), persisted.history.terms.get(node).copied().unwrap_or(0));
+        Roster {
+            me: self.me.clone(),
+            now_s: now.cluster_ms / 1000,
+            members: [(self.me.clone(), persisted.history.term)].into(),
+            promised: persisted.promised.map(|promise| promise.version),
+            required: persisted.nodes.iter().map(with_term).collect(),
+            has_peer_promise: self.shares.has_peer_promise(),
+            ..Roster::default()
+        }
+    }
+
+    pub fn status(&self) -> StrictStatus {
+        self.shares.status()
+    }
+
+    /// Returns this node's share of every limit in windows that start now, 0 to 1.
+    pub fn share(&self, now: Now) -> f64 {
+        self.shares.share(now.cluster_ms / 1000).fraction()
+    }
+
+    pub fn stats(&self) -> TransferStats {
+        self.transfers.stats
+    }
+
     /// Returns what peers need to know about this node.
     pub fn facts(&self, now: Now) -> StrictFacts {
         let (lost, inherited) = (self.counters.strict().lost(), self.counters.strict().inherited());
@@ -42,7 +74,8 @@ impl Rights {
             assigned: if persisted.standalone { SHARE_PLACES } else { assignment.map_or(0, assigned) },
             listed: assignment.into_iter().flat_map(ShareAssignment::nodes).cloned().collect(),
             is_unconfirmed: self.needs_confirmation(),
-            has_disk_failed: self.has_disk_failed,
+            has_disk_failed: self.has_disk_failed
+                || self.leases.as_ref().and_then(|leases| leases.outcome).is_some_and(|it| it != LeaseOutcome::Written),
         }
     }
 

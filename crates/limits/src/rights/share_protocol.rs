@@ -91,8 +91,12 @@ pub struct ShareProtocol {
     is_confirmed: bool,
     /// Whether it is known that no other disk has had rights of the current windows.
     is_first_disk: bool,
-    /// Set when the node leaves the weights: whether it also gives up its shares in the windows that have begun.
-    departure: Option<bool>,
+    /// Whether the node leaves the weights.
+    departs: bool,
+    /// Whether the node gives up its shares in all windows that may be open, for an heir.
+    pub(super) gives_up: bool,
+    /// The id of the file `leases` that this process writes.
+    pub(super) lease_id: Option<u64>,
     /// Set when the process stops: its rights, the windows in which it has lost its shares, and whether both are on the
     /// disk.
     stop: Option<(Estate, LostWindows, bool)>,
@@ -118,7 +122,9 @@ impl ShareProtocol {
             unrecorded: BTreeSet::new(),
             skewed: false,
             is_first_disk: false,
-            departure: None,
+            departs: false,
+            gives_up: false,
+            lease_id: None,
             stop: None,
         }
     }
@@ -184,13 +190,29 @@ impl ShareProtocol {
     }
 
     /// Ends the term of this node. Returns `false`, and changes nothing, unless it follows automatic weights.
-    pub fn depart(&mut self, gives_up_all: bool) -> bool {
+    pub fn depart(&mut self) -> bool {
         let is_automatic = self.assignment.as_ref().is_some_and(ShareAssignment::is_automatic);
         let may_depart = is_automatic && self.is_confirmed && !self.skewed && !self.has_old_rights;
-        if may_depart {
-            self.departure.get_or_insert(gives_up_all);
-        }
+        self.departs |= may_depart;
         may_depart
+    }
+
+    /// Returns the time before which the shares are given up, once that is on the disk.
+    pub fn given_up_s(&self) -> Option<u64> {
+        let PersistedShares { until_s, history, .. } = &self.persisted;
+        let is_lost = history.lost.length_s == u64::MAX && history.lost.until_s >= *until_s;
+        let is_written = self.pending.is_none() && self.departs == history.departure_s.is_some();
+        (self.gives_up && is_written && is_lost && history.leases.is_none()).then_some(*until_s)
+    }
+
+    /// Whether windows may be opened, or may have been.
+    pub fn is_in_use(&self) -> bool {
+        self.longest_s.max(self.persisted.history.longest_s) > 0
+    }
+
+    /// Returns the state of `new`, for changes that follow from the other files on the disk.
+    pub(super) fn before_first_write(&mut self) -> &mut PersistedShares {
+        &mut self.persisted
     }
 
     /// Writes the rights of the process, which has closed its counters, with the last content of the file.
@@ -241,10 +263,10 @@ impl ShareProtocol {
         self.end_discovery(now_s);
         self.is_confirmed = self.is_confirmed || self.is_confirmed_by_peers(now_s);
         let mut next = self.persisted.clone();
-        match self.departure {
-            Some(gives_up_all) => end_term(&mut next, gives_up_all, now_s),
-            None if next.standalone => self.take_whole_limit(&mut next),
-            None => {
+        match self.departs {
+            true => end_term(&mut next, now_s),
+            false if next.standalone => self.take_whole_limit(&mut next),
+            false => {
                 self.promise_assignment(&mut next, now_s);
                 self.grow_share(&mut next);
             }
@@ -253,6 +275,10 @@ impl ShareProtocol {
             next.until_s = next.until_s.max(now_s + AHEAD_S);
         }
         next.history.longest_s = next.history.longest_s.max(self.longest_s);
+        next.history.leases = self.lease_id.filter(|_| self.is_in_use() && !self.gives_up);
+        if self.gives_up {
+            next.history.lost = next.history.lost.union(LostWindows { length_s: u64::MAX, until_s: next.until_s });
+        }
         self.unrecorded.retain(|(family, period)| !self.persisted.history.families.contains(*family, *period));
         self.unrecorded.iter().for_each(|(family, period)| next.history.families.insert(*family, *period));
         if self.has_file || next != self.persisted {
@@ -280,7 +306,8 @@ impl ShareProtocol {
 
     /// Returns the Unix time in seconds after which `until_s` has to be renewed.
     pub fn renewal_s(&self) -> u64 {
-        let is_ready = self.is_confirmed && !self.skewed && self.stop.is_none() && self.pending.is_none();
+        let is_stopping = self.gives_up || self.stop.is_some();
+        let is_ready = self.is_confirmed && !self.skewed && !is_stopping && self.pending.is_none();
         if self.longest_s > 0 && is_ready { self.persisted.until_s.saturating_sub(RENEWAL_S) } else { u64::MAX }
     }
 
@@ -319,7 +346,7 @@ impl ShareProtocol {
             return None;
         }
         let mut next = self.persisted.clone();
-        next.history.lost = next.history.lost.union(*lost);
+        (next.history.lost, next.history.leases) = (next.history.lost.union(*lost), None);
         self.pending = Some(next.clone());
         Some(PersistedShares { saved: Some(estate.clone()), ..next })
     }
@@ -441,14 +468,11 @@ impl ShareProtocol {
 }
 
 /// Empties the share in the windows that start after `LEAD_S`, unless that was done.
-fn end_term(next: &mut PersistedShares, gives_up_all: bool, now_s: u64) {
+fn end_term(next: &mut PersistedShares, now_s: u64) {
     if next.history.departure_s.is_some() {
         return;
     }
     let until_s = next.until_s.max(now_s + LEAD_S);
     next.change_share(until_s, |_| Share::EMPTY);
     (next.until_s, next.history.departure_s) = (until_s, Some(until_s));
-    if gives_up_all {
-        next.history.lost = next.history.lost.union(LostWindows { length_s: u64::MAX, until_s });
-    }
 }

@@ -4,30 +4,37 @@
 //!
 //! 1. With automatic weights, `depart` ends the node's term. Once `departure_s` is known, the caller writes weights
 //!    without the node.
-//! 2. If the node has an heir, `bequest` returns all rights for it. Otherwise `hand_over` gives the unspent rights of
-//!    the open counters to peers.
+//! 2. If `StrictFacts::heirs` names a peer, `give_up` closes the counters, and `bequest` then returns all rights for the
+//!    first heir that takes them. So they remain if the node never returns. Otherwise `hand_over` gives the unspent
+//!    rights of the open counters to peers.
 //! 3. `save` writes the remaining rights to the disk for the next process.
 
+use crate::counter::strict::InheritedShare;
+use crate::counter::{AnyPeriod, Window};
 use crate::rights::Rights;
 use crate::rights::events::Now;
-use crate::rights::persisted::{Estate, is_needed};
+use crate::rights::persisted::{Estate, SHARES_MAX, is_needed};
 use crate::rights::transfer::key_id;
 
 /// Maximum number of inherited shares. A node that has as many refuses further bequests.
 const INHERITED_MAX: usize = 1_024;
 
 impl Rights {
-    /// Ends the term of this node, so that it has no share in windows that start after `LEAD_S`. With `has_heir`, the
-    /// counters are closed, and the node gives up its shares in earlier windows as well. Returns `false`, and changes
-    /// nothing, unless the node follows automatic weights.
+    /// Ends the term of this node, so that it has no share in windows that start after `LEAD_S`; with `has_heir`, also
+    /// calls `give_up`. Returns `false`, and changes nothing, unless the node follows automatic weights.
     pub fn depart(&mut self, has_heir: bool) -> bool {
-        let has_departed = !self.is_closed && self.shares.depart(has_heir);
-        if has_departed && has_heir {
-            let of_families = self.shares.persisted().history.families.lost();
-            self.lost_at_close = Some(self.counters.strict().lost().union(of_families));
+        !self.is_closed && self.shares.depart() && (!has_heir || self.give_up())
+    }
+
+    /// Closes the counters, and gives up the shares in all windows that may be open. Returns `false`, and changes
+    /// nothing, if they are closed, or the rights are still those on the disk.
+    pub fn give_up(&mut self) -> bool {
+        let has_rights = !self.is_closed && !self.shares.has_old_rights();
+        if has_rights {
+            (self.shares.gives_up, self.lost_at_close) = (true, Some(self.lost_windows()));
             self.close();
         }
-        has_departed
+        has_rights
     }
 
     /// Returns the Unix time in seconds from which on this node has no share, once that is on the disk.
@@ -35,14 +42,14 @@ impl Rights {
         self.shares.persisted().history.departure_s
     }
 
-    /// Takes all rights for the heir, after a departure with one. If the heir is known not to have taken them, they may
-    /// be passed to `keep`.
+    /// Takes all rights for an heir, once the disk has recorded `give_up`. If it is known that no heir has taken them,
+    /// they may be passed to `keep`.
     pub fn bequest(&mut self, now: Now) -> Option<Estate> {
-        let until_s = self.departure_s()?;
+        let until_s = self.shares.given_up_s()?;
         let lost = self.lost_at_close.take()?;
         let mut estate = self.estate.take()?;
         estate.rights.inherited.extend(self.shares.persisted().to_inherited(until_s, lost));
-        estate.rights.inherited.retain(|share| is_needed(share.from_s, share.until_s, now.cluster_ms / 1000));
+        self.drop_unneeded(&mut estate, now);
         Some(estate)
     }
 
@@ -62,6 +69,7 @@ impl Rights {
             && strict.inherit(&estate.rights);
         if has_inherited {
             self.transfers.rights_changed();
+            self.leases.iter_mut().for_each(|leases| leases.room = 0);
         }
         has_inherited
     }
@@ -69,20 +77,32 @@ impl Rights {
     /// Gives the unspent rights of open counters to peers, except to those that are `stopping`.
     pub fn hand_over(&mut self, stopping: &[String], now: Now) {
         stopping.iter().for_each(|peer| self.transfers.set_stopping(peer));
-        self.unsent.extend(self.transfers.leave(now));
+        let grants = self.transfers.leave(now);
+        let grants = self.hold_unrecorded(grants);
+        self.unsent.extend(grants);
     }
 
     /// Closes the counters and has their rights written to the disk.
     pub fn save(&mut self, now: Now) {
         self.close();
         let mut estate = self.bequest(now).or_else(|| self.estate.take()).unwrap_or_default();
-        estate.rights.inherited.retain(|share| is_needed(share.from_s, share.until_s, now.cluster_ms / 1000));
+        self.drop_unneeded(&mut estate, now);
         self.shares.save(estate, self.counters.strict().lost());
     }
 
     /// Whether the write that `save` began is complete.
     pub fn is_saved(&self) -> bool {
         self.shares.is_saved()
+    }
+
+    /// Drops the inherited shares in which no current window of a usual or a configured length starts.
+    pub(super) fn drop_unneeded(&self, estate: &mut Estate, now: Now) {
+        let (history, now_s) = (&self.transfers.history, now.cluster_ms / 1000);
+        let keeps_all = history.limits.is_none() && estate.rights.inherited.len() <= SHARES_MAX;
+        estate.rights.inherited.retain(|InheritedShare { from_s, until_s, .. }| {
+            let starts = |period: &AnyPeriod| (*from_s..*until_s).contains(&Window::at(*period, now_s).start_s());
+            keeps_all || is_needed(*from_s, *until_s, now_s) || history.families.keys().any(starts)
+        });
     }
 
     /// Moves the rights from the counters to `estate`, unless that still has those of the previous process.

@@ -30,22 +30,17 @@ pub(crate) fn wait_of(wait_ms: Option<u64>) -> Duration {
     wait_ms.map_or(WAIT_DEFAULT, Duration::from_millis)
 }
 
-/// Decides a request, unless it may wait and lacks a right that it may get soon.
+/// Decides a request, unless it may wait and lacks a right that it may get soon, or it has to wait for the disk.
 pub(crate) fn decide<P: Copy + Into<AnyPeriod>>(
     exchange: &Exchange<'_>,
     subject: StrictSubject,
     limits: &[Limit<P>],
     timeout: Duration,
 ) -> Result<Verdict, Box<RightWait>> {
-    let (strict, now_ms) = (exchange.counters.strict(), exchange.now_ms);
-    if timeout.is_zero() {
-        Ok(strict.hit(subject, limits, now_ms))
-    } else {
-        strict.hit_or_wait(subject, limits, now_ms)
-    }
+    exchange.counters.strict().attempt(subject, limits, !timeout.is_zero(), exchange.now_ms)
 }
 
-/// Returns a step that waits for the verdict, at most for `timeout`, and continues with `then`.
+/// Returns a step that waits for the verdict, at most for `timeout` and the disk, and continues with `then`.
 pub(crate) fn wait_for_right(
     counters: Arc<Counters>,
     wait: Box<RightWait>,

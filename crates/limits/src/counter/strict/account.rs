@@ -57,6 +57,14 @@ pub struct Donation {
     pub spare: u64,
 }
 
+/// The rights of a credit that is not stored yet. They cannot be copied, so they are added at most once.
+#[derive(Debug)]
+pub struct CreditRights {
+    pub(super) key: u64,
+    pub(super) window: Window<AnyPeriod>,
+    pub(super) amount: u64,
+}
+
 /// From where a request without a right may get one soon. It waits for the right unless the answer is `None`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RightProspect {

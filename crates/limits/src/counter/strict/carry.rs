@@ -52,10 +52,11 @@ impl Carryover {
     }
 
     /// Returns the number of requests in the current `window` that limits have admitted which are not strict, less the
-    /// credits for them.
-    pub(super) fn ordinary_count(&self, subject: u64, window: AnyWindow, unix_ms: u64) -> u64 {
+    /// credits; and the part of the credits that exceeds them.
+    pub(super) fn ordinary_count(&self, subject: u64, window: AnyWindow, unix_ms: u64) -> (u64, u64) {
         let count = self.count(subject, Consistency::Cluster, window.period, unix_ms);
-        self.credit.as_ref().filter(|_| count > 0).map_or(count, |credit| count.saturating_sub(credit(subject, window)))
+        let credit = self.credit.as_ref().map_or(0, |credit| credit(subject, window));
+        (count.saturating_sub(credit), credit.saturating_sub(count))
     }
 
     /// Returns the number of requests in the current window that strict limits have admitted.

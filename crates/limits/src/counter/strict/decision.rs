@@ -27,6 +27,8 @@ pub(super) struct WindowLimit {
     pub configured: u64,
     /// Number of requests that were admitted while the limit was not strict.
     pub carried: u64,
+    /// The credits that have rights of their own.
+    pub credit: u64,
     /// Number of requests that strict limits have admitted on all nodes, as far as it was reported.
     pub counted: u64,
 }
@@ -44,6 +46,8 @@ pub(super) struct StrictHitOutcome {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Room {
     Right,
+    /// There is a right, but the disk has not recorded it yet.
+    Unrecorded,
     NoRight,
     /// The limit was lowered, and peers may have debts.
     Unsettled,
@@ -56,7 +60,7 @@ impl WindowLimit {
         keys::key_of(self.subject.hash, self.window.period)
     }
 
-    /// Returns the number of rights in the window, on all nodes.
+    /// Returns the number of base rights in the window, on all nodes.
     pub fn rights(&self) -> u64 {
         self.configured.saturating_sub(self.carried)
     }
@@ -94,17 +98,20 @@ impl StrictShard {
     }
 
     /// Returns a channel for each limit that has no right now but may get one soon. Empty if the request can be decided:
-    /// it has all rights, or one limit refuses it in any case.
+    /// it has all rights, or one limit refuses it in any case. Without `awaits_rights`, it waits only for the disk.
     pub(super) fn changes_to_await(
         &mut self,
         limits: &[WindowLimit],
+        awaits_rights: bool,
         outcome: &mut StrictHitOutcome,
     ) -> SmallVec<[watch::Receiver<()>; 2]> {
         let mut changes = SmallVec::new();
         for limit in limits {
             let change = match self.room(limit) {
                 Ok(Room::Right) => continue,
-                Ok(Room::NoRight | Room::Unsettled) => self.await_right(limit, outcome),
+                Ok(Room::Unrecorded) => self.await_right(limit, true, outcome),
+                _ if !awaits_rights => None,
+                Ok(Room::NoRight | Room::Unsettled) => self.await_right(limit, false, outcome),
                 Err(OpenError::NotYet) if self.opening.receiver_count() < WAITING_MAX => {
                     outcome.came_early(limit.window.period);
                     Some(self.opening.subscribe())
@@ -132,14 +139,16 @@ impl StrictShard {
             return Err(OpenError::Full);
         }
         let rights = self.set_limit(key, window, subject.family, limit.rights())?;
-        Ok(if rights.admitted.max(limit.counted) >= rights.limit {
+        Ok(if rights.admitted.max(limit.counted) >= rights.limit + limit.credit {
             Room::UsedUp
         } else if self.is_unsettled(limit) {
             Room::Unsettled
-        } else if rights.spare() > 0 {
+        } else if rights.spare() == 0 {
+            Room::NoRight
+        } else if self.is_recorded(key, window, 1) {
             Room::Right
         } else {
-            Room::NoRight
+            Room::Unrecorded
         })
     }
 
@@ -160,22 +169,30 @@ impl StrictShard {
         true
     }
 
-    /// Returns the usage to report. It does not decrease while the limit stays the same.
+    /// Returns the usage to report. It does not decrease while the limit and the credit stay the same.
     fn usage(&mut self, limit: &WindowLimit, room: Room) -> u64 {
         let Some((counter, at)) = self.window_mut(limit.key(), limit.window) else {
-            return limit.carried + limit.counted;
+            return (limit.carried + limit.counted).saturating_sub(limit.credit);
         };
+        if std::mem::replace(&mut counter.credit, limit.credit) < limit.credit {
+            counter.refused_in = None;
+        }
         if matches!(room, Room::NoRight | Room::UsedUp) {
             counter.refused_in = counter.refused_in.max(Some(limit.window.number));
         }
         let rights = &counter.windows[at];
-        let used = limit.carried + limit.counted.max(rights.admitted + rights.given);
+        let used = (limit.carried + limit.counted.max(rights.admitted + rights.given)).saturating_sub(limit.credit);
         let is_closed = room != Room::Right || counter.refused_in == Some(limit.window.number);
         if is_closed { used.max(limit.configured) } else { used }
     }
 
-    /// Returns the channel on which a request waits for a right; `None` if it cannot get one.
-    fn await_right(&mut self, limit: &WindowLimit, outcome: &mut StrictHitOutcome) -> Option<watch::Receiver<()>> {
+    /// Returns the channel on which a request waits for a right, or for its record; `None` if it cannot get one.
+    fn await_right(
+        &mut self,
+        limit: &WindowLimit,
+        has_right: bool,
+        outcome: &mut StrictHitOutcome,
+    ) -> Option<watch::Receiver<()>> {
         let prospect = self.prospect;
         let (counter, at) = self.window_mut(limit.key(), limit.window)?;
         let may_come = match prospect {
@@ -184,11 +201,13 @@ impl StrictShard {
             RightProspect::FromShare => true,
         };
         // More requests than the limit has left cannot all get a right.
-        let left = limit.rights().saturating_sub(counter.windows[at].admitted).min(WAITING_MAX as u64);
-        if !may_come || counter.waiting_count() >= left {
+        let left = (limit.rights() + limit.credit).saturating_sub(counter.windows[at].admitted).min(WAITING_MAX as u64);
+        if !(has_right || may_come) || counter.waiting_count() >= left {
             return None;
         }
         let change = counter.waiting.get_or_insert_with(|| watch::Sender::new(())).subscribe();
+        counter.lease.claim = 1;
+        self.renew_lease(limit.key(), limit.window);
         self.list_changed(limit.key(), limit.window.period, outcome);
         Some(change)
     }
@@ -206,7 +225,12 @@ impl StrictShard {
             rights.refused += 1;
             verdict.needs_name |= counter.name.is_none() && rights.refused == 1;
         }
-        if !counter.is_listed {
+        counter.lease.claim = 1;
+        let is_listed = counter.is_listed;
+        if counter.is_record_due(at) {
+            self.request_record(limit.key(), limit.window.period);
+        }
+        if !is_listed {
             self.list_changed(limit.key(), limit.window.period, outcome);
         }
     }

@@ -2,13 +2,14 @@
 //!
 //! Each node may admit as many requests as it has rights. In each window of a counter it begins with its share of the
 //! limit, and it can give rights to peers and receive some. `crate::rights` moves the rights between nodes; its
-//! module page describes the model and proves the bound. The proof relies on six properties of this module:
+//! module page describes the model and proves the bound. The proof relies on seven properties of this module:
 //!
 //! - A window that was dropped, or that is older than the two windows a counter keeps, is never opened again.
 //! - A window that starts at or after `ShareSchedule::until_s`, or is longer than `set_longest` permits, is not opened.
 //! - A window has the base rights of its latest limit. What was spent or given stays so when the limit changes.
 //! - No right is spent or given unless `set_families` has recorded the family of its counter.
 //! - A request returns reserved rights at most once, and only to the window from which it took them.
+//! - With leases, no right of a long window is spent unless the disk has recorded it (`lease`).
 //! - After `close`, no right is spent or given.
 //!
 //! All numbers of a counter, and the schedule, are changed under one lock per shard, so no right can be spent twice.
@@ -21,8 +22,10 @@ pub mod share;
 
 mod account;
 mod carry;
+mod credit;
 mod decision;
 mod family;
+mod lease;
 mod lowering;
 mod requests;
 mod reservation;
@@ -42,6 +45,7 @@ use std::sync::atomic::Ordering;
 
 use smallvec::SmallVec;
 
+pub use crate::counter::strict::account::CreditRights;
 pub use crate::counter::strict::account::Donation;
 pub use crate::counter::strict::account::RightProspect;
 pub use crate::counter::strict::account::STRICT_LIMIT_MAX;
@@ -193,9 +197,10 @@ impl StrictCounters {
         self.shard_by(key, period).counters.get(&key).map_or(CounterFamily::UNKNOWN, |counter| counter.family)
     }
 
-    /// Whether this node has lost its share in a window of a family.
+    /// Whether this node has lost its share in a window of a family, and has inherited none.
     pub fn is_lost(&self, family: CounterFamily, window: Window<AnyPeriod>) -> bool {
         self.shards.iter().any(|shard| shard.locked().own_share(family, window).is_none())
+            && self.inherited().iter().all(|share| share.in_window(window) == Share::EMPTY)
     }
 
     /// Makes the counts of strict limits and of others carry over to each other.

@@ -14,7 +14,7 @@ use crate::counter::strict::StrictCounters;
 use crate::counter::strict::account::{STRICT_LIMIT_MAX, WindowRights};
 use crate::counter::strict::decision::{StrictHitOutcome, WindowLimit};
 use crate::counter::strict::family::StrictSubject;
-use crate::counter::strict::wait::RightWait;
+use crate::counter::strict::wait::{RECORD_WAIT, RightWait};
 
 impl StrictCounters {
     /// Decides a request and spends its rights if it is admitted; see [`crate::counter::Counters::hit_any`].
@@ -35,9 +35,21 @@ impl StrictCounters {
         limits: &[Limit<P>],
         unix_ms: u64,
     ) -> Result<Verdict, Box<RightWait>> {
+        self.attempt(subject, limits, true, unix_ms)
+    }
+
+    /// Like `hit_or_wait`. Without `awaits_rights`, the request waits only if it has all rights, and the disk has not
+    /// recorded them yet.
+    pub fn attempt<P: Copy + Into<AnyPeriod>>(
+        &self,
+        subject: StrictSubject,
+        limits: &[Limit<P>],
+        awaits_rights: bool,
+        unix_ms: u64,
+    ) -> Result<Verdict, Box<RightWait>> {
         let (windows, mut outcome) = (self.window_limits(subject, limits, unix_ms), StrictHitOutcome::default());
         let mut shard = self.shard_of(subject.hash);
-        let changes = shard.changes_to_await(&windows, &mut outcome);
+        let changes = shard.changes_to_await(&windows, awaits_rights, &mut outcome);
         let verdict = changes.is_empty().then(|| shard.hit(&windows, self.cluster_ms(unix_ms), &mut outcome));
         drop(shard);
         if verdict.as_ref().is_some_and(|verdict| verdict.admitted) {
@@ -48,21 +60,26 @@ impl StrictCounters {
         verdict.ok_or_else(|| Box::new(RightWait { subject, limits: limits.collect(), unix_ms, changes }))
     }
 
-    /// Decides a waiting request as soon as it has its rights or cannot get them, and after `timeout` at the latest.
+    /// Decides a waiting request as soon as it has its rights or cannot get them, and after `timeout` at the latest. If
+    /// it has them then, it waits up to `RECORD_WAIT` longer for the disk.
     pub async fn wait(&self, mut wait: Box<RightWait>, timeout: Duration) -> Verdict {
-        let (began, arrival_ms) = (Instant::now(), wait.unix_ms);
+        let (began, arrival_ms, mut end) = (Instant::now(), wait.unix_ms, timeout);
         loop {
-            let _ = tokio::time::timeout_at(began + timeout, wait.changed()).await;
+            let _ = tokio::time::timeout_at(began + end, wait.changed()).await;
             wait.changes.clear();
             let waited = began.elapsed();
             let unix_ms = arrival_ms.saturating_add(u64::try_from(waited.as_millis()).unwrap_or(u64::MAX));
-            if waited >= timeout {
-                let verdict = self.hit(wait.subject, &wait.limits, unix_ms);
-                self.timed_out.fetch_add(u64::from(!verdict.admitted), Ordering::Relaxed);
-                return verdict;
-            }
-            match self.hit_or_wait(wait.subject, &wait.limits, unix_ms) {
-                Ok(verdict) => return verdict,
+            let is_late = waited >= end;
+            end = if waited < timeout { timeout } else { timeout + RECORD_WAIT };
+            let attempt = match waited < end {
+                true => self.attempt(wait.subject, &wait.limits, waited < timeout, unix_ms),
+                false => Ok(self.hit(wait.subject, &wait.limits, unix_ms)),
+            };
+            match attempt {
+                Ok(verdict) => {
+                    self.timed_out.fetch_add(u64::from(is_late && !verdict.admitted), Ordering::Relaxed);
+                    return verdict;
+                }
                 Err(next) => wait = next,
             }
         }
@@ -92,11 +109,13 @@ impl StrictCounters {
         unix_ms: u64,
     ) -> WindowLimit {
         let window = Window::at(period, self.cluster_ms(unix_ms) / 1000);
+        let (carried, credit) = self.carryover.ordinary_count(subject.hash, window, unix_ms);
         WindowLimit {
             subject,
             window,
             configured: limit.min(STRICT_LIMIT_MAX),
-            carried: self.carryover.ordinary_count(subject.hash, window, unix_ms),
+            carried,
+            credit: credit.min(STRICT_LIMIT_MAX),
             counted: self.carryover.strict_count(subject.hash, Consistency::Cluster, period, unix_ms),
         }
     }

@@ -62,6 +62,7 @@ impl StrictCounters {
             rights.admitted = rights.admitted.saturating_sub(amount).saturating_add(spent).min(STRICT_LIMIT_MAX);
             counter.reserved.get_or_insert_default().change(window, |reserved| reserved.saturating_sub(amount));
             counter.wake();
+            shard.renew_lease(key, window);
             shard.list_changed(key, window.period, &mut outcome);
         }
         drop(shard);
@@ -95,7 +96,8 @@ impl StrictShard {
         let rights = self.rights_with(limit.key(), limit.window, limit.subject.family, limit.rights());
         let counter = self.counters.get(&limit.key()).and_then(|counter| counter.reserved.as_ref());
         let reserved = counter.map_or(0, |counter| counter.in_window(limit.window));
-        let left = rights.limit.saturating_sub(rights.admitted.saturating_sub(reserved).max(limit.counted));
+        let left =
+            (rights.limit + limit.credit).saturating_sub(rights.admitted.saturating_sub(reserved).max(limit.counted));
         [left, rights.spare().min(left.saturating_sub(reserved)), reserved]
     }
 
@@ -110,7 +112,11 @@ impl StrictShard {
             Ok(room) => room,
             Err(OpenError::NotYet) if self.opening.receiver_count() < WAITING_MAX => {
                 outcome.came_early(limit.window.period);
-                return Err(Some(ReservationWait { change: self.opening.subscribe(), awaited: None }));
+                return Err(Some(ReservationWait {
+                    change: self.opening.subscribe(),
+                    awaited: None,
+                    has_rights: false,
+                }));
             }
             Err(error) => {
                 self.stats.table_full += u64::from(error == OpenError::Full);
@@ -119,24 +125,31 @@ impl StrictShard {
             }
         };
         let ([left, free, reserved], has_peers) = (self.balance(limit), self.prospect != RightProspect::None);
+        let is_recorded = self.is_recorded(limit.key(), limit.window, amount);
         let (counter, at) = self.window_mut(limit.key(), limit.window).ok_or(None)?;
         // The window may have a lower ceiling than the limit that `balance` assumes.
-        let is_covered = room == Room::Right && amount <= free.min(counter.windows[at].spare());
+        let has_rights =
+            matches!(room, Room::Right | Room::Unrecorded) && amount <= free.min(counter.windows[at].spare());
         // Also after all peers have reported that they have no rights, because their requests may return some.
-        let may_come = amount <= left && (has_peers || reserved > 0) && counter.waiting_count() < WAITING_MAX as u64;
+        let may_come = amount <= left && (has_peers || reserved > 0);
+        let may_wait = (has_rights || may_come) && counter.waiting_count() < WAITING_MAX as u64;
+        if has_rights || may_come {
+            counter.lease.claim = amount;
+        }
         let rights = counter.reserved.get_or_insert_default();
-        let result = if is_covered {
+        let result = if has_rights && is_recorded {
             rights.change(limit.window, |reserved| reserved + amount);
             counter.windows[at].admitted += amount;
             Ok(counter.name.is_none())
-        } else if may_come {
+        } else if may_wait {
             rights.awaited.fetch_add(amount, Ordering::Relaxed);
             let awaited = Some((Arc::clone(&rights.awaited), amount));
             let change = counter.waiting.get_or_insert_with(|| watch::Sender::new(())).subscribe();
-            Err(Some(ReservationWait { change, awaited }))
+            Err(Some(ReservationWait { change, awaited, has_rights }))
         } else {
             Err(None)
         };
+        self.renew_lease(limit.key(), limit.window);
         self.list_changed(limit.key(), limit.window.period, outcome);
         result
     }

@@ -67,6 +67,22 @@ impl InheritedShare {
             && !self.lost.contains(window);
         if applies { Share::new(self.bounds.0, self.bounds.1) } else { Share::EMPTY }
     }
+
+    /// Returns the parts of this share that remain when further windows are lost. The union of the lost windows would
+    /// lose more: the long windows of one until the later time of the other.
+    pub(crate) fn without(self, lost: LostWindows) -> impl Iterator<Item = Self> {
+        let mut both = [self.lost, lost];
+        both.sort_unstable_by_key(|lost| (lost.length_s, lost.until_s));
+        let [mut shorter, longer] = both;
+        if shorter.until_s <= longer.until_s {
+            shorter = LostWindows::default();
+        }
+        let is_whole = shorter.until_s == 0 && longer.length_s < u64::MAX;
+        let split_s = if is_whole { u64::MAX } else { longer.until_s };
+        let first = Self { until_s: self.until_s.min(split_s), lost: longer, ..self };
+        let second = Self { from_s: self.from_s.max(split_s), lost: shorter, ..self };
+        [first, second].into_iter().filter(|part| part.from_s < part.until_s && part.lost.length_s < u64::MAX)
+    }
 }
 
 impl LostWindows {

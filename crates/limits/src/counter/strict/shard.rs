@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use foldhash::fast::FixedState;
 use smallvec::SmallVec;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use crate::counter::any_period::AnyPeriod;
 use crate::counter::calendar::AnyWindow;
@@ -58,6 +58,7 @@ pub(crate) struct StrictShard {
     pub(super) dropped_until_s: [u64; 6],
     /// Wakes the requests that wait for their windows to open.
     pub opening: watch::Sender<()>,
+    pub(super) leases: ShardLeases,
     /// Maximum number of counters.
     capacity: usize,
 }
@@ -75,6 +76,8 @@ pub(super) struct StrictCounter {
     pub is_listed: bool,
     /// Number of the latest window in which a request was refused.
     pub refused_in: Option<u32>,
+    /// The credit that the latest request has found.
+    pub credit: u64,
     /// Number of the window in which no peer has a right to give.
     pub exhausted_in: Option<u32>,
     /// Wakes the requests that wait for a right; each of them has a receiver.
@@ -82,6 +85,7 @@ pub(super) struct StrictCounter {
     pub name: Option<Box<CounterName>>,
     /// `None` unless requests have tried to reserve rights.
     pub reserved: Option<Box<ReservedRights>>,
+    pub lease: CounterLease,
     settlement: Option<Box<Settlement>>,
 }
 
@@ -92,6 +96,30 @@ pub(super) struct ReservedRights {
     by_window: SmallVec<[(u32, u64); WINDOWS_MAX]>,
     /// Number of rights for which requests wait.
     pub awaited: Arc<AtomicU64>,
+}
+
+/// The leases of one shard.
+#[derive(Default)]
+pub(super) struct ShardLeases {
+    /// Whether rights need a record.
+    pub is_on: bool,
+    /// Keys of the counters whose next record is due.
+    pub due: Vec<u64>,
+    /// The windows that are being written, each with its next `CounterLease::recorded`.
+    pub writing: Vec<(u64, AnyWindow, u64)>,
+    /// Notified when the first record becomes due.
+    pub wake: Arc<Notify>,
+}
+
+/// The lease of one counter.
+#[derive(Default)]
+pub(super) struct CounterLease {
+    /// For each of the counter's windows, the number of admitted and given rights that the disk permits.
+    pub recorded: [u64; 2],
+    /// The rights that the latest request has claimed. A counter that has had none needs no lease.
+    pub claim: u64,
+    /// Whether the counter is in `ShardLeases::due`.
+    pub is_due: bool,
 }
 
 /// Why a window cannot be opened.
@@ -125,6 +153,7 @@ impl StrictShard {
             changed: Vec::new(),
             dropped_until_s: [0; 6],
             opening: watch::Sender::new(()),
+            leases: ShardLeases::default(),
             capacity,
         }
     }
@@ -210,6 +239,7 @@ impl StrictShard {
         let rights = &mut counter.windows[at];
         rights.received = rights.received.saturating_add(more).min(STRICT_LIMIT_MAX);
         counter.wake();
+        self.request_record(key, window.period);
         true
     }
 
@@ -226,6 +256,7 @@ impl StrictShard {
         let spare = rights.spare();
         let given = wish.min(spare - need.min(spare.div_ceil(2)));
         rights.given += given;
+        self.renew_lease(key, window);
         Some(Donation { given, spare: spare - given })
     }
 
@@ -346,7 +377,8 @@ impl StrictShard {
 
 /// Returns the rights that inherited shares give in a window.
 pub(super) fn inherited_rights(shares: &[InheritedShare], window: AnyWindow, limit: u64) -> i64 {
-    shares.iter().map(|share| share.in_window(window).rights(limit)).sum::<u64>().min(limit).cast_signed()
+    let shares = shares.iter().map(|share| share.in_window(window)).filter(|share| *share != Share::EMPTY);
+    shares.map(|share| share.rights(limit)).sum::<u64>().min(limit).cast_signed()
 }
 
 impl ReservedRights {
@@ -398,6 +430,8 @@ impl StrictCounter {
         }
         let at = self.windows.partition_point(|other| other.window.number > rights.window.number);
         self.windows.insert(at, rights);
+        let [newest, _] = self.lease.recorded;
+        self.lease.recorded = if at == 0 { [0, newest] } else { [newest, 0] };
     }
 
     fn reading(&self, key: u64) -> StrictReading<AnyPeriod> {

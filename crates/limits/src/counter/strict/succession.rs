@@ -14,14 +14,16 @@ impl StrictShard {
     /// Moves the open windows to `saved`. Afterwards, the shard opens no window.
     pub(super) fn close(&mut self, saved: &mut SavedRights) {
         self.is_closed = true;
-        saved.ended_s = self.dropped_until_s.into_iter().fold(saved.ended_s, u64::max);
+        saved.ended_s = saved.ended_s.max(self.ended_s());
         for (key, counter) in self.counters.drain() {
             saved.windows.extend(counter.windows.iter().map(|rights| SavedWindow::new(key, rights)));
-            // A counter drops a window only for a newer one.
-            if let [_, oldest] = &counter.windows[..] {
-                saved.ended_s = saved.ended_s.max(oldest.window.start_s());
-            }
         }
+    }
+
+    /// Returns a time after which no window ends that was dropped. A counter drops a window only for a newer one.
+    pub(super) fn ended_s(&self) -> u64 {
+        let oldest = self.counters.values().filter_map(|counter| Some(counter.windows.get(1)?.window.start_s()));
+        oldest.chain(self.dropped_until_s).max().unwrap_or(0)
     }
 
     /// Opens the windows of the previous process as they were. This shard must not have opened any.

@@ -2,12 +2,16 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use smallvec::SmallVec;
 use tokio::sync::watch;
 
 use crate::counter::limit::AnyLimit;
 use crate::counter::strict::family::StrictSubject;
+
+/// Time for which a request that has its rights waits for their record, beyond its wait for the rights.
+pub(super) const RECORD_WAIT: Duration = Duration::from_secs(1);
 
 /// A request that has no right yet, and was not counted. While this value exists, the node requests a right for it.
 /// `StrictCounters::wait` decides it.
@@ -43,9 +47,16 @@ pub struct ReservationWait {
     pub(super) change: watch::Receiver<()>,
     /// `ReservedRights::awaited` and the part of this request in it; `None` if the request waits for its window to open.
     pub(super) awaited: Option<(Arc<AtomicU64>, u64)>,
+    /// Whether the node has the rights, and only their record is missing.
+    pub(super) has_rights: bool,
 }
 
 impl ReservationWait {
+    /// Returns for how long in all a request may wait that waits up to `timeout` for rights.
+    pub fn time_limit(&self, timeout: Duration) -> Duration {
+        if self.has_rights { timeout + RECORD_WAIT } else { timeout }
+    }
+
     /// Waits until another attempt may have another result.
     pub async fn changed(&mut self) {
         // A closed channel also is a change: its counter was removed.

@@ -1,4 +1,5 @@
 mod changes;
+mod leases;
 
 use std::collections::BTreeMap;
 

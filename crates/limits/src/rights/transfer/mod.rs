@@ -21,7 +21,7 @@ mod handover;
 mod inquiry;
 mod limit_change;
 mod limit_field;
-mod period_field;
+pub(super) mod period_field;
 mod request;
 mod settlement;
 mod waiting;

@@ -5,13 +5,13 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use smallvec::SmallVec;
 use tidegate_core::plugin::Exchange;
 use tidegate_core::traffic::models::TokenCounts;
 use tidegate_limits::counter::Consistency;
-use tidegate_limits::counter::budget::{BudgetBalance, BudgetClaim, Reservation};
+use tidegate_limits::counter::budget::{BudgetBalance, BudgetClaim, BudgetShortage, Reservation};
 use tidegate_limits::counter::strict::ReservationWait;
 
 use crate::ai::budget::policy::{CallNames, Measure};
@@ -55,8 +55,8 @@ pub(crate) enum BudgetAdmission {
     /// No limit applies.
     Unlimited,
     Held(BudgetHold),
-    /// Rights may come.
-    Wait(ReservationWait),
+    /// Rights or their record may come, and the call waits for so long.
+    Wait(ReservationWait, Duration),
 }
 
 /// The reservations of a call.
@@ -88,7 +88,7 @@ impl ExchangeBudgets {
         &self,
         exchange: &mut Exchange<'_>,
         call: &PlannedCall<'_>,
-        may_wait: bool,
+        waited: Duration,
     ) -> Result<BudgetAdmission, Refusal> {
         let (rules, counters, now_ms) = (&*self.rules, exchange.counters, self.now_ms());
         if call.request.api == Api::Free {
@@ -113,8 +113,13 @@ impl ExchangeBudgets {
         let least = wanted.min(MAX_TOKENS_MIN);
         let mut output = claims.fitting(least..=wanted, &balances, |balance| balance.left).unwrap_or(least);
         let mut reserved = counters.reserve(&claims.with(output), now_ms);
-        if let Some(wait) = reserved.as_mut().err().and_then(|shortage| shortage.wait.take()).filter(|_| may_wait) {
-            return Ok(BudgetAdmission::Wait(wait));
+        let wait_for = |reserved: &mut Result<Reservation, BudgetShortage>| {
+            let wait = reserved.as_mut().err()?.wait.take()?;
+            let time_left = wait.time_limit(rules.strict_wait).saturating_sub(waited);
+            (!time_left.is_zero()).then_some(BudgetAdmission::Wait(wait, time_left))
+        };
+        if let Some(wait) = wait_for(&mut reserved) {
+            return Ok(wait);
         }
         // The last call of a budget takes what this node has, because other rights may be lost.
         if reserved.is_err()
@@ -122,6 +127,9 @@ impl ExchangeBudgets {
             && let Some(fewer) = claims.fitting(least..=output, &balances, |balance| balance.free)
         {
             (output, reserved) = (fewer, counters.reserve(&claims.with(fewer), now_ms));
+            if let Some(wait) = wait_for(&mut reserved) {
+                return Ok(wait);
+            }
         }
         add_headers(exchange, &applied, &balances);
         let reservation = reserved.map_err(|shortage| {

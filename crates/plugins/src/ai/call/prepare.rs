@@ -42,8 +42,8 @@ pub(super) struct Draft {
     /// Whether the request is that of the exchange's client.
     is_proxied: bool,
     cloud: Option<Result<CloudCredential, String>>,
-    /// The end of the wait for rights, once it has begun.
-    waits_until: Option<Instant>,
+    /// When the budgets were first asked; the wait for rights counts from then.
+    first_attempt: Option<Instant>,
 }
 
 /// A call that can be sent.
@@ -82,7 +82,7 @@ impl Draft {
         }
         let prompt = if request.api == Api::Free { PromptSize::default() } else { PromptSize::of(&request.body) };
         let (is_proxied, format) = (format.is_some(), request.api.format().or(format).unwrap_or_default());
-        Ok(Self { caller, target, model, name, request, prompt, format, is_proxied, cloud: None, waits_until: None })
+        Ok(Self { caller, target, model, name, request, prompt, format, is_proxied, cloud: None, first_attempt: None })
     }
 
     /// Prepares the call, waiting where that is necessary, and continues with `then`.
@@ -104,10 +104,9 @@ impl Draft {
         let hold = match self.admit(exchange) {
             Ok(BudgetAdmission::Unlimited) => None,
             Ok(BudgetAdmission::Held(hold)) => Some(hold),
-            Ok(BudgetAdmission::Wait(mut wait)) => {
-                let until = self.waits_until.unwrap_or_else(Instant::now);
+            Ok(BudgetAdmission::Wait(mut wait, time_left)) => {
                 return resume_after(
-                    async move { tokio::time::timeout_at(until, wait.changed()).map(|_| self).await }.boxed_local(),
+                    async move { tokio::time::timeout(time_left, wait.changed()).map(|_| self).await }.boxed_local(),
                     then,
                 );
             }
@@ -121,8 +120,7 @@ impl Draft {
         let Some(budgets) = exchange.extensions.find::<ExchangeBudgets>().cloned() else {
             return Ok(BudgetAdmission::Unlimited);
         };
-        let now = Instant::now();
-        let may_wait = now < *self.waits_until.get_or_insert(now + budgets.rules.strict_wait);
+        let waited = self.first_attempt.get_or_insert_with(Instant::now).elapsed();
         let alias = self.target.alias.as_deref();
         let names = CallNames {
             provider: self.model.provider.name(),
@@ -137,7 +135,7 @@ impl Draft {
             prompt: self.prompt,
             prices: self.prices(),
         };
-        budgets.admit(exchange, &call, may_wait)
+        budgets.admit(exchange, &call, waited)
     }
 
     /// Returns the models that the body names besides its `model`, and those that the provider's path selects.

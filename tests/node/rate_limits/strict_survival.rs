@@ -1,0 +1,114 @@
+//! Strict quotas outlast crashes, removals and disks that fail.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use crate::harness::backend::Backend;
+use crate::harness::fleet::{Fleet, node_name};
+use crate::harness::postgres::Server;
+use crate::harness::process::{Node, settings_of};
+use crate::rate_limits::strict_automatic::{WAIT_MAX, add_limit, admitted, problem, until_settled};
+
+fn crash(node: &mut Node) {
+    node.kill();
+    node.start();
+    node.wait_ready(WAIT_MAX);
+}
+
+fn start(fleet: &mut Fleet, nodes: std::ops::Range<usize>) {
+    fleet.nodes[nodes.clone()].iter_mut().for_each(Node::start);
+    fleet.nodes[nodes].iter_mut().for_each(|node| _ = node.wait_ready(WAIT_MAX));
+}
+
+/// Stops a node with a signal, and removes it at the node `at`.
+fn remove(fleet: &mut Fleet, node: usize, at: usize) {
+    assert_eq!(fleet.nodes[node].stop(WAIT_MAX), Some(0));
+    fleet.until("the node stays a member", |fleet| fleet.member_state(at, node) == "left");
+    let response = fleet.admin(at, "DELETE", &format!("/cluster/nodes/{}", node_name(node)), Value::Null);
+    assert_eq!(response.status, 204, "{}", response.text());
+}
+
+#[test]
+fn a_crash_of_the_only_node_costs_one_lease() {
+    let (backend, database) = (Backend::responding_ok(), Server::shared().create_database());
+    let mut node = Node::started(settings_of(&database));
+    add_limit(&node, &backend, "year", 1_000);
+    assert_eq!(admitted(&node, "ann", 300), 300);
+    crash(&mut node);
+    crash(&mut node);
+    // Requests that never wait for a peer wait for the disk.
+    let config = json!({ "config": { "strict_wait_ms": 0, "guarantee": "strict" } });
+    assert_eq!(node.admin("PATCH", "/plugins/quota", &config).unwrap().header("warning"), None);
+    let rest = admitted(&node, "ann", 710);
+    assert!((690..=700).contains(&rest), "{rest}");
+    let usage = node.admin_ok("GET", "/usage?header=X-Who:bob", &Value::Null);
+    assert_eq!((&usage["data"][0]["remaining"], admitted(&node, "bob", 5)), (&json!(1_000), 5));
+}
+
+#[test]
+fn a_copy_of_the_leases_is_not_used_and_a_disk_that_takes_none_refuses_nothing() {
+    let backend = Backend::responding_ok();
+    let mut node = Node::started([("database", "embedded")]);
+    let path = |name: &str| node.prefix().join(name);
+    let (leases, temporary, copy) = (path("leases"), path("leases.new"), path("copy"));
+    fs::create_dir(&temporary).unwrap();
+    add_limit(&node, &backend, "year", 30);
+    assert_eq!(admitted(&node, "ann", 40), 30);
+    node.wait_for("no problem is shown", WAIT_MAX, |node| problem(node, "strict_disk").is_some());
+
+    fs::remove_dir(&temporary).unwrap();
+    assert_eq!(node.stop(WAIT_MAX), Some(0));
+    node.start();
+    node.wait_ready(WAIT_MAX);
+    assert_eq!(admitted(&node, "bob", 5), 5);
+    fs::copy(&leases, &copy).unwrap();
+    assert_eq!(admitted(&node, "bob", 40), 25);
+    node.kill();
+    fs::rename(&copy, &leases).unwrap();
+    node.start();
+    node.wait_ready(WAIT_MAX);
+    assert_eq!(admitted(&node, "bob", 40), 0);
+    node.wait_for_log("it is a copy");
+}
+
+#[test]
+fn a_stop_and_a_removal_cost_nothing_and_a_crash_one_lease() {
+    let (backend, database) = (Backend::responding_ok(), Server::shared().create_database());
+    let mut fleet = Fleet::start(3, |_| settings_of(&database));
+    add_limit(&fleet.nodes[0], &backend, "year", 1_000);
+    until_settled(&fleet, &[0, 1, 2]);
+    assert_eq!(admitted(&fleet.nodes[2], "ann", 100), 100);
+    remove(&mut fleet, 2, 0);
+    assert_eq!(admitted(&fleet.nodes[0], "ann", 910), 900);
+
+    assert_eq!(admitted(&fleet.nodes[1], "bob", 100), 100);
+    crash(&mut fleet.nodes[1]);
+    until_settled(&fleet, &[0, 1]);
+    let rest = admitted(&fleet.nodes[1], "bob", 910);
+    assert!((890..=900).contains(&rest), "{rest}");
+}
+
+#[test]
+fn a_new_customer_has_the_whole_quota_after_two_replacements_and_two_crashes() {
+    let (backend, database) = (Backend::responding_ok(), Server::shared().create_database());
+    let mut fleet = Fleet::new(5, |_| settings_of(&database));
+    start(&mut fleet, 0..3);
+    fleet.until("the nodes do not form one cluster", |fleet| fleet.is_converged(3));
+    add_limit(&fleet.nodes[0], &backend, "year", 400);
+    until_settled(&fleet, &[0, 1, 2]);
+    assert_eq!(admitted(&fleet.nodes[0], "ann", 10), 10);
+    // The first node is the seed of the new ones.
+    for node in 1..3 {
+        remove(&mut fleet, node, 0);
+        start(&mut fleet, node + 2..node + 3);
+        until_settled(&fleet, &[0, node + 1, node + 2]);
+    }
+    for node in [3, 0] {
+        crash(&mut fleet.nodes[node]);
+        until_settled(&fleet, &[0, 3, 4]);
+    }
+    assert_eq!(admitted(&fleet.nodes[4], "bob", 410), 400);
+    let rest = admitted(&fleet.nodes[3], "ann", 400);
+    assert!((386..=390).contains(&rest), "{rest}");
+}
