@@ -1,7 +1,7 @@
 //! The wall clock of nodes, which a test can move forward instead of waiting for the next window of a limit.
 //!
 //! Only debug builds have this offset (`tidegate_core::clock`); with other builds the test waits. PostgreSQL, TLS and
-//! counterparts keep the real time. Nodes of one cluster must share a clock.
+//! counterparts keep the real time. Nodes of one cluster share a clock, unless a test needs a wrong one.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -14,8 +14,9 @@ use crate::harness::process::other_program;
 pub const MINUTE: Duration = Duration::from_secs(60);
 pub const HOUR: Duration = Duration::from_secs(3_600);
 
-/// Real time between a move and the start of the window, in which the frames with the old time arrive.
-const SETTLING: Duration = Duration::from_secs(1);
+/// Real time between a move and the start of the window, in which the nodes notice the move, measure each other's clocks
+/// again, and receive the frames with the old time.
+const SETTLING: Duration = Duration::from_secs(2);
 
 /// A clock that starts with the real time. Clones are the same clock.
 #[derive(Clone)]
@@ -41,10 +42,20 @@ impl Clock {
         UNIX_EPOCH.elapsed().unwrap() + Duration::from_millis(self.offset_ms())
     }
 
+    /// Whether nodes follow `set_offset`.
+    pub fn is_movable() -> bool {
+        cfg!(debug_assertions) && other_program().is_none()
+    }
+
+    /// Sets the difference from the real time.
+    pub fn set_offset(&self, offset: Duration) {
+        self.offset.as_file().set_len(offset.as_millis() as u64).unwrap();
+    }
+
     /// Advances to the next window of this length. Returns the instant of its start.
     pub fn next_window(&self, length: Duration) -> Instant {
         let mut left = self.left_of(length);
-        if cfg!(debug_assertions) && other_program().is_none() {
+        if Self::is_movable() {
             let skipped_ms = left.saturating_sub(SETTLING).as_millis() as u64;
             self.offset.as_file().set_len(self.offset_ms() + skipped_ms).unwrap();
             left -= Duration::from_millis(skipped_ms);

@@ -69,7 +69,8 @@ impl Fleet {
         fleet.started()
     }
 
-    fn started(mut self) -> Self {
+    /// Starts all nodes, and waits until they have formed one cluster.
+    pub fn started(mut self) -> Self {
         self.nodes.iter_mut().for_each(Node::start);
         self.until("the nodes do not form one cluster", |fleet| fleet.is_converged(fleet.nodes.len()));
         self.nodes.iter_mut().for_each(|node| _ = node.wait_ready(WAIT_MAX));

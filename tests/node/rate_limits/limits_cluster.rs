@@ -45,7 +45,7 @@ pub fn start_limited_fleet(count: usize, backend: &Backend, config: Value) -> Fl
 }
 
 /// Adds a route to `backend` with this configuration of the rate-limiting plugin.
-fn with_limit(fleet: Fleet, backend: &Backend, config: Value) -> Fleet {
+pub fn with_limit(fleet: Fleet, backend: &Backend, config: Value) -> Fleet {
     let add = |target: &str, body: Value| {
         let response = fleet.admin(0, "POST", &format!("{target}?wait=all&timeout_ms=20000"), body);
         assert_eq!(response.status, 201, "{}", response.text());
@@ -123,7 +123,7 @@ fn usage(fleet: &Fleet, node: usize) -> BTreeMap<String, u64> {
 }
 
 /// Returns the number of requests of a node's fullest counter.
-fn highest_usage(fleet: &Fleet, node: usize) -> u64 {
+pub fn highest_usage(fleet: &Fleet, node: usize) -> u64 {
     usage(fleet, node).into_values().max().unwrap_or_default()
 }
 

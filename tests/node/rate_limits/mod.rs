@@ -1,6 +1,7 @@
 //! Rate limits on one node and in a cluster.
 
 mod advanced;
+mod clocks;
 mod credits;
 mod fullest;
 mod in_progress;

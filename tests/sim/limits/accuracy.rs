@@ -58,3 +58,8 @@ fn requests_slightly_above_the_limit_use_nearly_all_of_it() {
 fn flash_crowds_exceed_the_limit_by_at_most_10_percent_on_average() {
     check("flash-even", 3);
 }
+
+#[test]
+fn clocks_that_are_wrong_by_2_s_cause_at_most_10_percent_of_overshoot() {
+    check("skew-2s-10x", 4);
+}

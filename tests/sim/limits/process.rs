@@ -88,6 +88,16 @@ impl Node {
             polls: 0,
             woken,
         });
+        self.follow_clock(now_us);
+    }
+
+    /// Lets the process see its clock, and applies the correction.
+    pub fn follow_clock(&mut self, now_us: u64) {
+        let (mono_ms, unix_ms) = (now_us / 1_000, self.unix_ms(now_us));
+        if let Some(process) = &mut self.process {
+            process.clock_sync.on_time(mono_ms, unix_ms);
+            process.tally.set_clock(mono_ms, unix_ms, process.clock_sync.offset_ms(unix_ms));
+        }
     }
 }
 

@@ -154,7 +154,7 @@ fn disturbance() -> Vec<Scenario> {
         Scenario { windows: 36, ..of("deploy-5x", 5.0, Disturbance::Deploy) },
         Scenario { windows: 60, ..of("partition-10x", 10.0, Disturbance::Partition) },
         of("skew-200ms-10x", 10.0, Disturbance::Skew(200)),
-        of("skew-2s-10x", 10.0, Disturbance::Skew(2_000)),
+        Scenario { required: overshoot(0.02, 0.10), ..of("skew-2s-10x", 10.0, Disturbance::Skew(2_000)) },
         of("slow-peer-10x", 10.0, Disturbance::Slow),
     ]
 }

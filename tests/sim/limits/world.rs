@@ -8,6 +8,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::rc::Rc;
 
+use tidegate_cluster::core::members::ClockSample;
 use tidegate_limits::counter::{AnyPeriod, AnyWindow, Charge, Consistency, Counters, Limit, Period, Window};
 use tidegate_limits::report::CounterUsage;
 use tidegate_limits::tally::{PartitionPolicy, TallyInput, TallyOutput};
@@ -262,6 +263,7 @@ impl LimitsWorld {
     /// Sets the difference between a node's clock and the true time.
     pub fn set_clock(&mut self, index: usize, skew_ms: i64) {
         self.nodes[index].skew_us = skew_ms * 1_000;
+        self.nodes[index].follow_clock(self.network.now_us);
         self.schedule_poll(index);
     }
 
@@ -387,6 +389,7 @@ impl LimitsWorld {
         for (at, peer) in [(a, b), (b, a)] {
             let incarnation = self.process(peer).incarnation;
             let peer_name = self.nodes[peer].name.clone();
+            self.measure_clock(at, peer, 0, self.network.rtt_us(at, peer) + 4_000);
             self.on_tally_input(at, TallyInput::Connected { peer: peer_name, incarnation });
             self.report_rtt(at, peer);
         }
@@ -472,16 +475,21 @@ impl LimitsWorld {
             let rtt_us = self.network.rtt_us(index, peer) + queued_us[0] + queued_us[1];
             // The peer's time in its reply, compared with the middle of the round trip.
             let error_us = (queued_us[0] as i64 - queued_us[1] as i64) / 2;
-            let offset_us = self.nodes[peer].skew_us - self.nodes[index].skew_us + error_us;
-            let name = self.nodes[peer].name.clone();
-            let unix_ms = self.nodes[index].unix_ms(self.network.now_us);
-            let Some(process) = self.nodes[index].process.as_mut() else { return };
-            process.clock_sync.on_sample(&name, offset_us / 1_000, rtt_us / 1_000, unix_ms);
+            self.measure_clock(index, peer, error_us, rtt_us);
         }
-        let unix_ms = self.nodes[index].unix_ms(self.network.now_us);
-        let Some(process) = self.nodes[index].process.as_mut() else { return };
-        process.counters.set_offset_ms(process.clock_sync.offset_ms(unix_ms));
+        self.nodes[index].follow_clock(self.network.now_us);
         self.schedule_poll(index);
+    }
+
+    /// Passes the result of one heartbeat of `peer` to the node `at`.
+    fn measure_clock(&mut self, at: usize, peer: usize, error_us: i64, rtt_us: u64) {
+        let offset_ms = (self.nodes[peer].skew_us - self.nodes[at].skew_us + error_us) / 1_000;
+        let [unix_ms, peer_ms] = [at, peer].map(|node| self.nodes[node].unix_ms(self.network.now_us));
+        let (name, claim) = (self.nodes[peer].name.clone(), self.process(peer).clock_sync.claim(peer_ms));
+        let Some(process) = self.nodes[at].process.as_mut() else { return };
+        let sample = ClockSample { offset_ms, rtt_ms: rtt_us / 1_000 };
+        process.clock_sync.on_measurement(&name, sample, Some(claim), unix_ms);
+        self.nodes[at].follow_clock(self.network.now_us);
     }
 
     fn report_rtt(&mut self, at: usize, peer: usize) {

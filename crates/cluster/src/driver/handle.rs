@@ -128,6 +128,19 @@ impl ClusterHandle {
         f(&mut self.state.locked())
     }
 
+    /// Like `with_state`, after `ClockSync` has seen the clocks. `f` also gets the monotonic and the Unix time in ms.
+    pub(super) fn with_clock<T>(&self, f: impl FnOnce(&mut ClusterState, u64, u64) -> T) -> T {
+        self.with_state(|state| {
+            let (mono_ms, unix_ms) = self.limit_sync.read_clocks();
+            if state.clock.on_time(mono_ms, unix_ms) {
+                state.members.request_heartbeats();
+            }
+            let result = f(state, mono_ms, unix_ms);
+            self.limit_sync.compare_clock(mono_ms, unix_ms, state.clock.offset_ms(unix_ms));
+            result
+        })
+    }
+
     pub fn notify_changed(&self) {
         self.changed.send_replace(());
     }

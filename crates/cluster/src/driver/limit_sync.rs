@@ -4,7 +4,7 @@
 //! time. Requests to the proxy never take these locks; they only use `Counters`.
 
 use std::path::Path;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use tidegate_core::clock::unix_ms;
@@ -12,7 +12,7 @@ use tidegate_core::lock::Lock;
 use tidegate_limits::counter::{AnyPeriod, Counters};
 use tidegate_limits::rights;
 use tidegate_limits::rights::{Now, Promise, Rights};
-use tidegate_limits::tally::{Tally, TallyIdentity, TallyInput, TallyOptions};
+use tidegate_limits::tally::{CLOCK_STEP_MIN_MS, Tally, TallyIdentity, TallyInput, TallyOptions};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -26,7 +26,11 @@ pub struct LimitSync {
     started: Instant,
     pub(super) counters: Arc<Counters>,
     /// Cluster time minus the time of this machine's clock, in ms.
-    pub(super) offset_ms: AtomicI64,
+    offset_ms: AtomicI64,
+    /// Cluster time at `started`, in ms.
+    origin_ms: AtomicU64,
+    /// Makes `LimitSyncTask` call `set_clock` at once.
+    pub(super) clock_changed: Notify,
     /// Wakes `LimitSyncTask`.
     pub(super) wake: Arc<Notify>,
     /// Makes `LimitSyncTask` poll at once, because another task has changed the rights.
@@ -38,14 +42,25 @@ impl LimitSync {
         let wake = Arc::new(Notify::new());
         let notify = wake.clone();
         counters.on_wakeup(Arc::new(move || notify.notify_one()));
-        let started = Instant::now();
+        let (started, started_ms) = (Instant::now(), unix_ms());
         let rights = {
             let me =
                 rights::RightsIdentity { node_id: me.node_id.clone(), incarnation: me.incarnation, standalone: false };
             Mutex::new(strict::load_rights(me, counters.clone(), strict_file))
         };
-        let tally = Mutex::new(Tally::new(me, counters.clone(), options, unix_ms()));
-        Self { tally, rights, started, counters, offset_ms: AtomicI64::new(0), wake, rights_changed: Notify::new() }
+        let mut tally = Tally::new(me, counters.clone(), options, started_ms);
+        tally.set_clock(0, started_ms, 0);
+        Self {
+            tally: Mutex::new(tally),
+            rights,
+            started,
+            counters,
+            offset_ms: AtomicI64::new(0),
+            origin_ms: AtomicU64::new(started_ms),
+            clock_changed: Notify::new(),
+            wake,
+            rights_changed: Notify::new(),
+        }
     }
 
     /// Writes the leases of strict limits. Never returns.
@@ -78,7 +93,37 @@ impl LimitSync {
 
     /// Returns the cluster time as Unix time in ms.
     pub(super) fn now_ms(&self) -> u64 {
-        unix_ms().saturating_add_signed(self.offset_ms.load(Ordering::Relaxed))
+        self.now().cluster_ms
+    }
+
+    /// Returns the time since the start and the Unix time, in ms. A thread that is interrupted between the two clocks
+    /// reads them again, because the delay would look like a jump.
+    pub(super) fn read_clocks(&self) -> (u64, u64) {
+        let mono_ms = || strict::as_millis(self.started.elapsed());
+        let read = || (mono_ms(), unix_ms());
+        std::iter::repeat_with(read).take(3).find(|(before_ms, _)| mono_ms() <= before_ms + 1).unwrap_or_else(read)
+    }
+
+    /// Sets the correction of the machine's clock, with the times of `read_clocks`.
+    pub(super) fn set_clock(&self, mono_ms: u64, unix_ms: u64, offset_ms: i64) {
+        self.with_tally(|tally| {
+            tally.set_clock(mono_ms, unix_ms, offset_ms);
+            self.offset_ms.store(offset_ms, Ordering::Relaxed);
+            self.origin_ms.store(unix_ms.saturating_add_signed(offset_ms).saturating_sub(mono_ms), Ordering::Relaxed);
+        });
+    }
+
+    /// Requests a call of `set_clock` if the machine's clock or its correction has jumped since the last one. Returns
+    /// the cluster time until then.
+    pub(super) fn compare_clock(&self, mono_ms: u64, unix_ms: u64, offset_ms: i64) -> u64 {
+        let (steady_ms, cluster_ms) =
+            (self.origin_ms.load(Ordering::Relaxed) + mono_ms, unix_ms.saturating_add_signed(offset_ms));
+        let change_ms = steady_ms.abs_diff(cluster_ms).max(offset_ms.abs_diff(self.offset_ms.load(Ordering::Relaxed)));
+        if change_ms < CLOCK_STEP_MIN_MS {
+            return cluster_ms;
+        }
+        self.clock_changed.notify_one();
+        steady_ms
     }
 
     /// Processes the promise about strict limits in a heartbeat of `peer`.
@@ -101,7 +146,8 @@ impl LimitSync {
 
     /// Returns the time since the start and the cluster time.
     pub(super) fn now(&self) -> Now {
-        Now { mono_ms: strict::as_millis(self.started.elapsed()), cluster_ms: self.now_ms() }
+        let mono_ms = strict::as_millis(self.started.elapsed());
+        Now { mono_ms, cluster_ms: self.compare_clock(mono_ms, unix_ms(), self.offset_ms.load(Ordering::Relaxed)) }
     }
 
     pub(super) fn with_rights<T>(&self, f: impl FnOnce(&mut Rights) -> T) -> T {

@@ -7,10 +7,9 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tidegate_core::clock::{unix_ms, until_next};
+use tidegate_core::clock::until_next;
 use tidegate_limits::rights;
 use tidegate_limits::tally::{TallyInput, TallyOutput};
 use tidegate_proto::frame::Frame;
@@ -50,6 +49,8 @@ pub struct LimitSyncTask {
     in_use: bool,
     /// Whether the clock of this node differs too much from those of the peers for strict limits.
     skewed: bool,
+    /// The sentence about wrong clocks at the last measurement.
+    clock_problem: Option<String>,
     /// Channel for the results of writes to the strict-limit file.
     persist_results: (mpsc::Sender<rights::RightsInput>, mpsc::Receiver<rights::RightsInput>),
     last_poll: Instant,
@@ -72,6 +73,7 @@ impl LimitSyncTask {
             strict,
             in_use: false,
             skewed: false,
+            clock_problem: None,
             persist_results,
             last_poll: now,
             woken: false,
@@ -87,6 +89,10 @@ impl LimitSyncTask {
             tokio::select! {
                 biased;
                 Some(drained) = inputs.drain.recv() => self.drain(drained),
+                () = limit_sync.clock_changed.notified() => {
+                    self.follow_clock();
+                    self.poll();
+                }
                 Some(event) = inputs.events.recv() => {
                     self.on_event(event);
                     for _ in 1..EVENTS_PER_TURN {
@@ -233,19 +239,29 @@ impl LimitSyncTask {
     /// Updates the clock correction, the round-trip times and the list of peers.
     fn measure(&mut self) {
         self.next_measurement = Instant::now() + until_next(MEASURE_INTERVAL);
-        let (offset_ms, skewed) =
-            self.handle.with_state(|state| (state.clock.offset_ms(unix_ms()), state.clock.is_skewed(self.skewed)));
-        self.limit_sync.offset_ms.store(offset_ms, Ordering::Relaxed);
-        self.limit_sync.counters.set_offset_ms(offset_ms);
-        if std::mem::replace(&mut self.skewed, skewed) != skewed {
-            self.step_rights(rights::RightsInput::Skewed(skewed));
-            self.poll();
+        self.follow_clock();
+        // Clocks that are all set at once differ until they are measured again, so a problem has to be seen twice.
+        let problem = self.handle.with_state(|state| state.clock.problem(&self.mesh().hello().node_id));
+        if std::mem::replace(&mut self.clock_problem, problem.clone()) == problem {
+            self.handle.problems.update("clock_skew", problem);
         }
         if self.in_use || self.tally_wake_ms() != u64::MAX || self.rtts_updated.elapsed() >= IDLE_RTT_INTERVAL {
             self.rtts_updated = Instant::now();
             self.peers.iter().filter(|(_, connected)| **connected).for_each(|(peer, _)| self.report_rtt(peer));
         }
         self.remove_departed_peers();
+    }
+
+    /// Passes the correction of the clock to the counters and the state machines.
+    fn follow_clock(&mut self) {
+        let (mono_ms, unix_ms, offset_ms, skewed) = self.handle.with_clock(|state, mono_ms, unix_ms| {
+            (mono_ms, unix_ms, state.clock.offset_ms(unix_ms), state.clock.is_skewed(self.skewed))
+        });
+        self.limit_sync.set_clock(mono_ms, unix_ms, offset_ms);
+        if std::mem::replace(&mut self.skewed, skewed) != skewed {
+            self.step_rights(rights::RightsInput::Skewed(skewed));
+            self.poll();
+        }
     }
 
     fn report_rtt(&self, peer: &str) {

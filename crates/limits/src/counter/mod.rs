@@ -334,7 +334,11 @@ impl Counters {
     /// of all nodes.
     pub fn set_offset_ms(&self, offset_ms: i64) {
         self.estimated.parameters.set_offset_ms(offset_ms);
-        self.strict.set_offset_ms(offset_ms);
+    }
+
+    /// Records the present cluster time. Requests whose time is seconds away from it then count near it.
+    pub(crate) fn set_time(&self, cluster_ms: u64) {
+        self.estimated.parameters.set_time(cluster_ms);
     }
 
     /// Sets the number of nodes that share the limits, this one included. Until `guard_until_ms`, this node admits only
@@ -392,7 +396,8 @@ impl Counters {
         query.answer(&self.estimated, &self.strict, &self.in_progress)
     }
 
-    /// Returns the cluster time in ms for a Unix time of this node.
+    /// Returns the cluster time in ms for the present Unix time of this node. In a cluster, it is at most a few seconds
+    /// off even if the clock has just jumped.
     pub fn cluster_ms(&self, unix_ms: u64) -> u64 {
         self.estimated.parameters.cluster_ms(unix_ms)
     }

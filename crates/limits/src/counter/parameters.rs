@@ -8,12 +8,19 @@ use std::sync::atomic::AtomicU32;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
+/// Time in ms before and after the last `set_time` within which the time of a request is plausible.
+const PLAUSIBLE_MS: u64 = 5_000;
+
 /// The values set by `Counters::set_offset_ms` and `Counters::set_peers`. Cluster time is in Unix ms.
 #[derive(Debug)]
 #[repr(align(128))]
 pub(crate) struct ClusterParameters {
     /// Cluster time minus this node's Unix time.
     offset_ms: AtomicI64,
+    /// The range of plausible cluster times. The machine's clock may jump at any moment, and a single hit in a wrong
+    /// window would replace the count of the true one.
+    earliest_ms: AtomicU64,
+    latest_ms: AtomicU64,
     /// Number of nodes that share the limits, this one included.
     nodes: AtomicU32,
     /// Until this cluster time, this node admits only a share of the limit in windows that began before `boot_ms`:
@@ -27,6 +34,8 @@ impl Default for ClusterParameters {
     fn default() -> ClusterParameters {
         ClusterParameters {
             offset_ms: AtomicI64::new(0),
+            earliest_ms: AtomicU64::new(0),
+            latest_ms: AtomicU64::new(u64::MAX),
             nodes: AtomicU32::new(1),
             guard_until_ms: AtomicU64::new(0),
             boot_ms: AtomicU64::new(0),
@@ -39,9 +48,21 @@ impl ClusterParameters {
         self.offset_ms.store(offset_ms, Relaxed);
     }
 
-    /// Returns the cluster time for a Unix time of this node.
+    /// Records the present cluster time. From then on, it has to be recorded about once per second.
+    pub(crate) fn set_time(&self, cluster_ms: u64) {
+        self.latest_ms.store(cluster_ms.saturating_add(PLAUSIBLE_MS), Relaxed);
+        self.earliest_ms.store(cluster_ms.saturating_sub(PLAUSIBLE_MS), Relaxed);
+    }
+
+    /// Returns the cluster time for a Unix time of this node, or a plausible one in its place.
     pub(crate) fn cluster_ms(&self, unix_ms: u64) -> u64 {
-        unix_ms.saturating_add_signed(self.offset_ms.load(Relaxed))
+        let (cluster_ms, earliest_ms) = (self.past_cluster_ms(unix_ms), self.earliest_ms.load(Relaxed));
+        if cluster_ms < earliest_ms { earliest_ms + PLAUSIBLE_MS } else { cluster_ms }
+    }
+
+    /// Like `cluster_ms`, but accepts any time in the past.
+    pub(crate) fn past_cluster_ms(&self, unix_ms: u64) -> u64 {
+        unix_ms.saturating_add_signed(self.offset_ms.load(Relaxed)).min(self.latest_ms.load(Relaxed))
     }
 
     /// The inverse of `cluster_ms`.

@@ -22,7 +22,7 @@ pub struct Forwarding {
     /// Pairs of receiver and node id: the receiver needs all slots of that node.
     incomplete: BTreeSet<(String, String)>,
     /// Earliest time of the next transfer of all slots of a node.
-    complete_due_ms: u64,
+    pub complete_due_ms: u64,
     /// Received frames to forward, each with its receivers.
     waiting: Vec<(Vec<String>, Counts)>,
 }

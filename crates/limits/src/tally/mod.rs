@@ -19,6 +19,7 @@
 mod batch;
 mod budget;
 mod caps;
+mod clock;
 mod conditions;
 mod events;
 mod flush;
@@ -41,11 +42,12 @@ mod tests;
 
 pub use crate::tally::events::{TallyInput, TallyOutput};
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
+use tidegate_proto::frame::Counts;
 
 use crate::books::{CountBook, ProcessTable, Total};
 use crate::counter::{AnyReading, AnyWindow, Consistency, CounterHandle, Counters, ScanCursor, Window};
@@ -60,6 +62,8 @@ use crate::tally::sources::CountSources;
 
 /// Maximum number of shared counters.
 pub const SHARED_COUNTERS_MAX: usize = 65_536;
+/// Smallest change of cluster time against monotonic time, in ms, that counts as a step.
+pub const CLOCK_STEP_MIN_MS: u64 = 100;
 /// Minimum time in ms between two urgent datagrams, and between two scans of active counters.
 const URGENT_INTERVAL_MS: u64 = 5;
 /// Time in ms after its last hit for which a counter is active, that is, updated with every scan.
@@ -116,7 +120,8 @@ struct FullScan {
     repeat: bool,
 }
 
-/// Exchange of counts between this process and its peers. All times are cluster time in Unix ms.
+/// Exchange of counts between this process and its peers. All times are cluster time in Unix ms; `clock` moves them
+/// when it makes a step.
 pub struct Tally {
     me: TallyIdentity,
     counters: Arc<Counters>,
@@ -161,6 +166,10 @@ pub struct Tally {
     guard_until_ms: u64,
     /// Time of the start of this process.
     started_ms: u64,
+    /// Cluster time minus monotonic time at the last `set_clock`.
+    origin_ms: Option<u64>,
+    /// The latest frames with counts of other windows, each with its sender.
+    set_aside: VecDeque<(String, Counts)>,
     budget: SendBudget,
     /// Position of the search for expired counters.
     expiry_cursor: ScanCursor,
@@ -200,6 +209,8 @@ impl Tally {
             is_draining: false,
             guard_until_ms: now_ms + GUARD_MS,
             started_ms: now_ms,
+            origin_ms: None,
+            set_aside: VecDeque::new(),
             budget: SendBudget::new(options.budget_per_s, now_ms),
             expiry_cursor: ScanCursor::default(),
             full_scan: None,
@@ -291,6 +302,7 @@ impl Tally {
 
     fn connected(&mut self, peer: String, incarnation: u64, now_ms: u64) {
         self.slot_replies.reset(&peer);
+        self.set_aside.retain(|(sender, _)| *sender != peer);
         if self.sources.connect(&peer, incarnation, now_ms).is_some() {
             self.slot_requests.peer_connected();
             self.full_sync_peers.insert(peer);

@@ -9,6 +9,10 @@ use crate::tally::peer_slot::{SlotChange, SlotReport};
 use crate::tally::sources::SourceIndex;
 use crate::tally::{AGE_MAX_MS, SLOTS_UPDATED_AT_ONCE, Tally, URGENT_INTERVAL_MS};
 
+/// Difference in ms between the timestamp of a frame and this node's time, up to which the frame may contain counts of
+/// the previous and the next window.
+const CLOCKS_APART_MAX_MS: u64 = 5_000;
+
 impl Tally {
     /// Merges a `Counts` frame from a connected peer, and publishes the result to the request path.
     pub fn receive_counts(&mut self, peer: &str, counts: &Counts, now_ms: u64) {
@@ -19,8 +23,20 @@ impl Tally {
         let earliest_ms = now_ms.saturating_sub(one_way_ms.saturating_mul(2).saturating_add(AGE_MAX_MS));
         let at_ms = counts.time_ms.clamp(earliest_ms, now_ms.saturating_sub(one_way_ms / 2).max(earliest_ms));
         let mut changed = Vec::new();
+        // If the clocks disagree, a count of the next window would end the current one here.
+        let distance_max = u32::from(counts.time_ms.abs_diff(now_ms) <= CLOCKS_APART_MAX_MS);
+        let mut has_foreign = false;
         for group in &counts.groups {
-            self.merge_group(index, group, at_ms, now_ms, &mut changed);
+            let current = AnyPeriod::from_wire(group.period, group.limit).map(|it| Window::at(it.0, now_ms / 1_000));
+            if current.is_some_and(|current| current.number.abs_diff(group.window) > distance_max) {
+                self.stats.foreign_windows += group.slots.len() as u64;
+                has_foreign = true;
+            } else {
+                self.merge_group(index, group, at_ms, now_ms, &mut changed);
+            }
+        }
+        if has_foreign {
+            self.set_aside(peer, counts);
         }
         if let Some(source) = self.sources.source_mut(index) {
             source.last_frame_ms = now_ms;
@@ -51,10 +67,6 @@ impl Tally {
         let Some((period, limit)) = AnyPeriod::from_wire(group.period, group.limit) else { return };
         let window = Window { period, number: group.window };
         let current = Window::at(period, now_ms / 1_000);
-        if current.number.abs_diff(window.number) > 1 {
-            self.stats.foreign_windows += group.slots.len() as u64;
-            return;
-        }
         let index = match &group.source {
             None => peer,
             Some((node_id, incarnation)) => {

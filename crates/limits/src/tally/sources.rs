@@ -118,6 +118,12 @@ impl CountSources {
         self.all.get_mut(usize::from(index))?.as_mut()
     }
 
+    /// Returns all cluster times in the table.
+    pub fn times_mut(&mut self) -> impl Iterator<Item = &mut u64> {
+        let sources = self.all.iter_mut().flatten();
+        sources.flat_map(|it| it.watermarks.iter_mut().chain(&mut it.gone_ms).chain([&mut it.last_frame_ms]))
+    }
+
     /// Returns the index of a process. A new process counts as gone until it connects. `None`: the table is full.
     pub fn find_or_insert(&mut self, node_id: &str, incarnation: u64, now_ms: u64) -> Option<SourceIndex> {
         let process = (node_id.to_owned(), incarnation);

@@ -207,3 +207,58 @@ fn a_node_without_peers_scans_less_often_until_one_connects() {
     tally.on(TallyInput::Connected { peer: "b".to_owned(), incarnation: 1 }, NOW_MS + SWEEP_INTERVAL_MS + 1);
     assert!(tally.wake_ms() <= NOW_MS + SWEEP_INTERVAL_MS + URGENT_INTERVAL_MS, "the peer needs all slots soon");
 }
+
+#[test]
+fn counts_are_exchanged_after_a_step_of_cluster_time() {
+    for by_ms in [-600_000, -2_000, 600_000] {
+        let mut pair = Pair::new();
+        let set_clocks = |pair: &mut Pair, mono_ms| {
+            pair.nodes.iter_mut().for_each(|(tally, _)| tally.set_clock(mono_ms, pair.now_ms, 0));
+        };
+        pair.run(1_500, |_| {});
+        assert!((0..3).all(|_| pair.hit(0, Period::Month, 10.0)));
+        pair.run(1_500, |_| {});
+        set_clocks(&mut pair, 3_000);
+        pair.now_ms = pair.now_ms.saturating_add_signed(by_ms);
+        pair.in_flight.clear();
+        set_clocks(&mut pair, 3_000);
+        assert_eq!((0..20).filter(|_| pair.hit(0, Period::Month, 10.0)).count(), 7, "{by_ms}");
+        pair.run(100, |_| {});
+        assert!(!pair.hit(1, Period::Month, 10.0), "{by_ms}");
+    }
+}
+
+#[test]
+fn a_request_between_a_jump_of_the_clock_and_its_correction_counts_in_the_true_window() {
+    let mut pair = Pair::new();
+    pair.run(1_500, |_| {});
+    let (now_ms, (tally, counters)) = (pair.now_ms, &mut pair.nodes[0]);
+    tally.set_clock(0, now_ms, 0);
+    let limits = [Limit { period: Period::Hour, limit: 4.0 }];
+    let times = [now_ms, now_ms + 3_600_000, now_ms - 86_400_000, now_ms, now_ms];
+    let admitted = times.map(|unix_ms| counters.hit(5, Consistency::Cluster, &limits, unix_ms).admitted);
+    assert_eq!(admitted, [true, true, true, true, false]);
+}
+
+#[test]
+fn a_node_that_starts_with_a_wrong_clock_uses_the_counts_that_it_received_before_the_correction() {
+    for error_ms in [-86_400_000, -3_600_000, 3_600_000, 86_400_000] {
+        let mut pair = Pair::new();
+        pair.run(1_500, |_| {});
+        assert!((0..10).all(|_| pair.hit(0, Period::Hour, 10.0)));
+        let (now_ms, unix_ms) = (pair.now_ms, pair.now_ms.saturating_add_signed(error_ms));
+        pair.nodes[0].0.poll(now_ms);
+        let counts = pair.nodes[0].0.all_own_slots(now_ms).into_counts(now_ms, 0);
+        let counters = Arc::new(Counters::new(CounterOptions { capacity: 1_000, key: [7; 16] }));
+        let me = TallyIdentity { node_id: "c".to_owned(), incarnation: 1 };
+        let mut tally = Tally::new(me, counters.clone(), pair.nodes[0].0.options, unix_ms);
+        tally.set_clock(0, unix_ms, 0);
+        tally.on(TallyInput::Connected { peer: "a".to_owned(), incarnation: 1 }, unix_ms);
+        tally.on(TallyInput::Counts { peer: "a".to_owned(), counts }, unix_ms);
+        tally.set_clock(0, unix_ms, -error_ms);
+        let limits = [Limit { period: Period::Hour, limit: 10.0 }];
+        assert!(!counters.hit(5, Consistency::Cluster, &limits, unix_ms).admitted, "{error_ms}");
+        let is_pull = |TallyOutput::Send { frame, .. }: &TallyOutput| matches!(frame, Frame::CountsPull(_));
+        assert!(tally.poll(now_ms + 300).iter().any(is_pull), "{error_ms}");
+    }
+}

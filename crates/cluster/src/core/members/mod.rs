@@ -242,6 +242,11 @@ impl Members {
         }
     }
 
+    /// Requests a heartbeat from every peer.
+    pub(crate) fn request_heartbeats(&mut self) {
+        self.peers.iter().for_each(|peer| self.schedule.push(peer, HeartbeatKind::Request));
+    }
+
     /// Queues the regular heartbeats. Of two nodes, the one with the smaller id sends a request.
     fn start_round(&mut self, now_ms: u64) {
         self.choose_relays(now_ms);

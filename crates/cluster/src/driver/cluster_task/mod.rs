@@ -13,13 +13,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tidegate_core::clock::unix_ms;
 use tidegate_limits::rights::{PROMISE, Promise};
 use tidegate_proto::frame::{Frame, Heartbeat, Hello, Leave, Span, extension};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{broadcast, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
+use crate::core::clock_sync::{CLOCK_CLAIM, ClockClaim};
 use crate::core::members::MemberEvent;
 use crate::core::plausibility::remove_future_records;
 use crate::core::replica::{Replica, ReplicaInput, ReplicaOutput};
@@ -189,6 +189,7 @@ impl ClusterTask {
         tracing::info!(peer, reason, "disconnected");
         self.update_connection_count();
         self.membership.disconnected(peer);
+        self.handle.with_state(|state| state.clock.on_disconnected(peer));
         self.update_members(MemberEvent::Disconnected { node_id: peer.to_owned() });
         self.shorten_tick();
         self.disconnect_replica(peer);
@@ -261,10 +262,13 @@ impl ClusterTask {
 
     /// Records the offset of the peer's clock that results from its heartbeat.
     fn measure_clock(&self, peer: &str, heartbeat: &Heartbeat) {
-        let (now_ms, unix_ms) = (self.handle.now_ms(), unix_ms());
-        self.handle.with_state(|state| {
-            if let Some(sample) = state.members.clock_sample(peer, heartbeat, now_ms, unix_ms) {
-                state.clock.on_sample(peer, sample.offset_ms, sample.rtt_ms, unix_ms);
+        let claim = extension(&heartbeat.extensions, CLOCK_CLAIM).and_then(ClockClaim::from_bytes);
+        self.handle.with_clock(|state, _, unix_ms| {
+            if let Some(sample) = state.members.clock_sample(peer, heartbeat, self.handle.now_ms(), unix_ms) {
+                state.clock.on_measurement(peer, sample, claim, unix_ms);
+            } else if heartbeat.echo_ms == 0 {
+                // The answer gives the peer its first measurement, before it opens its proxy.
+                state.members.notify(peer);
             }
         });
     }
@@ -463,11 +467,12 @@ impl ClusterTask {
     fn send_heartbeats(&mut self) {
         self.refresh_own_database();
         let now_ms = self.handle.now_ms();
-        let (heartbeats, wake_ms) = self.handle.with_state(|state| {
-            let mut heartbeats = state.members.due_heartbeats(now_ms, unix_ms());
+        let (heartbeats, wake_ms) = self.handle.with_clock(|state, _, unix_ms| {
+            let mut heartbeats = state.members.due_heartbeats(now_ms, unix_ms);
             for (peer, heartbeat) in &mut heartbeats {
                 state.positions.add_acknowledgement(peer, self.announced.vector(), heartbeat);
                 state.databases.iter().for_each(|databases| databases.add_claim(peer, heartbeat));
+                heartbeat.extensions.push((CLOCK_CLAIM, state.clock.claim(unix_ms).to_bytes()));
             }
             (heartbeats, state.members.wake_ms())
         });

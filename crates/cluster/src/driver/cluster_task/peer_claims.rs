@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use tidegate_core::clock::unix_ms;
 use tidegate_proto::VersionVector;
 use tidegate_proto::frame::Spans;
 
@@ -69,13 +68,13 @@ impl ClusterTask {
 
     /// Returns the current Unix time in ms according to the median of all members' clocks.
     pub(super) fn cluster_ms(&self) -> u64 {
-        unix_ms().saturating_add_signed(self.handle.with_state(|state| state.clock.skew_ms()))
+        self.handle.with_clock(|state, _, unix_ms| unix_ms.saturating_add_signed(state.clock.skew_ms()))
     }
 
     /// Reports the cluster's clock and the versions of the members to the storage.
     pub(super) fn update_storage_peers(&self) {
         let (skew_ms, has_one_version) =
-            self.handle.with_state(|state| (state.clock.skew_ms(), state.members.has_one_version()));
+            self.handle.with_clock(|state, _, _| (state.clock.skew_ms(), state.members.has_one_version()));
         self.storage.update_peers(skew_ms, has_one_version);
     }
 }

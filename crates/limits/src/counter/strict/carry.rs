@@ -25,7 +25,7 @@ pub(crate) type CreditLookup = Box<dyn Fn(u64, AnyWindow) -> u64 + Send + Sync>;
 #[derive(Default)]
 pub(crate) struct Carryover {
     /// `None`: nothing is carried over.
-    estimated: Option<Arc<EstimatedCounters>>,
+    pub(super) estimated: Option<Arc<EstimatedCounters>>,
     credit: Option<CreditLookup>,
     /// Whether the cluster has or had strict limits. Until then, other limits do not look for twins.
     is_on: AtomicBool,

@@ -39,7 +39,6 @@ use std::sync::Mutex;
 use std::sync::MutexGuard;
 use std::sync::OnceLock;
 use std::sync::atomic::AtomicBool;
-use std::sync::atomic::AtomicI64;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering;
 
@@ -94,8 +93,6 @@ pub struct StrictCounters {
     timed_out: AtomicU64,
     /// Number of display names.
     names: AtomicU64,
-    /// Cluster time minus this node's Unix time.
-    offset_ms: AtomicI64,
     wakeup: OnceLock<Arc<dyn Fn() + Send + Sync>>,
     pub(super) carryover: Carryover,
 }
@@ -110,7 +107,6 @@ impl StrictCounters {
             early_length_s: AtomicU64::new(0),
             timed_out: AtomicU64::new(0),
             names: AtomicU64::new(0),
-            offset_ms: AtomicI64::new(0),
             wakeup: OnceLock::new(),
             carryover: Carryover::default(),
         }
@@ -420,10 +416,6 @@ impl StrictCounters {
             self.names.fetch_add(named as u64, Ordering::Relaxed);
         }
         None
-    }
-
-    pub(crate) fn set_offset_ms(&self, offset_ms: i64) {
-        self.offset_ms.store(offset_ms, Ordering::Relaxed);
     }
 
     pub(crate) fn on_wakeup(&self, wakeup: Arc<dyn Fn() + Send + Sync>) {

@@ -98,7 +98,7 @@ impl StrictCounters {
     }
 
     pub(super) fn cluster_ms(&self, unix_ms: u64) -> u64 {
-        unix_ms.saturating_add_signed(self.offset_ms.load(Ordering::Relaxed))
+        self.carryover.estimated.as_ref().map_or(unix_ms, |estimated| estimated.parameters.past_cluster_ms(unix_ms))
     }
 
     pub(super) fn window_limit(

@@ -1,0 +1,90 @@
+//! Keeps the timers of `Tally` right when cluster time makes a step, and sets aside counts from other windows.
+//!
+//! Timers are in cluster time, because forecasts compare them with the timestamps of peers and with windows. A step
+//! moves them all by the same amount, so they run like monotonic time.
+
+use tidegate_proto::frame::Counts;
+
+use crate::counter::Window;
+use crate::tally::budget::SendBudget;
+use crate::tally::shared_counter::SharedCounter;
+use crate::tally::{CLOCK_STEP_MIN_MS, Tally};
+
+/// Maximum number of frames that are set aside, 3 MB at most.
+const SET_ASIDE_MAX: usize = 64;
+
+impl Tally {
+    /// Sets the correction of this node's clock, also for the request path. `mono_ms` and `unix_ms` are the monotonic
+    /// time and the node's clock at one moment. To be called at the start, then about once per second, and at once when
+    /// the clock or its correction has jumped.
+    pub fn set_clock(&mut self, mono_ms: u64, unix_ms: u64, offset_ms: i64) {
+        let now_ms = unix_ms.saturating_add_signed(offset_ms);
+        self.counters.set_offset_ms(offset_ms);
+        self.counters.set_time(now_ms);
+        let origin_ms = now_ms.wrapping_sub(mono_ms);
+        let by_ms = origin_ms.wrapping_sub(self.origin_ms.replace(origin_ms).unwrap_or(origin_ms)).cast_signed();
+        if by_ms.unsigned_abs() < CLOCK_STEP_MIN_MS {
+            return;
+        }
+        self.move_timers(by_ms, now_ms);
+        self.restart_forecasts(by_ms, now_ms);
+        for (peer, counts) in std::mem::take(&mut self.set_aside) {
+            self.receive_counts(&peer, &counts, now_ms);
+        }
+    }
+
+    /// Keeps a frame with counts of other windows. They may turn out to be the true ones: a node that starts with a wrong
+    /// clock receives the counts of its peers before it has measured their clocks.
+    pub(super) fn set_aside(&mut self, peer: &str, counts: &Counts) {
+        if self.set_aside.len() == SET_ASIDE_MAX {
+            self.set_aside.pop_front();
+        }
+        self.set_aside.push_back((peer.to_owned(), counts.clone()));
+    }
+
+    fn move_timers(&mut self, by_ms: i64, now_ms: u64) {
+        let by_period =
+            [&mut self.batch_due_ms, &mut self.early_batch_due_ms, &mut self.batches_until_ms, &mut self.last_batch_ms];
+        let single = [
+            &mut self.last_urgent_ms,
+            &mut self.last_scan_ms,
+            &mut self.last_sweep_ms,
+            &mut self.full_sync_due_ms,
+            &mut self.guard_until_ms,
+            &mut self.started_ms,
+            &mut self.slot_requests.due_ms,
+            &mut self.slot_requests.end_ms,
+            &mut self.slot_requests.replied_ms,
+            &mut self.forwarding.complete_due_ms,
+        ];
+        move_times(by_period.into_iter().flatten().chain(single).chain(self.sources.times_mut()), by_ms);
+        self.budget = SendBudget::new(self.options.budget_per_s, now_ms);
+        self.update_parameters();
+    }
+
+    /// Replaces each shared counter by a new one with the same counts, because rates and caps contain times.
+    fn restart_forecasts(&mut self, by_ms: i64, now_ms: u64) {
+        let (mut kept, mut future) = (Vec::new(), Vec::new());
+        for (key, counter) in &mut self.shared {
+            let old =
+                std::mem::replace(counter, SharedCounter::new(counter.handle, counter.window, counter.limit, now_ms));
+            (counter.slots, counter.own.admitted, counter.own.previous) =
+                (old.slots, old.own.admitted, old.own.previous);
+            (counter.sent.ended_window, counter.checked_window) = (old.sent.ended_window, old.checked_window);
+            counter
+                .own
+                .skip_refused(self.counters.read_any(counter.handle, now_ms).map_or(0, |reading| reading.refused));
+            move_times(counter.slots.iter_mut().map(|slot| &mut slot.at_ms), by_ms);
+            // Requests count in the next window if it has begun once, but in no later one.
+            let is_future = counter.window.number > Window::at(counter.window.period, now_ms / 1_000).next().number;
+            if is_future { future.push(*key) } else { kept.push(*key) }
+        }
+        future.into_iter().for_each(|key| self.remove_counter(key));
+        self.update_counters(kept, now_ms);
+    }
+}
+
+/// Moves all times but 0, which stands for "never".
+fn move_times<'a>(times: impl Iterator<Item = &'a mut u64>, by_ms: i64) {
+    times.filter(|time_ms| **time_ms > 0).for_each(|time_ms| *time_ms = time_ms.saturating_add_signed(by_ms));
+}
