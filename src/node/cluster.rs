@@ -138,9 +138,12 @@ pub fn wait_for_configuration(
 }
 
 /// Returns where the node looks for peers with counts, and for how long.
-pub(super) fn count_wait(settings: &ClusterSettings) -> CountWait {
+pub(super) fn count_wait(settings: &ClusterSettings, live: &LiveSnapshot) -> CountWait {
     let seeds = settings.listen.map(|listen| seeds(settings, listen.port())).unwrap_or_default();
-    CountWait { seeds, listen: settings.listen, timeout: settings.join_timeout }
+    // Places need the peers too, and the key of the subject hash that comes with the counts.
+    let has_limits =
+        live.load().is_some_and(|snapshot| snapshot.limits.has_windows || snapshot.limits.has_shared_places);
+    CountWait { seeds, listen: settings.listen, timeout: settings.join_timeout, has_limits }
 }
 
 /// Stores the id of the cluster whenever the node has adopted another one.

@@ -7,21 +7,14 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use tidegate_core::entity::{Entity, Kind};
+use tidegate_plugins::bundled;
 use tidegate_store::ledger::Ledger;
 
 use crate::settings::Settings;
 use crate::settings::database::Database;
 
-/// The plugins that can share counts, each with the field that selects it.
-const SHARING_FIELDS: [(&str, &str); 7] = [
-    ("rate-limiting", "policy"),
-    ("response-ratelimiting", "policy"),
-    ("concurrency-limiting", "policy"),
-    ("connection-limiting", "policy"),
-    ("rate-limiting-advanced", "strategy"),
-    ("service-protection", "strategy"),
-    ("ai-rate-limiting-advanced", "strategy"),
-];
+/// The names of the field with which the config of any plugin selects where it keeps its state.
+const SHARING_FIELDS: [&str; 2] = ["policy", "strategy"];
 /// The pause after a search of all plugins is this many times its duration.
 const PAUSE_FACTOR: u32 = 50;
 
@@ -72,16 +65,15 @@ impl CountingAlone {
     }
 
     /// Returns the plugin's name, and the field and value with which it asks for shared counts.
-    fn sharing(self, plugin: &Entity) -> Option<(&'static str, &'static str, &'static str)> {
+    fn sharing(self, plugin: &Entity) -> Option<(String, &'static str, &'static str)> {
         // This test spares most plugins the parsing.
-        SHARING_FIELDS.iter().find(|(name, _)| plugin.contains(name))?;
+        self.shared_values.iter().find(|value| plugin.contains(value))?;
         let doc = plugin.doc();
-        let (own_name, config) = (doc.get("name")?.as_str()?, doc.get("config")?);
-        let (name, field) = SHARING_FIELDS.into_iter().find(|(name, _)| *name == own_name)?;
-        let value = *self.shared_values.iter().find(|value| config[field] == **value)?;
+        let (name, config) = (doc.get("name")?.as_str()?, doc.get("config")?);
+        let shared_value = |field| Some((field, *self.shared_values.iter().find(|value| config[field] == **value)?));
+        let (field, value) = SHARING_FIELDS.into_iter().find_map(shared_value)?;
         let is_enabled = doc.get("enabled").is_none_or(|enabled| *enabled != false);
-        let is_local = field == "strategy" && config["sync_rate"].as_f64() == Some(-1.0);
-        (is_enabled && !is_local).then_some((name, field, value))
+        (is_enabled && bundled::declared_limits(plugin).is_shared).then(|| (name.to_owned(), field, value))
     }
 }
 
@@ -89,7 +81,6 @@ impl CountingAlone {
 mod tests {
     use serde_json::{Value, json};
     use tidegate_core::entity::write::{Intent, prepare_standalone};
-    use tidegate_plugins::bundled;
 
     use super::*;
 
@@ -107,6 +98,7 @@ mod tests {
             let plugin = json!({"name": "rate-limiting", "enabled": is_enabled, "config": limit(policy)});
             assert_eq!(is_found(plugin), expected, "{policy} {is_enabled}");
         }
+        assert!(is_found(json!({"name": "connection-limiting", "config": {"open": 1}})));
         for name in ["rate-limiting-advanced", "service-protection"] {
             for (sync_rate, expected) in [(1, true), (-1, false)] {
                 let config = json!({"limit": [1], "window_size": [60], "strategy": "cluster", "sync_rate": sync_rate});

@@ -41,6 +41,7 @@ use crate::node::counting_alone::CountingAlone;
 use crate::node::counts::{LastingCounts, LoadedCounts};
 use crate::node::database_access::DatabaseAccess;
 use crate::node::limits::credits::CreditKeeper;
+use crate::node::limits::places::PlaceExchange;
 use crate::node::listener_resources::{ListenerResources, body_options};
 use crate::node::outbound::NodeOutbound;
 use crate::node::plugin_tools::LedgerEntityWriter;
@@ -114,6 +115,7 @@ struct Node {
     counters: Arc<Counters>,
     strict: StrictLimits,
     counts: LastingCounts,
+    places: PlaceExchange,
     acme: Arc<AcmeTask>,
     traffic: Arc<Traffic>,
     admin: Admin,
@@ -183,7 +185,7 @@ impl Node {
         let strict = StrictLimits::start(&settings, &ledger, &counters, &cluster, rights, &supervisor);
         let counts = LastingCounts::start(loaded, &ledger, &cluster, &supervisor);
         CreditKeeper::open(&node_id, &counters, &ledger, &settings.node.prefix).start(&ledger, &cluster, &supervisor);
-        limits::places::start(counters.in_progress(), &ledger, &cluster, &mut handlers, &supervisor);
+        let places = PlaceExchange::start(&counters, &live, &cluster, &mut handlers, &supervisor);
         if let (Some(identity), Some(certificates)) = (identity, listener_resources.proxy_certificates()) {
             supervisor.spawn(
                 "session tickets",
@@ -258,6 +260,7 @@ impl Node {
             counters,
             strict,
             counts,
+            places,
             acme,
             traffic,
             admin,
@@ -360,7 +363,9 @@ impl Node {
                 }
                 _ = self.revisions.changed(), if self.publisher.is_some() && !self.is_joining => self.start_publisher(),
                 _ = self.published.changed(), if self.proxy.is_none() && counts_arrived.is_terminated() => {
-                    counts_arrived = self.counts.clone().wait(cluster::count_wait(&self.settings.cluster)).boxed().fuse();
+                    let counts = self.counts.clone().wait(cluster::count_wait(&self.settings.cluster, &self.live));
+                    let places = self.places.clone();
+                    counts_arrived = counts.then(|()| places.wait()).boxed().fuse();
                 }
                 () = &mut counts_arrived => self.open_proxy()?,
                 () = self.leave.cancelled() => return Ok(()),

@@ -2,11 +2,15 @@
 
 use std::sync::Arc;
 
-use tidegate_core::entity::Entity;
+use tidegate_core::entity::declare::rules::value_at;
 use tidegate_core::entity::kind::plugin_declaration::Plugins;
-use tidegate_core::plugin::PluginDefinition;
+use tidegate_core::entity::kinds::plugin::PluginInstance;
+use tidegate_core::entity::{Entity, Reference};
 use tidegate_core::plugin::directory::tickets::TicketKind;
 use tidegate_core::plugin::endpoint::PluginEndpoint;
+use tidegate_core::plugin::limits::DeclaredLimits;
+use tidegate_core::plugin::tools::Tools;
+use tidegate_core::plugin::{BuildContext, PluginDefinition, Scope};
 use tidegate_limits::counter::strict::ConfiguredLimit;
 
 use crate::ai::{
@@ -95,9 +99,27 @@ pub static TICKETS: &[&TicketKind] =
 pub static ENDPOINTS: &[&PluginEndpoint] =
     &[&proxy_cache::endpoints::ALL, &proxy_cache::endpoints::ENTRY, &proxy_cache::endpoints::ENTRY_OF_PLUGIN];
 
-/// Returns the strict limits of an entity of any plugin, even if the instance is disabled.
-pub fn strict_limits(plugin: &Entity) -> Vec<ConfiguredLimit> {
-    [rate_limiting::strict_limits(plugin), ai_rate_limiting_advanced::strict_limits(plugin)].concat()
+/// Returns what the instance of an entity declares about its limits, even if it is disabled. Builds the instance, so
+/// callers ask only for entities whose config suggests limits.
+pub fn declared_limits(entity: &Entity) -> DeclaredLimits {
+    let declared = entity.read::<PluginInstance>().ok().and_then(|plugin| {
+        let id = |reference: Option<Reference>| reference.map(|reference| reference.id);
+        let scope = Scope { route: id(plugin.route), service: id(plugin.service), consumer: id(plugin.consumer) };
+        let context =
+            BuildContext { id: plugin.id, config: &plugin.config, scope, tools: &Tools::none(), previous_state: None };
+        Some(definition(&plugin.name)?.build?(context).ok()?.limits())
+    });
+    declared.unwrap_or_default()
+}
+
+/// Returns the strict limits that the instance of an entity declares, even if it is disabled.
+pub fn strict_limits(entity: &Entity) -> Vec<ConfiguredLimit> {
+    let is_strict = entity.contains("strict") && value_at(&entity.doc(), "config.guarantee") == "strict";
+    let declared = is_strict.then(|| declared_limits(entity).strict).into_iter().flatten();
+    let plugin = entity.id();
+    declared
+        .map(|(family, it)| ConfiguredLimit { plugin, family, period: it.period, limit: it.max_requests() })
+        .collect()
 }
 
 /// Returns the plugin with this name, or `None` if this program does not have it.

@@ -2,8 +2,12 @@
 
 use std::cell::Ref;
 
+use tidegate_core::entity::Entity;
+use tidegate_core::entity::declare::rules::value_at;
+use tidegate_limits::counter::strict::ConfiguredLimit;
 use uuid::Uuid;
 
+use crate::bundled;
 use crate::lua::context::LuaContext;
 
 /// A table in which Lua code keeps values during an exchange.
@@ -45,6 +49,35 @@ impl LuaContext {
     pub fn response_body(&self) -> Option<Ref<'_, [u8]>> {
         Ref::filter_map(self.kept_body().borrow(), |body| Some(&*body.as_ref()?.0)).ok()
     }
+}
+
+/// Whether a plugin entity has `guarantee: strict`, even if the instance is disabled.
+pub fn is_strict(plugin: &Entity) -> bool {
+    value_at(&plugin.doc(), "config.guarantee") == "strict"
+}
+
+/// Returns the strict limits of a plugin entity, even if the instance is disabled.
+pub fn strict_limits(plugin: &Entity) -> Vec<ConfiguredLimit> {
+    bundled::strict_limits(plugin)
+}
+
+/// Whether a plugin entity limits the requests in progress of the whole cluster, even if the instance is disabled.
+pub fn shares_requests(plugin: &Entity) -> bool {
+    shares_places(plugin, "concurrency-limiting")
+}
+
+/// Whether a plugin entity limits the open streams of the whole cluster, even if the instance is disabled.
+pub fn shares_streams(plugin: &Entity) -> bool {
+    shares_places(plugin, "connection-limiting")
+}
+
+/// Whether a plugin entity has a queue of throttled requests that the nodes share, even if the instance is disabled.
+pub fn has_shared_queue(plugin: &Entity) -> bool {
+    shares_places(plugin, "rate-limiting-advanced")
+}
+
+fn shares_places(plugin: &Entity, name: &str) -> bool {
+    value_at(&plugin.doc(), "name") == name && bundled::declared_limits(plugin).has_shared_places
 }
 
 #[cfg(test)]

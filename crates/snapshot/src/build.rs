@@ -25,6 +25,7 @@ use tidegate_core::plugin::chain::PluginChain;
 use tidegate_core::plugin::chain::scoped_instances::{RouteScope, ScopedInstances};
 use tidegate_core::plugin::directory::tickets::TicketData;
 use tidegate_core::plugin::directory::{Directory, Principal};
+use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::tools::Tools;
 use tidegate_core::router::Router;
 use tidegate_core::router::chunked_vec::ChunkedVec;
@@ -88,6 +89,7 @@ pub struct SnapshotBuilder {
     unmatched: Arc<PluginChain>,
     plugins_without_effect: Arc<BTreeSet<&'static str>>,
     plugin_names: Arc<BTreeSet<Box<str>>>,
+    limits: DeclaredLimits,
     custom_instances: Option<Arc<CustomInstances>>,
     has_grpc_services: bool,
     chains: Chains,
@@ -128,6 +130,7 @@ impl SnapshotBuilder {
         let parsed = ParsedCertificates::default();
         Self {
             plugin_names: Arc::default(),
+            limits: DeclaredLimits::default(),
             custom_instances: CustomInstances::among(std::iter::empty(), &tools),
             tools,
             routes: CompiledKind::new(Kind::ROUTES, |entity, _, _| compile::route(entity, RouterFlavor::default())),
@@ -244,6 +247,7 @@ impl SnapshotBuilder {
             is_traced: self.instances.is_traced,
             plugins_without_effect: Arc::clone(&self.plugins_without_effect),
             plugin_names: Arc::clone(&self.plugin_names),
+            limits: self.limits.clone(),
             custom_instances: self.custom_instances.clone(),
             upstreams: Arc::clone(&self.target_groups),
             has_grpc_services: self.has_grpc_services,
@@ -368,6 +372,7 @@ impl SnapshotBuilder {
         if self.plugins.changed() {
             let names: BTreeSet<&str> = running().map(|plugin| &*plugin.instance.name).collect();
             self.plugin_names = Arc::new(names.into_iter().map(Box::from).collect());
+            self.limits = running().map(|plugin| plugin.instance.plugin.limits()).collect();
             self.custom_instances = CustomInstances::among(running().map(|plugin| &*plugin.instance), &self.tools);
         }
         // A stream has no consumer, so instances for consumer groups never apply to it.

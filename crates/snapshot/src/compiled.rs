@@ -7,6 +7,7 @@ use tidegate_core::entity::{Entity, Kind};
 use tidegate_core::listen::tls::by_name::CertificatesByName;
 use tidegate_core::plugin::chain::PluginChain;
 use tidegate_core::plugin::directory::Directory;
+use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::router::chunked_vec::ChunkedVec;
 use tidegate_core::router::compiled::PathCaptures;
 use tidegate_core::router::{RouteMatch, RouteQuery, Router};
@@ -35,6 +36,8 @@ pub struct Snapshot {
     pub plugins_without_effect: Arc<BTreeSet<&'static str>>,
     /// Names of the plugins that have enabled instances, whether or not they can run.
     pub plugin_names: Arc<BTreeSet<Box<str>>>,
+    /// What the enabled instances declare together.
+    pub limits: DeclaredLimits,
     /// `None`: this process has no custom plugins.
     pub custom_instances: Option<Arc<CustomInstances>>,
     pub upstreams: Arc<TargetGroups>,

@@ -1,8 +1,8 @@
 //! Exchanges the numbers of requests in progress between nodes.
 //!
 //! While the configuration limits the requests in progress of the cluster, a node keeps one call open to each peer.
-//! The answer begins with all reports of the peer and continues with the changes. The reports count exactly as long as
-//! the answer lasts, so the places of a node that dies or is cut off become free without a message.
+//! The answer begins with all reports of the peer and an empty part, and continues with the changes. The reports count
+//! exactly as long as the answer lasts, so the places of a node that dies or is cut off become free without a message.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,17 +11,16 @@ use std::time::Duration;
 use futures_util::stream::{self, BoxStream, FuturesUnordered};
 use futures_util::{FutureExt, StreamExt};
 use tidegate_cluster::core::calls::Handlers;
-use tidegate_cluster::core::view::{Cluster, MemberState};
+use tidegate_cluster::core::view::{Cluster, Member, MemberState, Reachability};
 use tidegate_core::clock::unix_ms;
-use tidegate_core::entity::Kind;
 use tidegate_core::supervisor::Supervisor;
-use tidegate_limits::places::{InProgress, PeerPlaces, PlaceReport};
-use tidegate_plugins::traffic::{concurrency_limiting, connection_limiting, rate_limiting_advanced};
+use tidegate_limits::counter::Counters;
+use tidegate_limits::places::{PeerPlaces, PlaceReport};
 use tidegate_proto::call::CallError;
 use tidegate_proto::call::messages::PlaceRow;
 use tidegate_proto::call::topics::IN_PROGRESS;
-use tidegate_store::ledger::Ledger;
-use tokio::sync::broadcast;
+use tidegate_snapshot::live::LiveSnapshot;
+use tokio::sync::{broadcast, watch};
 use tokio::time::{sleep, timeout};
 
 /// Minimum pause between two reports, and the pause for each peer that receives them if that is more.
@@ -39,46 +38,116 @@ const KEEP_ALIVE: Duration = Duration::from_secs(2);
 const RESUME_PAUSE: Duration = Duration::from_millis(250);
 /// Pause before a peer is asked again whose version lacks the topic.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
+/// Maximum time for which a starting node waits for the places of its peers. Those of the release 0.2.0 send their first
+/// empty part only after `KEEP_ALIVE`.
+const FIRST_REPORTS_WAIT: Duration = Duration::from_secs(3);
 
 type PlaceAnswer = BoxStream<'static, Result<Vec<PlaceRow>, CallError>>;
+
+/// Handle to the tasks that exchange the places.
+#[derive(Clone)]
+pub(crate) struct PlaceExchange {
+    counters: Arc<Counters>,
+    live: Arc<LiveSnapshot>,
+    cluster: Arc<dyn Cluster>,
+    /// The peers whose first reports have all arrived, or whose version has none.
+    known: watch::Sender<BTreeSet<String>>,
+}
 
 /// The reports of this node, for the peers that ask for them.
 #[derive(Clone)]
 struct PlaceFeed {
-    table: Arc<InProgress>,
+    counters: Arc<Counters>,
     parts: broadcast::Sender<Vec<PlaceRow>>,
 }
 
-/// Starts to report the requests in progress of this node, and to receive those of its peers.
-pub(crate) fn start(
-    table: &Arc<InProgress>,
-    ledger: &Arc<Ledger>,
-    cluster: &Arc<dyn Cluster>,
-    handlers: &mut Handlers,
-    supervisor: &Supervisor,
-) {
-    let view = cluster.view();
-    if !view.has_mesh() {
-        return;
+impl PlaceExchange {
+    /// Starts to report the requests in progress of this node, and to receive those of its peers.
+    pub(crate) fn start(
+        counters: &Arc<Counters>,
+        live: &Arc<LiveSnapshot>,
+        cluster: &Arc<dyn Cluster>,
+        handlers: &mut Handlers,
+        supervisor: &Supervisor,
+    ) -> Self {
+        let (view, known) = (cluster.view(), watch::Sender::default());
+        let exchange = Self { counters: counters.clone(), live: live.clone(), cluster: cluster.clone(), known };
+        if view.has_mesh() {
+            let feed = PlaceFeed::new(&view.me, counters.clone());
+            supervisor.spawn("own places", feed.clone(), |feed| Box::pin(feed.run()));
+            handlers.on_stream(IN_PROGRESS, move |()| feed.subscribe());
+            supervisor.spawn("places of peers", exchange.clone(), |exchange| Box::pin(exchange.follow()));
+        }
+        exchange
     }
-    let feed = PlaceFeed::new(&view.me, table.clone());
-    supervisor.spawn("own places", feed.clone(), |feed| Box::pin(feed.run()));
-    handlers.on_stream(IN_PROGRESS, move |()| feed.subscribe());
-    let state = (ledger.clone(), cluster.clone(), table.clone());
-    supervisor.spawn("places of peers", state, |(ledger, cluster, table)| Box::pin(follow(ledger, &**cluster, table)));
+
+    /// Waits until the node has the places that are in use at its peers, or logs that the time is up.
+    pub(crate) async fn wait(self) {
+        let is_complete = |known: &BTreeSet<String>| {
+            self.peers()
+                .iter()
+                .flatten()
+                .all(|peer| peer.reachable != Reachability::Direct || known.contains(&peer.node_id))
+        };
+        let mut known = self.known.subscribe();
+        if timeout(FIRST_REPORTS_WAIT, known.wait_for(is_complete).map(drop)).await.is_err() {
+            tracing::warn!(
+                "opening the proxy without the requests in progress of all peers: their limits may be exceeded until \
+                 these arrive; check `tidegate cluster status`"
+            );
+        }
+    }
+
+    /// Returns the peers whose reports the configuration needs; `None` if it has no shared places.
+    fn peers(&self) -> Option<Vec<Member>> {
+        self.live.load().filter(|snapshot| snapshot.limits.has_shared_places)?;
+        Some(self.cluster.view().nodes.into_iter().skip(1).filter(|peer| peer.state == MemberState::Alive).collect())
+    }
+
+    /// Receives the reports of all peers whenever the configuration needs them.
+    async fn follow(&self) {
+        let (mut publications, mut changes) = (self.live.publications(), self.cluster.member_changes());
+        let (mut followed, mut answers) = (BTreeSet::new(), FuturesUnordered::new());
+        loop {
+            let peers = self.peers();
+            let is_needed = peers.is_some();
+            if !is_needed {
+                followed.clear();
+                answers.clear();
+            }
+            for peer in
+                peers.into_iter().flatten().map(|peer| peer.node_id).filter(|peer| followed.insert(peer.clone()))
+            {
+                let (parts, places) =
+                    (self.cluster.follow(IN_PROGRESS, &peer, &()), self.counters.in_progress().peer(&peer));
+                let name = peer.clone();
+                let on_known = move || _ = self.known.send_if_modified(|known| known.insert(name.clone()));
+                answers.push(receive(parts, places, on_known).map(|()| peer));
+            }
+            // Also wakes `wait` when a peer has failed.
+            self.known.send_modify(|known| known.retain(|peer| followed.contains(peer)));
+            tokio::select! {
+                Some(peer) = answers.next() => drop(followed.take(&peer)),
+                () = changes.next(), if is_needed => {}
+                _ = publications.changed() => {}
+            }
+        }
+    }
 }
 
 impl PlaceFeed {
-    fn new(node_id: &str, table: Arc<InProgress>) -> Self {
-        table.join(node_id);
-        Self { table, parts: broadcast::Sender::new(WAITING_PARTS_MAX) }
+    fn new(node_id: &str, counters: Arc<Counters>) -> Self {
+        counters.in_progress().join(node_id);
+        Self { counters, parts: broadcast::Sender::new(WAITING_PARTS_MAX) }
     }
 
     /// Sends the changed reports to all subscribers, without end.
     async fn run(&self) {
+        let table = self.counters.in_progress();
         loop {
-            self.table.changed().await;
-            let (peers, changes) = (self.parts.receiver_count() as u32, self.table.report(unix_ms()));
+            table.changed().await;
+            let (peers, changes) =
+                (self.parts.receiver_count() as u32, table.report(self.counters.cluster_ms(unix_ms())));
             for part in changes.chunks(PART_LEN) {
                 let _ = self.parts.send(rows(part));
             }
@@ -93,63 +162,16 @@ impl PlaceFeed {
         let changes = stream::unfold(self.parts.subscribe(), |mut parts| async move {
             Some((timeout(KEEP_ALIVE, parts.recv()).await.unwrap_or(Ok(Vec::new())).ok()?, parts))
         });
-        let all = Some(rows(&self.table.reported())).filter(|all| !all.is_empty());
-        stream::iter(all).chain(changes).map(Ok).boxed()
+        let all = Some(rows(&self.counters.in_progress().reported())).filter(|all| !all.is_empty());
+        stream::iter(all.into_iter().chain([Vec::new()])).chain(changes).map(Ok).boxed()
     }
 }
 
-/// Receives the reports of all peers whenever the configuration needs them.
-async fn follow(ledger: &Ledger, cluster: &dyn Cluster, table: &Arc<InProgress>) {
-    let (mut revisions, mut changes, mut need) = (ledger.revisions(), cluster.member_changes(), Need::default());
-    let (mut followed, mut answers) = (BTreeSet::new(), FuturesUnordered::new());
-    loop {
-        let is_needed = need.check(ledger);
-        if is_needed {
-            let peers = cluster.view().nodes.into_iter().skip(1).filter(|peer| peer.state == MemberState::Alive);
-            for peer in peers.map(|peer| peer.node_id).filter(|peer| followed.insert(peer.clone())) {
-                answers.push(receive(cluster.follow(IN_PROGRESS, &peer, &()), table.peer(&peer)).map(|()| peer));
-            }
-        } else {
-            followed.clear();
-            answers.clear();
-        }
-        tokio::select! {
-            Some(peer) = answers.next() => drop(followed.take(&peer)),
-            () = changes.next(), if is_needed => {}
-            changed = revisions.changed() => if changed.is_err() { return },
-        }
-    }
-}
-
-/// Whether the configuration limits the requests in progress of the cluster.
-#[derive(Default)]
-struct Need {
-    /// Digest of the plugin entities from which `exists` was computed.
-    digest: Option<u128>,
-    exists: bool,
-}
-
-impl Need {
-    fn check(&mut self, ledger: &Ledger) -> bool {
-        let changed = ledger.read(|catalog| {
-            let digest = catalog.digest(Kind::PLUGINS);
-            (self.digest.replace(digest) != Some(digest)).then(|| Vec::from_iter(catalog.all(Kind::PLUGINS).cloned()))
-        });
-        if let Some(plugins) = changed {
-            self.exists = plugins.iter().any(|plugin| {
-                concurrency_limiting::is_shared(plugin)
-                    || connection_limiting::is_shared(plugin)
-                    || rate_limiting_advanced::has_shared_queue(plugin)
-            });
-        }
-        self.exists
-    }
-}
-
-/// Stores the reports of a peer until its answer ends or fails.
-async fn receive(mut parts: PlaceAnswer, mut places: PeerPlaces) {
+/// Stores the reports of a peer until its answer ends or fails. Calls `on_known` when no first report is missing.
+async fn receive(mut parts: PlaceAnswer, mut places: PeerPlaces, on_known: impl Fn()) {
     let end = loop {
         match parts.next().await {
+            Some(Ok(rows)) if rows.is_empty() => on_known(),
             Some(Ok(rows)) => {
                 rows.into_iter()
                     .for_each(|(subject, held, wanted)| places.receive(subject, PlaceReport { held, wanted }));
@@ -158,7 +180,11 @@ async fn receive(mut parts: PlaceAnswer, mut places: PeerPlaces) {
         }
     };
     drop((parts, places));
-    sleep(if end == Some(Err(CallError::Unknown)) { RETRY_PAUSE } else { RESUME_PAUSE }).await;
+    let is_unknown = end == Some(Err(CallError::Unknown));
+    if is_unknown {
+        on_known();
+    }
+    sleep(if is_unknown { RETRY_PAUSE } else { RESUME_PAUSE }).await;
 }
 
 fn rows(reports: &[(u64, PlaceReport)]) -> Vec<PlaceRow> {
@@ -182,15 +208,15 @@ mod tests {
 
     async fn is_free_after(wait: Duration, feed: &PlaceFeed) -> bool {
         sleep(wait).await;
-        matches!(feed.table.take(7, ONE), PlaceOutcome::Taken(..))
+        matches!(feed.counters.in_progress().take(7, ONE), PlaceOutcome::Taken(..))
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_new_subscriber_gets_the_places_that_are_held_and_then_the_changes() {
         let (here, there) = (feed("here"), feed("there"));
-        let place = there.table.take(7, ONE);
+        let place = there.counters.in_progress().take(7, ONE);
         sleep(KEEP_ALIVE).await;
-        tokio::spawn(receive(there.subscribe(), here.table.peer("there")));
+        tokio::spawn(receive(there.subscribe(), here.counters.in_progress().peer("there"), || {}));
         assert!(!is_free_after(KEEP_ALIVE * 9, &here).await);
         drop(place);
         assert!(is_free_after(REPORT_PAUSE_MIN * 2, &here).await);
@@ -201,7 +227,7 @@ mod tests {
         let here = feed("here");
         let failure = stream::once(sleep(2 * KEEP_ALIVE)).map(|()| Err(CallError::Lost));
         let answer = stream::iter([Ok(vec![(7, 1, 1)])]).chain(failure).chain(stream::pending());
-        tokio::spawn(receive(answer.boxed(), here.table.peer("there")));
+        tokio::spawn(receive(answer.boxed(), here.counters.in_progress().peer("there"), || {}));
         assert!(!is_free_after(KEEP_ALIVE, &here).await);
         assert!(is_free_after(2 * KEEP_ALIVE, &here).await);
     }

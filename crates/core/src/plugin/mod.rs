@@ -17,6 +17,7 @@ pub mod diversion;
 pub mod endpoint;
 pub mod entry;
 pub mod exchange;
+pub mod limits;
 #[cfg(any(test, feature = "testing"))]
 #[allow(clippy::unwrap_used)]
 pub mod testing;
@@ -57,6 +58,7 @@ use crate::plugin::exchange::details::ExchangeDetails;
 use crate::plugin::exchange::extensions::Extensions;
 use crate::plugin::exchange::request_edits::RequestEdits;
 use crate::plugin::exchange::summary::ExchangeSummary;
+use crate::plugin::limits::DeclaredLimits;
 use crate::plugin::tools::Tools;
 use crate::plugin::trace::recorder::TraceRecorder;
 use crate::plugin::trace::report::TraceReport;
@@ -181,6 +183,11 @@ pub trait Plugin: Send + Sync {
     fn preread(&self, session: &mut StreamSession<'_>) -> Step {
         let _ = session;
         Step::Continue
+    }
+
+    /// Declares the limits of the instance. Every plugin that uses `Exchange::counters` has to implement this.
+    fn limits(&self) -> DeclaredLimits {
+        DeclaredLimits::default()
     }
 
     /// Returns the counters in which this instance would count a request, without counting it. The Admin API calls this

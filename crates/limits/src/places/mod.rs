@@ -162,7 +162,7 @@ impl InProgress {
         self.changed.notified().await;
     }
 
-    /// Returns the reports that differ from the previous ones, by subject. `now_ms` is Unix time.
+    /// Returns the reports that differ from the previous ones, by subject. `now_ms` is cluster time.
     pub fn report(&self, now_ms: u64) -> Vec<(u64, PlaceReport)> {
         let mut changes = Vec::new();
         for shard in &self.shards {

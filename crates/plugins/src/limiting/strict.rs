@@ -1,16 +1,13 @@
-//! What plugins with `guarantee: strict` share: the wait for a right, and the limits in their entities.
+//! What plugins with `guarantee: strict` share: their fields, and the wait for a right.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA256, digest};
-use serde_json::Value;
-use tidegate_core::entity::Entity;
 use tidegate_core::entity::declare::{Check, Field};
-use tidegate_core::entity::validate::foreign_id;
 use tidegate_core::plugin::{Exchange, Step};
-use tidegate_limits::counter::strict::{ConfiguredLimit, CounterFamily, RightWait, StrictSubject};
-use tidegate_limits::counter::{AnyPeriod, Counters, Limit, Period, Verdict};
+use tidegate_limits::counter::strict::{RightWait, StrictSubject};
+use tidegate_limits::counter::{AnyPeriod, Counters, Limit, Verdict};
 use uuid::Uuid;
 
 use crate::steps::wait_then;
@@ -49,29 +46,6 @@ pub(crate) fn wait_for_right(
 ) -> Step {
     let verdict = async move { counters.strict().wait(wait, timeout).await };
     wait_then(verdict, move |exchange, verdict| then(exchange, &verdict))
-}
-
-/// Returns the strict limits of a plugin entity, even if the instance is disabled.
-pub(crate) fn limits(plugin: &Entity) -> Vec<ConfiguredLimit> {
-    let doc = Some(plugin).filter(|plugin| plugin.contains("strict")).map(Entity::doc).unwrap_or_default();
-    let Some(config) = doc.get("config").filter(|config| config["guarantee"] == "strict") else { return Vec::new() };
-    let (family, limits): (_, Vec<_>) = if let Some(sizes) = config["window_size"].as_array() {
-        let window =
-            |(size, limit): (&Value, &Value)| Some((AnyPeriod::fixed(size.as_f64()? as u64)?, limit.as_f64()?));
-        let windows = sizes.iter().zip(config["limit"].as_array().into_iter().flatten()).filter_map(window);
-        (CounterFamily::of(namespace_id(config["namespace"].as_str(), plugin.id()), Uuid::nil()), windows.collect())
-    } else {
-        let id = |member: &str| doc.get(member).and_then(foreign_id).unwrap_or_default();
-        let window = |period: Period| Some((period.into(), config[period.name()].as_f64()?));
-        (CounterFamily::of(id("route"), id("service")), Period::ALL.into_iter().filter_map(window).collect())
-    };
-    let configured = |(period, limit): (AnyPeriod, f64)| ConfiguredLimit {
-        plugin: plugin.id(),
-        family,
-        period,
-        limit: limit as u64,
-    };
-    limits.into_iter().map(configured).collect()
 }
 
 /// Returns the id that stands for a namespace in the subjects of its counters. Without a name, that is the id of the

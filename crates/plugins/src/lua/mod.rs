@@ -44,9 +44,11 @@ mod worker;
 use std::sync::Arc;
 
 use serde_json::Value;
+use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::tools::Tools;
 use tidegate_core::plugin::tools::lua_policy::LuaPolicy;
 use tidegate_core::plugin::{Exchange, Step};
+use tidegate_limits::counter::Consistency;
 use uuid::Uuid;
 
 #[cfg(not(feature = "lua"))]
@@ -68,6 +70,11 @@ pub(crate) fn function_with(code: &str, tools: &Tools) -> Result<LuaChunk, Strin
     check_syntax(code, code)?;
     LuaNode::notice_source(code.as_bytes());
     Ok(LuaChunk::function(code, &tools.lua, Some(tools)))
+}
+
+/// Returns the limits of an instance with Lua code. Any code may use `tidegate.counters`, although no config shows it.
+pub(crate) fn limits() -> DeclaredLimits {
+    DeclaredLimits::windows(Consistency::Local)
 }
 
 /// Runs the chunks of the plugin instance `plugin` in order, as its phase `rewrite` or `access`. They can wait.

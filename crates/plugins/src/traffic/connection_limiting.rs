@@ -9,16 +9,18 @@ use std::net::IpAddr;
 use http::StatusCode;
 use serde::Deserialize;
 use smallvec::SmallVec;
-use tidegate_core::entity::Entity;
 use tidegate_core::entity::declare::{Check, DocumentRule, Field, Literal, RecordSchema};
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::entity::kinds::streams::STREAM_PROTOCOLS;
+use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, Scope, Step};
 use tidegate_limits::counter::usage::Meter;
 use tidegate_limits::counter::{Charge, Consistency, CounterName, Limit};
 use tidegate_limits::places::{PlaceLimit, PlaceOutcome};
 use uuid::Uuid;
 
+#[doc(hidden)]
+pub use crate::compat::shares_streams as is_shared;
 use crate::limiting::subject::LimitBy;
 use crate::steps::refuse;
 use crate::traffic::rate_limiting::period_limits;
@@ -63,15 +65,6 @@ const fn new_streams(period: &'static str) -> Field {
     Field::integer(period).checks(&[Check::Between(1, 1_000_000_000)])
 }
 
-/// Whether a plugin entity limits the open streams of the whole cluster, even if the instance is disabled.
-pub fn is_shared(plugin: &Entity) -> bool {
-    plugin.contains(DECLARATION.name) && {
-        let doc = plugin.doc();
-        doc.get("name").is_some_and(|name| name == DECLARATION.name)
-            && doc.get("config").is_some_and(|config| config["policy"] == "cluster" && config["open"].is_number())
-    }
-}
-
 #[derive(Deserialize)]
 struct Config {
     open: Option<u32>,
@@ -108,6 +101,12 @@ fn build(build: BuildContext<'_>) -> BuildResult {
 }
 
 impl Plugin for ConnectionLimiting {
+    fn limits(&self) -> DeclaredLimits {
+        let rates =
+            if self.rates.is_empty() { DeclaredLimits::default() } else { DeclaredLimits::windows(self.consistency) };
+        rates.with_places(self.open.is_some_and(|open| open.is_shared))
+    }
+
     fn meters(&self, exchange: &Exchange<'_>) -> Vec<Meter> {
         let places = self.open.map(|open| open.places.into());
         let name = self.limit_by.display_name(exchange);

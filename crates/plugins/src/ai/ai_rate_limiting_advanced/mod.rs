@@ -11,10 +11,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use serde::Deserialize;
-use tidegate_core::entity::Entity;
-use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, Scope, Step};
-use tidegate_limits::counter::Consistency;
-use tidegate_limits::counter::strict::ConfiguredLimit;
+use tidegate_core::plugin::limits::DeclaredLimits;
+use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, Step};
 use tidegate_limits::counter::usage::Meter;
 use uuid::Uuid;
 
@@ -35,24 +33,12 @@ fn build(build: BuildContext<'_>) -> BuildResult {
     Ok(Box::new(BudgetPlugin(Arc::new(rules))))
 }
 
-/// Returns the strict budgets of a plugin entity, even if the instance is disabled.
-pub(crate) fn strict_limits(plugin: &Entity) -> Vec<ConfiguredLimit> {
-    let name = PLUGIN.declaration.name;
-    let doc = Some(plugin).filter(|plugin| plugin.contains(name)).map(Entity::doc).unwrap_or_default();
-    let config = doc.get("config").filter(|_| doc.get("name").is_some_and(|it| it == name));
-    let rules =
-        config.and_then(|config| BudgetConfig::deserialize(config).ok()?.rules(plugin.id(), Scope::default()).ok());
-    let Some(rules) = rules.filter(|rules| rules.consistency == Consistency::Strict) else { return Vec::new() };
-    let limits = rules.policies.iter().flat_map(|policy| &policy.limits).map(|limit| ConfiguredLimit {
-        plugin: plugin.id(),
-        family: rules.family(limit),
-        period: limit.limit.period,
-        limit: limit.limit.max_requests(),
-    });
-    limits.collect()
-}
-
 impl Plugin for BudgetPlugin {
+    fn limits(&self) -> DeclaredLimits {
+        let limits = self.0.policies.iter().flat_map(|policy| &policy.limits);
+        DeclaredLimits::of(self.0.consistency, limits.map(|limit| (self.0.family(limit), limit.limit)))
+    }
+
     fn set_consumer_group(&mut self, id: Uuid) {
         if let Some(rules) = Arc::get_mut(&mut self.0) {
             rules.identifier.set_consumer_group(id);

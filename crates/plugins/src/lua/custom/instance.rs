@@ -10,6 +10,7 @@ use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::entry::LogEntry;
 use tidegate_core::plugin::exchange::body_members::MemberUse;
 use tidegate_core::plugin::exchange::response_control::{ResponseBuffering, ResponseOverride};
+use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::tools::Tools;
 use tidegate_core::plugin::{BodyFilter, BuildResult, Exchange, Phases, Plugin, PluginState, Step};
 
@@ -21,7 +22,7 @@ use crate::lua::custom::handlers;
 use crate::lua::custom::registry::HandlerMethod;
 use crate::lua::engine::current::{Origin, Phase};
 use crate::lua::engine::errors::describe;
-use crate::lua::{phase, worker};
+use crate::lua::{self, phase, worker};
 
 struct CustomInstance(Arc<HandlerCalls>);
 
@@ -42,6 +43,10 @@ pub(super) fn build(config: InstanceConfig, tools: &Tools) -> BuildResult {
 }
 
 impl Plugin for CustomInstance {
+    fn limits(&self) -> DeclaredLimits {
+        lua::limits()
+    }
+
     fn reads_request_map(&self) -> bool {
         false
     }

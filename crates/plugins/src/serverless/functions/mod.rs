@@ -16,6 +16,7 @@ use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::entry::LogEntry;
 use tidegate_core::plugin::exchange::body_members::MemberUse;
 use tidegate_core::plugin::exchange::response_control::ResponseOverride;
+use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::{BodyFilter, BuildContext, BuildResult, Exchange, Phases, Plugin, Step};
 
 use crate::fields::list;
@@ -61,6 +62,10 @@ pub fn build(build: BuildContext<'_>) -> BuildResult {
 }
 
 impl Plugin for FunctionPlugin {
+    fn limits(&self) -> DeclaredLimits {
+        lua::limits()
+    }
+
     fn reads_request_map(&self) -> bool {
         false
     }

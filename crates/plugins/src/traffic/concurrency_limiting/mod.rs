@@ -10,10 +10,10 @@ use std::time::Duration;
 use http::header::RETRY_AFTER;
 use http::{HeaderValue, StatusCode};
 use serde::Deserialize;
-use tidegate_core::entity::Entity;
 use tidegate_core::entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema, format};
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::http1::header_name::{StaticHeaderName, header_name};
+use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::values::short_value;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginResponse, Step};
 use tidegate_limits::counter::Consistency;
@@ -21,6 +21,8 @@ use tidegate_limits::counter::usage::Meter;
 use tidegate_limits::places::{Place, PlaceLimit, PlaceOutcome};
 use uuid::Uuid;
 
+#[doc(hidden)]
+pub use crate::compat::shares_requests as is_shared;
 use crate::decode::header_config;
 use crate::fields::flag;
 use crate::limiting::subject::LimitBy;
@@ -66,15 +68,6 @@ static DECLARATION: PluginDeclaration = PluginDeclaration {
 
 static LIMIT: StaticHeaderName = header_name!("x-concurrency-limit");
 static REMAINING: StaticHeaderName = header_name!("x-concurrency-remaining");
-
-/// Whether a plugin entity limits the requests in progress of the whole cluster, even if the instance is disabled.
-pub fn is_shared(plugin: &Entity) -> bool {
-    plugin.contains(DECLARATION.name) && {
-        let doc = plugin.doc();
-        doc.get("name").is_some_and(|name| name == DECLARATION.name)
-            && doc.get("config").is_some_and(|config| config["policy"] == "cluster")
-    }
-}
 
 #[derive(Deserialize)]
 struct Config {
@@ -133,6 +126,10 @@ impl ConcurrencyLimiting {
 }
 
 impl Plugin for ConcurrencyLimiting {
+    fn limits(&self) -> DeclaredLimits {
+        DeclaredLimits::default().with_places(self.limit.is_shared)
+    }
+
     fn reads_request_map(&self) -> bool {
         false
     }

@@ -21,13 +21,16 @@ use std::time::Duration;
 use http::{HeaderValue, StatusCode};
 use serde::Deserialize;
 use smallvec::SmallVec;
-use tidegate_core::entity::{Doc, Entity};
+use tidegate_core::entity::Doc;
+use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, Step};
-use tidegate_limits::counter::strict::{ConfiguredLimit, CounterFamily, StrictSubject};
+use tidegate_limits::counter::strict::{CounterFamily, StrictSubject};
 use tidegate_limits::counter::usage::Meter;
 use tidegate_limits::counter::{Consistency, CounterName, Limit, Period, Verdict};
 use uuid::Uuid;
 
+#[doc(hidden)]
+pub use crate::compat::{is_strict, strict_limits};
 use crate::limiting::strict;
 use crate::limiting::subject::LimitBy;
 use crate::steps::refuse;
@@ -36,16 +39,6 @@ use crate::traffic::rate_limiting::declaration::DECLARATION;
 /// The definition of `rate-limiting`.
 pub static PLUGIN: PluginDefinition =
     PluginDefinition { declaration: &DECLARATION, credentials: None, build: Some(build) };
-
-/// Whether a plugin entity has `guarantee: strict`, even if the instance is disabled.
-pub fn is_strict(plugin: &Entity) -> bool {
-    plugin.doc().get("config").is_some_and(|config| config["guarantee"] == "strict")
-}
-
-/// Returns the strict limits of an entity of a plugin that limits requests, even if the instance is disabled.
-pub fn strict_limits(plugin: &Entity) -> Vec<ConfiguredLimit> {
-    strict::limits(plugin)
-}
 
 #[derive(Deserialize)]
 struct Config {
@@ -119,6 +112,10 @@ pub(crate) fn period_limits(config: &Doc) -> SmallVec<[Limit; 6]> {
 }
 
 impl Plugin for RateLimiting {
+    fn limits(&self) -> DeclaredLimits {
+        DeclaredLimits::windows(self.consistency)
+    }
+
     fn reads_request_map(&self) -> bool {
         false
     }
@@ -137,6 +134,10 @@ impl Plugin for RateLimiting {
 }
 
 impl Plugin for StrictLimiting {
+    fn limits(&self) -> DeclaredLimits {
+        DeclaredLimits::of(Consistency::Strict, self.instance.limits.iter().map(|limit| (self.family, limit.any())))
+    }
+
     fn reads_request_map(&self) -> bool {
         false
     }

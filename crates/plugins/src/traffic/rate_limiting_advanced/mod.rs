@@ -23,8 +23,8 @@ use std::time::{Duration, Instant};
 use http::{HeaderValue, StatusCode};
 use serde::Deserialize;
 use smallvec::SmallVec;
-use tidegate_core::entity::Entity;
 use tidegate_core::http1::response::ResponseHead;
+use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::values::short_value;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Scope, Step};
 use tidegate_limits::counter::strict::{CounterFamily, StrictSubject};
@@ -32,6 +32,8 @@ use tidegate_limits::counter::usage::Meter;
 use tidegate_limits::counter::{AnyLimit, Charge, Consistency, CounterName, Verdict, Window};
 use uuid::Uuid;
 
+#[doc(hidden)]
+pub use crate::compat::has_shared_queue;
 use crate::limiting::identifier::SubjectSelector;
 use crate::limiting::strict;
 use crate::steps::{refuse, wait_then};
@@ -50,13 +52,6 @@ pub static SERVICE_PROTECTION: PluginDefinition = PluginDefinition {
     credentials: None,
     build: Some(|input| build(input, "service-")),
 };
-
-/// Whether a plugin entity has a queue of throttled requests that the nodes share, even if the instance is disabled.
-pub fn has_shared_queue(plugin: &Entity) -> bool {
-    let is_shared =
-        |config: &serde_json::Value| config["throttling"]["enabled"] == true && config["strategy"] != "local";
-    plugin.contains(PLUGIN.declaration.name) && plugin.doc().get("config").is_some_and(is_shared)
-}
 
 /// An instance of either plugin. Waiting requests share its rules.
 struct AdvancedLimit(Arc<LimitRules>);
@@ -132,6 +127,12 @@ fn build(build: BuildContext<'_>, policy_prefix: &str) -> BuildResult {
 }
 
 impl Plugin for AdvancedLimit {
+    fn limits(&self) -> DeclaredLimits {
+        let LimitRules { limits, consistency, family, throttling, .. } = &*self.0;
+        let declared = DeclaredLimits::of(*consistency, limits.iter().map(|limit| (*family, *limit)));
+        declared.with_places(throttling.is_some() && *consistency != Consistency::Local)
+    }
+
     fn reads_request_map(&self) -> bool {
         false
     }

@@ -15,6 +15,7 @@ use tidegate_core::entity::declare::{Check, DocumentRule, Field, FieldMatch, Lit
 use tidegate_core::entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::exchange::response_control::ReplayedResponse;
+use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::{BodyFilter, BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
 use tidegate_limits::counter::usage::Meter;
 use tidegate_limits::counter::{Charge, Consistency, CounterName, Limit};
@@ -162,6 +163,10 @@ impl UnitLimits {
 }
 
 impl Plugin for ResponseRateLimiting {
+    fn limits(&self) -> DeclaredLimits {
+        DeclaredLimits::windows(self.consistency)
+    }
+
     fn phases(&self) -> Phases {
         Phases { header_filter: true, body_filter: true, ..Phases::default() }
     }
