@@ -44,11 +44,10 @@ impl LocalListeners {
     }
 
     /// Records the listeners of this process, which holds the lock of the prefix.
-    pub(crate) fn record(settings: &Settings) -> Result<(), String> {
+    pub(crate) fn record(settings: &Settings) -> std::io::Result<()> {
         let path = path(&settings.node.prefix);
         let record = ListenerRecord { pid: std::process::id(), listeners: Self::of(settings) };
         durable_file::replace(&path, serde_json::json!(record).to_string().as_bytes())
-            .map_err(|error| format!("cannot write {}: {error}", path.display()))
     }
 
     fn of(settings: &Settings) -> Self {

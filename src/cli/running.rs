@@ -35,7 +35,8 @@ pub(crate) fn start(
 /// Locks the prefix for the node of this process, and records its listeners there.
 pub(crate) fn occupy_prefix(settings: &Settings) -> Result<PrefixLock, String> {
     let lock = pid_file::lock(&settings.node.prefix)?;
-    LocalListeners::record(settings)?;
+    // Without the record, commands use the settings. The node reports a prefix that it cannot write.
+    let _ = LocalListeners::record(settings);
     Ok(lock)
 }
 

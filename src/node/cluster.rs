@@ -43,8 +43,8 @@ use crate::settings::cluster::ClusterSettings;
 use crate::settings::database::Database;
 use crate::settings::listen::IpOrName;
 
-/// Pause after a failed attempt to store the id of the cluster.
-const CLUSTER_ID_RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// Pause after a failed attempt to store the id of the cluster, or the incarnation.
+const WRITE_RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// Interval at which a node without a mesh removes expired counters, and number of counters checked each time.
 const EXPIRE_INTERVAL: Duration = Duration::from_millis(100);
 const EXPIRE_COUNTERS_MAX: usize = 1 << 13;
@@ -76,6 +76,9 @@ pub async fn start(
     let prefix = &settings.node.prefix;
     let failed = |name| move |error| format!("cannot write the file '{name}' in {}: {error}", prefix.display());
     let incarnation = identity::incarnation(prefix, unix_ms()).map_err(failed("incarnation"))?;
+    let state = (prefix.clone(), incarnation, ledger.problems().clone());
+    supervisor
+        .spawn("prefix", state, |(prefix, number, problems)| Box::pin(report_unwritable(prefix, *number, problems)));
     let config = watch::Sender::new(None);
     let strict = StrictOptions { file: prefix.join("strict.json"), config: config.subscribe() };
     let (Some(listen), Some(identity)) = (settings.cluster.listen, identity) else {
@@ -146,6 +149,22 @@ pub(super) fn count_wait(settings: &ClusterSettings, live: &LiveSnapshot) -> Cou
     CountWait { seeds, listen: settings.listen, timeout: settings.join_timeout, has_limits }
 }
 
+/// Reports a problem until the node can replace a file in its prefix.
+async fn report_unwritable(prefix: &Path, incarnation: u64, problems: &ProblemBoard) {
+    loop {
+        let folder = prefix.to_owned();
+        let written = tokio::task::spawn_blocking(move || identity::store_incarnation(&folder, incarnation)).await;
+        let Ok(Err(error)) = written else { return problems.clear("prefix_disk") };
+        let sentence = format!(
+            "this node cannot write to its prefix ({}), so it stores neither counts nor changes, and refuses strict \
+             limits: free some space, or make the volume writable",
+            error.kind()
+        );
+        problems.set("prefix_disk", sentence);
+        tokio::time::sleep(WRITE_RETRY_PAUSE).await;
+    }
+}
+
 /// Stores the id of the cluster whenever the node has adopted another one.
 async fn keep_cluster_id(cluster: &dyn Cluster, prefix: &Path, stored: &mut String) {
     loop {
@@ -156,7 +175,7 @@ async fn keep_cluster_id(cluster: &dyn Cluster, prefix: &Path, stored: &mut Stri
             Ok(()) => *stored = current,
             Err(error) => {
                 tracing::warn!(%error, "cannot store the id of the cluster: trying again");
-                tokio::time::sleep(CLUSTER_ID_RETRY_PAUSE).await;
+                tokio::time::sleep(WRITE_RETRY_PAUSE).await;
             }
         }
     }

@@ -4,6 +4,7 @@
 
 use std::fs;
 use std::io;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use tidegate_core::durable_file;
@@ -45,10 +46,27 @@ pub fn endpoint_key(prefix: &Path) -> io::Result<String> {
 /// Returns the incarnation of this process, a number that increases with each start: the current Unix time in ms, or
 /// the previous incarnation plus 1 if the clock was set back.
 pub fn incarnation(prefix: &Path, now_ms: u64) -> io::Result<u64> {
-    let last = fs::read_to_string(prefix.join("incarnation")).ok().and_then(|text| text.trim().parse::<u64>().ok());
+    let path = prefix.join("incarnation");
+    let last = fs::read_to_string(&path).ok().and_then(|text| text.trim().parse::<u64>().ok());
     let incarnation = last.map_or(now_ms, |last| now_ms.max(last.saturating_add(1)));
-    store_line(prefix, "incarnation", &incarnation.to_string())?;
-    Ok(incarnation)
+    // Overwriting needs no free space.
+    let overwrite = |_| {
+        let file = fs::File::options().write(true).open(&path)?;
+        file.write_all_at(format!("{incarnation}\n").as_bytes(), 0).and_then(|()| file.sync_data())
+    };
+    match store_incarnation(prefix, incarnation).or_else(overwrite) {
+        // Without the file, only the clock gives the next process a greater number.
+        Err(error) if incarnation > now_ms => Err(io::Error::new(
+            error.kind(),
+            format!("{error}, and the clock is behind an earlier start: make the file writable, or set the clock"),
+        )),
+        _ => Ok(incarnation),
+    }
+}
+
+/// Replaces the stored incarnation.
+pub(crate) fn store_incarnation(prefix: &Path, incarnation: u64) -> io::Result<()> {
+    store_line(prefix, "incarnation", &incarnation.to_string())
 }
 
 fn is_uuid(text: &str) -> bool {
@@ -116,6 +134,15 @@ mod tests {
         assert_eq!((next(1_000), next(2_000), next(1_500), next(2_001)), (1_000, 2_000, 2_001, 2_002));
         fs::write(folder.path().join("incarnation"), "garbage").unwrap();
         assert_eq!(next(3_000), 3_000);
+    }
+
+    #[test]
+    fn incarnation_increases_if_no_file_can_be_created() {
+        let folder = tempfile::tempdir().unwrap();
+        let next = |now_ms| incarnation(folder.path(), now_ms).unwrap();
+        assert_eq!(next(2_000), 2_000);
+        fs::create_dir(folder.path().join("incarnation.new")).unwrap();
+        assert_eq!([3_000, 1_000, 1_000].map(next), [3_000, 3_001, 3_002]);
     }
 
     #[test]

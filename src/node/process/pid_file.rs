@@ -5,7 +5,8 @@
 //! a process always exists.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -22,13 +23,18 @@ pub fn lock(prefix: &Path) -> Result<PrefixLock, String> {
     if let Some(folder) = path.parent() {
         fs::create_dir_all(folder).map_err(|error| failed(&error))?;
     }
-    let mut file = open(&path).map_err(|error| failed(&error))?;
+    let file = open(&path).or_else(|error| File::open(&path).map_err(|_| failed(&error)))?;
     match file.try_lock() {
         Ok(()) => {}
         Err(TryLockError::WouldBlock) => return Err(format!("tidegate is already running in {}", prefix.display())),
         Err(TryLockError::Error(error)) => return Err(failed(&error)),
     }
-    file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id())).map_err(|error| failed(&error))?;
+    // Overwriting needs no free space.
+    let line = format!("{}\n", std::process::id());
+    if file.write_all_at(line.as_bytes(), 0).and_then(|()| file.set_len(line.len() as u64)).is_err() {
+        // The file names another process, which must get no signal. A shared lock excludes only a second node.
+        file.unlock().and_then(|()| Ok(file.try_lock_shared()?)).map_err(|error| failed(&error))?;
+    }
     Ok(PrefixLock { _file: file })
 }
 
@@ -40,7 +46,7 @@ pub fn running(prefix: &Path) -> Option<u32> {
     }
     let mut text = String::new();
     Read::by_ref(&mut file).take(32).read_to_string(&mut text).ok()?;
-    text.trim().parse().ok()
+    text.lines().next()?.trim().parse().ok()
 }
 
 /// Sends `signal`, such as `TERM` or `HUP`, with the shell's `kill`, which requires neither unsafe code nor a

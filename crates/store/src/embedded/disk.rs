@@ -72,6 +72,18 @@ impl DatabaseFile {
         })
     }
 
+    /// Returns all entities at the start, also if the disk is full or read-only. Later jobs open the file again.
+    pub fn load_first(&mut self) -> Result<StoreContents, StoreError> {
+        let loaded = match self.database().and_then(load) {
+            Err(error @ (redb::Error::Io(_) | redb::Error::PreviousIo)) if !file::is_damage(&error) => {
+                self.database = None;
+                file::open_copy(&self.path).and_then(|copy| load(&with_tables(copy, &self.node_id)?))
+            }
+            loaded => loaded,
+        };
+        loaded.map_err(|error| self.store_error(&error))
+    }
+
     fn database(&mut self) -> Result<&Database, redb::Error> {
         match &mut self.database {
             Some(database) => Ok(database),

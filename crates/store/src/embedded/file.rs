@@ -8,8 +8,8 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
-use redb::backends::FileBackend;
-use redb::{Builder, Database};
+use redb::backends::{FileBackend, InMemoryBackend};
+use redb::{Builder, Database, StorageBackend};
 use tidegate_core::durable_file;
 
 use crate::StoreError;
@@ -33,6 +33,17 @@ pub fn open(path: &Path) -> Result<Database, redb::Error> {
         return Err(redb::Error::Corrupted("the file is empty".to_owned()));
     }
     Ok(Builder::new().set_cache_size(CACHE_BYTES).set_check_integrity_on_open(true).open(path)?)
+}
+
+/// Opens a copy in memory of the file at `path`, because opening the file itself writes to it.
+pub fn open_copy(path: &Path) -> Result<Database, redb::Error> {
+    let (content, copy) = (fs::read(path)?, InMemoryBackend::new());
+    if content.is_empty() {
+        return Err(redb::Error::Corrupted("the file is empty".to_owned()));
+    }
+    copy.set_len(content.len() as u64)?;
+    copy.write(0, &content)?;
+    Ok(Builder::new().set_cache_size(CACHE_BYTES).set_check_integrity_on_open(true).create_with_backend(copy)?)
 }
 
 /// Whether an error means that the content of the file is damaged.

@@ -81,7 +81,7 @@ impl EmbeddedStore {
         open: impl Fn() -> Result<Database, redb::Error> + Send + 'static,
     ) -> Result<(Self, StoreContents), StoreError> {
         let mut file = DatabaseFile { database: None, open: Box::new(open), node_id: node_id.to_owned(), path };
-        let contents = file.run(disk::load)?;
+        let contents = file.load_first()?;
         let (jobs, mut queue) = mpsc::channel::<Job>(JOBS_MAX);
         let run = move || {
             while let Some(job) = queue.blocking_recv() {
