@@ -100,7 +100,7 @@ impl CreditKeeper {
         let (mut entities, digest) = (ParsedEntities::default(), || ledger.read(|it| it.digest(Kind::LIMIT_CREDITS)));
         loop {
             let followed = digest();
-            credits.follow(entities.read(ledger), &self.node_id, unix_ms() / 1000);
+            credits.follow(entities.read(ledger), &self.node_id, self.now_s());
             let change = async {
                 while digest() == followed {
                     revisions.changed().await.ok()?;
@@ -121,7 +121,7 @@ impl CreditKeeper {
         let (mut changes, mut revisions) = (cluster.member_changes(), ledger.revisions());
         let mut entities = ParsedEntities::default();
         loop {
-            self.counters.credits().add(entities.read(ledger), &self.node_id, unix_ms() / 1000);
+            self.counters.credits().add(entities.read(ledger), &self.node_id, self.now_s());
             self.save().await;
             let digest = self.digest();
             if std::mem::replace(&mut published, digest) != digest {
@@ -170,7 +170,11 @@ impl CreditKeeper {
     }
 
     fn merge(&self, records: Vec<CreditRecord>) {
-        self.counters.credits().add(records.into_iter().map(Arc::new), &self.node_id, unix_ms() / 1000);
+        self.counters.credits().add(records.into_iter().map(Arc::new), &self.node_id, self.now_s());
+    }
+
+    fn now_s(&self) -> u64 {
+        self.counters.cluster_ms(unix_ms()) / 1000
     }
 
     fn digest(&self) -> u64 {
@@ -185,7 +189,7 @@ pub(crate) fn take_over_resets(
     counters: &Counters,
     view: &ClusterView,
 ) -> impl Future<Output = ()> + use<> {
-    let (credits, now_ms) = (counters.credits(), unix_ms());
+    let (credits, now_ms) = (counters.credits(), counters.cluster_ms(unix_ms()));
     credits.add(ParsedEntities::default().read(&ledger), &view.me, now_ms / 1000);
     let runs =
         |node_id: &str| view.nodes.iter().any(|node| node.node_id == node_id && node.state == MemberState::Alive);

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use http::{HeaderMap, HeaderName, StatusCode};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use tidegate_core::clock::unix_s;
+use tidegate_core::clock::{unix_ms, unix_s};
 use tidegate_core::entity::kind::plugin_declaration::Plugins;
 use tidegate_core::entity::stored::checked::Checked;
 use tidegate_core::entity::validate::rejection::Rejection;
@@ -183,12 +183,13 @@ type Stored = (Option<Arc<CreditRecord>>, Option<Revision>);
 
 /// Stores records, and applies them on this node at once.
 async fn apply(handles: &AdminHandles, records: Vec<Arc<CreditRecord>>) -> Result<Stored, UsageError> {
-    let credits = handles.cluster.counters().ok_or_else(UsageError::without_configuration)?.credits();
+    let counters = handles.cluster.counters().ok_or_else(UsageError::without_configuration)?;
+    let (credits, now_s) = (counters.credits(), counters.cluster_ms(unix_ms()) / 1000);
     let (mut earlier, revision) = store(&handles.ledger, &records, unix_s()).await.map_err(reply::write_failed)?;
     if revision.is_none() {
         earlier = records.first().and_then(|first| credits.record(first.credit.id)).filter(|it| it.note.is_some());
     }
-    credits.add(earlier.clone().map_or(records, |it| vec![it]), &handles.queries.node_id, unix_s().unsigned_abs());
+    credits.add(earlier.clone().map_or(records, |it| vec![it]), &handles.queries.node_id, now_s);
     Ok((earlier, revision))
 }
 
