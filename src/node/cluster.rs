@@ -156,7 +156,7 @@ async fn report_unwritable(prefix: &Path, incarnation: u64, problems: &ProblemBo
         let written = tokio::task::spawn_blocking(move || identity::store_incarnation(&folder, incarnation)).await;
         let Ok(Err(error)) = written else { return problems.clear("prefix_disk") };
         let sentence = format!(
-            "this node cannot write to its prefix ({}), so it stores neither counts nor changes, and refuses strict \
+            "this node cannot write to its prefix ({}), so it may lose counts, and refuse changes and strict \
              limits: free some space, or make the volume writable",
             error.kind()
         );
