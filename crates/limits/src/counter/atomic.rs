@@ -29,12 +29,12 @@ use zerocopy::FromBytes;
 use zerocopy::IntoBytes;
 use zerocopy::KnownLayout;
 
-use crate::counter::admission::RefusalReason;
+use crate::counter::admission::check::RefusalReason;
+use crate::counter::admission::hit::CounterHit;
+use crate::counter::admission::hit::HitOutcome;
 use crate::counter::any_period::AnyPeriod;
 use crate::counter::calendar::AnyWindow;
 use crate::counter::calendar::Window;
-use crate::counter::hit::CounterHit;
-use crate::counter::hit::HitOutcome;
 use crate::counter::packed::CounterHistory;
 use crate::counter::packed::CounterMetadata;
 use crate::counter::packed::DIRTY_BIT;

@@ -8,14 +8,14 @@
 
 use smallvec::SmallVec;
 
-use crate::counter::admission::RefusalReason;
+use crate::counter::admission::check::RefusalReason;
+use crate::counter::admission::hit::CounterHit;
+use crate::counter::admission::hit::HitOutcome;
 use crate::counter::any_period::AnyPeriod;
 use crate::counter::atomic::Counter;
 use crate::counter::calendar::AnyWindow;
 use crate::counter::calendar::Window;
 use crate::counter::dirty_queue::DirtyQueue;
-use crate::counter::hit::CounterHit;
-use crate::counter::hit::HitOutcome;
 use crate::counter::keys::key_of;
 use crate::counter::limit::AnyLimit;
 use crate::counter::limit::Charge;

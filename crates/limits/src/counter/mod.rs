@@ -21,7 +21,6 @@ pub mod budget;
 mod calendar;
 mod dirty_queue;
 mod estimated;
-mod hit;
 mod keys;
 mod limit;
 mod names;

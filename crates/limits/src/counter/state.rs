@@ -1,11 +1,11 @@
 //! The words of a counter as loaded by one hit, and the numbers that follow from them for the decision.
 
-use crate::counter::admission::AdmissionCheck;
-use crate::counter::admission::RefusalReason;
-use crate::counter::admission::cold_start_cap;
-use crate::counter::admission::unreported_cap;
+use crate::counter::admission::check::AdmissionCheck;
+use crate::counter::admission::check::RefusalReason;
+use crate::counter::admission::check::cold_start_cap;
+use crate::counter::admission::check::unreported_cap;
+use crate::counter::admission::hit::CounterHit;
 use crate::counter::calendar::AnyWindow;
-use crate::counter::hit::CounterHit;
 use crate::counter::packed::CounterHistory;
 use crate::counter::packed::CounterMetadata;
 use crate::counter::packed::PackedRate;

@@ -1,6 +1,6 @@
 //! Input and outcome of one request at one counter.
 
-use crate::counter::admission::RefusalReason;
+use crate::counter::admission::check::RefusalReason;
 use crate::counter::calendar::AnyWindow;
 use crate::counter::packed::WindowTag;
 use crate::counter::parameters::ClusterParameters;
