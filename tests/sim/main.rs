@@ -21,6 +21,8 @@ mod limits_accuracy;
 mod limits_failures;
 #[path = "limits/fuzz.rs"]
 mod limits_fuzz;
+#[path = "limits/served.rs"]
+mod limits_served;
 #[path = "limits/sliding.rs"]
 mod limits_sliding;
 mod membership;

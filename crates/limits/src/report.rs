@@ -72,6 +72,7 @@ pub fn of_calendar(rows: Vec<CounterUsage<AnyPeriod>>) -> Vec<CounterUsage> {
 pub fn keep_most_used<P: Copy + Into<AnyPeriod>>(rows: &mut Vec<CounterUsage<P>>, max: usize) {
     let by_fraction = |a: &CounterUsage<P>, b: &CounterUsage<P>| b.used_fraction().total_cmp(&a.used_fraction());
     let by_hits = |a: &CounterUsage<P>, b: &CounterUsage<P>| (b.own + b.remote).cmp(&(a.own + a.remote));
+    rows.retain(|row| row.limit != counter::AUXILIARY_LIMIT);
     rows.sort_by(|a, b| by_fraction(a, b).then(by_hits(a, b)).then(a.key.cmp(&b.key)));
     rows.truncate(max);
 }

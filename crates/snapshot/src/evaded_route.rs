@@ -36,6 +36,7 @@ fn evades(matched: &MatchedRoute<'_>, other: &MatchedRoute<'_>) -> bool {
     if other.found.matched_len > matched.found.matched_len {
         skips(|own, check| own.id == check.id)
     } else {
-        service(matched) == service(other) && skips(|own, check| own.name == check.name)
+        service(matched) == service(other)
+            && skips(|own, check| own.name == check.name && (check.plugin.is_shadow() || !own.plugin.is_shadow()))
     }
 }

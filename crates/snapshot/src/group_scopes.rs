@@ -39,10 +39,10 @@ pub(crate) fn instances<'a>(
         }
         // The groups are added in reverse order of name, so that the first name is added last.
         limited.order_by_key(|(group, plugin)| std::cmp::Reverse((names.get(group), plugin.instance.id)));
-        let for_consumer_and_service: HashSet<(&str, Uuid, Uuid)> = plugins
+        let for_consumer_and_service: HashSet<((&str, bool), Uuid, Uuid)> = plugins
             .iter()
             .filter(|plugin| plugin.scope.route.is_none())
-            .filter_map(|plugin| Some((&*plugin.instance.name, plugin.scope.service?, plugin.scope.consumer?)))
+            .filter_map(|plugin| Some((rank_of(plugin), plugin.scope.service?, plugin.scope.consumer?)))
             .collect();
         for (group, plugin) in limited {
             let claimed = Scope { consumer: Some(ClaimedGroups::scope_of(group)), ..plugin.scope };
@@ -50,8 +50,8 @@ pub(crate) fn instances<'a>(
             // An instance for a consumer and a service comes before one for a group and a route.
             let service = plugin.scope.route.filter(|_| plugin.scope.service.is_none()).and_then(&service_of);
             for consumer in members.get(&group).into_iter().flatten() {
-                let is_overridden = service
-                    .is_some_and(|id| for_consumer_and_service.contains(&(&*plugin.instance.name, id, *consumer)));
+                let is_overridden =
+                    service.is_some_and(|id| for_consumer_and_service.contains(&(rank_of(plugin), id, *consumer)));
                 if !is_overridden {
                     let scope = Scope { consumer: Some(*consumer), ..plugin.scope };
                     instances.push((scope, Arc::clone(&plugin.instance)));
@@ -62,4 +62,9 @@ pub(crate) fn instances<'a>(
     let others = plugins.iter().filter(|plugin| plugin.consumer_group.is_none());
     instances.extend(others.map(|plugin| (plugin.scope, Arc::clone(&plugin.instance))));
     instances
+}
+
+/// Returns what instances have in common of which only one runs.
+fn rank_of(plugin: &RunningPlugin) -> (&str, bool) {
+    (&plugin.instance.name, plugin.instance.plugin.is_shadow())
 }

@@ -78,6 +78,8 @@ pub struct Scenario {
 pub struct ScenarioResult {
     /// Overshoot of each window, or of each flash crowd, as a fraction of the limit.
     pub overshoot: Vec<f64>,
+    /// Overshoot of each flash crowd, summed over its windows.
+    pub summed_overshoot: Vec<f64>,
     /// Utilization of each window, as a fraction.
     pub utilization: Vec<f64>,
     /// UDP payload in bytes that a node sent per second: mean of all nodes.
@@ -232,7 +234,7 @@ impl Scenario {
         let began = world.first_window(self.period) as u64;
         let ended = u64::from(world.window(0).number);
         for key in 0..world.keys.len() {
-            let (mut worst, mut is_flash_crowd) = (0.0f64, false);
+            let (mut worst, mut sum, mut is_flash_crowd) = (0.0f64, 0.0, false);
             for (window, totals) in world.oracle.windows(key as u16) {
                 result.unsent += totals.unsent;
                 let window = u64::from(window);
@@ -240,6 +242,7 @@ impl Scenario {
                     continue;
                 }
                 let overshoot = (totals.admitted as f64 - self.limit).max(0.0) / self.limit;
+                sum += overshoot;
                 let utilization =
                     totals.admitted.min(self.limit as u64) as f64 / (totals.offered as f64).min(self.limit);
                 if !flash {
@@ -252,6 +255,7 @@ impl Scenario {
             }
             if is_flash_crowd {
                 result.overshoot.push(worst);
+                result.summed_overshoot.push(sum);
             }
         }
         let seconds = world.network.now_us as f64 / 1e6;

@@ -151,7 +151,7 @@ fn disturbance() -> Vec<Scenario> {
     let of = |name, factor, disturbance| Scenario { factor, disturbance, ..Scenario::regions(name, zipf()) };
     vec![
         of("restarts-10x", 10.0, Disturbance::Restarts),
-        Scenario { windows: 36, ..of("deploy-5x", 5.0, Disturbance::Deploy) },
+        Scenario { windows: 36, required: overshoot(0.03, 0.10), ..of("deploy-5x", 5.0, Disturbance::Deploy) },
         Scenario { windows: 60, ..of("partition-10x", 10.0, Disturbance::Partition) },
         of("skew-200ms-10x", 10.0, Disturbance::Skew(200)),
         Scenario { required: overshoot(0.02, 0.10), ..of("skew-2s-10x", 10.0, Disturbance::Skew(2_000)) },

@@ -9,7 +9,8 @@ use std::collections::{BTreeSet, HashMap};
 use std::rc::Rc;
 
 use tidegate_cluster::core::members::ClockSample;
-use tidegate_limits::counter::{AnyPeriod, AnyWindow, Charge, Consistency, Counters, Limit, Period, Window};
+use tidegate_limits::counter::attempt::{HitAttempt, ReportWait};
+use tidegate_limits::counter::{AnyPeriod, AnyWindow, Charge, Consistency, Counters, Limit, LimitHit, Period, Window};
 use tidegate_limits::report::CounterUsage;
 use tidegate_limits::tally::{PartitionPolicy, TallyInput, TallyOutput};
 use tidegate_proto::codec::Decoded;
@@ -83,6 +84,13 @@ pub struct SentFrame {
 pub enum Timer {
     /// A request for the key with this index arrives.
     Request(usize),
+    /// A request that waits for reports is decided again.
+    Retry {
+        node: usize,
+        run: u16,
+        key: usize,
+        wait: Box<ReportWait>,
+    },
     Poll {
         node: usize,
         run: u16,
@@ -291,6 +299,11 @@ impl LimitsWorld {
     fn on_timer(&mut self, timer: Timer) {
         match timer {
             Timer::Request(key) => self.on_request(key),
+            Timer::Retry { node, run, key, wait } => {
+                if self.is_running(node, run) {
+                    self.on_attempt(node, key, wait.retry(self.nodes[node].unix_ms(self.network.now_us)));
+                }
+            }
             Timer::Poll { node, run } => {
                 let (process, now_us) = (self.nodes[node].process.as_mut(), self.network.now_us);
                 if let Some(process) = process.filter(|process| process.actor.run == run && process.due_us == now_us) {
@@ -328,16 +341,31 @@ impl LimitsWorld {
         self.decide_request(node, key_index);
     }
 
-    /// Lets a running node decide one request for a key. Returns whether it was admitted.
+    /// Lets a running node decide one request for a key. Returns whether it was admitted without a wait.
     pub fn decide_request(&mut self, node: usize, key_index: usize) -> bool {
         let key = &self.keys[key_index];
         let limit = Limit { period: key.period, limit: *key.limit_at.get(&node).unwrap_or(&key.limit) };
         let unix_ms = self.nodes[node].unix_ms(self.network.now_us);
-        let process = self.process(node);
         let has_penalty = key.central.as_ref().is_some_and(|central| central.has_penalty);
         let charge = Charge { has_penalty, ..Charge::ONE };
-        let verdict = process.counters.hit_any(key.subject, key.consistency, &[limit], charge, unix_ms);
-        let (actor, woken) = (process.actor, process.take_wakeup());
+        let hit = LimitHit { subject: key.subject, consistency: key.consistency, charge, is_held: false };
+        self.on_attempt(node, key_index, self.process(node).counters.try_hit(&hit, &[limit], unix_ms))
+    }
+
+    fn on_attempt(&mut self, node: usize, key_index: usize, attempt: HitAttempt) -> bool {
+        let actor = self.process(node).actor;
+        if self.process(node).take_wakeup() {
+            self.schedule_poll(node);
+        }
+        let verdict = match attempt {
+            Ok(ruling) => ruling.verdict,
+            Err(wait) => {
+                self.network.after(wait.pause_ms * 1_000, Timer::Retry { node, run: actor.run, key: key_index, wait });
+                return false;
+            }
+        };
+        let key = &self.keys[key_index];
+        let has_penalty = key.central.as_ref().is_some_and(|central| central.has_penalty);
         let decision = Decision {
             actor,
             key: key_index as u16,
@@ -346,16 +374,13 @@ impl LimitsWorld {
             // The oracle checks counts. The usage of a sliding window may fall.
             admitted: verdict.admitted || has_penalty,
             usage: verdict.usage.first().copied().filter(|_| !key.period.is_sliding()).unwrap_or(0),
-            limit: limit.limit.max(0.0).ceil() as u64,
+            limit: key.limit_at.get(&node).unwrap_or(&key.limit).max(0.0).ceil() as u64,
             now_us: self.network.now_us,
         };
         self.oracle.decided(&decision);
         let true_ms = self.unix_us() / 1_000;
         if let Some(central) = &mut self.keys[key_index].central {
             central.decide(decision.limit, true_ms, verdict.admitted);
-        }
-        if woken {
-            self.schedule_poll(node);
         }
         verdict.admitted
     }

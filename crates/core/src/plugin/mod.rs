@@ -109,6 +109,16 @@ pub trait Plugin: Send + Sync {
         false
     }
 
+    /// Whether `access` may refuse a request. Earlier limits then count a request only after it has passed this plugin.
+    fn may_refuse(&self) -> bool {
+        matches!(self.member_use(), MemberUse::RestrictsRequest(_) | MemberUse::Code { request: true, .. })
+    }
+
+    /// Whether the instance only observes. It then runs after the one of the same plugin that acts, not in its place.
+    fn is_shadow(&self) -> bool {
+        false
+    }
+
     /// Receives the head of the response before any `header_filter` runs, if `stands_in_for_service` is true.
     fn unfiltered_head(&self, exchange: &mut Exchange<'_>, head: &ResponseHead) {
         let _ = (exchange, head);
@@ -129,6 +139,11 @@ pub trait Plugin: Send + Sync {
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
         let _ = exchange;
         Step::Continue
+    }
+
+    /// Runs instead of `access` if a later plugin `may_refuse`. A limit leaves its count in `HeldCounts`.
+    fn access_before_checks(&self, exchange: &mut Exchange<'_>) -> Step {
+        self.access(exchange)
     }
 
     /// Runs when the upstream's whole response is in memory, if a plugin has requested

@@ -29,8 +29,10 @@ use zerocopy::FromBytes;
 use zerocopy::IntoBytes;
 use zerocopy::KnownLayout;
 
+use crate::counter::admission::check::CONNECTING_MS;
 use crate::counter::admission::check::RefusalReason;
 use crate::counter::admission::hit::CounterHit;
+use crate::counter::admission::hit::HitKind;
 use crate::counter::admission::hit::HitOutcome;
 use crate::counter::any_period::AnyPeriod;
 use crate::counter::calendar::AnyWindow;
@@ -107,6 +109,7 @@ impl Counter {
             dirty: false,
             named: false,
             closed_by_forecast: false,
+            is_shown_full: false,
             refused_tag,
         };
         self.metadata.store(metadata.pack(), Relaxed);
@@ -138,10 +141,7 @@ impl Counter {
 
     /// Returns the outcome that a hit would have, without counting it; `None` if the entry belongs to another key.
     pub(crate) fn peek(&self, hit: &CounterHit<'_>) -> Option<HitOutcome> {
-        let state = self.load_state(hit)?;
-        let refusal = state.refusal(hit);
-        let outcome = HitOutcome::new(state.reported_usage(hit, refusal), refusal);
-        Some(HitOutcome { in_next_window: state.window != hit.window, ..outcome })
+        Some(self.load_state(hit)?.outcome(hit))
     }
 
     /// Returns the counts that would decide a hit; `None` if the entry belongs to another key.
@@ -179,7 +179,7 @@ impl Counter {
             peers.extra == 0 && hit.consistency == Consistency::Cluster && hit.window.period == Period::Second;
         let is_restricted = is_unreported
             || mode_in(mode, hit.tag) != AdmissionMode::Forecast
-            || hit.now_ms < hit.parameters.guard_until_ms();
+            || hit.now_ms < hit.parameters.guard_until_ms().max(hit.parameters.boot_ms() + CONNECTING_MS);
         let is_simple = self.key.load(Acquire) == hit.key
             && hit.amount == 1
             && !is_restricted
@@ -197,10 +197,10 @@ impl Counter {
     fn hit_slow(&self, hit: &CounterHit<'_>) -> Option<HitOutcome> {
         loop {
             let state = self.load_state(hit)?;
-            let refusal = state.refusal(hit);
+            let outcome @ HitOutcome { refusal, .. } = state.outcome(hit);
             let is_first = state.tag != state.own.tag;
             let before = if is_first { 0 } else { state.own.count };
-            let added = if refusal.is_none() || hit.has_penalty { hit.amount } else { 0 };
+            let added = if refusal.is_none() || hit.kind == HitKind::Spent { hit.amount } else { 0 };
             let after = TaggedCount { tag: state.tag, extra: state.own.extra, count: before.saturating_add(added) };
             let counted = added > 0 || is_first;
             if is_first && hit.window.period.is_sliding() {
@@ -212,11 +212,10 @@ impl Counter {
             if is_first {
                 self.start_window(state.own, state.tag);
             }
-            let newly_dirty = self.update_metadata(hit, state.tag, refusal.filter(|_| !hit.has_penalty));
-            let needs_name = !state.metadata.named && (refusal.is_some() || after.count >= naming_threshold(hit.limit));
-            let in_next_window = state.window != hit.window;
-            let usage = state.reported_usage(hit, refusal);
-            return Some(HitOutcome { usage, refusal, needs_name, newly_dirty, in_next_window });
+            let newly_dirty = self.update_metadata(hit, state.tag, refusal.filter(|refusal| hit.records(*refusal)));
+            let count = after.count + hit.held.map_or(0, |others| others + 1);
+            let needs_name = !state.metadata.named && (refusal.is_some() || count >= naming_threshold(hit.limit));
+            return Some(HitOutcome { needs_name, newly_dirty, ..outcome });
         }
     }
 
@@ -248,7 +247,7 @@ impl Counter {
     /// Updates limit, consistency and refusals if they have changed. Returns whether the counter has become dirty, so
     /// that it has to be put into the queue of changed counters.
     fn update_metadata(&self, hit: &CounterHit<'_>, tag: WindowTag, refusal: Option<RefusalReason>) -> bool {
-        if refusal.is_some() {
+        if refusal.is_some() && !matches!(hit.kind, HitKind::Retry(_)) {
             self.history.fetch_add(ONE_REFUSAL, Relaxed);
         }
         let mut word = self.metadata.load(SeqCst);
@@ -263,8 +262,8 @@ impl Counter {
                 new = new.without_refusals(tag);
             }
             if let Some(refusal) = refusal {
-                let closed_by_forecast = new.closed_by_forecast && new.refused_in(tag);
-                new.closed_by_forecast = closed_by_forecast || refusal == RefusalReason::Forecast;
+                new = if new.refused_in(tag) { new } else { new.without_refusals(tag) };
+                new.closed_by_forecast |= refusal == RefusalReason::Forecast;
                 new.refused_tag = tag.low_16();
             }
             if new == old {
@@ -325,6 +324,11 @@ impl Counter {
         if self.metadata.load(Relaxed) & DIRTY_BIT != 0 {
             self.metadata.fetch_and(!DIRTY_BIT, SeqCst);
         }
+    }
+
+    /// Records that a client has received the latest recorded refusal.
+    pub(crate) fn set_shown_full(&self) {
+        update(&self.metadata, |word| CounterMetadata { is_shown_full: true, ..CounterMetadata::unpack(word) }.pack());
     }
 
     pub(crate) fn set_named(&self) {
@@ -448,7 +452,7 @@ impl CounterMetadata {
 
     /// Returns the metadata without refusals; `tag` is the current window.
     fn without_refusals(self, tag: WindowTag) -> CounterMetadata {
-        CounterMetadata { closed_by_forecast: false, refused_tag: tag.no_window_16(), ..self }
+        CounterMetadata { closed_by_forecast: false, is_shown_full: false, refused_tag: tag.no_window_16(), ..self }
     }
 }
 

@@ -4,12 +4,16 @@
 //! request which one limit refuses is not counted in the others; then each counter counts the request. If a concurrent
 //! request exhausts a limit between the two steps, this request is refused, but may remain counted in limits that are
 //! earlier in the list. Those counters are not decremented again, because peers may have received the higher count
-//! already. With the penalty, every counter counts the request whatever the others decide.
+//! already.
+//!
+//! The penalty counts a refused request in the limits that it exceeds, and in no other. A second counter has the
+//! penalties alone, so that they can be shown apart.
 
 use smallvec::SmallVec;
 
 use crate::counter::admission::check::RefusalReason;
 use crate::counter::admission::hit::CounterHit;
+use crate::counter::admission::hit::HitKind;
 use crate::counter::admission::hit::HitOutcome;
 use crate::counter::any_period::AnyPeriod;
 use crate::counter::atomic::Counter;
@@ -17,9 +21,12 @@ use crate::counter::calendar::AnyWindow;
 use crate::counter::calendar::Window;
 use crate::counter::dirty_queue::DirtyQueue;
 use crate::counter::keys::key_of;
+use crate::counter::keys::penalties_of;
+use crate::counter::limit::AUXILIARY_LIMIT;
 use crate::counter::limit::AnyLimit;
 use crate::counter::limit::Charge;
 use crate::counter::limit::Limit;
+use crate::counter::limit::LimitHit;
 use crate::counter::limit::Verdict;
 use crate::counter::packed::WindowTag;
 use crate::counter::parameters::ClusterParameters;
@@ -35,6 +42,16 @@ const DIRTY_QUEUE_LEN_MAX: usize = 1 << 16;
 /// Maximum number of attempts to count in a counter whose entry is given to another key at the same moment. After that,
 /// the count-min sketch decides.
 const ENTRY_TRIES_MAX: usize = 4;
+
+/// The limits that refuse a request. Their numbers include the credits.
+pub(crate) type RefusingLimits = SmallVec<[RefusingLimit; 2]>;
+
+pub(crate) struct RefusingLimit {
+    /// Position among the limits of the request.
+    position: usize,
+    pub limit: AnyLimit,
+    pub outcome: HitOutcome,
+}
 
 /// The counters of a node for limits that are not strict.
 pub(crate) struct EstimatedCounters {
@@ -57,59 +74,109 @@ impl EstimatedCounters {
         }
     }
 
-    /// Decides a request and counts it in all limits if it is admitted; see [`crate::counter::Counters::hit_any`].
+    /// Decides a request, and counts it in all limits if it is admitted and not held. Otherwise adds to `refusing`, and
+    /// the caller lets the request wait or passes it to `refuse`. `held`: see `CounterHit`.
+    #[inline]
     pub(crate) fn hit<P: Copy + Into<AnyPeriod>>(
+        &self,
+        (request, kind, held): (&LimitHit, HitKind, Option<u64>),
+        limits: &[Limit<P>],
+        unix_ms: u64,
+        refusing: &mut RefusingLimits,
+    ) -> Verdict {
+        let now_ms = self.parameters.cluster_ms(unix_ms);
+        let Charge { amount, has_penalty, is_shadow } = request.charge;
+        // A limit in shadow mode delays nothing. With a real one, the request would wait for the counts.
+        let kind = if is_shadow { HitKind::ByCounts } else { kind };
+        let hit = |limit: &Limit<P>| CounterHit {
+            amount: if held.is_some() { 0 } else { amount },
+            kind,
+            has_penalty,
+            held,
+            ..self.one_hit(request.subject, request.consistency, &limit.any(), now_ms)
+        };
+        let mut is_refused = limits.len() > 1 && limits.iter().any(|limit| peek(self, &hit(limit)).refusal.is_some());
+        let mut verdict = Verdict { admitted: true, at_ms: now_ms, ..Verdict::default() };
+        for (position, limit) in limits.iter().enumerate() {
+            let mut hit = hit(limit);
+            if is_refused {
+                hit.amount = 0;
+            } else if position > 0 && hit.amount > 0 {
+                // The first limit has counted the request, so it must not wait and count again.
+                hit.kind = HitKind::ByCounts;
+            }
+            let unchanged = is_refused.then(|| peek(self, &hit)).filter(|outcome| outcome.refusal.is_none());
+            let outcome = unchanged.unwrap_or_else(|| hit_counter(self, &hit));
+            add_outcome(&mut verdict, hit.window, &outcome);
+            verdict.needs_name |= outcome.needs_name;
+            if outcome.refusal.is_some() {
+                is_refused = true;
+                refusing.push(RefusingLimit { position, limit: limit.any(), outcome });
+            }
+        }
+        if is_refused {
+            verdict.admitted = false;
+        } else {
+            self.stats.local().increment(|shard| &shard.admitted);
+        }
+        verdict
+    }
+
+    /// Makes a refusal final, while this number of other requests wait. Returns whether it is provisional: the counts
+    /// leave room for all of them and for this one.
+    pub(crate) fn refuse(
+        &self,
+        request: &LimitHit,
+        (refusing, waiting): (&RefusingLimits, u64),
+        verdict: &mut Verdict,
+        unix_ms: u64,
+    ) -> bool {
+        let is_provisional = refusing.iter().all(|it| it.outcome.room > waiting);
+        for RefusingLimit { position, limit, outcome } in refusing {
+            if !is_provisional && outcome.room > waiting {
+                continue;
+            }
+            if let Some(usage) = verdict.usage.get_mut(*position) {
+                *usage += limit.max_requests().saturating_sub(outcome.usage);
+            }
+            // A penalty takes room from the waiting requests. But without one for the last tenth, a flood in many
+            // regions would never get any, because the counts of one node lack the reports in flight.
+            if request.charge.has_penalty && !is_provisional && outcome.room <= limit.max_requests() / 10 {
+                self.penalize(request, limit, request.charge.amount, unix_ms);
+            } else if !outcome.is_shown_full
+                && !limit.period.is_sliding()
+                && outcome.refusal != Some(RefusalReason::Held)
+                && let Some((_, counter)) = self.table.find(key_of(request.subject, limit.period))
+            {
+                counter.set_shown_full();
+            }
+        }
+        let stats = self.stats.local();
+        stats.increment(|shard| if request.charge.is_shadow { &shard.admitted } else { &shard.refused });
+        if is_provisional && !request.charge.is_shadow {
+            stats.increment(|shard| &shard.forecast_refused);
+        }
+        is_provisional
+    }
+
+    /// Counts a penalty in one limit, and in its counter of penalties. Nodes exchange that only if its counts are stored.
+    pub(crate) fn penalize(&self, request: &LimitHit, limit: &AnyLimit, amount: u64, unix_ms: u64) {
+        let apart = if limit.period.is_lasting() { request.consistency } else { Consistency::Local };
+        self.add(request.subject, request.consistency, &[*limit], Charge::spent(amount), unix_ms);
+        self.add_auxiliary(penalties_of(request.subject), apart, limit.period, amount, unix_ms);
+    }
+
+    /// Counts in a counter that has no limit.
+    pub(crate) fn add_auxiliary(
         &self,
         subject: u64,
         consistency: Consistency,
-        limits: &[Limit<P>],
-        charge: Charge,
+        period: AnyPeriod,
+        amount: u64,
         unix_ms: u64,
-    ) -> Verdict {
-        let now_ms = self.parameters.cluster_ms(unix_ms);
-        let Charge { amount, has_penalty, is_shadow } = charge;
-        let hit = |limit: &Limit<P>| CounterHit {
-            amount,
-            has_penalty,
-            ..self.one_hit(subject, consistency, &limit.any(), now_ms)
-        };
-        let empty_verdict = || Verdict { admitted: true, at_ms: now_ms, ..Verdict::default() };
-        let mut verdict = empty_verdict();
-        if let [limit] = limits {
-            let hit = hit(limit);
-            let outcome = hit_counter(self, &hit);
-            add_outcome(&mut verdict, hit.window, &outcome);
-            verdict.admitted = record_decision(self, &[outcome.refusal], is_shadow);
-            verdict.needs_name = outcome.needs_name;
-            return verdict;
-        }
-        let mut refusals: SmallVec<[Option<RefusalReason>; 6]> = SmallVec::new();
-        for limit in limits.iter().filter(|_| !has_penalty) {
-            let hit = hit(limit);
-            let outcome = peek(self, &hit);
-            add_outcome(&mut verdict, hit.window, &outcome);
-            refusals.push(outcome.refusal);
-        }
-        if refusals.iter().any(Option::is_some) {
-            for (limit, _) in limits.iter().zip(&refusals).filter(|(_, refusal)| refusal.is_some()) {
-                verdict.needs_name |= hit_counter(self, &CounterHit { amount: 0, ..hit(limit) }).needs_name;
-            }
-            verdict.admitted = record_decision(self, &refusals, is_shadow);
-            return verdict;
-        }
-        refusals.clear();
-        verdict = empty_verdict();
-        let mut amount = amount;
-        for limit in limits {
-            let hit = CounterHit { amount, ..hit(limit) };
-            let outcome = hit_counter(self, &hit);
-            amount *= u64::from(outcome.refusal.is_none() || has_penalty);
-            add_outcome(&mut verdict, hit.window, &outcome);
-            verdict.needs_name |= outcome.needs_name;
-            refusals.push(outcome.refusal);
-        }
-        verdict.admitted = record_decision(self, &refusals, is_shadow);
-        verdict
+    ) {
+        let limits = [Limit { period, limit: AUXILIARY_LIMIT as f64 }];
+        self.add(subject, consistency, &limits, Charge::spent(amount), unix_ms);
     }
 
     /// See [`crate::counter::Counters::usage`].
@@ -121,7 +188,8 @@ impl EstimatedCounters {
         unix_ms: u64,
     ) -> SmallVec<[u64; 6]> {
         let now_ms = self.parameters.cluster_ms(unix_ms);
-        limits.iter().map(|limit| peek(self, &self.one_hit(subject, consistency, &limit.any(), now_ms)).usage).collect()
+        let hit = |limit: &Limit<P>| self.one_hit(subject, consistency, &limit.any(), now_ms);
+        limits.iter().map(|limit| peek(self, &hit(limit)).usage).collect()
     }
 
     /// See [`crate::counter::Counters::window_counts`].
@@ -148,9 +216,9 @@ impl EstimatedCounters {
         unix_ms: u64,
     ) -> bool {
         let now_ms = self.parameters.cluster_ms(unix_ms);
-        let mut needs_name = false;
+        let (kind, mut needs_name) = (if has_penalty { HitKind::Spent } else { HitKind::ByCounts }, false);
         for limit in limits {
-            let hit = CounterHit { amount, has_penalty, ..self.one_hit(subject, consistency, &limit.any(), now_ms) };
+            let hit = CounterHit { amount, kind, ..self.one_hit(subject, consistency, &limit.any(), now_ms) };
             needs_name |= hit_counter(self, &hit).needs_name;
         }
         needs_name
@@ -168,7 +236,9 @@ impl EstimatedCounters {
             consistency,
             now_ms,
             amount: 1,
+            kind: HitKind::ByCounts,
             has_penalty: false,
+            held: None,
             parameters: &self.parameters,
         }
     }
@@ -182,21 +252,6 @@ fn add_outcome(verdict: &mut Verdict, window: AnyWindow, outcome: &HitOutcome) {
     if outcome.in_next_window {
         verdict.at_ms = verdict.at_ms.max(window.end_s().saturating_mul(1000));
     }
-}
-
-/// Updates the statistics with the decision of one request. Returns whether it is admitted.
-#[inline]
-fn record_decision(counters: &EstimatedCounters, refusals: &[Option<RefusalReason>], is_shadow: bool) -> bool {
-    let (shard, admitted) = (counters.stats.local(), refusals.iter().all(Option::is_none));
-    if admitted || is_shadow {
-        shard.increment(|shard| &shard.admitted);
-        return admitted;
-    }
-    shard.increment(|shard| &shard.refused);
-    if refusals.iter().flatten().all(|refusal| matches!(refusal, RefusalReason::Forecast | RefusalReason::NodeCap)) {
-        shard.increment(|shard| &shard.forecast_refused);
-    }
-    false
 }
 
 /// Returns the outcome of a hit without counting it. A counter that does not exist yet counts as 0.
@@ -238,8 +293,8 @@ fn hit_entry(counters: &EstimatedCounters, entry: u32, counter: &Counter, hit: &
 /// Decides and counts by the count-min sketch, because the table is full.
 fn hit_sketch(counters: &EstimatedCounters, hit: &CounterHit<'_>) -> HitOutcome {
     counters.stats.local().increment(|shard| &shard.sketched);
-    let (usage, admitted) = counters
-        .table
-        .with_shard_locked(hit.key, || counters.sketch.hit(hit.key, hit.window, hit.limit, hit.amount, hit.now_ms));
-    HitOutcome::new(usage, (!admitted).then_some(RefusalReason::LimitReached))
+    let held = hit.held.unwrap_or(0);
+    let count = || counters.sketch.hit(hit.key, hit.window, hit.limit.saturating_sub(held), hit.amount, hit.now_ms);
+    let (usage, admitted) = counters.table.with_shard_locked(hit.key, count);
+    HitOutcome::new(usage + held, (!admitted).then_some(RefusalReason::LimitReached))
 }

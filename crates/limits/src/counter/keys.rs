@@ -23,6 +23,11 @@ pub(crate) fn subject_of(key: u64, period: impl Into<AnyPeriod>) -> u64 {
     key ^ mask(period.into())
 }
 
+/// Returns the subject whose counters have the penalties of this one. The constant is part of stored counts.
+pub(crate) fn penalties_of(subject: u64) -> u64 {
+    subject ^ 0x7c3a_91d5_0b6e_48f3
+}
+
 #[inline]
 fn mask(period: AnyPeriod) -> u64 {
     match period.calendar() {

@@ -4,7 +4,10 @@ use smallvec::SmallVec;
 
 use crate::counter::any_period::AnyPeriod;
 use crate::counter::packed::COUNT_MAX;
-use crate::counter::period::Period;
+use crate::counter::period::{Consistency, Period};
+
+/// The limit of counters that decide nothing, such as those of penalties. Lists of counters leave them out.
+pub(crate) const AUXILIARY_LIMIT: u64 = COUNT_MAX - 1;
 
 /// Maximum number of requests per period.
 #[derive(Clone, Copy, Debug)]
@@ -22,10 +25,21 @@ pub type AnyLimit = Limit<AnyPeriod>;
 pub struct Charge {
     /// Number that is counted in each limit. With 0, the request is only decided.
     pub amount: u64,
-    /// Whether a refused request is counted too, in every limit.
+    /// Whether a refused request is counted too, in the limits that it exceeds.
     pub has_penalty: bool,
     /// Whether the caller lets a refused request pass, so that the statistics count it as admitted.
     pub is_shadow: bool,
+}
+
+/// Whose request is decided, and how it counts.
+#[derive(Clone, Copy, Debug)]
+pub struct LimitHit {
+    /// From `Counters::subject`.
+    pub subject: u64,
+    pub consistency: Consistency,
+    pub charge: Charge,
+    /// Whether an admitted request gets a `CountHold` instead of being counted, because it may still be refused.
+    pub is_held: bool,
 }
 
 /// The decision about one request.

@@ -17,6 +17,7 @@
 mod admission;
 mod any_period;
 mod atomic;
+pub mod attempt;
 pub mod budget;
 mod calendar;
 mod dirty_queue;
@@ -52,9 +53,11 @@ use uuid::Uuid;
 pub use crate::counter::any_period::AnyPeriod;
 pub use crate::counter::calendar::AnyWindow;
 pub use crate::counter::calendar::Window;
+pub(crate) use crate::counter::limit::AUXILIARY_LIMIT;
 pub use crate::counter::limit::AnyLimit;
 pub use crate::counter::limit::Charge;
 pub use crate::counter::limit::Limit;
+pub use crate::counter::limit::LimitHit;
 pub use crate::counter::limit::Verdict;
 pub use crate::counter::period::Consistency;
 pub use crate::counter::period::Period;
@@ -75,8 +78,9 @@ pub use crate::counter::view::ScanCursor;
 #[doc(hidden)]
 pub use crate::places as in_progress;
 
+use crate::counter::admission::hit::HitKind;
 use crate::counter::atomic::Counter;
-use crate::counter::estimated::EstimatedCounters;
+use crate::counter::estimated::{EstimatedCounters, RefusingLimits};
 use crate::counter::limit::AdjustedLimits;
 use crate::counter::reserved::Reservations;
 use crate::counter::strict::{CounterFamily, StrictCounters, StrictSubject};
@@ -149,7 +153,7 @@ impl Counters {
     /// earlier in the list. Strict limits need fixed windows, and treat every charge as `Charge::ONE`.
     ///
     /// The request counts in the window that contains `unix_ms`, corrected to cluster time. If other requests have
-    /// already moved the counter to the following window, the request counts there.
+    /// already moved the counter to the following window, the request counts there. A caller that can wait uses `try_hit`.
     #[inline]
     pub fn hit_any<P: Copy + Into<AnyPeriod>>(
         &self,
@@ -159,19 +163,32 @@ impl Counters {
         charge: Charge,
         unix_ms: u64,
     ) -> Verdict {
-        match consistency {
-            Consistency::Strict => {
-                self.strict.hit(StrictSubject { hash: subject, family: CounterFamily::UNKNOWN }, limits, unix_ms)
-            }
-            Consistency::Local | Consistency::Cluster => match self.adjust(subject, consistency, limits, unix_ms) {
-                None => self.estimated.hit(subject, consistency, limits, charge, unix_ms),
-                Some(adjusted) => {
-                    let mut verdict = self.estimated.hit(subject, consistency, &adjusted.limits, charge, unix_ms);
-                    adjusted.restore(&mut verdict.usage);
-                    verdict
-                }
-            },
+        if consistency == Consistency::Strict {
+            return self.strict.hit(StrictSubject { hash: subject, family: CounterFamily::UNKNOWN }, limits, unix_ms);
         }
+        let (hit, mut refusing) = (LimitHit { subject, consistency, charge, is_held: false }, RefusingLimits::new());
+        let mut verdict = self.hit_adjusted((&hit, HitKind::First, None), limits, unix_ms, &mut refusing);
+        if !verdict.admitted {
+            self.estimated.refuse(&hit, (&refusing, 0), &mut verdict, unix_ms);
+        }
+        verdict
+    }
+
+    /// `EstimatedCounters::hit`, with the limits of `adjust`.
+    #[inline]
+    fn hit_adjusted<P: Copy + Into<AnyPeriod>>(
+        &self,
+        hit: (&LimitHit, HitKind, Option<u64>),
+        limits: &[Limit<P>],
+        unix_ms: u64,
+        refusing: &mut RefusingLimits,
+    ) -> Verdict {
+        let Some(adjusted) = self.adjust(hit.0.subject, hit.0.consistency, limits, unix_ms) else {
+            return self.estimated.hit(hit, limits, unix_ms, refusing);
+        };
+        let mut verdict = self.estimated.hit(hit, &adjusted.limits, unix_ms, refusing);
+        adjusted.restore(&mut verdict.usage);
+        verdict
     }
 
     /// Like `hit_any`, for one request. It is not generic, so it is compiled here for speed, and not by its caller.

@@ -96,6 +96,8 @@ pub(crate) struct CounterMetadata {
     /// Whether the forecast has refused a request in the window `refused_tag`; if so, the window stays closed on this
     /// node.
     pub closed_by_forecast: bool,
+    /// Whether a client has received a refusal in the window `refused_tag`. Requests that wait do not set it.
+    pub is_shown_full: bool,
     /// The low 16 bits of the tag of the latest window in which a request was refused.
     pub refused_tag: u16,
 }
@@ -108,10 +110,11 @@ impl CounterMetadata {
         CounterMetadata {
             limit: word >> 24,
             period: Period::ALL[(word >> 21 & 7) as usize % 6],
-            consistency: if word >> 19 & 3 == 1 { Consistency::Cluster } else { Consistency::Local },
+            consistency: if word & 1 << 19 != 0 { Consistency::Cluster } else { Consistency::Local },
             dirty: word & DIRTY_BIT != 0,
             named: word & 1 << 17 != 0,
             closed_by_forecast: word & 1 << 16 != 0,
+            is_shown_full: word & 1 << 20 != 0,
             refused_tag: word as u16,
         }
     }
@@ -119,7 +122,8 @@ impl CounterMetadata {
     pub(crate) fn pack(self) -> u64 {
         self.limit.min(COUNT_MAX) << 24
             | (self.period as u64) << 21
-            | (self.consistency as u64) << 19
+            | u64::from(self.is_shown_full) << 20
+            | u64::from(self.consistency == Consistency::Cluster) << 19
             | u64::from(self.dirty) << 18
             | u64::from(self.named) << 17
             | u64::from(self.closed_by_forecast) << 16
@@ -212,16 +216,17 @@ mod tests {
     proptest! {
         #[test]
         fn packing_and_unpacking_is_lossless(
-            tag: u32, extra in 0_u8..16, count in 0..=COUNT_MAX, bits: u64, flags in 0_u8..8,
+            tag: u32, extra in 0_u8..16, count in 0..=COUNT_MAX, bits: u64, flags in 0_u8..16,
         ) {
             let tagged = TaggedCount { tag: WindowTag::of(tag), extra, count };
             prop_assert_eq!(TaggedCount::unpack(tagged.pack()), tagged);
             for period in Period::ALL {
                 for consistency in [Consistency::Local, Consistency::Cluster] {
-                    let [dirty, named, closed_by_forecast] = [1, 2, 4].map(|bit| flags & bit != 0);
+                    let [dirty, named, closed_by_forecast, is_shown_full] = [1, 2, 4, 8].map(|bit| flags & bit != 0);
                     let (limit, refused_tag) = (count, tag as u16);
-                    let metadata =
-                        CounterMetadata { limit, period, consistency, dirty, named, closed_by_forecast, refused_tag };
+                    let metadata = CounterMetadata {
+                        limit, period, consistency, dirty, named, closed_by_forecast, is_shown_full, refused_tag,
+                    };
                     prop_assert_eq!(CounterMetadata::unpack(metadata.pack()), metadata);
                     prop_assert_eq!(metadata.pack() & DIRTY_BIT != 0, dirty);
                 }

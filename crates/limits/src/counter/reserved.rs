@@ -1,4 +1,4 @@
-//! The reservations of a node, which `budget` takes and ends.
+//! The reservations of a node, which `budget` and `attempt` take and end.
 
 use std::collections::HashMap;
 use std::sync::atomic::AtomicU64;
@@ -13,10 +13,13 @@ const SHARDS: usize = 16;
 
 #[derive(Default)]
 pub(crate) struct Reservations {
-    /// The reserved amounts of budgets that are not strict, by the key of the counter.
+    /// The reserved amounts of budgets that are not strict, by the key of the counter. Also the numbers of held and
+    /// of waiting requests, by keys of their subject.
     amounts: [Mutex<HashMap<u64, u64, FixedState>>; SHARDS],
     /// Number of requests that have a reservation.
     pub open: AtomicU64,
+    /// Number of requests that wait for the reports of peers.
+    pub waiting: AtomicU64,
 }
 
 impl Reservations {

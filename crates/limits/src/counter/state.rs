@@ -1,10 +1,14 @@
 //! The words of a counter as loaded by one hit, and the numbers that follow from them for the decision.
 
 use crate::counter::admission::check::AdmissionCheck;
+use crate::counter::admission::check::CONNECTING_MS;
 use crate::counter::admission::check::RefusalReason;
 use crate::counter::admission::check::cold_start_cap;
+use crate::counter::admission::check::connecting_cap;
 use crate::counter::admission::check::unreported_cap;
 use crate::counter::admission::hit::CounterHit;
+use crate::counter::admission::hit::HitKind;
+use crate::counter::admission::hit::HitOutcome;
 use crate::counter::calendar::AnyWindow;
 use crate::counter::packed::CounterHistory;
 use crate::counter::packed::CounterMetadata;
@@ -74,15 +78,34 @@ impl CounterState {
         !self.window.period.is_sliding() && self.metadata.refused_in(self.tag) && hit.limit <= self.metadata.limit
     }
 
-    /// Returns why the request is refused; `None` if it is admitted.
-    pub(crate) fn refusal(&self, hit: &CounterHit<'_>) -> Option<RefusalReason> {
+    /// Returns the decision about a hit, without the flags that follow from counting it.
+    pub(crate) fn outcome(&self, hit: &CounterHit<'_>) -> HitOutcome {
         let counts = self.counts(hit.now_ms);
-        match hit.consistency {
-            Consistency::Local => (counts.usage() >= hit.limit).then_some(RefusalReason::LimitReached),
-            Consistency::Cluster => self.admission_check(hit, counts.carried()).refusal(),
+        let (room, held) = (hit.limit.saturating_sub(counts.usage()), hit.held.unwrap_or(0));
+        let refusal = match (hit.consistency, hit.kind) {
             // Strict limits are decided by `StrictCounters`. If one gets here after all, the request is refused.
-            Consistency::Strict => Some(RefusalReason::LimitReached),
-        }
+            (consistency, _) if room == 0 || consistency == Consistency::Strict => Some(RefusalReason::LimitReached),
+            _ if held >= room => Some(RefusalReason::Held),
+            (Consistency::Cluster, HitKind::Retry(since_ms)) if self.lacks_quota_for(since_ms) => {
+                Some(RefusalReason::NodeCap)
+            }
+            (Consistency::Cluster, HitKind::First | HitKind::Retry(_)) => {
+                self.admission_check(hit, counts.carried()).refusal()
+            }
+            _ => None,
+        };
+        // The usage that clients see does not decrease within a fixed window, so after a refusal it stays at the limit.
+        let is_shown_full = self.metadata.is_shown_full && self.was_refused(hit);
+        let usage = counts.usage().saturating_add(held).max(if is_shown_full { hit.limit } else { 0 });
+        HitOutcome { room, is_shown_full, in_next_window: self.window != hit.window, ..HitOutcome::new(usage, refusal) }
+    }
+
+    /// Whether a request has waited since an earlier fixed window, and this node has no quota yet. No forecast contains
+    /// such requests, and all nodes may have some.
+    fn lacks_quota_for(&self, since_ms: u64) -> bool {
+        !self.window.period.is_sliding()
+            && since_ms < self.window.start_s().saturating_mul(1000)
+            && !matches!(mode_in(self.mode, self.tag), AdmissionMode::Quota(_))
     }
 
     /// `carried` is the part of the limit that the previous window still uses.
@@ -99,23 +122,20 @@ impl CounterState {
         };
         let unreported = next.filter(|_| self.window.period == Period::Second);
         let is_cold_start = hit.now_ms < parameters.guard_until_ms() && start_ms() < parameters.boot_ms();
+        let is_connecting = hit.now_ms < parameters.boot_ms() + CONNECTING_MS && self.window.period.length_s() < 10;
         AdmissionCheck {
             limit: hit.limit.saturating_sub(carried),
-            own: self.own_count(),
+            own: self.own_count() + hit.held.unwrap_or(0),
             peers: peer_count.unwrap_or(0),
             forecast,
             mode: if self.is_raised(hit) { AdmissionMode::Forecast } else { mode_in(self.mode, self.tag) },
             closed_by_forecast: self.metadata.closed_by_forecast && self.was_refused(hit),
             peers_idle: peer_count.unwrap_or(0) == 0 && rate == 0.0,
             unreported_cap: unreported.map(|next| unreported_cap(hit.limit, parameters.nodes(), next.value.into())),
-            cold_start_cap: is_cold_start.then(|| cold_start_cap(hit.limit, parameters.nodes())),
+            cold_start_cap: match is_connecting {
+                true => Some(connecting_cap(hit.limit)),
+                false => is_cold_start.then(|| cold_start_cap(hit.limit, parameters.nodes())),
+            },
         }
-    }
-
-    /// Returns the usage to report to the client. It must not decrease within a fixed window, so after a refusal it
-    /// is at least the limit.
-    pub(crate) fn reported_usage(&self, hit: &CounterHit<'_>, refusal: Option<RefusalReason>) -> u64 {
-        let usage = self.counts(hit.now_ms).usage();
-        if refusal.is_some() || self.was_refused(hit) { usage.max(hit.limit) } else { usage }
     }
 }

@@ -92,7 +92,8 @@ impl Quota {
         if left.round() >= 1.0 && own_demand > 0.0 {
             // Each node may round its part up, so all nodes together could admit more than is left. While there is time
             // for further rounds, each round therefore gives out only half.
-            let portion = if conditions.rounds_left(window) >= ROUNDS_FOR_HALVES { 0.5 } else { 1.0 };
+            let portion =
+                if peer_demand > 0.0 && conditions.rounds_left(window) >= ROUNDS_FOR_HALVES { 0.5 } else { 1.0 };
             let part = portion * left * own_demand / (own_demand + peer_demand);
             self.admitted_max += part as u64 + u64::from(part.fract() > conditions.random);
         }

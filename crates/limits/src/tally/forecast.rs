@@ -3,6 +3,10 @@
 //! The forecast extrapolates the demand that each peer reported. A connected peer reports at once when its count grows
 //! by more than `urgent_step`, so the absence of such a report bounds what it can have admitted. For a peer without a
 //! recent frame, its share of the limit is reserved instead. A safety margin covers the random fluctuation of hits.
+//!
+//! A silent peer may also be idle or dead, and a client below its limit must not pay for that. So unless the client has
+//! just reached its limit, nothing is reserved, and a node with refused or waiting hits ignores the peers that do not
+//! answer its report.
 
 use smallvec::SmallVec;
 
@@ -16,6 +20,9 @@ use crate::tally::sources::{CountSource, CountSources};
 
 /// Time in ms in which the demand expected of a departed peer halves.
 const HALF_LIFE_MS: f64 = 30_000.0;
+/// Time in ms after its counts have reached the limit for which a client is expected to exceed it again. Longer than the
+/// time in which a connection is found to be lost.
+const OVERLOAD_MS: u64 = 10_000;
 /// Safety margin, in standard deviations of the unreported hits. Hits held back by it are given out in later quota
 /// rounds.
 const MARGIN: f64 = 2.5;
@@ -36,6 +43,10 @@ pub struct Forecast {
     /// Demand of all peers, including those that refuse hits in this window: the rate expected at the start of the next
     /// one.
     pub next_rate_per_ms: f64,
+    /// The part of that demand which competes with this node for the rest of the window.
+    pub rival_per_ms: f64,
+    /// Whether a peer has just reported refused or waiting hits.
+    pub is_awaited: bool,
     /// Number of peer processes that admitted hits.
     pub sources: u32,
     /// Number of peer processes that are expected to admit further hits.
@@ -53,8 +64,9 @@ struct ReportingPeer {
 }
 
 impl Forecast {
+    /// `full_ms`: the last time at which the counts were at the limit.
     pub fn new(
-        (window, limit): (AnyWindow, u64),
+        (window, limit, full_ms): (AnyWindow, u64, u64),
         own: &OwnCounts,
         slots: &[PeerSlot],
         sources: &CountSources,
@@ -72,10 +84,18 @@ impl Forecast {
             forecast.reported += count;
             forecast.sources += u32::from(is_current && count > 0);
             let per_ms = expected_demand(slot, source, window, conditions);
-            if per_ms < 1e-9 {
+            let is_recent = now_ms <= slot.at_ms + 2 * conditions.round_interval_ms();
+            let is_overloaded = if source.connected { now_ms } else { slot.at_ms } <= full_ms + OVERLOAD_MS;
+            let (is_fresh, is_quiet) = (source.is_fresh(interval_ms, now_ms), !is_recent && !is_overloaded);
+            forecast.is_awaited |= is_recent && slot.stopped;
+            if per_ms < 1e-9 || (is_quiet && !is_fresh) {
                 continue;
             }
             forecast.next_rate_per_ms += per_ms;
+            if is_quiet && own.stopped {
+                continue;
+            }
+            forecast.rival_per_ms += per_ms;
             if slot.stopped && (is_current || window.period.is_sliding()) {
                 continue;
             }
@@ -83,7 +103,7 @@ impl Forecast {
             let watermark_ms = source.watermarks[window.period.class()];
             let known_until_ms = slot.at_ms.max(window.start_s() * 1_000).max(watermark_ms);
             let age_ms = now_ms.saturating_sub(known_until_ms) as f64;
-            if source.is_fresh(interval_ms, now_ms) {
+            if is_fresh {
                 // In a sliding window, hits that are refused too early are not made up for, so the estimate must not
                 // lean to the safe side.
                 let delay_ms =

@@ -2,7 +2,7 @@
 //! counted into this node's decisions.
 //!
 //! A state machine without IO: frames and the time are inputs, frames are outputs. The request path decides in
-//! `crate::counter` and never waits for this module, which only publishes new parameters to it.
+//! `crate::counter`, to which this module only publishes new parameters.
 //!
 //! 1. Every process has one slot per counter and window: the number of hits it admitted there. Slots are absolute
 //!    counts that merge by maximum, so lost, repeated and reordered frames do no harm, and nothing is acknowledged.
@@ -394,7 +394,7 @@ impl Tally {
         self.pending[period].own.insert(reading.key);
         if let Some(counter) = self.shared.get_mut(&reading.key) {
             counter.handle = handle;
-            counter.touched_ms = now_ms;
+            (counter.touched_ms, counter.hit_ms) = (now_ms, now_ms);
         }
     }
 
@@ -420,6 +420,8 @@ impl Tally {
             self.counters.publish_previous(counter.handle, counter.window, counter.peers_previous);
             if now_ms > counter.touched_ms + ACTIVE_MS {
                 self.active.remove(&key);
+            } else if counter.owes_report() {
+                self.active.insert(key);
             }
         }
     }

@@ -53,7 +53,8 @@ impl Rate {
         if self.is_in_new_surge() {
             self.current.per_ms().max(self.recent_events / SURGE_MS)
         } else {
-            self.current.per_ms()
+            // `current` lacks the events that started the surge, and there may have been no others.
+            self.current.per_ms().max(self.baseline.per_ms())
         }
     }
 

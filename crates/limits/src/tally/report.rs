@@ -57,7 +57,6 @@ impl Tally {
         } else {
             (0, 0.0, 0)
         };
-        let stopped = reading.window == current && reading.has_refusals && !current.period.is_sliding();
         Some(CounterUsage {
             key,
             period: counter.window.period,
@@ -66,7 +65,7 @@ impl Tally {
             own,
             remote,
             forecast,
-            remaining: if stopped { 0 } else { counter.limit.saturating_sub(own + remote + counter.carried) },
+            remaining: counter.limit.saturating_sub(own + remote + counter.carried),
             sources: sources + u32::from(own > 0),
             strict: false,
             name: self.counters.name_of(key),

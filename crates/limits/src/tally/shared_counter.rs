@@ -50,6 +50,10 @@ pub struct SharedCounter {
     pace: Pace,
     /// Time of the last hit or received slot.
     pub touched_ms: u64,
+    /// Time of the last hit, also of a request that waits.
+    pub hit_ms: u64,
+    /// The last time at which the counts were at the limit; 0 if they never were.
+    full_ms: u64,
     /// Whether a peer reported a new count that this node may have to relay.
     pub needs_relay: bool,
     /// Number of the last window that was checked for an overshoot.
@@ -76,6 +80,8 @@ pub struct SentSlot {
     pub demand_per_ms: f64,
     /// See `OwnCounts::refused_ms`.
     pub refused_ms: u64,
+    /// Time at which these values were read.
+    pub at_ms: u64,
 }
 
 impl SharedCounter {
@@ -95,6 +101,8 @@ impl SharedCounter {
             quota: Quota::default(),
             pace: Pace::default(),
             touched_ms: now_ms,
+            hit_ms: 0,
+            full_ms: 0,
             needs_relay: false,
             checked_window: None,
         }
@@ -193,25 +201,28 @@ impl SharedCounter {
         let previous = self.own_previous() + self.peers_previous;
         self.carried = WindowCounts { window: self.window, current: 0, previous, at_ms: conditions.now_ms }.carried();
         let limit = self.limit.saturating_sub(self.carried);
-        self.forecast = Forecast::new((self.window, limit), &self.own, &self.slots, sources, conditions);
+        self.forecast = Forecast::new((self.window, limit, self.full_ms), &self.own, &self.slots, sources, conditions);
+        if self.limit > 0 && self.used_fraction() >= 1.0 {
+            self.full_ms = conditions.now_ms;
+        }
     }
 
     /// Returns the parameters by which the request path decides until the next update.
     pub fn peer_usage(&mut self, conditions: &Conditions) -> PeerUsage<AnyPeriod> {
-        let Forecast { reported, unreported, rate_per_ms, next_rate_per_ms, .. } = self.forecast;
+        let Forecast { reported, unreported, rate_per_ms, next_rate_per_ms, rival_per_ms, .. } = self.forecast;
         let rate_per_ms = if unreported > 0.0 { rate_per_ms.max(unreported / CONSTANT_MS) } else { rate_per_ms };
         // The request path reads a clock in whole ms, which is half a ms late on average.
         let age_ms = if rate_per_ms > 0.0 { (unreported / rate_per_ms + 0.5).round() as u64 } else { 0 };
         let burst_max = if self.has_short_window() { self.burst_max(conditions) } else { 0 };
         let paced =
             self.window.period.is_sliding().then(|| WindowRoom { now: self.left(), per_ms: self.freed_per_ms() });
-        let paced = paced.and_then(|room| self.pace.update(&self.own, room, next_rate_per_ms, conditions));
+        let paced = paced.and_then(|room| self.pace.update(&self.own, room, rival_per_ms, conditions));
         let mode = if let Some(admitted_max) = paced {
             AdmissionMode::Quota(admitted_max)
         } else if self.own.stopped && !self.window.period.is_sliding() {
             let left = self.left();
             let quota = &mut self.quota;
-            AdmissionMode::Quota(quota.update(&self.own, left, next_rate_per_ms, self.window, conditions))
+            AdmissionMode::Quota(quota.update(&self.own, left, rival_per_ms, self.window, conditions))
         } else if !self.has_short_window() || conditions.nodes < 2 {
             AdmissionMode::Forecast
         } else {
@@ -239,8 +250,18 @@ impl SharedCounter {
             return true;
         }
         let unsent = self.own.admitted.saturating_sub(self.sent.latest.count);
+        // A node with waiting or refused hits keeps reporting while there is room, and its peers answer.
+        let is_wanting = self.own.stopped && self.hit_ms > self.sent.latest.at_ms && self.used_fraction() < 1.0;
+        if (is_wanting || self.owes_report()) && self.updated_ms >= self.sent.latest.at_ms + delay_ms {
+            return true;
+        }
         let is_large = unsent as f64 >= self.forecast.urgent_step(self.left(), self.window, self.slots.len(), delay_ms);
         unsent > 0 && (is_large || self.is_new_rush(nodes, delay_ms))
+    }
+
+    /// Whether a peer waits for counts that this node has not sent.
+    pub fn owes_report(&self) -> bool {
+        self.forecast.is_awaited && self.own.admitted > self.sent.latest.count
     }
 
     /// Whether the counts that peers already have keep a sliding window closed until the next batch arrives. So a flood
@@ -279,7 +300,8 @@ impl SharedCounter {
     /// Returns this process's slot with its current values.
     pub fn current_slot(&self) -> SentSlot {
         let OwnCounts { admitted, stopped, rate, refused_ms, .. } = &self.own;
-        SentSlot { count: *admitted, stopped: *stopped, demand_per_ms: rate.per_ms(), refused_ms: *refused_ms }
+        let (demand_per_ms, at_ms) = (rate.per_ms(), self.updated_ms);
+        SentSlot { count: *admitted, stopped: *stopped, demand_per_ms, refused_ms: *refused_ms, at_ms }
     }
 
     /// Returns the hits that all nodes admitted in the current or previous window, as far as reported.

@@ -110,7 +110,7 @@ fn the_last_hit_of_a_quota_is_admitted_after_a_burst_at_a_peer() {
 }
 
 #[test]
-fn a_part_of_a_quota_stays_reserved_for_a_dead_peer_but_not_for_one_that_has_left() {
+fn no_part_of_a_quota_stays_reserved_for_a_peer_that_has_left_or_died() {
     let admitted_after = |depart: fn(&mut Tally, u64)| {
         let mut pair = Pair::new();
         pair.run(1_500, |_| {});
@@ -122,7 +122,7 @@ fn a_part_of_a_quota_stays_reserved_for_a_dead_peer_but_not_for_one_that_has_lef
         admitted_of(&mut pair, 1, 100, 50)
     };
     assert_eq!(admitted_after(|tally, now_ms| tally.on_left("a", now_ms)), 60);
-    assert!(admitted_after(|tally, now_ms| tally.on(TallyInput::Departed { peer: "a".to_owned() }, now_ms)) < 30);
+    assert_eq!(admitted_after(|tally, now_ms| tally.on(TallyInput::Departed { peer: "a".to_owned() }, now_ms)), 60);
 }
 
 #[test]

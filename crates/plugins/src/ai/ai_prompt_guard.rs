@@ -93,6 +93,10 @@ fn compile(pattern: &str) -> Result<PcrePattern, String> {
 }
 
 impl Plugin for Guard {
+    fn may_refuse(&self) -> bool {
+        true
+    }
+
     fn phases(&self) -> Phases {
         Phases { request_body_max: self.config.max_request_body_size.0, ..Phases::default() }
     }

@@ -57,6 +57,10 @@ fn build(build: BuildContext<'_>) -> BuildResult {
 }
 
 impl Plugin for Templates {
+    fn may_refuse(&self) -> bool {
+        true
+    }
+
     fn phases(&self) -> Phases {
         Phases { request_body_max: self.max_request_body_size.0, ..Phases::default() }
     }

@@ -52,6 +52,10 @@ fn build(build: BuildContext<'_>) -> BuildResult {
 }
 
 impl Plugin for RequestRewriting {
+    fn may_refuse(&self) -> bool {
+        true
+    }
+
     fn phases(&self) -> Phases {
         Phases { request_body_max: self.limit.0, ..Phases::default() }
     }

@@ -5,3 +5,4 @@ pub(crate) mod header_names;
 pub(crate) mod identifier;
 pub(crate) mod strict;
 pub(crate) mod subject;
+pub(crate) mod windows;

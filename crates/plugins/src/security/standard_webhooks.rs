@@ -66,6 +66,10 @@ fn build(build: BuildContext<'_>) -> BuildResult {
 }
 
 impl Plugin for StandardWebhooks {
+    fn may_refuse(&self) -> bool {
+        true
+    }
+
     fn phases(&self) -> Phases {
         Phases { request_body_max: MESSAGE_BYTES_MAX, ..Phases::default() }
     }

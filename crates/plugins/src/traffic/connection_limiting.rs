@@ -5,23 +5,26 @@
 //! `concurrency-limiting`.
 
 use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
 
 use http::StatusCode;
 use serde::Deserialize;
-use smallvec::SmallVec;
 use tidegate_core::entity::declare::{Check, DocumentRule, Field, Literal, RecordSchema};
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::entity::kinds::streams::STREAM_PROTOCOLS;
 use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, Scope, Step};
+use tidegate_limits::counter::strict::CounterFamily;
 use tidegate_limits::counter::usage::Meter;
-use tidegate_limits::counter::{Charge, Consistency, CounterName, Limit};
+use tidegate_limits::counter::{Charge, Consistency, CounterName, Limit, LimitHit};
 use tidegate_limits::places::{PlaceLimit, PlaceOutcome};
 use uuid::Uuid;
 
 #[doc(hidden)]
 pub use crate::compat::shares_streams as is_shared;
 use crate::limiting::subject::LimitBy;
+use crate::limiting::windows::WindowLimits;
 use crate::steps::refuse;
 use crate::traffic::rate_limiting::period_limits;
 
@@ -72,14 +75,16 @@ struct Config {
     policy: String,
 }
 
-/// An instance of the plugin.
-struct ConnectionLimiting {
+/// An instance of the plugin. Waiting streams share its rules.
+struct ConnectionLimiting(Arc<StreamRules>);
+
+struct StreamRules {
     /// Id of the plugin entity. Each entity has counters of its own.
     id: Uuid,
     scope: Scope,
     open: Option<PlaceLimit>,
-    /// The limits of new streams, shortest period first.
-    rates: SmallVec<[Limit; 6]>,
+    /// The limits of new streams.
+    rates: WindowLimits,
     limit_by: LimitBy,
     consistency: Consistency,
 }
@@ -87,65 +92,81 @@ struct ConnectionLimiting {
 fn build(build: BuildContext<'_>) -> BuildResult {
     let config = Config::deserialize(build.config).map_err(|error| error.to_string())?;
     let is_shared = config.policy == "cluster";
-    Ok(Box::new(ConnectionLimiting {
+    let limits = period_limits(build.config).iter().map(Limit::any).collect();
+    Ok(Box::new(ConnectionLimiting(Arc::new(StreamRules {
         id: build.id,
         scope: build.scope,
         open: config.open.map(|places| PlaceLimit { places, queue_len: 0, is_shared }),
-        rates: period_limits(build.config),
+        rates: WindowLimits { limits, strict: (CounterFamily::UNKNOWN, Duration::ZERO) },
         limit_by: match LimitBy::named(&config.limit_by, None, None)? {
             LimitBy::Service => LimitBy::ServiceOrNone,
             other => other,
         },
         consistency: if is_shared { Consistency::Cluster } else { Consistency::Local },
-    }))
+    }))))
 }
 
 impl Plugin for ConnectionLimiting {
     fn limits(&self) -> DeclaredLimits {
+        let StreamRules { rates, consistency, open, .. } = &*self.0;
         let rates =
-            if self.rates.is_empty() { DeclaredLimits::default() } else { DeclaredLimits::windows(self.consistency) };
-        rates.with_places(self.open.is_some_and(|open| open.is_shared))
+            if rates.limits.is_empty() { DeclaredLimits::default() } else { DeclaredLimits::windows(*consistency) };
+        rates.with_places(open.is_some_and(|open| open.is_shared))
     }
 
     fn meters(&self, exchange: &Exchange<'_>) -> Vec<Meter> {
-        let places = self.open.map(|open| open.places.into());
-        let name = self.limit_by.display_name(exchange);
-        let open = Meter::new(self.subject(exchange), name, self.consistency, places.unwrap_or(0));
-        let mut meters = open.for_limits(&self.rates);
+        let rules = &*self.0;
+        let places = rules.open.map(|open| open.places.into());
+        let name = rules.limit_by.display_name(exchange);
+        let open = Meter::new(rules.subject(exchange), name, rules.consistency, places.unwrap_or(0));
+        let mut meters = open.for_limits(&rules.rates.limits);
         meters.extend(places.map(|_| open));
         meters
     }
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
-        let (counters, subject) = (exchange.counters, self.subject(exchange));
+        self.0.decide(exchange, false)
+    }
+
+    fn access_before_checks(&self, exchange: &mut Exchange<'_>) -> Step {
+        self.0.decide(exchange, true)
+    }
+}
+
+impl StreamRules {
+    fn decide(self: &Arc<Self>, exchange: &mut Exchange<'_>, is_held: bool) -> Step {
+        let subject = self.subject(exchange);
         // The place is taken first, because it can be returned and a count cannot.
-        let place = match self.open.map(|open| counters.in_progress().take(subject, open)) {
+        let place = match self.open.map(|open| exchange.counters.in_progress().take(subject, open)) {
             None => None,
             Some(PlaceOutcome::Taken(place, _)) => Some(place),
             Some(PlaceOutcome::Refused | PlaceOutcome::Queued(_)) => {
                 return refuse(StatusCode::TOO_MANY_REQUESTS, "too many open connections");
             }
         };
-        if !self.rates.is_empty() {
-            let verdict = counters.hit_any(subject, self.consistency, &self.rates, Charge::ONE, exchange.now_ms);
-            if verdict.needs_name {
-                counters.set_name(subject, &self.rates, || {
-                    let (limit_by, identifier) = self.limit_by.display_name(exchange);
-                    CounterName { limit_by, identifier, route: self.scope.route, service: self.scope.service }
+        let admit = move |exchange: &mut Exchange<'_>| {
+            place.into_iter().for_each(|place| exchange.extensions.insert(place));
+            Step::Continue
+        };
+        if self.rates.limits.is_empty() {
+            return admit(exchange);
+        }
+        let hit = LimitHit { subject, consistency: self.consistency, charge: Charge::ONE, is_held };
+        self.rates.decide(self, exchange, &hit, move |rules, exchange, ruling| {
+            if ruling.verdict.needs_name {
+                exchange.counters.set_name(subject, &rules.rates.limits, || {
+                    let (limit_by, identifier) = rules.limit_by.display_name(exchange);
+                    CounterName { limit_by, identifier, route: rules.scope.route, service: rules.scope.service }
                 });
             }
-            if !verdict.admitted {
-                return refuse(StatusCode::TOO_MANY_REQUESTS, "too many new connections");
+            if ruling.verdict.admitted {
+                admit(exchange)
+            } else {
+                refuse(StatusCode::TOO_MANY_REQUESTS, "too many new connections")
             }
-        }
-        if let Some(place) = place {
-            exchange.extensions.insert(place);
-        }
-        Step::Continue
+        })
     }
-}
 
-impl ConnectionLimiting {
     /// Not `LimitBy::identifier`: stored counts and the nodes of earlier versions have these subjects.
     fn subject(&self, exchange: &Exchange<'_>) -> u64 {
         let subject = |entity: Option<Uuid>, address: &[u8]| {
@@ -163,8 +184,6 @@ impl ConnectionLimiting {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use std::sync::Arc;
-
     use serde_json::json;
 
     use super::*;

@@ -1,7 +1,8 @@
 //! The plugins of one route in execution order, and the instances that one exchange selected from them.
 //!
-//! A chain has one `Candidates` entry per plugin name, highest priority first. An exchange selects at most one instance
-//! of each entry: the one with the most specific scope. `scoped_instances` builds the chain for the route and its
+//! A chain has one `Candidates` entry per plugin name, highest priority first, and a second one for shadow instances. An
+//! exchange selects at most one instance of each entry: the one with the most specific scope.
+//! `scoped_instances` builds the chain for the route and its
 //! service. The consumer is known only while `access` runs, because authentication plugins set it.
 //!
 //! A `ChainRun` stores positions in the chain, not references, so it does not borrow the snapshot. The instances are
@@ -23,6 +24,7 @@ use crate::plugin::directory::Principal;
 use crate::plugin::directory::groups::ClaimedGroups;
 use crate::plugin::entry::LogEntry;
 use crate::plugin::exchange::body_members::{EditorsApplied, MemberEdits, MemberUse};
+use crate::plugin::exchange::held_counts::HeldCounts;
 use crate::plugin::exchange::summary::ExchangeSummary;
 use crate::plugin::trace::recorder::{ExchangePart, TracedPhase};
 use crate::plugin::trace::report::TraceReport;
@@ -39,6 +41,8 @@ pub struct PluginChain {
     reads_response_variables: bool,
     reads_request_map: bool,
     roles: Option<Box<ChainRoles>>,
+    /// Number of turns in `access` up to the last plugin that may refuse a request.
+    checked_turns: usize,
 }
 
 /// A plugin instance that is ready to run.
@@ -100,9 +104,10 @@ impl ChainRun {
 }
 
 impl PluginChain {
-    /// Returns the key that sorts instances in execution order: by priority, then by name, both descending.
-    pub(crate) fn sort_key(instance: &Instance) -> (Reverse<i32>, Reverse<&str>) {
-        (Reverse(instance.priority), Reverse(&instance.name))
+    /// Returns the key that sorts instances in execution order: by priority, then by name, both descending; a shadow
+    /// comes second.
+    pub(crate) fn sort_key(instance: &Instance) -> (Reverse<i32>, Reverse<&str>, bool) {
+        (Reverse(instance.priority), Reverse(&instance.name), instance.plugin.is_shadow())
     }
 
     /// Creates a chain from candidates that are already in execution order.
@@ -114,7 +119,11 @@ impl PluginChain {
         let roles = ChainRoles::find(plugins.len(), |at| {
             plugins.get(at).into_iter().flat_map(Candidates::instances).map(|instance| &*instance.plugin)
         });
-        Self { plugins: plugins.into_boxed_slice(), phases, reads_response_variables, reads_request_map, roles }
+        let plugins = plugins.into_boxed_slice();
+        let chain = Self { plugins, phases, reads_response_variables, reads_request_map, roles, checked_turns: 0 };
+        let may_refuse = |(_, plugin): (usize, &Candidates)| plugin.instances().any(|it| it.plugin.may_refuse());
+        let last_check = (0..chain.turns()).rfind(|number| chain.turn(*number).is_some_and(may_refuse));
+        Self { checked_turns: last_check.map_or(0, |number| number + 1), ..chain }
     }
 
     /// Whether the chain has no plugins.
@@ -167,7 +176,11 @@ impl PluginChain {
     /// the exchange, the remaining instances are selected for the later phases, but their `access` does not run. After
     /// `Step::Wait`, call `resume`.
     pub fn access(&self, exchange: &mut Exchange<'_>, run: &mut ChainRun) -> Step {
-        while let Some((position, plugin)) = self.turn(run.next) {
+        loop {
+            if run.next == self.checked_turns {
+                HeldCounts::settle(exchange, &Step::Continue);
+            }
+            let Some((position, plugin)) = self.turn(run.next) else { break };
             run.next += 1;
             let Some((scope, instance)) = plugin.select_for(exchange) else {
                 continue;
@@ -177,7 +190,8 @@ impl PluginChain {
             }
             run.selected.push(Selected { plugin: position, scope });
             exchange.trace.begin(ExchangePart::Plugin(TracedPhase::Access, position));
-            match instance.plugin.access(exchange) {
+            let (plugin, is_checked_later) = (&instance.plugin, run.next < self.checked_turns);
+            match if is_checked_later { plugin.access_before_checks(exchange) } else { plugin.access(exchange) } {
                 Step::Continue => exchange.trace.end(),
                 step => return self.select_rest(step, exchange, run),
             }
@@ -251,6 +265,7 @@ impl PluginChain {
         if let Step::Wait(_) = step {
             return step;
         }
+        HeldCounts::settle(exchange, &step);
         exchange.trace.end();
         for (position, plugin) in (run.next..).map_while(|number| self.turn(number)) {
             run.selected.extend(plugin.select_for(exchange).map(|(scope, _)| Selected { plugin: position, scope }));

@@ -8,6 +8,9 @@
 
 use crate::counter::view::AdmissionMode;
 
+/// Time in ms after the start of a process in which it may not have connected to all peers.
+pub(crate) const CONNECTING_MS: u64 = 1_000;
+
 /// Why a request is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RefusalReason {
@@ -17,6 +20,8 @@ pub(crate) enum RefusalReason {
     Forecast,
     /// The limit is not reached, but this node has used up the part that it may admit for now.
     NodeCap,
+    /// The rest of the limit is held for requests that a later plugin may still refuse.
+    Held,
 }
 
 /// The numbers that decide about one request in one window.
@@ -36,7 +41,7 @@ pub(crate) struct AdmissionCheck {
     pub peers_idle: bool,
     /// Maximum own count while no peer has reported anything about this window.
     pub unreported_cap: Option<u64>,
-    /// Maximum own count in the first seconds of the process, in windows that began before it.
+    /// Maximum own count in the first moments of the process.
     pub cold_start_cap: Option<u64>,
 }
 
@@ -77,6 +82,12 @@ pub(crate) fn unreported_cap(limit: u64, nodes: u32, next_cap: u64) -> u64 {
 /// to report the requests that the previous process of this node admitted.
 pub(crate) fn cold_start_cap(limit: u64, nodes: u32) -> u64 {
     (limit / u64::from(nodes.max(3))).max(1)
+}
+
+/// Returns how many requests this node may admit in a window of a few seconds during `CONNECTING_MS`. Peers that it has not
+/// heard of yet may use all of the limit.
+pub(crate) fn connecting_cap(limit: u64) -> u64 {
+    (limit / 20).max(10)
 }
 
 #[cfg(test)]

@@ -19,9 +19,25 @@ pub(crate) struct CounterHit<'a> {
     pub now_ms: u64,
     /// Number that is counted if this counter admits the request. 0: only a refusal is recorded.
     pub amount: u64,
-    /// Whether a refused request is counted like an admitted one, instead of being recorded as a refusal.
+    pub kind: HitKind,
+    /// Whether the caller charges a penalty if the limit is reached. That refusal is then not recorded.
     pub has_penalty: bool,
+    /// Number of held requests, which use the limit and are not counted yet; `None` unless this one is held too.
+    pub held: Option<u64>,
     pub parameters: &'a ClusterParameters,
+}
+
+/// What decides about a hit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum HitKind {
+    /// The counts, the forecast and the caps.
+    First,
+    /// The same, for a request that has waited since this cluster time. It was recorded as demand then.
+    Retry(u64),
+    /// The counts alone.
+    ByCounts,
+    /// Nothing: the amount counts even if the limit is reached.
+    Spent,
 }
 
 /// The decision of one counter about one request.
@@ -31,6 +47,10 @@ pub(crate) struct HitOutcome {
     pub usage: u64,
     /// `None`: admitted.
     pub refusal: Option<RefusalReason>,
+    /// After a refusal: the part of the limit that the counts leave.
+    pub room: u64,
+    /// After a refusal: whether a client has received one in this window before.
+    pub is_shown_full: bool,
     /// Whether the counter should get a display name.
     pub needs_name: bool,
     /// Whether the counter has changed and has to be put into the queue of changed counters.
@@ -39,9 +59,21 @@ pub(crate) struct HitOutcome {
     pub in_next_window: bool,
 }
 
+impl CounterHit<'_> {
+    /// Whether the counter records this refusal, so that the node reports it and asks for a part of the rest.
+    pub(crate) fn records(&self, refusal: RefusalReason) -> bool {
+        match refusal {
+            RefusalReason::LimitReached => !self.has_penalty && self.kind != HitKind::Spent,
+            RefusalReason::Forecast | RefusalReason::NodeCap => true,
+            RefusalReason::Held => false,
+        }
+    }
+}
+
 impl HitOutcome {
-    /// An outcome without any of the flags.
+    /// An outcome without room and without any of the flags.
     pub(crate) fn new(usage: u64, refusal: Option<RefusalReason>) -> HitOutcome {
-        HitOutcome { usage, refusal, needs_name: false, newly_dirty: false, in_next_window: false }
+        let (needs_name, newly_dirty, in_next_window) = (false, false, false);
+        HitOutcome { usage, refusal, room: 0, is_shown_full: false, needs_name, newly_dirty, in_next_window }
     }
 }

@@ -32,11 +32,14 @@ fn a_sliding_window_gives_no_second_limit_across_its_edge() {
 }
 
 #[test]
-fn the_penalty_counts_a_refused_request_in_every_limit() {
+fn the_penalty_counts_a_refused_request_only_in_the_limit_that_it_exceeds() {
     let (counters, limits) = (small(9), [sliding(10, 5.0), sliding(60, 100.0)]);
     assert_eq!(admits(&counters, &limits, PENALTY, 0, 20), 5);
     let count = |limit: AnyLimit| counters.window_counts(1, Consistency::Cluster, limit.period, START_MS).current;
-    assert_eq!(limits.map(count), [20, 20]);
+    assert_eq!(limits.map(count), [20, 5]);
+    let penalties =
+        |limit: AnyLimit| counters.window_counts(keys::penalties_of(1), Consistency::Local, limit.period, START_MS);
+    assert_eq!(limits.map(|limit| penalties(limit).current), [15, 0]);
     assert_eq!([15_000, 19_000].map(|at_ms| admits(&counters, &limits, PENALTY, at_ms, 1)), [0, 1]);
 }
 

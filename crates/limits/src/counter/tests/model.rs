@@ -23,6 +23,8 @@ pub(crate) struct ModelCounter {
     consistency: Consistency,
     refused_in: Option<u32>,
     closed_by_forecast: bool,
+    /// Whether a response has shown the window `refused_in` as full.
+    is_shown_full: bool,
     /// What was published last.
     usage: Option<PeerUsage>,
     /// The admission mode that was published last, after the number of its window.
@@ -54,17 +56,19 @@ impl CounterModel {
             let was_refused = counter.refused_in == Some(counted_in.number) && limit <= counter.limit;
             let peer_count =
                 if consistency == Consistency::Local { 0 } else { counter.peer_count(counted_in).unwrap_or(0) };
-            let mut usage = counter.own_count(counted_in) + peer_count;
-            if refusal.is_some() || was_refused {
-                usage = usage.max(limit);
-            }
-            found.push((key, counter, counted_in, limit, refusal, usage));
+            let (count, is_shown_full) =
+                (counter.own_count(counted_in) + peer_count, was_refused && counter.is_shown_full);
+            found.push((key, counter, counted_in, (limit, count, is_shown_full), refusal));
         }
-        let admitted = found.iter().all(|(.., refusal, _)| refusal.is_none());
-        let usage = found.iter().map(|(.., usage)| *usage).collect();
-        for (key, mut counter, counted_in, limit, refusal, _) in found {
+        let admitted = found.iter().all(|(.., refusal)| refusal.is_none());
+        let is_provisional = found.iter().all(|(.., (limit, count, _), _)| count < limit);
+        let mut usage = Vec::new();
+        for (key, mut counter, counted_in, (limit, count, is_shown_full), refusal) in found {
+            let is_reason = refusal.is_some() && (is_provisional || count >= limit);
+            usage.push(if is_reason || is_shown_full { count.max(limit) } else { count });
             if (refusal.is_some() || admitted) && (limit > 0 || self.counters.contains_key(&key)) {
                 counter.record(counted_in, limit, consistency, refusal);
+                counter.is_shown_full |= is_reason;
                 self.counters.insert(key, counter);
             }
         }
@@ -86,9 +90,11 @@ impl CounterModel {
             Consistency::Cluster => {
                 let (peer_count, start_ms) = (counter.peer_count(counted_in), counted_in.start_s() * 1000);
                 let share = (limit / u64::from(self.nodes.max(3))).max(1);
-                if own + peer_count.unwrap_or(0) >= limit
-                    || (now_ms < self.guard_until_ms && start_ms < self.boot_ms && own >= share)
-                {
+                let is_capped = match now_ms < self.boot_ms + 1_000 && counted_in.period == Period::Second {
+                    true => own >= (limit / 20).max(10),
+                    false => now_ms < self.guard_until_ms && start_ms < self.boot_ms && own >= share,
+                };
+                if own + peer_count.unwrap_or(0) >= limit || is_capped {
                     return Some(false);
                 }
                 let applies = counter.mode.0 == counted_in.number && !counter.is_raised_by(limit);
@@ -182,6 +188,7 @@ impl ModelCounter {
             consistency,
             refused_in: None,
             closed_by_forecast: false,
+            is_shown_full: false,
             usage: None,
             mode: (0, AdmissionMode::Forecast),
         }
@@ -209,6 +216,7 @@ impl ModelCounter {
             self.refused = (self.refused + 1) & 0xff_ffff;
             let was_refused = self.refused_in == Some(counted_in.number);
             self.closed_by_forecast = (self.closed_by_forecast && was_refused) || by_forecast;
+            self.is_shown_full &= was_refused;
             self.refused_in = Some(counted_in.number);
         }
         (self.limit, self.consistency) = (limit, consistency);

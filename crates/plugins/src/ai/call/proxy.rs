@@ -100,6 +100,10 @@ pub(crate) fn build(build: &BuildContext<'_>, targets: Vec<TargetConfig>, balanc
 }
 
 impl Plugin for ProxyPlugin {
+    fn may_refuse(&self) -> bool {
+        true
+    }
+
     fn phases(&self) -> Phases {
         let request_body_max = self.0.options.max_request_body_size.0;
         Phases { header_filter: true, body_filter: true, request_body_max, ..Phases::default() }

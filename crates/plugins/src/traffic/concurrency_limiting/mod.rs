@@ -130,6 +130,10 @@ impl Plugin for ConcurrencyLimiting {
         DeclaredLimits::default().with_places(self.limit.is_shared)
     }
 
+    fn may_refuse(&self) -> bool {
+        true
+    }
+
     fn reads_request_map(&self) -> bool {
         false
     }

@@ -4,7 +4,8 @@
 //! `Counters` checks and counts a request in one atomic step, so concurrent requests cannot exceed a limit together.
 //! The option `policy` selects whose requests count: `local` only those to this node, `cluster` those to all nodes.
 //! With `cluster`, the option `guarantee` selects how this node accounts for requests to other nodes that were not
-//! reported yet. `forecast` estimates their number. `strict` divides the limit among the nodes in advance, and each
+//! reported yet. `forecast` estimates their number, and a request that only the estimate refuses waits for the
+//! reports. `strict` divides the limit among the nodes in advance, and each
 //! node admits only its own part; a request may wait for the part of another node.
 //!
 //! Departures from Kong: Kong's policy `cluster` queries the database for each request, and `redis` a Redis server.
@@ -16,7 +17,6 @@ pub(crate) mod response_headers;
 
 use std::borrow::Cow;
 use std::sync::Arc;
-use std::time::Duration;
 
 use http::{HeaderValue, StatusCode};
 use serde::Deserialize;
@@ -24,15 +24,17 @@ use smallvec::SmallVec;
 use tidegate_core::entity::Doc;
 use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, Step};
-use tidegate_limits::counter::strict::{CounterFamily, StrictSubject};
+use tidegate_limits::counter::attempt::Ruling;
+use tidegate_limits::counter::strict::CounterFamily;
 use tidegate_limits::counter::usage::Meter;
-use tidegate_limits::counter::{Consistency, CounterName, Limit, Period, Verdict};
+use tidegate_limits::counter::{Charge, Consistency, CounterName, Limit, LimitHit, Period};
 use uuid::Uuid;
 
 #[doc(hidden)]
 pub use crate::compat::{is_strict, strict_limits};
 use crate::limiting::strict;
 use crate::limiting::subject::LimitBy;
+use crate::limiting::windows::WindowLimits;
 use crate::steps::refuse;
 use crate::traffic::rate_limiting::declaration::DECLARATION;
 
@@ -53,8 +55,12 @@ struct Config {
     error_message: Option<String>,
 }
 
-/// An instance of the plugin, with its config in the form that requests need.
-struct RateLimiting {
+/// An instance of the plugin. Waiting requests share its rules.
+struct RateLimiting(Arc<PeriodRules>);
+
+/// The config in the form that requests need.
+struct PeriodRules {
+    windows: WindowLimits,
     /// Shortest period first.
     limits: SmallVec<[Limit; 6]>,
     /// The values of `limits` for response headers, in the same order.
@@ -72,37 +78,25 @@ struct RateLimiting {
     error_message: Cow<'static, str>,
 }
 
-/// An instance with strict limits.
-struct StrictLimiting {
-    /// Shared with the requests that wait for a right.
-    instance: Arc<RateLimiting>,
-    family: CounterFamily,
-    /// Longest wait for a right.
-    timeout: Duration,
-}
-
 fn build(build: BuildContext<'_>) -> BuildResult {
     let scope = build.scope;
     let config = Config::deserialize(build.config).map_err(|error| error.to_string())?;
     let limits = period_limits(build.config);
     let limit_by = config.limit_by.as_deref().unwrap_or("ip");
-    let timeout = strict::wait_of(config.strict_wait_ms);
-    let instance = RateLimiting {
+    let (route, service) = (scope.route.unwrap_or_default(), scope.service.unwrap_or_default());
+    let strict = (CounterFamily::of(route, service), strict::wait_of(config.strict_wait_ms));
+    Ok(Box::new(RateLimiting(Arc::new(PeriodRules {
+        windows: WindowLimits { limits: limits.iter().map(Limit::any).collect(), strict },
         limit_headers: response_headers::limit_headers(&limits),
         limits,
         limit_by: LimitBy::named(limit_by, config.header_name.as_deref(), config.path.as_deref())?,
         consistency: config.consistency(),
-        route: scope.route.unwrap_or_default(),
-        service: scope.service.unwrap_or_default(),
+        route,
+        service,
         hide_client_headers: config.hide_client_headers,
         error_code: config.error_code(),
         error_message: config.error_message.map_or(Cow::Borrowed("API rate limit exceeded"), Cow::Owned),
-    };
-    if instance.consistency == Consistency::Strict {
-        let family = CounterFamily::of(instance.route, instance.service);
-        return Ok(Box::new(StrictLimiting { instance: Arc::new(instance), family, timeout }));
-    }
-    Ok(Box::new(instance))
+    }))))
 }
 
 /// Returns the limits in the members `second` to `year`, shortest period first.
@@ -113,65 +107,54 @@ pub(crate) fn period_limits(config: &Doc) -> SmallVec<[Limit; 6]> {
 
 impl Plugin for RateLimiting {
     fn limits(&self) -> DeclaredLimits {
-        DeclaredLimits::windows(self.consistency)
+        self.0.windows.declared(self.0.consistency)
     }
 
     fn reads_request_map(&self) -> bool {
         false
     }
 
-    fn meters(&self, exchange: &Exchange<'_>) -> Vec<Meter> {
-        let subject = exchange.counters.subject(self.route, self.service, &self.limit_by.identifier(exchange));
-        Meter::new(subject, self.limit_by.display_name(exchange), self.consistency, 0).for_limits(&self.limits)
-    }
-
-    fn access(&self, exchange: &mut Exchange<'_>) -> Step {
-        self.limit_by.forward_only_subject(exchange);
-        let subject = exchange.counters.subject(self.route, self.service, &self.limit_by.identifier(exchange));
-        let verdict = exchange.counters.hit(subject, self.consistency, &self.limits, exchange.now_ms);
-        self.apply(exchange, subject, &verdict)
-    }
-}
-
-impl Plugin for StrictLimiting {
-    fn limits(&self) -> DeclaredLimits {
-        DeclaredLimits::of(Consistency::Strict, self.instance.limits.iter().map(|limit| (self.family, limit.any())))
-    }
-
-    fn reads_request_map(&self) -> bool {
-        false
+    fn may_refuse(&self) -> bool {
+        true
     }
 
     fn meters(&self, exchange: &Exchange<'_>) -> Vec<Meter> {
-        self.instance.meters(exchange).into_iter().map(|meter| Meter { family: self.family, ..meter }).collect()
+        let rules = &*self.0;
+        let meter = Meter::new(rules.subject(exchange), rules.limit_by.display_name(exchange), rules.consistency, 0);
+        Meter { family: rules.windows.strict.0, ..meter }.for_limits(&rules.limits)
     }
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
-        let StrictLimiting { instance, family, timeout } = self;
-        instance.limit_by.forward_only_subject(exchange);
-        let counters = exchange.counters;
-        let subject = counters.subject(instance.route, instance.service, &instance.limit_by.identifier(exchange));
-        match strict::decide(exchange, StrictSubject { hash: subject, family: *family }, &instance.limits, *timeout) {
-            Ok(verdict) => instance.apply(exchange, subject, &verdict),
-            Err(wait) => {
-                let instance = instance.clone();
-                strict::wait_for_right(counters.clone(), wait, *timeout, move |exchange, verdict| {
-                    instance.apply(exchange, subject, verdict)
-                })
-            }
-        }
+        self.0.decide(exchange, false)
+    }
+
+    fn access_before_checks(&self, exchange: &mut Exchange<'_>) -> Step {
+        self.0.decide(exchange, true)
     }
 }
 
-impl RateLimiting {
-    /// Adds the headers of a verdict to the response, and refuses the request unless it is admitted.
+impl PeriodRules {
     #[inline]
-    fn apply(&self, exchange: &mut Exchange<'_>, subject: u64, verdict: &Verdict) -> Step {
+    fn subject(&self, exchange: &Exchange<'_>) -> u64 {
+        exchange.counters.subject(self.route, self.service, &self.limit_by.identifier(exchange))
+    }
+
+    fn decide(self: &Arc<Self>, exchange: &mut Exchange<'_>, is_held: bool) -> Step {
+        self.limit_by.forward_only_subject(exchange);
+        let subject = self.subject(exchange);
+        let hit = LimitHit { subject, consistency: self.consistency, charge: Charge::ONE, is_held };
+        self.windows.decide(self, exchange, &hit, move |rules, exchange, ruling| rules.apply(exchange, subject, ruling))
+    }
+
+    /// Adds the headers of a ruling to the response, and refuses the request unless it is admitted.
+    #[inline]
+    fn apply(&self, exchange: &mut Exchange<'_>, subject: u64, ruling: &Ruling) -> Step {
+        let verdict = &ruling.verdict;
         if verdict.needs_name {
             exchange.counters.set_name(subject, &self.limits, || self.name(exchange));
         }
         if !self.hide_client_headers {
-            response_headers::add(&self.limits, &self.limit_headers, verdict, exchange.response_headers);
+            response_headers::add(&self.limits, &self.limit_headers, ruling, exchange.response_headers);
         }
         match (verdict.admitted, self.error_code) {
             (true, _) => Step::Continue,

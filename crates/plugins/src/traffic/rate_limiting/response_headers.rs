@@ -5,7 +5,8 @@ use http::HeaderValue;
 use smallvec::SmallVec;
 use tidegate_core::http1::header_name::{StaticHeaderName, header_name};
 use tidegate_core::plugin::values::short_value;
-use tidegate_limits::counter::{Limit, Period, Verdict, Window};
+use tidegate_limits::counter::attempt::Ruling;
+use tidegate_limits::counter::{Limit, Period, Window};
 
 pub(crate) static RATE_LIMIT_LIMIT: StaticHeaderName = header_name!("ratelimit-limit");
 pub(crate) static RATE_LIMIT_REMAINING: StaticHeaderName = header_name!("ratelimit-remaining");
@@ -29,7 +30,7 @@ pub(crate) fn limit_headers(limits: &[Limit]) -> SmallVec<[HeaderValue; 1]> {
 pub(crate) fn add(
     limits: &[Limit],
     limit_headers: &[HeaderValue],
-    verdict: &Verdict,
+    Ruling { verdict, is_provisional, .. }: &Ruling,
     headers: &mut Vec<(&'static StaticHeaderName, HeaderValue)>,
 ) {
     headers.reserve(2 * limits.len() + 4);
@@ -46,7 +47,7 @@ pub(crate) fn add(
         }
     }
     let Some(PeriodLimit { period, values: [limit, remaining], .. }) = tightest else { return };
-    let reset_s = short_value::number(reset_s(period, verdict.at_ms / 1000));
+    let reset_s = short_value::number(if *is_provisional { 1 } else { reset_s(period, verdict.at_ms / 1000) });
     headers.push((&RATE_LIMIT_LIMIT, limit));
     headers.push((&RATE_LIMIT_REMAINING, remaining));
     headers.push((&RATE_LIMIT_RESET, reset_s.clone()));
@@ -55,10 +56,9 @@ pub(crate) fn add(
     }
 }
 
-/// Returns the seconds until the window ends, at least 1. As in Kong, a month has 30 days and a year 365 days.
+/// Returns the seconds until the window ends, at least 1.
 fn reset_s(period: Period, now_s: u64) -> u64 {
-    let elapsed_s = now_s.saturating_sub(Window::at(period, now_s).start_s());
-    period.length_s().saturating_sub(elapsed_s).max(1)
+    Window::at(period, now_s).end_s().saturating_sub(now_s).max(1)
 }
 
 /// Returns a limit or a number of remaining requests as a header value. Limits may be fractions.
@@ -94,6 +94,8 @@ pub(crate) fn names(period: Period) -> &'static [StaticHeaderName; 2] {
 
 #[cfg(test)]
 mod tests {
+    use tidegate_limits::counter::Verdict;
+
     use super::*;
 
     const NOON_S: u64 = 1_764_000_000 / 86_400 * 86_400 + 43_200;
@@ -107,7 +109,7 @@ mod tests {
             needs_name: false,
         };
         let mut headers = Vec::new();
-        add(&limits, &limit_headers(&limits), &verdict, &mut headers);
+        add(&limits, &limit_headers(&limits), &verdict.into(), &mut headers);
         headers.iter().map(|(name, value)| format!("{}: {}", name.lower, value.to_str().unwrap_or_default())).collect()
     }
 
@@ -144,6 +146,14 @@ mod tests {
     fn of_equal_remaining_requests_those_of_the_longer_period_are_reported() {
         let found = header_lines(&[(Period::Second, 2.0), (Period::Hour, 2.0)], &[0, 0], true);
         assert!(found.contains(&"ratelimit-reset: 3585".to_owned()), "{found:?}");
+    }
+
+    #[test]
+    fn months_and_years_end_with_the_calendar() {
+        // 2027-01-31 09:00, 2027-02-01 00:00 and 2028-12-31 09:00.
+        let [january, february, leap_year] = [1_801_386_000, 1_801_440_000, 1_861_866_000];
+        assert_eq!([reset_s(Period::Month, january), reset_s(Period::Year, leap_year)], [15 * 3_600; 2]);
+        assert_eq!(reset_s(Period::Month, february), 28 * 86_400);
     }
 
     #[test]

@@ -80,7 +80,13 @@ impl AdvancedConfig {
             // `service-protection` has no identifier.
             (_, None) => vec![LimitBy::ServiceOrNone],
         };
-        Ok(SubjectSelector { namespace: namespace_id(self.namespace.as_deref(), plugin), attributes })
+        // A shadow runs beside a real limit, and must not count the same request in its counters.
+        let shadow =
+            self.namespace.as_ref().filter(|_| self.shadow == Some(true)).map(|name| format!("\0shadow {name}"));
+        Ok(SubjectSelector {
+            namespace: namespace_id(shadow.as_deref().or(self.namespace.as_deref()), plugin),
+            attributes,
+        })
     }
 
     fn is_sliding(&self) -> bool {

@@ -4,8 +4,8 @@
 //! so that requests which a client's own limit refuses do not use up that of the service.
 //!
 //! A request is counted once: when it is admitted, when it is finally refused if the penalty applies, or with
-//! `count_statuses` when its response has one of these statuses. With `shadow`, a request that would be refused is
-//! recorded and passes, and clients see nothing of the limit.
+//! `count_statuses` when its response has one of these statuses or its client leaves before. With `shadow`, a request
+//! that would be refused is recorded and passes, and clients see nothing of the limit.
 //!
 //! Departures from Kong: the strategies `cluster` and `redis` both use the counts that nodes exchange, whatever
 //! `sync_rate` says except -1.
@@ -18,7 +18,7 @@ mod throttling;
 use std::borrow::Cow;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use http::{HeaderValue, StatusCode};
 use serde::Deserialize;
@@ -27,15 +27,17 @@ use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::values::short_value;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Scope, Step};
-use tidegate_limits::counter::strict::{CounterFamily, StrictSubject};
+use tidegate_limits::counter::attempt::Ruling;
+use tidegate_limits::counter::strict::CounterFamily;
 use tidegate_limits::counter::usage::Meter;
-use tidegate_limits::counter::{AnyLimit, Charge, Consistency, CounterName, Verdict, Window};
+use tidegate_limits::counter::{AnyLimit, Charge, Consistency, CounterName, Counters, LimitHit, Verdict, Window};
 use uuid::Uuid;
 
 #[doc(hidden)]
 pub use crate::compat::has_shared_queue;
 use crate::limiting::identifier::SubjectSelector;
 use crate::limiting::strict;
+use crate::limiting::windows::WindowLimits;
 use crate::steps::{refuse, wait_then};
 use crate::traffic::rate_limiting::response_headers::RETRY_AFTER;
 use crate::traffic::rate_limiting_advanced::config::AdvancedConfig;
@@ -60,15 +62,11 @@ struct AdvancedLimit(Arc<LimitRules>);
 struct LimitRules {
     id: Uuid,
     scope: Scope,
-    /// Shortest window first.
-    limits: SmallVec<[AnyLimit; 2]>,
-    /// In the order of `limits`.
+    windows: WindowLimits,
+    /// In the order of the limits.
     headers: Box<[WindowHeaders]>,
     identifier: SubjectSelector,
     consistency: Consistency,
-    family: CounterFamily,
-    /// Longest wait for a right; `None` unless the limits are strict.
-    strict_wait: Option<Duration>,
     /// How a request counts when it is decided.
     charge: Charge,
     /// Whether a refused request counts. With throttling, `charge` has no penalty, because a request has several tries.
@@ -88,10 +86,21 @@ struct LimitRules {
 struct ResponseTasks(Vec<(Uuid, ResponseTask)>);
 
 enum ResponseTask {
-    /// Count the request if the response has a listed status. The times are those of the admission.
-    Count { subject: u64, unix_ms: u64, since: Instant },
+    /// Count the request if the response has a listed status.
+    Count(Box<OpenCount>),
     /// Append the IETF fields, with this value of `RateLimit`.
     Report(HeaderValue),
+}
+
+/// An admitted request under `count_statuses`. It counts if the value is dropped before a response, as when the client
+/// leaves: the service may have done the work, and the client may have what it wanted.
+struct OpenCount {
+    rules: Arc<LimitRules>,
+    counters: Arc<Counters>,
+    subject: u64,
+    /// The time of the admission, as Unix ms and on the monotonic clock.
+    admitted: (u64, Instant),
+    is_settled: bool,
 }
 
 /// `policy_prefix` begins the names of the limits in the IETF fields.
@@ -107,10 +116,12 @@ fn build(build: BuildContext<'_>, policy_prefix: &str) -> BuildResult {
     Ok(Box::new(AdvancedLimit(Arc::new(LimitRules {
         id: build.id,
         scope: build.scope,
-        family: CounterFamily::of(identifier.namespace, Uuid::nil()),
+        windows: WindowLimits {
+            limits: limits[..].into(),
+            strict: (CounterFamily::of(identifier.namespace, Uuid::nil()), strict::wait_of(config.strict_wait_ms)),
+        },
         identifier,
         consistency: config.consistency(),
-        strict_wait: (config.consistency() == Consistency::Strict).then(|| strict::wait_of(config.strict_wait_ms)),
         charge: Charge { amount, has_penalty: has_penalty && throttling.is_none(), is_shadow },
         has_penalty,
         throttling,
@@ -121,16 +132,14 @@ fn build(build: BuildContext<'_>, policy_prefix: &str) -> BuildResult {
         error_code: StatusCode::from_u16(config.error_code.unwrap_or(429)).map_err(|error| error.to_string())?,
         error_message: config.error_message.map_or(Cow::Borrowed("API rate limit exceeded"), Cow::Owned),
         count_statuses: config.count_statuses,
-        limits,
         headers,
     }))))
 }
 
 impl Plugin for AdvancedLimit {
     fn limits(&self) -> DeclaredLimits {
-        let LimitRules { limits, consistency, family, throttling, .. } = &*self.0;
-        let declared = DeclaredLimits::of(*consistency, limits.iter().map(|limit| (*family, *limit)));
-        declared.with_places(throttling.is_some() && *consistency != Consistency::Local)
+        let LimitRules { windows, consistency, throttling, .. } = &*self.0;
+        windows.declared(*consistency).with_places(throttling.is_some() && *consistency != Consistency::Local)
     }
 
     fn reads_request_map(&self) -> bool {
@@ -141,6 +150,14 @@ impl Plugin for AdvancedLimit {
         Phases { header_filter: self.0.count_statuses.is_some() || self.0.ietf_policy.is_some(), ..Phases::default() }
     }
 
+    fn may_refuse(&self) -> bool {
+        !self.is_shadow()
+    }
+
+    fn is_shadow(&self) -> bool {
+        self.0.charge.is_shadow
+    }
+
     fn set_consumer_group(&mut self, id: Uuid) {
         if let Some(rules) = Arc::get_mut(&mut self.0) {
             rules.identifier.set_consumer_group(id);
@@ -148,15 +165,17 @@ impl Plugin for AdvancedLimit {
     }
 
     fn meters(&self, exchange: &Exchange<'_>) -> Vec<Meter> {
-        let LimitRules { identifier, consistency, limits, .. } = &*self.0;
+        let LimitRules { identifier, consistency, windows, .. } = &*self.0;
         let meter = Meter::new(identifier.subject(exchange), identifier.display_name(exchange), *consistency, 0);
-        Meter { limit_by: identifier.kinds(exchange), family: self.0.family, ..meter }.for_limits(&limits[..])
+        Meter { limit_by: identifier.kinds(exchange), family: windows.strict.0, ..meter }.for_limits(&windows.limits)
     }
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
-        self.0.identifier.forward_only_subject(exchange);
-        let subject = self.0.identifier.subject(exchange);
-        self.0.decide(exchange, subject, None)
+        self.0.access(exchange, false)
+    }
+
+    fn access_before_checks(&self, exchange: &mut Exchange<'_>) -> Step {
+        self.0.access(exchange, true)
     }
 
     fn header_filter(&self, exchange: &mut Exchange<'_>, head: &mut ResponseHead) {
@@ -165,110 +184,112 @@ impl Plugin for AdvancedLimit {
         let own: SmallVec<[_; 2]> = tasks.extract_if(.., |(id, _)| *id == rules.id).collect();
         for (_, task) in own {
             match (task, &rules.count_statuses, &rules.ietf_policy) {
-                (ResponseTask::Count { subject, unix_ms, since }, Some(statuses), _)
-                    if statuses.contains(&head.status.as_u16()) =>
-                {
-                    rules.count(exchange, subject, unix_ms + since.elapsed().as_millis() as u64);
+                (ResponseTask::Count(mut count), Some(statuses), _) => {
+                    if count.settle(statuses.contains(&head.status.as_u16())) {
+                        exchange.counters.set_name(count.subject, &rules.windows.limits, || rules.name(exchange));
+                    }
                 }
                 // Appended, because the service may have limits of its own.
                 (ResponseTask::Report(state), _, Some(policy)) => {
                     head.headers.append(IETF_POLICY, policy.clone());
                     head.headers.append(IETF_STATE, state);
                 }
-                (ResponseTask::Count { .. } | ResponseTask::Report(_), ..) => {}
+                (ResponseTask::Count(_) | ResponseTask::Report(_), ..) => {}
             }
         }
     }
 }
 
+impl OpenCount {
+    /// Only the first call counts. Returns whether the counters need a name.
+    fn settle(&mut self, counts: bool) -> bool {
+        let (rules, now_ms) = (&self.rules, self.admitted.0 + self.admitted.1.elapsed().as_millis() as u64);
+        !std::mem::replace(&mut self.is_settled, true)
+            && counts
+            && self.counters.charge(self.subject, rules.consistency, &rules.windows.limits, Charge::spent(1), now_ms)
+    }
+}
+
+impl Drop for OpenCount {
+    fn drop(&mut self) {
+        self.settle(true);
+    }
+}
+
 impl LimitRules {
-    /// Decides one try of a request. `waiter`: its place in the queue, after the first try.
-    fn decide(self: &Arc<Self>, exchange: &mut Exchange<'_>, subject: u64, waiter: Option<Waiter>) -> Step {
-        let (counters, limits, now_ms) = (exchange.counters, &self.limits[..], exchange.now_ms);
-        let verdict = match self.strict_wait {
-            None => counters.hit_any(subject, self.consistency, limits, self.charge, now_ms),
-            Some(timeout) => {
-                match strict::decide(exchange, StrictSubject { hash: subject, family: self.family }, limits, timeout) {
-                    Ok(verdict) => verdict,
-                    Err(wait) => {
-                        let rules = Arc::clone(self);
-                        return strict::wait_for_right(
-                            Arc::clone(counters),
-                            wait,
-                            timeout,
-                            move |exchange, verdict| rules.conclude(exchange, subject, waiter, verdict),
-                        );
-                    }
-                }
-            }
-        };
-        self.conclude(exchange, subject, waiter, &verdict)
+    fn access(self: &Arc<Self>, exchange: &mut Exchange<'_>, is_held: bool) -> Step {
+        self.identifier.forward_only_subject(exchange);
+        let subject = self.identifier.subject(exchange);
+        self.decide(exchange, LimitHit { subject, consistency: self.consistency, charge: self.charge, is_held }, None)
     }
 
-    /// Lets a request pass, wait or fail, as the verdict says.
+    /// Decides one try of a request. `waiter`: its place in the queue, after the first try.
+    fn decide(self: &Arc<Self>, exchange: &mut Exchange<'_>, hit: LimitHit, waiter: Option<Waiter>) -> Step {
+        self.windows
+            .decide(self, exchange, &hit, move |rules, exchange, ruling| rules.conclude(exchange, hit, waiter, ruling))
+    }
+
+    /// Lets a request pass, wait or fail, as the ruling says.
     fn conclude(
         self: &Arc<Self>,
         exchange: &mut Exchange<'_>,
-        subject: u64,
+        hit: LimitHit,
         waiter: Option<Waiter>,
-        verdict: &Verdict,
+        ruling: &Ruling,
     ) -> Step {
+        let (subject, verdict, counters) = (hit.subject, &ruling.verdict, exchange.counters);
         if verdict.needs_name {
-            exchange.counters.set_name(subject, &self.limits[..], || self.name(exchange));
+            counters.set_name(subject, &self.windows.limits, || self.name(exchange));
         }
         if verdict.admitted {
             if self.count_statuses.is_some() {
-                let task = ResponseTask::Count { subject, unix_ms: exchange.now_ms, since: Instant::now() };
-                self.defer(exchange, task);
+                let (rules, counters, admitted) =
+                    (Arc::clone(self), Arc::clone(counters), (exchange.now_ms, Instant::now()));
+                let count = OpenCount { rules, counters, subject, admitted, is_settled: false };
+                self.defer(exchange, ResponseTask::Count(Box::new(count)));
             }
-            self.report(exchange, subject, verdict);
+            self.report(exchange, subject, ruling);
             return Step::Continue;
         }
         if self.charge.is_shadow {
-            exchange.counters.shadow().record(self.id, subject, exchange.now_ms, || self.name(exchange));
+            counters.shadow().record(self.id, subject, exchange.now_ms, || self.name(exchange));
             return Step::Continue;
         }
         if let Some(throttling) = &self.throttling {
             if let Some(waiter) = throttling.next_try(exchange, subject, waiter) {
                 let (rules, pause) = (Arc::clone(self), tokio::time::sleep(throttling.interval));
-                return wait_then(pause, move |exchange, ()| rules.decide(exchange, subject, Some(waiter)));
+                return wait_then(pause, move |exchange, ()| rules.decide(exchange, hit, Some(waiter)));
             }
-            if self.has_penalty {
-                self.count(exchange, subject, exchange.now_ms);
+            if self.has_penalty && !ruling.is_provisional {
+                counters.penalize(&hit, &self.windows.limits, verdict, exchange.now_ms);
             }
         }
-        self.report(exchange, subject, verdict);
+        self.report(exchange, subject, ruling);
         refuse(self.error_code, self.error_message.clone())
     }
 
-    /// Counts one request in all windows, without a decision.
-    fn count(&self, exchange: &Exchange<'_>, subject: u64, unix_ms: u64) {
-        if exchange.counters.charge(subject, self.consistency, &self.limits, Charge::spent(1), unix_ms) {
-            exchange.counters.set_name(subject, &self.limits[..], || self.name(exchange));
-        }
-    }
-
     /// Adds the response headers for a final verdict.
-    fn report(&self, exchange: &mut Exchange<'_>, subject: u64, verdict: &Verdict) {
+    fn report(&self, exchange: &mut Exchange<'_>, subject: u64, ruling: &Ruling) {
+        let (verdict, limits) = (&ruling.verdict, &self.windows.limits);
         if !self.has_client_headers && self.ietf_policy.is_none() {
             return;
         }
-        let counted = if verdict.admitted { self.charge.amount } else { u64::from(self.has_penalty) };
+        let counted = if verdict.admitted { self.charge.amount } else { 0 };
         let remaining = |at: usize| {
             let usage = verdict.usage.get(at).copied().unwrap_or(0);
-            (self.limits[at].limit as u64).saturating_sub(usage.saturating_add(counted))
+            (limits[at].limit as u64).saturating_sub(usage.saturating_add(counted))
         };
         // The tightest window has the fewest remaining requests, and of several such the one that is reset last.
         let (mut tightest, mut fewest, mut reset_s) = (0, u64::MAX, 0);
-        for (at, limit) in self.limits.iter().enumerate().filter(|(at, _)| verdict.admitted || remaining(*at) == 0) {
+        for (at, limit) in limits.iter().enumerate().filter(|(at, _)| verdict.admitted || remaining(*at) == 0) {
             let its_reset_s = self.reset_s(exchange, subject, limit, verdict);
             if remaining(at) < fewest || (remaining(at) == fewest && its_reset_s >= reset_s) {
                 (tightest, fewest, reset_s) = (at, remaining(at), its_reset_s);
             }
         }
-        let reset_s = reset_s.max(1);
+        let reset_s = if ruling.is_provisional { 1 } else { reset_s.max(1) };
         if self.has_client_headers {
-            exchange.response_headers.reserve(2 * self.limits.len() + 4);
+            exchange.response_headers.reserve(2 * limits.len() + 4);
             for (at, headers) in self.headers.iter().enumerate() {
                 headers.add(remaining(at), (at == tightest).then_some(reset_s), exchange.response_headers);
             }

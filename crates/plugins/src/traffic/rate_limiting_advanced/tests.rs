@@ -6,7 +6,7 @@ use tidegate_core::entity::validate::rejection::Rejection;
 use tidegate_core::entity::write::{Intent, prepare_standalone};
 use tidegate_core::plugin::directory::Principal;
 use tidegate_core::plugin::tools::Tools;
-use tidegate_limits::counter::Counters;
+use tidegate_limits::counter::{AdmissionMode, AnyPeriod, PeerUsage};
 
 use super::*;
 use crate::bundled::{declarations, definition};
@@ -101,7 +101,7 @@ fn headers_name_each_window_and_the_tightest_one() {
     assert_eq!(send(&counters, &*plugin, at(0)).1, expected);
     assert_eq!(passed(&counters, &*plugin, at(0), 4), 4);
     let refused = send(&counters, &*plugin, at(0));
-    assert_eq!((refused.0.as_str(), refused.header("x-ratelimit-remaining-hour")), (REFUSED, Some("94")));
+    assert_eq!((refused.0.as_str(), refused.header("x-ratelimit-remaining-hour")), (REFUSED, Some("95")));
     // Six requests count, and weigh four once a third of the next window has passed.
     assert_eq!([refused.header("ratelimit-reset"), refused.header("retry-after")], [Some("40"); 2]);
     assert_eq!(send(&counters, &*plugin, at(40_000)).0, "continue");
@@ -257,6 +257,29 @@ async fn throttled_requests_wait_in_a_bounded_queue_and_count_once() {
     // Three requests have counted, and still weigh one at the end of the next window.
     let fifth = retry(fifth, 19_000).await;
     assert_eq!(describe(&retry(fifth, 20_000).await), "continue");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refusal_by_forecast_comes_after_a_wait_and_has_no_penalty() {
+    let plugin = advanced(json!({"limit": [10], "window_size": [3_600], "strategy": "cluster"}));
+    let mut fixture = ExchangeFixture::get("/");
+    let (counters, mut exchange) = (Arc::clone(&fixture.counters), fixture.exchange());
+    assert_eq!(describe(&plugin.access(&mut exchange)), "continue");
+    let (subject, period) = (plugin.meters(&exchange)[0].subject, AnyPeriod::sliding(3_600).unwrap());
+    let (window, mode) = (Window::at(period, NOW_S), AdmissionMode::Forecast);
+    let forecast_from_ms = NOW_S * 1_000 - 100;
+    let rush =
+        PeerUsage { window, admitted: 7, rate_per_ms: 1.0, forecast_from_ms, next_rate_per_ms: 0.0, mode, next_cap: 0 };
+    assert!(counters.publish(counters.find(Counters::key(subject, period)).unwrap(), &rush, NOW_S * 1_000));
+    let [first, second, third] = [(); 3].map(|()| plugin.access(&mut exchange));
+    assert_eq!([&first, &second, &third].map(describe), ["wait", "wait", REFUSED], "the counts have room for two");
+    let (Step::Wait(wait), began) = (first, tokio::time::Instant::now()) else { panic!() };
+    assert_eq!((describe(&wait.await(&mut exchange)).as_str(), began.elapsed().as_secs()), (REFUSED, 2));
+    assert_eq!(
+        exchange.response_headers.last().map(|(name, value)| (name.lower, value.as_bytes())),
+        Some(("retry-after", &b"1"[..]))
+    );
+    assert_eq!(counters.window_counts(subject, Consistency::Cluster, period, NOW_S * 1_000).current, 8);
 }
 
 #[test]

@@ -131,6 +131,10 @@ fn default_message(status_code: u16) -> Option<&'static str> {
 }
 
 impl Plugin for RequestTermination {
+    fn may_refuse(&self) -> bool {
+        self.status.as_u16() >= 400
+    }
+
     fn phases(&self) -> Phases {
         let request_body_max = match self.content {
             TerminationContent::Fixed { .. } => 0,

@@ -167,6 +167,10 @@ impl Plugin for ResponseRateLimiting {
         DeclaredLimits::windows(self.consistency)
     }
 
+    fn may_refuse(&self) -> bool {
+        self.block_on_first_violation
+    }
+
     fn phases(&self) -> Phases {
         Phases { header_filter: true, body_filter: true, ..Phases::default() }
     }

@@ -1,0 +1,82 @@
+//! Decides a request under limits in windows, and lets it wait for the rights or the reports of peers.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidegate_core::plugin::exchange::held_counts::HeldCounts;
+use tidegate_core::plugin::limits::DeclaredLimits;
+use tidegate_core::plugin::{Exchange, Step};
+use tidegate_limits::counter::attempt::{ReportWait, Ruling};
+use tidegate_limits::counter::strict::{CounterFamily, StrictSubject};
+use tidegate_limits::counter::{AnyLimit, Consistency, LimitHit};
+use tokio::time::{Instant, sleep};
+
+use crate::steps::wait_then;
+
+/// The limits of one instance.
+pub(crate) struct WindowLimits {
+    /// Shortest window first.
+    pub limits: Box<[AnyLimit]>,
+    /// Only for strict limits: their family, and the longest wait for a right.
+    pub strict: (CounterFamily, Duration),
+}
+
+impl WindowLimits {
+    pub(crate) fn declared(&self, consistency: Consistency) -> DeclaredLimits {
+        DeclaredLimits::of(consistency, self.limits.iter().map(|limit| (self.strict.0, *limit)))
+    }
+
+    /// Continues with `then` when the request is decided. `rules` is the part of the instance that `then` needs.
+    #[inline]
+    pub(crate) fn decide<R: 'static>(
+        &self,
+        rules: &Arc<R>,
+        exchange: &mut Exchange<'_>,
+        hit: &LimitHit,
+        then: impl FnOnce(&Arc<R>, &mut Exchange<'_>, &Ruling) -> Step + 'static,
+    ) -> Step {
+        let (counters, now_ms, (family, timeout)) = (exchange.counters, exchange.now_ms, self.strict);
+        let conclude = |rules: &Arc<R>, exchange: &mut Exchange<'_>, ruling: &mut Ruling| {
+            if let Some(hold) = ruling.hold.take() {
+                HeldCounts::add(exchange, hold);
+            }
+            then(rules, exchange, ruling)
+        };
+        if hit.consistency != Consistency::Strict {
+            return match counters.try_hit(hit, &self.limits, now_ms) {
+                Ok(mut ruling) => conclude(rules, exchange, &mut ruling),
+                Err(wait) => conclude_later(rules, wait_for_reports(wait, now_ms), conclude),
+            };
+        }
+        let subject = StrictSubject { hash: hit.subject, family };
+        match counters.strict().attempt(subject, &self.limits, !timeout.is_zero(), now_ms) {
+            Ok(verdict) => conclude(rules, exchange, &mut verdict.into()),
+            Err(wait) => {
+                let counters = Arc::clone(counters);
+                conclude_later(rules, async move { counters.strict().wait(wait, timeout).await.into() }, conclude)
+            }
+        }
+    }
+}
+
+#[cold]
+fn conclude_later<R: 'static>(
+    rules: &Arc<R>,
+    ruling: impl Future<Output = Ruling> + 'static,
+    conclude: impl FnOnce(&Arc<R>, &mut Exchange<'_>, &mut Ruling) -> Step + 'static,
+) -> Step {
+    let rules = Arc::clone(rules);
+    wait_then(ruling, move |exchange, mut ruling| conclude(&rules, exchange, &mut ruling))
+}
+
+/// `unix_ms`: the time of the first try.
+async fn wait_for_reports(mut wait: Box<ReportWait>, unix_ms: u64) -> Ruling {
+    let began = Instant::now();
+    loop {
+        sleep(Duration::from_millis(wait.pause_ms)).await;
+        match wait.retry(unix_ms + began.elapsed().as_millis() as u64) {
+            Ok(ruling) => return ruling,
+            Err(next) => wait = next,
+        }
+    }
+}
