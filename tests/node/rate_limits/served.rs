@@ -133,7 +133,10 @@ fn a_penalty_stays_in_its_window(shop: &Shop, backend: &Backend) {
     let windows = json!({"limit": [5, 100], "window_size": [3_600, 86_400], "strategy": "cluster"});
     shop.add("sliding", backend, &[("rate-limiting-advanced", windows)]);
     assert_eq!(shop.served("sliding", 120), 5);
-    assert_eq!(shop.usage("sliding", "used"), [120, 5]);
+    assert_eq!(
+        ["counted", "penalty", "used"].map(|member| shop.usage("sliding", member)),
+        [[5, 5], [115, 0], [120, 5]]
+    );
 }
 
 fn a_shadow_runs_beside_the_real_limit(shop: &Shop, backend: &Backend) {

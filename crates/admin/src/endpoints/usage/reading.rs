@@ -26,6 +26,8 @@ pub(super) struct UsageReading {
     /// Cluster time of the reading in Unix ms.
     at_ms: u64,
     by_node: BTreeMap<String, NodeUsage>,
+    /// The part of these counts that consists of penalties.
+    penalties: Option<Box<UsageReading>>,
 }
 
 /// A counter in a response. `contract::usage` describes the members.
@@ -44,6 +46,7 @@ pub(crate) struct UsageRow {
     pub window_end: Option<u64>,
     pub limit: u64,
     counted: u64,
+    penalty: u64,
     pub credit: u64,
     pub used: u64,
     pub remaining: u64,
@@ -66,10 +69,12 @@ pub(super) async fn read(
     unix_ms: u64,
 ) -> (Vec<UsageReading>, BTreeSet<String>) {
     let (view, at_ms) = (cluster.view(), counters.cluster_ms(unix_ms));
-    let mut readings: Vec<_> =
-        meters.into_iter().map(|found| UsageReading { found, at_ms, by_node: BTreeMap::new() }).collect();
+    let unread = |found| UsageReading { found, at_ms, by_node: BTreeMap::new(), penalties: None };
+    let apart = |it: &FoundMeter| Some(FoundMeter { meter: it.meter.penalties()?, plugin_name: "".into(), ..*it });
+    let mut penalties: Vec<_> = meters.iter().filter_map(apart).map(unread).collect();
+    let mut readings: Vec<_> = meters.into_iter().map(unread).collect();
     let mut queries = Vec::new();
-    for part in readings.chunks_mut(QUERY_LEN) {
+    for part in readings.chunks_mut(QUERY_LEN).chain(penalties.chunks_mut(QUERY_LEN)) {
         let query = UsageQuery::new(part.iter().map(|reading| &reading.found.meter), at_ms);
         let own = (view.me.clone(), Ok(counters.node_usage(&query)));
         let peers = cluster.call_all(USAGE, &query);
@@ -82,6 +87,8 @@ pub(super) async fn read(
         });
     }
     join_all(queries).await;
+    let sliding = readings.iter_mut().filter(|reading| reading.found.meter.penalties().is_some());
+    sliding.zip(penalties).for_each(|(reading, penalties)| reading.penalties = Some(Box::new(penalties)));
     let members = view.nodes.into_iter().filter(|member| member.state != MemberState::Left);
     let is_missing = |node: &String| readings.iter().any(|reading| !reading.by_node.contains_key(node));
     let missing = members.map(|member| member.node_id).filter(is_missing).collect();
@@ -128,7 +135,8 @@ impl UsageReading {
             .iter()
             .filter_map(|(node, counted, credit)| Some(((*node)?.to_owned(), counted.saturating_sub(*credit))));
         let most_used = totals.iter().max_by_key(|(_, counted, credit)| i128::from(*counted) - i128::from(*credit));
-        let (_, counted, credit) = most_used.copied().unwrap_or_default();
+        let (node, counted, credit) = most_used.copied().unwrap_or_default();
+        let penalty = self.penalty(node).min(counted);
         // Only the unspent rights of a strict limit outlast the nodes that leave.
         let (used, remaining) = if meter.consistency == Consistency::Strict {
             let used = counted.saturating_sub(credit);
@@ -151,7 +159,8 @@ impl UsageReading {
             window_start: counter.map(|(_, window)| window.start_s()),
             window_end: counter.map(|(_, window)| window.end_s()),
             limit: meter.limit,
-            counted,
+            counted: counted - penalty,
+            penalty,
             credit,
             used,
             remaining,
@@ -174,6 +183,14 @@ impl UsageReading {
             totals.fold(self.sum(|usage| usage.own[at]), u64::max)
         };
         vec![(None, [count(0), count(1)])]
+    }
+
+    /// Returns the penalties that still count, for one of the nodes of `counts`.
+    fn penalty(&self, node: Option<&str>) -> u64 {
+        let counts = self.penalties.iter().flat_map(|it| it.counts()).find(|(other, _)| *other == node);
+        counts.zip(self.counter()).map_or(0, |((_, [current, previous]), (_, window))| {
+            WindowCounts { window, current, previous, at_ms: self.at_ms }.usage()
+        })
     }
 
     fn sum(&self, number: impl Fn(&NodeUsage) -> u64) -> u64 {

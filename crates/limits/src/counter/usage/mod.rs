@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::counter::any_period::AnyPeriod;
 use crate::counter::estimated::EstimatedCounters;
+use crate::counter::keys::penalties_of;
 use crate::counter::limit::Limit;
 use crate::counter::period::Consistency;
 use crate::counter::strict::{CounterFamily, StrictCounters, StrictSubject};
@@ -68,6 +69,11 @@ impl Meter {
             period: None,
             limit,
         }
+    }
+
+    /// Returns the meter of the penalties that the counts of this one contain. Only sliding windows have any.
+    pub fn penalties(&self) -> Option<Self> {
+        self.period?.is_sliding().then(|| Self { subject: penalties_of(self.subject), ..self.clone() })
     }
 
     /// Returns one meter of the same subject for each limit.
