@@ -93,6 +93,7 @@ fn limits_count_what_is_served() {
     shop.post("/consumers", json!({"username": "ann"}));
     shop.post("/consumers/ann/key-auth", json!({"key": "ann"}));
     what_a_later_plugin_refuses_does_not_count(&shop, &backend);
+    a_strict_limit_gets_its_rights_back(&shop, &backend);
     what_finds_no_place_does_not_count(&shop, &silent, &arrivals);
     a_client_that_hangs_up_is_counted(&shop, &silent, &arrivals);
     a_penalty_stays_in_its_window(&shop, &backend);
@@ -113,6 +114,18 @@ fn what_a_later_plugin_refuses_does_not_count(shop: &Shop, backend: &Backend) {
         shop.add(name, backend, &[quota.clone(), ("rate-limiting-advanced", per_day(50, json!({}))), later]);
         assert_eq!((shop.served(name, 30), shop.usage(name, "counted")), (served, vec![counted; 2]), "{name}");
     }
+}
+
+fn a_strict_limit_gets_its_rights_back(shop: &Shop, backend: &Backend) {
+    let quota = json!({"month": 20, "policy": "cluster", "guarantee": "strict", "strict_wait_ms": 10_000});
+    let protection = per_day(5, json!({"error_code": 503}));
+    shop.add("exact", backend, &[("rate-limiting", quota), ("service-protection", protection)]);
+    shop.0.until_within(WAIT_MAX, "strict limits do not begin", |fleet| {
+        fleet.admin(0, "POST", "/cluster/strict", Value::Null).status < 300
+    });
+    shop.0.until_within(WAIT_MAX, "the node has no rights", |_| shop.usage("exact", "remaining") == [20]);
+    assert_eq!((shop.served("exact", 30), shop.status("exact")), (5, 503));
+    assert_eq!(["counted", "remaining"].map(|member| shop.usage("exact", member)), [[5], [15]]);
 }
 
 fn what_finds_no_place_does_not_count(shop: &Shop, silent: &Backend, arrivals: &mpsc::Receiver<TcpStream>) {

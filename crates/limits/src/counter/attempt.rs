@@ -6,7 +6,8 @@
 //! for; further ones exceed the limit in any case, and are refused at once.
 //!
 //! **Holding.** A count never shrinks. So a request that a later plugin may still refuse is not counted, but uses the
-//! limit on this node until it is settled. Peers do not see it before.
+//! limit on this node until it is settled. Peers do not see it before. Under a strict limit it takes its rights, and
+//! returns them if it is refused.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -63,7 +64,11 @@ pub struct ReportWait {
 
 /// An admitted request that is not counted yet. Dropping the value gives its part of the limits back.
 #[derive(Debug)]
-pub struct CountHold(OpenRequest);
+pub struct CountHold {
+    request: OpenRequest,
+    /// For strict limits, until the request counts: the cluster time at which it took its rights.
+    rights_ms: Option<u64>,
+}
 
 /// A request that is one of the waiting or held ones of its subject while this value exists.
 #[derive(Debug)]
@@ -80,6 +85,15 @@ impl Counters {
     /// strict limits.
     pub fn try_hit(self: &Arc<Self>, hit: &LimitHit, limits: &[AnyLimit], unix_ms: u64) -> HitAttempt {
         self.attempt(hit, limits, None, unix_ms)
+    }
+
+    /// Returns the ruling for a verdict of `StrictCounters::try_hit`.
+    pub fn hold_rights(self: &Arc<Self>, hit: &LimitHit, limits: &[AnyLimit], verdict: Verdict) -> Ruling {
+        let hold = (hit.is_held && verdict.admitted).then(|| {
+            let request = self.open_request(hit, limits, HELD, &mut self.reservations.of(hit.subject));
+            Box::new(CountHold { request, rights_ms: Some(verdict.at_ms) })
+        });
+        Ruling { hold, ..verdict.into() }
     }
 
     /// Charges the penalty for a refusal that had none, in the limits that the verdict shows as used up.
@@ -107,7 +121,9 @@ impl Counters {
             drop(amounts);
             return self.wait_or_refuse(hit, limits, (verdict, &refusing), (arrival_ms.unwrap_or(unix_ms), unix_ms));
         }
-        let hold = amounts.map(|mut amounts| Box::new(CountHold(self.open_request(hit, limits, HELD, &mut amounts))));
+        let hold = amounts.map(|mut amounts| {
+            Box::new(CountHold { request: self.open_request(hit, limits, HELD, &mut amounts), rights_ms: None })
+        });
         Ok(Ruling { verdict, is_provisional: false, hold })
     }
 
@@ -191,9 +207,27 @@ impl ReportWait {
 
 impl CountHold {
     /// Counts the request.
-    pub fn settle(self, unix_ms: u64) {
-        let OpenRequest { counters, hit, limits, .. } = &self.0;
-        counters.charge(hit.subject, hit.consistency, limits, Charge::spent(hit.charge.amount), unix_ms);
+    pub fn settle(mut self, unix_ms: u64) {
+        let OpenRequest { counters, hit, limits, .. } = &self.request;
+        let Some(rights_ms) = self.rights_ms.take() else {
+            counters.charge(hit.subject, hit.consistency, limits, Charge::spent(hit.charge.amount), unix_ms);
+            return;
+        };
+        let now_ms = counters.cluster_ms(unix_ms);
+        for limit in
+            limits.iter().filter(|it| Window::at(it.period, rights_ms / 1_000) == Window::at(it.period, now_ms / 1_000))
+        {
+            counters.strict.carryover.add(hit.subject, &[*limit], 1, unix_ms);
+        }
+    }
+}
+
+impl Drop for CountHold {
+    fn drop(&mut self) {
+        let (OpenRequest { counters, hit, limits, .. }, Some(rights_ms)) = (&self.request, self.rights_ms) else {
+            return;
+        };
+        limits.iter().for_each(|it| counters.strict.give_back(hit.subject, Window::at(it.period, rights_ms / 1_000)));
     }
 }
 

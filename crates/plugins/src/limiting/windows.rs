@@ -49,11 +49,13 @@ impl WindowLimits {
             };
         }
         let subject = StrictSubject { hash: hit.subject, family };
-        match counters.strict().attempt(subject, &self.limits, !timeout.is_zero(), now_ms) {
-            Ok(verdict) => conclude(rules, exchange, &mut verdict.into()),
+        match counters.strict().try_hit(subject, &self.limits, (!timeout.is_zero(), hit.is_held), now_ms) {
+            Ok(verdict) => conclude(rules, exchange, &mut counters.hold_rights(hit, &self.limits, verdict)),
             Err(wait) => {
-                let counters = Arc::clone(counters);
-                conclude_later(rules, async move { counters.strict().wait(wait, timeout).await.into() }, conclude)
+                let (counters, hit, limits) = (Arc::clone(counters), *hit, self.limits.clone());
+                let ruling =
+                    async move { counters.hold_rights(&hit, &limits, counters.strict().wait(wait, timeout).await) };
+                conclude_later(rules, ruling, conclude)
             }
         }
     }

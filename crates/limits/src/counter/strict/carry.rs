@@ -65,7 +65,7 @@ impl Carryover {
     }
 
     /// Counts requests that strict limits have admitted, or the used part of a reservation.
-    pub(super) fn add<P: Copy + Into<AnyPeriod>>(&self, subject: u64, limits: &[Limit<P>], amount: u64, unix_ms: u64) {
+    pub(crate) fn add<P: Copy + Into<AnyPeriod>>(&self, subject: u64, limits: &[Limit<P>], amount: u64, unix_ms: u64) {
         let Some(estimated) = self.estimated.as_ref().filter(|_| self.is_on()) else { return };
         let long: SmallVec<[_; 6]> = limits.iter().map(Limit::any).filter(|limit| is_long(limit.period)).collect();
         let charge = Charge { amount, has_penalty: true, ..Charge::ONE };

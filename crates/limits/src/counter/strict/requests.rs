@@ -7,7 +7,8 @@ use smallvec::SmallVec;
 use tokio::time::Instant;
 
 use crate::counter::any_period::AnyPeriod;
-use crate::counter::calendar::Window;
+use crate::counter::calendar::{AnyWindow, Window};
+use crate::counter::keys::key_of;
 use crate::counter::limit::{Limit, Verdict};
 use crate::counter::period::Consistency;
 use crate::counter::strict::StrictCounters;
@@ -19,9 +20,19 @@ use crate::counter::strict::wait::{RECORD_WAIT, RightWait};
 impl StrictCounters {
     /// Decides a request and spends its rights if it is admitted; see [`crate::counter::Counters::hit_any`].
     pub fn hit<P: Copy + Into<AnyPeriod>>(&self, subject: StrictSubject, limits: &[Limit<P>], unix_ms: u64) -> Verdict {
+        self.decide(subject, limits, false, unix_ms)
+    }
+
+    fn decide<P: Copy + Into<AnyPeriod>>(
+        &self,
+        subject: StrictSubject,
+        limits: &[Limit<P>],
+        is_held: bool,
+        unix_ms: u64,
+    ) -> Verdict {
         let (windows, mut outcome) = (self.window_limits(subject, limits, unix_ms), StrictHitOutcome::default());
         let verdict = self.shard_of(subject.hash).hit(&windows, self.cluster_ms(unix_ms), &mut outcome);
-        if verdict.admitted {
+        if verdict.admitted && !is_held {
             self.carryover.add(subject.hash, limits, 1, unix_ms);
         }
         self.report(outcome);
@@ -47,17 +58,28 @@ impl StrictCounters {
         awaits_rights: bool,
         unix_ms: u64,
     ) -> Result<Verdict, Box<RightWait>> {
+        self.try_hit(subject, limits, (awaits_rights, false), unix_ms)
+    }
+
+    /// Like `attempt`. With `is_held`, the caller passes an admitted request to `Counters::hold_rights`.
+    pub fn try_hit<P: Copy + Into<AnyPeriod>>(
+        &self,
+        subject: StrictSubject,
+        limits: &[Limit<P>],
+        (awaits_rights, is_held): (bool, bool),
+        unix_ms: u64,
+    ) -> Result<Verdict, Box<RightWait>> {
         let (windows, mut outcome) = (self.window_limits(subject, limits, unix_ms), StrictHitOutcome::default());
         let mut shard = self.shard_of(subject.hash);
         let changes = shard.changes_to_await(&windows, awaits_rights, &mut outcome);
         let verdict = changes.is_empty().then(|| shard.hit(&windows, self.cluster_ms(unix_ms), &mut outcome));
         drop(shard);
-        if verdict.as_ref().is_some_and(|verdict| verdict.admitted) {
+        if verdict.as_ref().is_some_and(|verdict| verdict.admitted) && !is_held {
             self.carryover.add(subject.hash, limits, 1, unix_ms);
         }
         self.report(outcome);
         let limits = limits.iter().map(Limit::any);
-        verdict.ok_or_else(|| Box::new(RightWait { subject, limits: limits.collect(), unix_ms, changes }))
+        verdict.ok_or_else(|| Box::new(RightWait { subject, limits: limits.collect(), is_held, unix_ms, changes }))
     }
 
     /// Decides a waiting request as soon as it has its rights or cannot get them, and after `timeout` at the latest. If
@@ -72,8 +94,8 @@ impl StrictCounters {
             let is_late = waited >= end;
             end = if waited < timeout { timeout } else { timeout + RECORD_WAIT };
             let attempt = match waited < end {
-                true => self.attempt(wait.subject, &wait.limits, waited < timeout, unix_ms),
-                false => Ok(self.hit(wait.subject, &wait.limits, unix_ms)),
+                true => self.try_hit(wait.subject, &wait.limits, (waited < timeout, wait.is_held), unix_ms),
+                false => Ok(self.decide(wait.subject, &wait.limits, wait.is_held, unix_ms)),
             };
             match attempt {
                 Ok(verdict) => {
@@ -83,6 +105,19 @@ impl StrictCounters {
                 Err(next) => wait = next,
             }
         }
+    }
+
+    /// Returns the right of a held request, as `release` does that of a reservation.
+    pub(crate) fn give_back(&self, subject: u64, window: AnyWindow) {
+        let (key, mut outcome) = (key_of(subject, window.period), StrictHitOutcome::default());
+        let mut shard = self.shard_of(subject);
+        if let Some((counter, at)) = shard.window_mut(key, window) {
+            counter.windows[at].admitted = counter.windows[at].admitted.saturating_sub(1);
+            counter.wake();
+            shard.list_changed(key, window.period, &mut outcome);
+        }
+        drop(shard);
+        self.report(outcome);
     }
 
     /// Returns the rights that a request under this limit would find, and changes nothing.

@@ -19,6 +19,7 @@ pub(super) const RECORD_WAIT: Duration = Duration::from_secs(1);
 pub struct RightWait {
     pub(super) subject: StrictSubject,
     pub(super) limits: SmallVec<[AnyLimit; 2]>,
+    pub(super) is_held: bool,
     /// Time of the attempt.
     pub(super) unix_ms: u64,
     /// One channel for each limit without a right. It changes when another attempt may have another result.
