@@ -38,7 +38,7 @@ use crate::node::acme::shelf::Shelf;
 use crate::node::acme::store::AcmeStore;
 use crate::node::acme::task::AcmeTask;
 use crate::node::counting_alone::CountingAlone;
-use crate::node::counts::{LastingCounts, LoadedCounts};
+use crate::node::counts::{LastingCounts, load_counts};
 use crate::node::database_access::DatabaseAccess;
 use crate::node::limits::credits::CreditKeeper;
 use crate::node::limits::places::PlaceExchange;
@@ -160,7 +160,7 @@ impl Node {
         if let Some(identity) = &identity {
             counting.key = cluster::counter_key(identity)?;
         }
-        let loaded = LoadedCounts::load(&settings.node.prefix, &node_id, counting);
+        let loaded = load_counts(&settings.node.prefix, counting);
         let (counters, calls, mut handlers) = (loaded.counters.clone(), CallTable::default(), Handlers::default());
         let probe_sharing = Arc::<ProbeSharing>::default();
         let queries = Arc::new(NodeQueries {
@@ -183,7 +183,7 @@ impl Node {
         let seed_watch = SeedWatch::new(&settings, identity.as_ref(), &ledger)?;
         let (cluster, rights) = cluster::start(&settings, identity.clone(), &node_id, &parts).await?;
         let strict = StrictLimits::start(&settings, &ledger, &counters, &cluster, rights, &supervisor);
-        let counts = LastingCounts::start(loaded, &ledger, &cluster, &supervisor);
+        let counts = LastingCounts::start(loaded, &settings.node.prefix, &ledger, &cluster, &supervisor);
         CreditKeeper::open(&node_id, &counters, &ledger, &settings.node.prefix).start(&ledger, &cluster, &supervisor);
         let places = PlaceExchange::start(&counters, &live, &cluster, &mut handlers, &supervisor);
         if let (Some(identity), Some(certificates)) = (identity, listener_resources.proxy_certificates()) {

@@ -2,11 +2,12 @@
 //! and `tidegate-cluster` drives the state machines. Only a request that waits uses the timer of its runtime.
 //!
 //! `counter` decides on the request path. `tally` shares its counts with peers, `rights` does the same for strict limits,
-//! `books` is the stored form of counts, and `places` counts requests in progress.
+//! `books` is the stored form of counts, `keeper` stores and compares them, and `places` counts requests in progress.
 
 pub mod books;
 mod compat;
 pub mod counter;
+pub mod keeper;
 pub mod lock;
 pub mod places;
 pub mod report;

@@ -8,6 +8,7 @@ use futures_util::stream::BoxStream;
 use tidegate_core::balancer::manual_health::ManualHealth;
 use tidegate_limits::books::CountBook;
 use tidegate_limits::counter::{self, AnyPeriod};
+use tidegate_limits::keeper::{KeeperPeer, PeerPresence};
 #[doc(hidden)]
 pub use tidegate_limits::report::{CounterUsage, LimitStats, keep_most_used};
 use tidegate_proto::call::{CallError, Priority, Topic};
@@ -107,6 +108,21 @@ pub struct ClusterView {
 }
 
 impl ClusterView {
+    /// Returns the peers as the keeper of counts needs them.
+    pub fn keeper_peers(&self) -> Vec<KeeperPeer> {
+        let peer = |member: &Member| {
+            let presence = match (member.state, member.reachable) {
+                (MemberState::Left, _) => PeerPresence::Left,
+                (MemberState::Dead, _) => PeerPresence::Dead,
+                (_, Reachability::Indirect) => PeerPresence::Indirect,
+                (MemberState::Alive, Reachability::Direct) => PeerPresence::Connected,
+                (MemberState::Alive | MemberState::Suspect, _) => PeerPresence::Expected,
+            };
+            KeeperPeer { node_id: member.node_id.clone(), incarnation: member.incarnation, presence }
+        };
+        self.nodes.iter().skip(1).map(peer).collect()
+    }
+
     /// Whether this node is configured to have peers, even if none is known now.
     pub fn has_mesh(&self) -> bool {
         self.nodes.first().is_some_and(|me| !me.address.is_empty())

@@ -1,0 +1,316 @@
+//! The count book of this node: collects changed counts, writes them to the disk, and merges what others have.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use crate::books::{
+    CountBook, CounterId, CountingProcess, FOLDED, HashKey, MergeRules, ProcessId, ProcessTable, SIGN_OF_LIFE_MS, Total,
+};
+use crate::counter::{ChangeMarks, Consistency, CounterOptions, Counters};
+use crate::keeper::events::{KeeperHost, KeeperPeer, PeerPresence};
+use crate::rights::Now;
+
+/// Time in ms after its start from which a process has the last totals of the processes that ended before.
+const INFORMED_AFTER_MS: u64 = 600_000;
+/// Interval in ms at which the states of the peers are recorded. Shorter than the time for which a node that left is listed.
+const OBSERVE_INTERVAL_MS: u64 = 60_000;
+/// Pause in ms after a failed write to the disk.
+const DISK_RETRY_PAUSE_MS: u64 = 10_000;
+/// Number of recent totals up to which they are not merged into the book, however small it is.
+const RECENT_MIN: usize = 16_384;
+/// Maximum number of books that wait for the database. At the bound, they are merged into one.
+const UNSENT_MAX: usize = 32;
+
+/// What the disk had at the start.
+pub struct LoadedCounts {
+    /// The counters of the node, with the stored counts and key.
+    pub counters: Arc<Counters>,
+    pub(super) book: CountBook,
+    key: HashKey,
+}
+
+/// The counts of long windows as this node has them.
+pub(super) struct Journal {
+    pub host: Box<dyn KeeperHost>,
+    counters: Arc<Counters>,
+    pub me: CountingProcess,
+    key: HashKey,
+    pub book: Arc<CountBook>,
+    /// Changes that `book` lacks.
+    recent: Vec<CountBook>,
+    /// Number of books at the start of `recent` that the file has.
+    written: usize,
+    marks: ChangeMarks,
+    /// Books that the database lacks, the oldest first; `None` without a database.
+    pub unsent: Option<VecDeque<Arc<CountBook>>>,
+    /// Whether this process has admitted a request in a long window.
+    pub has_counted: bool,
+    /// Monotonic times in ms.
+    informed_ms: u64,
+    observed_ms: u64,
+    disk_retry_ms: Option<u64>,
+    /// Cluster time in ms of the last sign of life.
+    signed_ms: u64,
+}
+
+impl LoadedCounts {
+    /// Creates the counters for the books of a file. The key in `options` is used if they have none.
+    pub fn new(books: Vec<CountBook>, options: CounterOptions, now_ms: u64) -> Self {
+        let book = CountBook::merge(&books, MergeRules { now_ms, capacity: options.capacity, is_informed: false });
+        drop(books);
+        let key = book.key.unwrap_or(HashKey { created_ms: now_ms, bytes: options.key });
+        let counters = Arc::new(Counters::new(CounterOptions { key: key.bytes, ..options }));
+        for totals in book.by_key() {
+            CountBook::restore_local(totals, &counters, now_ms);
+            CountBook::restore_shared(totals, None, &counters, now_ms);
+        }
+        if !book.is_empty() {
+            tracing::info!(totals = book.len(), "loaded the counts of rate limits from the disk");
+        }
+        // Local counts are own counts from here on, so the first save stores them again.
+        Self { counters, book: shared_part(book), key }
+    }
+}
+
+impl Journal {
+    pub(super) fn new(loaded: LoadedCounts, me: CountingProcess, mut host: Box<dyn KeeperHost>, now: Now) -> Self {
+        let LoadedCounts { counters, key, book } = loaded;
+        let book = Arc::new(book);
+        host.use_book(book.clone(), &CountBook::default());
+        Self {
+            host,
+            counters,
+            me,
+            key,
+            book,
+            recent: Vec::new(),
+            written: 0,
+            marks: ChangeMarks::default(),
+            unsent: None,
+            has_counted: false,
+            informed_ms: now.mono_ms + INFORMED_AFTER_MS,
+            observed_ms: now.mono_ms,
+            disk_retry_ms: None,
+            signed_ms: 0,
+        }
+    }
+
+    /// Whether `save` has nothing to do, because the node has no counts.
+    pub(super) fn is_idle(&self, now: Now) -> bool {
+        let has_counts = self.counters.stats().counters > 0 || !self.book.is_empty();
+        !has_counts && !self.is_sign_due(now) && self.disk_retry_ms.is_none() && self.written == self.recent.len()
+    }
+
+    /// Writes the changes since the last call to the disk, and queues them for the database.
+    pub(super) fn save(&mut self, peers: &[KeeperPeer], now: Now) {
+        let is_sign_due = self.is_sign_due(now);
+        self.collect(is_sign_due, now);
+        self.observe(peers, is_sign_due, now);
+        // Rewriting with each sign of life removes expired windows.
+        self.write(is_sign_due, now);
+        if self.recent.iter().map(CountBook::len).sum::<usize>() > RECENT_MIN.max(self.book.len() / 2) {
+            self.merge_recent(now);
+        }
+    }
+
+    /// Saves after the last request, and records the end of this process.
+    pub(super) fn save_last(&mut self, now: Now) {
+        (self.me.ended_ms, self.disk_retry_ms) = (now.cluster_ms, self.disk_retry_ms.map(|_| 0));
+        self.collect(true, now);
+        self.write(false, now);
+    }
+
+    /// Brings `book` up to date.
+    pub(super) fn complete(&mut self, now: Now) {
+        self.collect(false, now);
+        self.write(false, now);
+        self.merge_recent(now);
+    }
+
+    /// Returns the selected shared totals for a peer.
+    pub(super) fn excerpt(&self, mut is_selected: impl FnMut(&Total) -> bool) -> Vec<u8> {
+        let mut excerpt = self.book.select(|total| !total.counter.is_local && is_selected(total));
+        excerpt.key = Some(self.key);
+        excerpt.processes.insert(self.me.clone());
+        excerpt.encode()
+    }
+
+    /// Merges the books of peers or of the database, and lets the counters decide with the result. Returns the totals
+    /// that have changed.
+    pub(super) fn learn(&mut self, books: Vec<CountBook>, now: Now) -> CountBook {
+        let books: Vec<CountBook> = books.into_iter().map(shared_part).collect();
+        if let Some(key) = books.iter().filter_map(|book| book.key).min().filter(|key| *key < self.key) {
+            self.adopt(key);
+        }
+        // The lengths spare the comparison when a node starts without counts.
+        let has_news = |book: &CountBook| {
+            self.book.len() < book.len()
+                || book.totals().iter().any(|total| total.process == FOLDED)
+                || !book.shared_beyond(&self.book).is_empty()
+        };
+        if !books.iter().any(has_news) {
+            if !self.book.is_empty() {
+                self.recent.extend(books.into_iter().map(|book| CountBook::new(None, book.processes, Vec::new())));
+            }
+            self.write(false, now);
+            return CountBook::default();
+        }
+        self.collect(false, now);
+        self.write(false, now);
+        let recent = std::mem::take(&mut self.recent);
+        let mut merged = CountBook::merge(books.iter().chain([&*self.book]).chain(&recent), self.rules(now));
+        merged.key = Some(self.key);
+        drop((books, recent));
+        let (changed, me) = (merged.shared_beyond(&self.book), self.me.id());
+        let mut merged_of = merged.reader();
+        for totals in changed.by_key().map(move |totals| merged_of(totals[0].counter.key)) {
+            CountBook::restore_shared(totals, Some(me), &self.counters, now.cluster_ms);
+        }
+        self.book = Arc::new(merged);
+        self.host.use_book(self.book.clone(), &changed);
+        // The book has the changes already; they pass through `recent` only to reach the file.
+        (self.recent, self.written) = (vec![changed.clone()], 0);
+        self.write(false, now);
+        (self.recent, self.written) = (Vec::new(), 0);
+        changed
+    }
+
+    /// Continues the local counts that the database has of this node's earlier processes. If there are none, the node
+    /// replaces another one, and continues the greatest counts of the nodes that are no members.
+    pub(super) fn inherit(&mut self, stored: &CountBook, peers: &[KeeperPeer], now: Now) {
+        let is_member = |node_id: &str| {
+            peers.iter().any(|peer| {
+                peer.node_id == node_id && matches!(peer.presence, PeerPresence::Connected | PeerPresence::Indirect)
+            })
+        };
+        let (me, own) = (self.me.id(), processes_of(stored, |node_id| node_id == self.me.node_id));
+        let mut inherited = stored.select(|total| total.process != me && own.contains(&total.process));
+        if inherited.is_empty() {
+            let members = processes_of(stored, is_member);
+            inherited = stored.select(|total| total.process != me && !members.contains(&total.process));
+        }
+        inherited.by_key().for_each(|totals| CountBook::restore_local(totals, &self.counters, now.cluster_ms));
+    }
+
+    /// Queues a book for the database.
+    pub(super) fn queue(&mut self, book: CountBook, now: Now) {
+        // These books are only a part of the counts, so they are no basis for folding.
+        let rules = MergeRules { is_informed: false, ..self.rules(now) };
+        let Some(unsent) = &mut self.unsent else { return };
+        if unsent.len() >= UNSENT_MAX {
+            *unsent = [Arc::new(CountBook::merge(unsent.iter().map(|book| &**book), rules))].into();
+        }
+        unsent.push_back(Arc::new(book));
+    }
+
+    pub(super) fn rules(&self, now: Now) -> MergeRules {
+        let capacity = usize::try_from(self.counters.stats().capacity).unwrap_or(usize::MAX);
+        MergeRules { now_ms: now.cluster_ms, capacity, is_informed: now.mono_ms >= self.informed_ms }
+    }
+
+    fn is_sign_due(&self, now: Now) -> bool {
+        now.cluster_ms.abs_diff(self.signed_ms) >= SIGN_OF_LIFE_MS
+    }
+
+    fn adopt(&mut self, key: HashKey) {
+        if key.bytes != self.key.bytes && self.counters.stats().admitted > 0 {
+            tracing::warn!("adopted the older counter key of the cluster: the counts of this node alone start again");
+        }
+        self.key = key;
+        self.counters.set_hash_key(key.bytes);
+        self.recent.push(CountBook::new(Some(key), ProcessTable::default(), Vec::new()));
+    }
+
+    /// Adds the changed counts of this process and of its peers to `recent`. `is_sign_due`: whether this process is
+    /// recorded even without a change.
+    fn collect(&mut self, is_sign_due: bool, now: Now) {
+        let (process, mut totals) = (self.me.id(), Vec::new());
+        self.counters.lasting_changes(&mut self.marks, now.cluster_ms, |reading| {
+            let previous = reading.previous.filter(|_| reading.window.period.is_sliding());
+            let counts = previous.into_iter().chain([(reading.window, reading.own)]).filter(|(_, count)| *count > 0);
+            totals.extend(counts.map(|(window, count)| {
+                let counter =
+                    CounterId { key: reading.key, window, is_local: reading.consistency == Consistency::Local };
+                Total { counter, process, count, limit: reading.limit }
+            }));
+        });
+        self.me.seen_ms = now.cluster_ms;
+        self.has_counted |= !totals.is_empty();
+        if is_sign_due {
+            self.signed_ms = now.cluster_ms;
+        }
+        if is_sign_due || !totals.is_empty() {
+            let mut own = CountBook::new(Some(self.key), ProcessTable::default(), totals);
+            own.processes.insert(self.me.clone());
+            if self.unsent.is_some() {
+                self.queue(own.clone(), now);
+            }
+            self.recent.push(own);
+        }
+        self.recent.extend(Some(self.host.take_received()).filter(|received| !received.is_empty()));
+    }
+
+    /// Records the peers that have left, and with each sign of life those that run.
+    fn observe(&mut self, peers: &[KeeperPeer], is_sign_due: bool, now: Now) {
+        let has_counts = || !self.book.is_empty() || self.recent.iter().any(|book| !book.is_empty());
+        if !(is_sign_due || now.mono_ms >= self.observed_ms + OBSERVE_INTERVAL_MS) || !has_counts() {
+            return;
+        }
+        let mut processes = ProcessTable::default();
+        for peer in peers {
+            let process = CountingProcess::new(&peer.node_id, peer.incarnation, 0);
+            match peer.presence {
+                PeerPresence::Left => processes.insert(CountingProcess { ended_ms: now.cluster_ms, ..process }),
+                PeerPresence::Connected | PeerPresence::Indirect if is_sign_due => {
+                    processes.insert(CountingProcess { seen_ms: now.cluster_ms, ..process })
+                }
+                _ => continue,
+            };
+        }
+        self.observed_ms = now.mono_ms;
+        if !processes.is_empty() {
+            self.recent.push(CountBook::new(None, processes, Vec::new()));
+        }
+    }
+
+    /// Appends the books that the file lacks, or rewrites it. After a failure, the file is rewritten after a pause.
+    fn write(&mut self, rewrites: bool, now: Now) {
+        let is_due = match self.disk_retry_ms {
+            Some(retry_ms) => retry_ms <= now.mono_ms,
+            None => rewrites || self.written < self.recent.len(),
+        };
+        if !is_due {
+            return;
+        }
+        let is_durable = if rewrites || self.disk_retry_ms.is_some() || self.host.is_file_full() {
+            self.merge_recent(now);
+            self.host.rewrite(&self.book)
+        } else {
+            self.host.append(&self.recent[self.written..])
+        };
+        self.written = self.recent.len();
+        self.disk_retry_ms = (!is_durable).then_some(now.mono_ms + DISK_RETRY_PAUSE_MS);
+    }
+
+    /// Merges `recent` into the book. The file must have them, or be rewritten next.
+    fn merge_recent(&mut self, now: Now) {
+        if self.recent.is_empty() {
+            return;
+        }
+        let recent = std::mem::take(&mut self.recent);
+        let mut merged = CountBook::merge([&*self.book].into_iter().chain(&recent), self.rules(now));
+        merged.key = Some(self.key);
+        (self.book, self.written) = (Arc::new(merged), 0);
+        self.host.use_book(self.book.clone(), &CountBook::default());
+    }
+}
+
+/// Returns the processes of the selected nodes.
+pub(super) fn processes_of(book: &CountBook, is_selected: impl Fn(&str) -> bool) -> BTreeSet<ProcessId> {
+    book.processes.iter().filter(|(_, process)| is_selected(&process.node_id)).map(|(id, _)| id).collect()
+}
+
+fn shared_part(book: CountBook) -> CountBook {
+    let is_shared = |total: &Total| !total.counter.is_local;
+    if book.totals().iter().all(is_shared) { book } else { book.select(is_shared) }
+}

@@ -1,0 +1,223 @@
+//! Keeps the counts of windows of an hour and longer beyond the end of a process: on the disk, in the database, and at
+//! the peers. `books` defines their form.
+//!
+//! A state machine: the results of tasks and the time are inputs, and tasks are outputs. It finds the changed counters by
+//! reading the table, so requests do no work for it and never wait.
+
+mod database;
+mod events;
+mod journal;
+mod peers;
+
+pub use crate::keeper::events::{
+    BookQuestion, DatabaseReach, KeeperHost, KeeperInput, KeeperPeer, KeeperTask, PeerPresence, StartWait, StoredCounts,
+};
+pub use crate::keeper::journal::LoadedCounts;
+
+use std::collections::VecDeque;
+
+use crate::books::{CountBook, CountingProcess};
+use crate::keeper::database::DatabaseExchange;
+use crate::keeper::journal::{Journal, processes_of};
+use crate::keeper::peers::PeerExchange;
+use crate::rights::Now;
+use crate::tally::TallyIdentity;
+
+/// Interval in ms between two saves. A crash of all nodes loses the admissions of this time, and of the write.
+const SAVE_INTERVAL_MS: u64 = 2_000;
+/// Interval in ms at which a starting node checks whether it has its counts.
+const CHECK_INTERVAL_MS: u64 = 10;
+/// Maximum time in ms for which a node that has counts on its disk waits for those in the database.
+const DATABASE_WAIT_MAX_MS: u64 = 2_000;
+
+/// The counts of long windows of one process, and their exchange with the other copies.
+pub struct Keeper {
+    journal: Journal,
+    peers: PeerExchange,
+    database: Option<DatabaseExchange>,
+    phase: Phase,
+    /// Whether no earlier process has stored counts on this disk.
+    is_new_disk: bool,
+    /// Whether stored counts suggest that peers run.
+    expects_peers: bool,
+    /// Local counts in the database, until a node with a new disk has chosen those that it continues.
+    inheritance: Option<CountBook>,
+    /// The answers of peers since the last poll. They are merged together, because each merge reads the whole book.
+    answers: Vec<CountBook>,
+    /// Monotonic time in ms of the next save.
+    save_due_ms: u64,
+}
+
+#[derive(Clone, Copy)]
+enum Phase {
+    Starting,
+    /// The proxy waits for counts since this monotonic time.
+    Waiting(u64, StartWait),
+    Open,
+    Stopped,
+}
+
+/// What the rest of the node has to know.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct KeeperStatus {
+    /// Whether the wait for the counts is over.
+    pub is_open: bool,
+    /// Whether counts of this process wait for a database that fails.
+    pub is_blocked: bool,
+    /// Whether the process may end: after `stop`, the database has its counts, or has failed.
+    pub is_finished: bool,
+}
+
+impl Keeper {
+    pub fn new(
+        loaded: LoadedCounts,
+        me: &TallyIdentity,
+        has_database: bool,
+        host: Box<dyn KeeperHost>,
+        now: Now,
+    ) -> Self {
+        let (is_new_disk, expects_peers) =
+            (loaded.book.key.is_none(), has_running_peer(&loaded.book, &me.node_id, now));
+        let mut journal =
+            Journal::new(loaded, CountingProcess::new(&me.node_id, me.incarnation, now.cluster_ms), host, now);
+        journal.unsent = has_database.then(VecDeque::new);
+        Self {
+            journal,
+            peers: PeerExchange::default(),
+            database: has_database.then(DatabaseExchange::default),
+            phase: Phase::Starting,
+            is_new_disk,
+            expects_peers,
+            inheritance: None,
+            answers: Vec::new(),
+            save_due_ms: now.mono_ms,
+        }
+    }
+
+    /// Begins the wait after which the proxy opens. Without `wait`, it opens at the next poll.
+    pub fn await_counts(&mut self, wait: Option<StartWait>, now: Now) {
+        self.phase = wait.map_or(Phase::Open, |wait| Phase::Waiting(now.mono_ms, wait));
+        if wait.is_some_and(|wait| wait.has_mesh && (wait.has_seeds || self.expects_peers)) {
+            tracing::info!("the proxy opens when the counts of the peers have arrived");
+        }
+    }
+
+    /// Applies an event. `poll` has to follow.
+    pub fn on(&mut self, input: KeeperInput, now: Now) {
+        match (input, &mut self.database) {
+            (KeeperInput::Peers(peers), _) => self.peers.set(peers),
+            (KeeperInput::Answer { node_id, incarnation, book }, _) => {
+                let lost = |_| tidegate_proto::call::CallError::Lost;
+                let book = book.and_then(|bytes| CountBook::decode(&mut &bytes[..]).map_err(lost));
+                self.peers.on_answer(&node_id, incarnation, book.as_ref().err().copied(), now.mono_ms);
+                self.answers.extend(book);
+            }
+            (KeeperInput::Read(stored), Some(database)) => {
+                if !database.has_read {
+                    self.expects_peers |= has_running_peer(&stored.book, &self.journal.me.node_id, now);
+                    self.inheritance = self.is_new_disk.then(|| stored.book.select(|total| total.counter.is_local));
+                }
+                database.on_read(stored, &mut self.journal, now);
+            }
+            (KeeperInput::Stored, Some(database)) => database.on_stored(&mut self.journal),
+            (KeeperInput::Failed, Some(database)) => database.on_failure(now.mono_ms),
+            (KeeperInput::MergeDue, Some(database)) => database.request_merge(now.mono_ms),
+            (_, None) => {}
+        }
+    }
+
+    /// Does everything that is due, and returns the tasks to begin. Has to be called at `wake_ms`.
+    pub fn poll(&mut self, reach: DatabaseReach, now: Now) -> Vec<KeeperTask> {
+        if !self.answers.is_empty() {
+            let changed = self.journal.learn(std::mem::take(&mut self.answers), now);
+            if !changed.is_empty() && self.database.as_ref().is_some_and(|database| database.has_read) {
+                self.journal.queue(changed, now);
+            }
+        }
+        if let Phase::Waiting(since_ms, wait) = self.phase
+            && self.may_open(now.mono_ms - since_ms, wait, reach)
+        {
+            self.phase = Phase::Open;
+        }
+        if let Some(stored) = self.inheritance.take_if(|_| matches!(self.phase, Phase::Open)) {
+            self.journal.inherit(&stored, &self.peers.list, now);
+        }
+        if self.save_due_ms <= now.mono_ms {
+            self.save(now);
+        }
+        let mut tasks = Vec::from_iter(self.database.as_mut().and_then(|it| it.next_task(&self.journal, now)));
+        self.peers.ask(self.journal.me.incarnation, now.mono_ms, &mut tasks);
+        tasks
+    }
+
+    /// Returns the monotonic time at which `poll` has to be called at the latest.
+    pub fn wake_ms(&self, now: Now) -> u64 {
+        let check_ms =
+            if matches!(self.phase, Phase::Waiting(..)) { now.mono_ms + CHECK_INTERVAL_MS } else { u64::MAX };
+        let database_ms = self.database.as_ref().map_or(u64::MAX, |database| database.wake_ms(&self.journal));
+        self.save_due_ms.min(check_ms).min(database_ms).min(self.peers.wake_ms())
+    }
+
+    /// Whether a poll without an event before it cannot block, because the node has no counts.
+    pub fn is_idle(&self, now: Now) -> bool {
+        self.inheritance.is_none() && self.journal.is_idle(now)
+    }
+
+    pub fn status(&self) -> KeeperStatus {
+        let has_failed = self.database.as_ref().is_some_and(|database| database.failures > 0);
+        let mut unsent = self.journal.unsent.iter().flatten();
+        let is_stored = unsent.all(|book| book.is_empty() && !self.journal.has_counted);
+        KeeperStatus {
+            is_open: matches!(self.phase, Phase::Open | Phase::Stopped),
+            is_blocked: has_failed && !is_stored,
+            is_finished: matches!(self.phase, Phase::Stopped) && (is_stored || has_failed),
+        }
+    }
+
+    /// Returns the encoded book that answers a peer.
+    pub fn answer(&mut self, question: &BookQuestion, now: Now) -> Vec<u8> {
+        self.journal.complete(now);
+        let own = processes_of(&self.journal.book, |node_id| node_id == self.journal.me.node_id);
+        self.journal.excerpt(|total| matches!(question, BookQuestion::Whole) || own.contains(&total.process))
+    }
+
+    /// Writes the changed counts to the disk now.
+    pub fn save(&mut self, now: Now) {
+        self.save_due_ms = (now.mono_ms + 1).next_multiple_of(SAVE_INTERVAL_MS);
+        if !self.journal.is_idle(now) {
+            self.journal.save(&self.peers.list, now);
+        }
+    }
+
+    /// Saves the counts after the last request. The connections to the peers must still be open.
+    pub fn stop(&mut self, now: Now) {
+        self.phase = Phase::Stopped;
+        self.journal.save_last(now);
+        self.database.iter_mut().for_each(DatabaseExchange::hurry);
+    }
+
+    /// Whether the node has the counts of the database and of its peers, or has waited long enough.
+    fn may_open(&self, waited_ms: u64, wait: StartWait, reach: DatabaseReach) -> bool {
+        let has_database = self.database.as_ref().is_none_or(|database| database.has_read);
+        let may_do_without = !self.is_new_disk && (reach.is_unreachable || waited_ms >= DATABASE_WAIT_MAX_MS);
+        let has_peers = match self.peers.have_answered() {
+            Some(have_answered) => have_answered && self.journal.host.has_peer_slots(),
+            None => !(wait.has_mesh && (wait.has_seeds || self.expects_peers)),
+        };
+        if !(has_peers && (has_database || may_do_without)) && waited_ms < wait.timeout_ms {
+            return false;
+        }
+        for (_, source) in [(has_database, "the database"), (has_peers, "all peers")].iter().filter(|(has, _)| !has) {
+            tracing::warn!(
+                "opening the proxy without the counts of {source}: rate limits may admit too much until they arrive; \
+                 check `tidegate cluster status`"
+            );
+        }
+        true
+    }
+}
+
+/// Whether a book has counts of a process of another node that may still run.
+fn has_running_peer(book: &CountBook, node_id: &str, now: Now) -> bool {
+    book.processes.iter().any(|(_, process)| process.node_id != node_id && process.may_run(now.cluster_ms))
+}
