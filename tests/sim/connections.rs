@@ -12,7 +12,7 @@ use tidegate_cluster::core::replica::ReplicaInput;
 use tidegate_proto::frame::{Frame, VERSION};
 
 use crate::network::{DIAL_PAUSE_US, IDLE_US, PACKET_LEN};
-use crate::world::{Packet, World};
+use crate::world::{Notice, Packet, World};
 
 /// Time limit for a handshake. Further handshakes may start in parallel after [`DIAL_PAUSE_US`].
 const HANDSHAKE_MAX_US: u64 = 1_500_000;
@@ -148,6 +148,7 @@ impl World {
             self.network.send_reliably(me, peer, Packet::Established(connection));
         }
         let rtt_ms = self.network.rtt_us(me, peer) as f64 / 1e3;
+        self.notice(me, Notice::Connected(peer, hello.incarnation));
         self.on_member_event(me, MemberEvent::Connected(hello));
         self.on_member_event(me, MemberEvent::Rtt { node_id: name.clone(), rtt_ms });
         self.on_replica_input(me, ReplicaInput::Connected { peer: name });
@@ -163,6 +164,7 @@ impl World {
         if self.link(me, &name) == Some((connection, peer)) {
             self.nodes[me].process.as_mut().unwrap().links.remove(&name);
             self.end_calls_on(connection, me);
+            self.notice(me, Notice::Closed(peer));
             self.on_member_event(me, MemberEvent::Disconnected { node_id: name.clone() });
             self.on_replica_input(me, ReplicaInput::Disconnected { peer: name });
             self.after_event(me);
@@ -190,6 +192,12 @@ impl World {
         } else {
             self.network.send_unordered(index, to, Packet::Item(connection, None, item));
         }
+    }
+
+    /// Sends a frame that may be lost, or arrive twice.
+    pub fn send_datagram(&mut self, index: usize, peer: &str, frame: Frame) {
+        let Some((connection, to)) = self.link(index, peer) else { return };
+        self.network.send_unreliably(index, to, Packet::Item(connection, None, Rc::new(StreamItem::Frame(frame))));
     }
 
     /// Sends an item on the stream of a call.

@@ -13,6 +13,7 @@
 mod calls;
 mod connections;
 mod database;
+mod laws;
 mod lies;
 mod limits;
 #[path = "limits/accuracy.rs"]

@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use tidegate_cluster::core::members::MemberEvent;
+use tidegate_cluster::core::members::{ClockSample, MemberEvent};
 use tidegate_cluster::core::plausibility::{RETRY_MS, remove_future_spans};
 use tidegate_cluster::core::replica::{ReplicaInput, ReplicaOutput};
 use tidegate_cluster::core::view::{ClusterView, MemberState};
 use tidegate_cluster::core::writer::WriterComparison;
 use tidegate_proto::VersionVector;
 use tidegate_proto::call::CallError;
-use tidegate_proto::frame::{EntityRecord, Frame, Leave, Span, Spans};
+use tidegate_proto::frame::{EntityRecord, Frame, Heartbeat, Leave, Span, Spans};
 
 use crate::calls::CallLog;
 use crate::connections::{Connections, Position, StreamItem};
@@ -84,6 +84,15 @@ pub enum Timer {
     CallOverdue(u64),
 }
 
+/// What happens at a node that its limits have to know. Each names the index of a peer.
+pub enum Notice {
+    Connected(usize, u64),
+    Closed(usize),
+    Frame(usize, Frame),
+    /// A heartbeat, with the measurement of the peer's clock, and the nodes whose counts the peer wants.
+    Heartbeat(usize, Heartbeat, Option<ClockSample>, Vec<String>),
+}
+
 pub struct World {
     /// A timer has the index of its node and the incarnation of its process, with which it ends.
     pub network: Network<Packet, (usize, u64, Timer)>,
@@ -112,6 +121,10 @@ pub struct World {
     pub liars: BTreeSet<String>,
     /// Nodes that found that their disk is an older copy, with the peer that had more of their writes.
     pub outdated: Vec<(usize, String)>,
+    /// The nodes that a node without connections dials.
+    pub seeds: Vec<usize>,
+    /// Notices with the index of their node; `None` if the nodes have no limits.
+    pub notices: Option<Vec<(usize, Notice)>>,
     /// Time at which the disk of each node will have finished all scheduled writes.
     busy_us: Vec<u64>,
     /// Second of virtual time in which the inputs of nodes are being counted.
@@ -137,6 +150,8 @@ impl World {
             synchronized_clocks: false,
             liars: BTreeSet::new(),
             outdated: Vec::new(),
+            seeds: (0..count.min(3)).collect(),
+            notices: None,
             busy_us: vec![0; count],
             second: 0,
         };
@@ -302,7 +317,7 @@ impl World {
         self.network.after(delay_us, (index, self.nodes[index].incarnation, timer));
     }
 
-    fn step(&mut self, event: Event<Packet, (usize, u64, Timer)>) {
+    pub fn step(&mut self, event: Event<Packet, (usize, u64, Timer)>) {
         let stopped_until_us = match &event {
             Event::Arrival { message: Packet::Reset(_), .. } | Event::Timer((_, _, Timer::CopySent)) => 0,
             Event::Arrival { to: index, .. } | Event::Timer((index, ..)) => self.nodes[*index].stopped_until_us,
@@ -465,8 +480,7 @@ impl World {
         process.members.check_peers(now_ms);
         let mut addresses = process.members.due_to_dial(DIALS_MAX, now_ms);
         if process.links.is_empty() {
-            // The first three nodes are the seeds.
-            addresses.extend(self.nodes.iter().take(3).map(|node| node.address.clone()));
+            addresses.extend(self.seeds.iter().map(|seed| self.nodes[*seed].address.clone()));
         }
         for address in addresses {
             self.dial(index, address);
@@ -482,6 +496,7 @@ impl World {
                 if self.nodes[sender].disk.instance > self.nodes[me].disk.instance {
                     self.catch_up(me);
                 }
+                self.notice_heartbeat(me, sender, &beat);
                 self.on_member_event(me, MemberEvent::Heartbeat { node_id: peer.clone(), heartbeat: beat.clone() });
                 self.on_replica_input(me, ReplicaInput::Heartbeat { peer, heartbeat: beat });
             }
@@ -507,8 +522,9 @@ impl World {
                 self.on_replica_input(me, ReplicaInput::Busy { peer, retry_after_ms: busy.retry_after_ms })
             }
             Frame::Leave(_) => self.on_member_event(me, MemberEvent::Left { node_id: peer }),
-            // Rate limits have their own simulation.
-            Frame::Counts(_) | Frame::CountsPull(_) | Frame::RightsRequest(_) | Frame::RightsGrant(_) => {}
+            Frame::Counts(_) | Frame::CountsPull(_) | Frame::RightsRequest(_) | Frame::RightsGrant(_) => {
+                return self.notice(me, Notice::Frame(sender, frame));
+            }
             Frame::Hello(_)
             | Frame::Fetch(_)
             | Frame::Chunk(_)
@@ -518,6 +534,22 @@ impl World {
             Frame::Query(_) | Frame::Report(_) => panic!("a frame of a call outside its stream"),
         }
         self.after_event(me);
+    }
+
+    pub fn notice(&mut self, me: usize, notice: Notice) {
+        if let Some(notices) = &mut self.notices {
+            notices.push((me, notice));
+        }
+    }
+
+    fn notice_heartbeat(&mut self, me: usize, sender: usize, beat: &Heartbeat) {
+        let (node, peer, now_ms) = (&self.nodes[me], &self.nodes[sender].name, self.network.now_ms());
+        let Some(process) = node.process.as_ref().filter(|_| self.notices.is_some()) else { return };
+        let sample = process.members.clock_sample(peer, beat, now_ms, node.unix_ms(self.network.now_us));
+        self.notice(
+            me,
+            Notice::Heartbeat(sender, beat.clone(), sample, process.members.to_forward(peer, beat, now_ms)),
+        );
     }
 
     /// Processes received spans as the production code does: removes those that another member forged in the name of
@@ -635,7 +667,7 @@ impl World {
     }
 
     /// Loads changes from the database. Returns false if the database is unavailable.
-    fn catch_up(&mut self, index: usize) -> bool {
+    pub fn catch_up(&mut self, index: usize) -> bool {
         let Some(database) = self.database.as_mut().filter(|database| database.up) else { return false };
         let disk = &mut self.nodes[index].disk;
         disk.instance = database.instance;

@@ -1,0 +1,221 @@
+//! The simulated cluster with its limits: its nodes, and the course of time.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use tidegate_limits::counter::{AnyWindow, Consistency, Period, Window};
+use tidegate_limits::keeper::{KeeperInput, KeeperTask};
+use tidegate_limits::places::PlaceReport;
+use tidegate_limits::rights::RightsInput;
+
+use crate::database::Database;
+use crate::laws::customers::Customer;
+use crate::laws::moves::REGIONS;
+use crate::laws::oracle::Oracle;
+use crate::laws::process::LimitProcess;
+use crate::laws::storage::{CountRows, Volume};
+use crate::node::{Disk, EPOCH_MS};
+use crate::random::Random;
+use crate::world::World;
+
+/// Number of nodes that each region has, one after the other.
+const GENERATIONS: usize = 8;
+
+/// What happens at a node at a later time.
+pub enum Job {
+    Task(KeeperTask),
+    Keeper(KeeperInput),
+    /// The file of strict limits is written.
+    Persist(String),
+    Places {
+        from: usize,
+        connection: u64,
+        reports: Vec<(u64, PlaceReport)>,
+    },
+}
+
+enum Planned {
+    /// A job for the process with this number, at this node.
+    At(usize, usize, Job),
+    Request(Customer, usize),
+}
+
+pub struct LimitCluster {
+    pub world: World,
+    /// By node. The nodes of a region have the indices `region + n * REGIONS`.
+    pub processes: Vec<Option<LimitProcess>>,
+    pub volumes: Vec<Arc<Mutex<Volume>>>,
+    /// The present node of each region, and the number of regions that have had one.
+    pub regions: [usize; REGIONS],
+    pub used_regions: usize,
+    /// The nodes that the operator has yet to remove from the members.
+    pub removed: Vec<usize>,
+    pub backups: BTreeMap<usize, (Disk, Volume)>,
+    pub counts: CountRows,
+    pub dump: Option<(Database, CountRows)>,
+    pub secret: u8,
+    /// The true time minus the time of `world`, in ms.
+    pub shift_ms: i64,
+    pub oracle: Oracle,
+    /// Virtual time in ms of the last move that changed the nodes or the faults, and until which a disk or the database
+    /// failed.
+    pub changed_ms: u64,
+    pub failing_until_ms: u64,
+    /// By virtual time in ms, and order.
+    planned: BTreeMap<(u64, u64), Planned>,
+    order: u64,
+}
+
+impl LimitCluster {
+    /// Starts one, three or five nodes, in the middle of a month or shortly before the end of a day or a month.
+    pub fn new(seed: u64) -> Self {
+        let (count, mut random) = (REGIONS * GENERATIONS, Random(seed));
+        let mut world = World::new(count, seed, seed.is_multiple_of(2));
+        let month: AnyWindow = Window::at(Period::Month.into(), EPOCH_MS / 1_000);
+        let before_end_s =
+            [20 * 86_400 + 40_000, 20 * 86_400 + 40_000, 86_400, 0][random.below(4)] + random.between(40, 200);
+        let shift_ms = ((month.end_s() - before_end_s) * 1_000) as i64 - EPOCH_MS as i64;
+        world.nodes.iter_mut().for_each(|node| (node.process, node.incarnation, node.skew_ms) = (None, 0, shift_ms));
+        world.notices = Some(Vec::new());
+        let mut cluster = Self {
+            world,
+            processes: (0..count).map(|_| None).collect(),
+            volumes: (0..count).map(|_| Arc::default()).collect(),
+            regions: std::array::from_fn(|region| region),
+            used_regions: [1, 3, 3, REGIONS][random.below(4)],
+            removed: Vec::new(),
+            backups: BTreeMap::new(),
+            counts: CountRows::default(),
+            dump: None,
+            secret: 1,
+            shift_ms,
+            oracle: Oracle::default(),
+            changed_ms: 0,
+            failing_until_ms: 0,
+            planned: BTreeMap::new(),
+            order: 0,
+        };
+        cluster.start_all();
+        cluster.run_ms(if cluster.used_regions == 1 { 15_000 } else { 8_000 });
+        cluster
+    }
+
+    pub fn now_ms(&self) -> u64 {
+        self.world.network.now_ms()
+    }
+
+    pub fn true_ms(&self) -> u64 {
+        (EPOCH_MS + self.now_ms()).saturating_add_signed(self.shift_ms)
+    }
+
+    pub fn unix_ms(&self, node: usize) -> u64 {
+        self.world.nodes[node].unix_ms(self.world.network.now_us)
+    }
+
+    /// Returns the current window of a customer by the clock of a node.
+    pub fn window(&self, node: usize, customer: Customer) -> AnyWindow {
+        Window::at(customer.period(), self.now(node).cluster_ms / 1_000)
+    }
+
+    pub fn process(&self, node: usize) -> &LimitProcess {
+        self.processes[node].as_ref().unwrap()
+    }
+
+    pub fn running(&self) -> Vec<usize> {
+        self.regions.into_iter().filter(|node| self.processes[*node].is_some()).collect()
+    }
+
+    /// Returns the nodes that serve, and have this policy for a customer.
+    pub fn with_policy(&self, customer: Customer, consistency: Consistency) -> Vec<usize> {
+        let has_it = |process: &LimitProcess| process.is_serving() && process.plan(customer).consistency == consistency;
+        self.running().into_iter().filter(|node| has_it(self.process(*node))).collect()
+    }
+
+    /// Whether a node runs, and is not suspended.
+    pub fn is_awake(&self, node: usize) -> bool {
+        self.processes[node].is_some() && self.world.nodes[node].stopped_until_us <= self.world.network.now_us
+    }
+
+    pub fn can_call(&self, node: usize, peer: usize) -> bool {
+        let link = |from: usize, to: usize| self.world.link(from, &self.world.nodes[to].name).map(|(number, _)| number);
+        let is_linked = link(node, peer).is_some() && link(node, peer) == link(peer, node);
+        is_linked && self.is_awake(peer) && !self.world.network.is_separated(node, peer)
+    }
+
+    pub fn delay_ms(&mut self, from: usize, to: usize) -> u64 {
+        self.world.network.reliable_delay_us(from, to) / 1_000
+    }
+
+    pub fn after_at(&mut self, node: usize, delay_ms: u64, job: Job) {
+        self.plan(delay_ms, Planned::At(self.process(node).id, node, job));
+    }
+
+    pub fn request_after(&mut self, delay_ms: u64, customer: Customer, region: usize) {
+        self.plan(delay_ms, Planned::Request(customer, region));
+    }
+
+    pub fn run_ms(&mut self, ms: u64) {
+        let until_ms = self.now_ms() + ms;
+        loop {
+            let resumes_ms = |node: usize| self.world.nodes[node].stopped_until_us.div_ceil(1_000);
+            let due = |node: usize| Some((self.processes[node].as_ref()?.due_ms.max(resumes_ms(node)), node));
+            let (poll_ms, node) = self.regions.into_iter().filter_map(due).min().unwrap_or((u64::MAX, 0));
+            let planned_ms = self.planned.first_key_value().map_or(u64::MAX, |((at_ms, _), _)| *at_ms);
+            let next_ms = poll_ms.min(planned_ms);
+            if let Some(event) = self.world.network.next_event(next_ms.min(until_ms) * 1_000) {
+                self.world.step(event);
+            } else if next_ms > until_ms {
+                return;
+            } else if planned_ms == next_ms {
+                let (_, planned) = self.planned.pop_first().unwrap();
+                self.perform(planned);
+            } else {
+                self.poll(node);
+            }
+            for (node, notice) in self.world.notices.replace(Vec::new()).unwrap() {
+                if self.processes[node].is_some() {
+                    self.on_notice(node, notice);
+                }
+            }
+        }
+    }
+
+    /// Runs until a condition holds, for at most `limit_ms`.
+    pub fn run_until(&mut self, limit_ms: u64, condition: impl Fn(&Self) -> bool) -> bool {
+        let until_ms = self.now_ms() + limit_ms;
+        while !condition(self) && self.now_ms() < until_ms {
+            self.run_ms(100);
+        }
+        condition(self)
+    }
+
+    fn plan(&mut self, delay_ms: u64, planned: Planned) {
+        self.order += 1;
+        self.planned.insert((self.now_ms() + delay_ms, self.order), planned);
+    }
+
+    fn perform(&mut self, planned: Planned) {
+        let (node, job) = match planned {
+            Planned::Request(customer, region) => return self.request(customer, region),
+            Planned::At(id, node, _) if self.processes[node].as_ref().is_none_or(|process| process.id != id) => return,
+            Planned::At(_, node, _) if !self.is_awake(node) => {
+                return self.plan(self.world.nodes[node].stopped_until_us.div_ceil(1_000) - self.now_ms(), planned);
+            }
+            Planned::At(_, node, job) => (node, job),
+        };
+        match job {
+            Job::Task(task) => self.perform_task(node, task),
+            Job::Keeper(input) => {
+                let (process, now) = self.enter(node);
+                process.keeper.on(input, now);
+            }
+            Job::Persist(text) => {
+                let is_written = Some(self.volumes[node].lock().unwrap())
+                    .filter(|it| !it.is_full)
+                    .map(|mut it| it.strict = Some(text));
+                self.tell_rights(node, is_written.map_or(RightsInput::PersistFailed, |()| RightsInput::Persisted));
+            }
+            Job::Places { from, connection, reports } => self.receive_places(node, from, connection, reports),
+        }
+    }
+}

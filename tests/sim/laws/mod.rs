@@ -1,0 +1,86 @@
+//! The laws of limits, under random moves. The simulated cluster of `world` gets the production code of counters,
+//! tally, rights, keeper, credits and places, with disks, a database and clocks. `oracle` states the laws.
+//!
+//! `SEED=7 cargo test --test sim laws::` repeats one run; `FIRST_SEED` and `SEEDS` select a range. Even seeds have a
+//! database. A failure is shrunk to the fewest moves.
+
+mod checks;
+mod cluster;
+mod customers;
+mod moves;
+mod operator;
+mod oracle;
+mod process;
+mod storage;
+mod strict;
+mod traffic;
+
+use std::collections::BTreeMap;
+
+use crate::laws::cluster::LimitCluster;
+use crate::laws::moves::{Move, random_moves};
+use crate::laws::oracle::Violation;
+
+const MOVES: usize = 30;
+/// Number of failures of each law that are shrunk and printed.
+const SHRUNK_MAX: usize = 3;
+
+fn run(seed: u64, moves: &[Move]) -> Result<(), Violation> {
+    let mut cluster = LimitCluster::new(seed);
+    moves.iter().try_for_each(|next| cluster.make(next))?;
+    cluster.finish()
+}
+
+/// Removes moves, and then pauses, as long as the same law is broken.
+fn shrink(seed: u64, mut moves: Vec<Move>, mut violation: Violation) -> (Vec<Move>, Violation) {
+    let mut adopt = |moves: &mut Vec<Move>, fewer: Vec<Move>| {
+        let found = run(seed, &fewer).err().filter(|found| found.law == violation.law);
+        found.map(|found| (*moves, violation) = (fewer, found)).is_some()
+    };
+    for len in [8, 3, 1, 1] {
+        let mut at = 0;
+        while at < moves.len() {
+            let fewer = [&moves[..at], &moves[moves.len().min(at + len)..]].concat();
+            at += if adopt(&mut moves, fewer) { 0 } else { len };
+        }
+    }
+    for at in 0..moves.len() {
+        let mut faster = moves.clone();
+        faster[at].pause_ms = 0;
+        adopt(&mut moves, faster);
+    }
+    (moves, violation)
+}
+
+fn check(first: u64, count: u64) {
+    let number = |name: &str| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
+    let (first, count) = match number("SEED") {
+        Some(seed) => (seed, 1),
+        None => (first + number("FIRST_SEED").unwrap_or(0), number("SEEDS").unwrap_or(count)),
+    };
+    let mut broken = BTreeMap::<_, Vec<u64>>::new();
+    for seed in first..first + count {
+        let moves = random_moves(seed, MOVES);
+        let Err(violation) = run(seed, &moves) else { continue };
+        let seeds = broken.entry(violation.law).or_default();
+        seeds.push(seed);
+        if seeds.len() <= SHRUNK_MAX {
+            let (moves, Violation { law, text }) = shrink(seed, moves, violation);
+            eprintln!("SEED={seed} breaks {law:?}: {text}");
+            moves.iter().for_each(|Move { action, pause_ms }| eprintln!("    {action:?}, then {pause_ms} ms"));
+        }
+    }
+    assert!(broken.is_empty(), "the seeds that break each law: {broken:?}");
+}
+
+#[test]
+#[ignore = "finds faults that are not mended"]
+fn no_law_is_broken() {
+    check(0, 200);
+}
+
+#[test]
+#[ignore = "searches further seeds"]
+fn no_law_is_broken_by_many_seeds() {
+    check(200, 2_000);
+}

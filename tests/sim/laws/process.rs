@@ -1,0 +1,287 @@
+//! The limits of one simulated process: the production state machines, and what their drivers do on a real node.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+
+use tidegate_cluster::core::clock_sync::ClockSync;
+use tidegate_cluster::core::members::MemberEvent;
+use tidegate_cluster::core::view::MemberState;
+use tidegate_limits::counter::{CounterOptions, Counters};
+use tidegate_limits::keeper::{Keeper, KeeperInput, KeeperPeer, LoadedCounts, StartWait};
+use tidegate_limits::places::{PeerPlaces, Place};
+use tidegate_limits::rights::{
+    Now, PROMISE, PersistedShares, Promise, Rights, RightsIdentity, RightsInput, RightsOutput,
+};
+use tidegate_limits::tally::{PartitionPolicy, Tally, TallyIdentity, TallyInput, TallyOptions, TallyOutput};
+use tidegate_proto::VersionVector;
+use tidegate_proto::frame::{Frame, extension};
+
+use crate::laws::cluster::{Job, LimitCluster};
+use crate::laws::customers::{Customer, Plan};
+use crate::laws::storage::{Host, Volume};
+use crate::laws::strict::Stopping;
+use crate::laws::traffic::Waiting;
+use crate::world::Notice;
+
+/// Maximum number of counters of a node.
+pub const CAPACITY: usize = 32;
+/// Interval in ms at which a process looks at its members and its clock.
+const CHECK_MS: u64 = 250;
+/// Time in ms for which a new node waits for the configuration, and any node for its counts.
+const JOIN_MS: u64 = 10_000;
+
+/// The tally, with the time at which it is called.
+pub struct TimedTally {
+    pub tally: Tally,
+    pub now: Now,
+}
+
+pub struct LimitProcess {
+    /// Number among all processes of the run.
+    pub id: usize,
+    pub incarnation: u64,
+    pub counters: Arc<Counters>,
+    pub tally: Arc<Mutex<TimedTally>>,
+    pub rights: Rights,
+    pub keeper: Keeper,
+    pub clock: ClockSync,
+    /// The plans by customer; `None` until the node has a configuration.
+    pub plans: Option<Vec<Plan>>,
+    /// The version of the configuration that the limits have.
+    pub configured: Option<VersionVector>,
+    pub waiting: Vec<Waiting>,
+    pub places: Vec<Place>,
+    pub peer_places: BTreeMap<usize, PeerPlaces>,
+    pub stopping: Option<Stopping>,
+    /// By peer: the virtual time at which the last connection opened.
+    pub linked_ms: BTreeMap<usize, u64>,
+    pub started_ms: u64,
+    /// Time of the next poll.
+    pub due_ms: u64,
+    check_ms: u64,
+    is_skewed: bool,
+    peers: Vec<KeeperPeer>,
+    /// Peers without a connection that are not yet known to be gone.
+    lost: BTreeSet<usize>,
+}
+
+impl LimitProcess {
+    pub fn is_serving(&self) -> bool {
+        self.stopping.is_none() && self.keeper.status().is_open
+    }
+
+    pub fn plan(&self, customer: Customer) -> Plan {
+        self.plans.as_ref().map_or(customer.first_plan(), |plans| plans[customer as usize])
+    }
+
+    pub fn tell_tally(&self, input: TallyInput, now: Now) {
+        self.tally.lock().unwrap().tally.on(input, now.cluster_ms);
+    }
+}
+
+impl LimitCluster {
+    pub fn start_process(&mut self, node: usize) {
+        self.world.start(node);
+        let (name, incarnation) = (self.world.nodes[node].name.clone(), self.world.nodes[node].incarnation);
+        let (volume, started_ms) = (self.volumes[node].clone(), self.now_ms());
+        let now = Now { mono_ms: 0, cluster_ms: self.unix_ms(node) };
+        let Volume { counts, strict, .. } = volume.lock().unwrap().clone();
+        let options = CounterOptions { capacity: CAPACITY, key: [self.secret; 16] };
+        let loaded = LoadedCounts::new(Volume::books(&counts), options, now.cluster_ms);
+        let (counters, me) = (loaded.counters.clone(), TallyIdentity { node_id: name.clone(), incarnation });
+        counters.in_progress().join(&name);
+        let options = TallyOptions { budget_per_s: 1_000_000, partition: PartitionPolicy::Redistribute };
+        let tally = Tally::new(me.clone(), counters.clone(), options, now.cluster_ms);
+        let tally = Arc::new(Mutex::new(TimedTally { tally, now }));
+        let identity = RightsIdentity { node_id: name, incarnation, standalone: false };
+        let mut rights =
+            Rights::new(identity, counters.clone(), strict.as_deref().and_then(PersistedShares::from_text), now);
+        let has_database = self.world.database.is_some();
+        if !has_database && self.weights(node).is_none() {
+            rights.confirm_first_disk();
+        }
+        let host = Host { volume, tally: tally.clone(), appended: None };
+        self.processes[node] = Some(LimitProcess {
+            id: self.oracle.started(node),
+            keeper: Keeper::new(loaded, &me, has_database, Box::new(host), now),
+            incarnation,
+            counters,
+            tally,
+            rights,
+            clock: ClockSync::default(),
+            plans: None,
+            configured: None,
+            waiting: Vec::new(),
+            places: Vec::new(),
+            peer_places: BTreeMap::new(),
+            stopping: None,
+            linked_ms: BTreeMap::new(),
+            started_ms,
+            due_ms: started_ms,
+            check_ms: 0,
+            is_skewed: false,
+            peers: Vec::new(),
+            lost: BTreeSet::new(),
+        });
+    }
+
+    /// Returns a running process with its time, and has it polled.
+    pub fn enter(&mut self, node: usize) -> (&mut LimitProcess, Now) {
+        let (now, now_ms) = (self.now(node), self.now_ms());
+        let process = self.processes[node].as_mut().unwrap();
+        (process.tally.lock().unwrap().now, process.due_ms) = (now, now_ms);
+        (process, now)
+    }
+
+    pub fn now(&self, node: usize) -> Now {
+        let process = self.process(node);
+        Now { mono_ms: self.now_ms() - process.started_ms, cluster_ms: process.counters.cluster_ms(self.unix_ms(node)) }
+    }
+
+    pub fn on_notice(&mut self, node: usize, notice: Notice) {
+        let (Notice::Connected(from, _) | Notice::Closed(from) | Notice::Frame(from, _) | Notice::Heartbeat(from, ..)) =
+            notice;
+        let (peer, unix_ms) = (self.world.nodes[from].name.clone(), self.unix_ms(node));
+        let rtt_ms = self.world.network.rtt_us(node, from) / 1_000;
+        let (process, now) = self.enter(node);
+        let for_rights = match notice {
+            Notice::Connected(_, incarnation) => {
+                process.lost.remove(&from);
+                process.linked_ms.insert(from, process.started_ms + now.mono_ms);
+                process.tell_tally(TallyInput::Connected { peer: peer.clone(), incarnation }, now);
+                process.tell_tally(TallyInput::Rtt { peer: peer.clone(), rtt_ms }, now);
+                let reports = process.counters.in_progress().reported();
+                self.send_places(node, from, reports);
+                self.tell_rights(node, RightsInput::Connected { peer: peer.clone(), incarnation });
+                RightsInput::Rtt { peer, rtt_ms: rtt_ms as f64 }
+            }
+            Notice::Closed(_) => {
+                process.lost.insert(from);
+                process.peer_places.remove(&from);
+                process.tell_tally(TallyInput::Disconnected { peer: peer.clone() }, now);
+                RightsInput::Disconnected { peer }
+            }
+            Notice::Heartbeat(_, beat, sample, nodes) => {
+                sample.inspect(|it| process.clock.on_sample(&peer, it.offset_ms, it.rtt_ms, unix_ms));
+                process.tell_tally(TallyInput::Unheard { peer: peer.clone(), nodes }, now);
+                let Some(promise) = extension(&beat.extensions, PROMISE).and_then(Promise::from_bytes) else { return };
+                RightsInput::Promise { peer, promise }
+            }
+            Notice::Frame(_, Frame::Counts(counts)) => {
+                return process.tell_tally(TallyInput::Counts { peer, counts }, now);
+            }
+            Notice::Frame(_, Frame::RightsRequest(request)) => RightsInput::RightsRequest { peer, request },
+            Notice::Frame(_, Frame::RightsGrant(grant)) => RightsInput::RightsGrant { peer, grant },
+            Notice::Frame(..) => return process.tell_tally(TallyInput::CountsPull { peer }, now),
+        };
+        self.tell_rights(node, for_rights);
+    }
+
+    pub fn tell_rights(&mut self, node: usize, input: RightsInput) {
+        let (process, now) = self.enter(node);
+        let outputs = process.rights.on(input, now);
+        self.perform_rights(node, outputs);
+    }
+
+    /// Does all that is due in a process, and plans the next poll.
+    pub fn poll(&mut self, node: usize) {
+        if self.process(node).check_ms <= self.now(node).mono_ms {
+            self.check(node);
+        }
+        self.configure(node);
+        self.poll_tally(node);
+        let (process, now) = self.enter(node);
+        if process.rights.wake_ms(now) <= now.mono_ms || !process.waiting.is_empty() || process.stopping.is_some() {
+            let outputs = process.rights.poll(now);
+            self.perform_rights(node, outputs);
+        }
+        self.poll_keeper(node);
+        self.retry_waiting(node);
+        let (process, now) = self.enter(node);
+        let tally_ms = process.tally.lock().unwrap().tally.wake_ms().saturating_sub(now.cluster_ms);
+        let is_busy = !process.waiting.is_empty() || process.stopping.is_some();
+        let wake_ms = process.check_ms.min(process.rights.wake_ms(now)).min(process.keeper.wake_ms(now));
+        process.due_ms +=
+            wake_ms.saturating_sub(now.mono_ms).min(tally_ms).min(if is_busy { 10 } else { CHECK_MS }).max(1);
+        self.continue_stop(node);
+    }
+
+    pub fn poll_tally(&mut self, node: usize) {
+        let (process, now) = self.enter(node);
+        let tally = process.tally.clone();
+        let tally = &mut tally.lock().unwrap().tally;
+        let outputs = if tally.wake_ms() <= now.cluster_ms { tally.poll(now.cluster_ms) } else { Vec::new() };
+        for TallyOutput::Send { peers, frame, urgent } in outputs {
+            let send = if urgent { crate::world::World::send_datagram } else { crate::world::World::send };
+            peers.iter().for_each(|peer| send(&mut self.world, node, peer, frame.clone()));
+        }
+    }
+
+    fn perform_rights(&mut self, node: usize, outputs: Vec<RightsOutput>) {
+        for output in outputs {
+            match output {
+                RightsOutput::Send { peer, frame } => self.world.send(node, &peer, frame),
+                RightsOutput::Persist(persisted) => self.after_at(node, 5, Job::Persist(persisted.to_text())),
+                RightsOutput::Promise(promise) => self.world.on_member_event(node, MemberEvent::Promise(promise)),
+                RightsOutput::Status(_) => {}
+            }
+        }
+    }
+
+    /// Passes the members and the correction of the clock on, and ends the wait for the configuration.
+    fn check(&mut self, node: usize) {
+        let (view, unix_ms, has_configuration) =
+            (self.world.view(node), self.unix_ms(node), self.has_configuration(node));
+        let lost = self.process(node).lost.iter().map(|peer| (*peer, self.world.nodes[*peer].name.clone()));
+        let lost: Vec<(usize, String)> = lost.collect();
+        let (process, now) = self.enter(node);
+        process.check_ms = now.mono_ms + CHECK_MS;
+        for (index, peer) in lost {
+            match view.nodes.iter().find(|member| member.node_id == peer).map(|member| member.state) {
+                Some(MemberState::Alive | MemberState::Suspect) => continue,
+                Some(MemberState::Left) => process.tally.lock().unwrap().tally.on_left(&peer, now.cluster_ms),
+                Some(MemberState::Dead) | None => process.tell_tally(TallyInput::Departed { peer }, now),
+            }
+            process.lost.remove(&index);
+        }
+        let peers = view.keeper_peers();
+        if std::mem::replace(&mut process.peers, peers.clone()) != peers {
+            process.keeper.on(KeeperInput::Peers(peers), now);
+        }
+        if process.plans.is_none() && (has_configuration || now.mono_ms >= JOIN_MS) {
+            process.plans = Some(Vec::new());
+            process.keeper.await_counts(Some(StartWait { timeout_ms: JOIN_MS, has_mesh: true, has_seeds: true }), now);
+        }
+        process.counters.set_offset_ms(process.clock.offset_ms(unix_ms));
+        let is_skewed = process.clock.is_skewed(process.is_skewed);
+        if std::mem::replace(&mut process.is_skewed, is_skewed) != is_skewed {
+            self.tell_rights(node, RightsInput::Skewed(is_skewed));
+        }
+        self.configure(node);
+        self.report_places(node);
+        self.maintain_weights(node);
+    }
+
+    fn has_configuration(&mut self, node: usize) -> bool {
+        let (world, vector) = (&self.world, &self.world.nodes[node].disk.vector);
+        let has_it = |(_, peer): &(u64, usize)| {
+            self.processes[*peer].as_ref().is_some_and(LimitProcess::is_serving)
+                && vector.covers(&world.nodes[*peer].disk.vector)
+        };
+        let is_known = self.process(node).plans.is_some() || !world.nodes[node].disk.docs.is_empty();
+        is_known || self.now_ms() < JOIN_MS || world.links(node).iter().any(has_it) || self.world.catch_up(node)
+    }
+
+    /// Passes a changed configuration to the limits.
+    pub fn configure(&mut self, node: usize) {
+        let (disk, process) = (&self.world.nodes[node].disk, self.processes[node].as_mut().unwrap());
+        if process.plans.is_none() || process.configured.as_ref() == Some(&disk.vector) {
+            return;
+        }
+        let plan = |it: &Customer| disk.docs.get(&it.entity()).map_or(it.first_plan(), |text| Plan::from_text(text));
+        (process.plans, process.configured) =
+            (Some(Customer::ALL.iter().map(plan).collect()), Some(disk.vector.clone()));
+        self.configure_credits(node);
+        self.configure_rights(node);
+    }
+}

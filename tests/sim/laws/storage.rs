@@ -1,0 +1,140 @@
+//! The volumes of the nodes, the table `counts`, and the tasks of the keepers.
+
+use std::sync::{Arc, Mutex};
+
+use tidegate_limits::books::CountBook;
+use tidegate_limits::keeper::{DatabaseReach, KeeperHost, KeeperInput, KeeperTask, StoredCounts};
+use tidegate_proto::call::CallError;
+
+use crate::laws::cluster::{Job, LimitCluster};
+use crate::laws::process::TimedTally;
+
+/// Numbers of appended books from which the file and the rows are merged. Far fewer than in production.
+const APPENDED_MAX: usize = 6;
+const ROWS_MAX: usize = 20;
+/// Round trip to the database in ms.
+const DATABASE_MS: u64 = 40;
+
+/// The files of limits on the disk of a node.
+#[derive(Clone, Default)]
+pub struct Volume {
+    pub counts: Vec<u8>,
+    pub strict: Option<String>,
+    pub is_full: bool,
+}
+
+#[derive(Clone, Default)]
+pub struct CountRows {
+    pub rows: Vec<(i64, Vec<u8>)>,
+    pub last_id: i64,
+}
+
+pub struct Host {
+    pub volume: Arc<Mutex<Volume>>,
+    pub tally: Arc<Mutex<TimedTally>>,
+    /// Number of books since the file was rewritten; `None` if it is not open.
+    pub appended: Option<usize>,
+}
+
+impl Volume {
+    pub fn books(mut bytes: &[u8]) -> Vec<CountBook> {
+        std::iter::from_fn(|| CountBook::decode(&mut bytes).ok()).collect()
+    }
+}
+
+impl CountRows {
+    fn add(&mut self, book: &CountBook) {
+        self.last_id += 1;
+        self.rows.push((self.last_id, book.encode()));
+    }
+}
+
+impl KeeperHost for Host {
+    fn take_received(&mut self) -> CountBook {
+        let (processes, totals) = self.tally.lock().unwrap().tally.take_received();
+        CountBook::new(None, processes, totals)
+    }
+
+    fn use_book(&mut self, book: Arc<CountBook>, changed: &CountBook) {
+        let TimedTally { tally, now } = &mut *self.tally.lock().unwrap();
+        tally.use_book(book, changed, now.cluster_ms);
+    }
+
+    fn has_peer_slots(&self) -> bool {
+        let TimedTally { tally, now } = &*self.tally.lock().unwrap();
+        tally.has_peer_slots(now.cluster_ms)
+    }
+
+    fn is_file_full(&self) -> bool {
+        self.appended.is_none_or(|appended| appended >= APPENDED_MAX)
+    }
+
+    fn append(&mut self, books: &[CountBook]) -> bool {
+        let mut volume = self.volume.lock().unwrap();
+        self.appended = Some(self.appended.unwrap() + books.len()).filter(|_| !volume.is_full);
+        self.appended.inspect(|_| volume.counts.extend(books.iter().flat_map(CountBook::encode))).is_some()
+    }
+
+    fn rewrite(&mut self, book: &CountBook) -> bool {
+        let mut volume = self.volume.lock().unwrap();
+        self.appended = Some(0).filter(|_| !volume.is_full);
+        self.appended.inspect(|_| volume.counts = book.encode()).is_some()
+    }
+}
+
+impl LimitCluster {
+    pub fn is_database_up(&self) -> bool {
+        self.world.database.as_ref().is_some_and(|database| database.up)
+    }
+
+    pub fn poll_keeper(&mut self, node: usize) {
+        // The node with the lowest index is the nearest to the database.
+        let is_near = self.world.links(node).iter().filter(|(_, peer)| *peer < node).count() < 3;
+        let reach = DatabaseReach { is_unreachable: !self.is_database_up(), is_near };
+        let (process, now) = self.enter(node);
+        for task in process.keeper.poll(reach, now) {
+            let delay_ms = match &task {
+                KeeperTask::Ask { node_id, .. } => {
+                    self.world.link(node, node_id).map_or(0, |(_, peer)| self.delay_ms(node, peer))
+                }
+                _ => DATABASE_MS / 2,
+            };
+            self.after_at(node, delay_ms, Job::Task(task));
+        }
+    }
+
+    /// Performs a task where it arrives, and sends the result back.
+    pub fn perform_task(&mut self, node: usize, task: KeeperTask) {
+        let (input, delay_ms) = match task {
+            KeeperTask::Ask { node_id, incarnation, question } => {
+                let peer =
+                    self.world.link(node, &node_id).map(|(_, peer)| peer).filter(|peer| self.can_call(node, *peer));
+                let book = peer.ok_or(CallError::Lost).map(|peer| {
+                    let (process, now) = self.enter(peer);
+                    process.keeper.answer(&question, now)
+                });
+                (
+                    KeeperInput::Answer { node_id, incarnation, book },
+                    peer.map_or(3_000, |peer| self.delay_ms(peer, node)),
+                )
+            }
+            _ if !self.is_database_up() => (KeeperInput::Failed, DATABASE_MS / 2),
+            KeeperTask::Store(book) => {
+                self.counts.add(&book);
+                if self.counts.rows.len() > ROWS_MAX {
+                    self.after_at(node, DATABASE_MS / 2, Job::Keeper(KeeperInput::MergeDue));
+                }
+                (KeeperInput::Stored, DATABASE_MS / 2)
+            }
+            KeeperTask::Read { rules, replaces } => {
+                let stored = StoredCounts::read(self.counts.rows.clone(), rules);
+                if replaces {
+                    self.counts.rows.retain(|(id, _)| !stored.ids.contains(id));
+                    self.counts.add(&stored.book);
+                }
+                (KeeperInput::Read(stored), DATABASE_MS / 2)
+            }
+        };
+        self.after_at(node, delay_ms, Job::Keeper(input));
+    }
+}

@@ -1,0 +1,187 @@
+//! What a node does for strict limits: it writes the weights to the configuration, and passes its rights on when it stops.
+
+use tidegate_cluster::core::view::MemberState;
+use tidegate_limits::counter::Consistency;
+use tidegate_limits::counter::strict::ConfiguredLimit;
+use tidegate_limits::rights::weights::AutomaticWeights;
+use tidegate_limits::rights::{RightsInput, Roster, ShareAssignment};
+use tidegate_limits::tally::TallyInput;
+use uuid::Uuid;
+
+use crate::laws::cluster::LimitCluster;
+use crate::laws::customers::Customer;
+use crate::node::EntityKey;
+
+/// Time in ms after the start in which a node finds its peers.
+const DISCOVERY_MS: u64 = 2_000;
+/// Time in ms in which peers that stop together learn of each other, and in which the last frames arrive.
+const NOTICE_MS: u64 = 600;
+/// Time limit in ms of a step of the stop.
+const STEP_MS: u64 = 5_000;
+
+/// The state of a process that stops regularly.
+#[derive(Clone, Copy)]
+pub struct Stopping {
+    pub is_for_good: bool,
+    step: Step,
+    /// Monotonic time at which the step began.
+    since_ms: u64,
+}
+
+#[derive(Clone, Copy)]
+enum Step {
+    Notice,
+    Departure { heir: Option<usize> },
+    Save,
+    Leave,
+}
+
+fn weights_entity() -> EntityKey {
+    ("automatic_weights".to_owned(), [0; 16])
+}
+
+impl LimitCluster {
+    pub fn weights(&self, node: usize) -> Option<AutomaticWeights> {
+        self.world.nodes[node].disk.docs.get(&weights_entity()).map(|text| serde_json::from_str(text).unwrap())
+    }
+
+    pub fn configure_rights(&mut self, node: usize) {
+        let assignment = ShareAssignment::in_force(None, self.weights(node).as_ref());
+        let (process, now) = self.enter(node);
+        let strict = Customer::ALL.into_iter().filter(|it| process.plan(*it).consistency == Consistency::Strict);
+        let limit = |it: Customer| ConfiguredLimit {
+            plugin: Uuid::from_u128(it as u128),
+            family: it.family(),
+            period: it.period(),
+            limit: process.plan(it).limit,
+        };
+        let limits = strict.map(limit).collect();
+        process.rights.set_limits(limits, now);
+        self.tell_rights(node, RightsInput::Assignment(assignment));
+        self.tell_rights(node, RightsInput::InUse(true));
+    }
+
+    /// Takes the commands of the operator to remove nodes, and writes the weights that are due.
+    pub fn maintain_weights(&mut self, node: usize) {
+        if self.process(node).plans.is_none() || self.process(node).stopping.is_some() {
+            return;
+        }
+        let (unix_ms, now_ms, is_serving) = (self.unix_ms(node), self.now_ms(), self.process(node).is_serving());
+        let names: Vec<String> = self.removed.iter().map(|removed| self.world.nodes[*removed].name.clone()).collect();
+        let (members, mut names) = (&mut self.world.nodes[node].process.as_mut().unwrap().members, names.iter());
+        self.removed.retain(|_| !is_serving || members.remove(names.next().unwrap(), unix_ms, now_ms).is_err());
+        if self.process(node).rights.needs_confirmation() && self.world.catch_up(node) {
+            self.configure(node);
+            self.enter(node).0.rights.confirm_assignment();
+        }
+        // Not every node notices a change in the same round.
+        if self.world.network.random.chance(0.2) {
+            let roster = self.roster(node);
+            if roster.next_weights(self.weights(node).as_ref()).is_some() {
+                self.write_weights(node, |stored| roster.next_weights(stored));
+            }
+        }
+    }
+
+    pub fn begin_stop(&mut self, node: usize, is_for_good: bool) {
+        let (process, now) = self.enter(node);
+        process.waiting.clear();
+        process.places.clear();
+        process.keeper.stop(now);
+        process.stopping = Some(Stopping { is_for_good, step: Step::Notice, since_ms: now.mono_ms });
+    }
+
+    /// Takes the next step of a regular stop.
+    pub fn continue_stop(&mut self, node: usize) {
+        let (process, now) = (self.process(node), self.now(node));
+        let Some(stopping) = process.stopping else { return };
+        let elapsed_ms = now.mono_ms - stopping.since_ms;
+        let step = match stopping.step {
+            Step::Notice if elapsed_ms >= NOTICE_MS => self.depart(node, stopping.is_for_good),
+            Step::Departure { heir } if process.rights.departure_s().is_some() || elapsed_ms >= STEP_MS => {
+                self.bequeath(node, heir);
+                Step::Save
+            }
+            Step::Save if process.rights.is_saved() && process.keeper.status().is_finished || elapsed_ms >= STEP_MS => {
+                process.tell_tally(TallyInput::Drain, now);
+                self.poll_tally(node);
+                self.tell_rights(node, RightsInput::Leaving);
+                self.world.leave(node);
+                Step::Leave
+            }
+            Step::Leave if elapsed_ms >= NOTICE_MS => {
+                self.enter(node).0.keeper.save(now);
+                return self.end_process(node, true);
+            }
+            _ => return,
+        };
+        self.enter(node).0.stopping = Some(Stopping { step, since_ms: now.mono_ms, ..stopping });
+    }
+
+    fn depart(&mut self, node: usize, is_for_good: bool) -> Step {
+        let (own, peers) = (self.process(node).rights.facts(self.now(node)), self.alive_peers(node));
+        let (stopping, staying): (Vec<usize>, _) =
+            peers.into_iter().partition(|peer| self.process(*peer).stopping.is_some());
+        let lacks = |peer: &usize| self.process(*peer).rights.facts(self.now(*peer)).lacks(&own);
+        let heir = staying.iter().copied().find(lacks).or(staying.first().copied().filter(|_| is_for_good));
+        let stopping: Vec<String> = stopping.iter().map(|peer| self.world.nodes[*peer].name.clone()).collect();
+        let is_reachable = self.world.database.is_none() || self.world.catch_up(node);
+        let may_depart = is_reachable && self.weights(node).is_some_and(|it| self.roster(node).may_depart(&it));
+        let (process, now) = self.enter(node);
+        if heir.is_none() || !may_depart {
+            process.rights.hand_over(&stopping, now);
+        }
+        if may_depart && process.rights.depart(heir.is_some()) {
+            return Step::Departure { heir };
+        }
+        process.rights.save(now);
+        Step::Save
+    }
+
+    fn bequeath(&mut self, node: usize, heir: Option<usize>) {
+        let (roster, departure_s) = (self.roster(node), self.process(node).rights.departure_s());
+        let has_departed = self.write_weights(node, |stored| roster.without_me(stored?, departure_s?));
+        let now = self.now(node);
+        if let Some(heir) = heir.filter(|_| has_departed)
+            && let Some(estate) = self.enter(node).0.rights.bequest(now)
+            && self.can_call(node, heir)
+            && !self.enter(heir).0.rights.inherit(&estate)
+        {
+            self.enter(node).0.rights.keep(estate);
+        }
+        self.enter(node).0.rights.save(now);
+    }
+
+    /// Returns the running peers that a node lists as alive.
+    fn alive_peers(&self, node: usize) -> Vec<usize> {
+        let view = self.world.view(node);
+        let is_alive = |peer: &usize| {
+            let is_it = |name: &str, incarnation| {
+                name == self.world.nodes[*peer].name && incarnation == self.process(*peer).incarnation
+            };
+            view.nodes.iter().skip(1).any(|it| it.state == MemberState::Alive && is_it(&it.node_id, it.incarnation))
+        };
+        self.running().into_iter().filter(is_alive).collect()
+    }
+
+    fn roster(&self, node: usize) -> Roster {
+        let own = |node: usize| self.process(node).rights.roster(self.now(node));
+        let mut roster = own(node);
+        roster.members.extend(self.alive_peers(node).into_iter().flat_map(|peer| own(peer).members));
+        roster.removed = self.world.nodes[node].process.as_ref().unwrap().members.removed();
+        // With the embedded store, an operator asks the first process for the first weights.
+        let is_writer = self.world.database.is_some() || self.process(node).id == 0;
+        roster.may_begin = is_writer && self.now(node).mono_ms >= DISCOVERY_MS;
+        roster
+    }
+
+    fn write_weights(
+        &mut self,
+        node: usize,
+        decide: impl Fn(Option<&AutomaticWeights>) -> Option<AutomaticWeights>,
+    ) -> bool {
+        self.world.catch_up(node);
+        let text = decide(self.weights(node).as_ref()).map(|next| serde_json::to_string(&next).unwrap());
+        text.is_some() && self.world.commit(node, &[(weights_entity(), text)])
+    }
+}

@@ -1,0 +1,165 @@
+//! Requests of customers, their credits, and requests in progress.
+
+use tidegate_limits::counter::strict::RightWait;
+use tidegate_limits::counter::usage::credits::Credit;
+use tidegate_limits::counter::usage::{Meter, NodeUsage, UsageQuery};
+use tidegate_limits::counter::{Charge, Consistency, Counters, Limit, Period, Verdict, Window};
+use tidegate_limits::places::{PlaceLimit, PlaceOutcome, PlaceReport};
+use uuid::Uuid;
+
+use crate::laws::cluster::{Job, LimitCluster};
+use crate::laws::customers::Customer;
+use crate::laws::moves::REGIONS;
+use crate::laws::oracle::Decision;
+use crate::laws::process::CAPACITY;
+
+/// Time in ms for which a request waits for a right.
+const RIGHT_WAIT_MS: u64 = 1_000;
+/// The limit of requests in progress.
+pub const PLACES: PlaceLimit = PlaceLimit { places: 3, queue_len: 0, is_shared: true };
+const CREDITS: &str = "limit_credits";
+
+/// A request that is not decided yet.
+pub struct Waiting {
+    customer: Customer,
+    until_ms: u64,
+    wait: Box<RightWait>,
+}
+
+impl LimitCluster {
+    /// Returns the node that serves a region: its own, or else the next one.
+    pub fn serving(&self, region: usize) -> Option<usize> {
+        let nodes = (0..REGIONS).map(|step| self.regions[(region + step) % REGIONS]);
+        nodes.into_iter().find(|node| self.is_awake(*node) && self.process(*node).is_serving())
+    }
+
+    pub fn request(&mut self, customer: Customer, region: usize) {
+        if let Some(node) = self.serving(region) {
+            self.oracle.offered(customer, self.true_ms());
+            self.decide(node, customer, self.now_ms() + RIGHT_WAIT_MS);
+        }
+    }
+
+    pub fn retry_waiting(&mut self, node: usize) {
+        let (now_ms, process) = (self.now_ms(), self.processes[node].as_mut().unwrap());
+        let is_due = |waiting: &mut Waiting| waiting.wait.has_changed() || waiting.until_ms <= now_ms;
+        for Waiting { customer, until_ms, .. } in Vec::from_iter(process.waiting.extract_if(.., is_due)) {
+            self.decide(node, customer, until_ms);
+        }
+    }
+
+    fn decide(&mut self, node: usize, customer: Customer, until_ms: u64) {
+        let (unix_ms, may_wait) = (self.unix_ms(node), self.now_ms() < until_ms);
+        let (process, _) = self.enter(node);
+        let (plan, counters) = (process.plan(customer), &process.counters);
+        let (subject, limits) =
+            (customer.subject(counters), [Limit { period: customer.period(), limit: plan.limit as f64 }]);
+        let decided = match plan.consistency {
+            Consistency::Strict if may_wait => counters.strict().hit_or_wait(subject, &limits, unix_ms),
+            Consistency::Strict => Ok(counters.strict().hit(subject, &limits, unix_ms)),
+            _ => Ok(counters.hit_any(subject.hash, plan.consistency, &limits, Charge::ONE, unix_ms)),
+        };
+        match decided {
+            Ok(verdict) => self.record(node, customer, &verdict),
+            Err(wait) => process.waiting.push(Waiting { customer, until_ms, wait }),
+        }
+    }
+
+    fn record(&mut self, node: usize, customer: Customer, verdict: &Verdict) {
+        let process = self.process(node);
+        let decision = Decision {
+            customer,
+            window: Window::at(customer.period(), verdict.at_ms / 1_000),
+            plan: process.plan(customer),
+            key: process.counters.hash_key(),
+            process: process.id,
+            node,
+            at_ms: self.true_ms(),
+        };
+        let is_connected = self.running().iter().all(|node| self.is_awake(*node));
+        self.oracle.decided(decision, verdict, is_connected);
+    }
+
+    /// Returns what a node answers when `/usage` asks for its counts.
+    pub fn usage(&self, node: usize, customer: Customer) -> NodeUsage {
+        let (counters, plan) = (&self.process(node).counters, self.process(node).plan(customer));
+        let meter =
+            Meter::new(customer.subject(counters).hash, ("consumer", String::new()), plan.consistency, plan.limit);
+        let meter = Meter { period: Some(customer.period()), family: customer.family(), ..meter };
+        counters.node_usage(&UsageQuery::new([&meter].into_iter(), self.now(node).cluster_ms))[0]
+    }
+
+    /// Returns the amount by which the limit of a customer is raised on a node.
+    pub fn credited(&self, node: usize, customer: Customer) -> u64 {
+        let (counters, window) = (&self.process(node).counters, self.window(node, customer));
+        let key = Counters::key(customer.subject(counters).hash, customer.period());
+        counters.credits().in_window(key, window).on_node(None)
+    }
+
+    /// Writes a credit, or without an amount a reset, as the Admin API does.
+    pub fn credit(&mut self, customer: Customer, region: usize, amount: Option<u64>) {
+        let is_shared = |node: &usize| self.process(*node).plan(customer).consistency == Consistency::Cluster;
+        let Some(node) = self.serving(region).filter(is_shared) else { return };
+        let (counters, window) = (&self.process(node).counters, self.window(node, customer));
+        let key = Counters::key(customer.subject(counters).hash, customer.period());
+        let (is_reset, amount) = (amount.is_none(), amount.unwrap_or(self.usage(node, customer).total[0]));
+        let id = Uuid::from_u128(self.world.network.random.next().into());
+        let text = serde_json::to_string(&Credit { id, is_reset, ..Credit::new(key, window, amount) }).unwrap();
+        if self.world.commit(node, &[((CREDITS.to_owned(), id.into_bytes()), Some(text))]) {
+            self.oracle.credited(customer, window, amount);
+        }
+    }
+
+    pub fn configure_credits(&mut self, node: usize) {
+        let docs = self.world.nodes[node].disk.docs.iter().filter(|((kind, _), _)| kind == CREDITS);
+        let credits = docs.map(|(_, text)| serde_json::from_str::<Credit>(text).unwrap());
+        let (name, now_s) = (&self.world.nodes[node].name, self.now(node).cluster_ms / 1_000);
+        self.process(node).counters.credits().merge(credits, name, now_s);
+    }
+
+    pub fn flood(&mut self, region: usize) {
+        let Some(node) = self.serving(region) else { return };
+        for _ in 0..3 * CAPACITY {
+            let (subject, unix_ms) = (self.world.network.random.next(), self.unix_ms(node));
+            let limits = [Limit { period: Period::Minute, limit: 10.0 }];
+            self.enter(node).0.counters.hit(subject, Consistency::Cluster, &limits, unix_ms);
+        }
+    }
+
+    /// Begins a request that stays in progress. Returns whether it got a place.
+    pub fn hold(&mut self, region: usize) -> bool {
+        let Some(node) = self.serving(region) else { return false };
+        let (process, _) = self.enter(node);
+        let PlaceOutcome::Taken(place, _) = process.counters.in_progress().take(1, PLACES) else { return false };
+        process.places.push(place);
+        true
+    }
+
+    pub fn report_places(&mut self, node: usize) {
+        let process = self.process(node);
+        if self.oracle.has_places {
+            let reports = process.counters.in_progress().report(self.unix_ms(node));
+            self.world.links(node).into_iter().for_each(|(_, peer)| self.send_places(node, peer, reports.clone()));
+        }
+    }
+
+    pub fn send_places(&mut self, node: usize, peer: usize, reports: Vec<(u64, PlaceReport)>) {
+        if let Some((connection, _)) = self.world.link(node, &self.world.nodes[peer].name)
+            && self.processes[peer].is_some()
+            && !reports.is_empty()
+        {
+            // Later than the end of the handshake, and in order.
+            let delay_ms = self.world.network.rtt_us(node, peer) / 1_000 + 10;
+            self.after_at(peer, delay_ms, Job::Places { from: node, connection, reports });
+        }
+    }
+
+    pub fn receive_places(&mut self, node: usize, from: usize, connection: u64, reports: Vec<(u64, PlaceReport)>) {
+        let name = self.world.nodes[from].name.clone();
+        if self.world.link(node, &name) == Some((connection, from)) {
+            let (process, _) = self.enter(node);
+            let places = process.peer_places.entry(from).or_insert_with(|| process.counters.in_progress().peer(&name));
+            reports.into_iter().for_each(|(subject, report)| places.receive(subject, report));
+        }
+    }
+}
