@@ -210,6 +210,11 @@ pub trait CountTable: Send + Sync {
     /// Returns all books, the oldest first.
     fn load(&self) -> BoxFuture<'_, Result<Vec<StoredBook>, StoreError>>;
 
+    /// Returns the greatest id of a book; 0 if there is none.
+    fn last_id(&self) -> BoxFuture<'_, Result<i64, StoreError>> {
+        Box::pin(async { Ok(self.load().await?.last().map_or(0, |(id, _)| *id)) })
+    }
+
     /// Atomically replaces the books `ids` with their merge.
     fn replace<'a>(&'a self, ids: &'a [i64], book: &'a [u8]) -> BoxFuture<'a, Result<(), StoreError>>;
 }

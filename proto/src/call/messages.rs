@@ -104,6 +104,15 @@ pub struct BookQuery {
     pub whole: bool,
 }
 
+/// Asks for the parts of a count book that the caller lacks.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct BookDigests {
+    /// The digests of the parts that the caller can send.
+    pub offered: Vec<u64>,
+    /// Further digests, and ids of processes, whose parts it does not want.
+    pub unwanted: Vec<u64>,
+}
+
 /// Confirms that a count book is in the database.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

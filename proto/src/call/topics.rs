@@ -9,8 +9,8 @@ use uuid::Uuid;
 
 use crate::call::format::{Format, Message};
 use crate::call::messages::{
-    BequestPart, BookQuery, BookReceipt, CounterRow, EventBatch, NodeEvent, NodeTraffic, PlaceRow, ShadowRow,
-    ShelfEntries, ShelfEntry, ShelfQuery, TrafficQuery, UpstreamFinding,
+    BequestPart, BookDigests, BookQuery, BookReceipt, CounterRow, EventBatch, NodeEvent, NodeTraffic, PlaceRow,
+    ShadowRow, ShelfEntries, ShelfEntry, ShelfQuery, TrafficQuery, UpstreamFinding,
 };
 use crate::call::{Call, Extent, Priority, Topic};
 
@@ -27,6 +27,13 @@ pub const fn write<Request: Message, Answer: Message>() -> Call<Request, Answer>
 pub const COUNT_BOOK: Call<BookQuery, Vec<u8>> = Call {
     topic: finite("count_book", 256 * MIB, 60_000, Priority::Normal),
     request: Format::JSON,
+    response: Format::BYTES,
+};
+
+/// Returns the parts of the peer's count book that the caller lacks.
+pub const COUNT_PARTS: Call<BookDigests, Vec<u8>> = Call {
+    topic: finite("count_parts", 256 * MIB, 60_000, Priority::Normal),
+    request: Format::BINCODE,
     response: Format::BYTES,
 };
 

@@ -8,12 +8,13 @@ use std::time::Duration;
 use tidegate_cluster::core::databases::ReadStatus;
 use tidegate_core::clock::unix_ms;
 use tidegate_core::lock::Lock;
+use tidegate_limits::books::CountBook;
 use tidegate_limits::counter::Counters;
 use tidegate_limits::keeper::{BookQuestion, DatabaseReach, Keeper, KeeperInput, KeeperStatus, KeeperTask};
 use tidegate_limits::rights::Now;
 use tidegate_proto::call::CallError;
 use tidegate_proto::call::messages::{BookQuery, BookReceipt};
-use tidegate_proto::call::topics::COUNT_BOOK;
+use tidegate_proto::call::topics::{COUNT_BOOK, COUNT_PARTS};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
@@ -102,9 +103,13 @@ impl KeeperDriver {
         }
     }
 
+    pub(super) async fn answer(self: Arc<Self>, question: BookQuestion) -> Result<Vec<u8>, CallError> {
+        self.change(move |keeper, now| keeper.answer(&question, now)).await.ok_or(CallError::Lost)
+    }
+
     /// Writes a book that a peer has sent.
     pub(super) async fn store_for_peer(self: Arc<Self>, book: Vec<u8>) -> Result<BookReceipt, CallError> {
-        tidegate_limits::books::CountBook::decode(&mut &book[..]).map_err(|_| CallError::Unknown)?;
+        CountBook::decode(&mut &book[..]).map_err(|_| CallError::Unknown)?;
         let appended = self.database.table().map_err(|_| CallError::Lost)?.append(&book).await;
         self.is_merge_due.fetch_or(appended.map_err(|_| CallError::Lost)?, SeqCst);
         Ok(BookReceipt::Stored)
@@ -113,10 +118,16 @@ impl KeeperDriver {
     async fn perform(self: Arc<Self>, task: KeeperTask) -> KeeperInput {
         let result = match task {
             KeeperTask::Ask { node_id, incarnation, question } => {
-                let query = BookQuery { whole: matches!(question, BookQuestion::Whole) };
-                let book = self.database.cluster.call(COUNT_BOOK, &node_id, &query).await;
+                let (cluster, whole) = (&self.database.cluster, matches!(question, BookQuestion::Whole));
+                let book = match question {
+                    BookQuestion::Beyond(digests) => cluster.call(COUNT_PARTS, &node_id, &digests).await,
+                    BookQuestion::Whole | BookQuestion::Own => {
+                        cluster.call(COUNT_BOOK, &node_id, &BookQuery { whole }).await
+                    }
+                };
                 return KeeperInput::Answer { node_id, incarnation, book };
             }
+            KeeperTask::Probe => async { self.database.table()?.last_id().await }.await.map(KeeperInput::Probed),
             KeeperTask::Read { rules, replaces } => self.database.read(rules, replaces).await.map(KeeperInput::Read),
             KeeperTask::Store(book) => self.database.store(book).await.map(|is_merge_due| {
                 self.is_merge_due.fetch_or(is_merge_due, SeqCst);

@@ -57,7 +57,8 @@ impl LimitCluster {
     pub fn calm(&mut self) {
         self.heal();
         self.changed_ms = self.now_ms();
-        assert!(self.run_until(FORMING_MS, Self::is_formed), "the cluster does not form");
+        let is_formed = self.run_until(FORMING_MS, Self::is_formed);
+        self.oracle.require(is_formed, Law::NodesStartAndStop, || "the cluster does not form".to_owned());
         let since_ms = self.true_ms();
         self.run_ms(CALM_MS);
         for customer in Customer::ALL.into_iter().filter(|it| it.period().is_lasting()) {

@@ -74,7 +74,6 @@ fn check(first: u64, count: u64) {
 }
 
 #[test]
-#[ignore = "finds faults that are not mended"]
 fn no_law_is_broken() {
     check(0, 200);
 }

@@ -4,7 +4,7 @@ use tidegate_limits::counter::Consistency;
 
 use crate::laws::cluster::LimitCluster;
 use crate::laws::moves::{Action, DatabaseFault, DiskFault, Ending, Move, REGIONS};
-use crate::laws::oracle::{Holder, Violation};
+use crate::laws::oracle::{Holder, Law, Violation};
 use crate::laws::storage::{CountRows, Volume};
 
 /// Time limit in ms for a stop or a start.
@@ -149,10 +149,8 @@ impl LimitCluster {
                 self.begin_stop(node, ending == Ending::Leave);
             }
         }
-        assert!(
-            self.run_until(STEP_MS, |it| nodes.iter().all(|node| it.processes[*node].is_none())),
-            "a stop does not end"
-        );
+        let have_ended = self.run_until(STEP_MS, |it| nodes.iter().all(|node| it.processes[*node].is_none()));
+        self.oracle.require(have_ended, Law::NodesStartAndStop, || "a stop does not end".to_owned());
         !nodes.is_empty()
     }
 

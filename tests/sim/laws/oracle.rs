@@ -28,6 +28,8 @@ pub enum Law {
     ACrashCostsLittle,
     /// All nodes show the same counts, credits and places, and decide by them.
     AnswersAreTrue,
+    /// What the others presuppose: a stop ends, and nodes without faults find each other.
+    NodesStartAndStop,
 }
 
 #[derive(Debug)]

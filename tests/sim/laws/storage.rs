@@ -126,6 +126,9 @@ impl LimitCluster {
                 }
                 (KeeperInput::Stored, DATABASE_MS / 2)
             }
+            KeeperTask::Probe => {
+                (KeeperInput::Probed(self.counts.rows.last().map_or(0, |(id, _)| *id)), DATABASE_MS / 2)
+            }
             KeeperTask::Read { rules, replaces } => {
                 let stored = StoredCounts::read(self.counts.rows.clone(), rules);
                 if replaces {

@@ -49,6 +49,7 @@ fn every_call_has_a_sample_and_a_specification() {
     let checked = BTreeSet::from([
         check(WRITE),
         check(topics::COUNT_BOOK),
+        check(topics::COUNT_PARTS),
         check(topics::STORE_COUNTS),
         check(topics::STRICT_BEQUEST),
         check(topics::IN_PROGRESS),

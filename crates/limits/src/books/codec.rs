@@ -88,6 +88,11 @@ impl CountBook {
 
     /// Decodes the record at the start of `bytes`, and advances `bytes` to its end. The error names the defect.
     pub fn decode(bytes: &mut &[u8]) -> Result<Self, &'static str> {
+        Self::decode_known(bytes).map(|(book, _)| book)
+    }
+
+    /// Like `decode`. Also returns whether that is all, because a later version may have further fields and periods.
+    pub(crate) fn decode_known(bytes: &mut &[u8]) -> Result<(Self, bool), &'static str> {
         const SHORT: &str = "the record is incomplete";
         let (len, rest) = bytes.split_first_chunk().ok_or(SHORT)?;
         let (checksum, rest) = rest.split_first_chunk().ok_or(SHORT)?;
@@ -96,8 +101,9 @@ impl CountBook {
         if crc32fast::hash(message) != u32::from_le_bytes(*checksum) {
             return Err("the checksum is wrong");
         }
-        let BookMessage { key, key_created_ms, processes, groups } =
-            BookMessage::decode(message).map_err(|_| "the message is malformed")?;
+        let known = BookMessage::decode(message).map_err(|_| "the message is malformed")?;
+        let mut is_whole = known.encoded_len() >= message.len();
+        let BookMessage { key, key_created_ms, processes, groups } = known;
         let (mut table, mut ids) = (ProcessTable::default(), vec![FOLDED]);
         for ProcessMessage { node_id, incarnation, seen_ms, ended_ms, folded_ms } in processes {
             let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
@@ -112,13 +118,13 @@ impl CountBook {
             if keys.len() != counts.len() || keys.contains(&0) || counts.iter().any(|count| *count > COUNT_MAX) {
                 return Err("a group has invalid keys or counts");
             }
-            // A later version may have further periods.
+            is_whole &= AnyPeriod::from_code(period).is_some();
             let Some(period) = AnyPeriod::from_code(period) else { continue };
             let (window, limit) = (Window { period, number: window }, limit.min(COUNT_MAX));
             let total = |(key, count)| Total { counter: CounterId { key, window, is_local }, process, count, limit };
             totals.extend(keys.into_iter().zip(counts).map(total));
         }
         let key = key.try_into().ok().map(|bytes| HashKey { created_ms: key_created_ms, bytes });
-        Ok(Self::new(key, table, totals))
+        Ok((Self::new(key, table, totals), is_whole))
     }
 }

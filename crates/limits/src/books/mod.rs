@@ -22,7 +22,7 @@ pub use crate::books::total::{CounterId, Total};
 
 use std::collections::BTreeSet;
 
-use crate::counter::{AnyWindow, Counters, Window};
+use crate::counter::{AnyWindow, Counters, StoredCount, Window};
 
 /// Maximum number of totals of a book, per counter of its capacity.
 const TOTALS_PER_COUNTER: usize = 4;
@@ -50,7 +50,7 @@ pub struct CountBook {
 pub struct MergeRules {
     /// Counters that have expired at this time are removed.
     pub now_ms: u64,
-    /// Maximum number of counter keys. Those that have used the smallest part of their limit are removed.
+    /// Maximum number of counter keys. Those with the smallest counts in the shortest windows are removed.
     pub capacity: usize,
     /// Whether the books have had the time to receive the last totals of processes that ended long ago.
     pub is_informed: bool,
@@ -140,8 +140,13 @@ impl CountBook {
 
     /// Returns the shared totals that `other` does not include.
     pub fn shared_beyond(&self, other: &Self) -> Self {
+        self.beyond(other, |total| !total.counter.is_local)
+    }
+
+    /// Returns the selected totals that `other` does not include.
+    pub(crate) fn beyond(&self, other: &Self, is_selected: impl Fn(&Total) -> bool) -> Self {
         let mut others_of = other.reader();
-        self.select(|total| !total.counter.is_local && !other.is_among(others_of(total.counter.key), total))
+        self.select(|total| is_selected(total) && !other.is_among(others_of(total.counter.key), total))
     }
 
     /// Returns a book with the selected totals.
@@ -176,6 +181,22 @@ impl CountBook {
         if let Some((last, window, counts)) = current_counts(local, u64::max, now_ms) {
             counters.restore_local(last.counter.key, window, last.limit, counts, now_ms);
         }
+    }
+
+    /// Returns what the book has of a counter for the process `me`.
+    pub(crate) fn recall(&self, me: ProcessId, key: u64, window: AnyWindow) -> Option<StoredCount> {
+        let mut stored = StoredCount::default();
+        for total in self.totals_of(key) {
+            let is_previous = window.period.is_sliding() && total.counter.window == window.previous();
+            let Some(at) = [is_previous, total.counter.window == window].iter().position(|is| *is) else { continue };
+            if total.process != me && !total.counter.is_local {
+                stored.others[at] = stored.others[at].saturating_add(total.count);
+            } else if total.process == me && total.count > stored.own[at] {
+                (stored.own[at], stored.is_local) = (total.count, total.counter.is_local);
+            }
+            stored.limit = stored.limit.max(total.limit);
+        }
+        Some(stored).filter(|stored| stored.own != [0; 2] || stored.others != [0; 2])
     }
 
     /// Like `includes`, with the totals that this book has for the key.
@@ -250,14 +271,19 @@ fn merge_counters(totals: &mut Vec<Total>, tables: &[&ProcessTable], union: &Pro
     totals.truncate(written);
 }
 
-/// Removes the keys that have used the smallest part of their limit until the totals fit `capacity`.
+/// Removes keys until the totals fit `capacity`: last those that have used half of their limit, and before them those with
+/// great counts in long windows. So a flood of new clients displaces no monthly quota.
 fn trim(totals: &mut Vec<Total>, capacity: usize) {
     let by_key = || totals.chunk_by(|a, b| a.counter.key == b.counter.key);
     let mut room = capacity.saturating_mul(TOTALS_PER_COUNTER);
     if totals.len() <= room && by_key().count() <= capacity {
         return;
     }
-    let used = |totals: &[Total]| totals.iter().map(|total| total.count as f32 / total.limit.max(1) as f32).sum();
+    let used = |totals: &[Total]| {
+        let count: f32 = totals.iter().map(|total| total.count as f32).sum();
+        let is_half_used = 2.0 * count >= total::latest_limit(totals) as f32;
+        count * totals[0].counter.window.period.length_s() as f32 * if is_half_used { 1e12 } else { 1.0 }
+    };
     let mut ranked: Vec<(f32, usize, u64)> = by_key().map(|of| (used(of), of.len(), of[0].counter.key)).collect();
     ranked.sort_unstable_by(|a, b| b.0.total_cmp(&a.0).then(a.2.cmp(&b.2)));
     let fitting = ranked.into_iter().take(capacity).map_while(|(_, len, key)| {

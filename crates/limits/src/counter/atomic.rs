@@ -135,6 +135,44 @@ impl Counter {
         self.own.load(Acquire)
     }
 
+    /// Whether this process has counted a request since the entry was assigned.
+    #[inline]
+    pub(crate) fn is_hit(&self) -> bool {
+        TaggedCount::unpack(self.own.load(Relaxed)).count > 0
+    }
+
+    /// Gives a counter that is not hit its own counts of the previous and the current `window` back. The caller holds the
+    /// shard's lock.
+    pub(crate) fn raise_own(&self, window: AnyWindow, [previous, count]: [u64; 2]) {
+        let tag = WindowTag::of(window.number);
+        if previous > 0 {
+            self.announce_previous(TaggedCount { tag: tag.previous(), extra: 0, count: previous }, tag);
+        }
+        update(&self.own, |word| match TaggedCount::unpack(word) {
+            own if own.count == 0 && tag.after(own.tag) >= 0 => TaggedCount { tag, count, ..own }.pack(),
+            _ => word,
+        });
+    }
+
+    /// Raises the counts of other processes in the previous and the current `window`. Returns whether one was lower; the
+    /// forecast is then 0. The caller holds the shard's lock.
+    pub(crate) fn raise_others(&self, window: AnyWindow, [previous, admitted]: [u64; 2], now_ms: u64) -> bool {
+        let peers = TaggedCount::unpack(self.peers.load(Relaxed));
+        let known = peers.in_window(WindowTag::of(window.number)).filter(|_| peers.extra != 0);
+        let known_previous = known.map_or(0, |_| PackedRate::unpack(self.next_window.load(Relaxed)).value.into());
+        if admitted <= known.unwrap_or(0) && previous <= known_previous {
+            return false;
+        }
+        let (rate_per_ms, next_rate_per_ms, mode) = (0.0, 0.0, AdmissionMode::Forecast);
+        let usage =
+            PeerUsage { window, admitted, rate_per_ms, forecast_from_ms: now_ms, next_rate_per_ms, mode, next_cap: 0 };
+        let is_published = self.publish(window.period, &usage, now_ms);
+        if previous > 0 {
+            self.publish_previous(window, previous);
+        }
+        is_published
+    }
+
     pub(crate) fn metadata(&self) -> CounterMetadata {
         CounterMetadata::unpack(self.metadata.load(Acquire))
     }

@@ -202,8 +202,8 @@ impl EstimatedCounters {
     ) -> WindowCounts {
         let at_ms = self.parameters.cluster_ms(unix_ms);
         let hit = self.one_hit(subject, consistency, &Limit { period, limit: 0.0 }, at_ms);
-        let found = self.table.find(hit.key).and_then(|(_, counter)| counter.counts(&hit));
-        found.unwrap_or(WindowCounts { window: hit.window, current: 0, previous: 0, at_ms })
+        let found = self.table.find_recalled(hit.key, hit.window, at_ms).and_then(|(_, counter)| counter.counts(&hit));
+        found.unwrap_or_else(|| stored_counts(self, &hit))
     }
 
     /// See [`crate::counter::Counters::charge`].
@@ -254,16 +254,26 @@ fn add_outcome(verdict: &mut Verdict, window: AnyWindow, outcome: &HitOutcome) {
     }
 }
 
+/// Returns the counts of a counter that has no entry in the table.
+fn stored_counts(counters: &EstimatedCounters, hit: &CounterHit<'_>) -> WindowCounts {
+    let stored = hit.window.period.is_lasting().then(|| counters.table.stored(hit.key, hit.window)).flatten();
+    let count = |at: usize| {
+        stored.map_or(0, |it| it.own[at] + it.others[at] * u64::from(hit.consistency != Consistency::Local))
+    };
+    WindowCounts { window: hit.window, current: count(1), previous: count(0), at_ms: hit.now_ms }
+}
+
 /// Returns the outcome of a hit without counting it. A counter that does not exist yet counts as 0.
 fn peek(counters: &EstimatedCounters, hit: &CounterHit<'_>) -> HitOutcome {
-    let found = counters.table.find(hit.key).and_then(|(_, counter)| counter.peek(hit));
+    let found =
+        counters.table.find_recalled(hit.key, hit.window, hit.now_ms).and_then(|(_, counter)| counter.peek(hit));
     found.unwrap_or(HitOutcome::new(0, (hit.limit == 0).then_some(RefusalReason::LimitReached)))
 }
 
 /// Lets the counter decide the request, and counts it or records its refusal. Creates the counter if necessary. If the
 /// table is full, the count-min sketch decides.
 fn hit_counter(counters: &EstimatedCounters, hit: &CounterHit<'_>) -> HitOutcome {
-    if let Some((entry, counter)) = counters.table.find(hit.key)
+    if let Some((entry, counter)) = counters.table.find_recalled(hit.key, hit.window, hit.now_ms)
         && let Some(outcome) = hit_entry(counters, entry, counter, hit)
     {
         return outcome;
@@ -293,7 +303,7 @@ fn hit_entry(counters: &EstimatedCounters, entry: u32, counter: &Counter, hit: &
 /// Decides and counts by the count-min sketch, because the table is full.
 fn hit_sketch(counters: &EstimatedCounters, hit: &CounterHit<'_>) -> HitOutcome {
     counters.stats.local().increment(|shard| &shard.sketched);
-    let held = hit.held.unwrap_or(0);
+    let held = hit.held.unwrap_or(0) + stored_counts(counters, hit).usage();
     let count = || counters.sketch.hit(hit.key, hit.window, hit.limit.saturating_sub(held), hit.amount, hit.now_ms);
     let (usage, admitted) = counters.table.with_shard_locked(hit.key, count);
     HitOutcome::new(usage + held, (!admitted).then_some(RefusalReason::LimitReached))

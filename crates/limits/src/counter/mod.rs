@@ -64,6 +64,7 @@ pub use crate::counter::period::Period;
 pub use crate::counter::shadow::ShadowRefusals;
 pub use crate::counter::shadow::ShadowedSubject;
 pub use crate::counter::sliding::WindowCounts;
+pub(crate) use crate::counter::table::recall::StoredCount;
 pub use crate::counter::view::AdmissionMode;
 pub use crate::counter::view::AnyReading;
 pub use crate::counter::view::ChangeMarks;

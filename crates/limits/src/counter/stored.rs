@@ -1,16 +1,17 @@
 //! What the node needs to store counts and to restore them: the changed counters of long windows, and the key of the
-//! subject hash. The request path has no part in it.
+//! subject hash.
 
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::counter::Counters;
+use crate::counter::atomic::Counter;
 use crate::counter::calendar::AnyWindow;
 use crate::counter::limit::{Charge, Limit};
 use crate::counter::period::Consistency;
-use crate::counter::view::AdmissionMode;
+use crate::counter::table::recall::StoredLookup;
 use crate::counter::view::AnyReading;
 use crate::counter::view::ChangeMarks;
-use crate::counter::view::PeerUsage;
+use crate::counter::view::CounterHandle;
 
 impl Counters {
     /// Returns the key of the subject hash.
@@ -34,19 +35,30 @@ impl Counters {
     /// Reads the whole table. `visit` runs under a lock of the table.
     pub fn lasting_changes(&self, marks: &mut ChangeMarks, now_ms: u64, mut visit: impl FnMut(&AnyReading)) {
         self.estimated.table.lasting_changes(marks, |counter, period| visit(&counter.read(period, now_ms)));
+        self.estimated.table.recall.visit_evicted(visit);
     }
 
-    /// Raises the counts of other processes in the previous and the current `window` of a shared counter.
-    pub fn restore_shared(&self, key: u64, window: AnyWindow, limit: u64, [previous, admitted]: [u64; 2], now_ms: u64) {
-        if previous == 0 && admitted == 0 {
-            return;
+    /// Lets counters that are not in the table read their counts from a book. It has all changes so far.
+    pub(crate) fn use_stored(&self, lookup: StoredLookup) {
+        self.estimated.table.recall.use_stored(lookup);
+    }
+
+    /// Returns the count of this process that a counter had before it was evicted.
+    pub(crate) fn stored_own(&self, key: u64, window: AnyWindow) -> u64 {
+        self.estimated.table.stored(key, window).filter(|stored| !stored.is_local).map_or(0, |stored| stored.own[1])
+    }
+
+    /// Raises the counts of other processes in the previous and the current `window`. Returns whether one was lower.
+    pub(crate) fn raise_others(&self, handle: CounterHandle, window: AnyWindow, counts: [u64; 2], now_ms: u64) -> bool {
+        let raise = |counter: &Counter, period| period == window.period && counter.raise_others(window, counts, now_ms);
+        self.estimated.table.with_period(handle, raise).unwrap_or(false)
+    }
+
+    /// Like `raise_others`, and creates the counter if necessary.
+    pub fn restore_shared(&self, key: u64, window: AnyWindow, limit: u64, counts: [u64; 2], now_ms: u64) {
+        if let Some(handle) = (counts != [0; 2]).then(|| self.open(key, window.period, limit, now_ms)).flatten() {
+            self.raise_others(handle, window, counts, now_ms);
         }
-        let Some(handle) = self.open(key, window.period, limit, now_ms) else { return };
-        let (rate_per_ms, next_rate_per_ms, mode) = (0.0, 0.0, AdmissionMode::Forecast);
-        let usage =
-            PeerUsage { window, admitted, rate_per_ms, forecast_from_ms: now_ms, next_rate_per_ms, mode, next_cap: 0 };
-        self.publish(handle, &usage, now_ms);
-        self.publish_previous(handle, window, previous);
     }
 
     /// Adds the counts of earlier processes in the previous and the current `window` to a counter of this node alone.

@@ -1,42 +1,71 @@
-//! Decides when the rows of the database are read, added to and merged. One task runs at a time.
+//! Decides when the rows of the database are added to, compared with the book, and merged. One task runs at a time.
+//!
+//! A comparison reads all rows, merges them, and stores what they lack, whichever process has counted it. Every node
+//! compares at its start. The few that are near the database go on to do so when its rows have changed, and sooner after
+//! anything that may have lost counts.
 
 use std::sync::Arc;
 
-use crate::books::{CountBook, MergeRules};
+use crate::books::CountBook;
 use crate::keeper::events::{KeeperTask, StoredCounts};
 use crate::keeper::journal::Journal;
 use crate::rights::Now;
 
 /// First and longest pause in ms after a failure.
 const RETRY_PAUSE_MIN_MS: u64 = 250;
-const RETRY_PAUSE_MAX_MS: u64 = 8_000;
+const RETRY_PAUSE_MAX_MS: u64 = 4_000;
 /// Time in ms after which a task whose result has not come is given up.
 const TASK_MAX_MS: u64 = 300_000;
-/// Time in ms after which the first node of a database checks whether another one has started at the same moment.
-const FIRST_NODE_RECHECK_MS: u64 = 2_000;
-/// Minimum time in ms between two merges of the rows by one node.
+/// Interval in ms at which the id of the last row is read.
+const PROBE_INTERVAL_MS: u64 = 5_000;
+/// The shortest pause in ms between two comparisons, and the bytes of the rows for which it lasts a millisecond.
+const REGULAR_PACE: (u64, u64) = (5_000, 5);
+const URGENT_PACE: (u64, u64) = (2_000, 500);
+/// Size of the rows in bytes up to which a node compares once more when it stops.
+const LAST_READ_LEN_MAX: u64 = 4 << 20;
+/// Minimum time in ms between two merges of the rows by one node, and the same while rows of a later version remain.
 const MERGE_PAUSE_MS: u64 = 30_000;
+const MIXED_MERGE_PAUSE_MS: u64 = 600_000;
 
 /// The state of the exchange with the database. Times are monotonic.
 #[derive(Default)]
 pub(super) struct DatabaseExchange {
     pub has_read: bool,
+    pub is_near: bool,
     /// Number of failures in a row.
     pub failures: u32,
+    need: Need,
     /// No task begins before this time, because one runs or has failed.
     free_ms: u64,
     /// The book that is being stored.
     storing: Option<Arc<CountBook>>,
-    read_due_ms: u64,
+    /// Time of the last comparison, and the bytes that it read.
+    read_ms: u64,
+    read_len: u64,
+    probed_ms: u64,
+    last_id: i64,
     is_merge_due: bool,
-    merge_from_ms: u64,
+    merged_ms: Option<u64>,
+    has_later_rows: bool,
+}
+
+/// How soon the next comparison has to be.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+enum Need {
+    None,
+    Regular,
+    Urgent,
+    /// Also on a node that is not near: its key may differ from that of one which has started at the same moment.
+    Recheck,
+    #[default]
+    AtOnce,
 }
 
 impl DatabaseExchange {
     pub(super) fn wake_ms(&self, journal: &Journal) -> u64 {
         let store_ms = if journal.unsent.iter().flatten().next().is_some() { 0 } else { u64::MAX };
-        let merge_ms = if self.is_merge_due { self.merge_from_ms } else { u64::MAX };
-        self.read_due_ms.min(store_ms).min(merge_ms).max(self.free_ms)
+        let probe_ms = if self.is_near { self.probed_ms + PROBE_INTERVAL_MS } else { u64::MAX };
+        self.read_due_ms().min(store_ms).min(probe_ms).max(self.free_ms)
     }
 
     /// Returns the task that is due.
@@ -50,51 +79,90 @@ impl DatabaseExchange {
         if let Some(book) = &self.storing {
             return Some(KeeperTask::Store(book.clone()));
         }
-        let replaces = self.has_read && self.is_merge_due && self.merge_from_ms <= now.mono_ms;
-        if replaces {
-            (self.is_merge_due, self.merge_from_ms) = (false, now.mono_ms + MERGE_PAUSE_MS);
+        if now.mono_ms < self.read_due_ms() {
+            return Some(KeeperTask::Probe);
         }
-        let rules = journal.rules(now);
-        Some(KeeperTask::Read { rules: MergeRules { is_informed: rules.is_informed || replaces, ..rules }, replaces })
+        let replaces = std::mem::take(&mut self.is_merge_due);
+        self.merged_ms = replaces.then_some(now.mono_ms).or(self.merged_ms);
+        Some(KeeperTask::Read { rules: journal.rules(now), replaces })
     }
 
     pub(super) fn on_stored(&mut self, journal: &mut Journal) {
-        (self.free_ms, self.failures) = (0, 0);
+        self.on_success();
         if let (Some(stored), Some(unsent)) = (self.storing.take(), &mut journal.unsent) {
             unsent.retain(|book| !Arc::ptr_eq(book, &stored));
         }
+        self.need = self.need.max(Need::Regular);
     }
 
-    /// Merges the contents of the database, and queues what it lacks.
-    pub(super) fn on_read(&mut self, stored: StoredCounts, journal: &mut Journal, now: Now) {
-        let (is_first, is_due) = (!std::mem::replace(&mut self.has_read, true), self.read_due_ms <= now.mono_ms);
-        (self.free_ms, self.failures) = (0, 0);
-        if !is_due {
-            return;
-        }
-        let is_alone = is_first && stored.book.key.is_none();
-        self.read_due_ms = if is_alone { now.mono_ms + FIRST_NODE_RECHECK_MS } else { u64::MAX };
-        let lacking = journal.book.shared_beyond(&stored.book);
-        if !lacking.is_empty() {
+    /// A smaller id shows that the database was restored or replaced.
+    pub(super) fn on_probed(&mut self, last_id: i64, now_ms: u64) {
+        self.on_success();
+        let need = if last_id < self.last_id { Need::Urgent } else { Need::Regular };
+        self.need = if last_id == self.last_id { self.need } else { self.need.max(need) };
+        (self.last_id, self.probed_ms) = (last_id, now_ms);
+    }
+
+    /// Merges the contents of the database, and queues what it lacks. Returns whether it had news.
+    pub(super) fn on_read(&mut self, stored: StoredCounts, journal: &mut Journal, now: Now) -> bool {
+        self.on_success();
+        let is_first = !std::mem::replace(&mut self.has_read, true);
+        self.need = if is_first && stored.book.key.is_none() { Need::Recheck } else { Need::None };
+        (self.read_ms, self.read_len) = (now.mono_ms, stored.len);
+        (self.probed_ms, self.last_id) = (now.mono_ms, stored.last_id);
+        self.has_later_rows = stored.has_later_rows;
+        journal.complete(now);
+        let me = journal.me.id();
+        let lacking = journal.book.beyond(&stored.book, |total| !total.counter.is_local || total.process == me);
+        if !lacking.is_empty() || stored.book.key.is_none() && !is_first {
             journal.queue(lacking, now);
         }
-        journal.learn(vec![stored.book], now);
+        journal.learn(vec![stored.book], now)
     }
 
     pub(super) fn on_failure(&mut self, now_ms: u64) {
         self.free_ms = now_ms + (RETRY_PAUSE_MIN_MS << self.failures.min(16)).min(RETRY_PAUSE_MAX_MS);
         self.failures += 1;
+        self.compare_soon();
+    }
+
+    pub(super) fn compare_soon(&mut self) {
+        self.need = self.need.max(Need::Urgent);
     }
 
     pub(super) fn request_merge(&mut self, now_ms: u64) {
-        // An insertion that ran beside the last merge may have seen the rows before it.
-        self.is_merge_due |= self.merge_from_ms <= now_ms;
+        let pause_ms = if self.has_later_rows { MIXED_MERGE_PAUSE_MS } else { MERGE_PAUSE_MS };
+        self.is_merge_due |= self.merged_ms.is_none_or(|merged_ms| merged_ms + pause_ms <= now_ms);
     }
 
-    /// Makes the next attempt at once.
-    pub(super) fn hurry(&mut self) {
+    /// Makes a last attempt at once, with a comparison if that is short: this node may have the last copy of any count.
+    pub(super) fn stop(&mut self, has_counts: bool) {
         if std::mem::take(&mut self.failures) > 0 {
             self.free_ms = 0;
         }
+        if has_counts && self.is_near && self.read_len <= LAST_READ_LEN_MAX {
+            self.need = Need::AtOnce;
+        }
+    }
+
+    /// Whether the comparison at the start or at the stop is still to come.
+    pub(super) fn has_to_compare(&self) -> bool {
+        self.need == Need::AtOnce
+    }
+
+    fn on_success(&mut self) {
+        (self.free_ms, self.failures) = (0, 0);
+    }
+
+    fn read_due_ms(&self) -> u64 {
+        let (pause_min_ms, bytes_per_ms) = match self.need {
+            _ if self.is_merge_due => return 0,
+            Need::AtOnce => return 0,
+            Need::Recheck => URGENT_PACE,
+            Need::Urgent if self.is_near => URGENT_PACE,
+            Need::Regular if self.is_near => REGULAR_PACE,
+            Need::None | Need::Regular | Need::Urgent => return u64::MAX,
+        };
+        self.read_ms + pause_min_ms.max(self.read_len / bytes_per_ms)
     }
 }

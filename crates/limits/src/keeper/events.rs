@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use tidegate_proto::call::CallError;
+use tidegate_proto::call::messages::BookDigests;
 
 use crate::books::{CountBook, MergeRules};
 
@@ -71,6 +72,8 @@ pub enum KeeperTask {
     Ask { node_id: String, incarnation: u64, question: BookQuestion },
     /// Add a row to the database.
     Store(Arc<CountBook>),
+    /// Get the greatest id of a row, or 0.
+    Probe,
     /// Load all rows into `StoredCounts::read`. With `replaces`, also replace them with their merge.
     Read { rules: MergeRules, replaces: bool },
 }
@@ -81,6 +84,8 @@ pub enum BookQuestion {
     Whole,
     /// Those of the processes of its own node.
     Own,
+    /// Those that the caller lacks.
+    Beyond(BookDigests),
 }
 
 #[derive(Debug)]
@@ -93,6 +98,7 @@ pub enum KeeperInput {
         book: Result<Vec<u8>, CallError>,
     },
     Stored,
+    Probed(i64),
     Read(StoredCounts),
     /// A task for the database has failed.
     Failed,
@@ -106,17 +112,26 @@ pub struct StoredCounts {
     pub book: CountBook,
     /// The rows that `book` may replace.
     pub ids: Vec<i64>,
+    pub(super) last_id: i64,
+    /// Number of bytes of all rows.
+    pub(super) len: u64,
+    /// Whether a row has more than this version can read.
+    pub(super) has_later_rows: bool,
 }
 
 impl StoredCounts {
     /// Merges rows, each an id and an encoded book.
     pub fn read(rows: Vec<(i64, Vec<u8>)>, rules: MergeRules) -> Self {
-        let ids = rows.iter().map(|(id, _)| *id).collect();
-        let decode = |(id, bytes): (i64, Vec<u8>)| {
+        let last_id = rows.iter().map(|(id, _)| *id).max().unwrap_or(0);
+        let (mut ids, mut books, mut len, count) = (Vec::new(), Vec::new(), 0, rows.len());
+        for (id, bytes) in rows {
+            let decoded = CountBook::decode_known(&mut &bytes[..]);
+            // No version can read a damaged row, but a later one needs what it has written.
+            ids.extend(decoded.as_ref().map_or(Some(id), |(_, is_whole)| is_whole.then_some(id)));
             let skipped = |defect: &&str| tracing::warn!(id, "skipped a row of the table counts: {defect}");
-            CountBook::decode(&mut &bytes[..]).inspect_err(skipped).ok()
-        };
-        let books: Vec<CountBook> = rows.into_iter().filter_map(decode).collect();
-        Self { book: CountBook::merge(&books, rules), ids }
+            books.extend(decoded.inspect_err(skipped).map(|(book, _)| book));
+            len += bytes.len() as u64;
+        }
+        Self { book: CountBook::merge(&books, rules), has_later_rows: ids.len() < count, ids, last_id, len }
     }
 }

@@ -4,26 +4,29 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use crate::books::{
-    CountBook, CounterId, CountingProcess, FOLDED, HashKey, MergeRules, ProcessId, ProcessTable, SIGN_OF_LIFE_MS, Total,
+    CountBook, CounterId, CountingProcess, HashKey, MergeRules, ProcessId, ProcessTable, SIGN_OF_LIFE_MS, Total,
 };
-use crate::counter::{ChangeMarks, Consistency, CounterOptions, Counters};
+use crate::counter::{AnyWindow, ChangeMarks, Consistency, CounterOptions, Counters};
+use crate::keeper::digests::Digests;
 use crate::keeper::events::{KeeperHost, KeeperPeer, PeerPresence};
 use crate::rights::Now;
 
-/// Time in ms after its start from which a process has the last totals of the processes that ended before.
+/// Time in ms after its start, or after a long pause, from which a process has the last totals of the processes that ended before.
 const INFORMED_AFTER_MS: u64 = 600_000;
 /// Interval in ms at which the states of the peers are recorded. Shorter than the time for which a node that left is listed.
 const OBSERVE_INTERVAL_MS: u64 = 60_000;
 /// Pause in ms after a failed write to the disk.
 const DISK_RETRY_PAUSE_MS: u64 = 10_000;
-/// Number of recent totals up to which they are not merged into the book, however small it is.
+/// Number of recent totals up to which they may wait for a merge, however small the book is.
 const RECENT_MIN: usize = 16_384;
+/// A merge reads the whole book, so the next one waits a millisecond for this many totals.
+const MERGED_PER_MS: u64 = 20;
 /// Maximum number of books that wait for the database. At the bound, they are merged into one.
 const UNSENT_MAX: usize = 32;
 
 /// What the disk had at the start.
 pub struct LoadedCounts {
-    /// The counters of the node, with the stored counts and key.
+    /// The counters of the node, with the stored key.
     pub counters: Arc<Counters>,
     pub(super) book: CountBook,
     key: HashKey,
@@ -36,6 +39,7 @@ pub(super) struct Journal {
     pub me: CountingProcess,
     key: HashKey,
     pub book: Arc<CountBook>,
+    pub digests: Digests,
     /// Changes that `book` lacks.
     recent: Vec<CountBook>,
     /// Number of books at the start of `recent` that the file has.
@@ -48,9 +52,11 @@ pub(super) struct Journal {
     /// Monotonic times in ms.
     informed_ms: u64,
     observed_ms: u64,
+    merged_ms: u64,
     disk_retry_ms: Option<u64>,
-    /// Cluster time in ms of the last sign of life.
+    /// Cluster times in ms of the last sign of life, and of the last save.
     signed_ms: u64,
+    saved_ms: u64,
 }
 
 impl LoadedCounts {
@@ -60,29 +66,23 @@ impl LoadedCounts {
         drop(books);
         let key = book.key.unwrap_or(HashKey { created_ms: now_ms, bytes: options.key });
         let counters = Arc::new(Counters::new(CounterOptions { key: key.bytes, ..options }));
-        for totals in book.by_key() {
-            CountBook::restore_local(totals, &counters, now_ms);
-            CountBook::restore_shared(totals, None, &counters, now_ms);
-        }
         if !book.is_empty() {
             tracing::info!(totals = book.len(), "loaded the counts of rate limits from the disk");
         }
-        // Local counts are own counts from here on, so the first save stores them again.
-        Self { counters, book: shared_part(book), key }
+        Self { counters, book, key }
     }
 }
 
 impl Journal {
-    pub(super) fn new(loaded: LoadedCounts, me: CountingProcess, mut host: Box<dyn KeeperHost>, now: Now) -> Self {
+    pub(super) fn new(loaded: LoadedCounts, me: CountingProcess, host: Box<dyn KeeperHost>, now: Now) -> Self {
         let LoadedCounts { counters, key, book } = loaded;
-        let book = Arc::new(book);
-        host.use_book(book.clone(), &CountBook::default());
-        Self {
+        let mut journal = Self {
             host,
             counters,
             me,
             key,
-            book,
+            book: Arc::default(),
+            digests: Digests::default(),
             recent: Vec::new(),
             written: 0,
             marks: ChangeMarks::default(),
@@ -91,8 +91,12 @@ impl Journal {
             informed_ms: now.mono_ms + INFORMED_AFTER_MS,
             observed_ms: now.mono_ms,
             disk_retry_ms: None,
+            merged_ms: now.mono_ms,
             signed_ms: 0,
-        }
+            saved_ms: now.cluster_ms,
+        };
+        journal.publish(book, &CountBook::default(), now);
+        journal
     }
 
     /// Whether `save` has nothing to do, because the node has no counts.
@@ -103,12 +107,20 @@ impl Journal {
 
     /// Writes the changes since the last call to the disk, and queues them for the database.
     pub(super) fn save(&mut self, peers: &[KeeperPeer], now: Now) {
+        if self.has_paused(now) {
+            self.informed_ms = now.mono_ms + INFORMED_AFTER_MS;
+        }
+        self.saved_ms = now.cluster_ms;
+        if self.is_idle(now) {
+            return;
+        }
         let is_sign_due = self.is_sign_due(now);
         self.collect(is_sign_due, now);
         self.observe(peers, is_sign_due, now);
         // Rewriting with each sign of life removes expired windows.
         self.write(is_sign_due, now);
-        if self.recent.iter().map(CountBook::len).sum::<usize>() > RECENT_MIN.max(self.book.len() / 2) {
+        let is_large = self.recent.iter().map(CountBook::len).sum::<usize>() > RECENT_MIN.max(self.book.len() / 2);
+        if is_large || now.mono_ms >= self.merged_ms + self.book.len() as u64 / MERGED_PER_MS {
             self.merge_recent(now);
         }
     }
@@ -135,61 +147,66 @@ impl Journal {
         excerpt.encode()
     }
 
-    /// Merges the books of peers or of the database, and lets the counters decide with the result. Returns the totals
-    /// that have changed.
-    pub(super) fn learn(&mut self, books: Vec<CountBook>, now: Now) -> CountBook {
+    /// Merges the books of peers or of the database, and lets the counters decide with the result. Returns whether a
+    /// total has changed.
+    pub(super) fn learn(&mut self, books: Vec<CountBook>, now: Now) -> bool {
         let books: Vec<CountBook> = books.into_iter().map(shared_part).collect();
         if let Some(key) = books.iter().filter_map(|book| book.key).min().filter(|key| *key < self.key) {
             self.adopt(key);
         }
         // The lengths spare the comparison when a node starts without counts.
-        let has_news = |book: &CountBook| {
-            self.book.len() < book.len()
-                || book.totals().iter().any(|total| total.process == FOLDED)
-                || !book.shared_beyond(&self.book).is_empty()
-        };
+        let has_news = |book: &CountBook| self.book.len() < book.len() || !book.shared_beyond(&self.book).is_empty();
         if !books.iter().any(has_news) {
-            if !self.book.is_empty() {
-                self.recent.extend(books.into_iter().map(|book| CountBook::new(None, book.processes, Vec::new())));
-            }
+            // A process is marked as folded only together with the totals that include it.
+            let processes = books.iter().flat_map(|book| book.processes.iter()).filter(|(id, process)| {
+                self.book.processes.find(*id).is_some_and(|known| known.ended_ms < process.ended_ms)
+            });
+            let mut ended = ProcessTable::default();
+            processes.for_each(|(_, process)| _ = ended.insert(CountingProcess { folded_ms: 0, ..process.clone() }));
+            self.recent.extend((!ended.is_empty()).then(|| CountBook::new(None, ended, Vec::new())));
             self.write(false, now);
-            return CountBook::default();
+            return false;
         }
-        self.collect(false, now);
-        self.write(false, now);
-        let recent = std::mem::take(&mut self.recent);
-        let mut merged = CountBook::merge(books.iter().chain([&*self.book]).chain(&recent), self.rules(now));
-        merged.key = Some(self.key);
-        drop((books, recent));
-        let (changed, me) = (merged.shared_beyond(&self.book), self.me.id());
-        let mut merged_of = merged.reader();
-        for totals in changed.by_key().map(move |totals| merged_of(totals[0].counter.key)) {
-            CountBook::restore_shared(totals, Some(me), &self.counters, now.cluster_ms);
-        }
-        self.book = Arc::new(merged);
-        self.host.use_book(self.book.clone(), &changed);
+        self.complete(now);
+        let merged = CountBook::merge(books.iter().chain([&*self.book]), self.rules(now));
+        drop(books);
+        let changed = merged.shared_beyond(&self.book);
+        self.publish(merged, &changed, now);
+        let has_changed = !changed.is_empty();
         // The book has the changes already; they pass through `recent` only to reach the file.
-        (self.recent, self.written) = (vec![changed.clone()], 0);
+        self.recent = vec![changed];
         self.write(false, now);
         (self.recent, self.written) = (Vec::new(), 0);
-        changed
+        has_changed
+    }
+
+    /// Continues the local counts on the disk. What a process went on to count for the cluster is in its shared total.
+    pub(super) fn continue_local(&mut self, now: Now) {
+        let me = self.me.id();
+        let is_earlier = |total: &Total| total.counter.is_local && total.process != me;
+        if self.book.totals().iter().any(is_earlier) {
+            self.restore_local(&self.book.clone(), is_earlier, |local, shared| local.process == shared.process, now);
+            // They are own counts from here on.
+            self.publish(self.book.select(|total| !is_earlier(total)), &CountBook::default(), now);
+            self.collect(false, now);
+            self.write(true, now);
+        }
     }
 
     /// Continues the local counts that the database has of this node's earlier processes. If there are none, the node
-    /// replaces another one, and continues the greatest counts of the nodes that are no members.
+    /// replaces another one, and continues the greatest counts of the nodes that are no members. Any shared total of the
+    /// counter may include them.
     pub(super) fn inherit(&mut self, stored: &CountBook, peers: &[KeeperPeer], now: Now) {
-        let is_member = |node_id: &str| {
-            peers.iter().any(|peer| {
-                peer.node_id == node_id && matches!(peer.presence, PeerPresence::Connected | PeerPresence::Indirect)
-            })
-        };
+        let is_member = |peer: &&KeeperPeer| matches!(peer.presence, PeerPresence::Connected | PeerPresence::Indirect);
+        let members =
+            processes_of(stored, |node_id| peers.iter().filter(is_member).any(|peer| peer.node_id == node_id));
         let (me, own) = (self.me.id(), processes_of(stored, |node_id| node_id == self.me.node_id));
-        let mut inherited = stored.select(|total| total.process != me && own.contains(&total.process));
-        if inherited.is_empty() {
-            let members = processes_of(stored, is_member);
-            inherited = stored.select(|total| total.process != me && !members.contains(&total.process));
-        }
-        inherited.by_key().for_each(|totals| CountBook::restore_local(totals, &self.counters, now.cluster_ms));
+        let has_own = own.iter().any(|process| *process != me);
+        let is_inherited = |total: &Total| {
+            total.process != me
+                && if has_own { own.contains(&total.process) } else { !members.contains(&total.process) }
+        };
+        self.restore_local(stored, is_inherited, |_, _| true, now);
     }
 
     /// Queues a book for the database.
@@ -205,7 +222,37 @@ impl Journal {
 
     pub(super) fn rules(&self, now: Now) -> MergeRules {
         let capacity = usize::try_from(self.counters.stats().capacity).unwrap_or(usize::MAX);
-        MergeRules { now_ms: now.cluster_ms, capacity, is_informed: now.mono_ms >= self.informed_ms }
+        MergeRules {
+            now_ms: now.cluster_ms,
+            capacity,
+            is_informed: now.mono_ms >= self.informed_ms && !self.has_paused(now),
+        }
+    }
+
+    /// Whether the process was suspended for long, or its clock has jumped. The others then only seem to be silent.
+    fn has_paused(&self, now: Now) -> bool {
+        now.cluster_ms.abs_diff(self.saved_ms) >= INFORMED_AFTER_MS
+    }
+
+    /// Adds the selected local totals of a book to the counters, each less the shared totals that include it.
+    fn restore_local(
+        &self,
+        book: &CountBook,
+        is_selected: impl Fn(&Total) -> bool,
+        is_included: impl Fn(&Total, &Total) -> bool,
+        now: Now,
+    ) {
+        let (mut own_of, mut rests) = (self.book.reader(), Vec::new());
+        for totals in book.by_key() {
+            let shared = own_of(totals[0].counter.key).iter().filter(|total| !total.counter.is_local);
+            rests.extend(totals.iter().filter(|total| is_selected(total)).map(|local| {
+                let including =
+                    shared.clone().filter(|it| it.counter.window == local.counter.window && is_included(local, it));
+                Total { count: including.fold(local.count, |rest, it| rest.saturating_sub(it.count)), ..*local }
+            }));
+            CountBook::restore_local(&rests, &self.counters, now.cluster_ms);
+            rests.clear();
+        }
     }
 
     fn is_sign_due(&self, now: Now) -> bool {
@@ -223,7 +270,7 @@ impl Journal {
 
     /// Adds the changed counts of this process and of its peers to `recent`. `is_sign_due`: whether this process is
     /// recorded even without a change.
-    fn collect(&mut self, is_sign_due: bool, now: Now) {
+    pub(super) fn collect(&mut self, is_sign_due: bool, now: Now) {
         let (process, mut totals) = (self.me.id(), Vec::new());
         self.counters.lasting_changes(&mut self.marks, now.cluster_ms, |reading| {
             let previous = reading.previous.filter(|_| reading.window.period.is_sliding());
@@ -238,6 +285,7 @@ impl Journal {
         self.has_counted |= !totals.is_empty();
         if is_sign_due {
             self.signed_ms = now.cluster_ms;
+            self.digests.forget_answers();
         }
         if is_sign_due || !totals.is_empty() {
             let mut own = CountBook::new(Some(self.key), ProcessTable::default(), totals);
@@ -245,9 +293,12 @@ impl Journal {
             if self.unsent.is_some() {
                 self.queue(own.clone(), now);
             }
+            self.digests.on_collected(&own);
             self.recent.push(own);
         }
-        self.recent.extend(Some(self.host.take_received()).filter(|received| !received.is_empty()));
+        let received = self.host.take_received();
+        self.digests.on_collected(&received);
+        self.recent.extend(Some(received).filter(|received| !received.is_empty()));
     }
 
     /// Records the peers that have left, and with each sign of life those that run.
@@ -298,10 +349,32 @@ impl Journal {
             return;
         }
         let recent = std::mem::take(&mut self.recent);
-        let mut merged = CountBook::merge([&*self.book].into_iter().chain(&recent), self.rules(now));
-        merged.key = Some(self.key);
-        (self.book, self.written) = (Arc::new(merged), 0);
-        self.host.use_book(self.book.clone(), &CountBook::default());
+        let merged = CountBook::merge([&*self.book].into_iter().chain(&recent), self.rules(now));
+        // The tally has passed most received totals to their counters already.
+        let (me, mut behind) = (self.me.id(), Vec::new());
+        for total in recent.iter().flat_map(CountBook::totals).filter(|total| total.process != me) {
+            behind.extend(self.raise(total, &merged, now).then_some(*total));
+        }
+        self.publish(merged, &CountBook::new(None, ProcessTable::default(), behind), now);
+    }
+
+    /// Replaces the book, which has all of `recent`. The counters with totals in `changed` follow it.
+    fn publish(&mut self, mut book: CountBook, changed: &CountBook, now: Now) {
+        book.key = Some(self.key);
+        (self.book, self.written, self.merged_ms) = (Arc::new(book), 0, now.mono_ms);
+        self.digests.on_merged(now.mono_ms);
+        let (book, me) = (self.book.clone(), self.me.id());
+        self.counters.use_stored(Box::new(move |key, window| book.recall(me, key, window)));
+        changed.by_key().for_each(|totals| _ = self.raise(&totals[0], &self.book, now));
+        self.host.use_book(self.book.clone(), changed);
+    }
+
+    /// Raises the counter of a total to what `book` has of other processes, if it is in the table. Returns whether it was lower.
+    fn raise(&self, Total { counter, .. }: &Total, book: &CountBook, now: Now) -> bool {
+        let window = AnyWindow::at(counter.window.period, now.cluster_ms / 1_000);
+        let stored =
+            self.counters.find(counter.key).and_then(|it| Some((it, book.recall(self.me.id(), counter.key, window)?)));
+        stored.is_some_and(|(handle, stored)| self.counters.raise_others(handle, window, stored.others, now.cluster_ms))
     }
 }
 

@@ -1,10 +1,14 @@
 //! Keeps the counts of windows of an hour and longer beyond the end of a process: on the disk, in the database, and at
 //! the peers. `books` defines their form.
 //!
+//! All of these hold copies of the same growing totals, so the cure for every lost or late count is the same: compare
+//! regularly (`peers`, `database`), and merge (`journal`).
+//!
 //! A state machine: the results of tasks and the time are inputs, and tasks are outputs. It finds the changed counters by
 //! reading the table, so requests do no work for it and never wait.
 
 mod database;
+mod digests;
 mod events;
 mod journal;
 mod peers;
@@ -16,8 +20,11 @@ pub use crate::keeper::journal::LoadedCounts;
 
 use std::collections::VecDeque;
 
+use tidegate_proto::call::CallError;
+
 use crate::books::{CountBook, CountingProcess};
 use crate::keeper::database::DatabaseExchange;
+use crate::keeper::digests::parts_of;
 use crate::keeper::journal::{Journal, processes_of};
 use crate::keeper::peers::PeerExchange;
 use crate::rights::Now;
@@ -44,6 +51,8 @@ pub struct Keeper {
     inheritance: Option<CountBook>,
     /// The answers of peers since the last poll. They are merged together, because each merge reads the whole book.
     answers: Vec<CountBook>,
+    /// The digests of those that answer a comparison.
+    compared: Vec<u64>,
     /// Monotonic time in ms of the next save.
     save_due_ms: u64,
 }
@@ -90,14 +99,16 @@ impl Keeper {
             expects_peers,
             inheritance: None,
             answers: Vec::new(),
+            compared: Vec::new(),
             save_due_ms: now.mono_ms,
         }
     }
 
-    /// Begins the wait after which the proxy opens. Without `wait`, it opens at the next poll.
+    /// Begins the wait after which the proxy opens. Without `wait`, it opens at once.
     pub fn await_counts(&mut self, wait: Option<StartWait>, now: Now) {
-        self.phase = wait.map_or(Phase::Open, |wait| Phase::Waiting(now.mono_ms, wait));
-        if wait.is_some_and(|wait| wait.has_mesh && (wait.has_seeds || self.expects_peers)) {
+        let Some(wait) = wait else { return self.open(now) };
+        self.phase = Phase::Waiting(now.mono_ms, wait);
+        if wait.has_mesh && (wait.has_seeds || self.expects_peers) {
             tracing::info!("the proxy opens when the counts of the peers have arrived");
         }
     }
@@ -105,21 +116,34 @@ impl Keeper {
     /// Applies an event. `poll` has to follow.
     pub fn on(&mut self, input: KeeperInput, now: Now) {
         match (input, &mut self.database) {
-            (KeeperInput::Peers(peers), _) => self.peers.set(peers),
+            (KeeperInput::Peers(peers), database) => {
+                if let (true, Some(database)) = (self.peers.set(peers), database) {
+                    database.compare_soon();
+                }
+            }
             (KeeperInput::Answer { node_id, incarnation, book }, _) => {
-                let lost = |_| tidegate_proto::call::CallError::Lost;
-                let book = book.and_then(|bytes| CountBook::decode(&mut &bytes[..]).map_err(lost));
-                self.peers.on_answer(&node_id, incarnation, book.as_ref().err().copied(), now.mono_ms);
-                self.answers.extend(book);
+                let decode = |bytes: Vec<u8>| {
+                    Ok((CountBook::decode(&mut &bytes[..]).map_err(|_| CallError::Lost)?, bytes.len()))
+                };
+                let answer = book.and_then(decode);
+                let len = answer.as_ref().map(|(_, len)| *len).map_err(|error| *error);
+                if let (true, Ok((book, _))) = (self.peers.on_answer(&node_id, incarnation, len, now.mono_ms), &answer)
+                {
+                    self.compared.extend(parts_of(book).into_values());
+                }
+                self.answers.extend(answer.map(|(book, _)| book));
             }
             (KeeperInput::Read(stored), Some(database)) => {
                 if !database.has_read {
                     self.expects_peers |= has_running_peer(&stored.book, &self.journal.me.node_id, now);
                     self.inheritance = self.is_new_disk.then(|| stored.book.select(|total| total.counter.is_local));
                 }
-                database.on_read(stored, &mut self.journal, now);
+                if database.on_read(stored, &mut self.journal, now) {
+                    self.peers.compare_soon(false);
+                }
             }
             (KeeperInput::Stored, Some(database)) => database.on_stored(&mut self.journal),
+            (KeeperInput::Probed(last_id), Some(database)) => database.on_probed(last_id, now.mono_ms),
             (KeeperInput::Failed, Some(database)) => database.on_failure(now.mono_ms),
             (KeeperInput::MergeDue, Some(database)) => database.request_merge(now.mono_ms),
             (_, None) => {}
@@ -128,16 +152,18 @@ impl Keeper {
 
     /// Does everything that is due, and returns the tasks to begin. Has to be called at `wake_ms`.
     pub fn poll(&mut self, reach: DatabaseReach, now: Now) -> Vec<KeeperTask> {
-        if !self.answers.is_empty() {
-            let changed = self.journal.learn(std::mem::take(&mut self.answers), now);
-            if !changed.is_empty() && self.database.as_ref().is_some_and(|database| database.has_read) {
-                self.journal.queue(changed, now);
-            }
+        self.database.iter_mut().for_each(|database| database.is_near = reach.is_near);
+        if !self.answers.is_empty() && self.journal.learn(std::mem::take(&mut self.answers), now) {
+            self.peers.compare_soon(false);
+            self.database.iter_mut().for_each(DatabaseExchange::compare_soon);
+        }
+        if !self.compared.is_empty() {
+            self.journal.digests.on_answer(std::mem::take(&mut self.compared), &self.journal.book);
         }
         if let Phase::Waiting(since_ms, wait) = self.phase
             && self.may_open(now.mono_ms - since_ms, wait, reach)
         {
-            self.phase = Phase::Open;
+            self.open(now);
         }
         if let Some(stored) = self.inheritance.take_if(|_| matches!(self.phase, Phase::Open)) {
             self.journal.inherit(&stored, &self.peers.list, now);
@@ -147,6 +173,13 @@ impl Keeper {
         }
         let mut tasks = Vec::from_iter(self.database.as_mut().and_then(|it| it.next_task(&self.journal, now)));
         self.peers.ask(self.journal.me.incarnation, now.mono_ms, &mut tasks);
+        let Journal { book, digests, .. } = &mut self.journal;
+        let question = |is_invited: bool| {
+            let question = digests.question(book, now.mono_ms);
+            (is_invited || !question.offered.is_empty() || !question.unwanted.is_empty())
+                .then_some(BookQuestion::Beyond(question))
+        };
+        self.peers.compare(question, now.mono_ms, &mut tasks);
         tasks
     }
 
@@ -167,15 +200,26 @@ impl Keeper {
         let has_failed = self.database.as_ref().is_some_and(|database| database.failures > 0);
         let mut unsent = self.journal.unsent.iter().flatten();
         let is_stored = unsent.all(|book| book.is_empty() && !self.journal.has_counted);
+        let is_compared = self.journal.book.is_empty() || self.database.as_ref().is_none_or(|it| !it.has_to_compare());
         KeeperStatus {
             is_open: matches!(self.phase, Phase::Open | Phase::Stopped),
             is_blocked: has_failed && !is_stored,
-            is_finished: matches!(self.phase, Phase::Stopped) && (is_stored || has_failed),
+            is_finished: matches!(self.phase, Phase::Stopped) && (is_stored && is_compared || has_failed),
         }
     }
 
     /// Returns the encoded book that answers a peer.
     pub fn answer(&mut self, question: &BookQuestion, now: Now) -> Vec<u8> {
+        if let BookQuestion::Beyond(question) = question {
+            self.journal.collect(false, now);
+            let (lacking, has_more) = self.journal.digests.compare(question, &self.journal.book, now.mono_ms);
+            if has_more {
+                self.peers.compare_soon(true);
+            }
+            return self
+                .journal
+                .excerpt(|total| !lacking.is_empty() && lacking.contains(&(total.process, total.counter.window)));
+        }
         self.journal.complete(now);
         let own = processes_of(&self.journal.book, |node_id| node_id == self.journal.me.node_id);
         self.journal.excerpt(|total| matches!(question, BookQuestion::Whole) || own.contains(&total.process))
@@ -184,16 +228,21 @@ impl Keeper {
     /// Writes the changed counts to the disk now.
     pub fn save(&mut self, now: Now) {
         self.save_due_ms = (now.mono_ms + 1).next_multiple_of(SAVE_INTERVAL_MS);
-        if !self.journal.is_idle(now) {
-            self.journal.save(&self.peers.list, now);
-        }
+        self.journal.save(&self.peers.list, now);
     }
 
     /// Saves the counts after the last request. The connections to the peers must still be open.
     pub fn stop(&mut self, now: Now) {
         self.phase = Phase::Stopped;
         self.journal.save_last(now);
-        self.database.iter_mut().for_each(DatabaseExchange::hurry);
+        let has_counts = self.journal.has_counted || !self.journal.book.is_empty();
+        self.database.iter_mut().for_each(|database| database.stop(has_counts));
+    }
+
+    /// Only now are the local counts continued, because the peers may know that they have become shared ones.
+    fn open(&mut self, now: Now) {
+        self.phase = Phase::Open;
+        self.journal.continue_local(now);
     }
 
     /// Whether the node has the counts of the database and of its peers, or has waited long enough.

@@ -45,7 +45,7 @@ impl SlotGroups {
 }
 
 /// Returns the time in ms between two batches of a class of periods: a fiftieth of the length of its calendar
-/// period, between 20 ms and 5 s.
+/// period, between 20 ms and 4 s.
 pub fn batch_interval_ms(class: usize) -> u64 {
-    (Period::ALL[class].length_s() * 20).clamp(20, 5_000)
+    (Period::ALL[class].length_s() * 20).clamp(20, 4_000)
 }

@@ -16,7 +16,7 @@ use hashbrown::HashSet;
 use tidegate_proto::demand;
 use tidegate_proto::frame::{Counts, Frame, Slot};
 
-use crate::counter::{Consistency, CounterHandle, Period, ScanCursor, Window};
+use crate::counter::{AnyPeriod, Consistency, CounterHandle, Period, ScanCursor, Window};
 use crate::tally::batch::{SlotGroups, batch_interval_ms};
 use crate::tally::peer_slot::PeerSlot;
 use crate::tally::shared_counter::SharedCounter;
@@ -25,7 +25,7 @@ use crate::tally::{SHARED_COUNTERS_MAX, Tally, TallyOutput, URGENT_INTERVAL_MS};
 
 /// Largest cluster, in nodes, in which every counter is sent to all peers.
 const ALL_PEERS_MAX: u64 = 64;
-/// A counter that no peer shares is not sent while its count is below this part of an even share of the limit.
+/// A counter of a short window that no peer shares is not sent while its count is below this part of an even share of the limit.
 const WITHHELD_FRACTION: f64 = 0.02;
 /// Time in ms between two early batches of a period.
 const EARLY_BATCH_INTERVAL_MS: u64 = 900;
@@ -162,9 +162,14 @@ impl Tally {
         usize::try_from(slots_max).unwrap_or(usize::MAX)
     }
 
-    /// Returns the count below which a counter that no peer shares is not sent.
-    fn withheld_max(&self, limit: u64) -> f64 {
-        if self.is_draining { 0.0 } else { WITHHELD_FRACTION * limit as f64 / self.node_count() as f64 }
+    /// Returns the count below which a counter that no peer shares is not sent. The counts of long windows must
+    /// outlast this node.
+    fn withheld_max(&self, period: AnyPeriod, limit: u64) -> f64 {
+        if self.is_draining || period.is_lasting() {
+            0.0
+        } else {
+            WITHHELD_FRACTION * limit as f64 / self.node_count() as f64
+        }
     }
 
     fn send_to_some(
@@ -197,7 +202,7 @@ impl Tally {
         let slots_left = slots_max - keys.len();
         for key in keys {
             let recipients = self.recipients(key, now_ms);
-            let withheld_max = self.withheld_max(self.shared.get(&key).map_or(0, |counter| counter.limit));
+            let withheld_max = self.shared.get(&key).map_or(0.0, |it| self.withheld_max(it.window.period, it.limit));
             let Some(counter) = self.shared.get_mut(&key) else { continue };
             if let Some((number, count)) = counter.sent.ended_window.take() {
                 let slot = Slot { key, count, demand: 0, stopped: true };
@@ -234,7 +239,7 @@ impl Tally {
         }
         for handle in handles {
             let Some(reading) = self.counters.read_any(handle, now_ms) else { continue };
-            if (reading.own as f64) < self.withheld_max(reading.limit) {
+            if (reading.own as f64) < self.withheld_max(reading.window.period, reading.limit) {
                 self.stats.withheld += 1;
                 continue;
             }

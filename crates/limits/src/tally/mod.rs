@@ -70,6 +70,9 @@ const URGENT_INTERVAL_MS: u64 = 5;
 const ACTIVE_MS: u64 = 200;
 /// Time in ms between two updates of counters that are not active.
 const SWEEP_INTERVAL_MS: u64 = 100;
+/// Time in ms without a change after which a counter of a long window makes room, if half of the shared counters are in
+/// use. The count book has its totals.
+const STORED_IDLE_MS: u64 = 60_000;
 /// Maximum number of changed counters read in one scan.
 const DRAIN_MAX: usize = 65_536;
 /// Maximum number of untracked counters per period that wait for a batch. Beyond it, a full scan finds them again.
@@ -330,6 +333,10 @@ impl Tally {
             if let Some(reading) = self.counters.read_any(handle, now_ms) {
                 counter.own.skip_refused(reading.refused);
             }
+            if window.period.is_lasting() {
+                // What was counted before an eviction is no sudden demand.
+                counter.own.raise_admitted(self.counters.stored_own(key, window));
+            }
             self.shared.insert(key, counter);
             self.restore_slots(key, now_ms);
         }
@@ -411,7 +418,9 @@ impl Tally {
                 self.remove_counter(key);
                 continue;
             };
-            counter.add_reading(&reading, now_ms);
+            if reading.consistency == Consistency::Cluster {
+                counter.add_reading(&reading, now_ms);
+            }
             counter.advance_to(Window::at(counter.window.period, now_ms / 1_000));
             counter.update_forecast(&self.sources, &conditions);
             counter.updated_ms = now_ms;
@@ -431,12 +440,14 @@ impl Tally {
     fn sweep(&mut self, now_ms: u64) {
         self.counters.expire(&mut self.expiry_cursor, now_ms, EXPIRE_MAX);
         let mut outdated = BTreeSet::new();
-        let mut expired = Vec::new();
+        let (mut expired, is_crowded) =
+            (Vec::new(), self.book.is_some() && self.shared.len() > SHARED_COUNTERS_MAX / 2);
         for (key, counter) in &self.shared {
             let length_ms = counter.window.period.length_s() * 1_000;
             let grace_ms = counter.window.period.grace_s() * 1_000;
             let idle_ms = now_ms.saturating_sub(counter.touched_ms);
-            if now_ms > counter.window.end_s() * 1_000 + grace_ms || idle_ms > length_ms + grace_ms {
+            let is_stored = is_crowded && counter.window.period.is_lasting() && idle_ms > STORED_IDLE_MS;
+            if is_stored || now_ms > counter.window.end_s() * 1_000 + grace_ms || idle_ms > length_ms + grace_ms {
                 expired.push(*key);
                 continue;
             }

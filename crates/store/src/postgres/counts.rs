@@ -24,6 +24,8 @@ const APPEND: &str = "WITH added AS (INSERT INTO counts (book) VALUES ($1)) \
      SELECT coalesce(count(*) > 5000 OR sum(octet_length(book)) > 2::bigint * max(octet_length(book)) + 1000000 \
      OR min(at) < now() - interval '1 hour', false) FROM counts";
 
+const LAST_ID: &str = "SELECT coalesce(max(id), 0) FROM counts";
+
 const LOAD: &str = "SELECT id, book FROM counts ORDER BY id";
 
 /// If another node has replaced all these rows meanwhile, its merge has the same counts.
@@ -47,6 +49,13 @@ impl CountTable for SingleConnectionPool {
             let rows = self.run(|leased| execute(leased, LOAD, &[], TRANSFER_TIME)).await?;
             let read = |row: Row| -> Result<StoredBook, PostgresError> { Ok((row.try_get(0)?, row.try_get(1)?)) };
             Ok(rows.into_iter().map(read).collect::<Result<_, _>>()?)
+        })
+    }
+
+    fn last_id(&self) -> BoxFuture<'_, Result<i64, StoreError>> {
+        Box::pin(async move {
+            let rows = self.run(|leased| execute(leased, LAST_ID, &[], Duration::ZERO)).await?;
+            Ok(rows.first().and_then(|row| row.try_get(0).ok()).unwrap_or(0))
         })
     }
 

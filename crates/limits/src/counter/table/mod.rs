@@ -9,7 +9,7 @@
 //! entry, and each other key reads two or three further cache lines.
 //!
 //! Memory is allocated in chunks and blocks when first needed, and reused. When the table is full, a new key evicts a
-//! counter whose window has ended, else the counter with the lowest usage of a sample. A counter that has used half of
+//! counter whose window has ended, else the counter with the lowest usage of a sample, and one of a short window before one of a long window (see `recall`). A counter that has used half of
 //! its limit is never evicted, so a flood of new keys mostly evicts itself and resets no client that is near its limit.
 //! If several samples contain only such counters, the count-min sketch decides about the new key instead. The oldest
 //! entry is not the one that is evicted, because a flood of new keys is always younger than the counters that it should
@@ -20,6 +20,7 @@
 mod block;
 mod free_entries;
 mod index;
+pub(crate) mod recall;
 
 use std::sync::Mutex;
 use std::sync::MutexGuard;
@@ -39,6 +40,7 @@ use crate::counter::table::block::allocate_block;
 use crate::counter::table::free_entries::FreeEntries;
 use crate::counter::table::index::CounterIndex;
 use crate::counter::table::index::ENTRIES_MAX;
+use crate::counter::table::recall::{Recall, StoredCount};
 use crate::counter::view::ChangeMarks;
 use crate::counter::view::CounterHandle;
 use crate::counter::view::ScanCursor;
@@ -63,6 +65,8 @@ const HOMES_PER_KEY: usize = 8;
 const SAMPLE_LEN: u32 = 16 * ENTRIES_PER_COUNTER as u32;
 /// Number of samples that are tried before a new key is left to the count-min sketch.
 const SAMPLES_MAX: usize = 6;
+/// Added to the usage of a counter of a long window, so that others are evicted first.
+const LASTING_RANK: f64 = 1.0;
 /// Number of entries that are checked for expired counters when a key is added.
 const SWEEP_LEN: u32 = 2 * ENTRIES_PER_COUNTER as u32;
 
@@ -70,6 +74,7 @@ const SWEEP_LEN: u32 = 2 * ENTRIES_PER_COUNTER as u32;
 pub(crate) struct CounterTable {
     shards: Box<[TableShard]>,
     pub names: CounterNames,
+    pub recall: Recall,
     evicted: AtomicU64,
 }
 
@@ -130,7 +135,7 @@ impl CounterTable {
         let shards = (capacity / COUNTERS_PER_SHARD).next_power_of_two().clamp(1, SHARDS_MAX);
         let share = capacity.div_ceil(shards).clamp(1, ENTRIES_MAX);
         let shards = (0..shards).map(|_| TableShard::new(share)).collect();
-        CounterTable { shards, names: CounterNames::default(), evicted: AtomicU64::new(0) }
+        CounterTable { shards, names: CounterNames::default(), recall: Recall::default(), evicted: AtomicU64::new(0) }
     }
 
     /// Returns the counter of a key, and the number of its entry with the shard in the upper 8 bits.
@@ -140,6 +145,30 @@ impl CounterTable {
         let shard = &self.shards[at];
         let entry = shard.find(key)?;
         Some(((at as u32) << 24 | entry, shard.counter(entry)?))
+    }
+
+    /// Like `find`. A counter of a long window that this process has not hit gets its stored counts first.
+    #[inline]
+    pub(crate) fn find_recalled(&self, key: u64, window: AnyWindow, now_ms: u64) -> Option<(u32, &Counter)> {
+        let found = self.find(key);
+        if found.is_some_and(|(_, counter)| counter.is_hit()) || !window.period.is_lasting() {
+            return found;
+        }
+        self.stored(key, window).and_then(|stored| self.restore(key, window, stored, now_ms)).or(found)
+    }
+
+    pub(crate) fn stored(&self, key: u64, window: AnyWindow) -> Option<StoredCount> {
+        self.recall.find(key, window, self.evicted() > 0)
+    }
+
+    fn restore(&self, key: u64, window: AnyWindow, stored: StoredCount, now_ms: u64) -> Option<(u32, &Counter)> {
+        let consistency = if stored.is_local { Consistency::Local } else { Consistency::Cluster };
+        let found = self.find(key).or_else(|| self.obtain(key, (window, stored.limit, consistency), now_ms))?;
+        self.with(CounterHandle { entry: found.0, key }, |counter| {
+            counter.raise_own(window, stored.own);
+            counter.raise_others(window, stored.others, now_ms);
+            found
+        })
     }
 
     /// Returns the counter of a key, creating it if necessary; `None` if the table is full.
@@ -330,10 +359,14 @@ impl CounterTable {
                     least = Some((ratio, entry, own));
                 }
             }
-            if let Some((_, entry, own)) = least
-                && self.free(shard, allocator, entry, own)
-            {
-                self.evicted.fetch_add(1, Relaxed);
+            let Some((rank, entry, own)) = least else { continue };
+            // Before the entry is free, so that a concurrent hit finds one of the two.
+            self.evicted.fetch_add(1, Relaxed);
+            let reading = shard.counter(entry).map(|counter| counter.read(allocator.period(entry, counter), now_ms));
+            if let Some(reading) = reading.filter(|it| rank >= LASTING_RANK && (it.own > 0 || it.previous.is_some())) {
+                self.recall.on_evicted(reading);
+            }
+            if self.free(shard, allocator, entry, own) {
                 return;
             }
         }
@@ -391,7 +424,8 @@ fn evictable(counter: &Counter, period: AnyPeriod, now_ms: u64) -> Option<(f64, 
     if last_counted.end_s() <= now_ms / 1000 {
         return Some((-1.0, own));
     }
-    Some((counter.usage_ratio(period, now_ms), own)).filter(|(ratio, _)| *ratio < 0.5)
+    let ratio = counter.usage_ratio(period, now_ms);
+    (ratio < 0.5).then_some((if period.is_lasting() { LASTING_RANK + ratio } else { ratio }, own))
 }
 
 impl TableShard {
