@@ -34,9 +34,8 @@ impl LimitCluster {
     pub fn owe_last_copies(&mut self, node: usize) {
         let (id, mut holders) = (self.process(node).id, self.reached_from(node));
         // A peer that stops or starts at the same time may miss the last frames.
-        let is_steady = |it: &&crate::laws::process::LimitProcess| it.is_serving();
         let steady: Vec<Holder> =
-            self.processes.iter().flatten().filter(is_steady).map(|it| Holder::Process(it.id)).collect();
+            self.processes.iter().flatten().filter(|it| it.is_serving()).map(|it| Holder::Process(it.id)).collect();
         holders.retain(|holder| !matches!(holder, Holder::Process(_)) || steady.contains(holder));
         self.oracle.copy(|it| it.decision.process == id, &holders);
     }

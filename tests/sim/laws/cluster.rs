@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use tidegate_limits::counter::{AnyWindow, Consistency, Period, Window};
 use tidegate_limits::keeper::{KeeperInput, KeeperTask};
 use tidegate_limits::places::PlaceReport;
-use tidegate_limits::rights::RightsInput;
+use tidegate_limits::rights::{LeaseWrite, RightsInput};
 
 use crate::database::Database;
 use crate::laws::customers::Customer;
@@ -27,6 +27,7 @@ pub enum Job {
     Keeper(KeeperInput),
     /// The file of strict limits is written.
     Persist(String),
+    Leases(LeaseWrite),
     Places {
         from: usize,
         connection: u64,
@@ -214,6 +215,11 @@ impl LimitCluster {
                     .filter(|it| !it.is_full)
                     .map(|mut it| it.strict = Some(text));
                 self.tell_rights(node, is_written.map_or(RightsInput::PersistFailed, |()| RightsInput::Persisted));
+            }
+            Job::Leases(write) => {
+                let outcome = self.volumes[node].lock().unwrap().write_leases(&write);
+                let (process, now) = self.enter(node);
+                process.rights.leases_written(outcome, now);
             }
             Job::Places { from, connection, reports } => self.receive_places(node, from, connection, reports),
         }

@@ -100,9 +100,8 @@ pub enum Action {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ending {
+    /// After a signal, or `cluster leave`.
     Stop,
-    /// A stop for good.
-    Leave,
     Crash,
 }
 
@@ -150,7 +149,7 @@ fn requests(random: &mut Random, customer: Customer) -> Action {
 }
 
 fn other(random: &mut Random, kind: usize, customer: Customer) -> Action {
-    let (region, ending) = (random.below(REGIONS), pick(random, &[Ending::Stop, Ending::Leave, Ending::Crash]));
+    let (region, ending) = (random.below(REGIONS), pick(random, &[Ending::Stop, Ending::Stop, Ending::Crash]));
     let changeable = if customer == Customer::Loyal { Customer::Local } else { customer };
     match kind {
         0 => Action::Flood { region },

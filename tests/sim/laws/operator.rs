@@ -50,6 +50,7 @@ impl LimitCluster {
         self.volumes.iter().for_each(|volume| volume.lock().unwrap().is_full = false);
         let (now_us, shift_ms) = (self.world.network.now_us, self.shift_ms);
         self.world.nodes.iter_mut().for_each(|node| node.skew_ms = shift_ms);
+        self.follow_clocks();
         let resumed_us =
             self.running().iter().map(|node| self.world.nodes[*node].stopped_until_us).fold(now_us, u64::max);
         self.run_ms((resumed_us - now_us).div_ceil(1_000));
@@ -117,9 +118,15 @@ impl LimitCluster {
             Action::Clock { region, off_ms } => {
                 self.fault_network(u64::MAX);
                 self.world.nodes[self.regions[region]].skew_ms = self.shift_ms + off_ms;
+                self.follow_clocks();
             }
             _ => unreachable!("{action:?} is no disturbance"),
         }
+    }
+
+    /// A process notices a jump of its clock whenever it reads the time.
+    fn follow_clocks(&mut self) {
+        self.running().into_iter().for_each(|node| self.follow_clock(node));
     }
 
     fn fault_network(&mut self, until_ms: u64) {
@@ -146,7 +153,7 @@ impl LimitCluster {
                 self.note_unsaved_change(node);
                 self.end_process(node, false);
             } else {
-                self.begin_stop(node, ending == Ending::Leave);
+                self.begin_stop(node);
             }
         }
         let have_ended = self.run_until(STEP_MS, |it| nodes.iter().all(|node| it.processes[*node].is_none()));
@@ -210,7 +217,8 @@ impl LimitCluster {
             self.oracle.copied_local += u64::from(backup.is_some());
             self.world.nodes[node].lose_disk();
             let (disk, volume) = backup.unzip();
-            *self.volumes[node].lock().unwrap() = Volume { is_full: false, ..volume.unwrap_or_default() };
+            *self.volumes[node].lock().unwrap() =
+                Volume { is_full: false, stamp: self.now_ms(), ..volume.unwrap_or_default() };
             if let Some(disk) = disk.filter(|_| fault == DiskFault::Old) {
                 (self.world.nodes[node].applied, self.world.nodes[node].disk) = (disk.vector.clone(), disk);
             }

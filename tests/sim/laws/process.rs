@@ -10,7 +10,7 @@ use tidegate_limits::counter::{CounterOptions, Counters};
 use tidegate_limits::keeper::{Keeper, KeeperInput, KeeperPeer, LoadedCounts, StartWait};
 use tidegate_limits::places::{PeerPlaces, Place};
 use tidegate_limits::rights::{
-    Now, PROMISE, PersistedShares, Promise, Rights, RightsIdentity, RightsInput, RightsOutput,
+    Now, PROMISE, PersistedShares, Promise, Rights, RightsIdentity, RightsInput, RightsOutput, StoredLeases,
 };
 use tidegate_limits::tally::{PartitionPolicy, Tally, TallyIdentity, TallyInput, TallyOptions, TallyOutput};
 use tidegate_proto::VersionVector;
@@ -21,7 +21,7 @@ use crate::laws::customers::{Customer, Plan};
 use crate::laws::storage::{Host, Volume};
 use crate::laws::strict::Stopping;
 use crate::laws::traffic::Waiting;
-use crate::world::Notice;
+use crate::world::{Notice, World};
 
 /// Maximum number of counters of a node.
 pub const CAPACITY: usize = 32;
@@ -85,7 +85,7 @@ impl LimitCluster {
         let (name, incarnation) = (self.world.nodes[node].name.clone(), self.world.nodes[node].incarnation);
         let (volume, started_ms) = (self.volumes[node].clone(), self.now_ms());
         let now = Now { mono_ms: 0, cluster_ms: self.unix_ms(node) };
-        let Volume { counts, strict, .. } = volume.lock().unwrap().clone();
+        let Volume { counts, strict, leases, stamp, .. } = volume.lock().unwrap().clone();
         let options = CounterOptions { capacity: CAPACITY, key: [self.secret; 16] };
         let loaded = LoadedCounts::new(Volume::books(&counts), options, now.cluster_ms);
         let (counters, me) = (loaded.counters.clone(), TallyIdentity { node_id: name.clone(), incarnation });
@@ -94,8 +94,9 @@ impl LimitCluster {
         let tally = Tally::new(me.clone(), counters.clone(), options, now.cluster_ms);
         let tally = Arc::new(Mutex::new(TimedTally { tally, now }));
         let identity = RightsIdentity { node_id: name, incarnation, standalone: false };
-        let mut rights =
-            Rights::new(identity, counters.clone(), strict.as_deref().and_then(PersistedShares::from_text), now);
+        let (shares, leases) =
+            (strict.as_deref().and_then(PersistedShares::from_text), StoredLeases::from_bytes(&leases, stamp).ok());
+        let mut rights = Rights::with_leases(identity, counters.clone(), shares, leases, now);
         let has_database = self.world.database.is_some();
         if !has_database && self.weights(node).is_none() {
             rights.confirm_first_disk();
@@ -123,6 +124,7 @@ impl LimitCluster {
             peers: Vec::new(),
             lost: BTreeSet::new(),
         });
+        self.follow_clock(node);
     }
 
     /// Returns a running process with its time, and has it polled.
@@ -143,6 +145,7 @@ impl LimitCluster {
             notice;
         let (peer, unix_ms) = (self.world.nodes[from].name.clone(), self.unix_ms(node));
         let rtt_ms = self.world.network.rtt_us(node, from) / 1_000;
+        let claim = self.processes[from].as_ref().map(|sender| sender.clock.claim(self.unix_ms(from)));
         let (process, now) = self.enter(node);
         let for_rights = match notice {
             Notice::Connected(_, incarnation) => {
@@ -157,13 +160,15 @@ impl LimitCluster {
             }
             Notice::Closed(_) => {
                 process.lost.insert(from);
+                process.clock.on_disconnected(&peer);
                 process.peer_places.remove(&from);
                 process.tell_tally(TallyInput::Disconnected { peer: peer.clone() }, now);
                 RightsInput::Disconnected { peer }
             }
             Notice::Heartbeat(_, beat, sample, nodes) => {
-                sample.inspect(|it| process.clock.on_sample(&peer, it.offset_ms, it.rtt_ms, unix_ms));
+                sample.inspect(|sample| process.clock.on_measurement(&peer, *sample, claim, unix_ms));
                 process.tell_tally(TallyInput::Unheard { peer: peer.clone(), nodes }, now);
+                self.follow_clock(node);
                 let Some(promise) = extension(&beat.extensions, PROMISE).and_then(Promise::from_bytes) else { return };
                 RightsInput::Promise { peer, promise }
             }
@@ -191,10 +196,9 @@ impl LimitCluster {
         self.configure(node);
         self.poll_tally(node);
         let (process, now) = self.enter(node);
-        if process.rights.wake_ms(now) <= now.mono_ms || !process.waiting.is_empty() || process.stopping.is_some() {
-            let outputs = process.rights.poll(now);
-            self.perform_rights(node, outputs);
-        }
+        let (write, outputs) = (process.rights.poll_leases(now), process.rights.poll(now));
+        self.perform_rights(node, outputs);
+        write.into_iter().for_each(|write| self.after_at(node, 5, Job::Leases(write)));
         self.poll_keeper(node);
         self.retry_waiting(node);
         let (process, now) = self.enter(node);
@@ -212,7 +216,7 @@ impl LimitCluster {
         let tally = &mut tally.lock().unwrap().tally;
         let outputs = if tally.wake_ms() <= now.cluster_ms { tally.poll(now.cluster_ms) } else { Vec::new() };
         for TallyOutput::Send { peers, frame, urgent } in outputs {
-            let send = if urgent { crate::world::World::send_datagram } else { crate::world::World::send };
+            let send = if urgent { World::send_datagram } else { World::send };
             peers.iter().for_each(|peer| send(&mut self.world, node, peer, frame.clone()));
         }
     }
@@ -230,8 +234,7 @@ impl LimitCluster {
 
     /// Passes the members and the correction of the clock on, and ends the wait for the configuration.
     fn check(&mut self, node: usize) {
-        let (view, unix_ms, has_configuration) =
-            (self.world.view(node), self.unix_ms(node), self.has_configuration(node));
+        let (view, has_configuration) = (self.world.view(node), self.has_configuration(node));
         let lost = self.process(node).lost.iter().map(|peer| (*peer, self.world.nodes[*peer].name.clone()));
         let lost: Vec<(usize, String)> = lost.collect();
         let (process, now) = self.enter(node);
@@ -252,14 +255,29 @@ impl LimitCluster {
             process.plans = Some(Vec::new());
             process.keeper.await_counts(Some(StartWait { timeout_ms: JOIN_MS, has_mesh: true, has_seeds: true }), now);
         }
-        process.counters.set_offset_ms(process.clock.offset_ms(unix_ms));
+        // Without their seeds, the two sides of a partition that all nodes started in would never meet.
+        for seed in self.running().into_iter().filter(|_| now.mono_ms % 4_000 < CHECK_MS) {
+            let seed = &self.world.nodes[seed];
+            if self.world.link(node, &seed.name).is_none() {
+                self.world.dial(node, seed.address.clone());
+            }
+        }
+        self.follow_clock(node);
+        self.configure(node);
+        self.report_places(node);
+        self.maintain_weights(node);
+    }
+
+    /// Lets a process see its clock, and applies the correction.
+    pub fn follow_clock(&mut self, node: usize) {
+        let unix_ms = self.unix_ms(node);
+        let (process, Now { mono_ms, .. }) = self.enter(node);
+        process.clock.on_time(mono_ms, unix_ms);
+        process.tally.lock().unwrap().tally.set_clock(mono_ms, unix_ms, process.clock.offset_ms(unix_ms));
         let is_skewed = process.clock.is_skewed(process.is_skewed);
         if std::mem::replace(&mut process.is_skewed, is_skewed) != is_skewed {
             self.tell_rights(node, RightsInput::Skewed(is_skewed));
         }
-        self.configure(node);
-        self.report_places(node);
-        self.maintain_weights(node);
     }
 
     fn has_configuration(&mut self, node: usize) -> bool {

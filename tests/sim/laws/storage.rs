@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use tidegate_limits::books::CountBook;
 use tidegate_limits::keeper::{DatabaseReach, KeeperHost, KeeperInput, KeeperTask, StoredCounts};
+use tidegate_limits::rights::{LeaseOutcome, LeaseWrite};
 use tidegate_proto::call::CallError;
 
 use crate::laws::cluster::{Job, LimitCluster};
@@ -20,6 +21,9 @@ const DATABASE_MS: u64 = 40;
 pub struct Volume {
     pub counts: Vec<u8>,
     pub strict: Option<String>,
+    pub leases: Vec<u8>,
+    /// Tells the file of leases from its copies.
+    pub stamp: u64,
     pub is_full: bool,
 }
 
@@ -37,6 +41,17 @@ pub struct Host {
 }
 
 impl Volume {
+    pub fn write_leases(&mut self, write: &LeaseWrite) -> LeaseOutcome {
+        if self.is_full || matches!(write, LeaseWrite::Replace(_)) {
+            self.leases.clear();
+        }
+        if self.is_full {
+            return LeaseOutcome::Removed;
+        }
+        self.leases.extend(write.to_bytes(self.stamp));
+        LeaseOutcome::Written
+    }
+
     pub fn books(mut bytes: &[u8]) -> Vec<CountBook> {
         std::iter::from_fn(|| CountBook::decode(&mut bytes).ok()).collect()
     }

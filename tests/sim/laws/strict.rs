@@ -4,7 +4,7 @@ use tidegate_cluster::core::view::MemberState;
 use tidegate_limits::counter::Consistency;
 use tidegate_limits::counter::strict::ConfiguredLimit;
 use tidegate_limits::rights::weights::AutomaticWeights;
-use tidegate_limits::rights::{RightsInput, Roster, ShareAssignment};
+use tidegate_limits::rights::{Estate, RightsInput, Roster, ShareAssignment, StrictFacts};
 use tidegate_limits::tally::TallyInput;
 use uuid::Uuid;
 
@@ -22,7 +22,6 @@ const STEP_MS: u64 = 5_000;
 /// The state of a process that stops regularly.
 #[derive(Clone, Copy)]
 pub struct Stopping {
-    pub is_for_good: bool,
     step: Step,
     /// Monotonic time at which the step began.
     since_ms: u64,
@@ -31,7 +30,8 @@ pub struct Stopping {
 #[derive(Clone, Copy)]
 enum Step {
     Notice,
-    Departure { heir: Option<usize> },
+    Departure,
+    Bequest,
     Save,
     Leave,
 }
@@ -83,12 +83,12 @@ impl LimitCluster {
         }
     }
 
-    pub fn begin_stop(&mut self, node: usize, is_for_good: bool) {
+    pub fn begin_stop(&mut self, node: usize) {
         let (process, now) = self.enter(node);
         process.waiting.clear();
         process.places.clear();
         process.keeper.stop(now);
-        process.stopping = Some(Stopping { is_for_good, step: Step::Notice, since_ms: now.mono_ms });
+        process.stopping = Some(Stopping { step: Step::Notice, since_ms: now.mono_ms });
     }
 
     /// Takes the next step of a regular stop.
@@ -97,9 +97,19 @@ impl LimitCluster {
         let Some(stopping) = process.stopping else { return };
         let elapsed_ms = now.mono_ms - stopping.since_ms;
         let step = match stopping.step {
-            Step::Notice if elapsed_ms >= NOTICE_MS => self.depart(node, stopping.is_for_good),
-            Step::Departure { heir } if process.rights.departure_s().is_some() || elapsed_ms >= STEP_MS => {
-                self.bequeath(node, heir);
+            Step::Notice if elapsed_ms >= NOTICE_MS => self.depart(node),
+            Step::Departure if process.rights.departure_s().is_some() || elapsed_ms >= STEP_MS => {
+                let (roster, departure_s) = (self.roster(node), process.rights.departure_s());
+                self.write_weights(node, |stored| roster.without_me(stored?, departure_s?));
+                self.give_up(node)
+            }
+            Step::Bequest => {
+                match self.enter(node).0.rights.bequest(now) {
+                    Some(estate) => self.bequeath(node, estate),
+                    None if elapsed_ms < STEP_MS => return,
+                    None => {}
+                }
+                self.enter(node).0.rights.save(now);
                 Step::Save
             }
             Step::Save if process.rights.is_saved() && process.keeper.status().is_finished || elapsed_ms >= STEP_MS => {
@@ -115,41 +125,45 @@ impl LimitCluster {
             }
             _ => return,
         };
-        self.enter(node).0.stopping = Some(Stopping { step, since_ms: now.mono_ms, ..stopping });
+        self.enter(node).0.stopping = Some(Stopping { step, since_ms: now.mono_ms });
     }
 
-    fn depart(&mut self, node: usize, is_for_good: bool) -> Step {
-        let (own, peers) = (self.process(node).rights.facts(self.now(node)), self.alive_peers(node));
-        let (stopping, staying): (Vec<usize>, _) =
-            peers.into_iter().partition(|peer| self.process(*peer).stopping.is_some());
-        let lacks = |peer: &usize| self.process(*peer).rights.facts(self.now(*peer)).lacks(&own);
-        let heir = staying.iter().copied().find(lacks).or(staying.first().copied().filter(|_| is_for_good));
-        let stopping: Vec<String> = stopping.iter().map(|peer| self.world.nodes[*peer].name.clone()).collect();
+    fn depart(&mut self, node: usize) -> Step {
         let is_reachable = self.world.database.is_none() || self.world.catch_up(node);
         let may_depart = is_reachable && self.weights(node).is_some_and(|it| self.roster(node).may_depart(&it));
+        if may_depart && self.enter(node).0.rights.depart(false) { Step::Departure } else { self.give_up(node) }
+    }
+
+    fn give_up(&mut self, node: usize) -> Step {
+        let (heirs, stopping) = self.heirs(node);
         let (process, now) = self.enter(node);
-        if heir.is_none() || !may_depart {
-            process.rights.hand_over(&stopping, now);
+        if !heirs.is_empty() && process.rights.give_up() {
+            return Step::Bequest;
         }
-        if may_depart && process.rights.depart(heir.is_some()) {
-            return Step::Departure { heir };
-        }
+        process.rights.hand_over(&stopping, now);
         process.rights.save(now);
         Step::Save
     }
 
-    fn bequeath(&mut self, node: usize, heir: Option<usize>) {
-        let (roster, departure_s) = (self.roster(node), self.process(node).rights.departure_s());
-        let has_departed = self.write_weights(node, |stored| roster.without_me(stored?, departure_s?));
-        let now = self.now(node);
-        if let Some(heir) = heir.filter(|_| has_departed)
-            && let Some(estate) = self.enter(node).0.rights.bequest(now)
-            && self.can_call(node, heir)
-            && !self.enter(heir).0.rights.inherit(&estate)
-        {
-            self.enter(node).0.rights.keep(estate);
+    fn bequeath(&mut self, node: usize, estate: Estate) {
+        for heir in self.heirs(node).0 {
+            let heir = self.world.link(node, &heir).map(|(_, heir)| heir);
+            // A call that gets no answer may have arrived.
+            if heir.is_some_and(|heir| !self.can_call(node, heir) || self.enter(heir).0.rights.inherit(&estate)) {
+                return;
+            }
         }
-        self.enter(node).0.rights.save(now);
+        self.enter(node).0.rights.keep(estate);
+    }
+
+    /// Returns the peers that are asked to take the rights of a node, and those that stop too.
+    fn heirs(&self, node: usize) -> (Vec<String>, Vec<String>) {
+        let name = |node: usize| self.world.nodes[node].name.clone();
+        let (stopping, staying): (Vec<usize>, _) =
+            self.alive_peers(node).into_iter().partition(|peer| self.process(*peer).stopping.is_some());
+        let facts = staying.into_iter().map(|peer| (name(peer), self.process(peer).rights.facts(self.now(peer))));
+        let rank = stopping.iter().filter(|peer| **peer < node).count();
+        (StrictFacts::heirs(facts.collect(), rank), stopping.into_iter().map(name).collect())
     }
 
     /// Returns the running peers that a node lists as alive.

@@ -1,9 +1,12 @@
 //! Requests of customers, their credits, and requests in progress.
 
+use std::sync::Arc;
+
+use tidegate_limits::counter::attempt::{HitAttempt, ReportWait};
 use tidegate_limits::counter::strict::RightWait;
-use tidegate_limits::counter::usage::credits::Credit;
+use tidegate_limits::counter::usage::credits::{Credit, CreditRecord};
 use tidegate_limits::counter::usage::{Meter, NodeUsage, UsageQuery};
-use tidegate_limits::counter::{Charge, Consistency, Counters, Limit, Period, Verdict, Window};
+use tidegate_limits::counter::{Charge, Consistency, Counters, Limit, LimitHit, Period, Verdict, Window};
 use tidegate_limits::places::{PlaceLimit, PlaceOutcome, PlaceReport};
 use uuid::Uuid;
 
@@ -23,7 +26,12 @@ const CREDITS: &str = "limit_credits";
 pub struct Waiting {
     customer: Customer,
     until_ms: u64,
-    wait: Box<RightWait>,
+    wait: Wait,
+}
+
+enum Wait {
+    Right(Box<RightWait>),
+    Reports(Box<ReportWait>),
 }
 
 impl LimitCluster {
@@ -42,9 +50,13 @@ impl LimitCluster {
 
     pub fn retry_waiting(&mut self, node: usize) {
         let (now_ms, process) = (self.now_ms(), self.processes[node].as_mut().unwrap());
-        let is_due = |waiting: &mut Waiting| waiting.wait.has_changed() || waiting.until_ms <= now_ms;
-        for Waiting { customer, until_ms, .. } in Vec::from_iter(process.waiting.extract_if(.., is_due)) {
-            self.decide(node, customer, until_ms);
+        let is_due =
+            |it: &mut Waiting| it.until_ms <= now_ms || matches!(&it.wait, Wait::Right(wait) if wait.has_changed());
+        for Waiting { customer, until_ms, wait } in Vec::from_iter(process.waiting.extract_if(.., is_due)) {
+            match wait {
+                Wait::Right(_) => self.decide(node, customer, until_ms),
+                Wait::Reports(wait) => self.on_attempt(node, customer, wait.retry(self.unix_ms(node))),
+            }
         }
     }
 
@@ -57,11 +69,25 @@ impl LimitCluster {
         let decided = match plan.consistency {
             Consistency::Strict if may_wait => counters.strict().hit_or_wait(subject, &limits, unix_ms),
             Consistency::Strict => Ok(counters.strict().hit(subject, &limits, unix_ms)),
-            _ => Ok(counters.hit_any(subject.hash, plan.consistency, &limits, Charge::ONE, unix_ms)),
+            consistency => {
+                let hit = LimitHit { subject: subject.hash, consistency, charge: Charge::ONE, is_held: false };
+                let attempt = counters.try_hit(&hit, &limits, unix_ms);
+                return self.on_attempt(node, customer, attempt);
+            }
         };
         match decided {
             Ok(verdict) => self.record(node, customer, &verdict),
-            Err(wait) => process.waiting.push(Waiting { customer, until_ms, wait }),
+            Err(wait) => process.waiting.push(Waiting { customer, until_ms, wait: Wait::Right(wait) }),
+        }
+    }
+
+    fn on_attempt(&mut self, node: usize, customer: Customer, attempt: HitAttempt) {
+        match attempt {
+            Ok(ruling) => self.record(node, customer, &ruling.verdict),
+            Err(wait) => {
+                let until_ms = self.now_ms() + wait.pause_ms;
+                self.enter(node).0.waiting.push(Waiting { customer, until_ms, wait: Wait::Reports(wait) });
+            }
         }
     }
 
@@ -112,9 +138,9 @@ impl LimitCluster {
 
     pub fn configure_credits(&mut self, node: usize) {
         let docs = self.world.nodes[node].disk.docs.iter().filter(|((kind, _), _)| kind == CREDITS);
-        let credits = docs.map(|(_, text)| serde_json::from_str::<Credit>(text).unwrap());
+        let credits = docs.map(|(_, text)| Arc::new(serde_json::from_str::<CreditRecord>(text).unwrap()));
         let (name, now_s) = (&self.world.nodes[node].name, self.now(node).cluster_ms / 1_000);
-        self.process(node).counters.credits().merge(credits, name, now_s);
+        self.process(node).counters.credits().follow(credits.collect(), name, now_s);
     }
 
     pub fn flood(&mut self, region: usize) {
