@@ -9,13 +9,13 @@ use serde_json::{Value, json};
 use tidegate::cluster::core::count_book::{CountBook, MergeRules};
 
 use crate::harness::fleet::{Fleet, SECRET};
-use crate::harness::postgres::Server;
+use crate::harness::postgres::{Database, Server};
 use crate::harness::process::{Node, OnDrop, START_LIMIT, settings_of};
 use crate::harness::relay::Link;
 use crate::harness::skip;
 use crate::scenario::client::Client;
 
-const QUOTA: usize = 300;
+pub const QUOTA: usize = 300;
 const OTHER_SECRET: &str = "0b7e1c54d9a2f6803e5d7c19b4a8f2067d3e9c51a6b0f48e2c7d5913a8e6f0b4";
 /// Delay of each link in ms, in one direction.
 const ONE_WAY_DELAY_MS: u64 = 60;
@@ -35,7 +35,7 @@ fn configuration(policy: &str, quota: usize) -> Value {
 }
 
 /// Writes `configuration` through the Admin API.
-fn configure(node: &Node, policy: &str, quota: usize) {
+pub fn configure(node: &Node, policy: &str, quota: usize) {
     let configuration = configuration(policy, quota);
     for kind in ["routes", "plugins"] {
         for entity in configuration[kind].as_array().unwrap() {
@@ -45,7 +45,7 @@ fn configure(node: &Node, policy: &str, quota: usize) {
 }
 
 /// Sends `count` requests to the nodes in turn, and returns how many were admitted.
-fn admitted(nodes: &[Node], count: usize) -> usize {
+pub fn admitted(nodes: &[Node], count: usize) -> usize {
     let status = |node: &Node| node.get(node.proxy, "/").unwrap().status;
     let statuses: Vec<u16> = nodes.iter().cycle().take(count).map(status).collect();
     assert!(statuses.iter().all(|status| matches!(status, 200 | 429)), "{statuses:?}");
@@ -53,23 +53,23 @@ fn admitted(nodes: &[Node], count: usize) -> usize {
 }
 
 /// Returns what the node counts against the quota, with the request that asks.
-fn used(node: &Node) -> usize {
+pub fn used(node: &Node) -> usize {
     let response = node.get(node.proxy, "/").unwrap();
     QUOTA - response.header("ratelimit-remaining").unwrap().parse::<usize>().unwrap()
 }
 
 /// Returns the count of the quota in `GET /cluster/limits`.
-fn listed(node: &Node) -> u64 {
+pub fn listed(node: &Node) -> u64 {
     let page = node.get(node.status, "/cluster/limits").unwrap().json().unwrap();
     ["own", "remote"].iter().filter_map(|member| page["data"][0][member].as_u64()).sum()
 }
 
-fn start_all(nodes: &mut [Node]) {
+pub fn start_all(nodes: &mut [Node]) {
     nodes.iter_mut().for_each(Node::start);
     nodes.iter_mut().for_each(|node| _ = node.wait_ready(START_LIMIT));
 }
 
-fn stop_all(nodes: &mut [Node]) {
+pub fn stop_all(nodes: &mut [Node]) {
     nodes.iter().for_each(|node| node.signal(Signal::TERM));
     nodes.iter_mut().for_each(|node| assert_eq!(node.wait_for_exit(START_LIMIT), Some(0)));
 }
@@ -91,13 +91,19 @@ fn sum_of(mut bytes: &[u8]) -> u64 {
     book.totals().iter().map(|total| total.count).sum()
 }
 
+pub fn sum_in_database(database: &Database) -> u64 {
+    let hex = database.sql("SELECT encode(string_agg(book, ''), 'hex') FROM counts");
+    let digits = hex.trim().as_bytes().chunks(2).map(|digits| std::str::from_utf8(digits).unwrap());
+    sum_of(&digits.map(|digits| u8::from_str_radix(digits, 16).unwrap()).collect::<Vec<_>>())
+}
+
 fn sum_on_disk(node: &Node) -> u64 {
     let bytes = std::fs::read(node.prefix().join("counts")).unwrap_or_default();
     sum_of(bytes.strip_prefix(b"tidegate counts 1\n").unwrap_or_default())
 }
 
 /// Creates `count` nodes with delays between them, each with all as its seeds.
-fn fleet(count: usize, settings: &[(String, String)]) -> Fleet {
+pub fn fleet(count: usize, settings: &[(String, String)]) -> Fleet {
     let mut fleet = Fleet::new(count, |_| settings.to_vec());
     fleet.relay.set_all(Link::delayed(ONE_WAY_DELAY_MS));
     let seeds: Vec<String> = (0..count).map(|node| fleet.relay.address(node).to_string()).collect();
@@ -105,7 +111,7 @@ fn fleet(count: usize, settings: &[(String, String)]) -> Fleet {
     fleet
 }
 
-fn start_with_quota(fleet: &mut Fleet, quota: usize) {
+pub fn start_with_quota(fleet: &mut Fleet, quota: usize) {
     start_all(&mut fleet.nodes);
     fleet.until("the nodes do not form one cluster", |fleet| fleet.is_converged(fleet.nodes.len()));
     configure(&fleet.nodes[0], "cluster", quota);
@@ -214,12 +220,8 @@ fn new_nodes_with_a_new_secret_continue_the_quota_of_stopped_and_of_killed_ones(
     fleet.nodes.iter_mut().for_each(replace);
     start_all(&mut fleet.nodes);
     assert_eq!(admitted(&fleet.nodes, 100), 100);
-    let stored = || {
-        let hex = database.sql("SELECT encode(string_agg(book, ''), 'hex') FROM counts");
-        let digits = hex.trim().as_bytes().chunks(2).map(|digits| std::str::from_utf8(digits).unwrap());
-        sum_of(&digits.map(|digits| u8::from_str_radix(digits, 16).unwrap()).collect::<Vec<_>>())
-    };
-    let elapsed = fleet.until_within(Duration::from_secs(5), "the counts are not stored", |_| stored() == 200);
+    let elapsed =
+        fleet.until_within(Duration::from_secs(5), "the counts are not stored", |_| sum_in_database(&database) == 200);
     println!("the last admission was in the database after {elapsed:?}");
     for node in &mut fleet.nodes {
         node.kill();
