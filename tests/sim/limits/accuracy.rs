@@ -63,3 +63,11 @@ fn flash_crowds_exceed_the_limit_by_at_most_10_percent_on_average() {
 fn clocks_that_are_wrong_by_2_s_cause_at_most_10_percent_of_overshoot() {
     check("skew-2s-10x", 4);
 }
+
+/// The bound is the overshoot of a cluster in which no request waits for reports.
+#[test]
+#[cfg_attr(debug_assertions, ignore = "takes minutes in a debug build")]
+fn waiting_requests_add_no_overshoot_to_the_windows_of_flash_crowds() {
+    let sums = Scenario { windows: 15, ..scenario("flash-zipf") }.run(1).summed_overshoot;
+    assert!(sums.iter().sum::<f64>() / 15.0 <= 0.0876, "{sums:?}");
+}

@@ -98,7 +98,7 @@ const COUNTER: JsonShape = Named(
         ),
         member("shadow", Boolean, "Whether the limit is in shadow mode, and refuses nothing."),
         member("limit", Integer, "The limit that is configured now."),
-        member("counted", Integer, "The requests that all nodes admitted in the window."),
+        member("counted", Integer, "The requests that all nodes admitted in the window, and the penalties."),
         member("used", Integer, "These requests without credits and resets."),
         member("regions", Map(&Integer), "The counted requests by region, without those of ended processes."),
     ]),
