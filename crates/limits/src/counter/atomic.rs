@@ -18,22 +18,15 @@
 
 use std::hint::spin_loop;
 use std::sync::atomic::AtomicU64;
-use std::sync::atomic::Ordering::AcqRel;
-use std::sync::atomic::Ordering::Acquire;
-use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::Ordering::Release;
-use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::Ordering::{AcqRel, Acquire, Relaxed, Release, SeqCst};
 use std::sync::atomic::fence;
 
 use zerocopy::FromBytes;
 use zerocopy::IntoBytes;
 use zerocopy::KnownLayout;
 
-use crate::counter::admission::check::CONNECTING_MS;
-use crate::counter::admission::check::RefusalReason;
-use crate::counter::admission::hit::CounterHit;
-use crate::counter::admission::hit::HitKind;
-use crate::counter::admission::hit::HitOutcome;
+use crate::counter::admission::check::{CONNECTING_MS, RefusalReason};
+use crate::counter::admission::hit::{CounterHit, HitKind, HitOutcome};
 use crate::counter::any_period::AnyPeriod;
 use crate::counter::calendar::AnyWindow;
 use crate::counter::calendar::Window;

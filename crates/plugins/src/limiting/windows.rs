@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidegate_core::plugin::exchange::held_counts::HeldCounts;
+use tidegate_core::plugin::chain::held_counts::HeldCounts;
 use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::{Exchange, Step};
 use tidegate_limits::counter::attempt::{ReportWait, Ruling};

@@ -8,6 +8,7 @@
 //! A `ChainRun` stores positions in the chain, not references, so it does not borrow the snapshot. The instances are
 //! not stored as `Arc`s, because every request would then write to reference counts that all workers share.
 
+pub mod held_counts;
 mod roles;
 pub mod scoped_instances;
 
@@ -19,12 +20,12 @@ use smallvec::SmallVec;
 use uuid::Uuid;
 
 use crate::http1::response::ResponseHead;
+use crate::plugin::chain::held_counts::HeldCounts;
 use crate::plugin::chain::roles::{ChainRoles, TrailersOnly, Turn};
 use crate::plugin::directory::Principal;
 use crate::plugin::directory::groups::ClaimedGroups;
 use crate::plugin::entry::LogEntry;
 use crate::plugin::exchange::body_members::{EditorsApplied, MemberEdits, MemberUse};
-use crate::plugin::exchange::held_counts::HeldCounts;
 use crate::plugin::exchange::summary::ExchangeSummary;
 use crate::plugin::trace::recorder::{ExchangePart, TracedPhase};
 use crate::plugin::trace::report::TraceReport;

@@ -6,7 +6,6 @@ pub mod client_certificate;
 pub mod details;
 pub mod extensions;
 pub mod external_consumers;
-pub mod held_counts;
 pub mod model_calls;
 pub mod request_edits;
 pub mod response_control;
