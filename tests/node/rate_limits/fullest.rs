@@ -48,7 +48,7 @@ fn page(node: &Node, query: &str) -> String {
 /// Sends the hidden fields of the first form with this action in `page`, and `more`. Returns the response's text.
 fn submit(node: &Node, page: &str, action: &str, more: &[(&str, &str)]) -> String {
     let form =
-        Regex::new(&format!(r#"<form[^>]* action="({action})"(.*?)</form>"#)).unwrap().captures(page).expect(page);
+        Regex::new(&format!(r#"(?s)<form[^>]* action="({action})"(.*?)</form>"#)).unwrap().captures(page).expect(page);
     let input = Regex::new(r#"<input type="hidden" name="([^"]*)" value="([^"]*)""#).unwrap();
     let fields = input.captures_iter(&form[2]).map(|it| (it[1].to_owned(), it[2].replace("&amp;", "&")));
     let body = form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).extend_pairs(more).finish();
@@ -119,6 +119,7 @@ fn limits_per_node_and_in_shadow_mode_are_marked_on_every_node() {
     let form = first.get(first.admin, "/console/config/plugins/new?plugin=rate-limiting").unwrap().text();
     for (policy, is_warned) in [("local", true), ("cluster", false)] {
         let fields = [("config.hour", "5"), ("config.policy", policy), ("_step", "review")];
+        let fields = [&fields[..], &[("config.sync_rate", "-1"), ("protocols", "http")]].concat();
         let review = submit(first, &form, r#"/console/config/plugins/new[^"]*"#, &fields);
         assert_eq!(review.contains("counts per node"), is_warned, "{review}");
     }

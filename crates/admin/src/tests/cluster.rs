@@ -170,7 +170,7 @@ fn usage_of(consumer: &str) -> CounterUsage {
 async fn both_listeners_show_the_most_used_counters() {
     let node = AdminTestNode::new();
     let one = usage_of("ann");
-    let unnamed = CounterUsage { name: None, ..one.clone() };
+    let unnamed = CounterUsage { key: 0xac, name: None, ..one.clone() };
     *node.cluster.counters.lock().unwrap() = std::iter::once(one).chain(std::iter::repeat_n(unnamed, 1_100)).collect();
     node.cluster.stats.lock().unwrap().limits =
         LimitStats { counters: 7, tracked: 5, offset_ms: -3, ..LimitStats::default() };

@@ -199,6 +199,27 @@ impl CountBook {
         Some(stored).filter(|stored| stored.own != [0; 2] || stored.others != [0; 2])
     }
 
+    /// Returns the `max` counters that have used the largest part of their limit in the current window.
+    pub(crate) fn fullest(&self, me: ProcessId, max: usize, now_ms: u64) -> Vec<(u64, AnyWindow, StoredCount)> {
+        let keep = |rows: &mut Vec<(u64, AnyWindow, StoredCount)>| {
+            rows.sort_unstable_by_key(|(key, _, stored)| {
+                let count = u128::from(stored.own[1]) + u128::from(stored.others[1]);
+                (std::cmp::Reverse((count << 32) / u128::from(stored.limit.max(1))), *key)
+            });
+            rows.truncate(max);
+        };
+        let mut rows = Vec::new();
+        for counter in self.by_key().filter_map(|totals| Some(totals.last()?.counter)) {
+            let window = AnyWindow::at(counter.window.period, now_ms / 1_000);
+            rows.extend(self.recall(me, counter.key, window).map(|stored| (counter.key, window, stored)));
+            if rows.len() > max.saturating_mul(2) {
+                keep(&mut rows);
+            }
+        }
+        keep(&mut rows);
+        rows
+    }
+
     /// Like `includes`, with the totals that this book has for the key.
     fn is_among(&self, of_key: &[Total], total: &Total) -> bool {
         let is_as_great =

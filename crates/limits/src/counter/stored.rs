@@ -1,6 +1,7 @@
 //! What the node needs to store counts and to restore them: the changed counters of long windows, and the key of the
 //! subject hash.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::counter::Counters;
@@ -8,7 +9,7 @@ use crate::counter::atomic::Counter;
 use crate::counter::calendar::AnyWindow;
 use crate::counter::limit::{Charge, Limit};
 use crate::counter::period::Consistency;
-use crate::counter::table::recall::StoredLookup;
+use crate::counter::table::recall::{StoredCount, StoredLookup, StoredRanking};
 use crate::counter::view::AnyReading;
 use crate::counter::view::ChangeMarks;
 use crate::counter::view::CounterHandle;
@@ -41,6 +42,24 @@ impl Counters {
     /// Lets counters that are not in the table read their counts from a book. It has all changes so far.
     pub(crate) fn use_stored(&self, lookup: StoredLookup) {
         self.estimated.table.recall.use_stored(lookup);
+    }
+
+    pub(crate) fn use_ranking(&self, ranking: StoredRanking) {
+        self.estimated.table.recall.ranking.store(Some(Arc::new(ranking)));
+    }
+
+    /// Returns the `max` fullest counters of the count book, each with the count of other processes. The table lacks those
+    /// that have had no request since the start.
+    pub fn fullest_stored(&self, max: usize, now_ms: u64) -> Vec<(AnyReading, u64)> {
+        let Some(ranking) = self.estimated.table.recall.ranking.load_full() else { return Vec::new() };
+        let reading = |(key, window, stored): (u64, AnyWindow, StoredCount)| {
+            let consistency = if stored.is_local { Consistency::Local } else { Consistency::Cluster };
+            let (own, limit) = (stored.own[1], stored.limit);
+            let reading =
+                AnyReading { key, window, own, previous: None, refused: 0, limit, consistency, has_refusals: false };
+            (reading, stored.others[1])
+        };
+        ranking(max, now_ms).into_iter().map(reading).collect()
     }
 
     /// Returns the count of this process that a counter had before it was evicted.

@@ -365,6 +365,8 @@ impl Journal {
         self.digests.on_merged(now.mono_ms);
         let (book, me) = (self.book.clone(), self.me.id());
         self.counters.use_stored(Box::new(move |key, window| book.recall(me, key, window)));
+        let ranked = self.book.clone();
+        self.counters.use_ranking(Box::new(move |max, now_ms| ranked.fullest(me, max, now_ms)));
         changed.by_key().for_each(|totals| _ = self.raise(&totals[0], &self.book, now));
         self.host.use_book(self.book.clone(), changed);
     }

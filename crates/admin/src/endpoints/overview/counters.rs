@@ -61,11 +61,12 @@ pub(crate) fn answer(cluster: &dyn Cluster, size: usize) -> Vec<CounterRow> {
 /// Returns the counters of this node that have used the largest part of the limit of their last request.
 pub(crate) fn most_used(cluster: &dyn Cluster, max: usize) -> Vec<CounterUsage<AnyPeriod>> {
     let mut usages = cluster.top_counters_any(max);
+    let Some(counters) = cluster.counters() else { return usages };
     // With a mesh, these are only the shared ones.
-    let Some(counters) = cluster.counters().filter(|_| cluster.view().has_mesh()) else { return usages };
+    let has_mesh = cluster.view().has_mesh();
     let (now_ms, mut cursor, mut local) = (counters.cluster_ms(unix_ms()), ScanCursor::default(), Vec::new());
     let parts = std::iter::repeat_with(|| Vec::from_iter(counters.scan(&mut cursor, PART_LEN)));
-    for part in parts.take_while(|part| !part.is_empty()) {
+    for part in parts.take_while(|part| has_mesh && !part.is_empty()) {
         let readings = part.into_iter().filter_map(|handle| counters.read_any(handle, now_ms));
         let readings = readings.filter(|it| it.consistency == Consistency::Local && it.own > 0);
         let current = readings.filter(|it| it.window == Window::at(it.window.period, now_ms / 1000));
@@ -74,8 +75,14 @@ pub(crate) fn most_used(cluster: &dyn Cluster, max: usize) -> Vec<CounterUsage<A
             keep_most_used(&mut local, max);
         }
     }
-    let shared: HashSet<u64> = usages.iter().map(|usage| usage.key).collect();
-    local.retain(|usage| !shared.contains(&usage.key));
+    for (reading, remote) in counters.fullest_stored(max, now_ms) {
+        let usage = CounterUsage::from_reading(&reading, None);
+        if usage.own + remote > 0 && counters.strict().counted_by(usage.key, usage.period).is_none() {
+            local.push(CounterUsage { remote, remaining: usage.remaining.saturating_sub(remote), ..usage });
+        }
+    }
+    let mut listed: HashSet<u64> = usages.iter().map(|usage| usage.key).collect();
+    local.retain(|usage| listed.insert(usage.key));
     usages.extend(local.into_iter().map(|usage| CounterUsage { name: counters.name_of(usage.key), ..usage }));
     keep_most_used(&mut usages, max);
     usages

@@ -19,6 +19,9 @@ const EVICTED_MAX: usize = 1 << 17;
 /// Returns what the count book has of the counter with this key.
 pub(crate) type StoredLookup = Box<dyn Fn(u64, AnyWindow) -> Option<StoredCount> + Send + Sync>;
 
+/// Returns this number of the fullest counters in the count book, at a cluster time in ms.
+pub(crate) type StoredRanking = Box<dyn Fn(usize, u64) -> Vec<(u64, AnyWindow, StoredCount)> + Send + Sync>;
+
 /// The stored counts of a counter, in the previous and the current window.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct StoredCount {
@@ -32,6 +35,7 @@ pub(crate) struct StoredCount {
 #[derive(Default)]
 pub(crate) struct Recall {
     lookup: ArcSwapOption<StoredLookup>,
+    pub ranking: ArcSwapOption<StoredRanking>,
     /// By key: the last reading, and whether the keeper has seen it.
     evicted: Mutex<HashMap<u64, (AnyReading, bool), FixedState>>,
 }
