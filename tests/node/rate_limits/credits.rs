@@ -10,7 +10,7 @@ use crate::rate_limits::usage::{WAIT_MAX, admitted, configuration, lines, two_li
 use crate::scenario::client::Client;
 
 /// Sends a form with an `Idempotency-Key`, and returns the status and the body.
-fn keyed(node: &Node, path: &str, key: &str, form: &str) -> (u16, Value) {
+pub fn keyed(node: &Node, path: &str, key: &str, form: &str) -> (u16, Value) {
     let headers = [("Idempotency-Key", key), ("Content-Type", "application/x-www-form-urlencoded")];
     let headers = headers.map(|(name, value)| (name.to_owned(), value.to_owned()));
     let response = Client::new(node.admin, false).request("POST", path, &headers, form.as_bytes(), WAIT_MAX).unwrap();

@@ -1,6 +1,6 @@
 //! Strict quotas outlast crashes, removals and disks that fail.
 
-use std::fs;
+use std::{fs, thread};
 
 use serde_json::{Value, json};
 
@@ -8,6 +8,7 @@ use crate::harness::backend::Backend;
 use crate::harness::fleet::{Fleet, node_name};
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, settings_of};
+use crate::rate_limits::credits::{embedded, keyed};
 use crate::rate_limits::strict_automatic::{WAIT_MAX, add_limit, admitted, problem, until_settled};
 
 fn crash(node: &mut Node) {
@@ -111,4 +112,46 @@ fn a_new_customer_has_the_whole_quota_after_two_replacements_and_two_crashes() {
     assert_eq!(admitted(&fleet.nodes[4], "bob", 410), 400);
     let rest = admitted(&fleet.nodes[3], "ann", 400);
     assert!((386..=390).contains(&rest), "{rest}");
+}
+
+fn remaining(node: &Node) -> Value {
+    node.admin_ok("GET", "/usage?header=X-Who:ann", &Value::Null)["data"][0]["remaining"].clone()
+}
+
+#[test]
+fn a_credit_returns_the_rights_of_a_lost_disk_and_outlasts_a_crash() {
+    let (backend, database) = (Backend::responding_ok(), Server::shared().create_database());
+    let mut first = Node::started(settings_of(&database));
+    add_limit(&first, &backend, "year", 30);
+    assert_eq!(admitted(&first, "ann", 10), 10);
+    assert_eq!(first.stop(WAIT_MAX), Some(0));
+    let mut second = Node::started(settings_of(&database));
+    second.wait_for_log("give a client a credit, or set guarantee=forecast");
+    for _ in 0..2 {
+        let (status, answer) = keyed(&second, "/usage/credit", "lost-disk", "header=X-Who:ann&amount=20");
+        assert_eq!((status, &answer["data"][0]["remaining"]), (200, &json!(20)), "{answer}");
+    }
+    crash(&mut second);
+    assert_eq!((remaining(&second), admitted(&second, "ann", 30), admitted(&second, "bob", 1)), (json!(20), 20, 0));
+}
+
+#[test]
+fn a_credit_that_several_nodes_receive_adds_its_rights_once() {
+    let backend = Backend::responding_ok();
+    let fleet = Fleet::start(2, |_| embedded());
+    add_limit(&fleet.nodes[0], &backend, "year", 30);
+    fleet.admin(0, "POST", "/cluster/strict", Value::Null);
+    until_settled(&fleet, &[0, 1]);
+    assert_eq!(admitted(&fleet.nodes[0], "ann", 40), 30);
+    let give = |node: usize| keyed(&fleet.nodes[node], "/usage/credit", "order", "header=X-Who:ann&amount=50").0;
+    let statuses =
+        thread::scope(|scope| [1; 3].map(|node| scope.spawn(move || give(node))).map(|it| it.join().unwrap()));
+    assert_eq!((statuses, give(0)), ([200; 3], 200));
+    let rights = |node: usize| {
+        let counters = fleet.nodes[node].admin_ok("GET", "/cluster/limits", &Value::Null);
+        let strict = counters["data"].as_array().unwrap().iter().filter(|row| row["strict"] == true);
+        strict.map(|row| row["remaining"].as_u64().unwrap()).sum::<u64>()
+    };
+    fleet.until("the nodes do not have the rights of one credit", |_| rights(0) + rights(1) == 50);
+    assert_eq!((admitted(&fleet.nodes[1], "ann", 60), rights(0) + rights(1)), (50, 0));
 }

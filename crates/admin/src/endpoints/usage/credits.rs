@@ -8,6 +8,7 @@ use std::sync::Arc;
 use http::{HeaderMap, HeaderName, StatusCode};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use tidegate_cluster::core::view::Cluster;
 use tidegate_core::clock::{unix_ms, unix_s};
 use tidegate_core::entity::kind::plugin_declaration::Plugins;
 use tidegate_core::entity::stored::checked::Checked;
@@ -55,6 +56,8 @@ pub(super) struct CreditNote {
     pub counter: CreditedCounter,
     /// Identifies the key of the subject hash. With another key, the client has another counter.
     pub hashing: Option<u32>,
+    /// Distinguishes the records of requests that arrive together with one key.
+    attempt: Option<Uuid>,
     request: Option<Uuid>,
     answer: Option<Value>,
 }
@@ -101,7 +104,7 @@ impl CreditNote {
             period: Some(window.period.to_string()),
             window_end: Some(window.end_s()),
         };
-        Self { counter, hashing: Some(hashing(counters)), ..Self::default() }
+        Self { counter, hashing: Some(hashing(counters)), attempt: Some(Uuid::new_v4()), ..Self::default() }
     }
 
     pub(super) fn of(record: &CreditRecord) -> Option<Self> {
@@ -126,9 +129,14 @@ pub(super) async fn find(handles: &AdminHandles, id: Uuid) -> Option<Arc<CreditR
     if own.as_ref().is_some_and(|record| record.note.is_some()) {
         return own;
     }
-    let texts = handles.cluster.call_all(CREDIT, &id).await.into_iter().filter_map(|(_, text)| text.ok()?);
+    at_peers(&*handles.cluster, id).await.into_iter().chain(own).min_by(|a, b| a.rank().cmp(&b.rank()))
+}
+
+/// Returns the records with this id that peers have.
+pub(super) async fn at_peers(cluster: &dyn Cluster, id: Uuid) -> Vec<Arc<CreditRecord>> {
+    let texts = cluster.call_all(CREDIT, &id).await.into_iter().filter_map(|(_, text)| text.ok()?);
     let records = texts.filter_map(|text| serde_json::from_str(&text).ok().map(Arc::<CreditRecord>::new));
-    records.chain(own).filter(|record| record.credit.id == id).min_by(|a, b| a.rank().cmp(&b.rank()))
+    records.filter(|record| record.credit.id == id).collect()
 }
 
 /// Returns this node's answer to `CREDIT`.

@@ -7,6 +7,7 @@ pub(crate) mod current_limits;
 mod probe;
 pub(crate) mod reading;
 pub(crate) mod selection;
+mod strict_credit;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -74,7 +75,8 @@ async fn execute(
         meters = correctable(meters, arguments.first("plugin").is_some())?;
     }
     let (counters, now_ms) = (handles.cluster.counters().ok_or_else(UsageError::without_configuration)?, unix_ms());
-    let (readings, missing) = reading::read(&*handles.cluster, counters, meters, now_ms).await;
+    let (mut readings, missing) = reading::read(&*handles.cluster, counters, meters, now_ms).await;
+    readings.iter_mut().for_each(|reading| reading.new_rights = amount.unwrap_or(0));
     let rows = |credits: &Credits| {
         let row = |reading: &UsageReading| {
             let plugin = handles.ledger.read(|catalog| catalog.get(Kind::PLUGINS, reading.found.plugin_id).cloned());
@@ -87,6 +89,8 @@ async fn execute(
         return Ok(typed::ok(rows(counters.credits())));
     };
     let mut new = corrections(&readings, counters.credits(), amount)?;
+    let strict = readings.iter().map(|it| &it.found.meter).find(|meter| meter.consistency == Consistency::Strict);
+    let rights = strict.zip(amount).map(|(meter, amount)| strict_credit::prepare(counters, meter, amount, now_ms));
     if let Some(key) = key {
         // A reset has any number of records, so its key gets one that gives nothing.
         if !is_credit {
@@ -106,7 +110,13 @@ async fn execute(
         let note = CreditNote::new(found, window, counters).answering(key, &answer);
         (record.created_ms, record.note) = (Some(unix_ms()), Some(json!(note).to_string()));
     }
-    credits::commit(handles, records, key, Some(answer)).await
+    let rights = rights.transpose()?.zip(records.first().cloned());
+    let added = rights.map(|(rights, record)| strict_credit::add_once_stored(handles, counters, rights, record));
+    let reply = credits::commit(handles, records, key, Some(answer)).await?;
+    if let Some(added) = added {
+        added.await;
+    }
+    Ok(reply)
 }
 
 /// Returns the counters that a correction applies to. The counter of a consumer group is shared with other consumers,
@@ -133,13 +143,14 @@ fn amount(text: Option<&str>) -> Result<u64, UsageError> {
 }
 
 /// Returns the credits to store. With `amount`: one credit, for which the readings must be of one counter. Without
-/// `amount`: a reset of each counter. Fails if a limit is strict, or if there would be more than `CREDITS_MAX` credits.
+/// `amount`: a reset of each counter. Fails for a reset of a strict limit, and beyond `CREDITS_MAX` credits.
 fn corrections(readings: &[UsageReading], credits: &Credits, amount: Option<u64>) -> Result<Vec<Credit>, UsageError> {
     let refuse = |text: String| Err(UsageError::Invalid(format!("nothing was changed: {text}")));
-    if let Some(strict) = readings.iter().find(|reading| reading.found.meter.consistency == Consistency::Strict) {
+    let strict = readings.iter().find(|reading| reading.found.meter.consistency == Consistency::Strict);
+    if let (Some(strict), None) = (strict, amount) {
         return refuse(format!(
-            "the limit ({}) is strict, so it never admits more than is configured; raise it, or select other \
-             limits with plugin, service or route",
+            "the limit ({}) is strict, so it cannot be reset; give a credit, or select other limits with \
+             plugin, service or route",
             describe(strict)
         ));
     }

@@ -23,6 +23,8 @@ const QUERY_LEN: usize = 80;
 /// The counts of all nodes for one counter.
 pub(super) struct UsageReading {
     pub found: FoundMeter,
+    /// The rights of a credit that is being given, which no node has yet.
+    pub new_rights: u64,
     /// Cluster time of the reading in Unix ms.
     at_ms: u64,
     by_node: BTreeMap<String, NodeUsage>,
@@ -69,7 +71,7 @@ pub(super) async fn read(
     unix_ms: u64,
 ) -> (Vec<UsageReading>, BTreeSet<String>) {
     let (view, at_ms) = (cluster.view(), counters.cluster_ms(unix_ms));
-    let unread = |found| UsageReading { found, at_ms, by_node: BTreeMap::new(), penalties: None };
+    let unread = |found| UsageReading { found, new_rights: 0, at_ms, by_node: BTreeMap::new(), penalties: None };
     let apart = |it: &FoundMeter| Some(FoundMeter { meter: it.meter.penalties()?, plugin_name: "".into(), ..*it });
     let mut penalties: Vec<_> = meters.iter().filter_map(apart).map(unread).collect();
     let mut readings: Vec<_> = meters.into_iter().map(unread).collect();
@@ -138,13 +140,12 @@ impl UsageReading {
         let (node, counted, credit) = most_used.copied().unwrap_or_default();
         let penalty = self.penalty(node).min(counted);
         // Only the unspent rights of a strict limit outlast the nodes that leave.
-        let (used, remaining) = if meter.consistency == Consistency::Strict {
-            let used = counted.saturating_sub(credit);
-            let spare = self.sum(|usage| usage.spare).min(meter.limit.saturating_sub(used));
-            ((meter.limit - spare).max(used), spare)
-        } else {
-            (counted.saturating_sub(credit), meter.limit.saturating_add(credit).saturating_sub(counted))
-        };
+        let (mut used, mut remaining) =
+            (counted.saturating_sub(credit), meter.limit.saturating_add(credit).saturating_sub(counted));
+        if meter.consistency == Consistency::Strict {
+            remaining = remaining.min(self.sum(|usage| usage.spare).saturating_add(self.new_rights));
+            used = used.max(meter.limit.saturating_sub(remaining));
+        }
         let instance_name = plugin["instance_name"].as_str().map(str::to_owned);
         UsageRow {
             plugin: CountingPlugin { id: *plugin_id, name: plugin_name.clone(), instance_name },

@@ -70,7 +70,7 @@ fn table(visit: &Visit, client: &ClientSearch, counters: &[UsageRow]) -> Markup 
     columns.extend(visit.may_write().then_some(">Correct"));
     let rows = html! {
         @for row in counters {
-            @let (plugin, is_strict) = (&row.plugin, row.policy == "strict");
+            @let plugin = &row.plugin;
             @let key = format!("{:?}", (plugin.id, &row.identifier, &row.period, &row.unit));
             // The id keeps a typed amount with its counter when the rows change.
             tr id=(format!("usage-{:08x}", crc32fast::hash(key.as_bytes()))) {
@@ -89,7 +89,7 @@ fn table(visit: &Visit, client: &ClientSearch, counters: &[UsageRow]) -> Markup 
                     }
                 }
                 (cells::usage(row.used, row.limit, row.period.as_deref().zip(row.window_end), row.policy, row.shadow))
-                @if visit.may_write() { td.controls { @if !is_strict && row.period.is_some() { (corrections(visit, client, row)) } } }
+                @if visit.may_write() { td.controls { @if row.period.is_some() { (corrections(visit, client, row)) } } }
             }
         }
     };
@@ -122,7 +122,9 @@ fn corrections(visit: &Visit, client: &ClientSearch, row: &UsageRow) -> Markup {
     html! {
         div.buttons {
             (visit.post_form("/console/limits/credit", credit))
-            (visit.post_form("/console/limits/reset", html! { (fields) button.small { "Reset" } }))
+            @if row.policy != "strict" {
+                (visit.post_form("/console/limits/reset", html! { (fields) button.small { "Reset" } }))
+            }
         }
     }
 }
