@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tidegate_cluster::core::databases::DatabaseRelation;
-use tidegate_cluster::core::view::Member;
+use tidegate_cluster::core::view::MemberState;
 use tidegate_limits::rights::{Now, Rights, StrictFacts};
 use tokio::time::timeout;
 
@@ -27,9 +27,11 @@ pub(super) async fn pass_on(context: &StrictContext) {
             tokio::time::sleep(Duration::from_millis((2.0 * rtt_ms) as u64).clamp(NOTICE_MIN, NOTICE_MAX)).await;
         }
         let _ = timeout(DEPARTURE_TIMEOUT, depart(context)).await;
-        let (stopping, staying): (Vec<_>, Vec<_>) = context.peers().into_iter().partition(|(peer, _)| peer.draining);
-        let stopping: Vec<String> = stopping.into_iter().map(|(peer, _)| peer.node_id).collect();
-        let heirs = heirs(context, staying, &stopping);
+        let heirs = heirs(context);
+        // A peer that has left may still be connected.
+        let members = context.cluster.view().nodes.into_iter();
+        let stopping = members.filter(|member| member.draining || member.state == MemberState::Left);
+        let stopping: Vec<String> = stopping.map(|member| member.node_id).collect();
         if heirs.is_empty() || !context.rights.change(|rights, _| rights.give_up()) {
             context.rights.change(|rights, now| rights.hand_over(&stopping, now));
         } else if let Ok(estate) = timeout(WRITE_TIMEOUT, until(context, Rights::bequest)).await {
@@ -57,11 +59,12 @@ async fn depart(context: &StrictContext) {
 }
 
 /// Returns the peers that can take all rights of this node, in the order in which they are asked.
-fn heirs(context: &StrictContext, staying: Vec<(Member, Option<StrictFacts>)>, stopping: &[String]) -> Vec<String> {
+fn heirs(context: &StrictContext) -> Vec<String> {
     let (me, databases) = (context.cluster.view().me, context.cluster.database_relations());
+    let (stopping, staying): (Vec<_>, Vec<_>) = context.peers().into_iter().partition(|(peer, _)| peer.draining);
     let staying = staying.into_iter().filter_map(|(peer, facts)| Some((peer.node_id, facts?)));
     let staying = staying.filter(|(peer, _)| databases.get(peer) != Some(&DatabaseRelation::Other));
-    StrictFacts::heirs(staying.collect(), stopping.iter().filter(|peer| **peer < me).count())
+    StrictFacts::heirs(staying.collect(), stopping.iter().filter(|(peer, _)| peer.node_id < me).count())
 }
 
 /// Waits until `take` returns a value.

@@ -114,6 +114,7 @@ impl StrictCounters {
         if let Some((counter, at)) = shard.window_mut(key, window) {
             counter.windows[at].admitted = counter.windows[at].admitted.saturating_sub(1);
             counter.wake();
+            shard.renew_lease(key, window);
             shard.list_changed(key, window.period, &mut outcome);
         }
         drop(shard);
