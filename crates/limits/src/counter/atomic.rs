@@ -475,18 +475,6 @@ impl Counter {
     }
 }
 
-impl CounterMetadata {
-    /// Whether an admitted hit with this limit and consistency leaves the metadata as they are.
-    fn unchanged_by(self, limit: u64, consistency: Consistency) -> bool {
-        self.limit == limit && self.consistency == consistency && (self.dirty || consistency == Consistency::Local)
-    }
-
-    /// Returns the metadata without refusals; `tag` is the current window.
-    fn without_refusals(self, tag: WindowTag) -> CounterMetadata {
-        CounterMetadata { closed_by_forecast: false, is_shown_full: false, refused_tag: tag.no_window_16(), ..self }
-    }
-}
-
 /// Returns the own count from which on a counter should get a display name: 8, or a tenth of the limit if that is less.
 fn naming_threshold(limit: u64) -> u64 {
     limit.div_ceil(10).min(8)

@@ -130,6 +130,18 @@ impl CounterMetadata {
             | u64::from(self.refused_tag)
     }
 
+    /// Whether an admitted hit with this limit and consistency leaves the metadata as they are.
+    #[inline]
+    pub(crate) fn unchanged_by(self, limit: u64, consistency: Consistency) -> bool {
+        self.limit == limit && self.consistency == consistency && (self.dirty || consistency == Consistency::Local)
+    }
+
+    /// Returns the metadata without refusals; `tag` is the current window.
+    #[inline]
+    pub(crate) fn without_refusals(self, tag: WindowTag) -> CounterMetadata {
+        CounterMetadata { closed_by_forecast: false, is_shown_full: false, refused_tag: tag.no_window_16(), ..self }
+    }
+
     /// Whether a request was refused in the window `tag`.
     pub(crate) fn refused_in(self, tag: WindowTag) -> bool {
         self.refused_tag == tag.low_16()

@@ -36,6 +36,7 @@ mod resync;
 mod shared_counter;
 mod sources;
 mod stored;
+mod sweep;
 
 #[cfg(test)]
 mod tests;
@@ -70,9 +71,6 @@ const URGENT_INTERVAL_MS: u64 = 5;
 const ACTIVE_MS: u64 = 200;
 /// Time in ms between two updates of counters that are not active.
 const SWEEP_INTERVAL_MS: u64 = 100;
-/// Time in ms without a change after which a counter of a long window makes room, if half of the shared counters are in
-/// use. The count book has its totals.
-const STORED_IDLE_MS: u64 = 60_000;
 /// Maximum number of changed counters read in one scan.
 const DRAIN_MAX: usize = 65_536;
 /// Maximum number of untracked counters per period that wait for a batch. Beyond it, a full scan finds them again.
@@ -81,8 +79,6 @@ const UNTRACKED_MAX: usize = 65_536;
 /// `URGENT_INTERVAL_MS` ago. Otherwise the next scan updates it. The cost of an update grows with the number of slots,
 /// and so does the number of frames.
 const SLOTS_UPDATED_AT_ONCE: usize = 64;
-/// Number of table entries checked for expiry in one sweep.
-const EXPIRE_MAX: usize = 4_096;
 /// Time in ms after the start in which a process admits only a share of the limit in windows that began before the
 /// start: it does not know yet what was admitted in them. Complete counts of a peer end this time early.
 const GUARD_MS: u64 = 1_000;
@@ -431,46 +427,6 @@ impl Tally {
                 self.active.remove(&key);
             } else if counter.owes_report() {
                 self.active.insert(key);
-            }
-        }
-    }
-
-    /// Updates the counters whose state changes with time alone. Removes unused counters, and the records of peer
-    /// processes that are gone.
-    fn sweep(&mut self, now_ms: u64) {
-        self.counters.expire(&mut self.expiry_cursor, now_ms, EXPIRE_MAX);
-        let mut outdated = BTreeSet::new();
-        let (mut expired, is_crowded) =
-            (Vec::new(), self.book.is_some() && self.shared.len() > SHARED_COUNTERS_MAX / 2);
-        for (key, counter) in &self.shared {
-            let length_ms = counter.window.period.length_s() * 1_000;
-            let grace_ms = counter.window.period.grace_s() * 1_000;
-            let idle_ms = now_ms.saturating_sub(counter.touched_ms);
-            let is_stored = is_crowded && counter.window.period.is_lasting() && idle_ms > STORED_IDLE_MS;
-            if is_stored || now_ms > counter.window.end_s() * 1_000 + grace_ms || idle_ms > length_ms + grace_ms {
-                expired.push(*key);
-                continue;
-            }
-            let has_forecast = counter.forecast.rate_per_ms > 0.0 || counter.forecast.unreported > 0.0;
-            let window_ended = Window::at(counter.window.period, now_ms / 1_000) != counter.window;
-            let is_paced = counter.own.stopped && counter.window.period.is_sliding();
-            if has_forecast || is_paced || window_ended || idle_ms < 2 * SWEEP_INTERVAL_MS {
-                outdated.insert(*key);
-            }
-        }
-        self.measure_overshoot(now_ms);
-        self.update_counters(outdated, now_ms);
-        expired.into_iter().for_each(|key| self.remove_counter(key));
-        self.sources.remove_unused();
-        self.update_parameters();
-    }
-
-    fn remove_counter(&mut self, key: u64) {
-        self.active.remove(&key);
-        let Some(counter) = self.shared.remove(&key) else { return };
-        for slot in counter.slots {
-            if let Some(source) = self.sources.source_mut(slot.source) {
-                source.slots = source.slots.saturating_sub(1);
             }
         }
     }
