@@ -340,7 +340,11 @@ impl Cluster for ClusterHandle {
     }
 
     fn has_peer_slots(&self) -> bool {
-        self.limit_sync.with_tally(|tally| tally.has_peer_slots(self.limit_sync.now_ms()))
+        // With a wrong clock, the node would look for the counts in other windows.
+        let offset_ms =
+            self.with_clock(|state, _, unix_ms| state.clock.is_measured().then(|| state.clock.offset_ms(unix_ms)));
+        offset_ms.is_some_and(|offset_ms| self.limit_sync.follows(offset_ms))
+            && self.limit_sync.with_tally(|tally| tally.has_peer_slots(self.limit_sync.now_ms()))
     }
 
     fn leave(&self) -> BoxFuture<'_, ()> {

@@ -113,6 +113,11 @@ impl LimitSync {
         });
     }
 
+    /// Whether the counters have about this correction of the clock.
+    pub(super) fn follows(&self, offset_ms: i64) -> bool {
+        offset_ms.abs_diff(self.offset_ms.load(Ordering::Relaxed)) < CLOCK_STEP_MIN_MS
+    }
+
     /// Requests a call of `set_clock` if the machine's clock or its correction has jumped since the last one. Returns
     /// the cluster time until then.
     pub(super) fn compare_clock(&self, mono_ms: u64, unix_ms: u64, offset_ms: i64) -> u64 {

@@ -145,6 +145,11 @@ impl ClockSync {
         }
     }
 
+    /// Whether the clock of a peer has ever been measured.
+    pub(crate) fn is_measured(&self) -> bool {
+        self.since_ms.is_some()
+    }
+
     /// Returns the correction in ms, to be added to this node's clock.
     pub fn offset_ms(&self, now_ms: u64) -> i64 {
         let Some(since_ms) = self.since_ms else { return 0 };
