@@ -22,8 +22,8 @@ use crate::laws::moves::{Move, random_moves};
 use crate::laws::oracle::Violation;
 
 const MOVES: usize = 30;
-/// Number of failures of each law that are shrunk and printed.
-const SHRUNK_MAX: usize = 3;
+/// Number of failures of each law that are shrunk and printed, unless `SHRUNK` gives another.
+const SHRUNK_MAX: u64 = 1;
 
 fn run(seed: u64, moves: &[Move]) -> Result<(), Violation> {
     let mut cluster = LimitCluster::new(seed);
@@ -64,9 +64,10 @@ fn check(first: u64, count: u64) {
         let Err(violation) = run(seed, &moves) else { continue };
         let seeds = broken.entry(violation.law).or_default();
         seeds.push(seed);
-        if seeds.len() <= SHRUNK_MAX {
+        eprintln!("SEED={seed} breaks {:?}: {}", violation.law, violation.text);
+        if seeds.len() <= number("SHRUNK").unwrap_or(SHRUNK_MAX) as usize {
             let (moves, Violation { law, text }) = shrink(seed, moves, violation);
-            eprintln!("SEED={seed} breaks {law:?}: {text}");
+            eprintln!("  The fewest moves that break {law:?} ({text}):");
             moves.iter().for_each(|Move { action, pause_ms }| eprintln!("    {action:?}, then {pause_ms} ms"));
         }
     }

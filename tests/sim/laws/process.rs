@@ -201,13 +201,16 @@ impl LimitCluster {
         write.into_iter().for_each(|write| self.after_at(node, 5, Job::Leases(write)));
         self.poll_keeper(node);
         self.retry_waiting(node);
+        self.continue_stop(node);
+        if self.processes[node].is_none() {
+            return;
+        }
         let (process, now) = self.enter(node);
         let tally_ms = process.tally.lock().unwrap().tally.wake_ms().saturating_sub(now.cluster_ms);
         let is_busy = !process.waiting.is_empty() || process.stopping.is_some();
         let wake_ms = process.check_ms.min(process.rights.wake_ms(now)).min(process.keeper.wake_ms(now));
         process.due_ms +=
             wake_ms.saturating_sub(now.mono_ms).min(tally_ms).min(if is_busy { 10 } else { CHECK_MS }).max(1);
-        self.continue_stop(node);
     }
 
     pub fn poll_tally(&mut self, node: usize) {
