@@ -217,7 +217,7 @@ impl LimitSearch<'_> {
 
     /// `was_asked`: whether the key would have been found if it belonged to a client that can be listed.
     fn limit(&self, row: &CounterRow, was_asked: bool) -> Option<CurrentLimit> {
-        let of_last_request = [row.limit, row.limit.saturating_sub(row.credit)];
+        let of_last_request = [row.limit, (row.limit + self.strict_count(row)).saturating_sub(row.credit)];
         let (mut candidates, is_found) = (Vec::from_iter(self.found(row)), !self.found(row).is_empty());
         if !is_found {
             candidates = self.of_scope(row);
@@ -249,6 +249,14 @@ impl LimitSearch<'_> {
             current.key = Counters::key(meter.subject, meter.period?);
         }
         Some(current)
+    }
+
+    /// Returns the requests that were admitted while the limit was strict. The counter has a limit that is lower by them.
+    fn strict_count(&self, row: &CounterRow) -> u64 {
+        period(&row.period).map_or(0, |period| {
+            let twin = Counters::subject_of(StrictCounters::twin_of(row.key), period);
+            self.probe.counters.window_counts(twin, Consistency::Cluster, period, self.probe.now_ms).current
+        })
     }
 
     /// Whether a counter may be one of Lua code, or a budget for a model that no policy lists. No plugin declares these.
