@@ -21,6 +21,7 @@ use crate::laws::cluster::LimitCluster;
 use crate::laws::moves::{Move, random_moves};
 use crate::laws::oracle::Violation;
 
+const SEEDS: u64 = 200;
 const MOVES: usize = 30;
 /// Number of failures of each law that are shrunk and printed, unless `SHRUNK` gives another.
 const SHRUNK_MAX: u64 = 1;
@@ -52,11 +53,12 @@ fn shrink(seed: u64, mut moves: Vec<Move>, mut violation: Violation) -> (Vec<Mov
     (moves, violation)
 }
 
-fn check(first: u64, count: u64) {
+#[test]
+fn no_law_is_broken() {
     let number = |name: &str| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
     let (first, count) = match number("SEED") {
         Some(seed) => (seed, 1),
-        None => (first + number("FIRST_SEED").unwrap_or(0), number("SEEDS").unwrap_or(count)),
+        None => (number("FIRST_SEED").unwrap_or(0), number("SEEDS").unwrap_or(SEEDS)),
     };
     let mut broken = BTreeMap::<_, Vec<u64>>::new();
     for seed in first..first + count {
@@ -72,15 +74,4 @@ fn check(first: u64, count: u64) {
         }
     }
     assert!(broken.is_empty(), "the seeds that break each law: {broken:?}");
-}
-
-#[test]
-fn no_law_is_broken() {
-    check(0, 200);
-}
-
-#[test]
-#[ignore = "searches further seeds"]
-fn no_law_is_broken_by_many_seeds() {
-    check(200, 2_000);
 }
