@@ -1,6 +1,5 @@
 //! A simulated node: the production counters, their synchronization and the clock correction.
 
-use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -16,8 +15,6 @@ pub const START_MS: u64 = 1_767_225_600_000;
 const KEY: [u8; 16] = *b"sixteen bytes...";
 /// Maximum number of bytes per second that a node sends to all peers together.
 const BUDGET_PER_S: u64 = 1_000_000;
-/// The default of `cluster_join_timeout`.
-const JOIN_TIMEOUT_US: u64 = 10_000_000;
 
 pub struct Process {
     pub actor: Actor,
@@ -31,8 +28,6 @@ pub struct Process {
     /// Number of polls in the current second of virtual time.
     pub polls: u64,
     woken: Arc<AtomicBool>,
-    /// Time at which the proxy opens, if the counts of the peers do not arrive earlier.
-    opens_us: Cell<u64>,
 }
 
 /// A node. Its process may have ended.
@@ -66,15 +61,6 @@ impl Node {
         self.unix_ms(now_us).saturating_add_signed(offset_ms)
     }
 
-    /// Whether its proxy is open. A process that joins a running cluster waits for the counts of its peers.
-    pub fn serves(&self, now_us: u64) -> bool {
-        let Some(Process { opens_us, tally, .. }) = &self.process else { return false };
-        if now_us < opens_us.get() && tally.has_peer_slots(self.cluster_ms(now_us)) {
-            opens_us.set(now_us);
-        }
-        opens_us.get() <= now_us
-    }
-
     /// Returns the true time at which the node's estimate of the cluster time will be `cluster_ms`.
     pub fn until_us(&self, cluster_ms: u64, now_us: u64) -> u64 {
         now_us + cluster_ms.saturating_sub(self.cluster_ms(now_us)) * 1_000
@@ -101,7 +87,6 @@ impl Node {
             due_us: u64::MAX,
             polls: 0,
             woken,
-            opens_us: Cell::new(if actor.run == 1 { 0 } else { now_us + JOIN_TIMEOUT_US }),
         });
         self.follow_clock(now_us);
     }

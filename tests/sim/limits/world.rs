@@ -385,13 +385,12 @@ impl LimitsWorld {
         verdict.admitted
     }
 
-    /// Returns the node itself, or the nearest one that serves, as the network would route clients.
+    /// Returns the node itself, or the nearest one that is running, as the network would route clients.
     fn nearest_running(&self, node: usize) -> Option<usize> {
-        let serves = |node: &usize| self.nodes[*node].serves(self.network.now_us);
-        if serves(&node) {
+        if self.nodes[node].process.is_some() {
             return Some(node);
         }
-        self.running().filter(serves).min_by_key(|other| self.network.rtt_us(node, *other))
+        self.running().min_by_key(|other| self.network.rtt_us(node, *other))
     }
 
     /// Starts a handshake between two nodes after a random part of `pause_us`.
