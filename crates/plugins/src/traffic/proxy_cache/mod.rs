@@ -347,7 +347,13 @@ impl CacheRules {
             _ => cache.begin_fetch(shown_key, now_s),
         };
         let guard = match decision {
-            FetchDecision::Fetch(guard) => Some(guard),
+            // An earlier fetch on another worker may have ended since the search.
+            FetchDecision::Fetch(guard) => match rules.find_for_cookies(keys, version, exchange) {
+                (key, Some(stored)) if is_usable(&stored, &directives, now_s) => {
+                    return Step::Respond(rules.hit(exchange, key, &stored));
+                }
+                _ => Some(guard),
+            },
             FetchDecision::Proceed => None,
             FetchDecision::Wait(mut ends) => {
                 let until = waits_until.unwrap_or_else(|| Instant::now() + WAIT_MAX);
