@@ -79,9 +79,11 @@ fn failing_receivers_cost_bounded_memory_and_no_request() {
         let node = Node::started([("database", "off"), ("declarative_config_string", &configuration.to_string())]);
         send(&node, "/plain", 100, per_second);
         let plain = send(&node, "/plain", requests / 10, per_second);
-        let before = node.memory_mb("VmRSS:");
+        // How much of a debug build's code the kernel maps when it first runs depends on the page cache.
+        let code_mb = || if other_program().is_some() { 0.0 } else { node.memory_mb("RssFile:") };
+        let before = node.memory_mb("VmRSS:") - code_mb();
         let logged = send(&node, "/logged", requests, per_second);
-        let grown = node.memory_mb("VmHWM:") - before;
+        let grown = node.memory_mb("VmHWM:") - code_mb() - before;
         let p99 = |latencies: &[Duration]| latencies[latencies.len() * 99 / 100];
         println!("{behaviour}: {grown:.1} MB more, p99 {:?}, without log {:?}", p99(&logged), p99(&plain));
         assert!(grown <= QUEUE_BYTES as f64 / 1e6 + MEMORY_MB, "{behaviour}: {grown} MB more");
