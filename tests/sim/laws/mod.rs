@@ -53,15 +53,15 @@ fn shrink(seed: u64, mut moves: Vec<Move>, mut violation: Violation) -> (Vec<Mov
     (moves, violation)
 }
 
-#[test]
-fn no_law_is_broken() {
+/// Runs the selected seeds that have this store.
+fn check(has_database: bool) {
     let number = |name: &str| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
     let (first, count) = match number("SEED") {
         Some(seed) => (seed, 1),
         None => (number("FIRST_SEED").unwrap_or(0), number("SEEDS").unwrap_or(SEEDS)),
     };
     let mut broken = BTreeMap::<_, Vec<u64>>::new();
-    for seed in first..first + count {
+    for seed in (first..first + count).filter(|seed| seed.is_multiple_of(2) == has_database) {
         let moves = random_moves(seed, MOVES);
         let Err(violation) = run(seed, &moves) else { continue };
         let seeds = broken.entry(violation.law).or_default();
@@ -74,4 +74,14 @@ fn no_law_is_broken() {
         }
     }
     assert!(broken.is_empty(), "the seeds that break each law: {broken:?}");
+}
+
+#[test]
+fn no_law_is_broken_with_a_database() {
+    check(true);
+}
+
+#[test]
+fn no_law_is_broken_with_the_embedded_store() {
+    check(false);
 }
