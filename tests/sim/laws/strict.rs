@@ -148,8 +148,8 @@ impl LimitCluster {
     fn bequeath(&mut self, node: usize, estate: Estate) {
         for heir in self.heirs(node).0 {
             let heir = self.world.link(node, &heir).map(|(_, heir)| heir);
-            // A call that gets no answer may have arrived.
-            if heir.is_some_and(|heir| !self.can_call(node, heir) || self.enter(heir).0.rights.inherit(&estate)) {
+            // The first call is empty, so a peer that does not answer gets nothing.
+            if heir.is_some_and(|heir| self.can_call(node, heir) && self.enter(heir).0.rights.inherit(&estate)) {
                 return;
             }
         }
