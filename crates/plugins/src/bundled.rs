@@ -112,7 +112,7 @@ pub fn declared_limits(entity: &Entity) -> DeclaredLimits {
     declared.unwrap_or_default()
 }
 
-/// Returns the strict limits that the instance of an entity declares, even if it is disabled.
+/// Returns the strict limits that a plugin entity configures, even if it is disabled.
 pub fn strict_limits(entity: &Entity) -> Vec<ConfiguredLimit> {
     let is_strict = entity.contains("strict") && value_at(&entity.doc(), "config.guarantee") == "strict";
     let declared = is_strict.then(|| declared_limits(entity).strict).into_iter().flatten();

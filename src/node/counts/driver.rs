@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::node::counts::database::CountDatabase;
 
-/// The keeper, and what its callers share with its task.
+/// Owns the `Keeper`. `run` polls it; the start, the stop and the calls of peers reach it through `change`.
 pub(super) struct KeeperDriver {
     keeper: Arc<tokio::sync::Mutex<Keeper>>,
     pub database: CountDatabase,

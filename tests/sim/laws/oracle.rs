@@ -75,7 +75,7 @@ pub struct Oracle {
     /// Whether a disk was copied or set back, or a clock was wrong when a node was lost: the proof of strict limits
     /// assumes otherwise.
     pub is_proof_void: bool,
-    /// Whether a fault may have taken rights beyond the leases of `crashes`.
+    /// Whether a fault such as a lost disk may have cost a strict limit more than one lease for each crash.
     pub may_lack_rights: bool,
     pub crashes: u64,
     /// Number of starts with local counts of which another node or disk may have a copy.

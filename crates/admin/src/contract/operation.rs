@@ -20,7 +20,7 @@ pub(crate) struct ApiOperation<'a> {
     pub responses: &'a [ApiResponse],
     /// Whether the operation evaluates `If-Match` and `If-None-Match`, and its responses have an `ETag`.
     pub is_conditional: bool,
-    /// Whether a repetition with the same `Idempotency-Key` has no effect.
+    /// Whether the operation accepts an `Idempotency-Key`, with which a repeated request is applied only once.
     pub takes_key: bool,
 }
 

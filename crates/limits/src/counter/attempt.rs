@@ -24,7 +24,7 @@ use crate::counter::limit::{AnyLimit, Charge, LimitHit, Verdict};
 use crate::counter::period::Consistency;
 
 /// Longest wait of a request in ms: several rounds of reports between the most distant regions.
-pub const REPORT_WAIT_MS: u64 = 2_000;
+const REPORT_WAIT_MS: u64 = 2_000;
 /// Maximum number of requests that wait on a node. Further ones are refused provisionally.
 const WAITING_MAX: u64 = 8_192;
 /// Shortest time in ms between two tries of a request.

@@ -96,7 +96,7 @@ pub(crate) struct CounterMetadata {
     /// Whether the forecast has refused a request in the window `refused_tag`; if so, the window stays closed on this
     /// node.
     pub closed_by_forecast: bool,
-    /// Whether a client has received a refusal in the window `refused_tag`. Requests that wait do not set it.
+    /// Whether a refusal in the window `refused_tag` was final, so that responses report nothing remaining from then on.
     pub is_shown_full: bool,
     /// The low 16 bits of the tag of the latest window in which a request was refused.
     pub refused_tag: u16,

@@ -110,7 +110,7 @@ impl StoredLeases {
     }
 }
 
-/// Returns the value in a line; `None` if its checksum is wrong.
+/// Parses one line of the file, which is a checksum followed by JSON. `None` if the line is damaged.
 fn read_line<T: DeserializeOwned>(line: &[u8]) -> Option<T> {
     let (checksum, json) = line.split_at_checked(9)?;
     let is_intact = checksum == format!("{:08x} ", crc32fast::hash(json)).as_bytes();

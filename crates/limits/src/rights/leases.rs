@@ -17,7 +17,7 @@ use crate::rights::transfer::key_id;
 use crate::rights::transfer::period_field::window_in;
 use crate::rights::{RETRY_MS, Rights};
 
-/// Number of appended records below which the file is not replaced, however few its first line has.
+/// Minimum number of records that are appended before the file is rewritten, so that a small one is seldom rewritten.
 const APPENDED_MIN: usize = 16_384;
 /// Time in ms after which a file that was removed is written again. Requests wait for each attempt.
 const REMOVED_MS: u64 = 10_000;

@@ -36,7 +36,7 @@ pub fn open(path: &Path) -> Result<Database, redb::Error> {
 }
 
 /// Opens a copy in memory of the file at `path`, because opening the file itself writes to it.
-pub fn open_copy(path: &Path) -> Result<Database, redb::Error> {
+pub(crate) fn open_copy(path: &Path) -> Result<Database, redb::Error> {
     let (content, copy) = (fs::read(path)?, InMemoryBackend::new());
     if content.is_empty() {
         return Err(redb::Error::Corrupted("the file is empty".to_owned()));

@@ -58,7 +58,7 @@ pub(crate) fn answer(cluster: &dyn Cluster, size: usize) -> Vec<CounterRow> {
     rows(cluster, &most_used(cluster, size.saturating_mul(2).min(COUNTERS_MAX)))
 }
 
-/// Returns the counters of this node that have used the largest part of the limit of their last request.
+/// Returns the fullest counters of this node. Each is measured against the limit that applied at its last request.
 pub(crate) fn most_used(cluster: &dyn Cluster, max: usize) -> Vec<CounterUsage<AnyPeriod>> {
     let mut usages = cluster.top_counters_any(max);
     let Some(counters) = cluster.counters() else { return usages };

@@ -47,7 +47,7 @@ pub(crate) struct HitOutcome {
     pub usage: u64,
     /// `None`: admitted.
     pub refusal: Option<RefusalReason>,
-    /// After a refusal: the part of the limit that the counts leave.
+    /// After a refusal: the limit minus the known counts, without the forecast.
     pub room: u64,
     /// After a refusal: whether a client has received one in this window before.
     pub is_shown_full: bool,
