@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use tidegate_cluster::core::databases::DatabaseRelation;
-use tidegate_cluster::core::view::MemberState;
 use tidegate_limits::rights::{Now, Rights, StrictFacts};
 use tokio::time::timeout;
 
@@ -28,10 +27,7 @@ pub(super) async fn pass_on(context: &StrictContext) {
         }
         let _ = timeout(DEPARTURE_TIMEOUT, depart(context)).await;
         let heirs = heirs(context);
-        // A peer that has left may still be connected.
-        let members = context.cluster.view().nodes.into_iter();
-        let stopping = members.filter(|member| member.draining || member.state == MemberState::Left);
-        let stopping: Vec<String> = stopping.map(|member| member.node_id).collect();
+        let stopping = context.cluster.view().stopping_or_gone();
         if heirs.is_empty() || !context.rights.change(|rights, _| rights.give_up()) {
             context.rights.change(|rights, now| rights.hand_over(&stopping, now));
         } else if let Ok(estate) = timeout(WRITE_TIMEOUT, until(context, Rights::bequest)).await {

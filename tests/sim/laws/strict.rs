@@ -156,14 +156,19 @@ impl LimitCluster {
         self.enter(node).0.rights.keep(estate);
     }
 
-    /// Returns the peers that are asked to take the rights of a node, and those that stop too.
+    /// Returns the peers that are asked to take the rights of a node, and those that must not get any.
     fn heirs(&self, node: usize) -> (Vec<String>, Vec<String>) {
-        let name = |node: usize| self.world.nodes[node].name.clone();
+        let (name, view) = (|node: usize| self.world.nodes[node].name.clone(), self.world.view(node));
         let (stopping, staying): (Vec<usize>, _) =
             self.alive_peers(node).into_iter().partition(|peer| self.process(*peer).stopping.is_some());
         let facts = staying.into_iter().map(|peer| (name(peer), self.process(peer).rights.facts(self.now(peer))));
         let rank = stopping.iter().filter(|peer| **peer < node).count();
-        (StrictFacts::heirs(facts.collect(), rank), stopping.into_iter().map(name).collect())
+        let mut heirs = StrictFacts::heirs(facts.collect(), rank);
+        // The facts of a crashed peer stay valid until it is missed.
+        let runs = |peer: &str| self.alive_peers(node).into_iter().any(|it| name(it) == peer);
+        let alive = view.nodes.iter().skip(1).filter(|it| it.state == MemberState::Alive);
+        heirs.extend(alive.filter(|it| !runs(&it.node_id)).map(|it| it.node_id.clone()));
+        (heirs, stopping.into_iter().map(name).chain(view.stopping_or_gone()).collect())
     }
 
     /// Returns the running peers that a node lists as alive.

@@ -123,6 +123,12 @@ impl ClusterView {
         self.nodes.iter().skip(1).map(peer).collect()
     }
 
+    /// Returns the members that stop, or may have ended. They can still be connected, but would lose what they are given.
+    pub fn stopping_or_gone(&self) -> Vec<String> {
+        let members = self.nodes.iter().filter(|member| member.draining || member.state != MemberState::Alive);
+        members.map(|member| member.node_id.clone()).collect()
+    }
+
     /// Whether this node is configured to have peers, even if none is known now.
     pub fn has_mesh(&self) -> bool {
         self.nodes.first().is_some_and(|me| !me.address.is_empty())
