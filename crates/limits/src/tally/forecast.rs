@@ -167,10 +167,10 @@ fn expected_demand(slot: &PeerSlot, source: &CountSource, window: AnyWindow, con
     }
     let watermark_ms = source.watermarks[window.period.class()];
     // Batches that do not mention this counter mean that the peer admitted nothing. A peer that refuses hits admits
-    // nothing anyway, so its batches say nothing about demand until the next window starts.
+    // nothing anyway, so its batches say nothing about demand until its window ends.
     let idle_since_ms = match (slot.stopped, slot.window == window.number) {
         (true, true) => watermark_ms,
-        (true, false) => window.start_s() * 1_000,
+        (true, false) => AnyWindow { number: slot.window, ..window }.end_s() * 1_000,
         (false, _) => slot.at_ms,
     };
     let idle_ms = match window.period.is_sliding() {

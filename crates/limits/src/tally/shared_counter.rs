@@ -13,6 +13,8 @@ use crate::tally::sources::{CountSources, SourceIndex};
 
 /// Relative change of demand above which a node that refuses hits sends its slot again.
 const DEMAND_CHANGE: f64 = 0.1;
+/// Hits per ms below which a reported demand is too small to be withdrawn.
+const DEMAND_MIN_PER_MS: f64 = 1e-3;
 /// Age in ms of the zero point of a forecast that does not grow. `PeerUsage` describes every forecast as a linear
 /// function of time, so a constant one is encoded as a very flat line.
 const CONSTANT_MS: f64 = 1e8;
@@ -69,6 +71,15 @@ pub struct SentSlots {
     pub latest: SentSlot,
     /// Number and final count of the previous window, while no batch has contained that count.
     pub ended_window: Option<(u32, u64)>,
+    /// The demand that was last sent in an earlier window.
+    earlier_per_ms: f64,
+}
+
+impl SentSlots {
+    /// Returns the demand on which the peers base their forecasts.
+    fn told_per_ms(&self) -> f64 {
+        if self.latest.at_ms > 0 { self.latest.demand_per_ms } else { self.earlier_per_ms }
+    }
 }
 
 /// Values of this process's slot at the time it was sent.
@@ -170,7 +181,7 @@ impl SharedCounter {
         }
         let ended = (self.window.number, self.own.admitted);
         let ended_window = (self.own.admitted > self.sent.batch.count).then_some(ended);
-        self.sent = SentSlots { ended_window, ..SentSlots::default() };
+        self.sent = SentSlots { ended_window, earlier_per_ms: self.sent.told_per_ms(), ..SentSlots::default() };
         let is_paced = self.own.stopped && window.period.is_sliding();
         self.pace.end_window(self.own.admitted);
         self.own.end_window(self.window.number);
@@ -259,9 +270,10 @@ impl SharedCounter {
         unsent > 0 && (is_large || self.is_new_rush(nodes, delay_ms))
     }
 
-    /// Whether a peer waits for counts that this node has not sent.
+    /// Whether a peer waits, and lacks counts of this node, or keeps room for a demand that has faded.
     pub fn owes_report(&self) -> bool {
-        self.forecast.is_awaited && self.own.admitted > self.sent.latest.count
+        let has_faded = || self.sent.told_per_ms() > DEMAND_MIN_PER_MS.max(2.0 * self.own.rate.per_ms());
+        self.forecast.is_awaited && (self.own.admitted > self.sent.latest.count || has_faded())
     }
 
     /// Whether the counts that peers already have keep a sliding window closed until the next batch arrives. So a flood
