@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use smallvec::SmallVec;
 
 use crate::counter::any_period::AnyPeriod;
-use crate::counter::calendar::AnyWindow;
+use crate::counter::calendar::{AnyWindow, Window};
 use crate::counter::estimated::EstimatedCounters;
 use crate::counter::limit::{Charge, Limit};
 use crate::counter::period::{Consistency, Period};
@@ -67,7 +67,11 @@ impl Carryover {
     /// Counts requests that strict limits have admitted, or the used part of a reservation.
     pub(crate) fn add<P: Copy + Into<AnyPeriod>>(&self, subject: u64, limits: &[Limit<P>], amount: u64, unix_ms: u64) {
         let Some(estimated) = self.estimated.as_ref().filter(|_| self.is_on()) else { return };
-        let long: SmallVec<[_; 6]> = limits.iter().map(Limit::any).filter(|limit| is_long(limit.period)).collect();
+        // After the clocks have gone back, the twin may be in a later window than the rights.
+        let now_s = estimated.parameters.past_cluster_ms(unix_ms) / 1_000;
+        let window = |period| estimated.counts(subject ^ TWIN_MASK, Consistency::Cluster, period, unix_ms).window;
+        let has_twin = |period| is_long(period) && window(period) == Window::at(period, now_s);
+        let long: SmallVec<[_; 6]> = limits.iter().map(Limit::any).filter(|limit| has_twin(limit.period)).collect();
         let charge = Charge { amount, has_penalty: true, ..Charge::ONE };
         estimated.add(subject ^ TWIN_MASK, Consistency::Cluster, &long[..], charge, unix_ms);
     }
