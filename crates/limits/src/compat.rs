@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use uuid::Uuid;
 
+use crate::books::{CountBook, ProcessId, Total, current_counts};
 use crate::counter::strict::share::Share;
 use crate::counter::strict::{StrictCounters, StrictReading};
 use crate::counter::usage::credits::{Credit, Credits};
@@ -18,7 +19,24 @@ use crate::rights::{Now, Rights, ShareAssignment, StrictFacts};
 use crate::tally::Tally;
 
 #[doc(hidden)]
+impl CountBook {
+    /// Makes `counters` decide with the shared counts among the `totals` of one key. The total of the process `me` is
+    /// left out, because the counter has it as its own count.
+    pub fn restore_shared(totals: &[Total], me: Option<ProcessId>, counters: &Counters, now_ms: u64) {
+        let others = totals.iter().filter(|total| !total.counter.is_local && Some(total.process) != me);
+        if let Some((last, window, counts)) = current_counts(others, u64::saturating_add, now_ms) {
+            counters.restore_shared(last.counter.key, window, last.limit, counts, now_ms);
+        }
+    }
+}
+
+#[doc(hidden)]
 impl Credits {
+    /// As `add`, for credits without a note.
+    pub fn merge(&self, credits: impl IntoIterator<Item = Credit>, node_id: &str, now_s: u64) {
+        self.add(credits.into_iter().map(Into::into), node_id, now_s);
+    }
+
     /// Calls `read` with the credits of all `records` by id.
     pub fn with_all<T>(&self, read: impl FnOnce(&BTreeMap<Uuid, Credit>) -> T) -> T {
         read(&self.records().iter().map(|record| (record.credit.id, record.credit.clone())).collect())
@@ -27,6 +45,13 @@ impl Credits {
 
 #[doc(hidden)]
 impl Counters {
+    /// Like `raise_others`, and creates the counter if necessary.
+    pub fn restore_shared(&self, key: u64, window: AnyWindow, limit: u64, counts: [u64; 2], now_ms: u64) {
+        if let Some(handle) = (counts != [0; 2]).then(|| self.open(key, window.period, limit, now_ms)).flatten() {
+            self.raise_others(handle, window, counts, now_ms);
+        }
+    }
+
     /// Like `charge` without the penalty.
     pub fn add(&self, subject: u64, consistency: Consistency, limits: &[Limit], amount: u64, unix_ms: u64) -> bool {
         self.charge(subject, consistency, limits, Charge { amount, ..Charge::ONE }, unix_ms)

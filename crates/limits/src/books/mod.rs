@@ -1,9 +1,9 @@
 //! The count book: the counts of long windows in the form in which they are stored and transferred.
 //!
-//! A counter is a `crdts::GCounter` whose actors are processes. A book has the dots of many counters in one sorted list,
-//! because a tree for each of a million counters would need several times the memory; the dots become a `GCounter`
-//! whenever they are merged. Books merge in any order and any number of times without counting a hit twice, so the
-//! disk, the database and peers can all hold parts of the same counts.
+//! A counter is a grow-only counter whose actors are processes. A book has the dots of many counters in one sorted list,
+//! because a tree for each of a million counters needs five times the memory. One `crdts::VClock`, the state of a
+//! `GCounter`, merges the dots of each counter in turn. Books merge in any order and any number of times without counting
+//! a hit twice, so the disk, the database and peers can all hold parts of the same counts.
 //!
 //! The totals of processes that have ended are folded into one, so that a counter does not grow with each deployment. A
 //! book lists the processes that it has folded, and ignores their totals from then on. Nodes fold without agreement.
@@ -21,6 +21,8 @@ pub use crate::books::processes::{CountingProcess, FOLDED, ProcessId, ProcessTab
 pub use crate::books::total::{CounterId, Total};
 
 use std::collections::BTreeSet;
+
+use crdts::VClock;
 
 use crate::counter::{AnyWindow, Counters, StoredCount, Window};
 
@@ -166,15 +168,6 @@ impl CountBook {
         self.totals.chunks(len_max).map(|totals| self.with_totals(totals.to_vec())).collect()
     }
 
-    /// Makes `counters` decide with the shared counts among the `totals` of one key. The total of the process `me` is
-    /// left out, because the counter has it as its own count.
-    pub fn restore_shared(totals: &[Total], me: Option<ProcessId>, counters: &Counters, now_ms: u64) {
-        let others = totals.iter().filter(|total| !total.counter.is_local && Some(total.process) != me);
-        if let Some((last, window, counts)) = current_counts(others, u64::saturating_add, now_ms) {
-            counters.restore_shared(last.counter.key, window, last.limit, counts, now_ms);
-        }
-    }
-
     /// Adds the greatest local count among the `totals` of one key to `counters`.
     pub fn restore_local(totals: &[Total], counters: &Counters, now_ms: u64) {
         let local = totals.iter().filter(|total| total.counter.is_local);
@@ -254,7 +247,7 @@ impl std::fmt::Debug for HashKey {
 
 /// Returns the last of the totals of one key, the current window, and the combined counts of the previous and the
 /// current window. The previous one counts only if the period is sliding.
-fn current_counts<'a>(
+pub(crate) fn current_counts<'a>(
     totals: impl Iterator<Item = &'a Total> + Clone,
     combine: fn(u64, u64) -> u64,
     now_ms: u64,
@@ -270,12 +263,12 @@ fn current_counts<'a>(
 
 /// Replaces the totals of each counter with their merge, in place: a merge has no more totals than its input.
 fn merge_counters(totals: &mut Vec<Total>, tables: &[&ProcessTable], union: &ProcessTable) {
-    let (mut read, mut written) = (0, 0);
+    let (mut read, mut written, mut counter) = (0, 0, VClock::new());
     while let Some(first) = totals.get(read).copied() {
         let len = totals[read..].iter().take_while(|total| total.counter == first.counter).count();
         let of_counter = &totals[read..read + len];
         if of_counter.iter().all(|total| total.process == first.process) {
-            // A `GCounter` with one actor is its greatest total.
+            // A counter with one actor is its greatest total.
             let is_folded =
                 total::BOOK_POSITIONS.contains(&first.process) || union.is_folded(first.process, first.counter.window);
             let (process, limit) = (if is_folded { FOLDED } else { first.process }, total::latest_limit(of_counter));
@@ -283,7 +276,7 @@ fn merge_counters(totals: &mut Vec<Total>, tables: &[&ProcessTable], union: &Pro
             totals[written] = Total { process, count, limit, ..first };
             written += 1;
         } else {
-            let merged = total::merge(of_counter, tables, union);
+            let merged = total::merge(of_counter, &mut counter, tables, union);
             totals[written..written + merged.len()].copy_from_slice(&merged);
             written += merged.len();
         }

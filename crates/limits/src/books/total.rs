@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use crdts::{CmRDT, Dot, GCounter, ResetRemove, VClock};
+use crdts::{CmRDT, Dot, VClock};
 use smallvec::SmallVec;
 use tidegate_proto::frame::COUNT_MAX;
 
@@ -19,7 +19,7 @@ pub struct CounterId {
     pub is_local: bool,
 }
 
-/// The number of hits that one process admitted: one dot of the counter's `GCounter`.
+/// The number of hits that one process admitted: one dot of the counter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Total {
     pub counter: CounterId,
@@ -41,41 +41,33 @@ impl CounterId {
 }
 
 /// Merges the totals of one counter from several books, and returns them sorted by process. `tables` has the processes
-/// of each book, and `union` those of the result.
-pub(super) fn merge(totals: &[Total], tables: &[&ProcessTable], union: &ProcessTable) -> SmallVec<[Total; 4]> {
+/// of each book, and `union` those of the result. `counter` is empty before and after, and keeps its memory.
+pub(super) fn merge(
+    totals: &[Total],
+    counter: &mut VClock<ProcessId>,
+    tables: &[&ProcessTable],
+    union: &ProcessTable,
+) -> SmallVec<[Total; 4]> {
     let Some(last) = totals.last() else { return SmallVec::new() };
     let CounterId { window, is_local, .. } = last.counter;
-    let (mut counter, mut processes) = (GCounter::new(), SmallVec::<[ProcessId; 8]>::new());
-    for total in totals.iter().filter(|total| !BOOK_POSITIONS.contains(&total.process)) {
-        counter.apply(Dot::new(total.process, total.count));
-        processes.push(total.process);
-    }
-    processes.sort_unstable();
-    processes.dedup();
-    // `GCounter` shows the dot of an actor only as the result of an increment.
-    let dot_of = |process: &ProcessId| counter.inc_many(*process, 0);
-    let folded_in = |table: &ProcessTable| -> VClock<ProcessId> {
-        processes.iter().filter(|process| table.is_folded(**process, window)).map(dot_of).collect()
-    };
-    let ended = folded_in(union);
-    let earlier_folds = totals.iter().filter(|total| BOOK_POSITIONS.contains(&total.process));
+    let is_fold = |total: &&Total| BOOK_POSITIONS.contains(&total.process);
+    totals.iter().filter(|total| !is_fold(total)).for_each(|it| counter.apply(Dot::new(it.process, it.count)));
+    let ended = || counter.iter().filter(|dot| union.is_folded(*dot.actor, window));
+    let earlier_folds = totals.iter().filter(is_fold);
     let folded = if is_local {
-        earlier_folds.map(|fold| fold.count).chain(ended.iter().map(|dot| dot.counter)).max().unwrap_or(0)
+        earlier_folds.map(|fold| fold.count).chain(ended().map(|dot| dot.counter)).max().unwrap_or(0)
     } else {
-        let mut all_ended = GCounter::new();
-        ended.iter().for_each(|dot| all_ended.apply(Dot::new(*dot.actor, dot.counter)));
         // Each earlier fold, completed by the processes that it lacks, is a lower bound of the new fold.
         let completed = |fold: &Total| {
-            let mut lacking = all_ended.clone();
-            lacking.reset_remove(&folded_in(tables.get(fold.process as usize).copied().unwrap_or(union)));
-            fold.count.saturating_add(value(&lacking))
+            let table = tables.get(fold.process as usize).copied().unwrap_or(union);
+            fold.count.saturating_add(sum(ended().filter(|dot| !table.is_folded(*dot.actor, window))))
         };
-        earlier_folds.map(completed).fold(value(&all_ended), u64::max)
+        earlier_folds.map(completed).fold(sum(ended()), u64::max)
     };
-    let running = processes.iter().filter(|process| ended.get(process) == 0).map(dot_of);
-    let dots = std::iter::once(Dot::new(FOLDED, folded.min(COUNT_MAX))).chain(running).filter(|dot| dot.counter > 0);
+    let running = std::iter::from_fn(|| counter.dots.pop_first()).filter(|(it, _)| !union.is_folded(*it, window));
+    let dots = std::iter::once((FOLDED, folded.min(COUNT_MAX))).chain(running).filter(|(_, count)| *count > 0);
     let limit = latest_limit(totals);
-    dots.map(|dot| Total { counter: last.counter, process: dot.actor, count: dot.counter, limit }).collect()
+    dots.map(|(process, count)| Total { counter: last.counter, process, count, limit }).collect()
 }
 
 /// Returns the last known limit among the totals of one counter; 0 if there is none.
@@ -83,6 +75,6 @@ pub(super) fn latest_limit(totals: &[Total]) -> u64 {
     totals.iter().rev().map(|total| total.limit).find(|limit| *limit > 0).unwrap_or(0)
 }
 
-fn value(counter: &GCounter<ProcessId>) -> u64 {
-    u64::try_from(counter.read()).unwrap_or(u64::MAX)
+fn sum<'a>(dots: impl Iterator<Item = Dot<&'a ProcessId>>) -> u64 {
+    dots.map(|dot| dot.counter).fold(0, u64::saturating_add)
 }

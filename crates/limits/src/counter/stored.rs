@@ -73,13 +73,6 @@ impl Counters {
         self.estimated.table.with_period(handle, raise).unwrap_or(false)
     }
 
-    /// Like `raise_others`, and creates the counter if necessary.
-    pub fn restore_shared(&self, key: u64, window: AnyWindow, limit: u64, counts: [u64; 2], now_ms: u64) {
-        if let Some(handle) = (counts != [0; 2]).then(|| self.open(key, window.period, limit, now_ms)).flatten() {
-            self.raise_others(handle, window, counts, now_ms);
-        }
-    }
-
     /// Adds the counts of earlier processes in the previous and the current `window` to a counter of this node alone.
     pub fn restore_local(&self, key: u64, window: AnyWindow, limit: u64, [previous, current]: [u64; 2], now_ms: u64) {
         let (subject, limits) =

@@ -173,11 +173,6 @@ impl Credits {
         self.change(node_id, |known| known.add(records, now_s));
     }
 
-    /// As `add`, for credits without a note.
-    pub fn merge(&self, credits: impl IntoIterator<Item = Credit>, node_id: &str, now_s: u64) {
-        self.add(credits.into_iter().map(Into::into), node_id, now_s);
-    }
-
     /// As `add`, for records that apply before they are stored: `follow` keeps each until the store has had it.
     pub fn hold(&self, records: &[Arc<CreditRecord>], node_id: &str, now_s: u64) {
         self.change(node_id, |known| {
