@@ -228,3 +228,25 @@ fn entity(record: &CreditRecord, now_s: i64) -> Result<Checked, Rejection> {
     doc.insert("ttl".to_owned(), record.credit.until.into());
     prepare_standalone(Kind::LIMIT_CREDITS, doc, Intent::Document { hashes_secrets: true }, &Plugins::default(), now_s)
 }
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use tidegate_limits::counter::Period;
+    use tidegate_limits::counter::usage::credits::Credits;
+
+    use super::*;
+
+    #[test]
+    fn stored_records_keep_their_key_their_answer_and_their_revocation() {
+        let sample = include_str!("../../../../../tests/releases/credits-1.json");
+        let (records, credits) = (serde_json::from_str::<Vec<CreditRecord>>(sample).unwrap(), Credits::default());
+        let (key, start_s) = (records[0].credit.key().unwrap(), records[0].credit.window_start);
+        credits.add(records.into_iter().map(Arc::new), "node", start_s);
+        assert_eq!(credits.in_window(key, AnyWindow::at(Period::Year.into(), start_s)).granted, 500);
+
+        let note = CreditNote::of(&credits.record(Uuid::new_v5(&KEYS, b"order-1042")).unwrap()).unwrap();
+        assert_eq!(note.counter.identifier.as_deref(), Some("ada"));
+        assert_eq!(note.answer.unwrap()["data"][0]["remaining"], 600);
+    }
+}

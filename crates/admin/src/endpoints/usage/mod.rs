@@ -101,7 +101,7 @@ async fn execute(
     // The answer is stored with the correction, so it is made before.
     let (mut records, after): (Vec<Arc<CreditRecord>>, _) =
         (new.into_iter().map(Into::into).collect(), Credits::default());
-    after.add(counters.credits().records().into_iter().chain(records.clone()), "", now_ms / 1000);
+    after.add(counters.credits().records().into_iter().chain(records.clone()), "", counters.cluster_ms(now_ms) / 1000);
     let mut answer = json!(rows(&after));
     if let Some(record) = records.first_mut().filter(|_| is_credit || key.is_some()).map(Arc::make_mut) {
         if is_credit {
