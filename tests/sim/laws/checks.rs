@@ -77,6 +77,7 @@ impl LimitCluster {
             self.check_places();
         }
         if !self.oracle.may_lack_rights {
+            Customer::ALL.into_iter().for_each(|customer| self.check_credits(customer));
             self.check_rights();
         }
         self.oracle.violation.take().map_or(Ok(()), Err)
@@ -151,11 +152,19 @@ impl LimitCluster {
         if self.oracle.admitted(customer, window, is_mixed) > 0 || window.end_s() * 1_000 < self.true_ms() + REPORT_MS {
             return;
         }
-        let shown: BTreeSet<(u64, u64)> =
-            nodes.iter().map(|it| (self.usage(*it, customer).total[0], self.credited(*it, customer))).collect();
+        let shown: BTreeSet<(u64, u64)> = nodes
+            .iter()
+            .map(|it| (self.usage(*it, customer).total[0], self.credited(*it, customer).on_node(None)))
+            .collect();
         self.oracle.require(shown.len() == 1, Law::AnswersAreTrue, || {
             format!("counts and credits of {customer:?}: {shown:?}")
         });
+        // What remains of the previous window changes with time.
+        let previous =
+            self.usage(node, customer).total[1] + self.oracle.credited(customer, window.previous(), |_| true);
+        if window.period.is_sliding() && previous > 0 {
+            return;
+        }
         let ((count, credit), before) = (*shown.first().unwrap(), self.oracle.admitted(customer, window, |_| true));
         self.request(customer, node % REGIONS);
         self.run_until(REPORT_MS, |cluster| cluster.process(node).waiting.is_empty());
@@ -164,6 +173,17 @@ impl LimitCluster {
         self.oracle.require(is_admitted == has_room, Law::AnswersAreTrue, || {
             format!("{customer:?} has {count} with a credit of {credit}, and is admitted: {is_admitted}")
         });
+    }
+
+    /// Checks that each node has exactly the credits that were not revoked.
+    fn check_credits(&mut self, customer: Customer) {
+        for node in self.running() {
+            let (granted, window) = (self.credited(node, customer).granted, self.window(node, customer));
+            let expected = self.oracle.credited(customer, window, |it| !it.is_revoked && !it.credit.is_reset);
+            self.oracle.require(granted == expected, Law::AnswersAreTrue, || {
+                format!("node {node} has a credit of {granted} for {customer:?} instead of {expected}")
+            });
+        }
     }
 
     /// Checks that requests which come one after the other get exactly the free places.

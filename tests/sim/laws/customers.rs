@@ -29,11 +29,24 @@ pub enum Customer {
     Strict,
     /// Has a strict monthly quota that never changes, and uses all of it at the end.
     Loyal,
+    /// Has a sliding window of 10 s.
+    Paced,
+    /// Has a sliding window of an hour.
+    Hourly,
 }
 
 impl Customer {
-    pub const ALL: [Self; 7] =
-        [Self::Small, Self::Large, Self::Local, Self::Sudden, Self::Brief, Self::Strict, Self::Loyal];
+    pub const ALL: [Self; 9] = [
+        Self::Small,
+        Self::Large,
+        Self::Local,
+        Self::Sudden,
+        Self::Brief,
+        Self::Strict,
+        Self::Loyal,
+        Self::Paced,
+        Self::Hourly,
+    ];
 
     pub fn period(self) -> AnyPeriod {
         match self {
@@ -41,15 +54,17 @@ impl Customer {
             Self::Large => Period::Day.into(),
             Self::Sudden => Period::Second.into(),
             Self::Brief => Period::Minute.into(),
+            Self::Paced => AnyPeriod::sliding(10).unwrap(),
+            Self::Hourly => AnyPeriod::sliding(3_600).unwrap(),
         }
     }
 
     pub fn first_plan(self) -> Plan {
         let (limit, consistency) = match self {
             Self::Small => (100_000, Consistency::Cluster),
-            Self::Large => (300, Consistency::Cluster),
+            Self::Large | Self::Hourly => (300, Consistency::Cluster),
             Self::Local => (1_000, Consistency::Local),
-            Self::Sudden => (100, Consistency::Cluster),
+            Self::Sudden | Self::Paced => (100, Consistency::Cluster),
             Self::Brief => (40, Consistency::Strict),
             Self::Strict => (90, Consistency::Strict),
             Self::Loyal => (300, Consistency::Strict),

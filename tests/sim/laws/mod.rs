@@ -6,11 +6,13 @@
 
 mod checks;
 mod cluster;
+mod credits;
 mod customers;
 mod moves;
 mod operator;
 mod oracle;
 mod process;
+mod sequences;
 mod storage;
 mod strict;
 mod traffic;

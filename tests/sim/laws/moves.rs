@@ -92,6 +92,11 @@ pub enum Action {
         customer: Customer,
         region: usize,
     },
+    /// Revokes the last credit of a customer.
+    Revoke {
+        customer: Customer,
+        region: usize,
+    },
     /// All faults end, and all nodes show the counts that they have.
     Calm,
     /// Time enough for ended processes to be folded.
@@ -175,11 +180,13 @@ fn other(random: &mut Random, kind: usize, customer: Customer) -> Action {
         19 => Action::Clock { region, off_ms: pick(random, &[-60_000, -2_000, 0, 300, 2_000, 60_000]) },
         20 | 21 => {
             let consistencies = [Consistency::Local, Consistency::Cluster, Consistency::Cluster, Consistency::Strict];
+            let consistencies = &consistencies[..if changeable.period().is_sliding() { 3 } else { 4 }];
             let limit = changeable.first_plan().limit * pick(random, &[1, 2, 2, 4]) / 2;
-            Action::Plan { customer: changeable, plan: Plan { limit, consistency: pick(random, &consistencies) } }
+            Action::Plan { customer: changeable, plan: Plan { limit, consistency: pick(random, consistencies) } }
         }
         22 => Action::Secret,
         23 if random.chance(0.3) => Action::Reset { customer: changeable, region },
+        23 if random.chance(0.3) => Action::Revoke { customer: changeable, region },
         23 => Action::Credit { customer: changeable, region, amount: random.between(1, 50) },
         24 if random.chance(0.1) => Action::Idle,
         _ => Action::Calm,

@@ -29,6 +29,7 @@ impl LimitCluster {
             Action::Secret => (self.secret, self.oracle.may_lack_rights) = (self.secret + 1, true),
             Action::Credit { customer, region, amount } => self.credit(customer, region, Some(amount)),
             Action::Reset { customer, region } => self.credit(customer, region, None),
+            Action::Revoke { customer, region } => self.revoke(customer, region),
             Action::Calm => self.calm(),
             Action::Idle => self.run_ms(620_000),
             _ => self.disturb(action),

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tidegate_limits::counter::usage::credits::Credit;
 use tidegate_limits::counter::{AnyWindow, Consistency, Verdict};
 
 use crate::laws::customers::{Customer, Plan};
@@ -66,6 +67,14 @@ pub struct Admission {
     pub holders: BTreeSet<Holder>,
 }
 
+/// A credit or reset that was stored.
+pub struct Correction {
+    pub customer: Customer,
+    pub window: AnyWindow,
+    pub credit: Credit,
+    pub is_revoked: bool,
+}
+
 #[derive(Default)]
 pub struct Oracle {
     pub admissions: Vec<Admission>,
@@ -83,7 +92,7 @@ pub struct Oracle {
     pub has_places: bool,
     /// The customers whose plan was changed, with the greatest limit.
     pub changed: BTreeMap<Customer, u64>,
-    credits: BTreeMap<(Customer, AnyWindow), u64>,
+    pub corrections: Vec<Correction>,
     /// True times of all requests.
     offered: BTreeMap<Customer, Vec<u64>>,
     processes: usize,
@@ -113,8 +122,10 @@ impl Oracle {
         self.admissions.iter_mut().for_each(|admission| _ = admission.holders.remove(&holder));
     }
 
-    pub fn credited(&mut self, customer: Customer, window: AnyWindow, amount: u64) {
-        *self.credits.entry((customer, window)).or_default() += amount;
+    /// Returns the sum of the selected corrections of a window.
+    pub fn credited(&self, customer: Customer, window: AnyWindow, is_selected: impl Fn(&Correction) -> bool) -> u64 {
+        let of_window = self.corrections.iter().filter(|it| (it.customer, it.window) == (customer, window));
+        of_window.filter(|it| is_selected(it)).map(|it| it.credit.amount).sum()
     }
 
     pub fn offered(&mut self, customer: Customer, at_ms: u64) {
@@ -137,11 +148,12 @@ impl Oracle {
     pub fn decided(&mut self, decision: Decision, verdict: &Verdict, is_connected: bool) {
         let Decision { customer, window, plan, at_ms, node, .. } = decision;
         if !verdict.admitted {
-            let since_ms = (window.start_s() * 1_000).saturating_sub(LATE_MS);
+            let first = if window.period.is_sliding() { window.previous() } else { window };
+            let since_ms = (first.start_s() * 1_000).saturating_sub(LATE_MS);
+            let copies = self.copies(customer, window) + self.copies(customer, first) * u64::from(first != window);
             let offered = self.offered[&customer].iter().filter(|at_ms| **at_ms >= since_ms).count() as u64;
             let is_calm = is_connected && at_ms >= self.faulty_until_ms.saturating_add(CALM_MS);
-            let is_below =
-                offered + self.copies(customer, window) <= plan.limit && plan.consistency != Consistency::Strict;
+            let is_below = offered + copies <= plan.limit && plan.consistency != Consistency::Strict;
             return self.require(!(is_calm && is_below), Law::BelowTheLimitMeansServed, || {
                 format!("node {node} refuses {customer:?} after {offered} requests, with {plan:?}")
             });
@@ -157,7 +169,7 @@ impl Oracle {
         if plan.consistency == Consistency::Strict && !self.is_proof_void {
             let strict = self.admitted(customer, window, |it| it.decision.plan.consistency == Consistency::Strict);
             let limit = customer.first_plan().limit.max(self.changed.get(&customer).copied().unwrap_or(0));
-            let limit = limit + self.credits.get(&(customer, window)).unwrap_or(&0);
+            let limit = limit + self.credited(customer, window, |_| true);
             self.require(strict <= limit, Law::StrictIsNeverExceeded, || {
                 format!("{customer:?} got {strict} of {limit}")
             });

@@ -1,17 +1,13 @@
-//! Requests of customers, their credits, and requests in progress.
-
-use std::sync::Arc;
+//! Requests of customers, and requests in progress.
 
 use tidegate_limits::counter::attempt::{HitAttempt, ReportWait};
 use tidegate_limits::counter::strict::RightWait;
-use tidegate_limits::counter::usage::credits::{Credit, CreditRecord};
 use tidegate_limits::counter::usage::{Meter, NodeUsage, UsageQuery};
-use tidegate_limits::counter::{Charge, Consistency, Counters, Limit, LimitHit, Period, Verdict, Window};
+use tidegate_limits::counter::{Charge, Consistency, Limit, LimitHit, Period, Verdict, Window};
 use tidegate_limits::places::{PlaceLimit, PlaceOutcome, PlaceReport};
-use uuid::Uuid;
 
 use crate::laws::cluster::{Job, LimitCluster};
-use crate::laws::customers::Customer;
+use crate::laws::customers::{Customer, Plan};
 use crate::laws::moves::REGIONS;
 use crate::laws::oracle::Decision;
 use crate::laws::process::CAPACITY;
@@ -20,11 +16,12 @@ use crate::laws::process::CAPACITY;
 const RIGHT_WAIT_MS: u64 = 1_000;
 /// The limit of requests in progress.
 pub const PLACES: PlaceLimit = PlaceLimit { places: 3, queue_len: 0, is_shared: true };
-const CREDITS: &str = "limit_credits";
 
 /// A request that is not decided yet.
 pub struct Waiting {
     customer: Customer,
+    /// A request keeps the configuration with which it has arrived.
+    plan: Plan,
     until_ms: u64,
     wait: Wait,
 }
@@ -44,7 +41,7 @@ impl LimitCluster {
     pub fn request(&mut self, customer: Customer, region: usize) {
         if let Some(node) = self.serving(region) {
             self.oracle.offered(customer, self.true_ms());
-            self.decide(node, customer, self.now_ms() + RIGHT_WAIT_MS);
+            self.decide(node, (customer, self.process(node).plan(customer)), self.now_ms() + RIGHT_WAIT_MS);
         }
     }
 
@@ -52,18 +49,18 @@ impl LimitCluster {
         let (now_ms, process) = (self.now_ms(), self.processes[node].as_mut().unwrap());
         let is_due =
             |it: &mut Waiting| it.until_ms <= now_ms || matches!(&it.wait, Wait::Right(wait) if wait.has_changed());
-        for Waiting { customer, until_ms, wait } in Vec::from_iter(process.waiting.extract_if(.., is_due)) {
+        for Waiting { customer, plan, until_ms, wait } in Vec::from_iter(process.waiting.extract_if(.., is_due)) {
             match wait {
-                Wait::Right(_) => self.decide(node, customer, until_ms),
-                Wait::Reports(wait) => self.on_attempt(node, customer, wait.retry(self.unix_ms(node))),
+                Wait::Right(_) => self.decide(node, (customer, plan), until_ms),
+                Wait::Reports(wait) => self.on_attempt(node, (customer, plan), wait.retry(self.unix_ms(node))),
             }
         }
     }
 
-    fn decide(&mut self, node: usize, customer: Customer, until_ms: u64) {
+    fn decide(&mut self, node: usize, (customer, plan): (Customer, Plan), until_ms: u64) {
         let (unix_ms, may_wait) = (self.unix_ms(node), self.now_ms() < until_ms);
         let (process, _) = self.enter(node);
-        let (plan, counters) = (process.plan(customer), &process.counters);
+        let counters = &process.counters;
         let (subject, limits) =
             (customer.subject(counters), [Limit { period: customer.period(), limit: plan.limit as f64 }]);
         let decided = match plan.consistency {
@@ -72,31 +69,31 @@ impl LimitCluster {
             consistency => {
                 let hit = LimitHit { subject: subject.hash, consistency, charge: Charge::ONE, is_held: false };
                 let attempt = counters.try_hit(&hit, &limits, unix_ms);
-                return self.on_attempt(node, customer, attempt);
+                return self.on_attempt(node, (customer, plan), attempt);
             }
         };
         match decided {
-            Ok(verdict) => self.record(node, customer, &verdict),
-            Err(wait) => process.waiting.push(Waiting { customer, until_ms, wait: Wait::Right(wait) }),
+            Ok(verdict) => self.record(node, (customer, plan), &verdict),
+            Err(wait) => process.waiting.push(Waiting { customer, plan, until_ms, wait: Wait::Right(wait) }),
         }
     }
 
-    fn on_attempt(&mut self, node: usize, customer: Customer, attempt: HitAttempt) {
+    fn on_attempt(&mut self, node: usize, (customer, plan): (Customer, Plan), attempt: HitAttempt) {
         match attempt {
-            Ok(ruling) => self.record(node, customer, &ruling.verdict),
+            Ok(ruling) => self.record(node, (customer, plan), &ruling.verdict),
             Err(wait) => {
                 let until_ms = self.now_ms() + wait.pause_ms;
-                self.enter(node).0.waiting.push(Waiting { customer, until_ms, wait: Wait::Reports(wait) });
+                self.enter(node).0.waiting.push(Waiting { customer, plan, until_ms, wait: Wait::Reports(wait) });
             }
         }
     }
 
-    fn record(&mut self, node: usize, customer: Customer, verdict: &Verdict) {
+    fn record(&mut self, node: usize, (customer, plan): (Customer, Plan), verdict: &Verdict) {
         let process = self.process(node);
         let decision = Decision {
             customer,
             window: Window::at(customer.period(), verdict.at_ms / 1_000),
-            plan: process.plan(customer),
+            plan,
             key: process.counters.hash_key(),
             process: process.id,
             node,
@@ -113,34 +110,6 @@ impl LimitCluster {
             Meter::new(customer.subject(counters).hash, ("consumer", String::new()), plan.consistency, plan.limit);
         let meter = Meter { period: Some(customer.period()), family: customer.family(), ..meter };
         counters.node_usage(&UsageQuery::new([&meter].into_iter(), self.now(node).cluster_ms))[0]
-    }
-
-    /// Returns the amount by which the limit of a customer is raised on a node.
-    pub fn credited(&self, node: usize, customer: Customer) -> u64 {
-        let (counters, window) = (&self.process(node).counters, self.window(node, customer));
-        let key = Counters::key(customer.subject(counters).hash, customer.period());
-        counters.credits().in_window(key, window).on_node(None)
-    }
-
-    /// Writes a credit, or without an amount a reset, as the Admin API does.
-    pub fn credit(&mut self, customer: Customer, region: usize, amount: Option<u64>) {
-        let is_shared = |node: &usize| self.process(*node).plan(customer).consistency == Consistency::Cluster;
-        let Some(node) = self.serving(region).filter(is_shared) else { return };
-        let (counters, window) = (&self.process(node).counters, self.window(node, customer));
-        let key = Counters::key(customer.subject(counters).hash, customer.period());
-        let (is_reset, amount) = (amount.is_none(), amount.unwrap_or(self.usage(node, customer).total[0]));
-        let id = Uuid::from_u128(self.world.network.random.next().into());
-        let text = serde_json::to_string(&Credit { id, is_reset, ..Credit::new(key, window, amount) }).unwrap();
-        if self.world.commit(node, &[((CREDITS.to_owned(), id.into_bytes()), Some(text))]) {
-            self.oracle.credited(customer, window, amount);
-        }
-    }
-
-    pub fn configure_credits(&mut self, node: usize) {
-        let docs = self.world.nodes[node].disk.docs.iter().filter(|((kind, _), _)| kind == CREDITS);
-        let credits = docs.map(|(_, text)| Arc::new(serde_json::from_str::<CreditRecord>(text).unwrap()));
-        let (name, now_s) = (&self.world.nodes[node].name, self.now(node).cluster_ms / 1_000);
-        self.process(node).counters.credits().follow(credits.collect(), name, now_s);
     }
 
     pub fn flood(&mut self, region: usize) {

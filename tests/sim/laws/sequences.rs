@@ -1,0 +1,64 @@
+//! Rare sequences of moves, which the seeds of a usual run do not contain.
+
+use tidegate_limits::counter::Consistency;
+
+use crate::laws::cluster::LimitCluster;
+use crate::laws::customers::{Customer, Plan};
+use crate::laws::moves::{Action, Ending, Move};
+
+/// `seed` selects the store, the nodes and the time. Each action is followed by a pause in ms.
+#[track_caller]
+fn breaks_no_law<const N: usize>(seed: u64, moves: [(Action, u64); N]) {
+    let mut cluster = LimitCluster::new(seed);
+    moves.into_iter().try_for_each(|(action, pause_ms)| cluster.make(&Move { action, pause_ms })).unwrap();
+    cluster.finish().unwrap();
+}
+
+fn requests(customer: Customer, region: usize, count: u64, over_ms: u64) -> Action {
+    Action::Requests { customer, region: Some(region), count, over_ms }
+}
+
+fn shared_limit(customer: Customer, limit: u64) -> Action {
+    Action::Plan { customer, plan: Plan { limit, consistency: Consistency::Cluster } }
+}
+
+fn end(region: usize, ending: Ending) -> Action {
+    Action::End { region, ending, restarts: false }
+}
+
+#[test]
+fn a_node_that_stops_gives_no_rights_to_peers_that_have_ended() {
+    let loyal = requests(Customer::Loyal, 4, 4, 0);
+    breaks_no_law(1653, [(loyal, 0), (end(2, Ending::Stop), 0), (end(1, Ending::Crash), 0), (Action::Deploy, 0)]);
+}
+
+#[test]
+fn a_flood_in_one_region_keeps_no_room_in_later_windows() {
+    let sudden = Customer::Sudden;
+    breaks_no_law(
+        695,
+        [
+            (end(0, Ending::Crash), 100),
+            (shared_limit(sudden, 200), 0),
+            (Action::Start { region: 4 }, 0),
+            (shared_limit(sudden, 50), 0),
+            (requests(sudden, 0, 5, 10_000), 0),
+            (requests(sudden, 3, 95, 0), 0),
+        ],
+    );
+}
+
+#[test]
+fn clocks_that_go_back_move_no_strict_requests_into_the_next_window() {
+    let clock = |region, off_ms| Action::Clock { region, off_ms };
+    breaks_no_law(
+        253,
+        [
+            (clock(3, 300), 16_000),
+            (clock(0, -60_000), 0),
+            (Action::Requests { customer: Customer::Brief, region: None, count: 5, over_ms: 0 }, 0),
+            (clock(1, -60_000), 0),
+            (requests(Customer::Brief, 4, 30, 10_000), 6_000),
+        ],
+    );
+}
