@@ -19,8 +19,8 @@ pub const QUOTA: usize = 300;
 const OTHER_SECRET: &str = "0b7e1c54d9a2f6803e5d7c19b4a8f2067d3e9c51a6b0f48e2c7d5913a8e6f0b4";
 /// Delay of each link in ms, in one direction.
 const ONE_WAY_DELAY_MS: u64 = 60;
-/// Environment variable with the path of the program of the release 0.1.0.
-const RELEASED_PROGRAM: &str = "RELEASED_PROGRAM";
+/// Environment variable with the path of the program of the previous release.
+pub const RELEASED_PROGRAM: &str = "RELEASED_PROGRAM";
 
 /// Returns a configuration whose only route admits `quota` requests a year, and answers them itself.
 fn configuration(policy: &str, quota: usize) -> Value {
