@@ -12,6 +12,8 @@ use crate::node::{Disk, EntityKey, store_text};
 pub struct Database {
     /// Whether the database is available.
     pub up: bool,
+    /// The node on whose side of a partition the database is; `None` if all nodes reach it.
+    pub beside: Option<usize>,
     /// Increases with each restore. A node that sees a later instance at a peer reads the database.
     pub instance: u64,
     /// Number of the history of commits. Increases after the database was replaced by an older copy.
@@ -29,7 +31,7 @@ pub struct Database {
 impl Default for Database {
     fn default() -> Self {
         let (docs, fingerprints) = (BTreeMap::new(), vec![fingerprint(&BTreeMap::new())]);
-        Self { up: true, instance: 0, epoch: 1, number: 0, docs, log: Vec::new(), fingerprints }
+        Self { up: true, beside: None, instance: 0, epoch: 1, number: 0, docs, log: Vec::new(), fingerprints }
     }
 }
 

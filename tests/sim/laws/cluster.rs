@@ -6,14 +6,14 @@ use std::sync::{Arc, Mutex};
 use tidegate_limits::counter::{AnyWindow, Consistency, Period, Window};
 use tidegate_limits::keeper::{KeeperInput, KeeperTask};
 use tidegate_limits::places::PlaceReport;
-use tidegate_limits::rights::{LeaseWrite, RightsInput};
+use tidegate_limits::rights::RightsInput;
 
 use crate::database::Database;
 use crate::laws::customers::Customer;
 use crate::laws::moves::REGIONS;
 use crate::laws::oracle::Oracle;
-use crate::laws::process::LimitProcess;
-use crate::laws::storage::{CountRows, Volume};
+use crate::laws::process::{CAPACITY, LimitProcess, ProcessOptions};
+use crate::laws::storage::{CountRows, StrictWrite, Volume};
 use crate::node::{Disk, EPOCH_MS};
 use crate::random::Random;
 use crate::world::World;
@@ -25,14 +25,9 @@ const GENERATIONS: usize = 8;
 pub enum Job {
     Task(KeeperTask),
     Keeper(KeeperInput),
-    /// The file of strict limits is written.
-    Persist(String),
-    Leases(LeaseWrite),
-    Places {
-        from: usize,
-        connection: u64,
-        reports: Vec<(u64, PlaceReport)>,
-    },
+    Write(StrictWrite),
+    Rights(RightsInput),
+    Places { from: usize, connection: u64, reports: Vec<(u64, PlaceReport)> },
 }
 
 enum Planned {
@@ -43,11 +38,14 @@ enum Planned {
 
 pub struct LimitCluster {
     pub world: World,
+    pub options: ProcessOptions,
     /// By node. The nodes of a region have the indices `region + n * REGIONS`.
     pub processes: Vec<Option<LimitProcess>>,
     pub volumes: Vec<Arc<Mutex<Volume>>>,
+    /// Draws the duration of writes, and what remains of those that fail.
+    pub disk_random: Random,
     /// The present node of each region, and the number of regions that have had one.
-    pub regions: [usize; REGIONS],
+    pub regions: Vec<usize>,
     pub used_regions: usize,
     /// The nodes that the operator has yet to remove from the members.
     pub removed: Vec<usize>,
@@ -62,6 +60,8 @@ pub struct LimitCluster {
     /// failed.
     pub changed_ms: u64,
     pub failing_until_ms: u64,
+    /// Number of frames that the limits have sent.
+    pub frames_sent: u64,
     /// By virtual time in ms, and order.
     planned: BTreeMap<(u64, u64), Planned>,
     order: u64,
@@ -70,20 +70,32 @@ pub struct LimitCluster {
 impl LimitCluster {
     /// Starts one, three or five nodes, in the middle of a month or shortly before the end of a day or a month.
     pub fn new(seed: u64) -> Self {
-        let (count, mut random) = (REGIONS * GENERATIONS, Random(seed));
-        let mut world = World::new(count, seed, seed.is_multiple_of(2));
+        let mut random = Random(seed);
         let month: AnyWindow = Window::at(Period::Month.into(), EPOCH_MS / 1_000);
         let before_end_s =
             [20 * 86_400 + 40_000, 20 * 86_400 + 40_000, 86_400, 0][random.below(4)] + random.between(40, 200);
-        let shift_ms = ((month.end_s() - before_end_s) * 1_000) as i64 - EPOCH_MS as i64;
+        let start_ms = (month.end_s() - before_end_s) * 1_000;
+        let mut cluster = Self::unstarted(REGIONS * GENERATIONS, seed, seed.is_multiple_of(2), start_ms);
+        cluster.regions.truncate(REGIONS);
+        (cluster.used_regions, cluster.options.capacity) = ([1, 3, 3, REGIONS][random.below(4)], CAPACITY);
+        cluster.start_all();
+        cluster.run_ms(if cluster.used_regions == 1 { 15_000 } else { 8_000 });
+        cluster
+    }
+
+    /// Creates `count` nodes without processes, each in a region of its own, at the Unix time `start_ms`.
+    pub fn unstarted(count: usize, seed: u64, has_database: bool, start_ms: u64) -> Self {
+        let (mut world, shift_ms) = (World::new(count, seed, has_database), start_ms as i64 - EPOCH_MS as i64);
         world.nodes.iter_mut().for_each(|node| (node.process, node.incarnation, node.skew_ms) = (None, 0, shift_ms));
-        world.notices = Some(Vec::new());
-        let mut cluster = Self {
+        (world.notices, world.seeds) = (Some(Vec::new()), (0..count).collect());
+        Self {
             world,
+            options: ProcessOptions { capacity: 1_024, strict_limits: None, corrects_clock: true, loses_rights: false },
             processes: (0..count).map(|_| None).collect(),
             volumes: (0..count).map(|_| Arc::default()).collect(),
-            regions: std::array::from_fn(|region| region),
-            used_regions: [1, 3, 3, REGIONS][random.below(4)],
+            disk_random: Random(seed ^ 0x6469_736b),
+            regions: (0..count).collect(),
+            used_regions: count,
             removed: Vec::new(),
             backups: BTreeMap::new(),
             counts: CountRows::default(),
@@ -93,12 +105,10 @@ impl LimitCluster {
             oracle: Oracle::default(),
             changed_ms: 0,
             failing_until_ms: 0,
+            frames_sent: 0,
             planned: BTreeMap::new(),
             order: 0,
-        };
-        cluster.start_all();
-        cluster.run_ms(if cluster.used_regions == 1 { 15_000 } else { 8_000 });
-        cluster
+        }
     }
 
     pub fn now_ms(&self) -> u64 {
@@ -123,7 +133,7 @@ impl LimitCluster {
     }
 
     pub fn running(&self) -> Vec<usize> {
-        self.regions.into_iter().filter(|node| self.processes[*node].is_some()).collect()
+        self.regions.iter().copied().filter(|node| self.processes[*node].is_some()).collect()
     }
 
     /// Returns the nodes that serve, and have this policy for a customer.
@@ -160,7 +170,7 @@ impl LimitCluster {
         loop {
             let resumes_ms = |node: usize| self.world.nodes[node].stopped_until_us.div_ceil(1_000);
             let due = |node: usize| Some((self.processes[node].as_ref()?.due_ms.max(resumes_ms(node)), node));
-            let (poll_ms, node) = self.regions.into_iter().filter_map(due).min().unwrap_or((u64::MAX, 0));
+            let (poll_ms, node) = self.regions.iter().copied().filter_map(due).min().unwrap_or((u64::MAX, 0));
             let planned_ms = self.planned.first_key_value().map_or(u64::MAX, |((at_ms, _), _)| *at_ms);
             let next_ms = poll_ms.min(planned_ms);
             if let Some(event) = self.world.network.next_event(next_ms.min(until_ms) * 1_000) {
@@ -198,6 +208,12 @@ impl LimitCluster {
     fn perform(&mut self, planned: Planned) {
         let (node, job) = match planned {
             Planned::Request(customer, region) => return self.request(customer, region),
+            // The last write of a process may reach the disk, but not after the next start.
+            Planned::At(id, node, Job::Write(write))
+                if self.processes[node].is_none() && self.volumes[node].lock().unwrap().writer == Some(id) =>
+            {
+                return self.finish_write(node, &write);
+            }
             Planned::At(id, node, _) if self.processes[node].as_ref().is_none_or(|process| process.id != id) => return,
             Planned::At(_, node, _) if !self.is_awake(node) => {
                 return self.plan(self.world.nodes[node].stopped_until_us.div_ceil(1_000) - self.now_ms(), planned);
@@ -210,17 +226,8 @@ impl LimitCluster {
                 let (process, now) = self.enter(node);
                 process.keeper.on(input, now);
             }
-            Job::Persist(text) => {
-                let is_written = Some(self.volumes[node].lock().unwrap())
-                    .filter(|it| !it.is_full)
-                    .map(|mut it| it.strict = Some(text));
-                self.tell_rights(node, is_written.map_or(RightsInput::PersistFailed, |()| RightsInput::Persisted));
-            }
-            Job::Leases(write) => {
-                let outcome = self.volumes[node].lock().unwrap().write_leases(&write);
-                let (process, now) = self.enter(node);
-                process.rights.leases_written(outcome, now);
-            }
+            Job::Write(write) => self.finish_write(node, &write),
+            Job::Rights(input) => self.tell_rights(node, input),
             Job::Places { from, connection, reports } => self.receive_places(node, from, connection, reports),
         }
     }

@@ -5,16 +5,16 @@
 //! database. A failure is shrunk to the fewest moves.
 
 mod checks;
-mod cluster;
+pub mod cluster;
 mod credits;
 mod customers;
 mod moves;
 mod operator;
 mod oracle;
-mod process;
+pub mod process;
 mod sequences;
-mod storage;
-mod strict;
+pub mod storage;
+pub mod strict;
 mod traffic;
 
 use std::collections::BTreeMap;

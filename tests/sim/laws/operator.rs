@@ -126,7 +126,7 @@ impl LimitCluster {
     }
 
     /// A process notices a jump of its clock whenever it reads the time.
-    fn follow_clocks(&mut self) {
+    pub fn follow_clocks(&mut self) {
         self.running().into_iter().for_each(|node| self.follow_clock(node));
     }
 
@@ -138,7 +138,7 @@ impl LimitCluster {
         let node = self.regions[region];
         if self.processes[node].is_none() {
             self.used_regions = self.used_regions.max(region + 1);
-            self.world.seeds = self.regions.to_vec();
+            self.world.seeds = self.regions.clone();
             let inherits = self.volumes[node].lock().unwrap().counts.is_empty() && self.world.database.is_some();
             self.oracle.copied_local += u64::from(inherits && !self.oracle.admissions.is_empty());
             self.changed_ms = self.now_ms();

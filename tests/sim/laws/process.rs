@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use tidegate_cluster::core::clock_sync::ClockSync;
 use tidegate_cluster::core::members::MemberEvent;
 use tidegate_cluster::core::view::MemberState;
+use tidegate_limits::counter::strict::ConfiguredLimit;
 use tidegate_limits::counter::{CounterOptions, Counters};
 use tidegate_limits::keeper::{Keeper, KeeperInput, KeeperPeer, LoadedCounts, StartWait};
 use tidegate_limits::places::{PeerPlaces, Place};
@@ -16,19 +17,31 @@ use tidegate_limits::tally::{PartitionPolicy, Tally, TallyIdentity, TallyInput, 
 use tidegate_proto::VersionVector;
 use tidegate_proto::frame::{Frame, extension};
 
-use crate::laws::cluster::{Job, LimitCluster};
+use crate::laws::cluster::LimitCluster;
 use crate::laws::customers::{Customer, Plan};
-use crate::laws::storage::{Host, Volume};
+use crate::laws::storage::{Host, StrictWrite, Volume};
 use crate::laws::strict::Stopping;
 use crate::laws::traffic::Waiting;
 use crate::world::{Notice, World};
 
-/// Maximum number of counters of a node.
+/// Maximum number of counters of a node under random moves.
 pub const CAPACITY: usize = 32;
 /// Interval in ms at which a process looks at its members and its clock.
 const CHECK_MS: u64 = 250;
 /// Time in ms for which a new node waits for the configuration, and any node for its counts.
 const JOIN_MS: u64 = 10_000;
+
+/// What the simulations of limits differ in.
+pub struct ProcessOptions {
+    /// Maximum number of counters of a node.
+    pub capacity: usize,
+    /// The strict limits of each node; `None` for those of the customers.
+    pub strict_limits: Option<Vec<BTreeSet<ConfiguredLimit>>>,
+    /// Whether cluster time is the median of the clocks, and not the clock of each node.
+    pub corrects_clock: bool,
+    /// Whether frames with rights are lost, duplicated and reordered like datagrams.
+    pub loses_rights: bool,
+}
 
 /// The tally, with the time at which it is called.
 pub struct TimedTally {
@@ -53,6 +66,8 @@ pub struct LimitProcess {
     pub places: Vec<Place>,
     pub peer_places: BTreeMap<usize, PeerPlaces>,
     pub stopping: Option<Stopping>,
+    /// Whether a regular stop looks for a peer that takes all rights.
+    pub seeks_heir: bool,
     /// By peer: the virtual time at which the last connection opened.
     pub linked_ms: BTreeMap<usize, u64>,
     pub started_ms: u64,
@@ -86,7 +101,7 @@ impl LimitCluster {
         let (volume, started_ms) = (self.volumes[node].clone(), self.now_ms());
         let now = Now { mono_ms: 0, cluster_ms: self.unix_ms(node) };
         let Volume { counts, strict, leases, stamp, .. } = volume.lock().unwrap().clone();
-        let options = CounterOptions { capacity: CAPACITY, key: [self.secret; 16] };
+        let options = CounterOptions { capacity: self.options.capacity, key: [self.secret; 16] };
         let loaded = LoadedCounts::new(Volume::books(&counts), options, now.cluster_ms);
         let (counters, me) = (loaded.counters.clone(), TallyIdentity { node_id: name.clone(), incarnation });
         counters.in_progress().join(&name);
@@ -101,9 +116,11 @@ impl LimitCluster {
         if !has_database && self.weights(node).is_none() {
             rights.confirm_first_disk();
         }
+        let id = self.oracle.started(node);
+        volume.lock().unwrap().writer = Some(id);
         let host = Host { volume, tally: tally.clone(), appended: None };
         self.processes[node] = Some(LimitProcess {
-            id: self.oracle.started(node),
+            id,
             keeper: Keeper::new(loaded, &me, has_database, Box::new(host), now),
             incarnation,
             counters,
@@ -116,6 +133,7 @@ impl LimitCluster {
             places: Vec::new(),
             peer_places: BTreeMap::new(),
             stopping: None,
+            seeks_heir: true,
             linked_ms: BTreeMap::new(),
             started_ms,
             due_ms: started_ms,
@@ -198,7 +216,7 @@ impl LimitCluster {
         let (process, now) = self.enter(node);
         let (write, outputs) = (process.rights.poll_leases(now), process.rights.poll(now));
         self.perform_rights(node, outputs);
-        write.into_iter().for_each(|write| self.after_at(node, 5, Job::Leases(write)));
+        write.into_iter().for_each(|write| self.begin_write(node, StrictWrite::Leases(write)));
         self.poll_keeper(node);
         self.retry_waiting(node);
         self.continue_stop(node);
@@ -227,8 +245,12 @@ impl LimitCluster {
     fn perform_rights(&mut self, node: usize, outputs: Vec<RightsOutput>) {
         for output in outputs {
             match output {
-                RightsOutput::Send { peer, frame } => self.world.send(node, &peer, frame),
-                RightsOutput::Persist(persisted) => self.after_at(node, 5, Job::Persist(persisted.to_text())),
+                RightsOutput::Send { peer, frame } => {
+                    let send = if self.options.loses_rights { World::send_datagram } else { World::send };
+                    send(&mut self.world, node, &peer, frame);
+                    self.frames_sent += 1;
+                }
+                RightsOutput::Persist(persisted) => self.begin_write(node, StrictWrite::Shares(persisted.to_text())),
                 RightsOutput::Promise(promise) => self.world.on_member_event(node, MemberEvent::Promise(promise)),
                 RightsOutput::Status(_) => {}
             }
@@ -273,8 +295,11 @@ impl LimitCluster {
 
     /// Lets a process see its clock, and applies the correction.
     pub fn follow_clock(&mut self, node: usize) {
-        let unix_ms = self.unix_ms(node);
+        let (unix_ms, corrects_clock) = (self.unix_ms(node), self.options.corrects_clock);
         let (process, Now { mono_ms, .. }) = self.enter(node);
+        if !corrects_clock {
+            process.clock = ClockSync::default();
+        }
         process.clock.on_time(mono_ms, unix_ms);
         process.tally.lock().unwrap().tally.set_clock(mono_ms, unix_ms, process.clock.offset_ms(unix_ms));
         let is_skewed = process.clock.is_skewed(process.is_skewed);

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use tidegate_limits::books::CountBook;
 use tidegate_limits::keeper::{DatabaseReach, KeeperHost, KeeperInput, KeeperTask, StoredCounts};
-use tidegate_limits::rights::{LeaseOutcome, LeaseWrite};
+use tidegate_limits::rights::{LeaseOutcome, LeaseWrite, RightsInput};
 use tidegate_proto::call::CallError;
 
 use crate::laws::cluster::{Job, LimitCluster};
@@ -25,6 +25,14 @@ pub struct Volume {
     /// Tells the file of leases from its copies.
     pub stamp: u64,
     pub is_full: bool,
+    /// Number of the last process that has started with this volume.
+    pub writer: Option<usize>,
+}
+
+/// A write to one of the files of strict limits.
+pub enum StrictWrite {
+    Shares(String),
+    Leases(LeaseWrite),
 }
 
 #[derive(Clone, Default)]
@@ -41,15 +49,19 @@ pub struct Host {
 }
 
 impl Volume {
-    pub fn write_leases(&mut self, write: &LeaseWrite) -> LeaseOutcome {
-        if self.is_full || matches!(write, LeaseWrite::Replace(_)) {
-            self.leases.clear();
+    /// Writes leases. If the write fails or its process has ended, `random` determines what remains of it.
+    fn write_leases(&mut self, write: &LeaseWrite, is_running: bool, random: usize) -> LeaseOutcome {
+        let (bytes, is_whole) = (write.to_bytes(self.stamp), is_running && !self.is_full);
+        match write {
+            LeaseWrite::Replace(_) if is_whole || random.is_multiple_of(3) => self.leases = bytes,
+            LeaseWrite::Replace(_) => {}
+            LeaseWrite::Append(_) => self.leases.extend(bytes.iter().take(if is_whole { usize::MAX } else { random })),
         }
-        if self.is_full {
+        if is_running && self.is_full && random.is_multiple_of(2) {
+            self.leases.clear();
             return LeaseOutcome::Removed;
         }
-        self.leases.extend(write.to_bytes(self.stamp));
-        LeaseOutcome::Written
+        if is_whole { LeaseOutcome::Written } else { LeaseOutcome::Failed }
     }
 
     pub fn books(mut bytes: &[u8]) -> Vec<CountBook> {
@@ -100,6 +112,35 @@ impl KeeperHost for Host {
 impl LimitCluster {
     pub fn is_database_up(&self) -> bool {
         self.world.database.as_ref().is_some_and(|database| database.up)
+    }
+
+    pub fn begin_write(&mut self, node: usize, write: StrictWrite) {
+        let delay_ms = self.disk_random.between(0, 20);
+        self.after_at(node, delay_ms, Job::Write(write));
+    }
+
+    /// Changes the volume, and reports the outcome to the process, if that still runs.
+    pub fn finish_write(&mut self, node: usize, write: &StrictWrite) {
+        let (volume, random) = (self.volumes[node].clone(), self.disk_random.below(300));
+        let (mut volume, is_running) = (volume.lock().unwrap(), self.processes[node].is_some());
+        match write {
+            StrictWrite::Shares(text) => {
+                let input = if volume.is_full { RightsInput::PersistFailed } else { RightsInput::Persisted };
+                if !volume.is_full {
+                    volume.strict = Some(text.clone());
+                }
+                if is_running {
+                    self.after_at(node, random as u64 % 11, Job::Rights(input));
+                }
+            }
+            StrictWrite::Leases(write) => {
+                let outcome = volume.write_leases(write, is_running, random);
+                if is_running {
+                    let (process, now) = self.enter(node);
+                    process.rights.leases_written(outcome, now);
+                }
+            }
+        }
     }
 
     pub fn poll_keeper(&mut self, node: usize) {

@@ -3,7 +3,7 @@
 use tidegate_cluster::core::view::MemberState;
 use tidegate_limits::counter::Consistency;
 use tidegate_limits::counter::strict::ConfiguredLimit;
-use tidegate_limits::rights::weights::AutomaticWeights;
+use tidegate_limits::rights::weights::{AutomaticWeights, StrictWeights};
 use tidegate_limits::rights::{Estate, RightsInput, Roster, ShareAssignment, StrictFacts};
 use tidegate_limits::tally::TallyInput;
 use uuid::Uuid;
@@ -40,13 +40,24 @@ fn weights_entity() -> EntityKey {
     ("automatic_weights".to_owned(), [0; 16])
 }
 
+pub fn manual_weights_entity() -> EntityKey {
+    ("strict_weights".to_owned(), [0; 16])
+}
+
 impl LimitCluster {
+    /// Returns the weights of an operator that a node has.
+    pub fn manual_weights(&self, node: usize) -> Option<StrictWeights> {
+        self.world.nodes[node].disk.docs.get(&manual_weights_entity()).map(|text| serde_json::from_str(text).unwrap())
+    }
+
     pub fn weights(&self, node: usize) -> Option<AutomaticWeights> {
         self.world.nodes[node].disk.docs.get(&weights_entity()).map(|text| serde_json::from_str(text).unwrap())
     }
 
     pub fn configure_rights(&mut self, node: usize) {
-        let assignment = ShareAssignment::in_force(None, self.weights(node).as_ref());
+        let manual = self.manual_weights(node).as_ref().map(ShareAssignment::new);
+        let assignment = ShareAssignment::in_force(manual, self.weights(node).as_ref());
+        let given = self.options.strict_limits.as_ref().map(|limits| limits[node].clone());
         let (process, now) = self.enter(node);
         let strict = Customer::ALL.into_iter().filter(|it| process.plan(*it).consistency == Consistency::Strict);
         let limit = |it: Customer| ConfiguredLimit {
@@ -55,7 +66,7 @@ impl LimitCluster {
             period: it.period(),
             limit: process.plan(it).limit,
         };
-        let limits = strict.map(limit).collect();
+        let limits = given.unwrap_or_else(|| strict.map(limit).collect());
         process.rights.set_limits(limits, now);
         self.tell_rights(node, RightsInput::Assignment(assignment));
         self.tell_rights(node, RightsInput::InUse(true));
@@ -74,8 +85,8 @@ impl LimitCluster {
             self.configure(node);
             self.enter(node).0.rights.confirm_assignment();
         }
-        // Not every node notices a change in the same round.
-        if self.world.network.random.chance(0.2) {
+        // Not every node notices a change in the same round. An operator's request for the first weights is served at once.
+        if self.world.network.random.chance(0.2) || self.world.database.is_none() && self.weights(node).is_none() {
             let roster = self.roster(node);
             if roster.next_weights(self.weights(node).as_ref()).is_some() {
                 self.write_weights(node, |stored| roster.next_weights(stored));
@@ -130,14 +141,15 @@ impl LimitCluster {
 
     fn depart(&mut self, node: usize) -> Step {
         let is_reachable = self.world.database.is_none() || self.world.catch_up(node);
-        let may_depart = is_reachable && self.weights(node).is_some_and(|it| self.roster(node).may_depart(&it));
+        let weights = self.weights(node).filter(|_| self.manual_weights(node).is_none());
+        let may_depart = is_reachable && weights.is_some_and(|it| self.roster(node).may_depart(&it));
         if may_depart && self.enter(node).0.rights.depart(false) { Step::Departure } else { self.give_up(node) }
     }
 
     fn give_up(&mut self, node: usize) -> Step {
         let (heirs, stopping) = self.heirs(node);
         let (process, now) = self.enter(node);
-        if !heirs.is_empty() && process.rights.give_up() {
+        if process.seeks_heir && !heirs.is_empty() && process.rights.give_up() {
             return Step::Bequest;
         }
         process.rights.hand_over(&stopping, now);
@@ -183,7 +195,7 @@ impl LimitCluster {
         self.running().into_iter().filter(is_alive).collect()
     }
 
-    fn roster(&self, node: usize) -> Roster {
+    pub fn roster(&self, node: usize) -> Roster {
         let own = |node: usize| self.process(node).rights.roster(self.now(node));
         let mut roster = own(node);
         roster.members.extend(self.alive_peers(node).into_iter().flat_map(|peer| own(peer).members));
@@ -194,13 +206,13 @@ impl LimitCluster {
         roster
     }
 
-    fn write_weights(
+    pub fn write_weights(
         &mut self,
         node: usize,
         decide: impl Fn(Option<&AutomaticWeights>) -> Option<AutomaticWeights>,
     ) -> bool {
         self.world.catch_up(node);
         let text = decide(self.weights(node).as_ref()).map(|next| serde_json::to_string(&next).unwrap());
-        text.is_some() && self.world.commit(node, &[(weights_entity(), text)])
+        text.is_some() && self.manual_weights(node).is_none() && self.world.commit(node, &[(weights_entity(), text)])
     }
 }

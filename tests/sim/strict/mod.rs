@@ -1,28 +1,25 @@
 //! Strict rate limits under faults: no window of any counter may ever admit more requests than its limit.
 //!
-//! This world is separate from the one in `limits`, because it must decide many more requests, and so has no event for
-//! each. It has nodes with the production counters and rights, a network that loses, duplicates, delays
-//! and cuts, disks that write late or fail, and clocks that differ and jump. After each request, the sum over all nodes
-//! is compared with the greatest limit that any node had for that window.
+//! The cluster is that of `laws`, with many more requests, a network that loses, duplicates, delays and cuts, disks that
+//! write late or fail, and uncorrected clocks that differ and jump. After each request, the sum over all nodes is compared
+//! with the greatest limit that any node had for that window.
 //! By the seed, the weights come from an operator, or from the nodes with either store.
 //!
 //! `cargo test --release --test sim -- --ignored --nocapture strict::` simulates 10^8 requests; `REQUESTS=1000000000`
 //! sets another number. A failure names the seed and the smallest number of its faults that is sufficient.
 
-mod automatic;
 mod faults;
-mod leases;
+mod operator;
 mod reservations;
-mod world;
+mod run;
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
 use tidegate_limits::counter::{Limit, Period};
 
 use crate::random::{Random, some_seeds};
-use crate::strict::automatic::Writer;
 use crate::strict::faults::{Fault, NODES, plan};
-use crate::strict::world::{BEGIN_MS, StrictWorld};
+use crate::strict::run::{BEGIN_MS, StrictRun, Writer};
 
 /// Virtual duration of a run with faults in ms: in the long test, and in the regular one.
 const LONG_MS: u64 = 300_000;
@@ -35,26 +32,23 @@ struct RunTotals {
     is_manual: bool,
 }
 
-fn run(seed: u64, faults: &[(u64, Fault)], until_ms: u64, hits_per_ms: f64) -> RunTotals {
+fn simulate(seed: u64, faults: &[(u64, Fault)], until_ms: u64, hits_per_ms: f64) -> RunTotals {
     let writer = [Writer::Database, Writer::Embedded, Writer::Database, Writer::Operator][seed as usize % 4];
-    let mut world = StrictWorld::new(seed, writer, NODES, hits_per_ms);
+    let mut world = StrictRun::new(seed, writer, hits_per_ms);
     for (at_ms, fault) in faults {
         world.run_until(*at_ms);
         world.apply_fault(fault);
     }
     world.run_until(until_ms);
-    RunTotals {
-        requests: world.requests,
-        admitted: world.admitted,
-        is_manual: writer == Writer::Operator || world.is_manual,
-    }
+    RunTotals { requests: world.requests, admitted: world.admitted, is_manual: world.is_manual }
 }
 
 /// Runs a simulation with faults. If it fails, prints the last faults of the shortest sequence with which it also
 /// fails.
 fn check(seed: u64, until_ms: u64, hits_per_ms: f64) -> RunTotals {
     let faults = plan(seed, until_ms);
-    let with = |count: usize| catch_unwind(AssertUnwindSafe(|| run(seed, &faults[..count], until_ms, hits_per_ms)));
+    let with =
+        |count: usize| catch_unwind(AssertUnwindSafe(|| simulate(seed, &faults[..count], until_ms, hits_per_ms)));
     match with(faults.len()) {
         Ok(done) => done,
         Err(failure) => {
@@ -99,7 +93,7 @@ fn limits_are_never_exceeded_in_10_to_the_8_requests() {
 
 /// Runs for `minutes` after a warm-up of two minutes. Returns the fraction of the limit that was used per window: the
 /// mean and the minimum.
-fn used(world: &mut StrictWorld, limit: u64, minutes: u64) -> (f64, f64) {
+fn used(world: &mut StrictRun, limit: u64, minutes: u64) -> (f64, f64) {
     world.run_until((minutes + 2) * 60_000);
     let first = BEGIN_MS / 60_000 + 2;
     let sum = |minute: u64| {
@@ -115,9 +109,9 @@ fn used(world: &mut StrictWorld, limit: u64, minutes: u64) -> (f64, f64) {
 fn assert_used(name: &str, limit: u64, times: f64, shares: &[u64], minutes: u64) {
     let nodes = shares.len();
     let minute = Limit { period: Period::Minute, limit: limit as f64 };
-    let mut world = StrictWorld::quiet(Writer::Operator, minute, shares, limit as f64 * times / 60_000.0);
+    let mut world = StrictRun::quiet(Writer::Operator, minute, shares, limit as f64 * times / 60_000.0);
     let (mean, worst) = used(&mut world, limit, minutes);
-    let frames = world.frames as f64 / (minutes + 2) as f64;
+    let frames = world.cluster.frames_sent as f64 / (minutes + 2) as f64;
     let (mean_pct, worst_pct) = (mean * 100.0, worst * 100.0);
     println!(
         "{nodes:>2} nodes, limit {limit:>4}, {times:>2} times, {name:<8}: {mean_pct:6.2} % used, worst window {worst_pct:6.2} %, {frames:.0} frames a minute"
@@ -146,7 +140,7 @@ fn the_limit_can_be_used_up_during_a_rolling_restart() {
     const LIMIT: u64 = 600;
     let minute = Limit { period: Period::Minute, limit: LIMIT as f64 };
     let used_with = |end: fn(usize) -> Fault| {
-        let mut world = StrictWorld::quiet(Writer::Database, minute, &[1; 3], LIMIT as f64 * 3.0 / 60_000.0);
+        let mut world = StrictRun::quiet(Writer::Database, minute, &[1; 3], LIMIT as f64 * 3.0 / 60_000.0);
         for node in 0..3 {
             world.run_until(3 * 60_000 + 3_000 + 6_000 * node as u64);
             world.apply_fault(&end(node));
@@ -164,21 +158,21 @@ fn the_limit_can_be_used_up_during_a_rolling_restart() {
 }
 
 /// Returns how many requests of a subject were admitted in all windows.
-fn admitted(world: &StrictWorld, subject: usize) -> u64 {
+fn admitted(world: &StrictRun, subject: usize) -> u64 {
     world.windows.iter().filter(|((of, _), _)| *of == subject).map(|(_, (sum, _))| sum).sum()
 }
 
 #[test]
 fn a_small_limit_is_used_up_exactly_in_one_of_many_regions() {
     let hour = Limit { period: Period::Hour, limit: 5.0 };
-    let mut world = StrictWorld::quiet(Writer::Database, hour, &[0; 20], 0.002);
+    let mut world = StrictRun::quiet(Writer::Database, hour, &[0; 20], 0.002);
     world.run_until(3_000);
     world.nodes[7].traffic_share = 1;
     while world.requests < 5 {
-        world.run_until(world.network.now_ms() + 5);
+        world.run_until(world.now_ms() + 5);
     }
     assert_eq!(admitted(&world, 0), 5, "the first five requests");
-    world.run_until(world.network.now_ms() + 3_000);
+    world.run_until(world.now_ms() + 3_000);
     assert_eq!(admitted(&world, 0), 5);
 }
 
@@ -187,7 +181,7 @@ fn a_small_limit_is_used_up_exactly_in_one_of_many_regions() {
 fn a_quota_is_whole_after_restarts_and_departures() {
     let month = Limit { period: Period::Month, limit: 900.0 };
     for writer in [Writer::Database, Writer::Embedded] {
-        let mut world = StrictWorld::quiet(writer, month, &[1; 4], 0.04);
+        let mut world = StrictRun::quiet(writer, month, &[1; 4], 0.04);
         let stops = [(0, 1_000, false), (1, 1_000, false), (2, u64::MAX / 2, true), (3, u64::MAX / 2, true)];
         for (step, (node, pause_ms, has_heir)) in (1..).zip(stops) {
             world.run_until(4_000 * step);
@@ -208,7 +202,7 @@ fn check_changes(seed: u64) {
     let mut random = Random(seed);
     let (mut limit, loss) = ([16.0, 48.0, 640.0][random.below(3)], [0.0, 0.1][random.below(2)]);
     let month = Limit { period: Period::Month, limit };
-    let mut world = StrictWorld::quiet(Writer::Database, month, &[0; NODES], limit / 20_000.0);
+    let mut world = StrictRun::quiet(Writer::Database, month, &[0; NODES], limit / 20_000.0);
     world.run_until(3_000);
     world.holds_latest_limit = true;
     world.apply_fault(&Fault::Network { loss, duplication: 0.0, delay_ms: random.between(1, 150) });
@@ -218,16 +212,16 @@ fn check_changes(seed: u64) {
         world.apply_fault(&Fault::Traffic { shares });
         world.apply_fault(&Fault::Limit { subject: 0, factor });
         limit *= factor;
-        world.run_until(world.network.now_ms() + random.between(3_500, 6_000));
+        world.run_until(world.now_ms() + random.between(3_500, 6_000));
     }
     let before = admitted(&world, 0);
-    world.run_until(world.network.now_ms() + 40_000);
+    world.run_until(world.now_ms() + 40_000);
     let (sum, expected) = (admitted(&world, 0), before.max(limit.ceil() as u64));
     assert!(sum == expected || loss > 0.0 && sum < expected, "seed {seed}: {sum} admitted, not {expected}");
     if loss == 0.0 && before as f64 <= limit {
-        for node in &world.nodes {
-            let usage = &node.process.as_ref().unwrap().rights.most_used(1, node.now(world.network.now_ms()))[0];
-            assert_eq!((usage.limit, usage.remaining), (expected, 0), "seed {seed}: {}", node.name);
+        for node in 0..NODES {
+            let usage = &world.cluster.process(node).rights.most_used(1, world.cluster.now(node))[0];
+            assert_eq!((usage.limit, usage.remaining), (expected, 0), "seed {seed}: node {node}");
         }
     }
 }
@@ -248,13 +242,37 @@ fn a_changed_limit_holds_in_2000_runs() {
 #[test]
 fn a_crash_of_a_node_without_requests_costs_neither_an_old_limit_nor_a_new_one() {
     let month = Limit { period: Period::Month, limit: 90.0 };
-    let mut world = StrictWorld::quiet(Writer::Database, month, &[1, 0, 0], 0.02);
+    let mut world = StrictRun::quiet(Writer::Database, month, &[1, 0, 0], 0.02);
     world.run_until(2_000);
     world.apply_fault(&Fault::Crash { node: 2, pause_ms: 500, new_disk: false });
     world.run_until(6_000);
     world.add_limit(month);
     world.run_until(25_000);
     assert_eq!((admitted(&world, 0), admitted(&world, 1)), (90, 90));
+}
+
+/// A crash under load loses a lease of 10, and the rights that are on their way from or to the node.
+#[test]
+fn crashes_between_stops_cost_little_of_a_quota() {
+    some_seeds(1..=2, 20, |seed| {
+        let (mut random, month) = (Random(seed), Limit { period: Period::Month, limit: 1_000.0 });
+        let mut world = StrictRun::quiet(Writer::Database, month, &[3, 1, 0], 0.02);
+        let mut crashes = 0;
+        for step in 1..=8 {
+            world.run_until(4_000 * step + random.between(0, 1_000));
+            let (node, pause_ms, is_crash) = (random.below(3), 500, random.chance(0.6));
+            crashes += u64::from(is_crash);
+            world.apply_fault(&match is_crash {
+                true => Fault::Crash { node, pause_ms, new_disk: false },
+                false => Fault::Stop { node, pause_ms, has_heir: true },
+            });
+        }
+        world.run_until(36_000);
+        world.add_limit(Limit { period: Period::Year, limit: 100.0 });
+        world.run_until(110_000);
+        let sums = (admitted(&world, 0), admitted(&world, 1));
+        assert!(sums.0 >= 1_000 - 20 * crashes && sums.1 == 100, "seed {seed}: {sums:?} after {crashes} crashes");
+    });
 }
 
 #[test]

@@ -8,9 +8,8 @@ use tidegate_limits::counter::strict::ReservationWait;
 use tidegate_limits::counter::{Consistency, Counters, Limit, Period, Window};
 
 use crate::random::some_seeds;
-use crate::strict::automatic::Writer;
 use crate::strict::faults::{NODES, SUBJECTS, plan};
-use crate::strict::world::{CounterWindow, StrictWorld, TICK_MS, WAIT_MS, strict_subject};
+use crate::strict::run::{CounterWindow, StrictRun, TICK_MS, WAIT_MS, Writer, strict_subject};
 use crate::strict::{SHORT_MS, admitted};
 
 /// Makes one call after the other.
@@ -35,23 +34,26 @@ impl Caller {
         Self { node, subject, amount, until_ms: 0, state: CallState::Idle }
     }
 
-    fn step(&mut self, world: &mut StrictWorld, may_begin: bool) {
+    fn step(&mut self, world: &mut StrictRun, may_begin: bool) {
         let has_changed = matches!(&self.state, CallState::Waiting(wait) if wait.has_changed());
-        if world.network.now_ms() < self.until_ms && !has_changed {
+        if world.now_ms() < self.until_ms && !has_changed {
             return;
         }
         match std::mem::replace(&mut self.state, CallState::Idle) {
             CallState::Idle if may_begin => {
-                self.until_ms = world.network.now_ms() + WAIT_MS;
+                self.until_ms = world.now_ms() + WAIT_MS;
                 self.reserve(world);
             }
             CallState::Idle => {}
             CallState::Waiting(_wait) => self.reserve(world),
             CallState::Running(reservation, _, windows) => {
                 // A third of the clients hang up early.
-                let most = if world.network.random.chance(0.33) { self.amount / 4 } else { self.amount };
-                let spent = world.network.random.between(0, most.max(1)).min(self.amount);
-                reservation.settle(|_| spent, world.nodes[self.node].now(world.network.now_ms()).cluster_ms);
+                let most = if world.random().chance(0.33) { self.amount / 4 } else { self.amount };
+                let spent = world.random().between(0, most.max(1)).min(self.amount);
+                reservation.settle(|_| spent, world.cluster.unix_ms(self.node));
+                if world.takes_requests(self.node) {
+                    world.cluster.enter(self.node);
+                }
                 for window in windows {
                     world.windows.entry(window).or_default().0 -= self.amount - spent;
                 }
@@ -59,11 +61,15 @@ impl Caller {
         }
     }
 
-    fn reserve(&mut self, world: &mut StrictWorld) {
-        let node = &world.nodes[self.node];
-        let Some(process) = node.process.as_ref().filter(|process| process.stopping.is_none()) else { return };
-        let (counters, limits) = (Arc::clone(&process.counters), node.limits[self.subject].clone());
-        let (unix_ms, subject) = (node.now(world.network.now_ms()).cluster_ms, strict_subject(self.subject));
+    fn reserve(&mut self, world: &mut StrictRun) {
+        if !world.takes_requests(self.node) {
+            return;
+        }
+        let (counters, limits) = (
+            Arc::clone(&world.cluster.enter(self.node).0.counters),
+            world.nodes[self.node].limits[self.subject].clone(),
+        );
+        let (unix_ms, subject) = (world.cluster.unix_ms(self.node), strict_subject(self.subject));
         let claim = |limit: &Limit| {
             let limit = Limit { period: limit.period.into(), limit: limit.limit };
             let budget =
@@ -82,37 +88,37 @@ impl Caller {
                     windows.push(window);
                 }
                 world.admitted += 1;
-                self.until_ms = world.network.now_ms() + world.network.random.between(50, 3_000);
+                self.until_ms = world.now_ms() + world.random().between(50, 3_000);
                 self.state = CallState::Running(reservation, counters, windows);
             }
-            Err(shortage) => match shortage.wait.filter(|_| world.network.now_ms() < self.until_ms) {
+            Err(shortage) => match shortage.wait.filter(|_| world.now_ms() < self.until_ms) {
                 Some(wait) => self.state = CallState::Waiting(wait),
                 None => {
                     counters.refuse(&claims[shortage.position], unix_ms);
-                    self.until_ms = world.network.now_ms() + world.network.random.between(200, 1_000);
+                    self.until_ms = world.now_ms() + world.random().between(200, 1_000);
                 }
             },
         }
     }
 }
 
-fn run_until(world: &mut StrictWorld, callers: &mut [Caller], until_ms: u64, may_begin: bool) {
-    while world.network.now_ms() < until_ms {
-        world.run_until(world.network.now_ms() + TICK_MS);
+fn run_until(world: &mut StrictRun, callers: &mut [Caller], until_ms: u64, may_begin: bool) {
+    while world.now_ms() < until_ms {
+        world.run_until(world.now_ms() + TICK_MS);
         callers.iter_mut().for_each(|caller| caller.step(world, may_begin));
     }
 }
 
 /// Lets all calls end, and checks that no process keeps a reservation.
-fn finish(world: &mut StrictWorld, callers: &mut [Caller]) {
+fn finish(world: &mut StrictRun, callers: &mut [Caller]) {
     let running = callers.iter().filter_map(|caller| match &caller.state {
         CallState::Running(_, counters, _) => Some(Arc::clone(counters)),
         _ => None,
     });
     let mut counters: Vec<_> = running.collect();
-    let until_ms = world.network.now_ms() + 5_000;
+    let until_ms = world.now_ms() + 5_000;
     run_until(world, callers, until_ms, false);
-    counters.extend(world.nodes.iter().filter_map(|node| Some(Arc::clone(&node.process.as_ref()?.counters))));
+    counters.extend(world.cluster.processes.iter().flatten().map(|process| Arc::clone(&process.counters)));
     assert!(counters.iter().all(|counters| counters.open_reservations() == 0));
 }
 
@@ -121,7 +127,7 @@ fn finish(world: &mut StrictWorld, callers: &mut [Caller]) {
 fn reservations_never_exceed_limits_under_faults() {
     some_seeds(1..=1, 4, |seed| {
         let writer = [Writer::Database, Writer::Embedded, Writer::Database, Writer::Operator][seed as usize % 4];
-        let mut world = StrictWorld::new(seed, writer, NODES, 0.02);
+        let mut world = StrictRun::new(seed, writer, 0.02);
         let caller = |at: usize| {
             let subject = at / NODES % SUBJECTS;
             Caller::new(at % NODES, subject, [20, 400, 15, 900, 3][subject % 5])
@@ -141,7 +147,7 @@ fn reservations_never_exceed_limits_under_faults() {
 fn reservations_can_use_up_a_budget() {
     let month = Limit { period: Period::Month, limit: 100_000.0 };
     for (nodes, amount) in [(5, 300), (5, 4_000), (1, 300)] {
-        let mut world = StrictWorld::quiet(Writer::Database, month, &[0; 5], 0.0);
+        let mut world = StrictRun::quiet(Writer::Database, month, &[0; 5], 0.0);
         let mut callers: Vec<_> = (0..200).map(|at| Caller::new(4 - at % nodes, 0, amount)).collect();
         world.run_until(5_000);
         run_until(&mut world, &mut callers, 45_000, true);
