@@ -212,10 +212,21 @@ impl EstimatedCounters {
         subject: u64,
         consistency: Consistency,
         limits: &[Limit<P>],
-        Charge { amount, has_penalty, .. }: Charge,
+        charge: Charge,
         unix_ms: u64,
     ) -> bool {
-        let now_ms = self.parameters.cluster_ms(unix_ms);
+        self.add_at(subject, consistency, limits, charge, self.parameters.cluster_ms(unix_ms))
+    }
+
+    /// Like `add`, at a cluster time, which may be long ago.
+    pub(crate) fn add_at<P: Copy + Into<AnyPeriod>>(
+        &self,
+        subject: u64,
+        consistency: Consistency,
+        limits: &[Limit<P>],
+        Charge { amount, has_penalty, .. }: Charge,
+        now_ms: u64,
+    ) -> bool {
         let (kind, mut needs_name) = (if has_penalty { HitKind::Spent } else { HitKind::ByCounts }, false);
         for limit in limits {
             let hit = CounterHit { amount, kind, ..self.one_hit(subject, consistency, &limit.any(), now_ms) };
