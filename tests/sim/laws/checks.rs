@@ -6,7 +6,7 @@ use tidegate_limits::counter::Consistency;
 
 use crate::laws::cluster::LimitCluster;
 use crate::laws::customers::Customer;
-use crate::laws::moves::REGIONS;
+use crate::laws::moves::{Action, Ending, Move, REGIONS};
 use crate::laws::oracle::{Admission, CALM_MS, Holder, Law, REPORT_MS, Violation};
 use crate::laws::traffic::PLACES;
 
@@ -52,6 +52,27 @@ impl LimitCluster {
         }
     }
 
+    /// Checks that connected nodes show each other's requests after 5 s, whatever their clocks say.
+    pub fn check_reports(&mut self) {
+        let (true_ms, is_quiet) = (self.true_ms(), self.now_ms() - self.changed_ms >= REPORT_MS);
+        for customer in Customer::ALL.into_iter().filter(|it| is_quiet && it.period().is_lasting()) {
+            let nodes = self.with_policy(customer, Consistency::Cluster);
+            for (node, peer) in nodes.iter().flat_map(|node| nodes.iter().map(|peer| (*node, *peer))) {
+                let (id, key) = (self.process(node).id, self.process(peer).counters.hash_key());
+                let owed = self.oracle.admitted(customer, self.window(peer, customer), |Admission { decision, .. }| {
+                    (decision.process, decision.key, decision.plan.consistency) == (id, key, Consistency::Cluster)
+                        && decision.at_ms + REPORT_MS <= true_ms
+                });
+                if owed > 0 && self.reached_from(node).contains(&Holder::Process(self.process(peer).id)) {
+                    let shown = self.usage(peer, customer).total[0];
+                    self.oracle.require(shown >= owed, Law::NothingLost, || {
+                        format!("node {peer} shows {shown} of {customer:?}, and node {node} has admitted {owed}")
+                    });
+                }
+            }
+        }
+    }
+
     /// Ends all faults, and checks the counts 15 s after the nodes have found each other.
     pub fn calm(&mut self) {
         self.heal();
@@ -79,6 +100,12 @@ impl LimitCluster {
         if !self.oracle.may_lack_rights {
             Customer::ALL.into_iter().for_each(|customer| self.check_credits(customer));
             self.check_rights();
+        }
+        if self.oracle.has_database_failed {
+            // Only new nodes show whether the database has all counts again.
+            self.run_ms(REPORT_MS);
+            self.make(&Move { action: Action::ReplaceAll { ending: Ending::Crash }, pause_ms: 0 })?;
+            self.calm();
         }
         self.oracle.violation.take().map_or(Ok(()), Err)
     }

@@ -36,6 +36,7 @@ impl LimitCluster {
         }
         self.run_ms(*pause_ms);
         self.check_never_twice();
+        self.check_reports();
         self.oracle.violation.take().map_or(Ok(()), Err)
     }
 
@@ -249,6 +250,7 @@ impl LimitCluster {
             }
             (DatabaseFault::Moved, _) => self.counts = CountRows::default(),
         }
+        self.oracle.has_database_failed |= !matches!(fault, DatabaseFault::Up | DatabaseFault::Dump);
         self.oracle.may_lack_rights |= matches!(fault, DatabaseFault::Down | DatabaseFault::Restored);
         if matches!(fault, DatabaseFault::Restored | DatabaseFault::Moved) {
             self.oracle.destroy(Holder::Database);

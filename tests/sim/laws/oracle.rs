@@ -90,6 +90,7 @@ pub struct Oracle {
     /// Number of starts with local counts of which another node or disk may have a copy.
     pub copied_local: u64,
     pub has_places: bool,
+    pub has_database_failed: bool,
     /// The customers whose plan was changed, with the greatest limit.
     pub changed: BTreeMap<Customer, u64>,
     pub corrections: Vec<Correction>,
