@@ -77,7 +77,8 @@ impl Counters {
     pub fn restore_local(&self, key: u64, window: AnyWindow, limit: u64, [previous, current]: [u64; 2], now_ms: u64) {
         let (subject, limits) =
             (Self::subject_of(key, window.period), [Limit { period: window.period, limit: limit as f64 }]);
-        let add = |count, at_ms| self.estimated.add_at(subject, Consistency::Local, &limits, Charge::spent(count), at_ms);
+        let add =
+            |count, at_ms| self.estimated.add_at(subject, Consistency::Local, &limits, Charge::spent(count), at_ms);
         // A counter cannot go back to an earlier window.
         if previous > 0 && self.find(key).is_none() {
             add(previous, now_ms.saturating_sub(window.period.length_s() * 1_000));

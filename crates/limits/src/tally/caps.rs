@@ -8,6 +8,8 @@ use crate::tally::own_counts::OwnCounts;
 
 /// While at least this many quota rounds are left in a window, each round gives out only half of the remaining hits.
 const ROUNDS_FOR_HALVES: u64 = 10;
+/// Least demand of a node with a quota, in hits per ms. A request that waits may be too old for the measured rate.
+const DEMAND_MIN_PER_MS: f64 = 5e-4;
 
 /// Bounds a sudden burst in windows of a second, which could use up the limit before any peer learns of it.
 ///
@@ -87,9 +89,9 @@ impl Quota {
             return self.admitted_max;
         }
         *self = Self { round_ms: now_ms, admitted_max: own.admitted };
-        let own_demand = own.rate.per_ms();
+        let own_demand = own.rate.per_ms().max(DEMAND_MIN_PER_MS);
         // The forecast of an idle peer never quite reaches 0, and must not hold back the last hit.
-        if left.round() >= 1.0 && own_demand > 0.0 {
+        if left.round() >= 1.0 {
             // Each node may round its part up, so all nodes together could admit more than is left. While there is time
             // for further rounds, each round therefore gives out only half.
             let portion =

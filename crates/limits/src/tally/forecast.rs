@@ -173,14 +173,16 @@ fn expected_demand(slot: &PeerSlot, source: &CountSource, window: AnyWindow, con
         (true, false) => AnyWindow { number: slot.window, ..window }.end_s() * 1_000,
         (false, _) => slot.at_ms,
     };
+    // The batches of a peer end soon after its last hit, so their absence counts too.
+    let interval_ms = batch_interval_ms(window.period.class());
+    let quiet_until_ms = watermark_ms.max(conditions.now_ms.saturating_sub(2 * interval_ms + conditions.delay_ms));
     let idle_ms = match window.period.is_sliding() {
-        // A peer reports a sliding counter in every batch while it has hits, also refused ones. Its batches end soon
-        // after its last hit, so their absence counts too.
-        true if source.connected => {
-            let overdue_ms = 2 * batch_interval_ms(window.period.class()) + conditions.delay_ms;
-            watermark_ms.max(conditions.now_ms.saturating_sub(overdue_ms)).saturating_sub(slot.at_ms)
-        }
+        // A peer reports a sliding counter in every batch while it has hits, also refused ones.
+        true if source.connected => quiet_until_ms.saturating_sub(slot.at_ms),
         true => watermark_ms.saturating_sub(slot.at_ms),
+        false if slot.window < window.previous().number && source.is_fresh(interval_ms, conditions.now_ms) => {
+            quiet_until_ms.saturating_sub(idle_since_ms)
+        }
         false => watermark_ms.saturating_sub(idle_since_ms),
     } as f64;
     let mut per_ms = slot.demand_per_ms * (-idle_ms / time_constant_ms(window.period.length_s())).exp();
