@@ -17,6 +17,8 @@ impl LimitCluster {
     /// Records the copies that are owed by now. To be called before the nodes or the faults change.
     pub fn owe_copies(&mut self) {
         let (quiet_ms, true_ms) = (self.now_ms() - self.changed_ms, self.true_ms());
+        let reached_ms = self.running().into_iter().map(|node| self.now(node).cluster_ms).min();
+        self.oracle.reached_ms = self.oracle.reached_ms.max(reached_ms.unwrap_or(0));
         let is_old = |it: &Admission, age_ms: u64| it.decision.at_ms + age_ms <= true_ms;
         for node in self.running().into_iter().filter(|_| quiet_ms >= REPORT_MS) {
             let (id, holders) = (self.process(node).id, self.reached_from(node));
@@ -56,13 +58,14 @@ impl LimitCluster {
     pub fn check_reports(&mut self) {
         let (true_ms, is_quiet) = (self.true_ms(), self.now_ms() - self.changed_ms >= REPORT_MS);
         for customer in Customer::ALL.into_iter().filter(|it| is_quiet && it.period().is_lasting()) {
-            let nodes = self.with_policy(customer, Consistency::Cluster);
+            let nodes = self.owing(customer, Consistency::Cluster);
             for (node, peer) in nodes.iter().flat_map(|node| nodes.iter().map(|peer| (*node, *peer))) {
                 let (id, key) = (self.process(node).id, self.process(peer).counters.hash_key());
-                let owed = self.oracle.admitted(customer, self.window(peer, customer), |Admission { decision, .. }| {
-                    (decision.process, decision.key, decision.plan.consistency) == (id, key, Consistency::Cluster)
-                        && decision.at_ms + REPORT_MS <= true_ms
-                });
+                let owed =
+                    self.oracle.admitted(customer, self.window(peer, customer), |Admission { decision, .. }| {
+                        (decision.process, decision.key, decision.plan.consistency) == (id, key, Consistency::Cluster)
+                            && decision.at_ms + REPORT_MS <= true_ms
+                    });
                 if owed > 0 && self.reached_from(node).contains(&Holder::Process(self.process(peer).id)) {
                     let shown = self.usage(peer, customer).total[0];
                     self.oracle.require(shown >= owed, Law::NothingLost, || {
@@ -110,6 +113,12 @@ impl LimitCluster {
         self.oracle.violation.take().map_or(Ok(()), Err)
     }
 
+    /// Returns the nodes with this policy, unless the cluster's clock has gone back into a window that had ended.
+    fn owing(&self, customer: Customer, consistency: Consistency) -> Vec<usize> {
+        let is_open = |node: &usize| self.window(*node, customer).end_s() * 1_000 > self.oracle.reached_ms;
+        self.with_policy(customer, consistency).into_iter().filter(is_open).collect()
+    }
+
     /// Whether all nodes serve and are connected.
     fn is_formed(&self) -> bool {
         let nodes = self.running();
@@ -143,7 +152,7 @@ impl LimitCluster {
     }
 
     fn check_nothing_lost(&mut self, customer: Customer, since_ms: u64) {
-        for node in self.with_policy(customer, Consistency::Cluster) {
+        for node in self.owing(customer, Consistency::Cluster) {
             let (key, window) = (self.process(node).counters.hash_key(), self.window(node, customer));
             let owed = self.oracle.admitted(customer, window, |Admission { decision, holders, .. }| {
                 let is_due = decision.at_ms + REPORT_MS <= since_ms + CALM_MS && decision.key == key;
@@ -155,7 +164,7 @@ impl LimitCluster {
             });
         }
         let is_unchanged = !self.oracle.changed.contains_key(&customer);
-        for node in self.with_policy(customer, Consistency::Local).into_iter().filter(|_| is_unchanged) {
+        for node in self.owing(customer, Consistency::Local).into_iter().filter(|_| is_unchanged) {
             let (process, window) = (self.process(node), self.window(node, customer));
             let owed = self.oracle.admitted(customer, window, |Admission { decision, holders, .. }| {
                 let is_own = decision.node == node && decision.key == process.counters.hash_key();
@@ -170,7 +179,7 @@ impl LimitCluster {
 
     /// Checks that all nodes show the same, and that a request is decided by it.
     fn check_answers(&mut self, customer: Customer) {
-        let nodes = self.with_policy(customer, Consistency::Cluster);
+        let nodes = self.owing(customer, Consistency::Cluster);
         let Some(node) = nodes.first().copied() else { return };
         let window = self.window(node, customer);
         let is_mixed = |it: &Admission| {

@@ -89,6 +89,8 @@ pub struct Oracle {
     pub crashes: u64,
     /// Number of starts with local counts of which another node or disk may have a copy.
     pub copied_local: u64,
+    /// The latest cluster time that all running nodes have had. Windows that ended before it may have lost their counts.
+    pub reached_ms: u64,
     pub has_places: bool,
     pub has_database_failed: bool,
     /// The customers whose plan was changed, with the greatest limit.

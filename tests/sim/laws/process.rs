@@ -171,8 +171,11 @@ impl LimitCluster {
                 process.linked_ms.insert(from, process.started_ms + now.mono_ms);
                 process.tell_tally(TallyInput::Connected { peer: peer.clone(), incarnation }, now);
                 process.tell_tally(TallyInput::Rtt { peer: peer.clone(), rtt_ms }, now);
-                let reports = process.counters.in_progress().reported();
-                self.send_places(node, from, reports);
+                // What the peer has sent on the new connection arrives now at the earliest.
+                for (from, to) in [(node, from), (from, node)] {
+                    let reports = self.processes[from].as_ref().map(|it| it.counters.in_progress().reported());
+                    self.send_places(from, to, reports.unwrap_or_default());
+                }
                 self.tell_rights(node, RightsInput::Connected { peer: peer.clone(), incarnation });
                 RightsInput::Rtt { peer, rtt_ms: rtt_ms as f64 }
             }

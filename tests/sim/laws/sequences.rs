@@ -49,6 +49,35 @@ fn a_flood_in_one_region_keeps_no_room_in_later_windows() {
 }
 
 #[test]
+fn a_lone_request_that_waits_is_served() {
+    let loyal = |count| Action::Requests { customer: Customer::Loyal, region: None, count, over_ms: 0 };
+    breaks_no_law(
+        4206,
+        [
+            (Action::Remove { region: 4 }, 100),
+            (loyal(8), 100),
+            (requests(Customer::Sudden, 1, 60, 0), 6_000),
+            (loyal(4), 3_000),
+            (requests(Customer::Loyal, 1, 12, 10_000), 3_000),
+            (requests(Customer::Sudden, 4, 1, 0), 0),
+        ],
+    );
+}
+
+#[test]
+fn a_restart_keeps_the_previous_window_of_a_local_limit_apart() {
+    let plan = Plan { limit: 600, consistency: Consistency::Local };
+    breaks_no_law(
+        4730,
+        [
+            (Action::Plan { customer: Customer::Hourly, plan }, 3_000),
+            (requests(Customer::Hourly, 1, 5, 0), 200_000),
+            (Action::Deploy, 0),
+        ],
+    );
+}
+
+#[test]
 fn clocks_that_go_back_move_no_strict_requests_into_the_next_window() {
     let clock = |region, off_ms| Action::Clock { region, off_ms };
     breaks_no_law(
