@@ -17,8 +17,10 @@ impl LimitCluster {
     /// Records the copies that are owed by now. To be called before the nodes or the faults change.
     pub fn owe_copies(&mut self) {
         let (quiet_ms, true_ms) = (self.now_ms() - self.changed_ms, self.true_ms());
-        let reached_ms = self.running().into_iter().map(|node| self.now(node).cluster_ms).min();
-        self.oracle.reached_ms = self.oracle.reached_ms.max(reached_ms.unwrap_or(0));
+        for node in self.running() {
+            let now_ms = if self.process(node).is_serving() { self.now(node).cluster_ms } else { 0 };
+            self.oracle.reached_ms.entry(node).and_modify(|it| *it = now_ms.max(*it)).or_insert(now_ms);
+        }
         let is_old = |it: &Admission, age_ms: u64| it.decision.at_ms + age_ms <= true_ms;
         for node in self.running().into_iter().filter(|_| quiet_ms >= REPORT_MS) {
             let (id, holders) = (self.process(node).id, self.reached_from(node));
@@ -113,9 +115,10 @@ impl LimitCluster {
         self.oracle.violation.take().map_or(Ok(()), Err)
     }
 
-    /// Returns the nodes with this policy, unless the cluster's clock has gone back into a window that had ended.
+    /// Returns the nodes with this policy, but not those whose time has gone back into a window that had ended.
     fn owing(&self, customer: Customer, consistency: Consistency) -> Vec<usize> {
-        let is_open = |node: &usize| self.window(*node, customer).end_s() * 1_000 > self.oracle.reached_ms;
+        let reached_ms = |node: &usize| self.oracle.reached_ms.get(node).copied().unwrap_or(0);
+        let is_open = |node: &usize| self.window(*node, customer).end_s() * 1_000 > reached_ms(node);
         self.with_policy(customer, consistency).into_iter().filter(is_open).collect()
     }
 
@@ -185,7 +188,8 @@ impl LimitCluster {
         let is_mixed = |it: &Admission| {
             it.decision.plan.consistency != Consistency::Cluster || it.decision.at_ms + REPORT_MS > self.true_ms()
         };
-        if self.oracle.admitted(customer, window, is_mixed) > 0 || window.end_s() * 1_000 < self.true_ms() + REPORT_MS {
+        let is_ending = window.end_s() * 1_000 < self.true_ms() + REPORT_MS;
+        if self.oracle.admitted(customer, window, is_mixed) > 0 || is_ending || self.oracle.has_outcasts {
             return;
         }
         let shown: BTreeSet<(u64, u64)> = nodes

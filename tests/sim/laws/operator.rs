@@ -31,7 +31,10 @@ impl LimitCluster {
             Action::Reset { customer, region } => self.credit(customer, region, None),
             Action::Revoke { customer, region } => self.revoke(customer, region),
             Action::Calm => self.calm(),
-            Action::Idle => self.run_ms(620_000),
+            Action::Idle => {
+                self.oracle.has_outcasts |= self.now_ms() >= 7 * 86_400_000 && self.is_partitioned();
+                self.run_ms(620_000);
+            }
             _ => self.disturb(action),
         }
         self.run_ms(*pause_ms);
@@ -124,6 +127,11 @@ impl LimitCluster {
             }
             _ => unreachable!("{action:?} is no disturbance"),
         }
+    }
+
+    fn is_partitioned(&self) -> bool {
+        let nodes = self.running();
+        nodes.iter().any(|node| self.world.network.is_separated(*node, nodes[0]))
     }
 
     /// A process notices a jump of its clock whenever it reads the time.

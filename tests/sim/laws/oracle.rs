@@ -89,8 +89,10 @@ pub struct Oracle {
     pub crashes: u64,
     /// Number of starts with local counts of which another node or disk may have a copy.
     pub copied_local: u64,
-    /// The latest cluster time that all running nodes have had. Windows that ended before it may have lost their counts.
-    pub reached_ms: u64,
+    /// By node: the latest cluster time at which it has served. It does not reopen the windows that ended before.
+    pub reached_ms: BTreeMap<usize, u64>,
+    /// Whether nodes were cut off for a week, so that they count as ended.
+    pub has_outcasts: bool,
     pub has_places: bool,
     pub has_database_failed: bool,
     /// The customers whose plan was changed, with the greatest limit.
@@ -143,9 +145,10 @@ impl Oracle {
     }
 
     /// Returns what a counter may show beyond the admitted requests: a local count that several nodes continue is in
-    /// the total of each, once the policy is `cluster`.
+    /// the total of each, once the policy is `cluster`. And the requests of a node that counts as ended count twice.
     pub fn copies(&self, customer: Customer, window: AnyWindow) -> u64 {
-        self.copied_local * self.admitted(customer, window, |it| it.decision.plan.consistency == Consistency::Local)
+        let local = self.admitted(customer, window, |it| it.decision.plan.consistency == Consistency::Local);
+        self.copied_local * local + self.admitted(customer, window, |_| self.has_outcasts)
     }
 
     pub fn decided(&mut self, decision: Decision, verdict: &Verdict, is_connected: bool) {
