@@ -65,6 +65,13 @@ fn a_lone_request_that_waits_is_served() {
 }
 
 #[test]
+fn a_limit_per_second_works_after_a_week_of_suspension() {
+    let (sudden, week) = (Customer::Sudden, Action::Suspend { region: None, ms: 8 * 86_400_000 });
+    let (first, steady) = (requests(sudden, 0, 1, 0), requests(sudden, 0, 30, 10_000));
+    breaks_no_law(9045, [(first, 0), (week, 0), (steady, 16_000), (requests(sudden, 0, 60, 0), 0)]);
+}
+
+#[test]
 fn a_restart_keeps_the_previous_window_of_a_local_limit_apart() {
     let plan = Plan { limit: 600, consistency: Consistency::Local };
     breaks_no_law(

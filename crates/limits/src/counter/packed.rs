@@ -13,6 +13,8 @@ use crate::counter::view::AdmissionMode;
 /// Largest count and largest limit, 40 bits: a billion requests per second for 18 minutes.
 pub(crate) const COUNT_MAX: u64 = (1 << 40) - 1;
 const TAG_MASK: u32 = (1 << 20) - 1;
+/// Number of windows by which a tag can be ahead. All others are behind, by days if the process was suspended.
+const AHEAD_MAX: u32 = 1 << 10;
 
 /// The low 20 bits of a window's number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,9 +31,10 @@ impl WindowTag {
         ((self.0.wrapping_sub(other.0) << 12) as i32) >> 12
     }
 
-    /// Returns the full number of the tag's window. `number` is any window less than 2^19 windows away.
+    /// Returns the full number of the tag's window, which is at most `AHEAD_MAX` after the window `number`.
     pub(crate) fn number_near(self, number: u32) -> u32 {
-        number.saturating_add_signed(self.after(WindowTag::of(number)))
+        let latest = number.saturating_add(AHEAD_MAX);
+        latest.saturating_sub(latest.wrapping_sub(self.0) & TAG_MASK)
     }
 
     pub(crate) fn previous(self) -> WindowTag {
@@ -258,6 +261,11 @@ mod tests {
         fn tag_differences_are_window_differences(number: u32, step in -500_000_i32..500_000) {
             let Some(other) = number.checked_add_signed(step) else { return Ok(()) };
             prop_assert_eq!(WindowTag::of(other).after(WindowTag::of(number)), step);
+        }
+
+        #[test]
+        fn a_tag_is_a_window_of_the_last_twelve_days_or_a_little_ahead(number: u32, step in -1_040_000_i32..1_000) {
+            let Some(other) = number.checked_add_signed(step) else { return Ok(()) };
             prop_assert_eq!(WindowTag::of(other).number_near(number), other);
         }
     }
