@@ -80,6 +80,8 @@ impl Tally {
             if is_future { future.push(*key) } else { kept.push(*key) }
         }
         future.into_iter().for_each(|key| self.remove_counter(key));
+        // The book may have totals of the window in which the step ends.
+        kept.iter().for_each(|key| self.restore_slots(*key, now_ms));
         self.update_counters(kept, now_ms);
     }
 }
