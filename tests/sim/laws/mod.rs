@@ -23,7 +23,9 @@ use crate::laws::cluster::LimitCluster;
 use crate::laws::moves::{Move, random_moves};
 use crate::laws::oracle::Violation;
 
+/// Number of seeds, and the same with `ALL_SEEDS`.
 const SEEDS: u64 = 200;
+const ALL_SEEDS: u64 = 1_000;
 const MOVES: usize = 30;
 /// Number of failures of each law that are shrunk and printed, unless `SHRUNK` gives another.
 const SHRUNK_MAX: u64 = 1;
@@ -58,9 +60,10 @@ fn shrink(seed: u64, mut moves: Vec<Move>, mut violation: Violation) -> (Vec<Mov
 /// Runs the selected seeds that have this store.
 fn check(has_database: bool) {
     let number = |name: &str| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
+    let seeds = if std::env::var_os("ALL_SEEDS").is_some() { ALL_SEEDS } else { SEEDS };
     let (first, count) = match number("SEED") {
         Some(seed) => (seed, 1),
-        None => (number("FIRST_SEED").unwrap_or(0), number("SEEDS").unwrap_or(SEEDS)),
+        None => (number("FIRST_SEED").unwrap_or(0), number("SEEDS").unwrap_or(seeds)),
     };
     let mut broken = BTreeMap::<_, Vec<u64>>::new();
     for seed in (first..first + count).filter(|seed| seed.is_multiple_of(2) == has_database) {
