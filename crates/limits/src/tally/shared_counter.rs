@@ -272,7 +272,9 @@ impl SharedCounter {
 
     /// Whether a peer waits, and lacks counts of this node, or keeps room for a demand that has faded.
     pub fn owes_report(&self) -> bool {
-        let has_faded = || self.sent.told_per_ms() > DEMAND_MIN_PER_MS.max(2.0 * self.own.rate.per_ms());
+        // Waiting peers ignore the demand in an old slot of this window without refusals. A new one would count again.
+        let is_lasting = self.sent.latest.at_ms == 0 || self.sent.latest.stopped;
+        let has_faded = || is_lasting && self.sent.told_per_ms() > DEMAND_MIN_PER_MS.max(2.0 * self.own.rate.per_ms());
         self.forecast.is_awaited && (self.own.admitted > self.sent.latest.count || has_faded())
     }
 
