@@ -6,13 +6,24 @@
 #![allow(clippy::unwrap_used, clippy::print_stderr, clippy::print_stdout)]
 #![allow(dead_code)]
 
+#[path = "../shared/sim/calls.rs"]
+mod calls;
+#[path = "../shared/sim/connections.rs"]
+mod connections;
+#[path = "../shared/sim/database.rs"]
+mod database;
+#[path = "../shared/sim/laws/mod.rs"]
+mod laws;
 #[path = "../shared/sim/limits/mod.rs"]
-pub mod limits;
+mod limits;
 #[path = "../shared/sim/network/mod.rs"]
-pub mod network;
-#[allow(clippy::should_implement_trait)]
+mod network;
+#[path = "../shared/sim/node.rs"]
+mod node;
 #[path = "../shared/sim/random.rs"]
-pub mod random;
+mod random;
+#[path = "../shared/sim/world.rs"]
+mod world;
 
 use std::collections::VecDeque;
 use std::process::ExitCode;

@@ -16,7 +16,9 @@ use tidegate_proto::frame::{Frame, Query, Report};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
 use crate::connections::StreamItem;
+#[cfg(test)]
 use crate::random::some_seeds;
+#[cfg(test)]
 use crate::replication::connected_cluster;
 use crate::world::{Timer, World};
 
@@ -185,6 +187,7 @@ fn right_answer(number: u64) -> Vec<u64> {
 }
 
 /// Makes calls from node 1 at the same time, applies a fault when the first reports have arrived, and returns the results.
+#[cfg(test)]
 fn results(seed: u64, calls: &[(usize, NumberedCall)], fault: impl Fn(&mut World)) -> Vec<Result<(), CallError>> {
     let mut world = connected_cluster(4, seed, false);
     calls.iter().for_each(|(to, call)| world.call(1, *to, *call));

@@ -11,10 +11,12 @@ use tidegate_cluster::core::members::MemberEvent;
 use tidegate_cluster::core::replica::ReplicaInput;
 use tidegate_proto::frame::{Frame, VERSION};
 
+use crate::network::links::Transport;
 use crate::network::{DIAL_PAUSE_US, IDLE_US, PACKET_LEN};
 use crate::world::{Notice, Packet, World};
 
-/// Time limit for a handshake. Further handshakes may start in parallel after [`DIAL_PAUSE_US`].
+/// Time limit for a handshake, unless three round trips take longer. Further handshakes may start in parallel after
+/// [`DIAL_PAUSE_US`].
 const HANDSHAKE_MAX_US: u64 = 1_500_000;
 /// Times at which the first packet of a handshake is sent and retransmitted.
 const SYN_TIMES_US: [u64; 3] = [0, 300_000, 900_000];
@@ -96,8 +98,9 @@ impl World {
             return;
         }
         self.connections.dialling.insert(key, now_us + DIAL_PAUSE_US);
-        let syn = Packet::Syn { incarnation: self.nodes[from].incarnation, until_us: now_us + HANDSHAKE_MAX_US };
-        self.network.bytes[from] += PACKET_LEN;
+        let until_us = now_us + self.handshake_max_us(from, to);
+        let syn = Packet::Syn { incarnation: self.nodes[from].incarnation, until_us };
+        self.count_bytes(from, PACKET_LEN);
         for again_us in SYN_TIMES_US {
             let delay_us = again_us + self.network.reliable_delay_us(from, to);
             self.network.deliver_after(delay_us, from, to, syn.clone());
@@ -112,7 +115,7 @@ impl World {
             return;
         }
         let (delay_us, now_us) = (self.network.reliable_delay_us(to, from), self.network.now_us);
-        self.network.bytes[to] += PACKET_LEN;
+        self.count_bytes(to, PACKET_LEN);
         if now_us + delay_us > until_us {
             return;
         }
@@ -149,6 +152,9 @@ impl World {
         }
         let rtt_ms = self.network.rtt_us(me, peer) as f64 / 1e3;
         self.notice(me, Notice::Connected(peer, hello.incarnation));
+        if !self.has_members {
+            return;
+        }
         self.on_member_event(me, MemberEvent::Connected(hello));
         self.on_member_event(me, MemberEvent::Rtt { node_id: name.clone(), rtt_ms });
         self.on_replica_input(me, ReplicaInput::Connected { peer: name });
@@ -194,10 +200,10 @@ impl World {
         }
     }
 
-    /// Sends a frame that may be lost, or arrive twice.
-    pub fn send_datagram(&mut self, index: usize, peer: &str, frame: Frame) {
-        let Some((connection, to)) = self.link(index, peer) else { return };
-        self.network.send_unreliably(index, to, Packet::Item(connection, None, Rc::new(StreamItem::Frame(frame))));
+    /// Sends a frame of the limits with `len` bytes. Returns false if the queue of the stream is full.
+    pub fn send_for_limits(&mut self, index: usize, peer: &str, frame: &Rc<Frame>, len: u64, by: Transport) -> bool {
+        let Some((connection, to)) = self.link(index, peer) else { return true };
+        self.network.send(index, to, Packet::Limits(connection, frame.clone()), len, by)
     }
 
     /// Sends an item on the stream of a call.
@@ -248,20 +254,22 @@ impl World {
     }
 
     /// Returns whether a packet reaches an open end. Otherwise it is retransmitted, answered with a reset, or lost.
-    fn accepts(&mut self, connection: u64, from: usize, to: usize, packet: impl Fn() -> Packet) -> bool {
+    pub fn accepts(&mut self, connection: u64, from: usize, to: usize, packet: impl Fn() -> Packet) -> bool {
+        let (now_us, is_cut, node) = (self.network.now_us, self.network.is_cut(from, to), &self.nodes[to]);
+        let Some(own) = self.connections.ends.get_mut(&(connection, to)) else { return false };
+        if !is_cut && own.open && node.process.is_some() && node.incarnation == own.incarnation {
+            own.last_received_us = now_us;
+            return true;
+        }
         let Some((own, other)) = self.connections.ends(connection, to, from) else { return false };
-        let now_us = self.network.now_us;
-        if self.network.is_cut(from, to) {
+        if is_cut {
             if other.open && self.is_running(from, other.incarnation) {
                 self.network.deliver_after((2 * self.network.rtt_us(from, to)).max(200_000), from, to, packet());
             }
-        } else if self.link(to, &self.nodes[from].name) == Some((connection, from)) {
-            self.connections.ends.get_mut(&(connection, to)).unwrap().last_received_us = now_us;
-            return true;
         } else if self.is_running(to, own.incarnation)
             && other.open
             && !own.open
-            && now_us - own.last_received_us < HANDSHAKE_MAX_US
+            && now_us - own.last_received_us < self.handshake_max_us(from, to)
         {
             // The packet has overtaken the end of the handshake.
             self.network.deliver_after(5_000, from, to, packet());
@@ -269,5 +277,9 @@ impl World {
             self.network.send_reliably(to, from, Packet::Reset(connection));
         }
         false
+    }
+
+    fn handshake_max_us(&self, a: usize, b: usize) -> u64 {
+        HANDSHAKE_MAX_US.max(3 * self.network.rtt_us(a, b))
     }
 }

@@ -1,6 +1,6 @@
 //! The simulated cluster: members and replicas of the configuration, their faults, and checks after each step.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 
 use tidegate_cluster::core::members::{ClockSample, MemberEvent};
@@ -61,6 +61,8 @@ pub enum Packet {
     Established(u64),
     /// A frame with spans has no position.
     Item(u64, Option<Position>, Rc<StreamItem>),
+    /// A frame with counts or rights that has passed [`Network::send`].
+    Limits(u64, Rc<Frame>),
     Reset(u64),
     Members(Rc<ClusterView>),
     RequestCopy(u64),
@@ -88,7 +90,7 @@ pub enum Timer {
 pub enum Notice {
     Connected(usize, u64),
     Closed(usize),
-    Frame(usize, Frame),
+    Frame(usize, Rc<Frame>),
     /// A heartbeat, with the measurement of the peer's clock, and the nodes whose counts the peer wants.
     Heartbeat(usize, Heartbeat, Option<ClockSample>, Vec<String>),
 }
@@ -103,8 +105,11 @@ pub struct World {
     /// The newest acknowledged write of each entity: (time, writer, text).
     pub oracle: BTreeMap<EntityKey, (u64, String, Option<String>)>,
     pub commits: Vec<TimedWrite>,
-    /// Whether frames are encoded to count their bytes.
+    /// Whether all bytes are counted, and not only those of the limits.
     pub count_frames: bool,
+    /// Whether nodes run their members and replicas. Without these, only the limits use the connections, and no node
+    /// detects a fault.
+    pub has_members: bool,
     /// Peers that a node disconnected because of a violation of the protocol: (node, peer, reason).
     pub disconnected: Vec<(usize, String, &'static str)>,
     /// Number of requests for missing changes.
@@ -124,7 +129,7 @@ pub struct World {
     /// The nodes that a node without connections dials.
     pub seeds: Vec<usize>,
     /// Notices with the index of their node; `None` if the nodes have no limits.
-    pub notices: Option<Vec<(usize, Notice)>>,
+    pub notices: Option<VecDeque<(usize, Notice)>>,
     /// Time at which the disk of each node will have finished all scheduled writes.
     busy_us: Vec<u64>,
     /// Second of virtual time in which the inputs of nodes are being counted.
@@ -142,6 +147,7 @@ impl World {
             oracle: BTreeMap::new(),
             commits: Vec::new(),
             count_frames: false,
+            has_members: true,
             disconnected: Vec::new(),
             pulls: 0,
             full_copies: 0,
@@ -162,6 +168,9 @@ impl World {
     pub fn start(&mut self, index: usize) {
         self.nodes[index].start(self.network.now_us);
         self.open_call_table(index);
+        if !self.has_members {
+            return;
+        }
         let offset = self.network.random.between(0, TICK_US);
         self.after(index, offset, Timer::Tick);
         self.after(index, offset * 9, Timer::Gossip);
@@ -341,6 +350,11 @@ impl World {
             Packet::SynAck(connection) => self.establish(connection, to, from, true),
             Packet::Established(connection) => self.establish(connection, to, from, false),
             Packet::Item(connection, position, item) => self.arrive(connection, from, to, position, item),
+            Packet::Limits(connection, frame) => {
+                if self.accepts(connection, from, to, || Packet::Limits(connection, frame.clone())) {
+                    self.notice(to, Notice::Frame(from, frame));
+                }
+            }
             Packet::Reset(connection) => self.close(connection, to, from),
             Packet::Members(view) => self.on_members_received(to, &view),
             Packet::RequestCopy(connection) => self.send_copy(connection, to, from),
@@ -485,6 +499,7 @@ impl World {
         for address in addresses {
             self.dial(index, address);
         }
+        self.network.resume(index);
         self.close_idle_connections(index);
         self.after_event(index);
     }
@@ -523,7 +538,7 @@ impl World {
             }
             Frame::Leave(_) => self.on_member_event(me, MemberEvent::Left { node_id: peer }),
             Frame::Counts(_) | Frame::CountsPull(_) | Frame::RightsRequest(_) | Frame::RightsGrant(_) => {
-                return self.notice(me, Notice::Frame(sender, frame));
+                return self.notice(me, Notice::Frame(sender, Rc::new(frame)));
             }
             Frame::Hello(_)
             | Frame::Fetch(_)
@@ -538,7 +553,7 @@ impl World {
 
     pub fn notice(&mut self, me: usize, notice: Notice) {
         if let Some(notices) = &mut self.notices {
-            notices.push((me, notice));
+            notices.push_back((me, notice));
         }
     }
 
@@ -639,11 +654,15 @@ impl World {
         let ((_, to), view) = (links[self.network.random.below(links.len())], self.view(index));
         // Real nodes exchange digests and differences: about 48 compressed bytes per member in each direction.
         for node in [index, to] {
-            self.network.bytes[node] += 48 * view.nodes.len() as u64 + PACKET_OVERHEAD;
+            self.count_bytes(node, 48 * view.nodes.len() as u64 + PACKET_OVERHEAD);
         }
         if !self.network.is_cut(index, to) && !self.network.random.chance(self.network.faults.loss) {
             self.network.send_reliably(index, to, Packet::Members(Rc::new(view)));
         }
+    }
+
+    pub fn count_bytes(&mut self, index: usize, len: u64) {
+        self.network.bytes[index] += if self.count_frames { len } else { 0 };
     }
 
     fn on_members_received(&mut self, index: usize, view: &ClusterView) {

@@ -1,6 +1,6 @@
 //! The simulated cluster with its limits: its nodes, and the course of time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
 
 use tidegate_limits::counter::{AnyWindow, Consistency, Period, Window};
@@ -10,6 +10,7 @@ use tidegate_limits::rights::RightsInput;
 
 use crate::database::Database;
 use crate::laws::customers::Customer;
+use crate::laws::exchange::FrameLog;
 use crate::laws::moves::REGIONS;
 use crate::laws::oracle::Oracle;
 use crate::laws::process::{CAPACITY, LimitProcess, ProcessOptions};
@@ -20,6 +21,8 @@ use crate::world::World;
 
 /// Number of nodes that each region has, one after the other.
 const GENERATIONS: usize = 8;
+/// Order of the first poll within a millisecond. Polls follow all jobs and requests.
+const POLL_ORDER: u64 = 1 << 63;
 
 /// What happens at a node at a later time.
 pub enum Job {
@@ -34,6 +37,8 @@ enum Planned {
     /// A job for the process with this number, at this node.
     At(usize, usize, Job),
     Request(Customer, usize),
+    /// A poll of the process at this node, if that is still due at this time.
+    Poll(usize, u64),
 }
 
 pub struct LimitCluster {
@@ -62,6 +67,8 @@ pub struct LimitCluster {
     pub failing_until_ms: u64,
     /// Number of frames that the limits have sent.
     pub frames_sent: u64,
+    /// The frames of the tallies, if a test checks them.
+    pub frame_log: Option<FrameLog>,
     /// By virtual time in ms, and order.
     planned: BTreeMap<(u64, u64), Planned>,
     order: u64,
@@ -87,7 +94,7 @@ impl LimitCluster {
     pub fn unstarted(count: usize, seed: u64, has_database: bool, start_ms: u64) -> Self {
         let (mut world, shift_ms) = (World::new(count, seed, has_database), start_ms as i64 - EPOCH_MS as i64);
         world.nodes.iter_mut().for_each(|node| (node.process, node.incarnation, node.skew_ms) = (None, 0, shift_ms));
-        (world.notices, world.seeds) = (Some(Vec::new()), (0..count).collect());
+        (world.notices, world.seeds) = (Some(VecDeque::new()), (0..count).collect());
         Self {
             world,
             options: ProcessOptions { capacity: 1_024, strict_limits: None, corrects_clock: true, loses_rights: false },
@@ -106,6 +113,7 @@ impl LimitCluster {
             changed_ms: 0,
             failing_until_ms: 0,
             frames_sent: 0,
+            frame_log: None,
             planned: BTreeMap::new(),
             order: 0,
         }
@@ -165,25 +173,35 @@ impl LimitCluster {
         self.plan(delay_ms, Planned::Request(customer, region));
     }
 
+    /// Has a process polled at this virtual time, and no longer at the one planned before.
+    pub fn poll_at(&mut self, node: usize, due_ms: u64) {
+        self.processes[node].as_mut().unwrap().due_ms = due_ms;
+        self.planned.insert((due_ms, POLL_ORDER + node as u64), Planned::Poll(node, due_ms));
+    }
+
+    /// Has a process polled at this virtual time at the latest.
+    pub fn poll_by(&mut self, node: usize, due_ms: u64) {
+        if due_ms < self.process(node).due_ms {
+            self.poll_at(node, due_ms);
+        }
+    }
+
     pub fn run_ms(&mut self, ms: u64) {
-        let until_ms = self.now_ms() + ms;
+        self.run_until_us((self.now_ms() + ms) * 1_000);
+    }
+
+    pub fn run_until_us(&mut self, until_us: u64) {
         loop {
-            let resumes_ms = |node: usize| self.world.nodes[node].stopped_until_us.div_ceil(1_000);
-            let due = |node: usize| Some((self.processes[node].as_ref()?.due_ms.max(resumes_ms(node)), node));
-            let (poll_ms, node) = self.regions.iter().copied().filter_map(due).min().unwrap_or((u64::MAX, 0));
-            let planned_ms = self.planned.first_key_value().map_or(u64::MAX, |((at_ms, _), _)| *at_ms);
-            let next_ms = poll_ms.min(planned_ms);
-            if let Some(event) = self.world.network.next_event(next_ms.min(until_ms) * 1_000) {
+            let next_us = self.planned.first_key_value().map_or(u64::MAX, |((at_ms, _), _)| at_ms * 1_000);
+            if let Some(event) = self.world.network.next_event(next_us.min(until_us)) {
                 self.world.step(event);
-            } else if next_ms > until_ms {
+            } else if next_us > until_us {
                 return;
-            } else if planned_ms == next_ms {
+            } else {
                 let (_, planned) = self.planned.pop_first().unwrap();
                 self.perform(planned);
-            } else {
-                self.poll(node);
             }
-            for (node, notice) in self.world.notices.replace(Vec::new()).unwrap() {
+            while let Some((node, notice)) = self.world.notices.as_mut().unwrap().pop_front() {
                 if self.processes[node].is_some() {
                     self.on_notice(node, notice);
                 }
@@ -208,6 +226,11 @@ impl LimitCluster {
     fn perform(&mut self, planned: Planned) {
         let (node, job) = match planned {
             Planned::Request(customer, region) => return self.request(customer, region),
+            Planned::Poll(node, at_ms) if self.processes[node].as_ref().is_none_or(|it| it.due_ms != at_ms) => return,
+            Planned::Poll(node, _) if self.is_awake(node) => return self.poll(node),
+            Planned::Poll(node, _) => {
+                return self.poll_at(node, self.world.nodes[node].stopped_until_us.div_ceil(1_000));
+            }
             // The last write of a process may reach the disk, but not after the next start.
             Planned::At(id, node, Job::Write(write))
                 if self.processes[node].is_none() && self.volumes[node].lock().unwrap().writer == Some(id) =>

@@ -8,6 +8,7 @@ mod checks;
 pub mod cluster;
 mod credits;
 mod customers;
+pub mod exchange;
 mod moves;
 mod operator;
 mod oracle;

@@ -1,6 +1,8 @@
 //! The limits of one simulated process: the production state machines, and what their drivers do on a real node.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use tidegate_cluster::core::clock_sync::ClockSync;
@@ -13,7 +15,7 @@ use tidegate_limits::places::{PeerPlaces, Place};
 use tidegate_limits::rights::{
     Now, PROMISE, PersistedShares, Promise, Rights, RightsIdentity, RightsInput, RightsOutput, StoredLeases,
 };
-use tidegate_limits::tally::{PartitionPolicy, Tally, TallyIdentity, TallyInput, TallyOptions, TallyOutput};
+use tidegate_limits::tally::{PartitionPolicy, Tally, TallyIdentity, TallyInput, TallyOptions};
 use tidegate_proto::VersionVector;
 use tidegate_proto::frame::{Frame, extension};
 
@@ -22,7 +24,8 @@ use crate::laws::customers::{Customer, Plan};
 use crate::laws::storage::{Host, StrictWrite, Volume};
 use crate::laws::strict::Stopping;
 use crate::laws::traffic::Waiting;
-use crate::world::{Notice, World};
+use crate::network::links::Transport;
+use crate::world::Notice;
 
 /// Maximum number of counters of a node under random moves.
 pub const CAPACITY: usize = 32;
@@ -71,8 +74,13 @@ pub struct LimitProcess {
     /// By peer: the virtual time at which the last connection opened.
     pub linked_ms: BTreeMap<usize, u64>,
     pub started_ms: u64,
-    /// Time of the next poll.
+    /// Virtual times of the next poll, and of the next one that concerns more than the tally.
     pub due_ms: u64,
+    all_due_ms: u64,
+    /// Whether a request has called the wake-up callback of the counters.
+    pub is_woken: Arc<AtomicBool>,
+    /// A second of monotonic time, and the number of polls of the tally in it.
+    pub tally_polls: (u64, u64),
     check_ms: u64,
     is_skewed: bool,
     peers: Vec<KeeperPeer>,
@@ -105,6 +113,9 @@ impl LimitCluster {
         let loaded = LoadedCounts::new(Volume::books(&counts), options, now.cluster_ms);
         let (counters, me) = (loaded.counters.clone(), TallyIdentity { node_id: name.clone(), incarnation });
         counters.in_progress().join(&name);
+        let is_woken = Arc::new(AtomicBool::new(false));
+        let flag = is_woken.clone();
+        counters.on_wakeup(Arc::new(move || flag.store(true, Ordering::Relaxed)));
         let options = TallyOptions { budget_per_s: 1_000_000, partition: PartitionPolicy::Redistribute };
         let tally = Tally::new(me.clone(), counters.clone(), options, now.cluster_ms);
         let tally = Arc::new(Mutex::new(TimedTally { tally, now }));
@@ -136,7 +147,10 @@ impl LimitCluster {
             seeks_heir: true,
             linked_ms: BTreeMap::new(),
             started_ms,
-            due_ms: started_ms,
+            due_ms: u64::MAX,
+            all_due_ms: 0,
+            is_woken,
+            tally_polls: (0, 0),
             check_ms: 0,
             is_skewed: false,
             peers: Vec::new(),
@@ -147,9 +161,9 @@ impl LimitCluster {
 
     /// Returns a running process with its time, and has it polled.
     pub fn enter(&mut self, node: usize) -> (&mut LimitProcess, Now) {
-        let (now, now_ms) = (self.now(node), self.now_ms());
-        let process = self.processes[node].as_mut().unwrap();
-        (process.tally.lock().unwrap().now, process.due_ms) = (now, now_ms);
+        self.poll_by(node, self.now_ms());
+        let (now, process) = (self.now(node), self.processes[node].as_mut().unwrap());
+        (process.tally.lock().unwrap().now, process.all_due_ms) = (now, 0);
         (process, now)
     }
 
@@ -159,6 +173,11 @@ impl LimitCluster {
     }
 
     pub fn on_notice(&mut self, node: usize, notice: Notice) {
+        if let Notice::Frame(from, frame) = &notice
+            && let Frame::Counts(counts) = &**frame
+        {
+            return self.receive_counts(node, *from, frame, counts);
+        }
         let (Notice::Connected(from, _) | Notice::Closed(from) | Notice::Frame(from, _) | Notice::Heartbeat(from, ..)) =
             notice;
         let (peer, unix_ms) = (self.world.nodes[from].name.clone(), self.unix_ms(node));
@@ -193,12 +212,11 @@ impl LimitCluster {
                 let Some(promise) = extension(&beat.extensions, PROMISE).and_then(Promise::from_bytes) else { return };
                 RightsInput::Promise { peer, promise }
             }
-            Notice::Frame(_, Frame::Counts(counts)) => {
-                return process.tell_tally(TallyInput::Counts { peer, counts }, now);
-            }
-            Notice::Frame(_, Frame::RightsRequest(request)) => RightsInput::RightsRequest { peer, request },
-            Notice::Frame(_, Frame::RightsGrant(grant)) => RightsInput::RightsGrant { peer, grant },
-            Notice::Frame(..) => return process.tell_tally(TallyInput::CountsPull { peer }, now),
+            Notice::Frame(_, frame) => match Rc::unwrap_or_clone(frame) {
+                Frame::RightsRequest(request) => RightsInput::RightsRequest { peer, request },
+                Frame::RightsGrant(grant) => RightsInput::RightsGrant { peer, grant },
+                _ => return process.tell_tally(TallyInput::CountsPull { peer }, now),
+            },
         };
         self.tell_rights(node, for_rights);
     }
@@ -211,6 +229,17 @@ impl LimitCluster {
 
     /// Does all that is due in a process, and plans the next poll.
     pub fn poll(&mut self, node: usize) {
+        if self.process(node).all_due_ms <= self.now_ms() {
+            self.poll_all(node);
+        } else {
+            self.poll_tally(node);
+        }
+        if let Some(process) = &self.processes[node] {
+            self.poll_at(node, process.all_due_ms.min(self.tally_due_ms(node)));
+        }
+    }
+
+    fn poll_all(&mut self, node: usize) {
         if self.process(node).check_ms <= self.now(node).mono_ms {
             self.check(node);
         }
@@ -227,32 +256,19 @@ impl LimitCluster {
             return;
         }
         let (process, now) = self.enter(node);
-        let tally_ms = process.tally.lock().unwrap().tally.wake_ms().saturating_sub(now.cluster_ms);
         let is_busy = !process.waiting.is_empty() || process.stopping.is_some();
         let wake_ms = process.check_ms.min(process.rights.wake_ms(now)).min(process.keeper.wake_ms(now));
-        process.due_ms +=
-            wake_ms.saturating_sub(now.mono_ms).min(tally_ms).min(if is_busy { 10 } else { CHECK_MS }).max(1);
-    }
-
-    pub fn poll_tally(&mut self, node: usize) {
-        let (process, now) = self.enter(node);
-        let tally = process.tally.clone();
-        let tally = &mut tally.lock().unwrap().tally;
-        let outputs = if tally.wake_ms() <= now.cluster_ms { tally.poll(now.cluster_ms) } else { Vec::new() };
-        for TallyOutput::Send { peers, frame, urgent } in outputs {
-            let send = if urgent { World::send_datagram } else { World::send };
-            peers.iter().for_each(|peer| send(&mut self.world, node, peer, frame.clone()));
-        }
+        let wait_ms = wake_ms.saturating_sub(now.mono_ms).clamp(1, if is_busy { 10 } else { CHECK_MS });
+        process.all_due_ms = process.started_ms + now.mono_ms + wait_ms;
     }
 
     fn perform_rights(&mut self, node: usize, outputs: Vec<RightsOutput>) {
         for output in outputs {
             match output {
-                RightsOutput::Send { peer, frame } => {
-                    let send = if self.options.loses_rights { World::send_datagram } else { World::send };
-                    send(&mut self.world, node, &peer, frame);
-                    self.frames_sent += 1;
+                RightsOutput::Send { peer, frame } if self.options.loses_rights => {
+                    self.send_to_peers(node, &[peer], &frame, Transport::Datagram);
                 }
+                RightsOutput::Send { peer, frame } => self.world.send(node, &peer, frame),
                 RightsOutput::Persist(persisted) => self.begin_write(node, StrictWrite::Shares(persisted.to_text())),
                 RightsOutput::Promise(promise) => self.world.on_member_event(node, MemberEvent::Promise(promise)),
                 RightsOutput::Status(_) => {}

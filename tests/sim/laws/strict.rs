@@ -69,12 +69,17 @@ impl LimitCluster {
         let limits = given.unwrap_or_else(|| strict.map(limit).collect());
         process.rights.set_limits(limits, now);
         self.tell_rights(node, RightsInput::Assignment(assignment));
-        self.tell_rights(node, RightsInput::InUse(true));
+        self.tell_rights(node, RightsInput::InUse(self.has_strict_limits(node)));
+    }
+
+    fn has_strict_limits(&self, node: usize) -> bool {
+        self.options.strict_limits.as_ref().is_none_or(|limits| !limits[node].is_empty())
     }
 
     /// Takes the commands of the operator to remove nodes, and writes the weights that are due.
     pub fn maintain_weights(&mut self, node: usize) {
-        if self.process(node).plans.is_none() || self.process(node).stopping.is_some() {
+        if self.process(node).plans.is_none() || self.process(node).stopping.is_some() || !self.has_strict_limits(node)
+        {
             return;
         }
         let (unix_ms, now_ms, is_serving) = (self.unix_ms(node), self.now_ms(), self.process(node).is_serving());
@@ -108,6 +113,10 @@ impl LimitCluster {
         let Some(stopping) = process.stopping else { return };
         let elapsed_ms = now.mono_ms - stopping.since_ms;
         let step = match stopping.step {
+            Step::Notice if !self.has_strict_limits(node) => {
+                self.enter(node).0.rights.save(now);
+                Step::Save
+            }
             Step::Notice if elapsed_ms >= NOTICE_MS => self.depart(node),
             Step::Departure if process.rights.departure_s().is_some() || elapsed_ms >= STEP_MS => {
                 let (roster, departure_s) = (self.roster(node), process.rights.departure_s());

@@ -2,17 +2,13 @@
 
 use tidegate_limits::counter::Period;
 
+use crate::limits::run::TrafficRun;
 use crate::limits::traffic::{Distribution, Phase, flash, steady};
-use crate::limits::world::{LimitsWorld, LimitsWorldOptions};
 use crate::network::Delays;
 use crate::random::{seeds, some_seeds};
 
 /// A node need not send a count that is at most this fraction of (limit / number of nodes).
 const WITHHELD: f64 = 0.02;
-
-fn new_world(nodes: usize, seed: u64) -> LimitsWorld {
-    LimitsWorld::new(LimitsWorldOptions::new(nodes, seed))
-}
 
 /// Returns traffic of `per_s` requests per second that ends at `end_ms`.
 fn traffic_until(per_s: f64, distribution: Distribution, end_ms: u64) -> Vec<Phase> {
@@ -23,10 +19,10 @@ fn traffic_until(per_s: f64, distribution: Distribution, end_ms: u64) -> Vec<Pha
 /// Checks the count of the current window on each running node. It must be at most the number of admitted requests, and
 /// at least the part of them that was sent to all peers.
 #[track_caller]
-fn assert_equal(world: &mut LimitsWorld, key: usize) {
+fn assert_equal(world: &mut TrafficRun, key: usize) {
     let window = world.window(key);
     let counter_window = (key as u16, window.number);
-    let withheld = WITHHELD * world.keys[key].limit / world.nodes.len() as f64;
+    let withheld = WITHHELD * world.keys[key].limit / world.cluster.processes.len() as f64;
     let most = world.oracle.admitted(counter_window);
     let least = world.oracle.minimum_count(counter_window, withheld as u64);
     for index in world.running() {
@@ -37,7 +33,7 @@ fn assert_equal(world: &mut LimitsWorld, key: usize) {
             (least..=most).contains(&shown),
             "node {index} shows a count of {shown} for key {key}, expected {least} to {most}"
         );
-        if let Some(mirror) = world.oracle.mirror(world.process(index).actor, counter_window) {
+        if let Some(mirror) = world.oracle.mirror(world.actor(index), counter_window) {
             assert_eq!(
                 row.map(|row| row.remote),
                 Some(mirror),
@@ -50,7 +46,7 @@ fn assert_equal(world: &mut LimitsWorld, key: usize) {
 #[test]
 fn restarts_lose_and_duplicate_no_counts() {
     seeds(2, |seed| {
-        let mut world = new_world(5, seed);
+        let mut world = TrafficRun::new(5, seed);
         let key = world.add(Period::Minute, 3_000.0, &traffic_until(200.0, Distribution::Even, 12_000));
         world.run_ms(1_000);
         // Crashes at different points between two transmissions, each followed by 100 ms without the node.
@@ -61,7 +57,7 @@ fn restarts_lose_and_duplicate_no_counts() {
             world.run_ms(100);
             world.start(index);
         }
-        world.run_ms(16_000 - world.network.now_us / 1_000);
+        world.run_ms(16_000 - world.now_us() / 1_000);
         assert_equal(&mut world, key);
     });
 }
@@ -69,9 +65,7 @@ fn restarts_lose_and_duplicate_no_counts() {
 #[test]
 fn counts_are_not_carried_into_the_next_window() {
     seeds(2, |seed| {
-        let mut options = LimitsWorldOptions::new(6, seed);
-        options.delays = Delays::Fixed { rtt_us: 300_000 };
-        let mut world = LimitsWorld::new(options);
+        let mut world = TrafficRun::with_delays(6, seed, Delays::Fixed { rtt_us: 300_000 });
         let key = world.add(Period::Second, 200.0, &steady(600.0, Distribution::Zipf));
         // Frames arrive up to 150 ms after the end of their window, so the counts are checked on both sides of the
         // change.
@@ -101,15 +95,15 @@ fn counts_are_not_carried_into_the_next_window() {
 /// Runs six nodes, of which the last receives `speed` bytes per second (`None`: unlimited). Returns the number of bytes
 /// that the others received, the number of admitted requests that were missing in the counts of two of them, summed
 /// over 24 checks, and the simulation.
-fn run_with_peer_speed(speed: Option<u64>, seed: u64) -> (u64, u64, LimitsWorld) {
+fn run_with_peer_speed(speed: Option<u64>, seed: u64) -> (u64, u64, TrafficRun) {
     const SLOW: usize = 5;
-    let mut world = new_world(6, seed);
+    let mut world = TrafficRun::new(6, seed);
     for _ in 0..12 {
         world.add(Period::Second, 100.0, &steady(60.0, Distribution::Even));
     }
     world.run_ms(3_000);
-    world.network.receive_rates[SLOW] = speed;
-    let before: u64 = world.network.received.iter().take(SLOW).sum();
+    world.network().receive_rates[SLOW] = speed;
+    let before: u64 = world.network().received.iter().take(SLOW).sum();
     let mut lag = 0;
     for _ in 0..24 {
         world.run_ms(333);
@@ -120,7 +114,7 @@ fn run_with_peer_speed(speed: Option<u64>, seed: u64) -> (u64, u64, LimitsWorld)
             }
         }
     }
-    let others = world.network.received.iter().take(SLOW).sum::<u64>() - before;
+    let others = world.network().received.iter().take(SLOW).sum::<u64>() - before;
     (others, lag, world)
 }
 
@@ -141,7 +135,7 @@ fn a_slow_peer_delays_no_other_peer_and_catches_up() {
             "a slow peer delays the counts of the others: {lag} and {lag_beside} missing requests"
         );
         // Once the peer is fast again, it receives the missing counts.
-        world.network.receive_rates[5] = None;
+        world.network().receive_rates[5] = None;
         world.run_ms(2_000);
         let (mut own, mut theirs) = (0, 0);
         for (key, row) in world.reported_counters(5) {
@@ -155,11 +149,11 @@ fn a_slow_peer_delays_no_other_peer_and_catches_up() {
 #[test]
 fn counts_converge_despite_lost_duplicated_and_reordered_frames() {
     seeds(1, |seed| {
-        let mut world = new_world(8, seed);
-        world.oracle.keep_mirrors();
-        world.network.faults.loss = 0.30;
-        world.network.faults.duplication = 0.30;
-        world.network.faults.reordering_us = 300_000;
+        let mut world = TrafficRun::new(8, seed);
+        world.keep_mirrors();
+        world.network().faults.loss = 0.30;
+        world.network().faults.duplication = 0.30;
+        world.network().faults.reordering_us = 300_000;
         let keys: Vec<usize> = (0..4)
             .map(|number| {
                 world.add(
@@ -179,19 +173,19 @@ fn counts_converge_despite_lost_duplicated_and_reordered_frames() {
 #[test]
 fn counts_converge_within_1_s_after_a_partition() {
     seeds(1, |seed| {
-        let mut world = new_world(8, seed);
+        let mut world = TrafficRun::new(8, seed);
         let (one, other): (Vec<usize>, Vec<usize>) = (0..8).partition(|index| index % 2 == 0);
         let keys: Vec<usize> = (0..12)
             .map(|_| world.add(Period::Hour, 1_000.0, &traffic_until(4.0, Distribution::Even, 60_000)))
             .collect();
         world.run_ms(10_000);
-        world.partition(&[&one, &other]);
+        world.cluster.world.partition(&[&one, &other]);
         world.run_ms(60_000);
-        world.heal();
-        let before = world.network.received.clone();
+        world.network().faults.cuts.clear();
+        let before = world.network().received.clone();
         let healed = ms_until_equal(&mut world, &keys, 1_000);
         world.run_ms(1_000 - healed.min(1_000));
-        let most = (0..8).map(|index| world.network.received[index] - before[index]).max().unwrap_or(0);
+        let most = (0..8).map(|index| world.network().received[index] - before[index]).max().unwrap_or(0);
         let state = world.oracle.state_len(world.window(0).number);
         println!(
             "8 nodes, partition of 60 s: equal after {healed} ms, at most {most} bytes received by a node, state of {state} bytes"
@@ -202,7 +196,7 @@ fn counts_converge_within_1_s_after_a_partition() {
 }
 
 /// Returns the time in ms until all nodes have the counts of all keys. Panics if this takes longer than `most_ms`.
-fn ms_until_equal(world: &mut LimitsWorld, keys: &[usize], most_ms: u64) -> u64 {
+fn ms_until_equal(world: &mut TrafficRun, keys: &[usize], most_ms: u64) -> u64 {
     for ms in (0..most_ms).step_by(10) {
         if keys.iter().all(|key| is_equal(world, *key)) {
             return ms;
@@ -213,19 +207,20 @@ fn ms_until_equal(world: &mut LimitsWorld, keys: &[usize], most_ms: u64) -> u64 
     most_ms
 }
 
-fn is_equal(world: &mut LimitsWorld, key: usize) -> bool {
+fn is_equal(world: &mut TrafficRun, key: usize) -> bool {
     let number = world.window(key).number;
-    let withheld = WITHHELD * world.keys[key].limit / world.nodes.len() as f64;
+    let withheld = WITHHELD * world.keys[key].limit / world.cluster.processes.len() as f64;
     let least = world.oracle.minimum_count((key as u16, number), withheld as u64);
     world
         .running()
+        .into_iter()
         .all(|index| world.reported_counters(index).get(&(key as u16)).map_or(0, |row| row.own + row.remote) >= least)
 }
 
 #[test]
 fn windows_are_correct_despite_wrong_and_stepping_clocks() {
     seeds(2, |seed| {
-        let mut world = new_world(6, seed);
+        let mut world = TrafficRun::new(6, seed);
         for (index, skew_ms) in [-2_000, -700, 0, 40, 900, 2_000].into_iter().enumerate() {
             world.set_clock(index, skew_ms);
         }
@@ -265,17 +260,17 @@ fn windows_are_correct_despite_wrong_and_stepping_clocks() {
 fn a_joining_node_receives_at_most_twice_the_state() {
     seeds(1, |seed| {
         const COUNT: usize = 35;
-        let mut world = new_world(COUNT, seed);
+        let mut world = TrafficRun::new(COUNT, seed);
         world.crash(COUNT - 1);
         let keys: Vec<usize> = (0..10)
             .map(|_| world.add(Period::Hour, 1_000.0, &traffic_until(60.0, Distribution::Even, 3_000)))
             .collect();
         world.run_ms(9_000);
-        let before = world.network.received[COUNT - 1];
+        let before = world.network().received[COUNT - 1];
         world.start(COUNT - 1);
         let joined = ms_until_equal(&mut world, &keys, 2_000);
         world.run_ms(3_000 - joined);
-        let got = world.network.received[COUNT - 1] - before;
+        let got = world.network().received[COUNT - 1] - before;
         let state = world.oracle.state_len(world.window(0).number);
         println!("35 nodes, one joins: equal after {joined} ms, {got} bytes received, state of {state} bytes");
         assert!(got <= 2 * state, "{got} bytes for a state of {state}");
@@ -285,11 +280,11 @@ fn a_joining_node_receives_at_most_twice_the_state() {
 #[test]
 fn a_limit_that_changes_within_a_window_is_enforced() {
     seeds(1, |seed| {
-        let mut world = new_world(5, seed);
+        let mut world = TrafficRun::new(5, seed);
         let key = world.add(Period::Minute, 600.0, &steady(30.0, Distribution::Zipf));
         world.run_ms(10_000);
         let counter_window = (key as u16, world.window(key).number);
-        let change = |world: &mut LimitsWorld, limit: f64| {
+        let change = |world: &mut TrafficRun, limit: f64| {
             // Nodes receive the new limit at different times, and exchange counts in the meantime.
             for index in 0..5 {
                 world.keys[key].limit_at.insert((index * 3) % 5, limit);
@@ -317,8 +312,8 @@ fn a_limit_that_changes_within_a_window_is_enforced() {
 fn traffic_near_the_limit_is_admitted_accurately() {
     for factor in [1.0, 1.1] {
         seeds(1, |seed| {
-            let mut world = new_world(8, seed);
-            world.network.faults.loss = 0.01;
+            let mut world = TrafficRun::new(8, seed);
+            world.network().faults.loss = 0.01;
             let key = world.add(Period::Second, 1_000.0, &steady(factor * 1_000.0, Distribution::Zipf));
             world.run_ms(10_010);
             let windows = world.oracle.windows(key as u16);
@@ -337,7 +332,7 @@ fn traffic_near_the_limit_is_admitted_accurately() {
 }
 
 /// Runs to the start of the next window of a key.
-fn run_to_next_window(world: &mut LimitsWorld, key: usize) {
+fn run_to_next_window(world: &mut TrafficRun, key: usize) {
     let end_ms = world.window(key).end_s() * 1_000;
     world.run_ms(end_ms - world.unix_us() / 1_000);
 }
@@ -345,10 +340,10 @@ fn run_to_next_window(world: &mut LimitsWorld, key: usize) {
 #[test]
 fn a_limit_holds_between_two_nodes_without_a_connection() {
     some_seeds(1..=1, 3, |seed| {
-        let mut world = new_world(5, seed);
+        let mut world = TrafficRun::new(5, seed);
         let key = world.add(Period::Minute, 600.0, &[]);
         world.run_ms(2_000);
-        world.cut(0, 1);
+        world.network().faults.cuts.insert((0, 1));
         world.run_ms(10_000);
         run_to_next_window(&mut world, key);
         let window = (key as u16, world.window(key).number);
@@ -366,9 +361,7 @@ fn a_limit_holds_between_two_nodes_without_a_connection() {
 fn a_rush_on_several_nodes_hardly_exceeds_a_limit_that_nobody_has_used() {
     let admitted: Vec<u64> = (0..10)
         .map(|seed| {
-            let mut options = LimitsWorldOptions::new(3, seed);
-            options.delays = Delays::Fixed { rtt_us: 100_000 };
-            let mut world = LimitsWorld::new(options);
+            let mut world = TrafficRun::with_delays(3, seed, Delays::Fixed { rtt_us: 100_000 });
             let rush = flash(0.0, 600.0, &Distribution::Even, 3_000_000, 3_500_000);
             let key = world.add(Period::Hour, 100.0, &rush);
             world.run_ms(10_000);
@@ -383,7 +376,7 @@ fn a_rush_on_several_nodes_hardly_exceeds_a_limit_that_nobody_has_used() {
 #[test]
 fn a_node_that_leaves_reports_all_its_counts() {
     seeds(5, |seed| {
-        let mut world = new_world(5, seed);
+        let mut world = TrafficRun::new(5, seed);
         let keys: Vec<usize> = (0..20).map(|_| world.add(Period::Minute, 3_000.0, &[])).collect();
         world.run_ms(2_000);
         for _ in 0..200 {
@@ -392,7 +385,7 @@ fn a_node_that_leaves_reports_all_its_counts() {
             let pause_ms = world.random.between(0, 30);
             world.run_ms(pause_ms);
         }
-        world.leave(2);
+        world.cluster.begin_stop(2);
         world.run_ms(500);
         for key in keys {
             let admitted = world.oracle.admitted((key as u16, world.window(key).number));
@@ -406,7 +399,7 @@ fn a_node_that_leaves_reports_all_its_counts() {
 
 #[test]
 fn other_nodes_know_a_considerable_part_of_a_limit_after_1_s() {
-    let mut world = new_world(5, 1);
+    let mut world = TrafficRun::new(5, 1);
     let keys = [Period::Minute, Period::Hour, Period::Day].map(|period| (period, world.add(period, 100.0, &[])));
     world.run_ms(2_000);
     for _ in 0..12 {

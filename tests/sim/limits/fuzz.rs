@@ -7,7 +7,7 @@ use tidegate_limits::counter::{Consistency, CounterOptions, Counters, Limit, Per
 use tidegate_limits::tally::{PartitionPolicy, Tally, TallyIdentity, TallyInput, TallyOptions};
 use tidegate_proto::frame::{COUNT_MAX, Counts, PERIODS, Slot, SlotGroup};
 
-use crate::limits::process::START_MS;
+use crate::limits::run::START_MS;
 
 const CAPACITY: usize = 256;
 /// Maximum number of frames that one poll may return.

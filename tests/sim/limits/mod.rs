@@ -1,5 +1,4 @@
-//! Simulation of rate limits that the whole cluster shares: the production counters and their synchronization with a
-//! virtual clock.
+//! Accuracy of the rate limits that the whole cluster shares, under generated traffic on the cluster of `laws`.
 //!
 //! `SEED=7 cargo test --test sim limits_failures::NAME` repeats a run that a failure named. The program
 //! `tidegate-bench-limits` runs the same code, and prints a row for each scenario of `table`.
@@ -12,9 +11,8 @@
 #[allow(dead_code, reason = "`tidegate-bench-limits` has no sliding windows")]
 pub mod central;
 pub mod oracle;
-pub mod process;
+pub mod run;
 pub mod scenario;
 pub mod table;
 pub mod trace;
 pub mod traffic;
-pub mod world;

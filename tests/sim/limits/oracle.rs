@@ -2,7 +2,7 @@
 //!
 //! The true count of each key and window is a `crdts::GCounter` with one actor per process. Each slot that a node sends
 //! is checked: a process's own slot never decreases, and no slot exceeds the requests that its process admitted in that
-//! window. The usage returned to clients never falls within a window. With [`LimitsOracle::keep_mirrors`], the oracle
+//! window. The usage returned to clients never falls within a window. With `TrafficRun::keep_mirrors`, the oracle
 //! also merges all slots that each process receives into a second counter, for comparison.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -12,11 +12,11 @@ use crdts::{CmRDT, Dot, GCounter};
 /// Encoded size of one slot in bytes: key, demand and count.
 const SLOT_LEN: u64 = 12;
 
-/// A process, identified by the index of its node and the number of its start.
+/// A process, identified by the index of its node and its incarnation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Actor {
     pub node: u16,
-    pub run: u16,
+    pub incarnation: u64,
 }
 
 /// A counter: index of its key in the simulation, and number of its window.
@@ -77,21 +77,11 @@ pub struct LimitsOracle {
     /// Last value of each process's own slots that was sent to all its peers.
     sent_to_all: HashMap<(Actor, CounterWindow), u64>,
     last_usages: HashMap<(Actor, u16), LastUsage>,
-    /// For each process and window, all slots that the process has received, merged. `None` unless
-    /// [`LimitsOracle::keep_mirrors`] was called.
-    mirrors: Option<HashMap<(Actor, CounterWindow), GCounter<Actor>>>,
+    /// For each process and window, all slots that the process has received, merged.
+    mirrors: HashMap<(Actor, CounterWindow), GCounter<Actor>>,
 }
 
 impl LimitsOracle {
-    /// Starts to merge the slots that each process receives. Must be called before the simulation runs.
-    pub fn keep_mirrors(&mut self) {
-        self.mirrors = Some(HashMap::new());
-    }
-
-    pub fn has_mirrors(&self) -> bool {
-        self.mirrors.is_some()
-    }
-
     /// Records a decision, and checks the usage that the node reports with it.
     pub fn decided(&mut self, decision: &Decision) {
         let Decision { actor, key, window, true_window, admitted, usage, .. } = *decision;
@@ -176,14 +166,12 @@ impl LimitsOracle {
 
     /// Records that `receiver` has received a slot of `actor`.
     pub fn received(&mut self, receiver: Actor, actor: Actor, counter_window: CounterWindow, count: u64) {
-        if let Some(mirrors) = self.mirrors.as_mut() {
-            mirrors.entry((receiver, counter_window)).or_default().apply(Dot::new(actor, count));
-        }
+        self.mirrors.entry((receiver, counter_window)).or_default().apply(Dot::new(actor, count));
     }
 
     /// Returns the sum of all slots that `receiver` has received, without its own.
     pub fn mirror(&self, receiver: Actor, counter_window: CounterWindow) -> Option<u64> {
-        let mirror = self.mirrors.as_ref()?.get(&(receiver, counter_window))?;
+        let mirror = self.mirrors.get(&(receiver, counter_window))?;
         let own = mirror.inc(receiver).counter - 1;
         Some(u64::try_from(mirror.read()).expect("a sum that fits") - own)
     }

@@ -11,9 +11,9 @@ use std::time::Instant;
 
 use tidegate_limits::counter::Period;
 
+use crate::limits::run::TrafficRun;
 use crate::limits::trace;
 use crate::limits::traffic::{Distribution, Phase, flash, moving, steady};
-use crate::limits::world::{LimitsWorld, LimitsWorldOptions};
 use crate::network::Delays;
 
 /// Rate of requests before a flash crowd, divided by the limit.
@@ -130,10 +130,8 @@ impl Scenario {
 
     pub fn run(&self, seed: u64) -> ScenarioResult {
         let began = Instant::now();
-        let mut options = LimitsWorldOptions::new(self.nodes, seed);
-        options.delays = self.delays;
-        let mut world = LimitsWorld::new(options);
-        world.network.faults.loss = self.loss;
+        let mut world = TrafficRun::with_delays(self.nodes, seed, self.delays);
+        world.network().faults.loss = self.loss;
         if let Disturbance::Skew(most_ms) = self.disturbance {
             for index in 0..self.nodes {
                 let skew_ms = world.random.between(0, 2 * most_ms) as i64 - most_ms as i64;
@@ -141,7 +139,7 @@ impl Scenario {
             }
         }
         if self.disturbance == Disturbance::Slow {
-            world.network.receive_rates[self.nodes / 2] = Some(10_000);
+            world.network().receive_rates[self.nodes / 2] = Some(10_000);
         }
         let windows = match self.pattern {
             TrafficPattern::Flash(_) => WINDOWS_BEFORE_FLASH + FLASH_INTERVAL * (self.windows + 1),
@@ -161,7 +159,7 @@ impl Scenario {
             self.disturb(&mut world, window, windows);
             let end_us = (window + 1) * self.length_us();
             // Slightly beyond the end of the window, for nodes with slow clocks.
-            let rest_ms = (end_us + 5_000).saturating_sub(world.network.now_us) / 1_000;
+            let rest_ms = (end_us + 5_000).saturating_sub(world.now_us()) / 1_000;
             trace::run(&mut world, rest_ms);
             if began.elapsed().as_secs() >= 60 {
                 eprintln!("{}: {} of {windows} windows after {:.0?}", self.name, window + 1, began.elapsed());
@@ -174,7 +172,7 @@ impl Scenario {
     }
 
     /// Returns the traffic of each key.
-    fn phases(&self, windows: u64, world: &mut LimitsWorld) -> Vec<Vec<Phase>> {
+    fn phases(&self, windows: u64, world: &mut TrafficRun) -> Vec<Vec<Phase>> {
         let length_us = self.length_us();
         let limit_per_s = self.limit * 1e6 / length_us as f64;
         let per_s = self.factor * limit_per_s;
@@ -200,7 +198,7 @@ impl Scenario {
         }
     }
 
-    fn disturb(&self, world: &mut LimitsWorld, window: u64, windows: u64) {
+    fn disturb(&self, world: &mut TrafficRun, window: u64, windows: u64) {
         let steady = window >= self.warm_up();
         match self.disturbance {
             Disturbance::Restarts if steady && window.is_multiple_of(2) => {
@@ -215,20 +213,20 @@ impl Scenario {
                 let index = ((window - self.warm_up()) % self.nodes as u64) as usize;
                 let moment_ms = world.random.between(0, 400);
                 world.run_ms(moment_ms);
-                world.leave(index);
+                world.cluster.begin_stop(index);
                 world.run_ms(500);
                 world.start(index);
             }
             Disturbance::Partition if window == windows / 3 => {
                 let (one, other): (Vec<usize>, Vec<usize>) = (0..self.nodes).partition(|index| index % 2 == 0);
-                world.partition(&[&one, &other]);
+                world.cluster.world.partition(&[&one, &other]);
             }
-            Disturbance::Partition if window == 2 * windows / 3 => world.heal(),
+            Disturbance::Partition if window == 2 * windows / 3 => world.network().faults.cuts.clear(),
             _ => {}
         }
     }
 
-    fn measure(&self, world: &LimitsWorld) -> ScenarioResult {
+    fn measure(&self, world: &TrafficRun) -> ScenarioResult {
         let mut result = ScenarioResult { requests: world.oracle.decisions, ..ScenarioResult::default() };
         let flash = matches!(self.pattern, TrafficPattern::Flash(_));
         let began = world.first_window(self.period) as u64;
@@ -258,12 +256,12 @@ impl Scenario {
                 result.summed_overshoot.push(sum);
             }
         }
-        let seconds = world.network.now_us as f64 / 1e6;
+        let seconds = world.now_us() as f64 / 1e6;
         let nodes = self.nodes as f64;
         result.simulated_s = seconds;
-        result.bytes_per_s = world.network.bytes.iter().sum::<u64>() as f64 / nodes / seconds;
-        result.bytes_per_s_max = world.network.bytes.iter().copied().max().unwrap_or(0) as f64 / seconds;
-        result.frames_per_s = world.frames_sent as f64 / nodes / seconds;
+        result.bytes_per_s = world.cluster.world.network.bytes.iter().sum::<u64>() as f64 / nodes / seconds;
+        result.bytes_per_s_max = world.cluster.world.network.bytes.iter().copied().max().unwrap_or(0) as f64 / seconds;
+        result.frames_per_s = world.cluster.frames_sent as f64 / nodes / seconds;
         result
     }
 }

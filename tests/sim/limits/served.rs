@@ -2,19 +2,18 @@
 
 use tidegate_limits::counter::{AnyPeriod, Period};
 
-use crate::limits::world::{LimitsWorld, LimitsWorldOptions};
+use crate::limits::run::TrafficRun;
 use crate::network::Delays;
 
 /// Returns five connected nodes with one limit, at the start of a second.
-fn five_nodes(period: impl Into<AnyPeriod>, limit: f64) -> LimitsWorld {
-    let options = LimitsWorldOptions { delays: Delays::Fixed { rtt_us: 150_000 }, ..LimitsWorldOptions::new(5, 1) };
-    let mut world = LimitsWorld::new(options);
+fn five_nodes(period: impl Into<AnyPeriod>, limit: f64) -> TrafficRun {
+    let mut world = TrafficRun::with_delays(5, 1, Delays::Fixed { rtt_us: 150_000 });
     world.add(period, limit, &[]);
     world.run_ms(3_000);
     world
 }
 
-fn send(world: &mut LimitsWorld, node: usize, requests: u64, pause_ms: u64) {
+fn send(world: &mut TrafficRun, node: usize, requests: u64, pause_ms: u64) {
     for _ in 0..requests {
         world.decide_request(node, 0);
         world.run_ms(pause_ms);
@@ -22,7 +21,7 @@ fn send(world: &mut LimitsWorld, node: usize, requests: u64, pause_ms: u64) {
 }
 
 /// Lets the waiting requests end. Returns the numbers of admitted and of refused requests.
-fn outcome(world: &mut LimitsWorld) -> (u64, u64) {
+fn outcome(world: &mut TrafficRun) -> (u64, u64) {
     world.run_ms(2_100);
     world.oracle.windows(0).iter().fold((0, 0), |sum, (_, totals)| (sum.0 + totals.admitted, sum.1 + totals.refused))
 }

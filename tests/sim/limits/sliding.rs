@@ -15,9 +15,8 @@ use tidegate_proto::kind::FrameKind;
 use uuid::Uuid;
 
 use crate::limits::central::CentralCounter;
-use crate::limits::process::START_MS;
+use crate::limits::run::{START_MS, TrafficRun};
 use crate::limits::traffic::{Distribution, Phase};
-use crate::limits::world::{LimitsWorld, LimitsWorldOptions};
 use crate::random::seeds;
 
 /// Time at which the requests begin; the nodes have connected by then.
@@ -47,9 +46,9 @@ const REGIONS: Run = Run {
 const SMALL: Run = Run { nodes: 4, limit: 200.0, factor: 5.0, windows: 4, ..REGIONS };
 
 impl Run {
-    fn start(&self, seed: u64) -> LimitsWorld {
-        let mut world = LimitsWorld::new(LimitsWorldOptions::new(self.nodes, seed));
-        world.network.faults.loss = 0.01;
+    fn start(&self, seed: u64) -> TrafficRun {
+        let mut world = TrafficRun::new(self.nodes, seed);
+        world.network().faults.loss = 0.01;
         let per_s = self.factor * self.limit / self.length_s as f64;
         let phase =
             |from_us, per_s| Phase { from_us, per_s, distribution: self.distribution.clone(), reshuffles: false };
@@ -65,7 +64,7 @@ impl Run {
         world.run_ms(self.windows * self.length_s * 1_000 - 1);
         let errors = errors_in(&world);
         let bytes_per_s =
-            world.network.bytes.iter().sum::<u64>() * 1_000_000 / world.network.now_us / self.nodes as u64;
+            world.cluster.world.network.bytes.iter().sum::<u64>() * 1_000_000 / world.now_us() / self.nodes as u64;
         let percents: Vec<_> = errors.iter().map(|error| format!("{:+.1}", error * 100.0)).collect();
         println!("{self:?}: errors in % {}; {bytes_per_s} bytes/s per node", percents.join(" "));
         errors
@@ -82,7 +81,7 @@ impl Run {
     }
 }
 
-fn errors_in(world: &LimitsWorld) -> Vec<f64> {
+fn errors_in(world: &TrafficRun) -> Vec<f64> {
     let key = &world.keys[0];
     let windows = key.central.iter().flat_map(|central| central.windows.values());
     let used = windows.filter(|window| window.admitted + window.admitted_by_cluster > 0);
@@ -111,7 +110,7 @@ fn restarted_nodes_get_the_previous_window() {
             assert!((0..50).all(|_| world.decide_request(node, 0)));
         }
         world.run_ms(2_500);
-        world.leave(0);
+        world.cluster.begin_stop(0);
         world.run_ms(500);
         world.start(0);
         world.run_ms(4_000);

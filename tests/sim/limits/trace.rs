@@ -5,16 +5,15 @@
 //! window until the limit was reached, and the nodes that admitted more requests afterwards. `TRACE=2` adds, for every
 //! 10 ms of virtual time, the difference between the nodes' estimates and the true count.
 
-use crate::limits::process::START_MS;
+use crate::limits::run::{START_MS, TrafficRun};
 use crate::limits::scenario::Scenario;
-use crate::limits::world::LimitsWorld;
 
 /// Maximum number of nodes listed per window.
 const SHOWN: usize = 6;
 const STEP_MS: u64 = 10;
 
 /// Runs the simulation for `ms`.
-pub fn run(world: &mut LimitsWorld, ms: u64) {
+pub fn run(world: &mut TrafficRun, ms: u64) {
     if std::env::var("TRACE").is_ok_and(|level| level == "2") {
         for _ in 0..ms / STEP_MS {
             world.run_ms(STEP_MS);
@@ -27,7 +26,7 @@ pub fn run(world: &mut LimitsWorld, ms: u64) {
 }
 
 /// Prints by how much the nodes' estimates for the first key differ from the true count: minimum, maximum and mean.
-fn print_estimates(world: &mut LimitsWorld) {
+fn print_estimates(world: &mut TrafficRun) {
     let window = world.window(0);
     let truth = world.oracle.admitted((0, window.number)) as f64;
     let into_ms = world.unix_us() / 1_000 - window.start_s() * 1_000;
@@ -51,13 +50,13 @@ fn print_estimates(world: &mut LimitsWorld) {
     }
 }
 
-pub fn print(scenario: &Scenario, world: &LimitsWorld) {
+pub fn print(scenario: &Scenario, world: &TrafficRun) {
     if std::env::var_os("TRACE").is_none() {
         return;
     }
     println!(
         "{}: {} messages, {} decisions, {} in another window than the true one",
-        scenario.name, world.frames_sent, world.oracle.decisions, world.oracle.wrong_window_decisions
+        scenario.name, world.cluster.frames_sent, world.oracle.decisions, world.oracle.wrong_window_decisions
     );
     for key in 0..world.keys.len() {
         for (number, totals) in world.oracle.windows(key as u16) {

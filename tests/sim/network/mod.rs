@@ -1,10 +1,10 @@
-//! The network and the clock of all simulations: one queue of messages and timers in virtual time. A seed
+//! The network and the clock of the simulation: one queue of messages and timers in virtual time. A seed
 //! determines how long each message takes, and whether it is lost or duplicated. Links between nodes can be cut.
 //!
-//! A world sends messages, sets timers, and handles the events that [`Network::next_event`] returns. The order of the
+//! The world sends messages, sets timers, and handles the events that [`Network::next_event`] returns. The order of the
 //! random draws is part of a run: the published figures and the seeds that tests name depend on it.
 
-mod event_queue;
+pub mod event_queue;
 pub mod links;
 pub mod regions;
 
@@ -40,7 +40,7 @@ pub struct Network<M, T> {
     pub bytes: Vec<u64>,
     /// Encoded length of all frames sent to each node, in bytes.
     pub received: Vec<u64>,
-    /// Both directions of all connections, by sender and receiver.
+    /// By sender and receiver.
     links: Vec<Vec<Link>>,
     /// Frames on streams that wait until a cut ends, by (sender, receiver).
     held: BTreeMap<(usize, usize), Vec<M>>,
@@ -60,7 +60,7 @@ pub enum Delays {
     Regions { stretch: u64 },
     /// All round trips are equal.
     Fixed { rtt_us: u64 },
-    /// The mean round trip. [`Network::send_unreliably`] delays each message by a random time up to this.
+    /// The mean round trip. Each packet is delayed by a random time up to this.
     Random { rtt_ms: u64 },
 }
 
@@ -77,7 +77,7 @@ pub struct Faults {
 }
 
 impl<M: Clone, T> Network<M, T> {
-    /// Creates a network of `count` nodes without faults or connections, at time 0.
+    /// Creates a network of `count` nodes without faults, at time 0.
     pub fn new(count: usize, delays: Delays, seed: u64) -> Self {
         Self {
             now_us: 0,
@@ -136,22 +136,6 @@ impl<M: Clone, T> Network<M, T> {
         self.deliver_after(delay_us, from, to, message);
     }
 
-    /// Sends a message that may be lost, and whose duplicate may arrive up to 30 s later: after a restart, or in
-    /// another window. Delays are whole milliseconds.
-    pub fn send_unreliably(&mut self, from: usize, to: usize, message: M) {
-        if self.is_cut(from, to) || self.random.chance(self.faults.loss) {
-            return;
-        }
-        for copy in 0..=u64::from(self.random.chance(self.faults.duplication)) {
-            let delay_ms = match self.delays {
-                Delays::Random { rtt_ms } => self.random.between(1, rtt_ms.max(1)),
-                Delays::Regions { .. } | Delays::Fixed { .. } => self.rtt_us(from, to) / 2_000,
-            };
-            let late_ms = if copy > 0 { self.random.between(0, 30_000) } else { 0 };
-            self.deliver_after((delay_ms + late_ms) * 1_000, from, to, message.clone());
-        }
-    }
-
     /// Draws the travel time of a message whose lost packets are retransmitted.
     pub fn reliable_delay_us(&mut self, from: usize, to: usize) -> u64 {
         self.packet_delay_us(from, to) + self.retransmissions_us(self.rtt_us(from, to))
@@ -183,7 +167,12 @@ impl<M: Clone, T> Network<M, T> {
     }
 
     fn packet_delay_us(&mut self, from: usize, to: usize) -> u64 {
-        self.rtt_us(from, to) / 2 + self.random.between(0, JITTER_US)
+        match self.delays {
+            Delays::Random { rtt_ms } => self.random.between(0, rtt_ms * 1_000),
+            Delays::Regions { .. } | Delays::Fixed { .. } => {
+                self.rtt_us(from, to) / 2 + self.random.between(0, JITTER_US)
+            }
+        }
     }
 
     /// Draws the time that lost packets add, `each_us` for each.
@@ -223,7 +212,6 @@ mod tests {
     fn network(seed: u64, faults: Faults) -> Numbers {
         let mut network = Network::new(2, Delays::Fixed { rtt_us: RTT_US }, seed);
         network.faults = faults;
-        network.connect(0, 1);
         network
     }
 
@@ -248,7 +236,6 @@ mod tests {
 
     const RELIABLY: fn(&mut Numbers, u64) = |network, number| network.send_reliably(0, 1, number);
     const UNORDERED: fn(&mut Numbers, u64) = |network, number| network.send_unordered(0, 1, number);
-    const UNRELIABLY: fn(&mut Numbers, u64) = |network, number| network.send_unreliably(0, 1, number);
     const STREAM: fn(&mut Numbers, u64) = |network, number| _ = network.send(0, 1, number, 100, Transport::Stream);
     const DATAGRAM: fn(&mut Numbers, u64) = |network, number| _ = network.send(0, 1, number, 100, Transport::Datagram);
 
@@ -273,7 +260,6 @@ mod tests {
             (RELIABLY, (false, false, true)),
             (UNORDERED, (false, true, true)),
             (DATAGRAM, (true, true, true)),
-            (UNRELIABLY, (true, true, true)),
         ] {
             let numbers = arrivals(&mut network(1, lossy()), send);
             let distinct = BTreeSet::from_iter(&numbers).len();
@@ -287,12 +273,12 @@ mod tests {
     fn a_cut_drops_packets_in_one_direction_and_holds_a_stream_back() {
         let mut network = network(1, Faults { cuts: [(0, 1)].into(), ..lossy() });
         assert!(!network.is_cut(1, 0) && network.is_separated(1, 0));
-        for send in [DATAGRAM, UNRELIABLY, STREAM] {
+        for send in [DATAGRAM, STREAM] {
             assert!(arrivals(&mut network, send).is_empty());
         }
         assert!(!network.send(0, 1, 200, 100, Transport::Stream), "the stream is full");
         network.faults.cuts.clear();
-        network.resume(0, 1);
+        network.resume(0);
         assert_eq!(drain(&mut network), [0, 1]);
     }
 

@@ -228,9 +228,7 @@ fn check_changes(seed: u64) {
 
 #[test]
 fn a_changed_limit_holds_once_all_nodes_have_it_and_can_be_used_up() {
-    some_seeds(1..=1, 4, check_changes);
-    // In these runs, frames with a lower limit arrive after the last raise.
-    [1_160, 2_714].into_iter().for_each(check_changes);
+    some_seeds(1..=3, 6, check_changes);
 }
 
 #[test]
