@@ -197,7 +197,7 @@ fn a_quota_is_whole_after_restarts_and_departures() {
 
 /// Raises and lowers a limit under load, while frames are lost and overtake each other. No request may pass beyond the
 /// greatest limit that a node has at that moment, and in the end the latest limit is used up, and no
-/// node is left with another limit or with rights that a debt needs.
+/// node shows another limit or a remaining request.
 fn check_changes(seed: u64) {
     let mut random = Random(seed);
     let (mut limit, loss) = ([16.0, 48.0, 640.0][random.below(3)], [0.0, 0.1][random.below(2)]);

@@ -84,6 +84,8 @@ impl Rights {
         let mut rows = strict_usage(&self.counters, max, now.cluster_ms);
         for row in &mut rows {
             let window = Window::at(row.period, row.window_start_s);
+            // After a limit was lowered, a node may have rights that the debts of its peers need.
+            row.remaining = row.remaining.min(self.counters.strict().left(row.key, window, row.limit, now.cluster_ms));
             row.sources = u32::try_from(self.transfers.partners(row.key, window)).unwrap_or(u32::MAX);
         }
         rows

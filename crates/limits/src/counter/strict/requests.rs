@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use crate::counter::any_period::AnyPeriod;
 use crate::counter::calendar::{AnyWindow, Window};
-use crate::counter::keys::key_of;
+use crate::counter::keys::{key_of, subject_of};
 use crate::counter::limit::{Limit, Verdict};
 use crate::counter::period::Consistency;
 use crate::counter::strict::StrictCounters;
@@ -131,6 +131,15 @@ impl StrictCounters {
     ) -> WindowRights<AnyPeriod> {
         let limit = self.window_limit(subject, period, limit, unix_ms);
         self.shard_of(subject.hash).rights_with(limit.key(), limit.window, subject.family, limit.rights())
+    }
+
+    /// Returns how many requests the reported counts leave of the base rights of a counter, and of its credits.
+    pub(crate) fn left(&self, key: u64, window: AnyWindow, base_rights: u64, now_ms: u64) -> u64 {
+        let unix_ms = self.carryover.estimated.as_ref().map_or(now_ms, |it| it.parameters.unix_ms(now_ms));
+        let subject = subject_of(key, window.period);
+        let (_, credit) = self.carryover.ordinary_count(subject, window, unix_ms);
+        let counted = self.carryover.strict_count(subject, Consistency::Cluster, window.period, unix_ms);
+        base_rights.saturating_add(credit).saturating_sub(counted)
     }
 
     pub(super) fn cluster_ms(&self, unix_ms: u64) -> u64 {
