@@ -17,10 +17,6 @@ impl LimitCluster {
     /// Records the copies that are owed by now. To be called before the nodes or the faults change.
     pub fn owe_copies(&mut self) {
         let (quiet_ms, true_ms) = (self.now_ms() - self.changed_ms, self.true_ms());
-        for node in self.running() {
-            let now_ms = if self.process(node).is_serving() { self.now(node).cluster_ms } else { 0 };
-            self.oracle.reached_ms.entry(node).and_modify(|it| *it = now_ms.max(*it)).or_insert(now_ms);
-        }
         let is_old = |it: &Admission, age_ms: u64| it.decision.at_ms + age_ms <= true_ms;
         for node in self.running().into_iter().filter(|_| quiet_ms >= REPORT_MS) {
             let (id, holders) = (self.process(node).id, self.reached_from(node));
@@ -61,19 +57,20 @@ impl LimitCluster {
         let (true_ms, is_quiet) = (self.true_ms(), self.now_ms() - self.changed_ms >= REPORT_MS);
         for customer in Customer::ALL.into_iter().filter(|it| is_quiet && it.period().is_lasting()) {
             let nodes = self.owing(customer, Consistency::Cluster);
-            for (node, peer) in nodes.iter().flat_map(|node| nodes.iter().map(|peer| (*node, *peer))) {
-                let (id, key) = (self.process(node).id, self.process(peer).counters.hash_key());
+            for node in nodes.iter().copied() {
+                let (me, key) = (Holder::Process(self.process(node).id), self.process(node).counters.hash_key());
                 let owed =
-                    self.oracle.admitted(customer, self.window(peer, customer), |Admission { decision, .. }| {
-                        (decision.process, decision.key, decision.plan.consistency) == (id, key, Consistency::Cluster)
+                    self.oracle.admitted(customer, self.window(node, customer), |Admission { decision, .. }| {
+                        (decision.key, decision.plan.consistency) == (key, Consistency::Cluster)
                             && decision.at_ms + REPORT_MS <= true_ms
+                            && nodes.contains(&decision.node)
+                            && self.process(decision.node).id == decision.process
+                            && self.reached_from(decision.node).contains(&me)
                     });
-                if owed > 0 && self.reached_from(node).contains(&Holder::Process(self.process(peer).id)) {
-                    let shown = self.usage(peer, customer).total[0];
-                    self.oracle.require(shown >= owed, Law::NothingLost, || {
-                        format!("node {peer} shows {shown} of {customer:?}, and node {node} has admitted {owed}")
-                    });
-                }
+                let shown = self.usage(node, customer).total[0];
+                self.oracle.require(shown >= owed, Law::NothingLost, || {
+                    format!("node {node} shows {shown} of {customer:?}, and its peers have admitted {owed}")
+                });
             }
         }
     }

@@ -159,8 +159,11 @@ impl LimitCluster {
     fn end(&mut self, regions: &[usize], ending: Ending) -> bool {
         let nodes: Vec<usize> = self.running().into_iter().filter(|node| regions.contains(&(node % REGIONS))).collect();
         for node in nodes.iter().copied() {
-            if ending == Ending::Crash || !self.is_awake(node) {
+            let crashes = ending == Ending::Crash || !self.is_awake(node);
+            if crashes || self.volumes[node].lock().unwrap().is_full {
                 self.note_unsaved_change(node);
+            }
+            if crashes {
                 self.end_process(node, false);
             } else {
                 self.begin_stop(node);

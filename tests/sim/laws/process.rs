@@ -325,6 +325,8 @@ impl LimitCluster {
         if std::mem::replace(&mut process.is_skewed, is_skewed) != is_skewed {
             self.tell_rights(node, RightsInput::Skewed(is_skewed));
         }
+        let now_ms = if self.process(node).is_serving() { self.now(node).cluster_ms } else { 0 };
+        self.oracle.reached_ms.entry(node).and_modify(|it| *it = now_ms.max(*it)).or_insert(now_ms);
     }
 
     fn has_configuration(&mut self, node: usize) -> bool {
