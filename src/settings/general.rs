@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidegate_core::entity::Kind;
 use tidegate_core::entity::kind::plugin_declaration::{Plugins, UnsupportedPlugins};
 use tidegate_core::entity::secrets::Secrets;
 use tidegate_core::listen::access_log::variable::DeclaredVariables;
@@ -35,6 +36,8 @@ pub struct NodeSettings {
     /// What happens to enabled plugins that this version cannot run.
     pub unsupported_plugins: UnsupportedPlugins,
     pub router_flavor: RouterFlavor,
+    /// Whether the flavor is `traditional`, in which clients can write routes with look-around.
+    accepts_pcre: bool,
     pub drain: DrainSettings,
     /// Maximum number of rate limit counters, one per limited subject and period. Each takes about 150 bytes; strict
     /// limits take more.
@@ -75,7 +78,8 @@ impl NodeSettings {
     pub fn declarations(&self) -> Plugins {
         let plugins = installed::declarations().with_policy(self.unsupported_plugins).with_review(self.lua.clone());
         let plugins = plugins.with_review(Arc::new(TraceReview(self.traces)));
-        plugins.with_kind(self.router_flavor.route_kind()).with_entity_review(self.stream_ports.clone())
+        let routes = if self.accepts_pcre { Kind::ROUTES } else { self.router_flavor.route_kind() };
+        plugins.with_kind(routes).with_entity_review(self.stream_ports.clone())
     }
 
     /// Like `declarations`, with only the plugins that the setting `plugins` enables.
@@ -111,6 +115,7 @@ impl NodeSettings {
                 Some("expressions") => RouterFlavor::Expressions,
                 _ => RouterFlavor::TraditionalCompatible,
             },
+            accepts_pcre: reader.text("router_flavor").as_deref() == Some("traditional"),
             drain: DrainSettings {
                 delay: reader.seconds("drain_delay").unwrap_or(Duration::from_secs(if on_fly { 5 } else { 0 })),
                 timeout: reader.seconds("drain_timeout").unwrap_or(Duration::from_secs(30)),

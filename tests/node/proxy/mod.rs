@@ -7,6 +7,7 @@ mod expressions;
 mod handovers;
 mod hostile_clients;
 mod http2_upstreams;
+mod look_around;
 mod names;
 mod open_files;
 mod regions;

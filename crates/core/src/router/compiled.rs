@@ -1,12 +1,13 @@
 //! Compiles a route's rule into the form that routers share, so that a router can be rebuilt without compiling
 //! unchanged rules.
 
-use regex::bytes::{Captures, Regex};
+use std::ops::Range;
+
 use smallvec::SmallVec;
 use uuid::Uuid;
 
-use crate::entity::syntax::bounded_regex::BoundedRegex;
 use crate::entity::syntax::bounded_regex::SearchBudget;
+use crate::entity::syntax::bounded_regex::route::RouteRegex;
 use crate::router::condition::Condition;
 use crate::router::header::HeaderCondition;
 use crate::router::host::HostPattern;
@@ -53,7 +54,7 @@ pub fn compile(rule: &RouteRule) -> Result<CompiledRule, RouteRuleError> {
 pub(crate) enum PathPattern {
     Prefix(Box<[u8]>),
     Regex {
-        regex: BoundedRegex,
+        regex: RouteRegex,
         /// The literal with which every match begins; may be empty.
         literal: Box<[u8]>,
     },
@@ -61,24 +62,25 @@ pub(crate) enum PathPattern {
 
 /// The capture groups of a route's regex in the path of one request.
 pub struct PathCaptures<'a> {
-    regex: &'a Regex,
-    captures: Captures<'a>,
+    regex: &'a RouteRegex,
+    path: &'a [u8],
+    groups: SmallVec<[Option<Range<usize>>; 4]>,
 }
 
 impl<'a> PathCaptures<'a> {
     /// Returns the text of the group with this name; `None` if there is no such group, or it took no part in the match.
     pub fn by_name(&self, name: &str) -> Option<&'a [u8]> {
-        self.captures.name(name).map(|found| found.as_bytes())
+        self.by_number(self.regex.group_names().position(|other| other == Some(name))?)
     }
 
     /// Returns the text of the group with this number; the first group has the number 1, and 0 is the whole match.
     pub fn by_number(&self, number: usize) -> Option<&'a [u8]> {
-        self.captures.get(number).map(|found| found.as_bytes())
+        self.path.get(self.groups.get(number)?.clone()?)
     }
 
     /// Returns the names of all groups, in order; `None` for a group without a name.
     pub fn names(&self) -> impl Iterator<Item = Option<&'a str>> {
-        self.regex.capture_names().skip(1)
+        self.regex.group_names().skip(1)
     }
 }
 
@@ -111,8 +113,8 @@ impl CompiledRule {
     /// not a regex or has no groups.
     pub fn captures<'a>(&'a self, found: &RouteMatch, path: &'a [u8]) -> Option<PathCaptures<'a>> {
         match self.paths.get(found.path?)? {
-            PathPattern::Regex { regex, .. } if regex.regex().captures_len() > 1 => {
-                Some(PathCaptures { regex: regex.regex(), captures: regex.regex().captures(path)? })
+            PathPattern::Regex { regex, .. } if regex.group_names().nth(1).is_some() => {
+                Some(PathCaptures { regex, path, groups: regex.groups(path)? })
             }
             _ => None,
         }
@@ -141,7 +143,7 @@ impl PathPattern {
     fn matched_len(&self, path: &[u8], budget: &SearchBudget) -> Option<usize> {
         match self {
             PathPattern::Prefix(prefix) => path.starts_with(prefix).then_some(prefix.len()),
-            PathPattern::Regex { regex, .. } => regex.find(path, budget).map(|found| found.len()),
+            PathPattern::Regex { regex, .. } => regex.matched_len(path, budget),
         }
     }
 
@@ -220,8 +222,11 @@ fn parse_path(path: &str) -> Result<PathPattern, String> {
     let Some(pattern) = path.strip_prefix('~') else {
         return Ok(PathPattern::Prefix(path.as_bytes().into()));
     };
-    let regex = BoundedRegex::compile(pattern).map_err(|reason| format!("{path}: {reason}"))?;
-    let literal = leading_literal(regex.regex().as_str()).into();
+    let regex = RouteRegex::path(pattern).map_err(|error| format!("{path}: {}", error.into_reason()))?;
+    let literal = match &regex {
+        RouteRegex::Linear(regex) => leading_literal(regex.regex().as_str()).into(),
+        RouteRegex::Backtracking(regex) => regex.literal.clone(),
+    };
     Ok(PathPattern::Regex { regex, literal })
 }
 

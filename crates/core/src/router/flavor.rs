@@ -12,7 +12,8 @@ use crate::router::expression;
 /// Kong's `router_flavor`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum RouterFlavor {
-    /// Routes have ordinary match fields, such as `paths`. Also used for `traditional`.
+    /// Routes have ordinary match fields, such as `paths`. The flavor `traditional` has the same router,
+    /// with the declaration `Kind::ROUTES`.
     #[default]
     TraditionalCompatible,
     /// Routes have an expression or ordinary match fields.
@@ -21,7 +22,7 @@ pub enum RouterFlavor {
 
 /// The kind `routes` of the flavor `expressions`.
 static EXPRESSION_ROUTES: Declaration =
-    Declaration { rules: &[route::SNIS_NEED_TLS, VALID_EXPRESSION], ..route::WITH_EXPRESSIONS };
+    Declaration { rules: &[route::SNIS_NEED_TLS, route::NO_PCRE, VALID_EXPRESSION], ..route::WITH_EXPRESSIONS };
 
 const VALID_EXPRESSION: DocumentRule =
     DocumentRule::Custom { name: "", fields: &["expression", "priority", "protocols"], check: check_expression };
@@ -33,7 +34,7 @@ impl RouterFlavor {
     /// Returns the kind `routes` with the fields and rules of this flavor.
     pub fn route_kind(self) -> Kind {
         match self {
-            RouterFlavor::TraditionalCompatible => Kind::ROUTES,
+            RouterFlavor::TraditionalCompatible => Kind::of(&route::WITHOUT_PCRE),
             RouterFlavor::Expressions => Kind::of(&EXPRESSION_ROUTES),
         }
     }

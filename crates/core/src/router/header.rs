@@ -7,8 +7,8 @@ use http::HeaderMap;
 use http::HeaderName;
 use smallvec::SmallVec;
 
-use crate::entity::syntax::bounded_regex::BoundedRegex;
 use crate::entity::syntax::bounded_regex::SearchBudget;
+use crate::entity::syntax::bounded_regex::route::{RouteRegex, RouteRegexError};
 
 /// A header name of a route and the values that it accepts.
 #[derive(Debug)]
@@ -24,7 +24,7 @@ pub(crate) enum HeaderPattern {
     /// In lower case.
     Text(Box<[u8]>),
     /// Searched in the value after its conversion to lower case.
-    Regex(BoundedRegex),
+    Regex(RouteRegex),
 }
 
 impl HeaderCondition {
@@ -56,7 +56,9 @@ impl HeaderPattern {
     fn parse(value: &str) -> Result<HeaderPattern, String> {
         let lower = value.to_ascii_lowercase();
         match lower.strip_prefix("~*") {
-            Some(pattern) => BoundedRegex::compile_unanchored(pattern).map(HeaderPattern::Regex),
+            Some(pattern) => {
+                RouteRegex::header(pattern).map(HeaderPattern::Regex).map_err(RouteRegexError::into_reason)
+            }
             None => Ok(HeaderPattern::Text(lower.into_bytes().into())),
         }
     }

@@ -137,7 +137,7 @@ impl Router {
     }
 
     /// Returns the matching route with the highest priority. Does not allocate, except for the regex engine's cache per
-    /// thread and for header lines of more than 512 bytes with capital letters.
+    /// thread, for regexes that backtrack, and for header lines of more than 512 bytes with capital letters.
     ///
     /// Returns `None` as well if the regexes would take too long on this request (see [`SearchBudget`]). If the search
     /// skipped those regexes, a long path would bypass a route that requires authentication.

@@ -149,3 +149,15 @@ fn a_long_path_does_not_bypass_an_expensive_regex() {
     assert_eq!(find(50), Some(1));
     assert_eq!(find(8_000), None, "the route `/` must not get requests that may belong to the other one");
 }
+
+#[test]
+fn paths_with_look_around_have_captures_and_cannot_be_bypassed() {
+    let router = router(&["- - ~/api/(?!public)(?<name>[a-z]+)(/x)?", "- - ~/b/(a|aa)+(?!a)b", "- - /"]);
+    let found = find(&router, "GET h /api/orders/7").unwrap();
+    assert_eq!(found, RouteMatch { rule: 0, matched_len: 11, path: Some(0) });
+    let captures = router.captures(&found, b"/api/orders/7").unwrap();
+    assert_eq!((captures.by_name("name"), captures.by_number(2)), (Some(&b"orders"[..]), None));
+    assert_eq!(Vec::from_iter(captures.names()), [Some("name"), None]);
+    assert_eq!(find(&router, "GET h /api/public").map(|found| found.rule), Some(2));
+    assert_eq!(find(&router, &format!("GET h /b/{}", "a".repeat(60))), None);
+}

@@ -8,7 +8,7 @@
 use std::net::Ipv6Addr;
 
 use crate::entity::declare::StringFormat;
-use crate::entity::syntax::bounded_regex::BoundedRegex;
+use crate::entity::syntax::bounded_regex::route::{RouteRegex, RouteRegexError};
 use crate::entity::syntax::path;
 use crate::entity::syntax::url::UrlParts;
 
@@ -136,9 +136,12 @@ fn router_path(text: &str) -> Result<(), String> {
     }
     if regex {
         let pattern = &text[1..];
-        return BoundedRegex::compile(pattern)
-            .map(drop)
-            .map_err(|error| format!("invalid regex: '{pattern}' (PCRE returned: {error})"));
+        return RouteRegex::path(pattern).map(drop).map_err(|error| match error {
+            RouteRegexError::Invalid(reason) => format!("invalid regex: '{pattern}' (PCRE returned: {reason})"),
+            RouteRegexError::Unsupported(reason) => {
+                format!("invalid regex: '{pattern}' (not supported, simplify it: {reason})")
+            }
+        });
     }
     let normal = path::normalise(text.as_bytes());
     if *normal != *text.as_bytes() {

@@ -13,11 +13,15 @@ use crate::entity::declare::{
     Variant, Variants, Violation,
 };
 use crate::entity::doc::Doc;
-use crate::entity::syntax::bounded_regex::BoundedRegex;
+use crate::entity::syntax::bounded_regex::route::RouteRegex;
 use crate::entity::syntax::older_path;
 
-/// The declaration for the router flavors without expressions.
+/// The declaration for the router flavor `traditional`, and for the routes of peers, which may have that flavor.
 pub static DECLARATION: Declaration = Declaration { extended: Some(&EXTENDED), ..ORDINARY };
+
+/// The declaration for the router flavor `traditional_compatible`.
+pub(crate) static WITHOUT_PCRE: Declaration =
+    Declaration { extended: Some(&EXTENDED), rules: &[SNIS_NEED_TLS, NO_PCRE], ..ORDINARY };
 
 /// The same declaration as `WITH_EXPRESSIONS`, as a `static` to which `DECLARATION` can refer.
 static EXTENDED: Declaration = WITH_EXPRESSIONS;
@@ -86,6 +90,9 @@ pub const SNIS_NEED_TLS: DocumentRule = DocumentRule::Conditional {
     then: FieldMatch::Is(Check::LenEq(0)),
     message: Some("'snis' can only be set when 'protocols' is 'grpcs', 'https', 'tls' or 'tls_passthrough'"),
 };
+
+/// Rule that paths and headers have no syntax that Kong accepts only in the flavor `traditional`.
+pub(crate) const NO_PCRE: DocumentRule = matcher_rule(refuse_pcre);
 
 /// Number of fields that only the flavor `expressions` has.
 const EXPRESSION_FIELDS: usize = 2;
@@ -213,16 +220,32 @@ fn require_grpc_matcher(route: &Doc) -> Vec<Violation> {
 
 /// Checks the regular expressions in `headers`. As in Kong, the error is about the route as a whole.
 fn check_header_patterns(route: &Doc) -> Vec<Violation> {
-    let lists = rules::value_at(route, "headers").as_object().into_iter().flat_map(|headers| headers.values());
-    let patterns = lists.flat_map(|values| values.as_array().into_iter().flatten()).filter_map(|value| {
-        // The router compares header values in lower case, so it compiles the pattern in lower case.
-        Some(value.as_str()?.strip_prefix("~*")?.to_ascii_lowercase())
-    });
-    let errors = patterns.filter_map(|pattern| {
-        let error = BoundedRegex::compile_unanchored(&pattern).err()?;
+    let errors = header_patterns(route).filter_map(|pattern| {
+        let error = RouteRegex::header(&pattern).err()?.into_reason();
         Some(Violation::Entity(format!("Router Expression failed validation: invalid regex: '{pattern}': {error}")))
     });
     errors.collect()
+}
+
+fn refuse_pcre(route: &Doc) -> Vec<Violation> {
+    let paths = rules::value_at(route, "paths").as_array().into_iter().flatten();
+    let paths = paths.filter_map(|path| Some(path.as_str()?.strip_prefix('~')?.to_owned()));
+    let errors = paths.chain(header_patterns(route)).filter_map(|pattern| {
+        let reason = RouteRegex::need_for_pcre(&pattern)?;
+        Some(Violation::Entity(format!(
+            "Router Expression failed validation: invalid regex: '{pattern}': {reason} in this router flavor: change \
+             the regex, or set router_flavor = traditional"
+        )))
+    });
+    errors.collect()
+}
+
+/// Returns the regular expressions in `headers`. The router compares header values in lower case, so it compiles the
+/// patterns in lower case.
+fn header_patterns(route: &Doc) -> impl Iterator<Item = String> {
+    let lists = rules::value_at(route, "headers").as_object().into_iter().flat_map(|headers| headers.values());
+    let values = lists.flat_map(|values| values.as_array().into_iter().flatten());
+    values.filter_map(|value| Some(value.as_str()?.strip_prefix("~*")?.to_ascii_lowercase()))
 }
 
 /// Refuses a header with an empty list of values. Not a rule, because stored routes may have such a header.

@@ -7,6 +7,7 @@ use smallvec::SmallVec;
 use uuid::Uuid;
 
 use crate::entity::kinds::route::RouteAddress;
+use crate::entity::syntax::bounded_regex::route::RouteRegex;
 use crate::router::compiled::CompiledRule;
 use crate::router::compiled::MethodSet;
 use crate::router::compiled::PathGroup;
@@ -37,7 +38,11 @@ pub fn compile(rule: &ExpressionRule) -> Result<CompiledRule, RouteRuleError> {
     let checked = check::check(&rule.expression, false).map_err(|reason| RouteRuleError { id: rule.id, reason })?;
     let condition = all([Some(checked.condition), protocol(&rule.protocols)]);
     let regexes = checked.regexes.len();
-    let captures = checked.regexes.into_iter().map(|regex| PathPattern::Regex { regex, literal: Box::default() });
+    let captures = checked
+        .regexes
+        .into_iter()
+        .map(RouteRegex::Linear)
+        .map(|regex| PathPattern::Regex { regex, literal: Box::default() });
     let prefixes = condition.iter().flat_map(index_keys::paths).map(PathPattern::Prefix);
     let paths: Box<[PathPattern]> = captures.chain(prefixes).collect();
     let hosts = condition.iter().flat_map(index_keys::hosts);

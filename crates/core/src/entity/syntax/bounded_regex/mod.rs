@@ -9,6 +9,7 @@
 //! requests. A limit on the compiled size is not enough: `[01]*1[01]{600}` is small when compiled, but slow to search.
 
 pub mod pcre;
+pub(crate) mod route;
 
 use std::cell::Cell;
 

@@ -60,8 +60,7 @@ impl PcrePattern {
             return linear(pattern).map(Self::Linear);
         }
         // The engine passes the parts without look-around to the linear engine, so their bound applies here, too.
-        let openers = ["(?=", "(?!", "(?<=", "(?<!", "(?>"];
-        let plain = openers.iter().fold(translated.clone(), |pattern, opener| pattern.replace(opener, "(?:"));
+        let plain = without_look_around(&translated);
         if is_linear(&plain) {
             linear(&plain)?;
         }
@@ -110,7 +109,7 @@ impl PcrePattern {
 
 /// Runs a search in `len` bytes with each limit on its steps, until it ends within one. `search` returns `None` if it
 /// does not. Returns `None` if the budget is exceeded.
-fn backtrack<T>(
+pub(super) fn backtrack<T>(
     limited: &[fancy_regex::Regex],
     len: usize,
     budget: &SearchBudget,
@@ -125,11 +124,17 @@ fn backtrack<T>(
     found
 }
 
-fn is_linear(pattern: &str) -> bool {
+/// Replaces look-around and atomic groups by ordinary groups.
+pub(super) fn without_look_around(pattern: &str) -> String {
+    let openers = ["(?=", "(?!", "(?<=", "(?<!", "(?>"];
+    openers.iter().fold(pattern.to_owned(), |pattern, opener| pattern.replace(opener, "(?:"))
+}
+
+pub(super) fn is_linear(pattern: &str) -> bool {
     ParserBuilder::new().utf8(false).build().parse(pattern).is_ok()
 }
 
-fn classify(error: &Error) -> PatternError {
+pub(super) fn classify(error: &Error) -> PatternError {
     let unsupported = |reason: &str| PatternError::Unsupported(reason.to_owned());
     match error {
         Error::ParseError(_, ParseError::UnknownFlag(group)) => unsupported(&format!("a group begins with {group}")),
@@ -146,7 +151,7 @@ fn classify(error: &Error) -> PatternError {
 
 /// Rewrites the syntax of PCRE that both engines lack or read differently: `\Q…\E`, `\h`, `\H`, `\R`, `\N`, and `[`
 /// inside a class.
-fn translate(pattern: &str) -> String {
+pub(super) fn translate(pattern: &str) -> String {
     let (mut translated, mut rest, mut is_in_class) = (String::new(), pattern, false);
     while let Some(first) = rest.chars().next() {
         let len = match first {
