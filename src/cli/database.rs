@@ -5,8 +5,10 @@ use tidegate_store::ledger::Ledger;
 
 use crate::cli::failure::CommandFailure;
 use crate::cli::progress::StepProgress;
+use crate::node::process::ownership;
 use crate::node::stores;
 use crate::settings::Settings;
+use crate::settings::database::Database;
 
 /// Opens the store, loads its current contents into a ledger and runs `work` with it.
 pub fn with_ledger(
@@ -14,13 +16,17 @@ pub fn with_ledger(
     progress: &StepProgress,
     work: impl AsyncFnOnce(&Ledger) -> Result<(), String>,
 ) -> Result<(), CommandFailure> {
-    let plugins = settings.node.declarations();
+    let (plugins, prefix) = (settings.node.declarations(), &settings.node.prefix);
+    if let (Database::Embedded, Some(warning)) = (&settings.database, ownership::warning(prefix)) {
+        tracing::warn!("{warning}");
+    }
     progress.step("reading the database".to_owned());
     block_on(async {
         let opened = stores::open(settings, &plugins).await?;
         opened.ledger.catch_up().await.map_err(|error| error.to_string())?;
         work(&opened.ledger).await
     })
+    .map_err(|failure| CommandFailure { message: ownership::explain(prefix, failure.message), ..failure })
 }
 
 /// Runs a future to completion on a new single-threaded runtime.

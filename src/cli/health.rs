@@ -17,9 +17,7 @@ pub(crate) async fn run(global: &GlobalOptions, remote: &RemoteOptions) -> Resul
     }
     let settings = load(global)?;
     let prefix = settings.node.prefix.display().to_string();
-    if pid_file::running(&settings.node.prefix).is_none() {
-        return Err(format!("tidegate is not running at {prefix}"));
-    }
+    pid_file::require_running(&settings.node.prefix, format!("tidegate is not running at {prefix}"))?;
     print("tidegate.......running\n\n");
     if let Some(status) = SelectedNode::local(&settings, global, remote)?.status {
         check_ready(&status.get("/status/ready", &[]).await?, &prefix)?;

@@ -11,6 +11,7 @@ use crate::cli::listeners::LocalListeners;
 use crate::cli::migrations;
 use crate::cli::terminal::print;
 use crate::node;
+use crate::node::process::ownership;
 use crate::node::process::pid_file::{self, PrefixLock};
 use crate::settings::Settings;
 
@@ -29,7 +30,8 @@ pub(crate) fn start(
     }
     // The lock lasts until the process ends, because other threads may keep the store's file open until then.
     std::mem::forget(occupy_prefix(&settings)?);
-    Ok(node::start::run(settings, CancellationToken::new())?)
+    let prefix = settings.node.prefix.clone();
+    Ok(node::start::run(settings, CancellationToken::new()).map_err(|error| ownership::explain(&prefix, error))?)
 }
 
 /// Locks the prefix for the node of this process, and records its listeners there.
@@ -41,13 +43,13 @@ pub(crate) fn occupy_prefix(settings: &Settings) -> Result<PrefixLock, String> {
 }
 
 pub(crate) fn prepare(prefix: &Path) -> Result<(), String> {
-    std::fs::create_dir_all(prefix).map_err(|error| format!("cannot create {}: {error}", prefix.display()))
+    std::fs::create_dir_all(prefix)
+        .map_err(|error| ownership::explain(prefix, format!("cannot create {}: {error}", prefix.display())))
 }
 
 /// Sends SIGHUP. The node reloads its certificates and reopens its log files.
 pub(crate) fn reload(prefix: &Path) -> Result<(), String> {
-    let pid =
-        pid_file::running(prefix).ok_or_else(|| format!("tidegate not running in prefix: {}", prefix.display()))?;
+    let pid = pid_file::require_running(prefix, format!("tidegate not running in prefix: {}", prefix.display()))?;
     pid_file::signal(pid, "HUP").map_err(|error| error.to_string())?;
     print("Tidegate reloaded its certificates and log files\n");
     Ok(())
@@ -55,7 +57,7 @@ pub(crate) fn reload(prefix: &Path) -> Result<(), String> {
 
 /// Sends SIGTERM after `--wait` seconds, and waits until the node has stopped, for at most `--timeout` seconds.
 pub(crate) fn stop(prefix: &Path, options: &StopOptions) -> Result<(), String> {
-    let pid = pid_file::running(prefix).ok_or_else(|| format!("tidegate is not running in {}", prefix.display()))?;
+    let pid = pid_file::require_running(prefix, format!("tidegate is not running in {}", prefix.display()))?;
     if !ends_within(prefix, pid, options.wait) {
         pid_file::signal(pid, "TERM").map_err(|error| error.to_string())?;
         await_end(prefix, pid, options.timeout)?;

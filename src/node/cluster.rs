@@ -36,7 +36,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::node::counts::CountWait;
 use crate::node::join;
-use crate::node::process::{build_id, identity};
+use crate::node::process::{build_id, identity, ownership};
 use crate::node::strict::NodeRights;
 use crate::settings::Settings;
 use crate::settings::cluster::ClusterSettings;
@@ -155,10 +155,12 @@ async fn report_unwritable(prefix: &Path, incarnation: u64, problems: &ProblemBo
         let folder = prefix.to_owned();
         let written = tokio::task::spawn_blocking(move || identity::store_incarnation(&folder, incarnation)).await;
         let Ok(Err(error)) = written else { return problems.clear("prefix_disk") };
+        let way_out = ownership::unwritable(prefix);
         let sentence = format!(
             "this node cannot write to its prefix ({}), so it may lose counts, and refuse changes and strict \
-             limits: free some space, or make the volume writable",
-            error.kind()
+             limits: {}",
+            error.kind(),
+            way_out.as_deref().unwrap_or("free some space, or make the volume writable")
         );
         problems.set("prefix_disk", sentence);
         tokio::time::sleep(WRITE_RETRY_PAUSE).await;

@@ -48,7 +48,7 @@ use crate::node::plugin_tools::LedgerEntityWriter;
 use crate::node::process::identity::hostname;
 use crate::node::process::process_limits::ConnectionShares;
 use crate::node::process::signals::{SignalAction, Signals};
-use crate::node::process::{build_id, private_files};
+use crate::node::process::{build_id, ownership, private_files};
 use crate::node::seed_watch::SeedWatch;
 use crate::node::stores::{self, OpenedStore};
 use crate::node::strict::StrictLimits;
@@ -77,6 +77,9 @@ pub fn run(settings: Settings, leave: CancellationToken) -> Result<(), String> {
     std::fs::create_dir_all(&settings.node.prefix)
         .map_err(|error| format!("cannot create the prefix {}: {error}", settings.node.prefix.display()))?;
     let telemetry = telemetry::install(&settings.logs, runtime.handle().clone())?;
+    if let Some(warning) = ownership::warning(&settings.node.prefix) {
+        tracing::warn!("{warning}");
+    }
     if let Err(problem) = private_files::restrict_existing_files(&settings.node.prefix) {
         tracing::warn!("{problem}");
     }

@@ -2,6 +2,7 @@
 
 pub(crate) mod build_id;
 pub(super) mod identity;
+pub(crate) mod ownership;
 pub(crate) mod pid_file;
 pub(crate) mod private_files;
 pub(super) mod process_limits;

@@ -10,6 +10,8 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::node::process::ownership;
+
 /// The lock on a prefix, held until the value is dropped or the process ends.
 #[derive(Debug)]
 pub struct PrefixLock {
@@ -19,7 +21,8 @@ pub struct PrefixLock {
 /// Creates the prefix directory and locks it. The error is a message for the user.
 pub fn lock(prefix: &Path) -> Result<PrefixLock, String> {
     let path = pid_file(prefix);
-    let failed = |error: &io::Error| format!("cannot use the prefix {}: {error}", prefix.display());
+    let failed =
+        |error: &io::Error| ownership::explain(prefix, format!("cannot use the prefix {}: {error}", prefix.display()));
     if let Some(folder) = path.parent() {
         fs::create_dir_all(folder).map_err(|error| failed(&error))?;
     }
@@ -47,6 +50,14 @@ pub fn running(prefix: &Path) -> Option<u32> {
     let mut text = String::new();
     Read::by_ref(&mut file).take(32).read_to_string(&mut text).ok()?;
     text.lines().next()?.trim().parse().ok()
+}
+
+/// Like `running`, with the error `absence` if no node runs. If the prefix is another user's, the error says that instead.
+pub(crate) fn require_running(prefix: &Path, absence: String) -> Result<u32, String> {
+    running(prefix).ok_or_else(|| match ownership::unreadable(prefix, &pid_file(prefix)) {
+        Some(cause) => format!("cannot tell whether a node runs in {}: {cause}", prefix.display()),
+        None => absence,
+    })
 }
 
 /// Sends `signal`, such as `TERM` or `HUP`, with the shell's `kill`, which requires neither unsafe code nor a

@@ -7,6 +7,7 @@ mod documentation;
 mod import_kong;
 mod kong_files;
 mod lifecycle;
+mod ownership;
 mod private_files;
 mod running_node;
 mod saved_files;

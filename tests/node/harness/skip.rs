@@ -14,6 +14,11 @@ pub fn without_outside_data(reason: &str) {
     record(&format!("{reason} (data outside the repository)"));
 }
 
+/// Skips the running test because it needs the rights of root.
+pub fn without_root() {
+    record("it needs root");
+}
+
 /// Returns the path of a program, or skips the running test. Also searches the folders of daemons, which are not in
 /// the `PATH` of ordinary users.
 pub fn program(name: &str) -> Option<PathBuf> {
