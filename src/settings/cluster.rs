@@ -10,6 +10,8 @@ use tidegate_cluster::transport::auth::secret;
 use crate::settings::listen::{IpOrName, host_and_port, host_name};
 use crate::settings::reader::SettingsReader;
 
+const DEFAULT_PORT: u16 = 8005;
+
 /// Error for a secret that is easy to guess. It also says how to replace such a secret while the cluster runs: unlike
 /// `cluster_secret`, `cluster_secret_previous` is not checked.
 const WEAK_SECRET: &str = "cluster_secret is easy to guess: set it to the output of 'openssl rand -hex 32', the same on \
@@ -48,12 +50,12 @@ impl ClusterSettings {
     pub fn read(reader: &mut SettingsReader, environment: &BTreeMap<String, String>) -> Self {
         let fly = |name: &str| environment.get(name).filter(|value| !value.is_empty());
         let (secret, cert) = (reader.text("cluster_secret"), reader.text("cluster_cert").map(PathBuf::from));
-        let configured = reader.parsed("cluster_listen", "off, or IP:PORT", |text| match text {
+        let configured = reader.parsed("cluster_listen", "off, or one IP:PORT", |text| match text {
             "off" => Some(None),
-            _ => text.parse().ok().map(Some),
+            _ => listen_address(text).map(Some),
         });
         let protected = secret.is_some() || cert.is_some();
-        let listen = configured.unwrap_or_else(|| protected.then_some(SocketAddr::from(([0u16; 8], 8005))));
+        let listen = configured.unwrap_or_else(|| protected.then_some(SocketAddr::from(([0u16; 8], DEFAULT_PORT))));
         if listen.is_some() && !protected {
             reader.add_problem(
                 "cluster_listen needs cluster_secret, or cluster_cert with its key and authority".to_owned(),
@@ -67,10 +69,14 @@ impl ClusterSettings {
         if let (true, Some(app)) = (seeds.is_empty() && listen.is_some(), fly("FLY_APP_NAME")) {
             seeds.push((IpOrName::Name(format!("{app}.internal")), None));
         }
-        let private = fly("FLY_PRIVATE_IP").and_then(|ip| Some((IpOrName::Ip(ip.parse().ok()?), listen?.port())));
+        let port = listen.map_or(DEFAULT_PORT, |listen| listen.port());
+        let with_port = |ip: &str| Some((IpOrName::Ip(ip.parse().ok()?), port));
+        let private = listen.and(fly("FLY_PRIVATE_IP")).and_then(|ip| with_port(ip));
+        // Kubernetes provides the address of a pod without a port, and without brackets.
+        let advertised = |text: &str| with_port(text).or_else(|| host_and_port(text));
         let cluster = Self {
             listen,
-            advertise: reader.parsed("cluster_advertise", "HOST:PORT", host_and_port).or(private),
+            advertise: reader.parsed("cluster_advertise", "HOST:PORT, or an IP address", advertised).or(private),
             seeds,
             join_timeout: reader.seconds("cluster_join_timeout").unwrap_or(Duration::from_secs(10)),
             secret,
@@ -102,6 +108,22 @@ impl ClusterSettings {
         if self.secret.as_deref().is_some_and(secret::is_weak) {
             reader.add_problem(WEAK_SECRET.to_owned());
         }
+    }
+}
+
+/// Parses `cluster_listen`, also in the form of Kong's Helm chart: `0.0.0.0:8005 ssl, [::]:8005 ssl`. Connections
+/// between nodes always use TLS, and a socket on `[::]` also accepts IPv4.
+fn listen_address(text: &str) -> Option<SocketAddr> {
+    let address = |entry: &str| {
+        let mut words = entry.split_whitespace();
+        words.next()?.parse::<SocketAddr>().ok().filter(|_| words.all(|flag| flag == "ssl"))
+    };
+    match text.split(',').map(address).collect::<Option<Vec<_>>>()?[..] {
+        [only] => Some(only),
+        [one, other] if one.port() == other.port() && one.ip().is_unspecified() && other.ip().is_unspecified() => {
+            Some(if one.is_ipv6() { one } else { other })
+        }
+        _ => None,
     }
 }
 

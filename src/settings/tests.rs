@@ -164,6 +164,23 @@ fn document_masks_secrets_and_has_typed_values() {
 }
 
 #[test]
+fn cluster_addresses_can_have_the_forms_of_kongs_chart() {
+    let secret = "cluster_secret = the one secret of these tests";
+    for (listen, expected) in [("0.0.0.0:8005 ssl, [::]:8005 ssl", "[::]:8005"), ("10.0.0.1:7 ssl", "10.0.0.1:7")] {
+        for pod in ["10.0.0.1", "fd00::1"] {
+            let cluster = load(&format!("{secret}\ncluster_listen = {listen}\ncluster_advertise = {pod}")).cluster;
+            let expected: std::net::SocketAddr = expected.parse().unwrap();
+            assert_eq!(cluster.listen, Some(expected));
+            assert_eq!(cluster.advertise, Some((IpOrName::Ip(pod.parse().unwrap()), expected.port())));
+        }
+    }
+    for listen in ["0.0.0.0:8005, [::]:8006", "10.0.0.1:8005, [::]:8005", "0.0.0.0:8005 proxy_protocol ssl"] {
+        let problem = format!("cluster_listen has an invalid value: '{listen}' (off, or one IP:PORT)");
+        check_problems(&format!("{secret}\ncluster_listen = {listen}"), &[&problem]);
+    }
+}
+
+#[test]
 fn cluster_settings_default_to_flys_variables() {
     let settings = load_bytes(
         b"cluster_secret = the one secret of these tests",

@@ -28,6 +28,7 @@ const NOT_EXECUTED: &[(&str, &str)] = &[
     ("packaging/deb/build.sh ", "`tests/packages/install.sh` tests it"),
     ("sudo ", "changes the system"),
     ("helm ", "needs Kubernetes"),
+    ("kubectl ", "needs Kubernetes"),
     ("fly ", "needs an account at Fly.io"),
     ("TOKEN=$(openssl ", "needs OpenSSL, which is not installed everywhere"),
     ("openssl ", "needs OpenSSL, which is not installed everywhere"),
