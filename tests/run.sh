@@ -3,7 +3,7 @@
 #
 #     tests/run.sh            all checks that a change is likely to break
 #     tests/run.sh --long     also slow tests, ignored tests in a release build, rustdoc, other selections of features,
-#                             licences, and the packages; as root also a look-alike of Fly.io
+#                             licences, and the packages; as root also the image, and a look-alike of Fly.io
 #     tests/run.sh CRATE      the unit tests and lints of one crate, without compiling the crates above it: limits, core,
 #                             plugins, snapshot, cluster, store, proxy, admin, proto, program or bench
 #     tests/run.sh SUBJECT    all tests whose name contains this text, such as acme, and the lints of Rust
@@ -108,6 +108,8 @@ await_job() {
 
 # ---- Packages -------------------------------------------------------------------------------------------------------
 
+can_run_containers() { [ "$(id -u)" = 0 ] && unshare --net --mount --pid --fork true 2>/dev/null; }
+
 install_missing_packages() {
     local missing=() sudo=() program policy=/usr/sbin/policy-rc.d temporary=() status=0
     type -P cc >/dev/null || missing+=(gcc libc6-dev)
@@ -125,6 +127,11 @@ install_missing_packages() {
         ${long:+ip:iproute2 git:git dpkg-shlibdeps:dpkg-dev}; do
         PATH=$PATH:/usr/sbin type -P "${program%:*}" >/dev/null || missing+=("${program#*:}")
     done
+    if [ -n "$long" ] && can_run_containers; then
+        for program in buildah debootstrap; do
+            PATH=$PATH:/usr/sbin type -P "$program" >/dev/null || missing+=("$program")
+        done
+    fi
     if [ ${#missing[@]} = 0 ]; then
         step "packages: all are installed"
         return
@@ -349,12 +356,25 @@ check_other_builds() {
     check "the plugins and the core alone" cargo check --package tidegate-plugins --locked --quiet
 }
 
+check_image() {
+    local folder=$target/tmp/image
+    timeout "$job_limit" tests/image/build.sh "$target/release/tidegate" "$folder" &&
+        timeout "$job_limit" "$venv/bin/python" -B tests/image/main.py "$folder"
+}
+
 check_deployments() {
     check "training of the guided build" packaging/guided/train.sh "$target/debug/tidegate" 8
     if unshare --net true 2>/dev/null && [ -w /dev/net/tun ]; then
         check "look-alike of Fly.io" timeout "$job_limit" python3 -B tests/fly/main.py "$target/release/tidegate"
     else
         skipped+=("look-alike of Fly.io: it needs root, network namespaces and /dev/net/tun")
+    fi
+    if ! can_run_containers; then
+        skipped+=("the image in its set-ups: it needs root and namespaces")
+    elif [ ! -x "$venv/bin/python" ]; then
+        without_tool "the image in its set-ups" "the Python packages cannot be installed"
+    else
+        check "the image in its set-ups" check_image
     fi
     check "installation from the packages and from git" tests/packages/install.sh
 }
