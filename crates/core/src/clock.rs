@@ -2,7 +2,12 @@
 
 use std::fs::File;
 use std::sync::LazyLock;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+/// Sum of the suspensions of the machine that the monotonic clock has not counted, in ms.
+static SUSPENDED_MS: AtomicU64 = AtomicU64::new(0);
 
 /// Returns the time. Debug builds add the offset of a test; other builds have no code for that.
 #[inline]
@@ -27,6 +32,22 @@ pub fn until_next(interval: Duration) -> Duration {
     let first_call = *FIRST_CALL;
     let passed_ns = since_epoch().abs_diff(first_call).as_nanos() % interval.as_nanos().max(1);
     interval.saturating_sub(Duration::from_nanos(u64::try_from(passed_ns).unwrap_or(0)))
+}
+
+/// Records a suspension of the machine that the monotonic clock has not counted.
+pub fn add_suspension(time: Duration) {
+    SUSPENDED_MS.fetch_add(u64::try_from(time.as_millis()).unwrap_or(0), Relaxed);
+}
+
+/// Returns the sum of those suspensions in ms. A connection that was idle while it changed is probably dead.
+#[inline]
+pub fn suspended_ms() -> u64 {
+    SUSPENDED_MS.load(Relaxed)
+}
+
+/// Returns a monotonic time that includes those suspensions, for what expires. Not for timers.
+pub fn aging_now() -> Instant {
+    Instant::now() + Duration::from_millis(suspended_ms())
 }
 
 fn since_epoch() -> Duration {

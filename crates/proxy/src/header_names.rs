@@ -27,6 +27,11 @@ names! {
     FLY_FORWARDED_PORT = "fly-forwarded-port";
     FLY_FORWARDED_PROTO = "fly-forwarded-proto";
     FLY_FORWARDED_SSL = "fly-forwarded-ssl";
+    FLY_REPLAY = "fly-replay";
+    FLY_REPLAY_SRC = "fly-replay-src";
+    FLY_REPLAY_FAILED = "fly-replay-failed";
+    FLY_REPLAY_CACHE_STATUS = "fly-replay-cache-status";
+    FLY_INSTANCE_UNAVAILABLE = "fly-preferred-instance-unavailable";
     REQUEST_ID = "x-kong-request-id";
     PROXY_LATENCY = "x-kong-proxy-latency";
     UPSTREAM_LATENCY = "x-kong-upstream-latency";

@@ -50,7 +50,8 @@ use crate::group_scopes;
 use crate::plan::{RoutePlan, ServiceBackend};
 use crate::route_links::{destination, update_plan};
 use crate::secrets;
-use crate::stream_routes::{StreamRoutes, stream_hosts};
+use crate::service_needs::ServiceNeeds;
+use crate::stream_routes::StreamRoutes;
 use crate::target_groups::{self, CompiledTarget, CompiledUpstream, TargetGroups};
 use crate::upstream_tls::UpstreamTlsLinks;
 
@@ -84,7 +85,7 @@ pub struct SnapshotBuilder {
     stream_instances: ScopedInstances,
     streams: Arc<StreamRoutes>,
     /// The hosts of the services for streams.
-    stream_hosts: BTreeSet<Box<str>>,
+    service_needs: ServiceNeeds,
     /// The plugin chain for requests that match no route.
     unmatched: Arc<PluginChain>,
     plugins_without_effect: Arc<BTreeSet<&'static str>>,
@@ -157,7 +158,7 @@ impl SnapshotBuilder {
             instances: ScopedInstances::default(),
             stream_instances: ScopedInstances::default(),
             streams: Arc::default(),
-            stream_hosts: BTreeSet::new(),
+            service_needs: ServiceNeeds::default(),
             unmatched: Arc::default(),
             plugins_without_effect: Arc::default(),
             has_grpc_services: false,
@@ -180,6 +181,7 @@ impl SnapshotBuilder {
 
     /// Sets the region of this node, on which the choice of targets can depend. For a builder that has built nothing.
     pub fn with_region(mut self, region: Arc<str>) -> Self {
+        self.service_needs.own_region = Arc::clone(&region);
         self.upstreams =
             CompiledKind::new(Kind::UPSTREAMS, move |entity, _, _| target_groups::upstream(entity, &region));
         self
@@ -298,8 +300,7 @@ impl SnapshotBuilder {
     fn link_backends(&mut self) -> bool {
         let mut groups_changed = self.upstreams.changed() || self.targets.changed() || self.certificates.changed();
         if self.services.changed() {
-            let hosts = stream_hosts(self.services.compiled());
-            groups_changed |= std::mem::replace(&mut self.stream_hosts, hosts) != self.stream_hosts;
+            groups_changed |= self.service_needs.update(self.services.compiled());
         }
         if groups_changed {
             let (upstreams, targets) = (self.upstreams.compiled(), self.targets.compiled());
@@ -308,7 +309,7 @@ impl SnapshotBuilder {
                 upstreams,
                 targets,
                 self.certificates.cache(),
-                &self.stream_hosts,
+                &self.service_needs,
             );
             self.target_groups = Arc::new(groups);
         }
@@ -318,7 +319,7 @@ impl SnapshotBuilder {
         let mut changed = false;
         for service in self.services.compiled_mut() {
             pace::yield_point();
-            let backend = self.target_groups.backend(&service.own_backend);
+            let backend = self.target_groups.backend(service.destination.id, &service.own_backend);
             if service.destination.backend != *backend {
                 Arc::make_mut(&mut service.destination).backend = backend.clone();
                 changed = true;

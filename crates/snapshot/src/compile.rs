@@ -11,6 +11,7 @@ use tidegate_core::entity::kinds::consumer::Consumer;
 use tidegate_core::entity::kinds::plugin::{PluginInstance, is_for_streams_only};
 use tidegate_core::entity::kinds::route::Route;
 use tidegate_core::entity::kinds::service::Service;
+use tidegate_core::entity::kinds::service_tags::RegionTags;
 use tidegate_core::entity::kinds::streams::{ProxyProtocol, STREAM_MARKERS, STREAM_PROTOCOLS, runs_for_streams};
 use tidegate_core::entity::validate::recheck::recheck;
 use tidegate_core::entity::{Doc, Entity};
@@ -66,6 +67,7 @@ pub(crate) struct CompiledService {
     pub(crate) destination: Arc<Destination>,
     /// `None`: the service is one for requests.
     pub(crate) stream: Option<StreamService>,
+    pub(crate) tags: RegionTags,
 }
 
 /// The properties that only services for streams have.
@@ -167,9 +169,14 @@ pub(crate) fn service(entity: &Arc<Entity>, _: Option<&CompiledService>, _: &Too
         Ok(service) => service,
         Err(reason) => return (None, Some(reason)),
     };
-    if !service.protocol.starts_with("http") {
+    // The search spares most services the second parsing.
+    let is_tagged = entity.contains("locality:") || entity.contains("fly-replay");
+    let mut tags = if is_tagged { RegionTags::of(&entity.indexed_members()) } else { RegionTags::default() };
+    if !service.protocol.starts_with("http") || is_tagged {
         notices::log(entity);
     }
+    // The checks of a locality use TCP.
+    tags.locality.take_if(|_| service.protocol == "udp");
     let is_for_streams = STREAM_PROTOCOLS.contains(&service.protocol.as_str());
     let stream = is_for_streams.then(|| StreamService { proxy_protocol: ProxyProtocol::of_service(&entity.doc()) });
     let uses_tls = matches!(service.protocol.as_str(), "https" | "grpcs" | "tls");
@@ -197,6 +204,7 @@ pub(crate) fn service(entity: &Arc<Entity>, _: Option<&CompiledService>, _: &Too
             tls,
             destination: Arc::new(destination),
             stream,
+            tags,
         }),
         None,
     )

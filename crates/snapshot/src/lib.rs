@@ -25,6 +25,7 @@ mod notices;
 pub mod plan;
 mod route_links;
 mod secrets;
+mod service_needs;
 pub mod stream_routes;
 pub mod target_groups;
 pub mod upstream_group;

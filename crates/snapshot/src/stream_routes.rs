@@ -1,7 +1,7 @@
 //! The routes of TCP, TLS and UDP streams. They have a router and plugin chains of their own, so requests never pay for
 //! them.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use tidegate_core::plugin::chain::PluginChain;
@@ -10,7 +10,7 @@ use tidegate_core::router::stream::{StreamQuery, StreamRouter};
 
 use crate::compile::{CompiledRoute, CompiledService, RouteConditions, StreamService};
 use crate::compile_cache::CompileCache;
-use crate::plan::{RoutePlan, ServiceBackend};
+use crate::plan::RoutePlan;
 use crate::route_links::{destination, update_plan};
 
 /// All routes of streams.
@@ -61,17 +61,4 @@ impl StreamRoutes {
     pub(super) fn plans(&self) -> impl Iterator<Item = &RoutePlan> {
         self.router.values().map(|plan| &*plan.route)
     }
-}
-
-/// Returns the hosts of the services for streams. A host can be the name of an upstream.
-pub(super) fn stream_hosts<'a>(services: impl Iterator<Item = &'a CompiledService>) -> BTreeSet<Box<str>> {
-    let host = |service: &CompiledService| match &service.own_backend {
-        ServiceBackend::Host { host, .. } => Some(host.clone()),
-        ServiceBackend::Group(_) => None,
-    };
-    services
-        .inspect(|_| tidegate_core::pace::yield_point())
-        .filter(|service| service.stream.is_some())
-        .filter_map(host)
-        .collect()
 }

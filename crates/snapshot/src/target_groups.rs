@@ -1,11 +1,10 @@
 //! The upstreams of a snapshot, as backends of the services whose host is the name of an upstream.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Instant;
 
 use foldhash::fast::RandomState;
-use hashbrown::HashMap;
+use hashbrown::{HashMap, HashSet};
 use tidegate_core::balancer::checks::ProbeKind;
 use tidegate_core::balancer::pool::PoolTarget;
 use tidegate_core::balancer::region::region_of;
@@ -22,6 +21,7 @@ use uuid::Uuid;
 use crate::compile_cache::{CompileCache, CompileOutput};
 use crate::notices;
 use crate::plan::ServiceBackend;
+use crate::service_needs::ServiceNeeds;
 use crate::upstream_group::{UpstreamGroup, UpstreamSettings};
 use crate::upstream_tls::UpstreamTls;
 
@@ -49,6 +49,12 @@ pub struct TargetGroups {
     by_id: HashMap<Uuid, Arc<UpstreamGroup>, RandomState>,
     /// The upstreams by name, as backends of services.
     backends: HashMap<Box<str>, ServiceBackend, RandomState>,
+    /// The upstreams without an entity that services for apps on Fly.io get, by their own id and by that of the service.
+    of_apps: HashMap<Uuid, Arc<UpstreamGroup>, RandomState>,
+    app_backends: HashMap<Uuid, ServiceBackend, RandomState>,
+    /// The ids of the services that follow replays, and of their upstreams.
+    followers: HashSet<Uuid, RandomState>,
+    followed: HashSet<Uuid, RandomState>,
 }
 
 impl CompiledUpstream {
@@ -61,13 +67,13 @@ impl CompiledUpstream {
 
 impl TargetGroups {
     /// Returns the upstreams after a change. Unchanged ones are shared with `previous`, and all keep the health of
-    /// their addresses. `stream_hosts`: the hosts of the services for streams.
+    /// their addresses.
     pub(crate) fn new<'a>(
         previous: &Self,
         upstreams: impl Iterator<Item = &'a CompiledUpstream>,
         targets: impl Iterator<Item = &'a CompiledTarget>,
         certificates: &CompileCache<Arc<StoredCertificate>>,
-        stream_hosts: &BTreeSet<Box<str>>,
+        needs: &ServiceNeeds,
     ) -> Self {
         let mut by_upstream: HashMap<Uuid, Vec<&CompiledTarget>, RandomState> = HashMap::default();
         targets.for_each(|target| by_upstream.entry(target.upstream).or_default().push(target));
@@ -78,22 +84,69 @@ impl TargetGroups {
                 one.created_at.total_cmp(&other.created_at).then(one.target.id.cmp(&other.target.id))
             });
             let targets: Arc<[PoolTarget]> = targets.into_iter().map(|target| target.target.clone()).collect();
-            let for_streams = stream_hosts.contains(&upstream.name).then(|| upstream.for_streams());
+            let for_streams = needs.stream_hosts.contains(&upstream.name).then(|| upstream.for_streams());
             let upstream = for_streams.as_ref().unwrap_or(upstream);
             group(previous.get(upstream.id), upstream, targets, probe_tls(upstream, certificates), now)
         };
         let groups: Vec<Arc<UpstreamGroup>> = upstreams.map(group).collect();
-        Self {
+        let mut all = Self {
             backends: groups
                 .iter()
                 .map(|group| (group.name.clone(), ServiceBackend::Group(Arc::clone(group))))
                 .collect(),
             by_id: groups.into_iter().map(|group| (group.id, group)).collect(),
+            ..Self::default()
+        };
+        all.add_regional_services(previous, needs, now);
+        all
+    }
+
+    /// Gives each service for an app on Fly.io its upstream, and records who follows replays.
+    fn add_regional_services(&mut self, previous: &Self, needs: &ServiceNeeds, now: Instant) {
+        for (service_id, service) in &needs.regional {
+            let named = self.backends.get(&service.host).cloned();
+            let of_app = || {
+                let (name, settings, target) = service.upstream(&needs.own_region)?;
+                let upstream =
+                    CompiledUpstream { id: target.id, name: name.into(), settings, client_certificate: None };
+                let new = || group(previous.of_apps.get(&upstream.id), &upstream, [target].into(), None, now);
+                let backend = ServiceBackend::Group(Arc::clone(self.of_apps.entry(upstream.id).or_insert_with(new)));
+                self.app_backends.insert(*service_id, backend.clone());
+                Some(backend)
+            };
+            let backend = named.or_else(of_app);
+            if service.tags.follows_replays {
+                self.followers.insert(*service_id);
+                if let Some(ServiceBackend::Group(group)) = backend {
+                    self.followed.insert(group.id);
+                }
+            }
         }
     }
 
+    /// Returns the upstreams of entities and those of services for apps on Fly.io.
+    pub fn all(&self) -> impl Iterator<Item = &Arc<UpstreamGroup>> {
+        self.iter().chain(self.of_apps.values())
+    }
+
+    /// Whether `all` has an upstream with this id.
+    pub fn contains(&self, id: Uuid) -> bool {
+        self.by_id.contains_key(&id) || self.of_apps.contains_key(&id)
+    }
+
+    /// Whether a service has the tag `fly-replay:follow`. `service` returns its id, and is called only if any has.
+    #[inline]
+    pub fn follows_replays(&self, service: impl FnOnce() -> Option<Uuid>) -> bool {
+        !self.followers.is_empty() && service().is_some_and(|id| self.followers.contains(&id))
+    }
+
+    /// Whether it matters where the addresses of an upstream run.
+    pub fn needs_places(&self, group: &UpstreamGroup) -> bool {
+        group.settings.pool.locality.is_some() || self.followed.contains(&group.id)
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
-        self.by_id.is_empty()
+        self.by_id.is_empty() && self.of_apps.is_empty()
     }
 
     pub fn get(&self, id: Uuid) -> Option<&Arc<UpstreamGroup>> {
@@ -110,9 +163,11 @@ impl TargetGroups {
     }
 
     /// Returns the backend of a service whose own backend is `own`: the targets of an upstream if the host is its name.
-    pub(crate) fn backend<'a>(&'a self, own: &'a ServiceBackend) -> &'a ServiceBackend {
+    pub(crate) fn backend<'a>(&'a self, service: Uuid, own: &'a ServiceBackend) -> &'a ServiceBackend {
         match own {
-            ServiceBackend::Host { host, .. } => self.backends.get(host).unwrap_or(own),
+            ServiceBackend::Host { host, .. } => {
+                self.backends.get(host).or(self.app_backends.get(&service)).unwrap_or(own)
+            }
             ServiceBackend::Group(_) => own,
         }
     }

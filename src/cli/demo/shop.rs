@@ -15,7 +15,8 @@ use crate::cli::demo::ports::RegionPorts;
 const UPSTREAM: &str = "name=shop&tags[]=locality:nearest&tags[]=circuit-breaker:50%25\
     &healthchecks.active.http_path=/shop/health&healthchecks.active.healthy.interval=2\
     &healthchecks.active.healthy.successes=1&healthchecks.active.unhealthy.interval=2\
-    &healthchecks.active.unhealthy.http_failures=1&healthchecks.active.unhealthy.tcp_failures=1";
+    &healthchecks.active.unhealthy.http_failures=1&healthchecks.active.unhealthy.tcp_failures=1\
+    &healthchecks.active.unhealthy.timeouts=3";
 /// The region whose app fails the health checks of the shop.
 const BROKEN_REGION: &str = "syd";
 

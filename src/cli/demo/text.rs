@@ -9,7 +9,8 @@ use crate::cli::demo::region::DemoRegion;
 /// The upstream `hello`. Nodes prefer the target in their own region, and check all targets every second.
 const UPSTREAM: &str = "name=hello&tags=locality:nearest\
     &healthchecks.active.healthy.interval=1&healthchecks.active.healthy.successes=1\
-    &healthchecks.active.unhealthy.interval=1&healthchecks.active.unhealthy.tcp_failures=1";
+    &healthchecks.active.unhealthy.interval=1&healthchecks.active.unhealthy.tcp_failures=1\
+    &healthchecks.active.unhealthy.timeouts=3";
 
 /// The limit of the route `search`: 6 requests of an address within any 10 s.
 const SLIDING_LIMIT: &str = "name=rate-limiting-advanced&config.limit[]=6&config.window_size[]=10\

@@ -91,7 +91,7 @@ async fn respond(mut stream: tokio::net::TcpStream, count: &AtomicUsize, body: &
 /// The head of a request, and the framing of its body.
 pub struct RequestHead {
     pub text: String,
-    length: u64,
+    pub length: u64,
     chunked: bool,
 }
 

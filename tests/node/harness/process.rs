@@ -74,10 +74,14 @@ impl Node {
 
     /// Creates and starts a node, and waits until it is ready.
     pub fn started<N: Into<String>, V: Into<String>>(settings: impl IntoIterator<Item = (N, V)>) -> Self {
-        let mut node = Self::new(settings);
-        node.start();
-        node.wait_ready(START_LIMIT);
-        node
+        Self::new(settings).into_ready()
+    }
+
+    /// Starts the node, and waits until it is ready.
+    pub fn into_ready(mut self) -> Self {
+        self.start();
+        self.wait_ready(START_LIMIT);
+        self
     }
 
     /// Stops the node, changes a setting that `new` received, and starts the node again.

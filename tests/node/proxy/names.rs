@@ -1,88 +1,20 @@
 //! Host names of services and targets, resolved by a name server whose records the tests change.
 
-use std::collections::HashMap;
-use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
-use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use hickory_resolver::proto::op::{Message, OpCode, ResponseCode};
-use hickory_resolver::proto::rr::rdata::{A, NULL, SRV};
-use hickory_resolver::proto::rr::{Name, RData, Record};
+use hickory_resolver::proto::rr::rdata::SRV;
+use hickory_resolver::proto::rr::{Name, RData};
 use serde_json::json;
 
 use crate::harness::backend::Backend;
+use crate::harness::name_server::{NameServer, TTL_S};
 use crate::harness::process::{Node, free_address};
 use crate::harness::streams::{LineClient, WAIT_MAX, add_route, line_service};
 use crate::harness::time_limits::in_time;
 
-/// TTL of all records in seconds.
-const TTL_S: u32 = 1;
 /// Time for which names do not exist.
 const MISSING: Duration = Duration::from_secs(3);
-
-/// The record of each name. Other names do not exist.
-type Records = Arc<Mutex<HashMap<&'static str, RData>>>;
-
-/// A name server on a loopback port. Its thread runs until the test process ends.
-struct NameServer {
-    address: SocketAddr,
-    records: Records,
-}
-
-impl NameServer {
-    fn start() -> Self {
-        let (socket, records) = (UdpSocket::bind("127.0.0.1:0").unwrap(), Records::default());
-        let server = Self { address: socket.local_addr().unwrap(), records: records.clone() };
-        thread::spawn(move || {
-            let mut query = [0; 512];
-            while let Ok((len, client)) = socket.recv_from(&mut query) {
-                let _ = socket.send_to(&respond(&query[..len], &records), client);
-            }
-        });
-        server
-    }
-
-    /// Gives a name an A record with a loopback address.
-    fn add(&self, name: &'static str) {
-        self.add_record(name, RData::A(A(Ipv4Addr::LOCALHOST)));
-    }
-
-    fn add_record(&self, name: &'static str, record: RData) {
-        self.records.lock().unwrap().insert(name, record);
-    }
-
-    fn remove(&self, name: &str) {
-        self.records.lock().unwrap().remove(name);
-    }
-
-    /// Makes all queries for a name fail.
-    fn fail(&self, name: &'static str) {
-        self.add_record(name, RData::NULL(NULL::new()));
-    }
-
-    /// Starts a node that uses this name server.
-    fn node(&self) -> Node {
-        Node::started([("dns_resolver", self.address.to_string())])
-    }
-}
-
-fn respond(query: &[u8], records: &Records) -> Vec<u8> {
-    let request = Message::from_vec(query).unwrap();
-    let question = request.queries[0].clone();
-    let name = question.name().to_ascii().to_ascii_lowercase();
-    let mut response = Message::response(request.metadata.id, OpCode::Query);
-    match records.lock().unwrap().get(name.trim_end_matches('.')) {
-        None => response.metadata.response_code = ResponseCode::NXDomain,
-        Some(RData::NULL(_)) => response.metadata.response_code = ResponseCode::ServFail,
-        Some(record) if record.record_type() == question.query_type() => {
-            response.add_answer(Record::from_rdata(question.name().clone(), TTL_S, record.clone()));
-        }
-        Some(_) => {}
-    }
-    response.add_query(question);
-    response.to_vec().unwrap()
-}
 
 /// Adds a service with a route at `/{name}`.
 fn add_service(node: &Node, name: &str, host: &str, port: u16) {
@@ -169,7 +101,7 @@ fn requests_have_the_host_name_of_an_srv_record_if_the_upstream_asks_for_it() {
     let (server, backend) = (NameServer::start(), Backend::responding_ok());
     let (node, port) = (server.node(), backend.address.port());
     let host = Name::from_ascii("one.web.test.").unwrap();
-    server.add_record("web.test", RData::SRV(SRV::new(1, 1, port, host)));
+    server.set("web.test", vec![RData::SRV(SRV::new(1, 1, port, host))]);
     server.add("one.web.test");
     for (name, expected) in [("target", "web.test"), ("srv", "one.web.test")] {
         node.admin_ok("POST", "/upstreams", &json!({"name": name, "use_srv_name": name == "srv"}));

@@ -235,6 +235,8 @@ const ADDRESS: JsonShape = Named(
         optional(
             "tidegate",
             Object(&[
+                optional("machine", Text, "The id of the Machine on Fly.io."),
+                optional("region", Nullable(&Text), "The region of that Machine."),
                 optional("connect_ms", Nullable(&Number), "The time that a connection takes."),
                 optional(
                     "priority",

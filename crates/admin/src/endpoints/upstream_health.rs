@@ -8,6 +8,7 @@ use http::StatusCode;
 use serde_json::{Map, Value, json};
 use tidegate_cluster::core::view::Cluster;
 use tidegate_core::balancer::manual_health::ManualHealth;
+use tidegate_core::balancer::places::Place;
 use tidegate_core::balancer::pool::{AddressPool, PoolAddress, TargetResolution};
 use tidegate_core::clock::unix_ms;
 use tidegate_core::entity::Kind;
@@ -142,6 +143,10 @@ impl HealthView {
             let connect_ms = address.health.connect_time().map(|time| time.as_micros() as f64 / 1e3);
             state.insert("connect_ms".to_owned(), connect_ms.into());
             state.insert("priority".to_owned(), address.priority().into());
+        }
+        if let Place { region, machine: Some(machine) } = self.pool.place(&address.health) {
+            state.insert("machine".to_owned(), (*machine).into());
+            state.insert("region".to_owned(), region.as_deref().into());
         }
         if options.max_connections.is_some() {
             state.insert("requests_in_progress".to_owned(), address.health.active().into());

@@ -22,6 +22,8 @@ pub struct AddressHealth {
     active: AtomicU32,
     /// Whether another node reported a failed check, so that this node has to check the address soon.
     is_suspect: AtomicBool,
+    /// Whether the last active check ran into its time limit.
+    is_timed_out: AtomicBool,
     /// Used only by upstreams with a circuit breaker.
     breaker: Mutex<CircuitBreaker>,
     /// Shared by all addresses of the upstream. Incremented when one of them becomes available or unavailable, so that
@@ -38,6 +40,7 @@ impl AddressHealth {
             connect_us: AtomicU32::new(0),
             active: AtomicU32::new(0),
             is_suspect: AtomicBool::new(false),
+            is_timed_out: AtomicBool::new(false),
             breaker: Mutex::default(),
             generation,
         }
@@ -50,6 +53,17 @@ impl AddressHealth {
     /// Applies an event. If this makes the address available or unavailable, returns whether it is available now.
     pub fn report(&self, event: HealthEvent, limits: &HealthLimits) -> Option<bool> {
         self.update(|state| state.after(event, limits))
+    }
+
+    /// Like `report`, for the result of an active check.
+    pub fn report_check(&self, event: HealthEvent, limits: &HealthLimits) -> Option<bool> {
+        self.is_timed_out.store(event == HealthEvent::Timeout, Relaxed);
+        self.report(event, limits)
+    }
+
+    /// Whether the address is unavailable and does not answer its checks at all.
+    pub fn is_silent(&self) -> bool {
+        self.is_timed_out.load(Relaxed) && !self.state().is_available()
     }
 
     /// Applies a change by an operator that was made at `at_ms`, in Unix ms, unless a later one was applied before. If

@@ -12,6 +12,7 @@ pub mod health;
 mod latency;
 mod levels;
 pub mod manual_health;
+pub mod places;
 pub mod pool;
 pub mod probe_schedule;
 pub mod probe_sharing;
@@ -20,6 +21,7 @@ mod ranking;
 #[allow(clippy::unwrap_used)]
 mod reference;
 pub mod region;
+pub mod replay;
 pub mod resolved_hosts;
 pub mod retry_budget;
 mod ring;

@@ -11,6 +11,7 @@ use uuid::Uuid;
 
 use crate::balancer::address_health::AddressHealth;
 use crate::balancer::levels::{self, LevelWeight};
+use crate::balancer::places::Place;
 use crate::balancer::ring::{HashRing, RingMember};
 use crate::balancer::wheel;
 
@@ -115,6 +116,8 @@ pub struct AddressPool {
     pub resolutions: Box<[TargetResolution]>,
     pub addresses: Box<[PoolAddress]>,
     pub(super) levels: Box<[PoolLevel]>,
+    /// The places of `addresses`, at the same positions.
+    pub(super) places: Box<[Place]>,
     /// The regions of the addresses, the nearest first. Empty without `PoolOptions::locality`.
     pub(super) regions: Vec<Box<str>>,
     /// Token and position of each address, sorted by token. Empty unless the algorithm is `StickySessions`.
@@ -158,7 +161,8 @@ impl AddressPool {
             .unwrap_or_default();
         let levels = (0..level_count).map(|level| level_of(&options, &targets, &addresses, level)).collect();
         let (addresses, tokens, built_at) = (addresses.into(), Box::default(), Some(now));
-        let mut pool = Self { options, targets, resolutions, addresses, levels, regions, tokens, built_at };
+        let places = Box::default();
+        let mut pool = Self { options, targets, resolutions, addresses, levels, places, regions, tokens, built_at };
         if pool.options.algorithm == Algorithm::StickySessions {
             let mut tokens: Vec<_> =
                 (0..).zip(&pool.addresses).map(|(at, address)| (pool.token(address), at)).collect();
@@ -166,6 +170,12 @@ impl AddressPool {
             pool.tokens = tokens.into();
         }
         pool
+    }
+
+    /// Returns where the address with this health runs.
+    pub fn place(&self, health: &Arc<AddressHealth>) -> Place {
+        let position = self.addresses.iter().position(|address| Arc::ptr_eq(&address.health, health));
+        position.and_then(|at| self.places.get(at)).cloned().unwrap_or_default()
     }
 
     /// Whether some target was not resolved yet.

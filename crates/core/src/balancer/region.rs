@@ -1,7 +1,9 @@
 //! The order of regions by distance, for upstreams whose requests stay in the node's region or go to the nearest other
 //! one (tags `locality:nearest` and `locality:region`).
 
+use crate::balancer::places::Place;
 use crate::balancer::pool::{Algorithm, Locality, PoolAddress, PoolOptions, PoolTarget, UNUSED};
+use crate::entity::syntax::fly_names::is_region;
 use crate::order::Order;
 
 /// Connect times are rounded to powers of this factor before they are compared, so that the order of the regions does
@@ -14,18 +16,17 @@ pub fn region_of<'a>(host: &'a str, mut tags: impl Iterator<Item = &'a str>) -> 
     let tagged = tags.find_map(|tag| tag.strip_prefix("region:")).filter(|region| !region.is_empty());
     tagged.or_else(|| {
         let (region, app) = host.strip_suffix(".internal")?.split_once('.')?;
-        let is_region = region.len() == 3 && region.bytes().all(|byte| byte.is_ascii_lowercase());
-        (is_region && !app.contains('.')).then_some(region)
+        (is_region(region) && !app.contains('.')).then_some(region)
     })
 }
 
 /// Returns the regions of the targets, the nearest first. The distance of a region is the shortest connect time to one
 /// of its addresses. Regions without a measurement come last. Empty if the region does not matter.
-pub(super) fn by_distance(options: &PoolOptions, targets: &[PoolTarget], addresses: &[PoolAddress]) -> Vec<Box<str>> {
+pub(super) fn by_distance(options: &PoolOptions, addresses: &[PoolAddress], places: &[Place]) -> Vec<Box<str>> {
     let Some(locality) = &options.locality else { return Vec::new() };
     let mut regions: Vec<(f64, &str)> = Vec::new();
-    for address in addresses {
-        let Some(region) = region(targets, address) else { continue };
+    for (address, place) in addresses.iter().zip(places) {
+        let Some(region) = place.region.as_deref() else { continue };
         let distance = match address.health.connect_time() {
             _ if *region == *locality.own_region => f64::NEG_INFINITY,
             Some(time) => time.as_secs_f64().log(DISTANCE_STEP).round(),
@@ -48,7 +49,7 @@ pub(super) fn set_levels(
     options: &PoolOptions,
     targets: &[PoolTarget],
     regions: &[Box<str>],
-    addresses: &mut [PoolAddress],
+    (addresses, places): (&mut [PoolAddress], &[Place]),
 ) {
     let uses_failover = match options.algorithm {
         Algorithm::RoundRobin | Algorithm::LeastConnections | Algorithm::Latency => true,
@@ -62,18 +63,14 @@ pub(super) fn set_levels(
         Some(Locality { is_strict: true, .. }) => UNUSED,
         Some(_) => regions.iter().position(|known| **known == *region).unwrap_or_default() as u32,
     };
-    for address in addresses.iter_mut() {
-        address.level = region(targets, address).map_or(0, level_of_region);
+    for (address, place) in addresses.iter_mut().zip(places) {
+        address.level = place.region.as_deref().map_or(0, level_of_region);
     }
     let ordinary = addresses.iter().filter(|address| address.level != UNUSED && !is_failover(address));
     let failover_level = ordinary.map(|address| address.level + 1).max().unwrap_or_default();
     for address in addresses.iter_mut().filter(|address| address.level != UNUSED && is_failover(address)) {
         address.level = if uses_failover { failover_level } else { UNUSED };
     }
-}
-
-fn region<'a>(targets: &'a [PoolTarget], address: &PoolAddress) -> Option<&'a str> {
-    targets.get(address.target as usize)?.region.as_deref()
 }
 
 #[cfg(test)]

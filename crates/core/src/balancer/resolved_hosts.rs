@@ -6,6 +6,7 @@ use std::sync::Arc;
 use hashbrown::HashMap;
 
 use crate::balancer::manual_health::ManualChanges;
+use crate::balancer::places::AppPlaces;
 use crate::balancer::pool::{PoolOptions, PoolTarget, TargetResolution};
 
 /// An address of a host name.
@@ -36,6 +37,8 @@ pub(super) struct PoolSources {
     pub targets: Arc<[PoolTarget]>,
     /// Results for the host names of the targets. A name without an entry was not resolved yet.
     pub hosts: HashMap<Box<str>, HostResult, foldhash::fast::RandomState>,
+    /// The places of the addresses of those host names that are apps on Fly.io.
+    pub places: HashMap<Box<str>, AppPlaces, foldhash::fast::RandomState>,
     pub manual_changes: ManualChanges,
 }
 

@@ -148,6 +148,21 @@ impl Selector {
         self.addresses.get(found as usize).cloned()
     }
 
+    /// Returns the first of these addresses that is available and has not failed, whatever its level.
+    pub fn choose_listed(&mut self, listed: &[SocketAddr], input: &ChoiceInput<'_>) -> Option<Rc<WorkerAddress>> {
+        let generation = self.shared.generation();
+        if self.generation != Some(generation) {
+            self.refresh(generation, input.now);
+        }
+        let is_usable = |address: &&Rc<WorkerAddress>| {
+            address.health.state().is_available()
+                && self.pool.options.max_connections.is_none_or(|max| address.health.has_capacity(max))
+                && !input.failed.iter().any(|failed| Rc::ptr_eq(failed, address))
+        };
+        let usable = |socket: &SocketAddr| self.addresses.iter().filter(|it| it.socket == *socket).find(is_usable);
+        listed.iter().find_map(usable).cloned()
+    }
+
     /// Makes the next choice of `RoundRobin` follow the rotation that the workers share. This is for streams: they are
     /// few and last long, so the differences between the rotations of the workers would not even out. Has no effect
     /// while several levels get requests, because each level would see only some of the turns.

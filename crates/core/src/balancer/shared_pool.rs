@@ -17,6 +17,7 @@ use uuid::Uuid;
 use crate::balancer::address_health::AddressHealth;
 use crate::balancer::capacity_queue::CapacityQueue;
 use crate::balancer::manual_health::ManualHealth;
+use crate::balancer::places::{AppPlaces, Place};
 use crate::balancer::pool::{AddressPool, PoolAddress, PoolOptions, PoolTarget};
 use crate::balancer::region;
 use crate::balancer::resolved_hosts::{HostResult, PoolSources, SourceAddress};
@@ -78,6 +79,7 @@ impl SharedPool {
         (sources.options, sources.targets) = (options, targets);
         let names: hashbrown::HashSet<Box<str>> = sources.names().map(Box::from).collect();
         sources.hosts.retain(|name, _| names.contains(name));
+        sources.places.retain(|name, _| names.contains(name));
         let targets = Arc::clone(&sources.targets);
         sources.manual_changes.retain(|id| targets.iter().any(|target| target.id == id));
         self.replace(self.build(&sources, now));
@@ -113,6 +115,16 @@ impl SharedPool {
         failures
     }
 
+    /// Sets where the addresses of a host name run; `None`: the name is no app on Fly.io.
+    pub fn set_places(&self, name: &str, places: Option<AppPlaces>, now: Instant) {
+        let mut sources = self.sources.locked();
+        if sources.places.get(name) != places.as_ref() && sources.names().any(|needed| needed == name) {
+            sources.places.remove(name);
+            sources.places.extend(places.map(|places| (name.into(), places)));
+            self.replace(self.build(&sources, now));
+        }
+    }
+
     /// Builds the pool of these sources, with the known health of the addresses.
     fn build(&self, sources: &PoolSources, now: Instant) -> AddressPool {
         let (addresses, resolutions) = sources.addresses();
@@ -135,11 +147,18 @@ impl SharedPool {
             level: 0,
             health,
         };
+        let place = |address: &SourceAddress<'_>| {
+            let target = sources.targets.get(address.target as usize)?;
+            Some(Place::of(target.region.as_deref(), address.socket.ip(), sources.places.get(address.host)))
+        };
+        let places: Box<[Place]> = addresses.iter().map(|address| place(address).unwrap_or_default()).collect();
         let mut addresses: Vec<PoolAddress> = addresses.iter().zip(health).map(address).collect();
-        let regions = region::by_distance(&sources.options, &sources.targets, &addresses);
-        region::set_levels(&sources.options, &sources.targets, &regions, &mut addresses);
+        let regions = region::by_distance(&sources.options, &addresses, &places);
+        region::set_levels(&sources.options, &sources.targets, &regions, (&mut addresses, &places));
         let targets = Arc::clone(&sources.targets);
-        AddressPool::new(sources.options.clone(), targets, resolutions.into(), addresses, regions, now)
+        let mut pool = AddressPool::new(sources.options.clone(), targets, resolutions.into(), addresses, regions, now);
+        pool.places = places;
+        pool
     }
 
     /// Requests an early check of an address, because another node reported a failed check.
@@ -157,7 +176,7 @@ impl SharedPool {
     /// Orders the regions again if the measured connect times have changed their distances.
     pub fn update_distances(&self, now: Instant) {
         let (sources, pool) = (self.sources.locked(), self.current());
-        if region::by_distance(&pool.options, &pool.targets, &pool.addresses) != pool.regions {
+        if region::by_distance(&pool.options, &pool.addresses, &pool.places) != pool.regions {
             self.replace(self.build(&sources, now));
         }
     }

@@ -30,6 +30,16 @@ pub enum BufferedBody {
 }
 
 impl BufferedBody {
+    /// Returns the length in bytes.
+    pub(super) fn length(&self) -> u64 {
+        let mut slices = Slices::new();
+        self.slices(&mut slices);
+        match self {
+            Self::Spooled { body, .. } => body.length(),
+            Self::Empty | Self::Buffer(..) | Self::Bytes(_) => slices.iter().map(|slice| slice.len() as u64).sum(),
+        }
+    }
+
     /// Appends the data that is in memory to `into`.
     pub fn slices<'a>(&'a self, into: &mut Slices<'a>) {
         match self {

@@ -1,13 +1,9 @@
 //! Receives the whole response of an upstream for plugins that have requested `ResponseBuffering`, and runs the phase
 //! `response`.
 
-use std::future::poll_fn;
-use std::task::Poll;
-
 use bytes::Bytes;
+use http::StatusCode;
 use http::header::{CONTENT_LENGTH, HeaderMap, SET_COOKIE};
-use http::{Method, StatusCode};
-use tidegate_core::http1::body::Slices;
 use tidegate_core::http1::framing::Framing;
 use tidegate_core::http1::head_fields::HeadFieldsMut;
 use tidegate_core::plugin::exchange::response_control::{
@@ -20,15 +16,12 @@ use crate::exchange::early_end::EarlyEnd;
 use crate::exchange::held_memory::HeldMemory;
 use crate::exchange::local_response::{LocalOrigin, LocalResponse};
 use crate::exchange::record::ExchangeRecord;
-use crate::exchange::response_headers;
 use crate::exchange::steps::{phase_result, wait_for_plugin};
-use crate::io::deadline::Deadline;
+use crate::exchange::whole_response::{is_sent_as_head, receive};
+use crate::exchange::{handover, response_headers};
 use crate::representation;
-use crate::upstream::failure::{ResponseFault, UpstreamFailure, UpstreamTiming};
+use crate::upstream::failure::UpstreamFailure;
 use crate::upstream::tries::UpstreamResponse;
-
-/// Initial and maximum size in bytes of one read from the upstream.
-const READ_BYTES: (usize, usize) = (16 * 1024, 128 * 1024);
 
 /// The beginning of a body, or all of it, which was taken from its download. As the first filter of the body, it
 /// precedes the rest.
@@ -83,8 +76,7 @@ pub(super) async fn buffer<C: ClientExchange>(
     let Ok(framing) = Framing::of_response(&response.head, is_sent_as_head(record)) else { return Ok(()) };
     // The plugins read the map.
     response.head.header_map();
-    response.download.begin(framing, READ_BYTES);
-    let bytes = Bytes::from(receive(client, record, response).await?);
+    let bytes = Bytes::from(receive(client, record, response, framing, BUFFERED_RESPONSE_BYTES_MAX).await?);
     let _memory = HeldMemory::new(&record.facts.connection, bytes.len());
     let is_whole = response.download.is_ended();
     let trailers = if is_whole { response.download.take_trailers() } else { None };
@@ -108,55 +100,6 @@ pub(super) async fn buffer<C: ClientExchange>(
             Err(EarlyEnd::Respond(
                 UpstreamFailure::BadResponse { reason: reason.into(), timing: response.timing }.into(),
             ))
-        }
-    }
-}
-
-/// Whether the upstream has received a HEAD request. Plugins may have changed the client's method.
-#[inline]
-pub(super) fn is_sent_as_head(record: &ExchangeRecord) -> bool {
-    record.plugins.request_edits().method.as_ref().map_or(record.facts.is_head_request, |sent| sent == Method::HEAD)
-}
-
-/// Takes the body from its download, until it ends or is known to be too long.
-async fn receive<C: ClientExchange>(
-    client: &mut C,
-    record: &ExchangeRecord,
-    UpstreamResponse { download, timing, .. }: &mut UpstreamResponse,
-) -> Result<Vec<u8>, EarlyEnd> {
-    let (mut body, mut deadline) = (Vec::new(), Deadline::default());
-    let mut _memory = None;
-    if download.remaining().is_some_and(|length| length > BUFFERED_RESPONSE_BYTES_MAX as u64) {
-        return Ok(body);
-    }
-    while !download.is_ended() {
-        let ready = poll_fn(|cx| match download.poll_data(cx, client, &mut deadline) {
-            Poll::Pending if download.is_upload_finished() => {
-                client.poll_disconnect(cx).map(|()| Err(EarlyEnd::ClientGone))
-            }
-            polled => polled.map_err(|fault| incomplete(fault, *timing, record)),
-        });
-        ready.await?;
-        let (length, mut slices) = (download.ready(), Slices::new());
-        if body.len() + length > BUFFERED_RESPONSE_BYTES_MAX {
-            break;
-        }
-        download.slices(&mut slices);
-        slices.into_iter().for_each(|slice| body.extend_from_slice(slice));
-        download.consume(length);
-        _memory = Some(HeldMemory::new(&record.facts.connection, body.capacity()));
-    }
-    Ok(body)
-}
-
-/// Returns the end of an exchange whose response body did not arrive.
-fn incomplete(fault: ResponseFault, timing: UpstreamTiming, record: &ExchangeRecord) -> EarlyEnd {
-    tracing::info!(%fault, request_id = record.facts.id.as_str(), "response body is incomplete");
-    match fault {
-        ResponseFault::Client(fault) => fault.into(),
-        ResponseFault::Timeout => EarlyEnd::Respond(UpstreamFailure::Timeout { timing }.into()),
-        ResponseFault::Broken(reason) | ResponseFault::Plugin(reason) => {
-            EarlyEnd::Respond(UpstreamFailure::BadResponse { reason, timing }.into())
         }
     }
 }
@@ -198,8 +141,7 @@ async fn run_phase<C: ClientExchange>(
 fn replacement(mut local: LocalResponse, response: &mut UpstreamResponse, record: &ExchangeRecord) -> LocalResponse {
     let mut inherited: HeaderMap = std::mem::take(response.head.header_map());
     response_headers::remove_hop_by_hop(HeadFieldsMut::Mapped(&mut inherited), false, false);
-    let allow_fly_replay = record.facts.connection.worker.options.allow_fly_replay;
-    response_headers::remove_proxy_instructions(HeadFieldsMut::Mapped(&mut inherited), allow_fly_replay);
+    handover::remove_instructions(record, HeadFieldsMut::Mapped(&mut inherited));
     representation::mark_changed(&mut inherited, None);
     for (name, _) in &local.headers {
         inherited.remove(name);

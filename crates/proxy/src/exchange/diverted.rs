@@ -1,4 +1,4 @@
-//! A request that a plugin has diverted to a server of its choice, and its outcome as the plugin receives it.
+//! A request that a plugin or a replay has diverted to a server of its choice, and its outcome.
 
 use http::StatusCode;
 use tidegate_core::plugin::diversion::{Diversion, TryOutcome};
@@ -6,12 +6,14 @@ use tidegate_core::plugin::exchange::request_edits::RequestEdits;
 use tidegate_core::plugin::trace::report::TryRecord;
 
 use crate::exchange::early_end::EarlyEnd;
-use crate::upstream::tries::UpstreamResponse;
+use crate::upstream::tries::{ListedAddresses, UpstreamResponse};
 
 /// How a diverted request is sent. It is not part of the exchange's record, from which logs are made.
 pub(super) struct DivertedRequest {
     pub edits: RequestEdits,
     pub verifies_certificate: bool,
+    /// Set for a replay.
+    pub only: Option<ListedAddresses>,
 }
 
 impl DivertedRequest {
@@ -24,7 +26,7 @@ impl DivertedRequest {
                 None => edits.headers.remove(&name),
             }
         }
-        Self { edits, verifies_certificate: diversion.verifies_certificate }
+        Self { edits, verifies_certificate: diversion.verifies_certificate, only: None }
     }
 }
 

@@ -14,12 +14,15 @@ mod early_end;
 mod error_body;
 pub mod facts;
 pub mod finish;
+mod forwarding;
+mod handover;
 mod held_memory;
 mod local_response;
 pub mod log_capture;
 pub mod phase_state;
 mod plugin_run;
 pub mod record;
+mod replay;
 pub mod request;
 mod request_view;
 mod respond;
@@ -27,6 +30,7 @@ pub mod response_body;
 mod response_headers;
 mod spooling;
 mod steps;
+mod whole_response;
 
 use std::rc::Rc;
 
@@ -65,10 +69,12 @@ pub async fn serve<C: ClientExchange>(client: &mut C, connection: &Rc<ClientConn
         Some(reason) => Err(EarlyEnd::from(reason)),
         None => steps::run(client, record).await,
     };
-    if let Ok(response) = &outcome
-        && let Some(refusal) = respond::handover_refusal(record, response.head.fields(), response.timing)
+    if let Ok(response) = &mut outcome
+        && handover::applies(response.head.fields())
+        // Boxed for the same reason as below.
+        && let Err(end) = Box::pin(handover::check(client, record, response)).await
     {
-        outcome = Err(refusal.into());
+        outcome = Err(end);
     }
     if let Ok(response) = &mut outcome
         && let Some(buffering) = record.plugins.buffering()

@@ -111,6 +111,11 @@ impl PluginRun {
         Ref::map(self.state.borrow(), |state| &state.request_edits)
     }
 
+    /// Changes the request further, after the plugins.
+    pub(super) fn edit_request(&self, edit: impl FnOnce(&mut RequestEdits)) {
+        edit(&mut self.state.borrow_mut().request_edits);
+    }
+
     /// Returns the body with which a plugin replaced the request's body, if any.
     pub fn take_body(&mut self) -> Option<Bytes> {
         self.state.borrow_mut().request_edits.body.take()

@@ -6,7 +6,6 @@ use http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderVa
 use http::{StatusCode, Version};
 use tidegate_core::http1::added::{AddedHeaders, AddedValue};
 use tidegate_core::http1::framing::{Framing, is_bodiless};
-use tidegate_core::http1::head_fields::HeadFields;
 use tidegate_core::http1::parse_decimal;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::chain::BodyFilters;
@@ -16,19 +15,21 @@ use tidegate_core::plugin::exchange::response_control::{BufferedTrailers, Replay
 use tidegate_snapshot::plan::RoutePlan;
 use uuid::Uuid;
 
-use crate::exchange::buffering::{ReceivedPart, is_sent_as_head};
+use crate::exchange::buffering::ReceivedPart;
 use crate::exchange::client::{ClientExchange, ResponseParams};
 use crate::exchange::compressor::Compressor;
 use crate::exchange::facts::ExchangeFacts;
+use crate::exchange::handover;
 use crate::exchange::local_response::{LocalBody, LocalOrigin, LocalResponse};
 use crate::exchange::record::ExchangeRecord;
 use crate::exchange::response_body::{ResponseBody, ResponseBodySource};
 use crate::exchange::response_headers::{self, ProxiedResponse};
+use crate::exchange::whole_response::is_sent_as_head;
 use crate::grpc;
 use crate::gzip::{self, GzipOptions};
 use crate::header_names::{REQUEST_ID, ROUTE_ID, ROUTE_NAME, SERVICE_ID, SERVICE_NAME};
 use crate::representation;
-use crate::upstream::failure::{UpstreamFailure, UpstreamTiming};
+use crate::upstream::failure::UpstreamFailure;
 use crate::upstream::tries::UpstreamResponse;
 
 /// Initial and maximum size in bytes of one read of a long response body for an HTTP/1 client. This many bytes stay in
@@ -78,8 +79,7 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
     let version = std::mem::replace(&mut head.version, Version::HTTP_11);
     let mut added = AddedHeaders::default();
     response_headers::remove_hop_by_hop(head.fields_mut(), is_upgrade, record.facts.fields.accepts_trailers);
-    let allow_fly_replay = record.facts.connection.worker.options.allow_fly_replay;
-    response_headers::remove_proxy_instructions(head.fields_mut(), allow_fly_replay);
+    handover::remove_instructions(record, head.fields_mut());
     let (plugins, request) = record.plugins_and_request();
     let mut filters = plugins.filter_head(request, ResponseSource::Service, &mut head, &mut added);
     let replacement = match record.plugins.take() {
@@ -179,11 +179,10 @@ pub(super) fn start_local_response<C: ClientExchange>(
         &facts.id,
         head.header_map(),
     );
-    if let LocalOrigin::Function(timing) = origin {
-        if let Some(refusal) = handover_refusal(record, head.fields(), timing) {
-            return start_local_response(client, record, refusal);
-        }
-        response_headers::remove_proxy_instructions(head.fields_mut(), options.allow_fly_replay);
+    if let LocalOrigin::Function(timing) = origin
+        && let Err(refusal) = handover::check_function(record, &mut head, &mut body, timing)
+    {
+        return start_local_response(client, record, refusal);
     }
     let mut added = AddedHeaders::default();
     let (plugins, request) = record.plugins_and_request();
@@ -255,19 +254,6 @@ pub(super) fn start_local_response<C: ClientExchange>(
     let params = ResponseParams { added: &mut added, framing, closes, is_local: true, is_uploading: false };
     client.send_head(record, &mut head, params);
     StartedResponse::Body(body)
-}
-
-/// Returns the error that replaces a response with these headers, if it passes the request on to a proxy.
-#[inline]
-pub(super) fn handover_refusal(
-    record: &ExchangeRecord,
-    headers: HeadFields<'_>,
-    timing: UpstreamTiming,
-) -> Option<LocalResponse> {
-    let reason = response_headers::refused_handover(headers, record.facts.connection.worker.options.allow_fly_replay)?;
-    let route = record.plugins.plan().map(|plan| tracing::field::display(plan.route_id));
-    tracing::warn!(reason, request_id = record.facts.id.as_str(), route, "responding with status 502");
-    Some(UpstreamFailure::BadResponse { reason: reason.into(), timing }.into())
 }
 
 fn is_event_stream(head: &ResponseHead) -> bool {

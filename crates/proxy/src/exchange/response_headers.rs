@@ -1,18 +1,16 @@
 //! Changes the headers of responses before they are sent to the client.
 //!
-//! From the response of an upstream, hop-by-hop headers and instructions to proxies in front of the gateway are
-//! removed, and the headers `Via` and `X-Kong-*` are added. A response that the gateway generated gets `Server` and
-//! `X-Kong-Response-Latency`.
+//! From the response of an upstream, hop-by-hop headers are removed, and the headers `Via` and `X-Kong-*` are added. A
+//! response that the gateway generated gets `Server` and `X-Kong-Response-Latency`.
 
 use std::time::{Duration, Instant};
 
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderName, HeaderValue};
 use http::{StatusCode, Version};
 use tidegate_core::http1::added::{AddedHeaders, AddedValue, append_to_values};
-use tidegate_core::http1::field_list::FieldLine;
 use tidegate_core::http1::fields::members;
 use tidegate_core::http1::head_fields::{HeadFields, HeadFieldsMut};
-use tidegate_core::http1::header_name::{NameSet, bloom_bit, is_spelling_of};
+use tidegate_core::http1::header_name::{NameSet, is_spelling_of};
 
 use crate::exchange::request::identity_headers::IdentityHeaders;
 use crate::header_names::{
@@ -24,10 +22,6 @@ use crate::upstream::failure::UpstreamTiming;
 /// The fields of a response that concern only one connection.
 const HOP_BY_HOP: NameSet =
     NameSet::new(&["connection", "keep-alive", "proxy-connection", "trailer", "transfer-encoding", "upgrade"]);
-
-/// The headers with which a service passes a request on to a proxy in front of it, and does not answer it.
-const HANDOVERS: NameSet = NameSet::new(&["fly-replay", "x-accel-redirect"]);
-const FLY_REPLAY_TYPE: &[u8] = b"application/vnd.fly.replay+json";
 
 /// Removes hop-by-hop headers. `is_upgrade`: the response is a protocol upgrade, so `Upgrade` is kept.
 pub fn remove_hop_by_hop(mut headers: HeadFieldsMut<'_>, is_upgrade: bool, client_takes_trailers: bool) {
@@ -48,43 +42,6 @@ pub fn remove_hop_by_hop(mut headers: HeadFieldsMut<'_>, is_upgrade: bool, clien
         (HOP_BY_HOP.contains(line.name, line.bloom_bit) && !is_kept)
             || listed.binary_search_by(|name| name.as_str().bytes().cmp(lower())).is_ok()
     });
-}
-
-/// Returns why a response cannot be sent, if it only tells a proxy where to get the real one. Without that instruction,
-/// its status would report a request as handled. With `fly-replay`, an upstream could make Fly.io's proxy repeat a
-/// client's request to another app of the organization.
-#[inline]
-pub fn refused_handover(headers: HeadFields<'_>, allow_fly_replay: bool) -> Option<&'static str> {
-    let is_suspect = |line: FieldLine<'_>| {
-        line.bloom_bit & HANDOVERS.bloom_filter() != 0
-            || (line.bloom_bit == bloom_bit(b"content-type") && line.value.len() >= FLY_REPLAY_TYPE.len())
-    };
-    if headers.lines().any(is_suspect) { handover(headers, allow_fly_replay) } else { None }
-}
-
-#[inline(never)]
-fn handover(headers: HeadFields<'_>, allow_fly_replay: bool) -> Option<&'static str> {
-    let has = |name: &str| headers.lines().any(|line| line.is(name));
-    if !allow_fly_replay && (has("fly-replay") || headers.values(&CONTENT_TYPE).any(is_fly_replay)) {
-        return Some("the service did not handle the request but asked Fly.io for a replay: set allow_fly_replay = on");
-    }
-    has("x-accel-redirect").then_some(
-        "the service did not handle the request but sent X-Accel-Redirect, which only nginx follows: make the service \
-         send the content, or put nginx between it and the gateway",
-    )
-}
-
-/// Removes instructions to proxies in front of the gateway: `X-Accel-*` headers, which nginx obeys, and, unless
-/// allowed, `fly-replay` headers.
-pub fn remove_proxy_instructions(mut headers: HeadFieldsMut<'_>, allow_fly_replay: bool) {
-    let is_instruction = |line: FieldLine<'_>| {
-        matches!(line.name.first(), Some(b'x' | b'X' | b'f' | b'F'))
-            && (line.begins_with("x-accel-")
-                || (!allow_fly_replay && (line.is("fly-replay") || line.begins_with("fly-replay-cache"))))
-    };
-    if headers.get().lines().any(is_instruction) {
-        headers.remove_if(is_instruction);
-    }
 }
 
 /// Adds `charset=UTF-8` to the content type of text responses without a charset, as nginx does with `charset UTF-8`.
@@ -169,12 +126,6 @@ pub fn add_local_headers<'a>(
     if enabled.response_latency {
         added.push(&RESPONSE_LATENCY, milliseconds(latency));
     }
-}
-
-/// Whether the content type marks a body as an instruction to Fly.io's proxy.
-fn is_fly_replay(content_type: &[u8]) -> bool {
-    let bare = || content_type.split(|&byte| byte == b';').next().unwrap_or_default();
-    content_type.len() >= FLY_REPLAY_TYPE.len() && bare().trim_ascii().eq_ignore_ascii_case(FLY_REPLAY_TYPE)
 }
 
 /// Returns a duration in whole milliseconds as a header value. Values below 16 are static, which saves an allocation.
@@ -288,33 +239,5 @@ mod tests {
         check(ok, &[("content-type", "text/css")], "text/css");
         check(StatusCode::FOUND, &[("content-type", "text/html")], "text/html");
         check(ok, &[("content-type", "text/html"), ("content-encoding", "gzip")], "text/html");
-    }
-
-    #[test]
-    fn instructions_to_proxies_are_removed_unless_allowed() {
-        let lines = [
-            ("fly-replay", "app=other"),
-            ("Fly-Replay-Cache", "x"),
-            ("fly-replay-cache-control", "y"),
-            ("X-Accel-Redirect", "/z"),
-            ("x-b", "1"),
-        ];
-        for (is_allowed, kept) in [(false, 1), (true, 4)] {
-            let mut headers = map(&lines);
-            remove_proxy_instructions(HeadFieldsMut::Mapped(&mut headers), is_allowed);
-            assert_eq!(headers.len(), kept);
-        }
-    }
-
-    #[test]
-    fn responses_that_pass_the_request_on_are_refused_unless_allowed() {
-        let check = |lines: &[(&str, &str)], expected: [bool; 2]| {
-            let is_refused = |is_allowed| refused_handover(HeadFields::Mapped(&map(lines)), is_allowed).is_some();
-            assert_eq!([false, true].map(is_refused), expected, "{lines:?}");
-        };
-        check(&[("fly-replay", "region=iad")], [true, false]);
-        check(&[("content-type", "a/b"), ("content-type", "Application/vnd.fly.replay+json; v=1")], [true, false]);
-        check(&[("x-accel-redirect", "/files/1")], [true, true]);
-        check(&[("fly-replay-cache", "/*"), ("x-accel-buffering", "no"), ("content-type", "a/b")], [false, false]);
     }
 }

@@ -7,36 +7,26 @@ use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use http::{HeaderMap, HeaderValue, StatusCode, Version};
 use tidegate_core::http1::body::Slices;
-use tidegate_core::http1::field_list::FieldLine;
-use tidegate_core::http1::fields::HopByHop;
-use tidegate_core::http1::framing::Framing;
-use tidegate_core::http1::write::{write_line, write_request_line};
 use tidegate_core::plugin::diversion::Diversion;
 use tidegate_core::plugin::exchange::body_demand::BodyDemand;
-use tidegate_core::plugin::exchange::variables::VariableEdits;
 use tidegate_core::plugin::trace::recorder::{ExchangePart, TracedPhase};
 use tidegate_core::plugin::{Resume, Step};
 use tidegate_core::router::{RequestOrigin, RouteQuery};
-use tidegate_snapshot::affinity::{TargetKey, has_affinity, sticky_cookie, target_key};
 use tidegate_snapshot::evaded_route;
-use tidegate_snapshot::plan::{RoutePlan, ServiceBackend};
 
 use crate::exchange::buffered_body::{BUFFERED_BODY_BYTES_MAX, BufferedBody};
 use crate::exchange::client::ClientExchange;
 use crate::exchange::diverted::{self, DivertedRequest};
 use crate::exchange::early_end::EarlyEnd;
-use crate::exchange::error_body;
+use crate::exchange::forwarding::{buffer_body, forward, plan};
 use crate::exchange::local_response::{LocalResponse, grpc_tls_required, http2_required, https_required};
-use crate::exchange::log_capture::{LogCapture, SentRequest};
+use crate::exchange::log_capture::LogCapture;
 use crate::exchange::record::ExchangeRecord;
 use crate::exchange::request::admission::{RequestHost, admit};
-use crate::exchange::request::forwarded::{self, ForwardedHeaders, passed_fields};
-use crate::exchange::spooling::spool_body;
+use crate::exchange::request::forwarded;
+use crate::exchange::{error_body, replay};
 use crate::grpc;
-use crate::io::scratch::Scratch;
-use crate::upstream::failure::UpstreamFailure;
-use crate::upstream::http2::request::{GrpcCall, Http2Head, Http2Request};
-use crate::upstream::tries::{self, RequestBody, UpstreamRequest, UpstreamResponse};
+use crate::upstream::tries::UpstreamResponse;
 
 /// Runs the steps in order.
 pub(super) async fn run<C: ClientExchange>(
@@ -66,9 +56,16 @@ pub(super) async fn run<C: ClientExchange>(
         // Boxed, because this future is rarely needed and would enlarge that of every exchange.
         return Box::pin(divert(client, record, diversion)).await;
     }
-    let body = buffer_body(client, record).await?;
+    if replay::is_followed(record) {
+        // Boxed for the same reason.
+        return Box::pin(replay::follow(client, record)).await;
+    }
+    let body = buffer_body(client, record, BUFFERED_BODY_BYTES_MAX).await?;
     let mut log_capture = record.capture_needs().tries.then(Box::<LogCapture>::default);
-    let outcome = forward(client, record, None, body, log_capture.as_deref_mut()).await;
+    let outcome = forward(client, record, None, body.as_ref(), log_capture.as_deref_mut()).await;
+    if let Some(body) = body {
+        client.recycle_body(body);
+    }
     record.capture.log = log_capture;
     outcome
 }
@@ -81,11 +78,12 @@ async fn divert<C: ClientExchange>(
 ) -> Result<UpstreamResponse, EarlyEnd> {
     let (mut capture, is_captured) = (Box::<LogCapture>::default(), record.capture_needs().tries);
     let outcome = loop {
-        let body = buffer_body(client, record).await?;
+        let body = buffer_body(client, record, BUFFERED_BODY_BYTES_MAX).await?;
         let body = diversion.body.take().map(BufferedBody::Bytes).or(body);
         let (request, earlier) =
             (DivertedRequest::new(&record.plugins.request_edits(), &mut diversion), capture.tries.len());
-        let outcome = forward(client, record, Some(&request), body, Some(&mut capture)).await;
+        let outcome = forward(client, record, Some(&request), body.as_ref(), Some(&mut capture)).await;
+        body.into_iter().for_each(|body| client.recycle_body(body));
         let Some(tried) = diverted::try_outcome(&outcome, &capture.tries[earlier..]) else { break outcome };
         let after_try = diversion.after_try;
         let mut step = record.plugins.call(record.request_view(), |exchange| after_try(exchange, tried));
@@ -172,10 +170,6 @@ fn route(record: &mut ExchangeRecord) -> Result<(), EarlyEnd> {
     }
     record.set_route(&found);
     Ok(())
-}
-
-fn plan(record: &ExchangeRecord) -> Result<&RoutePlan, EarlyEnd> {
-    record.plugins.plan().ok_or_else(|| LocalResponse::unexpected().into())
 }
 
 /// Checks that the request uses one of the route's protocols. Runs before the route's plugins.
@@ -284,178 +278,4 @@ pub(super) fn phase_result(step: Step, record: &ExchangeRecord) -> Result<(), Ea
         // Not expected: the callers handle `Wait`.
         Step::Wait(_) => Err(LocalResponse::unexpected().into()),
     }
-}
-
-/// Reads a body whole if it is small or its length is unknown. Returns `None` for a body that will be streamed.
-async fn buffer_body<C: ClientExchange>(
-    client: &mut C,
-    record: &mut ExchangeRecord,
-) -> Result<Option<BufferedBody>, EarlyEnd> {
-    if let Some(body) = record.plugins.take_body() {
-        // Plugins can replace only a body that was received whole, so nothing of the original is left to read.
-        drop(client.take_body());
-        return Ok(Some(BufferedBody::Bytes(body)));
-    }
-    if client.framing() == Framing::None {
-        return Ok(Some(BufferedBody::Empty));
-    }
-    let (plan, facts) = (plan(record)?, &record.facts);
-    // A gRPC client may wait for a part of the response before it ends its request.
-    let is_call = facts.is_grpc || plan.service.as_ref().is_some_and(|service| service.grpc);
-    let bytes_max = if plan.request_buffering && !is_call { BUFFERED_BODY_BYTES_MAX } else { 0 };
-    if client.read_ahead(bytes_max).await? {
-        return Ok(Some(client.take_body()));
-    }
-    if bytes_max == 0 || client.framing() != Framing::Chunked || facts.fields.upgrades_to_websocket {
-        return Ok(None);
-    }
-    // Boxed, because this future is rarely needed and would enlarge that of every exchange.
-    Box::pin(spool_body(client, &facts.connection)).await
-}
-
-/// Sends the request to the upstream and waits for the head of the response.
-#[expect(clippy::await_holding_refcell_ref, reason = "no plugin phase borrows the state during a try")]
-async fn forward<C: ClientExchange>(
-    client: &mut C,
-    record: &ExchangeRecord,
-    diverted: Option<&DivertedRequest>,
-    buffered_body: Option<BufferedBody>,
-    log_capture: Option<&mut LogCapture>,
-) -> Result<UpstreamResponse, EarlyEnd> {
-    let (plan, facts, head) = (plan(record)?, &record.facts, &record.head);
-    let no_service = || LocalResponse::error(StatusCode::SERVICE_UNAVAILABLE, "no Service found with those values");
-    let destination = plan.service.as_ref().ok_or_else(no_service)?;
-    let visible_edits = record.plugins.request_edits();
-    let request_edits = diverted.map_or(&*visible_edits, |request| &request.edits);
-    let edited = request_edits.destination.as_ref().map(|edits| {
-        let (cache, upstreams) = (&facts.connection.worker.edited_destinations, &record.plugins.snapshot().upstreams);
-        cache.find(destination, (edits, diverted.is_some_and(|request| request.verifies_certificate)), upstreams)
-    });
-    let destination = edited.as_ref().unwrap_or(destination);
-    let has_own_host = request_edits.destination.as_ref().is_some_and(|edits| edits.has_own_host());
-    let path = record
-        .upstream_path(plan, destination, request_edits)
-        .ok_or_else(|| LocalResponse::server_error(StatusCode::BAD_REQUEST))?;
-
-    let connection = &facts.connection;
-    let worker = &connection.worker;
-    let hop_by_hop = HopByHop::of(head.fields(), &facts.fields);
-    let mut added = ForwardedHeaders::new(head.fields(), &record.forwarded_facts(plan, &hop_by_hop));
-    if let Some(edits) = record.plugins.state().extensions.find::<VariableEdits>() {
-        added.apply_edits(edits);
-    }
-    let method = request_edits.method.as_ref().unwrap_or(&head.method);
-    let framing = client.framing();
-    if buffered_body.is_none() && !plan.chain.is_empty() {
-        // Trailers arrive after the plugins have judged and edited the header fields.
-        client.withhold_trailers();
-    }
-    let mut slices = Slices::new();
-    let mut spooled = None;
-    let (body, length) = match &buffered_body {
-        Some(BufferedBody::Spooled { body, .. }) => (RequestBody::Length, Some(spooled.insert(body).length())),
-        Some(buffered) => {
-            buffered.slices(&mut slices);
-            let length = slices.iter().map(|slice| slice.len() as u64).sum();
-            let has_length = facts.fields.announces_body() || length > 0;
-            (RequestBody::Buffered(&slices), has_length.then_some(length))
-        }
-        None => match framing {
-            Framing::Length(length) => (RequestBody::Length, Some(length)),
-            _ => (RequestBody::Chunked, None),
-        },
-    };
-    let (try_log, sent_request) = match log_capture {
-        Some(capture) => {
-            capture.capture_request(&worker.options.access_log, destination.tls, &added);
-            if worker.options.access_log.format().needs.request_body || record.plugins.reads_response_variables() {
-                match diverted {
-                    None => capture.capture_body(&slices),
-                    // The body for the server may contain a credential.
-                    Some(_) => capture.capture_body(record.plugins.state().body.as_deref().as_slice()),
-                }
-            }
-            (Some(&mut capture.tries), Some(&capture.sent_request))
-        }
-        None => (None, None),
-    };
-    let replaces = |line: FieldLine<'_>| added.replaces(line);
-    let passed = passed_fields(&hop_by_hop, &request_edits.headers, &replaces);
-    let write_head = |out: &mut Vec<u8>, host: &HeaderValue| {
-        write_request_line(out, method, |out| path.write(out), host);
-        passed.write(out, head);
-        added.write(out);
-        match (length, body) {
-            (Some(length), _) => write_line(out, b"content-length", itoa::Buffer::new().format(length).as_bytes()),
-            (None, RequestBody::Chunked) => write_line(out, b"transfer-encoding", b"chunked"),
-            (None, RequestBody::Buffered(_) | RequestBody::Length) => {}
-        }
-        out.extend_from_slice(b"\r\n");
-        if let Some(sent_request) = sent_request {
-            sent_request.replace(Some(SentRequest { host: host.clone(), head_bytes: out.len() }));
-        }
-    };
-    let (key, cookie) = match &destination.backend {
-        ServiceBackend::Group(group) if has_affinity(group) => target_key(&record.affinity_request(), group),
-        ServiceBackend::Group(_) | ServiceBackend::Host { .. } => (TargetKey::default(), None),
-    };
-    let preserved_host = if plan.preserve_host && !has_own_host { RequestHost::of(head).to_value() } else { None };
-    let request = UpstreamRequest {
-        method,
-        write_head,
-        host: request_edits.host.as_ref().or(preserved_host.as_ref()),
-        body,
-        wants_upgrade: facts.fields.upgrades_to_websocket,
-        key,
-    };
-    let into_early_end = |failure: UpstreamFailure| {
-        if let UpstreamFailure::Client(fault) = failure {
-            return EarlyEnd::from(fault);
-        }
-        let service = destination.id;
-        tracing::info!(reason = failure.to_string(), request_id = facts.id.as_str(), %service, "upstream request failed");
-        EarlyEnd::Respond(failure.into())
-    };
-    let origin = worker.origins.origin_of(destination).map_err(into_early_end)?;
-    // HTTP/2 has no protocol upgrade.
-    let http2 = (origin.uses_http2 && (destination.grpc || !request.wants_upgrade)).then(|| {
-        let received = head.header_map();
-        let call = (destination.grpc || facts.is_grpc).then(|| GrpcCall::new(received, passed.edits, facts.started));
-        let head = Http2Head {
-            method,
-            is_tls: destination.tls,
-            path: &path,
-            received,
-            passed,
-            added: added.lines().collect(),
-            length,
-            call,
-        };
-        // Logs state the size of a head in the format of HTTP/1.1.
-        let measure = sent_request.map(|_| &request.write_head);
-        Http2Request::new(head, move |host| measure.into_iter().for_each(|write| write(&mut Vec::new(), host)))
-    });
-    let mut scratch = client.lend_scratch();
-    let Scratch { output, deadline } = &mut scratch;
-    let outcome = tries::send_from(
-        &worker.connector,
-        &origin,
-        (&request, http2.as_deref()),
-        (client, spooled),
-        (output, deadline),
-        try_log,
-    )
-    .await;
-    scratch.output.clear();
-    client.return_scratch(scratch);
-    drop(http2);
-    drop(slices);
-    if let Some(body) = buffered_body {
-        client.recycle_body(body);
-    }
-    let mut response = outcome.map_err(into_early_end)?;
-    if let ServiceBackend::Group(group) = &destination.backend {
-        response.target.cookie = cookie.or_else(|| sticky_cookie(group, response.target.new_token?));
-    }
-    Ok(response)
 }

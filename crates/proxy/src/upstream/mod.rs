@@ -3,6 +3,7 @@
 //! Each worker thread has its own `UpstreamConnector`, so pools and timers need no locks. The workers of a node share
 //! only the cache of resolved names.
 
+mod attempt;
 pub mod body_source;
 mod connect;
 pub mod connection_count;

@@ -242,7 +242,7 @@ pub(super) struct TargetSelection<'a> {
     /// upstream.
     addresses: Option<(Addresses, AddressSequence)>,
     /// The tried addresses of an upstream.
-    tried: TriedTargets,
+    tried: TriedTargets<'a>,
 }
 
 /// Target and address of one try.
@@ -295,7 +295,22 @@ enum Addresses {
 
 impl<'a> TargetSelection<'a> {
     pub(super) fn new(origin: &'a Origin, key: TargetKey) -> Self {
-        Self { origin, key, addresses: None, tried: TriedTargets::default() }
+        Self::among(origin, key, None)
+    }
+
+    /// `listed`: the only addresses of an upstream that may be tried, the best first.
+    pub(super) fn among(origin: &'a Origin, key: TargetKey, listed: Option<&'a [SocketAddr]>) -> Self {
+        Self { origin, key, addresses: None, tried: TriedTargets::among(listed) }
+    }
+
+    /// Whether a try may be left for another region.
+    pub(super) fn has_locality(&self) -> bool {
+        self.origin.upstream.as_ref().is_some_and(|upstream| upstream.targets.has_locality())
+    }
+
+    /// See `UpstreamTargets::should_leave`.
+    pub(super) fn should_leave(&self) -> bool {
+        self.origin.upstream.as_ref().is_some_and(|upstream| upstream.targets.should_leave(&self.tried))
     }
 
     /// Returns target and address of the next try. A host is resolved once per exchange.

@@ -9,6 +9,7 @@ use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
 use std::time::{Duration, Instant};
 
+use tidegate_core::clock::suspended_ms;
 use tidegate_core::listen::socket_budget::SOCKETS;
 
 use crate::upstream::connection_key::ConnectionKey;
@@ -40,6 +41,8 @@ pub(super) struct ConnectionPool {
 struct Idle {
     connection: Box<Http1Connection>,
     since: Instant,
+    /// `clock::suspended_ms` at that time.
+    suspended_ms: u64,
 }
 
 impl ConnectionPool {
@@ -57,7 +60,8 @@ impl ConnectionPool {
         let mut idle = self.idle.borrow_mut();
         let connections = idle.get_mut(key)?;
         while let Some(mut last) = connections.pop_back() {
-            if last.connection.is_open() && !self.limits.expired(last.since, now) {
+            if last.suspended_ms == suspended_ms() && last.connection.is_open() && !self.limits.expired(last.since, now)
+            {
                 return Some(last.connection);
             }
         }
@@ -71,17 +75,17 @@ impl ConnectionPool {
             return;
         }
         let mut idle = self.idle.borrow_mut();
-        let since = Instant::now();
+        let (since, suspended_ms) = (Instant::now(), suspended_ms());
         match idle.get_mut(connection.key()) {
             Some(connections) => {
                 if connections.len() >= limits.size {
                     connections.pop_front();
                 }
-                connections.push_back(Idle { connection, since });
+                connections.push_back(Idle { connection, since, suspended_ms });
             }
             None => {
                 let key = connection.key().clone();
-                idle.insert(key, VecDeque::from([Idle { connection, since }]));
+                idle.insert(key, VecDeque::from([Idle { connection, since, suspended_ms }]));
             }
         }
         if !self.is_sweeping.replace(true) {

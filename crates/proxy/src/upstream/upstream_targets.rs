@@ -2,6 +2,7 @@
 //! state.
 
 use std::cell::RefCell;
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -58,7 +59,9 @@ pub(super) struct UpstreamTargets {
 
 /// The addresses that one exchange has tried.
 #[derive(Default)]
-pub(super) struct TriedTargets {
+pub(super) struct TriedTargets<'a> {
+    /// The only addresses that may be tried, the best first; `None`: the algorithm selects.
+    listed: Option<&'a [SocketAddr]>,
     /// Address of the current try.
     current: Option<Rc<WorkerAddress>>,
     lease: Option<TargetLease>,
@@ -94,7 +97,7 @@ impl UpstreamTargets {
     /// Selects the address of the next try. The address of the previous try counts as failed.
     pub async fn choose(
         &self,
-        tried: &mut TriedTargets,
+        tried: &mut TriedTargets<'_>,
         key: TargetKey,
     ) -> Result<(Rc<WorkerAddress>, SelectedPoolTarget), UpstreamFailure> {
         tried.lease = None;
@@ -110,19 +113,26 @@ impl UpstreamTargets {
     }
 
     /// Selects an address without waiting. Returns `None` if none is available or all are full.
-    fn choose_now(&self, tried: &TriedTargets, key: TargetKey) -> Option<ChosenAddress> {
+    fn choose_now(&self, tried: &TriedTargets<'_>, key: TargetKey) -> Option<ChosenAddress> {
         let now = (!self.group.settings.pool.slow_start.is_zero()).then(Instant::now);
         let input = ChoiceInput { hash: key.hash, token: key.token, failed: &tried.failed, now };
         // An address can become full between the choice and the lease, because other workers use it, too.
         (0..CHOICES_MAX).find_map(|_| {
-            let address = self.selector.borrow_mut().choose_avoiding(&input, self.avoids_failed)?;
+            let address = match tried.listed {
+                None => self.selector.borrow_mut().choose_avoiding(&input, self.avoids_failed)?,
+                Some(listed) => self.selector.borrow_mut().choose_listed(listed, &input)?,
+            };
             let lease = TargetLease::new(&self.selector, &address).ok()?;
             Some((address, lease))
         })
     }
 
     /// Waits until the names of new targets are resolved, or until a target has capacity.
-    async fn wait_for_target(&self, tried: &TriedTargets, key: TargetKey) -> Result<ChosenAddress, UpstreamFailure> {
+    async fn wait_for_target(
+        &self,
+        tried: &TriedTargets<'_>,
+        key: TargetKey,
+    ) -> Result<ChosenAddress, UpstreamFailure> {
         if self.group.pool.current().is_pending() {
             self.wait_for_names().await;
             if let Some(chosen) = self.choose_now(tried, key) {
@@ -172,8 +182,19 @@ impl UpstreamTargets {
         }
     }
 
+    /// Whether the upstream has other regions to turn to.
+    pub fn has_locality(&self) -> bool {
+        self.group.settings.pool.locality.is_some()
+    }
+
+    /// Whether the address of the current try has gone silent, and another one could take the request.
+    pub fn should_leave(&self, tried: &TriedTargets<'_>) -> bool {
+        tried.current.as_ref().is_some_and(|address| address.health.is_silent())
+            && self.group.pool.current().is_healthy()
+    }
+
     /// Records the response to the current try.
-    pub fn report_response(&self, tried: &TriedTargets, status: u16, latency: Duration, now: Instant) {
+    pub fn report_response(&self, tried: &TriedTargets<'_>, status: u16, latency: Duration, now: Instant) {
         let Some(address) = &tried.current else { return };
         let event = match status {
             504 => Some(HealthEvent::Timeout),
@@ -188,7 +209,7 @@ impl UpstreamTargets {
 
     /// Records that the current try got no response. As in Kong, a failed connection counts as such only if another try
     /// follows. Otherwise it counts as the response 502.
-    pub fn report_failure(&self, tried: &TriedTargets, is_timeout: bool, is_retried: bool) {
+    pub fn report_failure(&self, tried: &TriedTargets<'_>, is_timeout: bool, is_retried: bool) {
         let Some(address) = &tried.current else { return };
         let event = match (is_timeout, is_retried) {
             (true, _) => Some(HealthEvent::Timeout),
@@ -216,7 +237,7 @@ impl UpstreamTargets {
     }
 
     /// Returns the token of the current address if the client's cookie must be set to it.
-    pub fn new_token(&self, tried: &TriedTargets, key: TargetKey) -> Option<u64> {
+    pub fn new_token(&self, tried: &TriedTargets<'_>, key: TargetKey) -> Option<u64> {
         if self.group.settings.pool.algorithm != Algorithm::StickySessions {
             return None;
         }
@@ -226,7 +247,11 @@ impl UpstreamTargets {
     }
 }
 
-impl TriedTargets {
+impl<'a> TriedTargets<'a> {
+    pub fn among(listed: Option<&'a [SocketAddr]>) -> Self {
+        Self { listed, ..Self::default() }
+    }
+
     /// Returns the lease of the current try, which the exchange keeps until the end of the response.
     pub fn take_lease(&mut self) -> Option<TargetLease> {
         self.lease.take()

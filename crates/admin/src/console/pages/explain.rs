@@ -161,8 +161,10 @@ fn targets(stored: StoredEntities<'_>, upstream: &ExplainedUpstream) -> Markup {
         ExplainedUpstream::Host { targets: [host], .. } => {
             html! { p { code { (parts::text(host)) } ", the host of the service" } }
         }
-        ExplainedUpstream::Group { id, selection, targets, .. } => html! {
-            p { "The upstream " (stored.link(Kind::UPSTREAMS, *id)) " selects a target: " (parts::text(selection)) "." }
+        ExplainedUpstream::Group { id, name, selection, targets, .. } => html! {
+            // The upstream of an app on Fly.io is no entity.
+            @let link = stored.title(Kind::UPSTREAMS, *id).map(|_| stored.link(Kind::UPSTREAMS, *id));
+            p { "The upstream " (link.unwrap_or_else(|| html! { (parts::name(name)) })) " selects a target: " (parts::text(selection)) "." }
             @if targets.is_empty() { (parts::notice(Tone::Bad, "No target is available now.")) } @else {
                 (parts::table("Targets in the order of tries", &["Try", "Target", "Address", "Region", ">Weight"], html! {
                     @for (number, target) in (1_usize..).zip(targets) {

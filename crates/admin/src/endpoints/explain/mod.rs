@@ -221,9 +221,10 @@ fn targets(group: &UpstreamGroup, key: TargetKey) -> Vec<ExplainedTarget> {
     }
     let pool = selector.pool();
     let shown = tried.iter().filter_map(|address| {
-        let PoolTarget { host, port, weight, region, .. } = pool.targets.get(address.target())?;
+        let PoolTarget { host, port, weight, .. } = pool.targets.get(address.target())?;
         let target = format!("{host}:{port}");
-        Some(ExplainedTarget { target, address: address.socket, weight: *weight, region: region.clone() })
+        let region = pool.place(&address.health).region.as_deref().map(Box::from);
+        Some(ExplainedTarget { target, address: address.socket, weight: *weight, region })
     });
     shown.collect()
 }

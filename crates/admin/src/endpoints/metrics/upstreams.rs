@@ -7,7 +7,7 @@ use crate::endpoints::metrics::page::{MetricsPage, escaped};
 pub(crate) fn render(page: &mut MetricsPage, upstreams: &TargetGroups) {
     let help = "Whether the address of an upstream is available: it is healthy and not paused.";
     page.gauge("tidegate_upstream_address_available", help);
-    for group in upstreams.iter() {
+    for group in upstreams.all() {
         let upstream = escaped(&group.name);
         for address in &group.pool.current().addresses {
             let labels = format!("upstream=\"{upstream}\",address=\"{}\"", address.socket);

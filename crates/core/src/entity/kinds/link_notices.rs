@@ -6,6 +6,8 @@ use crate::entity::declare::rules::value_at;
 use crate::entity::doc::Doc;
 use crate::entity::kinds::service_tags;
 use crate::entity::kinds::streams::{STREAM_MARKERS, STREAM_PROTOCOLS, has_stream_protocol};
+use crate::entity::kinds::upstream_tags::{UpstreamTags, tags};
+use crate::entity::syntax::fly_names::app_of;
 
 /// A warning about a child and the parent that its foreign key refers to.
 pub(in crate::entity) struct LinkNotice {
@@ -22,8 +24,9 @@ pub(in crate::entity) struct LinkNotice {
     pub text: &'static str,
 }
 
-pub(in crate::entity) static LINK_NOTICES: [LinkNotice; 7] = [
+pub(in crate::entity) static LINK_NOTICES: [LinkNotice; 8] = [
     GRPC_BY_HTTP1,
+    TARGET_WITHOUT_REGION,
     LinkNotice {
         child: "routes",
         field: "service",
@@ -85,6 +88,20 @@ const GRPC_BY_HTTP1: LinkNotice = LinkNotice {
             && !service_tags::selects_http2(service)
     },
     text: "a grpc route with an http or https service forwards calls by HTTP/1.1, which gRPC servers refuse: give the service the protocol grpc or grpcs",
+};
+
+const TARGET_WITHOUT_REGION: LinkNotice = LinkNotice {
+    child: "targets",
+    field: "upstream",
+    parent: "upstreams",
+    markers: &[""],
+    applies: |target, upstream| {
+        let (host, _) = value_at(target, "target").as_str().and_then(|it| it.rsplit_once(':')).unwrap_or_default();
+        UpstreamTags::parse(tags(upstream)).locality.is_some()
+            && !tags(target).any(|tag| tag.strip_prefix("region:").is_some_and(|region| !region.is_empty()))
+            && app_of(&host.to_ascii_lowercase()).is_none()
+    },
+    text: "the tag locality has no effect on a target without a region, which every node takes as local: give each target a tag such as region:fra",
 };
 
 fn is_for_streams(service: &Doc) -> bool {

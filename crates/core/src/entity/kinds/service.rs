@@ -78,7 +78,7 @@ const fn only_with_tls(field: &'static str) -> DocumentRule {
 }
 
 fn notices(service: &Doc) -> Vec<&'static str> {
-    service_tags::warning(service).into_iter().chain(streams::service_notice(service)).collect()
+    service_tags::warnings(service).chain(streams::service_notice(service)).collect()
 }
 
 /// Replaces `url` by `protocol`, `host`, `port` and `path`.

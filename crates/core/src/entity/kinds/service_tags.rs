@@ -1,24 +1,70 @@
 //! Settings of services that Kong does not have. They are tags, because Kong's tools remove unknown fields.
 
-use serde_json::Value;
-
+use crate::entity::declare::rules::value_at;
 use crate::entity::doc::Doc;
+use crate::entity::kinds::upstream_tags::{LocalityTag, UpstreamTags, tags};
+use crate::entity::syntax::fly_names::app_of;
 
 /// Names of the tags of services that are settings.
-pub(in crate::entity) const OF_SERVICES: &[&str] = &["http-version", "proxy-protocol"];
+pub(in crate::entity) const OF_SERVICES: &[&str] =
+    &["http-version", "proxy-protocol", "locality", "fly-replay", "fly-replay-cache"];
+
+/// The tags that decide in which region a request is handled.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RegionTags {
+    /// Applies if the host is an app on Fly.io.
+    pub locality: Option<LocalityTag>,
+    /// `fly-replay:follow`: the gateway repeats a request where the service says.
+    pub follows_replays: bool,
+    /// `fly-replay:pass`: the proxy of Fly.io gets the service's replays.
+    pub passes_replays: bool,
+    /// `fly-replay-cache:pass`: that proxy may apply a replay to later requests.
+    pub passes_replay_caching: bool,
+}
+
+impl RegionTags {
+    pub fn of(service: &Doc) -> Self {
+        let has = |name, value| values(service, name).any(|other| other == value);
+        Self {
+            locality: UpstreamTags::parse(tags(service)).locality,
+            follows_replays: has("fly-replay:", "follow"),
+            passes_replays: has("fly-replay:", "pass"),
+            passes_replay_caching: has("fly-replay-cache:", "pass"),
+        }
+    }
+}
 
 /// Whether a service has the tag `http-version:2`.
 pub fn selects_http2(service: &Doc) -> bool {
-    http_versions(service).any(|version| version == "2")
+    values(service, "http-version:").any(|version| version == "2")
 }
 
-/// Returns the warning about a tag with an invalid value, which has no effect.
-pub(in crate::entity) fn warning(service: &Doc) -> Option<&'static str> {
-    let is_invalid = http_versions(service).any(|version| !matches!(version, "1.1" | "2"));
-    is_invalid.then_some("the tag http-version must have the value 1.1 or 2")
+/// Returns the warnings about tags that have no effect.
+pub(in crate::entity) fn warnings(service: &Doc) -> impl Iterator<Item = &'static str> {
+    let is_invalid = |name, valid: &[&str]| values(service, name).any(|value| !valid.contains(&value));
+    let tags = RegionTags::of(service);
+    let host = value_at(service, "host").as_str().unwrap_or_default().to_ascii_lowercase();
+    let has_regions = app_of(&host).is_some() && *value_at(service, "protocol") != "udp";
+    let warnings = [
+        (is_invalid("http-version:", &["1.1", "2"]), "the tag http-version must have the value 1.1 or 2"),
+        (is_invalid("locality:", &["nearest", "region"]), "the tag locality must have the value nearest or region"),
+        (is_invalid("fly-replay:", &["follow", "pass"]), "the tag fly-replay must have the value follow or pass"),
+        (is_invalid("fly-replay-cache:", &["pass"]), "the tag fly-replay-cache must have the value pass"),
+        (
+            tags.locality.is_some() && !has_regions,
+            "the tag locality has no effect on a service, unless its host is an app on Fly.io such as my-app.internal \
+             and its protocol is not udp: put the tag on an upstream whose targets have regions",
+        ),
+        (
+            tags.follows_replays && (tags.passes_replays || tags.passes_replay_caching),
+            "the tags fly-replay:pass and fly-replay-cache:pass have no effect beside fly-replay:follow: remove them",
+        ),
+    ];
+    warnings.into_iter().filter_map(|(applies, text)| applies.then_some(text))
 }
 
-fn http_versions(service: &Doc) -> impl Iterator<Item = &str> {
-    let tags = service.get("tags").and_then(Value::as_array).into_iter().flatten();
-    tags.filter_map(|tag| tag.as_str()?.strip_prefix("http-version:"))
+/// Returns the values of the tags that begin with `prefix`.
+fn values<'a>(service: &'a Doc, prefix: &'static str) -> impl Iterator<Item = &'a str> {
+    tags(service).filter_map(move |tag| tag.strip_prefix(prefix))
 }

@@ -233,8 +233,17 @@ fn align_algorithm(sent: &mut Doc, _: Option<&Doc>) -> Result<(), Violations> {
 /// Returns warnings about settings that the data plane does not apply. As in Kong, active checks of HTTP upstreams need
 /// the type `http` or `https`; Kong ignores the others silently.
 fn notices(doc: &Doc) -> Vec<&'static str> {
-    let tags = value_at(doc, "tags").as_array().map(Vec::as_slice).unwrap_or_default();
-    UpstreamTags::parse(tags.iter().filter_map(Value::as_str)).warnings
+    let UpstreamTags { locality, mut warnings, .. } = UpstreamTags::parse(upstream_tags::tags(doc));
+    let is_set = |field: &str| value_at(doc, &format!("healthchecks.{field}")).as_f64() > Some(0.0);
+    let counts_timeouts = is_set("passive.unhealthy.timeouts")
+        || (is_set("active.unhealthy.timeouts") && is_set("active.healthy.interval"));
+    if locality.is_some() && !counts_timeouts {
+        warnings.push(
+            "no health check counts timeouts, so with the tag locality each request waits for a target that has gone \
+             silent: set healthchecks.active.unhealthy.timeouts and healthchecks.active.healthy.interval",
+        );
+    }
+    warnings
 }
 
 /// Returns the warning about an upstream with active checks of the type `tcp`, for a node without listeners for streams.

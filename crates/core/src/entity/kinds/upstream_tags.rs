@@ -86,13 +86,17 @@ impl UpstreamTags {
 
 /// Returns a warning for each tag of an entity that is almost `NAME:VALUE` with one of the `known` names.
 pub(in crate::entity) fn misspelt(doc: &Doc, known: &[&str]) -> Vec<String> {
-    let tags = doc.get("tags").and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str);
     let warning = |tag: &str| {
         let (name, value) = tag.split_once([':', '='])?;
         let meant = format!("{}:{value}", misspelling::nearest(name, known.iter().copied())?);
         (meant != tag).then(|| format!("the tag '{tag}' has no effect: did you mean '{meant}'?"))
     };
-    tags.filter_map(warning).collect()
+    tags(doc).filter_map(warning).collect()
+}
+
+/// Returns the tags of an entity.
+pub(in crate::entity) fn tags(doc: &Doc) -> impl Iterator<Item = &str> {
+    doc.get("tags").and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str)
 }
 
 /// Parses a time such as `30s`.

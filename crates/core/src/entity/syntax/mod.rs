@@ -2,6 +2,8 @@
 
 pub mod bounded_regex;
 pub mod bounded_tree;
+pub mod fly_names;
+pub mod fly_replay;
 pub mod invisible;
 pub(super) mod jwk;
 pub mod lua_table;

@@ -1,18 +1,57 @@
-//! Corrects the `X-Forwarded-*` headers of requests that come through the proxy of Fly.io.
+//! Corrects the `X-Forwarded-*` headers of requests that come through the proxy of Fly.io, and keeps clients from
+//! steering that proxy when a service is behind it too.
 //!
 //! Fly's proxy has to be in `trusted_ips`, but it passes on the `X-Forwarded-*` headers of its clients. Only its own
 //! headers, such as `Fly-Forwarded-Port`, are reliable. The head is corrected before the exchange starts, so the router,
 //! plugins, logs and services all get the same values.
 
 use http::{HeaderName, HeaderValue};
+use tidegate_core::entity::syntax::fly_names::is_proxied;
 use tidegate_core::http1::fields::RequestFields;
 use tidegate_core::http1::head_fields::HeadFieldsMut;
-use tidegate_core::http1::header_name::StaticHeaderName;
+use tidegate_core::http1::header_name::{NameSet, StaticHeaderName};
+use tidegate_core::plugin::exchange::request_edits::RequestEdits;
+use tidegate_snapshot::plan::ServiceBackend;
 
 use crate::header_names::{
     FLY_CLIENT_IP, FLY_FORWARDED_PORT, FLY_FORWARDED_PROTO, FLY_FORWARDED_SSL, X_FORWARDED_HOST, X_FORWARDED_PATH,
     X_FORWARDED_PORT, X_FORWARDED_PREFIX, X_FORWARDED_PROTO, X_FORWARDED_SSL,
 };
+
+/// The headers with which a client makes Fly's proxy select a Machine.
+const STEERING: &[&str] = &[
+    "fly-force-instance-id",
+    "fly-force-region",
+    "fly-prefer-instance-id",
+    "fly-prefer-region",
+    "fly-replay-cache-control",
+];
+
+/// Returns edits that also remove the client's `STEERING` headers, if it may have sent any and the backend is behind
+/// Fly's proxy. They were meant for the hop to the gateway. Those that plugins have set stay.
+#[inline]
+pub(crate) fn without_steering(
+    fields: &RequestFields,
+    edits: &RequestEdits,
+    backend: &ServiceBackend,
+) -> Option<Box<RequestEdits>> {
+    let may_steer = fields.bloom_filter & const { NameSet::new(STEERING).bloom_filter() } != 0;
+    if may_steer { remove_steering(edits, backend) } else { None }
+}
+
+#[cold]
+fn remove_steering(edits: &RequestEdits, backend: &ServiceBackend) -> Option<Box<RequestEdits>> {
+    let is_behind_proxy = match backend {
+        ServiceBackend::Host { host, .. } => is_proxied(host),
+        ServiceBackend::Group(group) => group.targets.iter().any(|target| is_proxied(&target.host)),
+    };
+    let mut changed = is_behind_proxy.then(|| Box::new(edits.clone()))?;
+    STEERING.iter().for_each(|name| changed.headers.remove(&HeaderName::from_static(name)));
+    for (name, value) in edits.headers.lines().filter(|(name, _)| STEERING.contains(&name.as_str())) {
+        changed.headers.append(name, value.clone());
+    }
+    Some(changed)
+}
 
 /// Whether this value of the setting `real_ip_header` means that the trusted peers are Fly's proxy, and that clients
 /// connect to it directly. Behind a further proxy, `Fly-Client-IP` is the address of that proxy.

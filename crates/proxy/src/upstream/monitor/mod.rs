@@ -2,6 +2,7 @@
 //! requests nor the Admin API wait for this, and an upstream is checked even while no service uses it.
 
 mod grpc_probe;
+mod places;
 mod probe;
 
 use std::cell::{Cell, RefCell};
@@ -17,7 +18,9 @@ use hashbrown::{HashMap, HashSet};
 use tidegate_core::balancer::health::HealthEvent;
 use tidegate_core::balancer::probe_schedule::{ProbeSchedule, ProbedAddress};
 use tidegate_core::balancer::probe_sharing::ProbeSharing;
+use tidegate_core::balancer::region::region_of;
 use tidegate_core::balancer::resolved_hosts::{HostAddress, HostResult};
+use tidegate_core::entity::syntax::fly_names::app_of;
 use tidegate_core::listen::socket_budget::{SOCKETS, SocketUse};
 use tidegate_snapshot::live::LiveSnapshot;
 use tidegate_snapshot::target_groups::TargetGroups;
@@ -26,6 +29,7 @@ use tokio::runtime::{Builder, LocalOptions};
 use tokio::sync::{Notify, watch};
 use uuid::Uuid;
 
+use crate::upstream::monitor::places::LocatedHost;
 use crate::upstream::monitor::probe::ProbeTarget;
 use crate::upstream::options::UpstreamOptions;
 use crate::upstream::resolve::name_service::ResolveError;
@@ -45,6 +49,8 @@ const PROBES_MAX: usize = 256;
 /// Maximum time between two passes.
 const IDLE_INTERVAL: Duration = Duration::from_secs(3600);
 
+type LocatedHosts = HashMap<Box<str>, LocatedHost, foldhash::fast::RandomState>;
+
 /// State of the thread.
 struct TargetMonitor {
     live: Arc<LiveSnapshot>,
@@ -56,6 +62,8 @@ struct TargetMonitor {
     schedules: RefCell<HashMap<Uuid, ProbeSchedule, foldhash::fast::RandomState>>,
     /// Upstreams whose names are being resolved.
     resolving: RefCell<HashSet<Uuid, foldhash::fast::RandomState>>,
+    /// The hosts that are apps on Fly.io, by the id of the upstream.
+    located: RefCell<HashMap<Uuid, LocatedHosts, foldhash::fast::RandomState>>,
     running_probes: Cell<usize>,
     /// Notified when a probe or a name resolution has finished.
     probe_finished: Notify,
@@ -89,6 +97,7 @@ pub fn start(
                 tls,
                 schedules: RefCell::default(),
                 resolving: RefCell::default(),
+                located: RefCell::default(),
                 running_probes: Cell::new(0),
                 probe_finished: Notify::new(),
                 random: Cell::new(RandomState::new().hash_one(0)),
@@ -111,8 +120,9 @@ impl TargetMonitor {
             let upstreams = self.live.load().map(|snapshot| Arc::clone(&snapshot.upstreams)).unwrap_or_default();
             if now >= updates_due {
                 updates_due = now + UPDATE_INTERVAL;
-                upstreams.iter().for_each(|group| self.update(group, now));
-                has_updates = upstreams.iter().any(|group| needs_updates(group));
+                self.located.borrow_mut().retain(|id, _| upstreams.contains(*id));
+                upstreams.all().for_each(|group| self.update(group, upstreams.needs_places(group), now));
+                has_updates = upstreams.all().any(|group| needs_updates(group));
             }
             let next_probe = self.start_probes(&upstreams, now);
             let next = [next_probe, has_updates.then_some(updates_due)].into_iter().flatten().min();
@@ -130,24 +140,28 @@ impl TargetMonitor {
 
     /// Updates the state that changes with time: the addresses of host names, the distances of regions, and the pauses
     /// of circuit breakers.
-    fn update(self: &Rc<Self>, group: &Arc<UpstreamGroup>, now: Instant) {
-        self.resolve_names(group);
+    fn update(self: &Rc<Self>, group: &Arc<UpstreamGroup>, needs_places: bool, now: Instant) {
+        self.resolve_names(group, needs_places);
         group.pool.update_distances(now);
         group.resume_paused(now);
     }
 
     /// Resolves the names of an upstream in the background, unless that is already running.
-    fn resolve_names(self: &Rc<Self>, group: &Arc<UpstreamGroup>) {
+    fn resolve_names(self: &Rc<Self>, group: &Arc<UpstreamGroup>, needs_places: bool) {
         let names = group.pool.names();
         if names.is_empty() || !self.resolving.borrow_mut().insert(group.id) {
             return;
         }
         let (monitor, group) = (Rc::clone(self), Arc::clone(group));
+        let mut located = self.located.borrow_mut().remove(&group.id).unwrap_or_default();
         tokio::task::spawn_local(async move {
             let resolve = |name: Box<str>| {
-                let resolver = &monitor.names;
+                let (monitor, group, host) = (&monitor, &group, located.remove(&name).unwrap_or_default());
                 async move {
-                    let result = host_result(resolver.addresses(&name).await);
+                    let result = host_result(monitor.names.addresses(&name).await);
+                    if let Some(addresses) = result.as_ref().ok().filter(|_| needs_places) {
+                        monitor.locate(group, &name, addresses, host).await;
+                    }
                     (name, result)
                 }
             };
@@ -169,12 +183,31 @@ impl TargetMonitor {
         });
     }
 
+    /// Gives the pool the places of a name's addresses, if it is an app on Fly.io. Precedes the addresses themselves, so
+    /// that no request goes to a far Machine for lack of its region.
+    async fn locate(&self, group: &UpstreamGroup, name: &str, addresses: &Arc<[HostAddress]>, mut host: LocatedHost) {
+        let Some(app) = app_of(name) else { return };
+        if host.needs_search(addresses, Instant::now()) {
+            let found = self.names.places(app, &host.places.clone().unwrap_or_default()).await;
+            if host.searched(found, Instant::now()) && region_of(name, std::iter::empty()).is_none() {
+                tracing::warn!(
+                    upstream = &*group.name,
+                    host = name,
+                    "DNS has no TXT record regions.{app}.internal, so locality and replays know no region of this \
+                     host: outside of Fly.io, use an upstream whose targets have tags such as region:fra"
+                );
+            }
+        }
+        group.pool.set_places(name, host.places.clone(), Instant::now());
+        self.located.borrow_mut().entry(group.id).or_default().insert(name.into(), host);
+    }
+
     /// Starts the probes that are due. Returns the time at which the next one is.
     fn start_probes(self: &Rc<Self>, upstreams: &TargetGroups, now: Instant) -> Option<Instant> {
         let mut schedules = self.schedules.borrow_mut();
-        schedules.retain(|id, _| upstreams.get(*id).is_some());
+        schedules.retain(|id, _| upstreams.contains(*id));
         let mut next: Option<Instant> = None;
-        for group in upstreams.iter() {
+        for group in upstreams.all() {
             let options = &group.settings.probes;
             if options.interval(true).is_none() && options.interval(false).is_none() {
                 continue;
@@ -214,7 +247,7 @@ impl TargetMonitor {
         if is_failure && is_shared && self.sharing.is_prober(target.socket) {
             self.sharing.report((group.id, target.socket));
         }
-        if let Some(is_available) = result.event.and_then(|event| target.health.report(event, limits)) {
+        if let Some(is_available) = result.event.and_then(|event| target.health.report_check(event, limits)) {
             group.log_availability(target.socket, is_available, &result.reason);
         }
         if let Some(schedule) = self.schedules.borrow_mut().get_mut(&group.id) {

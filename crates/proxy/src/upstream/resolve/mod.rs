@@ -10,15 +10,18 @@
 mod c_library;
 mod cache;
 mod dns;
+mod fly_places;
 mod hosts_file;
 pub(super) mod name_service;
 
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use tidegate_core::balancer::places::AppPlaces;
 use tidegate_core::balancer::resolved_hosts::HostAddress;
+use tidegate_core::clock::aging_now;
 use tidegate_core::lock::Lock;
 use tokio::sync::watch;
 
@@ -68,7 +71,7 @@ impl NameResolver {
 
     /// Returns the addresses of `name`, which must not be an IP address. The result is never empty.
     pub(super) async fn addresses(self: &Rc<Self>, name: &str) -> Result<Arc<[HostAddress]>, ResolveError> {
-        let lookup = self.own_cache.borrow().lookup(name, Instant::now());
+        let lookup = self.own_cache.borrow().lookup(name, aging_now());
         let lookup = match lookup {
             CacheLookup::Fresh(addresses) => return Ok(addresses),
             CacheLookup::Renew(addresses) if self.queries.borrow().contains_key(name) => return Ok(addresses),
@@ -84,6 +87,11 @@ impl NameResolver {
             CacheLookup::Failed(reason) => Err(reason),
             CacheLookup::Query { fallback } => self.query(name, fallback.is_some()).await,
         }
+    }
+
+    /// Returns where the Machines of an app on Fly.io run. Those in `known` are not searched again.
+    pub(super) async fn places(&self, app: &str, known: &AppPlaces) -> Result<AppPlaces, ResolveError> {
+        fly_places::search(&*self.service, app, known).await
     }
 
     /// Returns the addresses from a query. If the name service fails, returns the expired ones. `has_fallback`: whether
@@ -109,7 +117,7 @@ impl NameResolver {
 
     /// Looks a name up after its entry was copied from the shared cache, which has the latest result of all workers.
     fn latest(&self, name: &str) -> CacheLookup {
-        let (now, shared) = (Instant::now(), self.shared_cache.lock().entry(name));
+        let (now, shared) = (aging_now(), self.shared_cache.lock().entry(name));
         let mut own = self.own_cache.borrow_mut();
         if let Some(entry) = shared {
             own.insert(name, entry, now);
@@ -147,7 +155,7 @@ impl NameResolver {
 
     /// Stores the result of a query in both caches. Logs when a name disappears, and when it returns.
     fn store(&self, name: &str, outcome: &ResolveResult) {
-        let now = Instant::now();
+        let now = aging_now();
         let mut shared = self.shared_cache.lock();
         let was_gone = shared.is_gone(name);
         let entry = shared.store(name, outcome, &self.cache_times, now);
@@ -165,7 +173,7 @@ impl NameResolver {
 impl SharedNameCache {
     #[cfg(test)]
     pub(super) fn insert(&self, name: &str, outcome: &ResolveResult) {
-        self.lock().store(name, outcome, &CacheTimes::default(), Instant::now());
+        self.lock().store(name, outcome, &CacheTimes::default(), aging_now());
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, NameCache> {

@@ -50,4 +50,14 @@ impl ResolvedAddresses {
 pub trait NameService {
     /// Resolves `name`. `last`: the query that had its addresses last time.
     fn lookup<'a>(&'a self, name: &'a str, last: Option<&'a RecordSource>) -> LocalBoxFuture<'a, ResolveResult>;
+
+    /// Returns the TXT records of a complete name, separated by commas.
+    fn text<'a>(&'a self, _name: &'a str) -> LocalBoxFuture<'a, Result<String, ResolveError>> {
+        Box::pin(std::future::ready(Err(ResolveError::NotFound)))
+    }
+
+    /// Resolves a complete name in the private network of Fly.io, which has IPv6 addresses and no SRV records.
+    fn machines<'a>(&'a self, name: &'a str) -> LocalBoxFuture<'a, ResolveResult> {
+        self.lookup(name, None)
+    }
 }

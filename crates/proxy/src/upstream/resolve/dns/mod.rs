@@ -217,6 +217,28 @@ impl NameService for DnsClient {
         }
         .boxed_local()
     }
+
+    fn text<'a>(&'a self, name: &'a str) -> LocalBoxFuture<'a, Result<String, ResolveError>> {
+        async move {
+            let name = Name::from_ascii(name).map_err(|_| ResolveError::NotFound)?;
+            let (lookup, _) = self.query(&[name], RecordType::TXT, None).await?;
+            let texts = lookup.answers().iter().filter_map(|record| match &record.data {
+                // A long text comes in pieces of 255 bytes.
+                RData::TXT(text) => Some(String::from_utf8_lossy(&text.txt_data.concat()).to_ascii_lowercase()),
+                _ => None,
+            });
+            Ok(texts.collect::<Vec<_>>().join(","))
+        }
+        .boxed_local()
+    }
+
+    fn machines<'a>(&'a self, name: &'a str) -> LocalBoxFuture<'a, ResolveResult> {
+        async move {
+            let name = Name::from_ascii(name).map_err(|_| ResolveError::NotFound)?;
+            self.resolve(&[name], &[RecordType::AAAA, RecordType::A], None).await
+        }
+        .boxed_local()
+    }
 }
 
 fn name_server(address: SocketAddr) -> NameServerConfig {

@@ -1,0 +1,219 @@
+//! The last step of a request: receives its body, builds its head for the upstream, and sends it.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use http::{HeaderValue, StatusCode};
+use tidegate_core::http1::body::Slices;
+use tidegate_core::http1::field_list::FieldLine;
+use tidegate_core::http1::fields::HopByHop;
+use tidegate_core::http1::framing::Framing;
+use tidegate_core::http1::write::{write_line, write_request_line};
+use tidegate_core::plugin::exchange::request_edits::RequestEdits;
+use tidegate_core::plugin::exchange::variables::VariableEdits;
+use tidegate_snapshot::affinity::{TargetKey, has_affinity, sticky_cookie, target_key};
+use tidegate_snapshot::plan::{Destination, RoutePlan, ServiceBackend};
+
+use crate::exchange::buffered_body::BufferedBody;
+use crate::exchange::client::ClientExchange;
+use crate::exchange::diverted::DivertedRequest;
+use crate::exchange::early_end::EarlyEnd;
+use crate::exchange::local_response::LocalResponse;
+use crate::exchange::log_capture::{LogCapture, SentRequest};
+use crate::exchange::record::ExchangeRecord;
+use crate::exchange::request::admission::RequestHost;
+use crate::exchange::request::fly_proxy;
+use crate::exchange::request::forwarded::{ForwardedHeaders, passed_fields};
+use crate::exchange::spooling::spool_body;
+use crate::io::scratch::Scratch;
+use crate::upstream::failure::UpstreamFailure;
+use crate::upstream::http2::request::{GrpcCall, Http2Head, Http2Request};
+use crate::upstream::tries::{self, RequestBody, UpstreamRequest, UpstreamResponse};
+
+pub(super) fn plan(record: &ExchangeRecord) -> Result<&RoutePlan, EarlyEnd> {
+    record.plugins.plan().ok_or_else(|| LocalResponse::unexpected().into())
+}
+
+/// Returns the service with the changes that plugins have made to its destination.
+#[inline]
+pub(super) fn destination<'a>(
+    record: &ExchangeRecord,
+    service: &'a Arc<Destination>,
+    edits: &RequestEdits,
+    verifies_certificate: bool,
+) -> Cow<'a, Arc<Destination>> {
+    let Some(edits) = &edits.destination else { return Cow::Borrowed(service) };
+    let (cache, upstreams) =
+        (&record.facts.connection.worker.edited_destinations, &record.plugins.snapshot().upstreams);
+    Cow::Owned(cache.find(service, (edits, verifies_certificate), upstreams))
+}
+
+/// Reads a body whole if it has at most `bytes_max` bytes or its length is unknown. Returns `None` for a body that will
+/// be streamed.
+pub(super) async fn buffer_body<C: ClientExchange>(
+    client: &mut C,
+    record: &mut ExchangeRecord,
+    bytes_max: usize,
+) -> Result<Option<BufferedBody>, EarlyEnd> {
+    if let Some(body) = record.plugins.take_body() {
+        // Plugins can replace only a body that was received whole, so nothing of the original is left to read.
+        drop(client.take_body());
+        return Ok(Some(BufferedBody::Bytes(body)));
+    }
+    if client.framing() == Framing::None {
+        return Ok(Some(BufferedBody::Empty));
+    }
+    let (plan, facts) = (plan(record)?, &record.facts);
+    // A gRPC client may wait for a part of the response before it ends its request.
+    let is_call = facts.is_grpc || plan.service.as_ref().is_some_and(|service| service.grpc);
+    let bytes_max = if plan.request_buffering && !is_call { bytes_max } else { 0 };
+    if client.read_ahead(bytes_max).await? {
+        return Ok(Some(client.take_body()));
+    }
+    if bytes_max == 0 || client.framing() != Framing::Chunked || facts.fields.upgrades_to_websocket {
+        return Ok(None);
+    }
+    // Boxed, because this future is rarely needed and would enlarge that of every exchange.
+    Box::pin(spool_body(client, &facts.connection)).await
+}
+
+/// Sends the request to the upstream and waits for the head of the response.
+#[expect(clippy::await_holding_refcell_ref, reason = "no plugin phase borrows the state during a try")]
+pub(super) async fn forward<C: ClientExchange>(
+    client: &mut C,
+    record: &ExchangeRecord,
+    diverted: Option<&DivertedRequest>,
+    buffered_body: Option<&BufferedBody>,
+    log_capture: Option<&mut LogCapture>,
+) -> Result<UpstreamResponse, EarlyEnd> {
+    let (plan, facts, head) = (plan(record)?, &record.facts, &record.head);
+    let no_service = || LocalResponse::error(StatusCode::SERVICE_UNAVAILABLE, "no Service found with those values");
+    let service = plan.service.as_ref().ok_or_else(no_service)?;
+    let visible_edits = record.plugins.request_edits();
+    let request_edits = diverted.map_or(&*visible_edits, |request| &request.edits);
+    let destination = destination(record, service, request_edits, diverted.is_some_and(|it| it.verifies_certificate));
+    let destination = &*destination;
+    let unsteered = fly_proxy::without_steering(&facts.fields, request_edits, &destination.backend);
+    let request_edits = unsteered.as_deref().unwrap_or(request_edits);
+    let has_own_host = request_edits.destination.as_ref().is_some_and(|edits| edits.has_own_host());
+    let path = record
+        .upstream_path(plan, destination, request_edits)
+        .ok_or_else(|| LocalResponse::server_error(StatusCode::BAD_REQUEST))?;
+
+    let connection = &facts.connection;
+    let worker = &connection.worker;
+    let hop_by_hop = HopByHop::of(head.fields(), &facts.fields);
+    let mut added = ForwardedHeaders::new(head.fields(), &record.forwarded_facts(plan, &hop_by_hop));
+    if let Some(edits) = record.plugins.state().extensions.find::<VariableEdits>() {
+        added.apply_edits(edits);
+    }
+    let method = request_edits.method.as_ref().unwrap_or(&head.method);
+    let framing = client.framing();
+    if buffered_body.is_none() && !plan.chain.is_empty() {
+        // Trailers arrive after the plugins have judged and edited the header fields.
+        client.withhold_trailers();
+    }
+    let mut slices = Slices::new();
+    let mut spooled = None;
+    let (body, length) = match buffered_body {
+        Some(BufferedBody::Spooled { body, .. }) => (RequestBody::Length, Some(spooled.insert(body).length())),
+        Some(buffered) => {
+            buffered.slices(&mut slices);
+            let length = slices.iter().map(|slice| slice.len() as u64).sum();
+            let has_length = facts.fields.announces_body() || length > 0;
+            (RequestBody::Buffered(&slices), has_length.then_some(length))
+        }
+        None => match framing {
+            Framing::Length(length) => (RequestBody::Length, Some(length)),
+            _ => (RequestBody::Chunked, None),
+        },
+    };
+    let (try_log, sent_request) = match log_capture {
+        Some(capture) => {
+            capture.capture_request(&worker.options.access_log, destination.tls, &added);
+            if worker.options.access_log.format().needs.request_body || record.plugins.reads_response_variables() {
+                match diverted {
+                    None => capture.capture_body(&slices),
+                    // The body for the server may contain a credential.
+                    Some(_) => capture.capture_body(record.plugins.state().body.as_deref().as_slice()),
+                }
+            }
+            (Some(&mut capture.tries), Some(&capture.sent_request))
+        }
+        None => (None, None),
+    };
+    let replaces = |line: FieldLine<'_>| added.replaces(line);
+    let passed = passed_fields(&hop_by_hop, &request_edits.headers, &replaces);
+    let write_head = |out: &mut Vec<u8>, host: &HeaderValue| {
+        write_request_line(out, method, |out| path.write(out), host);
+        passed.write(out, head);
+        added.write(out);
+        match (length, body) {
+            (Some(length), _) => write_line(out, b"content-length", itoa::Buffer::new().format(length).as_bytes()),
+            (None, RequestBody::Chunked) => write_line(out, b"transfer-encoding", b"chunked"),
+            (None, RequestBody::Buffered(_) | RequestBody::Length) => {}
+        }
+        out.extend_from_slice(b"\r\n");
+        if let Some(sent_request) = sent_request {
+            sent_request.replace(Some(SentRequest { host: host.clone(), head_bytes: out.len() }));
+        }
+    };
+    let (key, cookie) = match &destination.backend {
+        ServiceBackend::Group(group) if has_affinity(group) => target_key(&record.affinity_request(), group),
+        ServiceBackend::Group(_) | ServiceBackend::Host { .. } => (TargetKey::default(), None),
+    };
+    let preserved_host = if plan.preserve_host && !has_own_host { RequestHost::of(head).to_value() } else { None };
+    let request = UpstreamRequest {
+        method,
+        write_head,
+        host: request_edits.host.as_ref().or(preserved_host.as_ref()),
+        body,
+        wants_upgrade: facts.fields.upgrades_to_websocket,
+        key,
+    };
+    let into_early_end = |failure: UpstreamFailure| {
+        if let UpstreamFailure::Client(fault) = failure {
+            return EarlyEnd::from(fault);
+        }
+        let service = destination.id;
+        tracing::info!(reason = failure.to_string(), request_id = facts.id.as_str(), %service, "upstream request failed");
+        EarlyEnd::Respond(failure.into())
+    };
+    let origin = worker.origins.origin_of(destination).map_err(into_early_end)?;
+    // HTTP/2 has no protocol upgrade.
+    let http2 = (origin.uses_http2 && (destination.grpc || !request.wants_upgrade)).then(|| {
+        let received = head.header_map();
+        let call = (destination.grpc || facts.is_grpc).then(|| GrpcCall::new(received, passed.edits, facts.started));
+        let head = Http2Head {
+            method,
+            is_tls: destination.tls,
+            path: &path,
+            received,
+            passed,
+            added: added.lines().collect(),
+            length,
+            call,
+        };
+        // Logs state the size of a head in the format of HTTP/1.1.
+        let measure = sent_request.map(|_| &request.write_head);
+        Http2Request::new(head, move |host| measure.into_iter().for_each(|write| write(&mut Vec::new(), host)))
+    });
+    let mut scratch = client.lend_scratch();
+    let Scratch { output, deadline } = &mut scratch;
+    let outcome = tries::send_from(
+        &worker.connector,
+        (&origin, diverted.and_then(|request| request.only.as_ref())),
+        (&request, http2.as_deref()),
+        (client, spooled),
+        (output, deadline),
+        try_log,
+    )
+    .await;
+    scratch.output.clear();
+    client.return_scratch(scratch);
+    let mut response = outcome.map_err(into_early_end)?;
+    if let ServiceBackend::Group(group) = &destination.backend {
+        response.target.cookie = cookie.or_else(|| sticky_cookie(group, response.target.new_token?));
+    }
+    Ok(response)
+}

@@ -1,0 +1,71 @@
+//! Receives the body of an upstream's response into memory.
+
+use std::future::poll_fn;
+use std::task::Poll;
+
+use http::Method;
+use tidegate_core::http1::body::Slices;
+use tidegate_core::http1::framing::Framing;
+
+use crate::exchange::client::ClientExchange;
+use crate::exchange::early_end::EarlyEnd;
+use crate::exchange::held_memory::HeldMemory;
+use crate::exchange::record::ExchangeRecord;
+use crate::io::deadline::Deadline;
+use crate::upstream::failure::{ResponseFault, UpstreamFailure, UpstreamTiming};
+use crate::upstream::tries::UpstreamResponse;
+
+/// Initial and maximum size in bytes of one read from the upstream.
+const READ_BYTES: (usize, usize) = (16 * 1024, 128 * 1024);
+
+/// Whether the upstream has received a HEAD request. Plugins may have changed the client's method.
+#[inline]
+pub(super) fn is_sent_as_head(record: &ExchangeRecord) -> bool {
+    record.plugins.request_edits().method.as_ref().map_or(record.facts.is_head_request, |sent| sent == Method::HEAD)
+}
+
+/// Takes the body from its download, until it ends or is known to be longer than `bytes_max`.
+pub(super) async fn receive<C: ClientExchange>(
+    client: &mut C,
+    record: &ExchangeRecord,
+    UpstreamResponse { download, timing, .. }: &mut UpstreamResponse,
+    framing: Framing,
+    bytes_max: usize,
+) -> Result<Vec<u8>, EarlyEnd> {
+    download.begin(framing, READ_BYTES);
+    let (mut body, mut deadline) = (Vec::new(), Deadline::default());
+    let mut _memory = None;
+    if download.remaining().is_some_and(|length| length > bytes_max as u64) {
+        return Ok(body);
+    }
+    while !download.is_ended() {
+        let ready = poll_fn(|cx| match download.poll_data(cx, client, &mut deadline) {
+            Poll::Pending if download.is_upload_finished() => {
+                client.poll_disconnect(cx).map(|()| Err(EarlyEnd::ClientGone))
+            }
+            polled => polled.map_err(|fault| incomplete(fault, *timing, record)),
+        });
+        ready.await?;
+        let (length, mut slices) = (download.ready(), Slices::new());
+        if body.len() + length > bytes_max {
+            break;
+        }
+        download.slices(&mut slices);
+        slices.into_iter().for_each(|slice| body.extend_from_slice(slice));
+        download.consume(length);
+        _memory = Some(HeldMemory::new(&record.facts.connection, body.capacity()));
+    }
+    Ok(body)
+}
+
+/// Returns the end of an exchange whose response body did not arrive.
+fn incomplete(fault: ResponseFault, timing: UpstreamTiming, record: &ExchangeRecord) -> EarlyEnd {
+    tracing::info!(%fault, request_id = record.facts.id.as_str(), "response body is incomplete");
+    match fault {
+        ResponseFault::Client(fault) => fault.into(),
+        ResponseFault::Timeout => EarlyEnd::Respond(UpstreamFailure::Timeout { timing }.into()),
+        ResponseFault::Broken(reason) | ResponseFault::Plugin(reason) => {
+            EarlyEnd::Respond(UpstreamFailure::BadResponse { reason, timing }.into())
+        }
+    }
+}

@@ -1,0 +1,348 @@
+//! One try to send a request to one address, over an existing or a new connection, by HTTP/1.1 or HTTP/2.
+
+use std::borrow::Cow;
+use std::cell::Cell;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use http::{HeaderValue, Method};
+use tidegate_core::http1::response::ResponseHead;
+use tidegate_snapshot::affinity::TargetKey;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use crate::io::deadline::Deadline;
+use crate::io::write_buffer::WriteBuffer;
+use crate::upstream::body_source::{BodySource, ClientFault};
+use crate::upstream::connect::{ConnectError, connect};
+use crate::upstream::connection_count::UpstreamPermit;
+use crate::upstream::connection_key::ConnectionKey;
+use crate::upstream::connector::UpstreamConnector;
+use crate::upstream::download::{Download, Transfer};
+use crate::upstream::failure::ExchangeError;
+use crate::upstream::http1::{Http1Connection, TryLimits};
+use crate::upstream::http1_download::Http1Download;
+use crate::upstream::http2::connection::StreamLease;
+use crate::upstream::http2::request::Http2Request;
+use crate::upstream::http2::stream::{self, StreamError};
+use crate::upstream::http2::upload::OutgoingBody;
+use crate::upstream::origin::{Origin, SelectedTarget};
+use crate::upstream::retry::{FailedTry, RetryDecision, TryProgress, decide_retry};
+use crate::upstream::spooled_body::{SpoolReader, SpooledBody};
+use crate::upstream::upload::{Upload, UploadBody};
+
+/// Maximum number of HTTP/2 connections that one try uses, if each ends before it has processed the request.
+const HTTP2_CONNECTIONS_MAX: u32 = 3;
+/// Interval at which a waiting try looks whether its address has gone silent.
+const SILENCE_POLL: Duration = Duration::from_millis(250);
+
+/// A request to an upstream. `Host` is chosen per try, because it depends on the target.
+pub struct UpstreamRequest<'a, W> {
+    pub method: &'a Method,
+    /// Appends the whole head, from the request line to the empty line, with this `Host`.
+    pub write_head: W,
+    /// Replaces the target's own `Host`, and the TLS server name derived from it.
+    pub host: Option<&'a HeaderValue>,
+    pub body: RequestBody<'a>,
+    /// Whether the request asks for a protocol switch (`Upgrade`), so that a 101 response is valid.
+    pub wants_upgrade: bool,
+    /// Determines the target within an upstream.
+    pub key: TargetKey,
+}
+
+/// How the body of a request is sent. Must agree with the framing fields in the head.
+#[derive(Clone, Copy)]
+pub enum RequestBody<'a> {
+    /// The whole body, in slices; it can be sent again. Empty if there is no body.
+    Buffered(&'a [&'a [u8]]),
+    /// Streamed from the client, with a known length.
+    Length,
+    /// Streamed from the client, with the chunked transfer coding.
+    Chunked,
+}
+
+/// One try to send the request to one address.
+pub(super) struct Attempt<'a, 'r, W> {
+    pub connector: &'a UpstreamConnector,
+    pub origin: &'a Origin,
+    pub request: &'a UpstreamRequest<'r, W>,
+    pub spooled: Option<&'a Rc<SpooledBody>>,
+    pub selected: SelectedTarget<'a>,
+    pub head_buffer: &'a mut WriteBuffer,
+    pub deadline: &'a mut Deadline,
+    /// Shortens the origin's time limit for connecting.
+    pub connect_timeout: Option<&'a Duration>,
+    /// Whether a part of the request may have been sent.
+    pub has_sent: &'a Cell<bool>,
+    /// Start and end of the last opening of a connection.
+    pub connecting: Option<(std::time::Instant, std::time::Instant)>,
+}
+
+/// Why a try got no response.
+pub(super) struct TryError {
+    pub failed_try: FailedTry,
+    /// Whether the request can be sent again: no part of a streamed body was consumed.
+    pub resendable: bool,
+    pub reason: Cow<'static, str>,
+    /// Set if the client caused the failure; then no other try follows.
+    pub client_fault: Option<ClientFault>,
+}
+
+impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
+    /// Runs the try, but gives it up when `should_leave` returns true and the request can be sent to another address.
+    pub async fn run_until<B: BodySource>(
+        &mut self,
+        http2: Option<&Http2Request<'_>>,
+        source: &mut B,
+        should_leave: &dyn Fn() -> bool,
+    ) -> Result<(Box<ResponseHead>, Download, Instant), TryError> {
+        let (request, has_sent, is_whole, began) = (self.request, self.has_sent, self.has_whole_body(), Instant::now());
+        let run = async {
+            match http2 {
+                None => self.run_http1(source, began).await,
+                Some(http2) => Box::pin(self.run_http2(http2, source)).await,
+            }
+        };
+        let left = async {
+            loop {
+                sleep(SILENCE_POLL).await;
+                let progress = if has_sent.get() { TryProgress::RequestSent } else { TryProgress::NothingSent };
+                let (failed_try, resendable) =
+                    (FailedTry { progress, timeout: true, reused: false }, is_whole || !has_sent.get());
+                if decide_retry(request.method, resendable, failed_try, 1) == RetryDecision::NextAddress
+                    && should_leave()
+                {
+                    break TryError {
+                        failed_try,
+                        resendable,
+                        reason: "the address has gone silent".into(),
+                        client_fault: None,
+                    };
+                }
+            }
+        };
+        let error = tokio::select! {
+            biased;
+            outcome = run => return outcome,
+            error = left => error,
+        };
+        if !has_sent.get() {
+            self.connecting = Some((began.into_std(), Instant::now().into_std()));
+        }
+        Err(error)
+    }
+
+    /// Sends the request over an idle connection, or over a new one if none is idle or the idle one was closed by the
+    /// upstream.
+    pub async fn run_http1<B: BodySource>(
+        &mut self,
+        source: &mut B,
+        now: Instant,
+    ) -> Result<(Box<ResponseHead>, Download, Instant), TryError> {
+        let (connector, key) = (self.connector, self.key());
+        let limits = TryLimits {
+            timeouts: self.origin.timeouts,
+            head_bytes: connector.head_bytes,
+            buffers: &connector.buffers,
+            wants_upgrade: self.request.wants_upgrade,
+        };
+        let buffered_body = match self.request.body {
+            RequestBody::Buffered(buffered_body) => buffered_body,
+            RequestBody::Length | RequestBody::Chunked => &[],
+        };
+        let (mut may_reuse, mut now) = (true, now);
+        loop {
+            let idle = if may_reuse { connector.pool.take(&key, now.into_std()) } else { None };
+            let reused = idle.is_some();
+            let mut connection = match idle {
+                Some(connection) => connection,
+                None => {
+                    // Boxed, because this future is rarely needed: usually there is an idle connection. Unboxed, it
+                    // would enlarge the future of every exchange.
+                    let began = Instant::now();
+                    let connection = Box::pin(self.connect(&key, source)).await;
+                    now = Instant::now();
+                    self.connecting = Some((began.into_std(), now.into_std()));
+                    connection?
+                }
+            };
+            self.begin(&mut connection.upload);
+            let outcome = connection.exchange(buffered_body, source, &limits, self.deadline, now).await;
+            if let Some(head_buffer) = connection.upload.take_buffer() {
+                *self.head_buffer = head_buffer;
+            }
+            let error = match outcome {
+                Ok((head, responded_at)) => {
+                    let (pool, buffers) = (connector.pool.clone(), connector.buffers.clone());
+                    let download = Http1Download::new(connection, self.origin.timeouts, pool, buffers);
+                    return Ok((head, Download(Transfer::Http1(download)), responded_at));
+                }
+                Err(error) => error,
+            };
+            let try_error = try_error(error, reused, connection.upload.is_resendable());
+            if !self.reconnects_after(&try_error) {
+                return Err(try_error);
+            }
+            // If nothing was sent, further idle connections are tried. Otherwise the next attempt uses a new
+            // connection.
+            may_reuse = try_error.failed_try.progress == TryProgress::NothingSent;
+            now = Instant::now();
+        }
+    }
+
+    /// Prepares the upload: the head with this try's `Host`, and the body.
+    fn begin(&mut self, upload: &mut Upload) {
+        self.has_sent.set(true);
+        let mut output = std::mem::take(self.head_buffer);
+        output.clear();
+        (self.request.write_head)(&mut output.bytes, self.selected.host(self.request.host));
+        let body = match self.request.body {
+            RequestBody::Buffered(buffered_body) => {
+                UploadBody::Buffered(buffered_body.iter().map(|piece| piece.len()).sum())
+            }
+            RequestBody::Length => UploadBody::Length,
+            RequestBody::Chunked => UploadBody::Chunked,
+        };
+        upload.begin(output, body);
+        if let Some(spooled) = self.spooled {
+            upload.read_from(SpoolReader::new(Rc::clone(spooled)));
+        }
+    }
+
+    async fn connect<B: BodySource>(
+        &self,
+        key: &ConnectionKey,
+        source: &mut B,
+    ) -> Result<Box<Http1Connection>, TryError> {
+        let permit = self.permit().await?;
+        let connecting = connect(&self.connector.tls, key, self.connect_timeout());
+        let stream = self.unless_disconnected(source, connecting).await??;
+        Ok(Box::new(Http1Connection::new(key.clone(), stream, permit)))
+    }
+
+    /// Sends the request over a stream of a shared connection, and again if that ends before it has processed it.
+    pub async fn run_http2<B: BodySource>(
+        &mut self,
+        http2: &Http2Request<'_>,
+        source: &mut B,
+    ) -> Result<(Box<ResponseHead>, Download, Instant), TryError> {
+        let (key, mut connections) = (self.key(), 0);
+        loop {
+            connections += 1;
+            let (lease, reused) = match self.connector.http2_pool.lease(&key) {
+                Some(lease) if !lease.is_opening() => (lease, true),
+                opening => {
+                    let began = Instant::now();
+                    let lease = Box::pin(self.wait_for_stream(&key, opening, http2.deadline(), source)).await;
+                    self.connecting = Some((began.into_std(), Instant::now().into_std()));
+                    (lease?, false)
+                }
+            };
+            self.has_sent.set(true);
+            let (body, is_streamed) = match (self.spooled, self.request.body) {
+                (Some(spooled), _) => (OutgoingBody::from_file(SpoolReader::new(Rc::clone(spooled))), false),
+                (None, RequestBody::Buffered(slices)) => (OutgoingBody::whole(slices), false),
+                (None, RequestBody::Length | RequestBody::Chunked) => (http2.streamed.take().unwrap_or_default(), true),
+            };
+            let request = (http2, self.selected.host(self.request.host), body);
+            let StreamError { error, is_connection_gone, body } =
+                match stream::exchange(lease, request, source, self.origin.timeouts, self.deadline).await {
+                    Ok((head, download)) => return Ok((head, Download(Transfer::Http2(download)), Instant::now())),
+                    Err(error) => error,
+                };
+            let is_blameless = reused || error.progress == TryProgress::NothingSent;
+            let may_reconnect = is_connection_gone && is_blameless && connections < HTTP2_CONNECTIONS_MAX;
+            let try_error = try_error(error, may_reconnect, !is_streamed || body.is_some());
+            http2.streamed.set(body);
+            if !self.reconnects_after(&try_error) {
+                return Err(try_error);
+            }
+        }
+    }
+
+    /// Waits for a place on an HTTP/2 connection that is being opened, and starts to open one if all are full.
+    async fn wait_for_stream<B: BodySource>(
+        &self,
+        key: &ConnectionKey,
+        mut lease: Option<StreamLease>,
+        call_deadline: Option<Instant>,
+        source: &mut B,
+    ) -> Result<StreamLease, TryError> {
+        let (pool, timeout) = (&self.connector.http2_pool, self.connect_timeout());
+        let until = call_deadline.into_iter().fold(Instant::now() + timeout, Instant::min);
+        loop {
+            let waiting = match lease {
+                Some(lease) => lease,
+                None => pool.open(key, timeout, self.permit().await?, Arc::clone(&self.connector.window_budget)),
+            };
+            let opened = self.unless_disconnected(source, timeout_at(until, waiting.opened())).await?;
+            match opened.map_err(|_| ConnectError::timed_out())?? {
+                Some(lease) => return Ok(lease),
+                None => lease = pool.lease(key),
+            }
+        }
+    }
+
+    fn connect_timeout(&self) -> Duration {
+        self.connect_timeout.map_or(self.origin.connect_timeout, |timeout| self.origin.connect_timeout.min(*timeout))
+    }
+
+    fn has_whole_body(&self) -> bool {
+        self.spooled.is_some() || matches!(self.request.body, RequestBody::Buffered(_))
+    }
+
+    fn key(&self) -> ConnectionKey {
+        ConnectionKey { address: self.selected.address, tls: self.selected.target.tls_parameters(self.request.host) }
+    }
+
+    /// Whether the request is sent to the same address again, over another connection.
+    fn reconnects_after(&self, error: &TryError) -> bool {
+        error.client_fault.is_none()
+            && decide_retry(self.request.method, error.resendable, error.failed_try, 0) == RetryDecision::Reconnect
+    }
+
+    async fn permit(&self) -> Result<UpstreamPermit, TryError> {
+        let reason = "too many upstream connections: raise the limit of open files (ulimit -n)";
+        self.connector.permit().await.ok_or_else(|| TryError::unconnected(reason.into(), false, None))
+    }
+
+    /// Waits for a connection, or until a client that has sent its whole request disconnects.
+    async fn unless_disconnected<B: BodySource, T>(
+        &self,
+        source: &mut B,
+        connecting: impl Future<Output = T>,
+    ) -> Result<T, TryError> {
+        let mut connecting = pin!(connecting);
+        let is_buffered = self.has_whole_body();
+        let connected = poll_fn(|cx| {
+            if is_buffered && source.poll_disconnect(cx).is_ready() {
+                let fault = Some(ClientFault::Disconnected);
+                return Poll::Ready(Err(TryError::unconnected("the client disconnected".into(), false, fault)));
+            }
+            connecting.as_mut().poll(cx).map(Ok)
+        });
+        connected.await
+    }
+}
+
+impl TryError {
+    /// Returns the error of a try that got no connection.
+    fn unconnected(reason: Cow<'static, str>, timeout: bool, client_fault: Option<ClientFault>) -> Self {
+        let failed_try = FailedTry { progress: TryProgress::NothingSent, timeout, reused: false };
+        Self { failed_try, resendable: true, reason, client_fault }
+    }
+}
+
+impl From<ConnectError> for TryError {
+    fn from(error: ConnectError) -> Self {
+        Self::unconnected(error.reason.into(), error.timeout, None)
+    }
+}
+
+fn try_error(error: ExchangeError, reused: bool, resendable: bool) -> TryError {
+    let failed_try = FailedTry { progress: error.progress, timeout: error.timeout, reused };
+    TryError { failed_try, resendable, reason: error.reason, client_fault: error.client_fault }
+}

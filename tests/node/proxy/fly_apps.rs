@@ -1,0 +1,105 @@
+//! Services that are apps on Fly.io: regions from DNS, a region that goes silent, and Flycast.
+
+use serde_json::{Value, json};
+
+use crate::harness::fly_app::FlyApp;
+use crate::harness::process::Node;
+use crate::harness::streams::WAIT_MAX;
+use crate::scenario::client::Client;
+
+/// Returns the region that answers, or else the status.
+fn region(node: &Node, path: &str) -> String {
+    let response = node.get(node.proxy, path).unwrap_or_else(|error| panic!("{path}: {}", error.text));
+    let region = response.json().and_then(|body| Some(body["region"].as_str()?.to_owned()));
+    region.unwrap_or_else(|| response.status.to_string())
+}
+
+#[test]
+fn an_app_is_used_in_the_nearest_region_that_runs_and_answers() {
+    let app = FlyApp::start();
+    let mut node = app.node().into_ready();
+    app.add_service(&node, "service", "shop.internal", &["locality:nearest"]);
+    app.add_service(&node, "strict", "shop.internal", &["locality:region"]);
+    let checks = json!({
+        "healthy": {"interval": 1, "successes": 1}, "unhealthy": {"interval": 1, "timeouts": 2, "tcp_failures": 2},
+    });
+    let upstream = json!({"name": "shop", "tags": ["locality:nearest"], "healthchecks": {"active": checks}});
+    node.admin_ok("POST", "/upstreams", &upstream);
+    node.admin_ok("POST", "/upstreams/shop/targets", &json!({"target": format!("shop.internal:{}", app.port)}));
+    app.add_service(&node, "target", "shop", &[]);
+    // Longer than the test waits, so that only leaving the silent region lets a request succeed.
+    for service in ["service", "target"] {
+        let timeouts = json!({"connect_timeout": 600_000, "read_timeout": 600_000});
+        node.admin_ok("PATCH", &format!("/services/{service}"), &timeouts);
+    }
+    let regions = |node: &Node| ["/service", "/target", "/strict"].map(|path| region(node, path));
+    (0..6).for_each(|_| assert_eq!(regions(&node), ["fra"; 3]));
+    let health = node.admin_ok("GET", "/upstreams/shop/health", &Value::Null);
+    let shown = &health["data"][0]["data"]["addresses"][1]["tidegate"];
+    assert_eq!([&shown["region"], &shown["machine"]], ["iad", "m-iad"]);
+
+    app.machines[0].set_silent(true);
+    for path in ["/service", "/target"] {
+        let response = Client::new(node.proxy, false).request("GET", path, &[], b"", WAIT_MAX).unwrap();
+        assert!(response.status == 200 && response.json().unwrap()["region"] != "fra", "{}", response.text());
+    }
+    app.machines[0].set_silent(false);
+    node.wait_for("the own region does not return", WAIT_MAX, |node| regions(node) == ["fra"; 3]);
+
+    app.publish(&["syd"]);
+    node.wait_for("stopped Machines are used", WAIT_MAX, |node| regions(node) == ["syd", "syd", "503"]);
+    app.names.fail("vms.shop.internal");
+    app.names.fail("regions.shop.internal");
+    node.admin_ok("PATCH", "/services/strict", &json!({"port": app.port + 1}));
+    assert_eq!(region(&node, "/strict"), "503", "a Machine of an unknown region is not local");
+}
+
+#[test]
+fn a_locality_that_can_have_no_effect_gets_a_warning() {
+    let app = FlyApp::start();
+    let node = app.node().into_ready();
+    let counted = json!({"passive": {"unhealthy": {"timeouts": 1}}});
+    let near = ["locality:nearest"];
+    for (path, entity, expected) in [
+        ("/services", json!({"host": "shop.internal", "tags": near}), None),
+        ("/services", json!({"host": "shop.flycast", "tags": near}), Some("put the tag on an upstream")),
+        ("/services", json!({"host": "a.test", "tags": ["fly-replay:on"]}), Some("follow or pass")),
+        ("/upstreams", json!({"name": "a", "tags": near}), Some("healthchecks.active.unhealthy.timeouts")),
+        ("/upstreams", json!({"name": "b", "tags": near, "healthchecks": counted}), None),
+        ("/upstreams/b/targets", json!({"target": "shop.internal:1"}), None),
+        ("/upstreams/b/targets", json!({"target": "127.0.0.1:1", "tags": ["region:fra"]}), None),
+        ("/upstreams/b/targets", json!({"target": "127.0.0.1:2"}), Some("a tag such as region:fra")),
+    ] {
+        let response = node.admin("POST", path, &entity).unwrap();
+        let warning = response.header("warning");
+        let is_expected = expected.map_or(warning.is_none(), |text| warning.is_some_and(|it| it.contains(text)));
+        assert!(response.status == 201 && is_expected, "{entity}: {warning:?} {}", response.text());
+    }
+    app.names.set("other.internal", vec![app.machines[1].ip.into()]);
+    app.add_service(&node, "other", "other.internal", &near);
+    assert_eq!(region(&node, "/other"), "iad");
+    node.wait_for_log("DNS has no TXT record regions.other.internal");
+}
+
+#[test]
+fn clients_cannot_steer_the_proxy_of_a_flycast_service() {
+    let app = FlyApp::start();
+    let node = app.node().into_ready();
+    app.names.set("shop.flycast", vec![app.machines[0].ip.into()]);
+    node.admin_ok("POST", "/upstreams", &json!({"name": "group"}));
+    node.admin_ok("POST", "/upstreams/group/targets", &json!({"target": format!("shop.flycast:{}", app.port)}));
+    let config = json!({"append": {"headers": ["fly-prefer-region:syd"]}});
+    node.admin_ok("POST", "/plugins", &json!({"name": "request-transformer", "config": config}));
+    let names = ["fly-force-instance-id", "fly-force-region", "fly-prefer-instance-id", "fly-prefer-region"];
+    let headers = names.map(|name| (name.to_owned(), "iad".to_owned()));
+    let removed = json!([null, null, null, "syd"]);
+    let kept = json!(["iad", "iad", "iad", "iad, syd"]);
+    for (name, host, expected) in
+        [("a", "shop.flycast", &removed), ("b", "group", &removed), ("c", "shop.internal", &kept)]
+    {
+        app.add_service(&node, name, host, &[]);
+        let response = Client::new(node.proxy, false).request("GET", &format!("/{name}"), &headers, b"", WAIT_MAX);
+        let received = response.unwrap().json().unwrap();
+        assert_eq!(json!(names.map(|name| &received[name])), *expected, "{host}");
+    }
+}
