@@ -54,7 +54,7 @@ use crate::node::stores::{self, OpenedStore};
 use crate::node::strict::StrictLimits;
 use crate::node::tasks::follow::StoreFollower;
 use crate::node::tasks::publisher::Publisher;
-use crate::node::tasks::{cache_purges, retire, session_tickets, snapshot_writer, sweep, undone_changes};
+use crate::node::tasks::{cache_purges, resumption, retire, session_tickets, snapshot_writer, sweep, undone_changes};
 use crate::node::telemetry::{self, Telemetry};
 use crate::node::{cluster, limits, lua, peer_plugins, plugin_tools};
 use crate::settings::Settings;
@@ -338,6 +338,10 @@ impl Node {
             let state = (ledger.clone(), cluster.clone());
             supervisor.spawn("unused origins", state, |(ledger, cluster)| Box::pin(retire::run(ledger, &**cluster)));
         }
+        let state = (ledger.clone(), cluster.clone(), opened.poll_interval.is_some());
+        supervisor.spawn("resumption", state, |(ledger, cluster, has_database)| {
+            Box::pin(resumption::run(ledger, &**cluster, *has_database))
+        });
         let state = (ledger.clone(), cache);
         supervisor.spawn("cache purges", state, |(ledger, cache)| Box::pin(cache_purges::run(ledger, cache)));
         if let Some(alone) = CountingAlone::of(&self.settings) {

@@ -2,12 +2,12 @@
 
 use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use tidegate_core::clock::aging_now;
 use tidegate_core::listen::socket_budget::{SOCKETS, SocketUse};
 use tidegate_core::lock::Lock;
 use tidegate_core::plugin::tools::outbound::RemoteServer;
-use tokio::time::Instant;
 
 use crate::node::outbound::connect::ResolvedServer;
 
@@ -42,7 +42,7 @@ impl<C> IdlePool<C> {
     /// Returns the most recently used connection to a server, with its address. Closes the connections to addresses
     /// that the server's name has lost.
     pub(super) fn take(&self, ResolvedServer { remote, addresses }: &ResolvedServer<'_>) -> Option<(C, SocketAddr)> {
-        let (now, mut connections) = (Instant::now(), self.lock());
+        let (now, mut connections) = (aging_now(), self.lock());
         connections.retain(|idle| addresses.contains(&idle.address) || idle.remote != **remote);
         let index = connections.iter().rposition(|idle| idle.remote == **remote && !idle.is_expired(now))?;
         let IdleConnection { connection, address, .. } = connections.remove(index);
@@ -55,7 +55,7 @@ impl<C> IdlePool<C> {
         if keepalive.is_zero() || !SOCKETS.has_room(SocketUse::PluginCall) {
             return;
         }
-        let expires_at = Instant::now().checked_add(keepalive);
+        let expires_at = aging_now().checked_add(keepalive);
         let mut connections = self.lock();
         if connections.len() >= IDLE_MAX {
             connections.remove(0);
@@ -64,7 +64,7 @@ impl<C> IdlePool<C> {
     }
 
     pub(super) fn close_expired(&self) {
-        let now = Instant::now();
+        let now = aging_now();
         self.lock().retain(|idle| !idle.is_expired(now));
     }
 

@@ -3,6 +3,7 @@
 pub(super) mod cache_purges;
 pub(super) mod follow;
 pub(super) mod publisher;
+pub(super) mod resumption;
 pub(super) mod retire;
 pub(super) mod session_tickets;
 pub(super) mod snapshot_writer;

@@ -15,5 +15,6 @@ mod regions;
 mod replays;
 mod resets;
 mod streams;
+mod suspensions;
 mod tls;
 mod upstreams;
