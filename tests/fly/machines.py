@@ -74,7 +74,7 @@ class Machine:
         """Starts the Machine, and waits for its checks as flyctl does."""
         name, image = self.app.config["app"], self.app.image
         self.process = start(f"machine-{self.region}", *self.enter(image.entrypoint + image.command))
-        self.app.network.publish(self.ipv6, [f"{name}.internal", f"{self.region}.{name}.internal"])
+        self.app.network.publish_machine(self.ipv6, (name, self.id, self.region))
         self.app.proxy.route(self.number, True)
         wait_for(f"{self.region} passes its checks", self.passes_checks)
 
@@ -103,7 +103,7 @@ class Machine:
         self.app.proxy.route(self.number, False)
         status = self.process.wait(seconds(self.app.config["kill_timeout"]) - PROXY_LAG)
         assert status == 0, f"{self.region} stopped with status {status}"
-        self.app.network.publish(self.ipv6, [])
+        self.app.network.publish_machine(self.ipv6, None)
 
 
 class App:

@@ -13,6 +13,8 @@ import statistics
 import sys
 import time
 import tomllib
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from clients import HOST, Response, Service, Traffic, private, public
@@ -21,6 +23,7 @@ from fly_proxy import CLIENT_ADDRESS
 from host import isolate, run, wait_for
 from machines import REPOSITORY, App, Machine
 from network import RESOLVER, Network
+from shop import PORT, PRIMARY, ShopMachine, machine_id
 
 TOKEN = {"Kong-Admin-Token": "token of the look-alike"}
 KEY = {"apikey": "key-of-ann"}
@@ -52,6 +55,16 @@ def states(machine: Machine) -> dict[str, str]:
     return {node["region"]: node["state"] for node in admin(machine, "GET", "/cluster").body["nodes"]}
 
 
+def counts(machine: Machine, limit: int) -> list[int]:
+    counters = admin(machine, "GET", "/cluster/limits").body["data"]
+    return [counter["own"] + counter["remote"] for counter in counters if counter["limit"] == limit]
+
+
+def available_machines(machine: Machine) -> int:
+    metrics = admin(machine, "GET", "/metrics").body
+    return len(re.findall(r'^tidegate_upstream_address_available\{upstream="shop.* 1$', metrics, re.MULTILINE))
+
+
 class Deployment:
     """The steps of the test. Each builds on those before it."""
 
@@ -62,6 +75,7 @@ class Deployment:
         run("openssl", *request.split(), "-keyout", key, "-out", certificate)
         (folder / "both.pem").write_text(certificate.read_text() + key.read_text())
         Service(self.network, "fra")
+        self.shop = [ShopMachine(self.network, number, region) for number, region in enumerate(["fra", "iad", "syd"])]
         self.database = Database(folder, self.network, 1, "fra")
         self.app = App(folder, self.network, tomllib.loads((REPOSITORY / "fly.toml").read_text()), program)
         self.machines = self.app.machines
@@ -151,6 +165,72 @@ class Deployment:
                 break
         self.expect_everywhere("/limited", KEY, 429)
 
+    def shop_regions(self) -> list[str]:
+        return [private(machine.ipv6, 8000, "GET", "/shop", {}).body["region"] for machine in self.machines]
+
+    def each_node_uses_the_app_in_its_own_region(self) -> None:
+        tags = ["locality:nearest", "fly-replay:follow"]
+        create(self.machines[0], "/services", name="shop", url=f"http://shop.internal:{PORT}", tags=tags)
+        create(self.machines[0], "/services/shop/routes?wait=all", paths=["/shop"])
+        for _ in range(20):
+            expect(self.shop_regions(), ["fra", "iad", "syd"])
+
+    def writes_reach_the_primary_once_and_count_once(self) -> None:
+        fra, limit = self.machines[0], {"year": 5000, "limit_by": "service", "policy": "cluster"}
+        create(fra, "/services/shop/routes", name="writes", paths=["/shop"], methods=["POST"])
+        create(fra, "/routes/writes/plugins?wait=all", name="rate-limiting", config=limit)
+
+        def write(number: int) -> None:
+            machine = self.machines[number % len(self.machines)]
+            response = private(machine.ipv6, 8000, "POST", "/shop", {"fly-replay-src": "forged"}, number)
+            expect((response.status, response.body["region"]), (200, PRIMARY))
+            source = response.body["source"] and response.body["source"].split(";t=")[0]
+            replica = f"instance={machine_id(machine.region)};region={machine.region}"
+            expect(source, None if machine.region == PRIMARY else replica)
+
+        with ThreadPoolExecutor(30) as pool:
+            list(pool.map(write, range(1000)))
+        expect([sorted(machine.rows) for machine in self.shop], [[], list(range(1000)), []])
+        for machine in self.machines:
+            wait_for("each write counts once", lambda machine=machine: counts(machine, limit["year"]) == [1000])
+
+    def expect_next_region(self, number: int, next_region: str, outage: Callable[[], None]) -> None:
+        """Sends a request to one node every 50 ms, from before an outage of its region until 10 s after it."""
+        machine = self.machines[number]
+
+        def get() -> tuple[float, float, str]:
+            sent = time.monotonic()
+            response = private(machine.ipv6, 8000, "GET", "/shop", {})
+            expect(response.status, 200)
+            return sent, time.monotonic(), response.body["region"]
+
+        with ThreadPoolExecutor(200) as pool:
+            requests = [pool.submit(get) for _ in range(10)]
+            outage()
+            began = time.monotonic()
+            while time.monotonic() < began + 10:
+                requests.append(pool.submit(get))
+                time.sleep(0.05)
+        times = [request.result() for request in requests[10:]]
+        expect({region for _, _, region in times}, {next_region})
+        waited_until = max((ended - began for sent, ended, _ in times if ended - sent > 0.6), default=0)
+        print(
+            f"   {machine.region} to {next_region}: none of {len(times)} failed; the last slow one ended at {waited_until:.1f} s"
+        )
+
+    def the_next_region_takes_over_from_a_silent_or_stopped_one(self) -> None:
+        for number, next_region in enumerate(["iad", "fra", "iad"]):
+            app = self.shop[number]
+            for outage in [lambda app=app: self.network.silence(app.address, True), app.stop]:
+                self.expect_next_region(number, next_region, outage)
+                self.network.silence(app.address, False)
+                if outage == app.stop:
+                    app.start()
+                wait_for("the region returns", lambda: self.shop_regions() == ["fra", "iad", "syd"])
+                # Until then, the other nodes may not have measured it again.
+                for machine in self.machines:
+                    wait_for("all nodes use it", lambda machine=machine: available_machines(machine) == 3)
+
     def a_rolling_deployment_loses_no_request_and_no_count(self) -> None:
         with Traffic("/echo", KEY) as traffic, Traffic("/limited", KEY, 429) as refused:
             self.app.deploy()
@@ -211,6 +291,9 @@ STEPS = [
     Deployment.forged_headers_do_not_reach_the_service,
     Deployment.a_route_to_the_admin_api_needs_the_token,
     Deployment.all_regions_share_a_limit,
+    Deployment.each_node_uses_the_app_in_its_own_region,
+    Deployment.writes_reach_the_primary_once_and_count_once,
+    Deployment.the_next_region_takes_over_from_a_silent_or_stopped_one,
     Deployment.a_rolling_deployment_loses_no_request_and_no_count,
     Deployment.a_move_to_a_restored_database_loses_no_request,
     Deployment.stopped_machines_leave_the_cluster,

@@ -7,9 +7,9 @@ the delays, because many kernels lack netem. Machines have IPv4 only to their ho
 import asyncio
 import fcntl
 import os
-import signal
 import socket
 import struct
+import subprocess
 import threading
 from pathlib import Path
 
@@ -39,14 +39,13 @@ class Network:
         self.add_address(RESOLVER, None)
         ip(f"route add fdaa::/16 dev private src {RESOLVER}")
 
+        self.silent: set[bytes] = set()
+        # The app, the id and the region of each Machine that runs, by its address.
+        self.machines: dict[str, tuple[str, str, str]] = {}
         self.records: set[tuple[str, str]] = set()
         self.hosts = folder / "records"
-        self.hosts.touch()
-        options = "--keep-in-foreground --conf-file=/dev/null --pid-file= --log-facility=- --no-resolv --no-hosts"
-        options += f" --bind-interfaces --listen-address={RESOLVER} --local=/#/ --local-ttl=5 --user=root"
-        self.dns = start("dns", "dnsmasq", *options.split(), f"--addn-hosts={self.hosts}")
-        # Until then, the signal of `publish` would end it.
-        wait_for("the resolver starts", lambda: f"read {self.hosts}" in log_path("dns").read_text())
+        self.dns: subprocess.Popen | None = None
+        self.restart_resolver()
 
     def add_address(self, address: str, region: str | None) -> None:
         """Adds an address for a server that runs outside of the Machines."""
@@ -72,8 +71,37 @@ class Network:
     def publish(self, address: str, names: list[str]) -> None:
         """Sets the names that have this address."""
         self.records = {record for record in self.records if record[0] != address} | {(address, n) for n in names}
+        self.restart_resolver()
+
+    def publish_machine(self, address: str, machine: tuple[str, str, str] | None) -> None:
+        """Sets the records of a Machine from its app, id and region; None: it has stopped."""
+        if machine is None:
+            del self.machines[address]
+            return self.publish(address, [])
+        app, machine_id, region = self.machines[address] = machine
+        return self.publish(address, [f"{prefix}{app}.internal" for prefix in ["", f"{region}.", f"{machine_id}.vm."]])
+
+    def restart_resolver(self) -> None:
+        """dnsmasq reads TXT records only at its start."""
+        lists: dict[str, set[str]] = {}
+        for app, machine_id, region in self.machines.values():
+            lists.setdefault(f"regions.{app}.internal", set()).add(region)
+            lists.setdefault(f"vms.{app}.internal", set()).add(f"{machine_id} {region}")
+        texts = self.hosts.with_name("texts")
+        texts.write_text("".join(f'txt-record={name},"{",".join(sorted(items))}"\n' for name, items in lists.items()))
         self.hosts.write_text("".join(f"{address} {name}\n" for address, name in sorted(self.records)))
-        self.dns.send_signal(signal.SIGHUP)
+        if self.dns:
+            self.dns.terminate()
+            self.dns.wait()
+        log_path("dns").write_text("")
+        options = f"--keep-in-foreground --conf-file={texts} --pid-file= --log-facility=- --no-resolv --no-hosts"
+        options += f" --bind-interfaces --listen-address={RESOLVER} --local=/#/ --local-ttl=5 --user=root"
+        self.dns = start("dns", "dnsmasq", *options.split(), f"--addn-hosts={self.hosts}")
+        wait_for("the resolver starts", lambda: f"read {self.hosts}" in log_path("dns").read_text(), 0.01)
+
+    def silence(self, address: str, is_silent: bool) -> None:
+        """Sets whether the packets to an address are dropped."""
+        (self.silent.add if is_silent else self.silent.discard)(socket.inet_pton(socket.AF_INET6, address))
 
     def create_device(self, name: str) -> int:
         device = os.open("/dev/net/tun", os.O_RDWR | os.O_NONBLOCK)
@@ -85,7 +113,7 @@ class Network:
     def relay(self, device: int) -> None:
         packet = os.read(device, MTU)
         source, destination = self.routes.get(packet[8:24]), self.routes.get(packet[24:40])
-        if source and destination:
+        if source and destination and packet[24:40] not in self.silent:
             regions = (source[1], destination[1])
             round_trip_ms = ROUND_TRIPS_MS.get(regions) or ROUND_TRIPS_MS.get(regions[::-1], 0)
             self.loop.call_later(round_trip_ms / 2000, os.write, destination[0], packet)
