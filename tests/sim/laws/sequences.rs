@@ -33,6 +33,14 @@ fn a_node_that_stops_gives_no_rights_to_peers_that_have_ended() {
 }
 
 #[test]
+fn a_new_node_takes_no_rights_before_it_can_open_their_windows() {
+    let replace = |region| (Action::Replace { region, ending: Ending::Stop }, 0);
+    let [a, b, c, d, e, f, g, h, i, j, k] = [4, 2, 2, 4, 1, 4, 2, 1, 1, 3, 1].map(replace);
+    let brief = (Action::Requests { customer: Customer::Brief, region: None, count: 5, over_ms: 0 }, 0);
+    breaks_no_law(10_071, [a, b, c, d, e, f, brief, g, h, i, j, k]);
+}
+
+#[test]
 fn a_flood_in_one_region_keeps_no_room_in_later_windows() {
     let sudden = Customer::Sudden;
     breaks_no_law(

@@ -6,9 +6,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::counter::AnyPeriod;
 use crate::counter::strict::share::Share;
 use crate::counter::strict::{CounterFamily, LostWindows};
+use crate::counter::{AnyPeriod, AnyWindow};
 use crate::rights::assignment::{AssignmentVersion, Promise, ShareAssignment};
 use crate::rights::automatic::LEAD_S;
 use crate::rights::persisted::{AHEAD_S, Estate, PersistedShares};
@@ -182,6 +182,13 @@ impl ShareProtocol {
 
     pub fn is_confirmed(&self) -> bool {
         self.is_confirmed
+    }
+
+    /// Whether the counters cannot open a window of a peer yet, because the limits or the next write are missing.
+    pub(super) fn is_too_early_for(&self, window: AnyWindow) -> bool {
+        let length_s = window.period.length_s();
+        let may_be_configured = self.longest_s == 0 || length_s <= self.longest_s;
+        window.start_s() >= self.persisted.until_s || may_be_configured && length_s > self.persisted.history.longest_s
     }
 
     /// Records that the limits were created together with this disk.

@@ -65,6 +65,7 @@ impl Rights {
             && !self.shares.has_old_rights()
             && self.shares.is_confirmed()
             && estate.key_id == key_id(&self.counters)
+            && !estate.rights.open_windows().any(|window| self.shares.is_too_early_for(window))
             && strict.inherited().len() + estate.rights.inherited.len() <= INHERITED_MAX
             && strict.inherit(&estate.rights);
         if has_inherited {

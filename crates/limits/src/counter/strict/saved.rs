@@ -43,6 +43,13 @@ pub struct LostWindows {
     pub until_s: u64,
 }
 
+impl SavedRights {
+    /// Returns the valid ones of the open windows.
+    pub(crate) fn open_windows(&self) -> impl Iterator<Item = AnyWindow> {
+        self.windows.iter().filter_map(|saved| Some(saved.read()?.1.window))
+    }
+}
+
 impl SavedWindow {
     pub(super) fn new(key: u64, rights: &WindowRights<AnyPeriod>) -> SavedWindow {
         let numbers = [rights.limit, rights.base, rights.received, rights.given, rights.admitted];
