@@ -41,6 +41,26 @@ fn a_new_node_takes_no_rights_before_it_can_open_their_windows() {
 }
 
 #[test]
+fn requests_of_a_node_whose_time_was_ahead_count_everywhere_when_their_window_begins() {
+    let clock = |region, off_ms| Action::Clock { region, off_ms };
+    let everywhere = |customer| Action::Requests { customer, region: None, count: 95, over_ms: 1_000 };
+    breaks_no_law(
+        14_687,
+        [
+            (clock(1, -60_000), 100),
+            (clock(2, 60_000), 1_000),
+            (Action::Partition { side: 10 }, 1_000),
+            (Action::Partition { side: 14 }, 1_000),
+            (requests(Customer::Hourly, 3, 5, 1_000), 6_000),
+            (everywhere(Customer::Hourly), 0),
+            (everywhere(Customer::Small), 22_000),
+            (Action::Partition { side: 8 }, 19_000),
+            (clock(2, 0), 6_000),
+        ],
+    );
+}
+
+#[test]
 fn a_flood_in_one_region_keeps_no_room_in_later_windows() {
     let sudden = Customer::Sudden;
     breaks_no_law(

@@ -60,6 +60,8 @@ pub struct SharedCounter {
     pub needs_relay: bool,
     /// Number of the last window that was checked for an overshoot.
     pub checked_window: Option<u32>,
+    /// Number of the window whose totals were last read from the book.
+    pub restored_window: u32,
 }
 
 /// This process's slot (its count for this counter) as it was last sent to peers.
@@ -116,6 +118,7 @@ impl SharedCounter {
             full_ms: 0,
             needs_relay: false,
             checked_window: None,
+            restored_window: window.number,
         }
     }
 

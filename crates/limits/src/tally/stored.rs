@@ -37,12 +37,14 @@ impl Tally {
 
     /// Merges the totals of the book into the slots of a shared counter. The folded total replaces its parts.
     pub(super) fn restore_slots(&mut self, key: u64, now_ms: u64) {
-        let (Some(book), Some(counter)) = (&self.book, self.shared.get_mut(&key)) else { return };
+        let Some(counter) = self.shared.get_mut(&key) else { return };
         let (period, sources) = (counter.window.period, &mut self.sources);
         if !period.is_lasting() {
             return;
         }
         let current = AnyWindow::at(period, now_ms / 1_000);
+        counter.restored_window = current.number;
+        let Some(book) = &self.book else { return };
         for slot in &mut counter.slots {
             let Some(source) = sources.source(slot.source).filter(|source| !source.connected) else { continue };
             let process = CountingProcess::id_of(&source.node_id, source.incarnation);

@@ -16,7 +16,7 @@ impl Tally {
     /// processes that are gone.
     pub(super) fn sweep(&mut self, now_ms: u64) {
         self.counters.expire(&mut self.expiry_cursor, now_ms, EXPIRE_MAX);
-        let mut outdated = BTreeSet::new();
+        let (mut outdated, mut begun) = (BTreeSet::new(), Vec::new());
         let (mut expired, is_crowded) =
             (Vec::new(), self.book.is_some() && self.shared.len() > SHARED_COUNTERS_MAX / 2);
         for (key, counter) in &self.shared {
@@ -29,12 +29,19 @@ impl Tally {
                 continue;
             }
             let has_forecast = counter.forecast.rate_per_ms > 0.0 || counter.forecast.unreported > 0.0;
-            let window_ended = Window::at(counter.window.period, now_ms / 1_000) != counter.window;
+            let current = Window::at(counter.window.period, now_ms / 1_000);
+            let window_ended = current != counter.window;
+            if current.period.is_lasting() && !window_ended && counter.restored_window != current.number {
+                begun.push(*key);
+            }
             let is_paced = counter.own.stopped && counter.window.period.is_sliding();
             if has_forecast || is_paced || window_ended || idle_ms < 2 * SWEEP_INTERVAL_MS {
                 outdated.insert(*key);
             }
         }
+        // A peer whose time was ahead may have counted in a window before it began here.
+        begun.iter().for_each(|key| self.restore_slots(*key, now_ms));
+        outdated.extend(begun);
         self.measure_overshoot(now_ms);
         self.update_counters(outdated, now_ms);
         expired.into_iter().for_each(|key| self.remove_counter(key));
