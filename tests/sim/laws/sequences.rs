@@ -4,7 +4,7 @@ use tidegate_limits::counter::Consistency;
 
 use crate::laws::cluster::LimitCluster;
 use crate::laws::customers::{Customer, Plan};
-use crate::laws::moves::{Action, Ending, Move};
+use crate::laws::moves::{Action, DatabaseFault, Ending, Move};
 
 /// `seed` selects the store, the nodes and the time. Each action is followed by a pause in ms.
 #[track_caller]
@@ -123,6 +123,24 @@ fn clocks_that_go_back_move_no_strict_requests_into_the_next_window() {
             (Action::Requests { customer: Customer::Brief, region: None, count: 5, over_ms: 0 }, 0),
             (clock(1, -60_000), 0),
             (requests(Customer::Brief, 4, 30, 10_000), 6_000),
+        ],
+    );
+}
+
+#[test]
+fn clocks_that_go_back_carry_no_strict_requests_into_the_previous_window() {
+    let clock = |region| (Action::Clock { region, off_ms: -60_000 }, 0);
+    let loyal = Action::Requests { customer: Customer::Loyal, region: None, count: 12, over_ms: 0 };
+    breaks_no_law(
+        19_348,
+        [
+            (Action::Database(DatabaseFault::Dump), 22_000),
+            (loyal, 16_000),
+            (requests(Customer::Brief, 0, 5, 0), 0),
+            clock(2),
+            clock(0),
+            (shared_limit(Customer::Brief, 80), 1_000),
+            (requests(Customer::Brief, 2, 60, 10_000), 0),
         ],
     );
 }

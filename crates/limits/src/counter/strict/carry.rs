@@ -14,6 +14,7 @@ use crate::counter::calendar::{AnyWindow, Window};
 use crate::counter::estimated::EstimatedCounters;
 use crate::counter::limit::{Charge, Limit};
 use crate::counter::period::{Consistency, Period};
+use crate::counter::sliding::WindowCounts;
 
 /// Exclusive or of a subject and that of its twin, and so also of their keys. It is part of stored counts.
 pub(super) const TWIN_MASK: u64 = 0x5851_f42d_4c95_7f2d;
@@ -54,14 +55,17 @@ impl Carryover {
     /// Returns the number of requests in the current `window` that limits have admitted which are not strict, less the
     /// credits; and the part of the credits that exceeds them.
     pub(super) fn ordinary_count(&self, subject: u64, window: AnyWindow, unix_ms: u64) -> (u64, u64) {
-        let count = self.count(subject, Consistency::Cluster, window.period, unix_ms);
+        let count = self.counts(subject, Consistency::Cluster, window.period, unix_ms).map_or(0, |it| it.current);
         let credit = self.credit.as_ref().map_or(0, |credit| credit(subject, window));
         (count.saturating_sub(credit), credit.saturating_sub(count))
     }
 
     /// Returns the number of requests in the current window that strict limits have admitted.
     pub(crate) fn strict_count(&self, subject: u64, consistency: Consistency, period: AnyPeriod, unix_ms: u64) -> u64 {
-        self.count(subject ^ TWIN_MASK, consistency, period, unix_ms)
+        let counts = |subject| self.counts(subject, consistency, period, unix_ms);
+        let twin = counts(subject ^ TWIN_MASK).filter(|twin| twin.current > 0);
+        // After the clocks have gone back, the twin may be in a later window than the ordinary counter.
+        twin.filter(|twin| counts(subject).is_some_and(|own| own.window == twin.window)).map_or(0, |twin| twin.current)
     }
 
     /// Counts requests that strict limits have admitted, or the used part of a reservation.
@@ -76,8 +80,8 @@ impl Carryover {
         estimated.add(subject ^ TWIN_MASK, Consistency::Cluster, &long[..], charge, unix_ms);
     }
 
-    fn count(&self, subject: u64, consistency: Consistency, period: AnyPeriod, unix_ms: u64) -> u64 {
+    fn counts(&self, subject: u64, consistency: Consistency, period: AnyPeriod, unix_ms: u64) -> Option<WindowCounts> {
         let estimated = self.estimated.as_ref().filter(|_| self.is_on() && is_long(period));
-        estimated.map_or(0, |estimated| estimated.counts(subject, consistency, period, unix_ms).current)
+        estimated.map(|estimated| estimated.counts(subject, consistency, period, unix_ms))
     }
 }
