@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use tidegate_core::entity::syntax::excerpt::shorten;
 use tidegate_core::entity::syntax::pem;
 use tidegate_core::listen::certificate_verifier::read_bundles;
 use tidegate_core::listen::tls;
@@ -36,15 +37,15 @@ pub(crate) fn run(global: &GlobalOptions, file: Option<String>) -> Result<(), Co
 
 /// Checks the host names, the files and the custom plugins that the settings name, and prints the mistakes.
 pub(crate) fn files(settings: &Settings) -> Result<(), CommandFailure> {
-    let problems = [
+    let of_settings = [
         listeners(settings),
         repeated_stream_addresses(settings),
         certificates(settings),
         settings.file_problems(),
         postgres(settings),
-        settings.load_plugins().map_or_else(|problems| problems, |()| declarative(settings)),
-    ]
-    .concat();
+    ];
+    let mut problems: Vec<String> = of_settings.iter().flatten().map(|problem| shorten(problem).into()).collect();
+    problems.extend(settings.load_plugins().map_or_else(|problems| problems, |()| declarative(settings)));
     if problems.is_empty() { Ok(()) } else { Err(failure(problems)) }
 }
 

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use tidegate_core::entity::syntax::excerpt::shorten;
 use tidegate_proxy::upstream::node_resolver;
 
 use crate::cli::arguments::GlobalOptions;
@@ -21,12 +22,10 @@ pub(crate) fn load_from(file: Option<PathBuf>, prefix: Option<String>) -> Result
     match Settings::load(&SettingsSources { environment, file, prefix, read_file: &read_file }) {
         Ok(settings) if problems.is_empty() => {
             node_resolver::install(settings.proxy.upstream.dns.clone());
-            Ok(settings)
+            return Ok(settings);
         }
-        Ok(_) => Err(problems),
-        Err(more) => {
-            problems.extend(more);
-            Err(problems)
-        }
+        Ok(_) => {}
+        Err(more) => problems.extend(more),
     }
+    Err(problems.iter().map(|problem| shorten(problem).into()).collect())
 }

@@ -3,6 +3,10 @@
 use std::io::{self, IsTerminal, Write};
 
 use serde_json::Value;
+use tidegate_core::entity::syntax::excerpt::shorten;
+
+/// Maximum length in bytes of a line on stderr that stays whole. A line may list all errors of an entity.
+const LINE_BYTES_MAX: usize = 2_000;
 
 /// Prints to stdout. Errors are ignored, since the reader may have closed the pipe.
 pub(crate) fn print(text: &str) {
@@ -15,9 +19,15 @@ pub(crate) fn try_print(text: &str) -> io::Result<()> {
     stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush())
 }
 
-/// Prints to stderr. Errors are ignored, since the reader may have closed the pipe.
+/// Prints to stderr, with long arguments of the command and long lines shortened. Errors are ignored, since the reader may
+/// have closed the pipe.
 pub(crate) fn print_error(text: &str) {
-    let _ = io::stderr().write_all(text.as_bytes());
+    let words: Vec<String> = std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
+    let values = words.iter().filter_map(|word| Some(word.strip_prefix("--")?.split_once('=')?.1));
+    let quoted = words.iter().map(String::as_str).chain(values);
+    let text = quoted.fold(text.to_owned(), |text, word| text.replace(word, &shorten(word)));
+    let lines = text.split_inclusive('\n').map(|it| if it.len() > LINE_BYTES_MAX { shorten(it) } else { it.into() });
+    let _ = io::stderr().write_all(lines.collect::<String>().as_bytes());
 }
 
 /// Returns the output for a document: JSON if `is_json`, and else the result of `format`.

@@ -43,6 +43,8 @@ use tidegate_plugins::installed;
 use tidegate_plugins::lua::node::{LuaNode, LuaSharedOptions};
 use tidegate_store::postgres::ConnectionParameters;
 
+use tidegate_core::entity::syntax::excerpt::shorten;
+
 use crate::settings::raw::{RawSettings, SettingsSources};
 use crate::settings::reader::SettingsReader;
 
@@ -154,9 +156,10 @@ impl Settings {
 
     /// Logs the warnings, and the names of the settings without effect.
     pub(crate) fn log_warnings(&self) {
-        self.warnings().iter().for_each(|warning| ::tracing::warn!("{warning}"));
+        self.warnings().iter().for_each(|warning| ::tracing::warn!("{}", shorten(warning)));
         if !self.without_effect.is_empty() {
-            ::tracing::warn!("settings without effect in tidegate: {}", self.without_effect.join(", "));
+            let names: Vec<_> = self.without_effect.iter().map(|name| shorten(name)).collect();
+            ::tracing::warn!("settings without effect in tidegate: {}", names.join(", "));
         }
     }
 

@@ -7,6 +7,7 @@ mod documentation;
 mod import_kong;
 mod kong_files;
 mod lifecycle;
+mod long_input;
 mod ownership;
 mod private_files;
 mod running_node;

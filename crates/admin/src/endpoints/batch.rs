@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use tidegate_core::entity::Doc;
 use tidegate_core::entity::catalog::draft::Draft;
 use tidegate_core::entity::syntax::bounded_tree::LIST_BYTES_PER_BYTE;
+use tidegate_core::entity::syntax::excerpt::shorten;
 use tidegate_core::pace;
 
 use crate::endpoints::kind_endpoints;
@@ -67,7 +68,7 @@ fn execute_all(
         let (status, body) = (reply.status(), serde_json::from_slice(reply.body()).unwrap_or(Value::Null));
         if !status.is_success() {
             draft.reset();
-            return failed(index, &name, status, &body);
+            return failed(index, &shorten(&name), status, &body);
         }
         notices.extend(reply::notices(reply.headers()).map(|notice| format!("operation {index}: {notice}")));
         results.push(json!({ "status": status.as_u16(), "body": body }));
@@ -79,7 +80,7 @@ fn execute_all(
 fn failed(index: usize, name: &str, status: StatusCode, body: &Value) -> Reply {
     let reason = body["message"].as_str().unwrap_or_default();
     let message = format!("nothing was written, because operation {index} ({name}) failed: {reason}");
-    reply::json(status, &json!({ "message": message, "operation": index, "error": body }))
+    reply::joined_errors(status, &json!({ "message": message, "operation": index, "error": body }))
 }
 
 /// Returns the methods of a path that is not one of entities; `None` if there is no such endpoint.

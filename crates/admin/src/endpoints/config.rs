@@ -164,7 +164,7 @@ impl ConfigLoader {
                 handles.live.wait_for(revision).await;
                 reply::with_notices(reply::with_revision(reply, revision), &warnings)
             }
-            Err(invalid) => reply::json(StatusCode::BAD_REQUEST, &invalid.body(arguments.flatten_errors)),
+            Err(invalid) => reply::joined_errors(StatusCode::BAD_REQUEST, &invalid.body(arguments.flatten_errors)),
         }
     }
 

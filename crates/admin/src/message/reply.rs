@@ -8,6 +8,7 @@ use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, WARNING};
 use http::{Response, StatusCode};
 use serde::Serialize;
 use serde_json::{Value, json};
+use tidegate_core::entity::syntax::excerpt::shorten_tree;
 use tidegate_core::entity::validate::rejection::Rejection;
 use tidegate_proto::Revision;
 use tidegate_store::StoreError;
@@ -38,11 +39,22 @@ const NOT_FOUND: &str = "<html>\r\n<head><title>404 Not Found</title></head>\r\n
 const UNSUPPORTED_MEDIA_TYPE: &str = "<html>\r\n<head><title>415 Unsupported Media Type</title></head>\r\n\
     <body>\r\n<center><h1>415 Unsupported Media Type</h1></center>\r\n</body>\r\n</html>\r\n";
 
+/// Returns a response with a body in JSON. The long texts of an error are shortened, because they repeat the request.
 pub(crate) fn json(status: StatusCode, body: &impl Serialize) -> Reply {
-    match serde_json::to_vec(body) {
-        Ok(bytes) => of_type(status, JSON, bytes),
-        Err(error) => unexpected(&error),
-    }
+    let reply = if status.is_success() {
+        serde_json::to_vec(body).map(|bytes| of_type(status, JSON, bytes))
+    } else {
+        serde_json::to_value(body).map(|mut body| {
+            shorten_tree(&mut body);
+            joined_errors(status, &body)
+        })
+    };
+    reply.unwrap_or_else(|error| unexpected(&error))
+}
+
+/// Returns an error whose `message` joins many texts that were shortened one by one.
+pub(crate) fn joined_errors(status: StatusCode, body: &Value) -> Reply {
+    of_type(status, JSON, body.to_string())
 }
 
 pub(crate) fn ok(body: &impl Serialize) -> Reply {
@@ -149,7 +161,7 @@ pub(crate) fn notices(headers: &HeaderMap) -> impl Iterator<Item = &str> {
 }
 
 pub(crate) fn rejected(rejection: Rejection) -> Reply {
-    json(status_of(&rejection), &rejection.body())
+    joined_errors(status_of(&rejection), &rejection.body().into())
 }
 
 pub(crate) fn write_failed(error: WriteError) -> Reply {

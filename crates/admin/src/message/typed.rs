@@ -9,6 +9,7 @@ use std::sync::Arc;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use tidegate_core::entity::syntax::excerpt::shorten;
 use tidegate_core::entity::validate::foreign_id;
 use uuid::Uuid;
 
@@ -55,7 +56,7 @@ impl EntityId {
 impl InvalidArgument {
     /// Creates an error with the message `NAME: REASON`.
     pub(crate) fn new(name: &'static str, reason: &str) -> Self {
-        Self { name, message: format!("{name}: {reason}") }
+        Self { name, message: format!("{name}: {}", shorten(reason)) }
     }
 
     pub(crate) fn reply(self) -> Reply {

@@ -13,6 +13,7 @@ mod expressions;
 mod health;
 mod hostile;
 mod kinds;
+mod long_input;
 mod openapi;
 mod proxy_cache;
 mod reference;

@@ -11,12 +11,15 @@ use crate::entity::declare::Auto;
 use crate::entity::declare::check::UNKNOWN;
 use crate::entity::doc::Doc;
 use crate::entity::kind::Kind;
+use crate::entity::syntax::excerpt::{shorten, shorten_tree, truncate};
 use crate::entity::syntax::{lua_table, saved_text};
 use crate::entity::validate::rejection::Rejection;
 use crate::order::Order;
 
 /// Maximum number of errors that are reported about one configuration. Each takes more than 1 kB of memory.
 const ERRORS_MAX: usize = 1_000;
+/// Maximum number of values of an entity that `flattened_errors` repeats. The largest config has about 300.
+const REPEATED_VALUES_MAX: usize = 400;
 
 /// The first `ERRORS_MAX` errors of a configuration.
 #[derive(Debug, Default)]
@@ -95,9 +98,10 @@ impl ConfigErrors {
             "fields": fields,
         });
         if flatten {
-            let flattened: Vec<&Value> = self.flattened.iter().map(|flat| &flat.value).collect();
-            body["flattened_errors"] = json!(flattened);
+            body["flattened_errors"] = self.flattened.iter().map(|flat| flat.value.clone()).collect();
+            shorten_tree(&mut body["flattened_errors"]);
         }
+        shorten_tree(&mut body["fields"]);
         body
     }
 
@@ -130,10 +134,12 @@ impl ConfigErrors {
     }
 
     fn report_with(&self, places: &Places) -> String {
-        let mut out = report::report(&self.tree(|duplicate| &duplicate.written), places);
-        for secret in &self.secrets {
-            out = out.replace(&format!("'{secret}'"), "'REDACTED'");
-        }
+        // A secret is no longer found after it was shortened.
+        let shown = |text: &str| {
+            let redact = |text: String, secret| text.replace(&format!("'{secret}'"), "'REDACTED'");
+            shorten(&self.secrets.iter().fold(text.to_owned(), redact)).into_owned()
+        };
+        let mut out = report::report(&self.tree(|duplicate| &duplicate.written), places, &shown);
         if self.is_full() {
             out.push_str("only the first errors are listed\n");
         }
@@ -382,26 +388,12 @@ fn flattened_error(entities: &[ConfigEntity], entity: &ConfigEntity, errors: Vec
         flat["entity_name"] = json!(name);
     }
     if let Some(Value::Array(tags)) = input.get("tags") {
-        flat["entity_tags"] = json!(tags);
+        flat["entity_tags"] = tags.iter().take(REPEATED_VALUES_MAX).cloned().collect();
     }
     flat["entity"] = Value::Object(input);
+    truncate(&mut flat["entity"], &mut { REPEATED_VALUES_MAX });
     flat["errors"] = Value::Array(errors);
     flat
-}
-
-/// Removes all error texts from a tree after the first `count`, and subtracts the remaining ones from `count`.
-fn truncate(tree: &mut Value, count: &mut usize) {
-    let mut keeps = |value: &mut Value| {
-        let is_kept = *count > 0;
-        truncate(value, count);
-        is_kept
-    };
-    match tree {
-        Value::Object(members) => members.retain(|_, value| keeps(value)),
-        Value::Array(elements) => elements.retain_mut(keeps),
-        Value::Null => {}
-        _ => *count = count.saturating_sub(1),
-    }
 }
 
 /// Converts a tree of errors into a list with the path of each error.
@@ -434,5 +426,7 @@ fn about_entity(text: &str) -> Value {
 }
 
 fn message(fields: &Doc) -> String {
-    format!("declarative config is invalid: {}", lua_table::line(&Value::Object(fields.clone())))
+    let mut fields = Value::Object(fields.clone());
+    shorten_tree(&mut fields);
+    format!("declarative config is invalid: {}", lua_table::line(&fields))
 }

@@ -14,6 +14,7 @@ use crate::entity::declarative::config_entity::nested_kinds;
 use crate::entity::doc::Doc;
 use crate::entity::kind::Kind;
 use crate::entity::syntax::bounded_tree::{LIST_BYTES_PER_BYTE, TreeReader, repeated_member};
+use crate::entity::syntax::excerpt::shorten;
 use crate::pace;
 
 /// Memory in bytes that the tree of one entity may take in addition to the length of the text. A list of 150,000
@@ -203,7 +204,7 @@ impl Part<'_> {
             }
         }
         if !repeated.is_empty() {
-            let keys = repeated.join(", ");
+            let keys = shorten(&repeated.join(", ")).into_owned();
             let warning = format!("keys occur more than once at the top level, and only the last counts: {keys}");
             object.warnings.push(warning);
         }

@@ -42,6 +42,11 @@ enum Next {
     Element(usize),
 }
 
+/// Returns the segment of a path for a member. It has no slash, so that the slashes of a path count its levels.
+pub(super) fn path_step(name: &str) -> String {
+    name.replace('/', "~1")
+}
+
 impl Places {
     /// Finds the parts of `text`, which is YAML or JSON, that the tree `errors` names. Ends at a syntax error.
     pub(super) fn find(text: &str, errors: &Doc) -> Self {
@@ -93,7 +98,7 @@ impl Places {
             Errors::Below(Value::Array(elements)) => elements.get(step.parse::<usize>().ok()?),
             Errors::Below(errors) => errors.get(&step),
         };
-        let (below, path) = (below.filter(|below| !below.is_null())?, format!("{path}/{step}"));
+        let (below, path) = (below.filter(|below| !below.is_null())?, format!("{path}/{}", path_step(&step)));
         self.0.insert(path.clone(), DocumentPlace { line, name: None });
         Some((path, Errors::Below(below)))
     }

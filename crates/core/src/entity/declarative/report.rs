@@ -6,7 +6,7 @@ use std::fmt::Write;
 use serde_json::Value;
 
 use crate::entity::declarative::config_entity::nested_kinds;
-use crate::entity::declarative::places::{DocumentPlace, Places};
+use crate::entity::declarative::places::{DocumentPlace, Places, path_step};
 use crate::entity::declare::check::UNKNOWN;
 use crate::entity::doc::Doc;
 use crate::entity::kind::Kind;
@@ -15,15 +15,17 @@ use crate::entity::syntax::misspelling;
 /// Members at the top level that only decK reads.
 const DECK_MEMBERS: [&str; 4] = ["_info", "_workspace", "_konnect", "_plugin_configs"];
 
-/// Returns the report about a tree of errors with the structure of the document.
-pub(super) fn report(errors: &Doc, places: &Places) -> String {
-    let mut report = Report { places, out: String::new() };
+/// Returns the report about a tree of errors with the structure of the document. `shown` returns the form in which
+/// a part of a line is printed.
+pub(super) fn report(errors: &Doc, places: &Places, shown: &dyn Fn(&str) -> String) -> String {
+    let mut report = Report { places, shown, out: String::new() };
     report.members(errors, &names_of_document(), "");
     report.out
 }
 
 struct Report<'a> {
     places: &'a Places,
+    shown: &'a dyn Fn(&str) -> String,
     out: String,
 }
 
@@ -34,7 +36,7 @@ impl Report<'_> {
         for (name, value) in members {
             let hinted = value.as_str().and_then(|error| Some(format!("{error}: {}", hint(name, error, known)?)));
             let known_below = Kind::named(name).map(names_of).unwrap_or_default();
-            let (head, path) = (format!("in '{name}'"), format!("{path}/{name}"));
+            let (head, path) = (format!("in '{name}'"), format!("{path}/{}", path_step(name)));
             self.entry(&head, name, hinted.map(Value::from).as_ref().unwrap_or(value), &known_below, &path);
         }
     }
@@ -53,6 +55,7 @@ impl Report<'_> {
             None => String::new(),
         };
         let indent = "  ".repeat(path.matches('/').count() - 1);
+        let [head, text, place] = [head, &text, &place].map(self.shown);
         let _ = writeln!(self.out, "{indent}{head}:{text}{place}");
         if let Value::Object(members) = value {
             self.members(members, known, path);
@@ -96,7 +99,7 @@ mod tests {
 
     fn check(errors: Value, expected: &str) {
         let Value::Object(errors) = errors else { panic!("{errors}") };
-        assert_eq!(report(&errors, &Places::default()).lines().last().map(str::trim), Some(expected));
+        assert_eq!(report(&errors, &Places::default(), &str::to_owned).lines().last().map(str::trim), Some(expected));
     }
 
     #[test]
@@ -130,6 +133,6 @@ mod tests {
             "in '_info': unknown field: only decK reads it: use 'deck gateway sync', or remove it after 'deck file \
              render' (line 1)",
         ];
-        assert_eq!(report(errors, &Places::find(text, errors)).lines().collect::<Vec<_>>(), expected);
+        assert_eq!(report(errors, &Places::find(text, errors), &str::to_owned).lines().collect::<Vec<_>>(), expected);
     }
 }

@@ -3,7 +3,11 @@
 use serde_json::Value;
 
 use crate::entity::doc::Doc;
+use crate::entity::syntax::excerpt::{shorten, shorten_tree, truncate};
 use crate::entity::syntax::lua_table::{block, sorted};
+
+/// Maximum number of texts about fields that an error shows. Each unknown member of the input has one.
+const SHOWN_MAX: usize = 100;
 
 /// Error text of a custom rule, with the part of the document that the text is about.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,8 +41,8 @@ impl Violations {
     /// Returns the error message: texts about the entity, then fields by name. Fields inside a record are written as
     /// `record.field`; deeper levels are printed as a Lua table, as Kong does.
     pub fn message(&self) -> String {
-        let mut items = self.entity.clone();
-        for (field, problem) in sorted(&self.fields) {
+        let Self { entity: mut items, fields } = self.excerpt();
+        for (field, problem) in sorted(&fields) {
             match problem {
                 Value::Object(subs) => {
                     let subs = sorted(subs).into_iter();
@@ -52,6 +56,15 @@ impl Violations {
             }
         }
         with_count(items, "schema violation", "schema violations")
+    }
+
+    /// Returns the first violations, with long texts and names shortened.
+    pub(in crate::entity) fn excerpt(&self) -> Self {
+        let mut fields = Value::Object(self.fields.clone());
+        truncate(&mut fields, &mut { SHOWN_MAX });
+        shorten_tree(&mut fields);
+        let fields = fields.as_object_mut().map(std::mem::take).unwrap_or_default();
+        Self { entity: self.entity.iter().take(SHOWN_MAX).map(|text| shorten(text).into()).collect(), fields }
     }
 
     pub fn is_empty(&self) -> bool {

@@ -12,6 +12,7 @@ use uuid::Uuid;
 use crate::entity::declare::violations::{Violations, with_count};
 use crate::entity::doc::Doc;
 use crate::entity::kind::Kind;
+use crate::entity::syntax::excerpt::{shorten, shorten_tree};
 use crate::entity::syntax::lua_table::line;
 
 /// The reason why an entity could not be read or written. The number in each variant's comment is Kong's error `code`.
@@ -86,11 +87,11 @@ impl Rejection {
         })
     }
 
-    /// Returns the `message` of the error body.
+    /// Returns the `message` of the error body. Long values are shortened.
     pub fn message(&self) -> String {
-        match self {
+        let text = match self {
             Self::InvalidPrimaryKey => r#"invalid primary key: '{id="expected a valid UUID"}'"#.to_owned(),
-            Self::Schema(violations) => violations.message(),
+            Self::Schema(violations) => return violations.message(),
             Self::PrimaryKeyTaken { id } => format!("primary key violation on key '{}'", id_literal(id)),
             Self::DanglingReference { kind, id, .. } => {
                 format!("the foreign key '{}' does not reference an existing '{kind}' entity.", id_literal(id))
@@ -114,7 +115,8 @@ impl Rejection {
                 let items = names.iter().map(|(field, sub, text)| format!("{field}.{sub}: {text}")).collect();
                 with_count(items, "foreign key unresolved", "foreign keys unresolved")
             }
-        }
+        };
+        shorten(&text).into()
     }
 
     /// Returns the error body: `code`, `name`, `message` and, depending on the error, `fields` or `options`.
@@ -123,7 +125,9 @@ impl Rejection {
         body.insert("message".to_owned(), self.message().into());
         body.insert("name".to_owned(), self.name().into());
         if let Some((member, details)) = self.details() {
-            body.insert(member.to_owned(), Value::Object(details));
+            let mut details = Value::Object(details);
+            shorten_tree(&mut details);
+            body.insert(member.to_owned(), details);
         }
         body.insert("code".to_owned(), self.code().into());
         body
@@ -133,7 +137,7 @@ impl Rejection {
     fn details(&self) -> Option<(&'static str, Doc)> {
         let details = match self {
             Self::InvalidPrimaryKey => one("id", "expected a valid UUID"),
-            Self::Schema(violations) => violations.clone().into_doc(),
+            Self::Schema(violations) => violations.excerpt().into_doc(),
             Self::PrimaryKeyTaken { id } => one("id", id.to_string()),
             Self::DanglingReference { field, id, .. } => one(field, json!({"id": id.to_string()})),
             Self::StillReferenced { by, .. } => one("@referenced_by", by.name),

@@ -26,6 +26,7 @@ use crate::entity::kind::plugin_declaration::{PluginDeclaration, Plugins};
 use crate::entity::kinds::link_notices::LINK_NOTICES;
 use crate::entity::stored::Entity;
 use crate::entity::stored::checked::{Checked, EXPIRES_AT, expires_at};
+use crate::entity::syntax::excerpt::shorten;
 use crate::entity::validate::recheck::recheck;
 use crate::entity::validate::rejection::Rejection;
 use crate::entity::validate::shorthand;
@@ -127,7 +128,7 @@ pub fn warnings(kind: Kind, doc: &Doc, plugins: &Plugins) -> Vec<String> {
     {
         warnings.extend(plugins.review(name, config));
     }
-    warnings
+    warnings.iter().map(|warning| shorten(warning).into()).collect()
 }
 
 /// Returns the warnings about the secrets in a client's input that may be stored as a hash, in which `warnings` finds
