@@ -3,7 +3,11 @@
 use std::io::Read;
 
 use flate2::read::{MultiGzDecoder, ZlibDecoder};
-use http::HeaderValue;
+use http::header::CONTENT_ENCODING;
+use http::{HeaderMap, HeaderValue};
+
+/// Not a registered coding. A service sends it to keep the proxy of Fly.io from compressing the response.
+const NONE: &str = "none";
 
 /// A value of `Content-Encoding` that can be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,6 +30,7 @@ impl ContentCoding {
         let names = [
             ("", Self::Identity),
             ("identity", Self::Identity),
+            (NONE, Self::Identity),
             ("gzip", Self::Gzip),
             ("x-gzip", Self::Gzip),
             ("deflate", Self::Deflate),
@@ -34,6 +39,11 @@ impl ContentCoding {
             .into_iter()
             .find(|(known, _)| name.trim_ascii().eq_ignore_ascii_case(known.as_bytes()))
             .map(|(_, coding)| coding)
+    }
+
+    /// Whether a value of `Content-Encoding` means that the body is not compressed.
+    pub(crate) fn is_identity(value: &[u8]) -> bool {
+        Self::named(value) == Some(Self::Identity)
     }
 
     /// Reads the values of `Content-Encoding`; `None` for an unknown coding, or for several.
@@ -56,6 +66,14 @@ impl ContentCoding {
             Ok(_) => Ok(Some(decoded)),
             Err(_) => Err(DecodingError::Corrupt),
         }
+    }
+}
+
+/// Removes `Content-Encoding` from a response whose body is sent uncompressed. `none` stays, because it is meant for the
+/// proxy in front of the gateway.
+pub(crate) fn remove_coding(headers: &mut HeaderMap) {
+    if !headers.get_all(CONTENT_ENCODING).iter().all(|value| value.as_bytes().eq_ignore_ascii_case(NONE.as_bytes())) {
+        headers.remove(CONTENT_ENCODING);
     }
 }
 

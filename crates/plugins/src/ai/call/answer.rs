@@ -18,7 +18,7 @@ use crate::ai::client::error::{ClientFormat, JSON};
 use crate::ai::frames::{FrameReader, StreamFrame, write_event};
 use crate::ai::model::auth::Secrets;
 use crate::ai::provider::Dialect;
-use crate::decode::content_coding::ContentCoding;
+use crate::decode::content_coding::{ContentCoding, remove_coding};
 
 /// Maximum length in bytes of a whole answer that is translated.
 pub(super) const ANSWER_BYTES_MAX: usize = 16 << 20;
@@ -96,7 +96,7 @@ impl AnswerFilter {
             headers.insert(CONTENT_TYPE, if has_events { HeaderValue::from_static("text/event-stream") } else { JSON });
         }
         if is_translated || !self.status.is_success() {
-            headers.remove(CONTENT_ENCODING);
+            remove_coding(headers);
         }
     }
 

@@ -11,6 +11,7 @@ use memchr::memmem;
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::values::parameter::{ParameterValue, decode, raw_arguments};
 
+use crate::decode::content_coding::ContentCoding;
 use crate::auth::login::strip_scheme;
 use crate::auth::openid_connect::admissions::Admission;
 use crate::auth::openid_connect::config::AuthMethod;
@@ -78,7 +79,7 @@ pub(crate) fn find(
     match exchange.request_edits.body.as_ref().or(exchange.body.as_ref()) {
         None if lacks_form(search, exchange) => return Err(UNREADABLE_FORM),
         Some(body) if !body.is_empty() && is_form(exchange) => {
-            if exchange.header_values(&CONTENT_ENCODING).any(|coding| coding != "identity") {
+            if exchange.header_values(&CONTENT_ENCODING).any(|coding| !ContentCoding::is_identity(coding.as_bytes())) {
                 return Err(UNREADABLE_FORM);
             }
             audit.form(RequestPart::Body, body)?;

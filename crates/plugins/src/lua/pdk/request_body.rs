@@ -12,6 +12,7 @@ use tidegate_core::plugin::exchange::body_demand::BodyDemand;
 use tidegate_core::plugin::exchange::body_members::MembersRead;
 use tidegate_core::plugin::tools::BODY_BUFFER_BYTES;
 
+use crate::decode::content_coding::ContentCoding;
 use crate::lua::context::LuaContext;
 use crate::lua::engine::arguments::{LuaArguments, LuaResult, bytes, failure, nil_and, nothing, one, optional_bytes};
 use crate::lua::engine::current::with_request;
@@ -138,7 +139,7 @@ fn limited_body(exchange: &Exchange<'_>, allowed: &Value) -> Result<Bytes, Strin
 /// no error, and other arguments than a service that decompresses the body.
 fn readable_form(exchange: &Exchange<'_>, body: Bytes) -> Result<Bytes, String> {
     let mut codings = exchange.header_bytes(&CONTENT_ENCODING);
-    match codings.find(|coding| !coding.is_empty() && !coding.eq_ignore_ascii_case(b"identity")) {
+    match codings.find(|coding| !ContentCoding::is_identity(coding)) {
         Some(coding) if exchange.request_edits.body.is_none() && !body.is_empty() => {
             Err(format!("unsupported content encoding '{}'", coding.escape_ascii()))
         }

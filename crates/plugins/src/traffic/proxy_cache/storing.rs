@@ -17,6 +17,7 @@ use tidegate_core::plugin::tools::response_cache::{
     BODY_BYTES_MAX, CacheContent, EntryNotes, FetchGuard, ResponseCache, StoredResponse,
 };
 
+use crate::decode::content_coding::ContentCoding;
 use crate::traffic::proxy_cache::directives::CacheDirectives;
 use crate::traffic::proxy_cache::key_rules::RequestKeys;
 use crate::traffic::proxy_cache::outcome::is_complete;
@@ -70,7 +71,7 @@ impl PendingResponse {
                 }
             }
             // Only a client that has asked for a coding or a range can use it, whether `Vary` says so or not.
-            if head.contains_key(CONTENT_ENCODING) {
+            if !head.get_all(CONTENT_ENCODING).iter().all(|coding| ContentCoding::is_identity(coding.as_bytes())) {
                 names.push(ACCEPT_ENCODING);
             }
             if head.contains_key(CONTENT_RANGE) {

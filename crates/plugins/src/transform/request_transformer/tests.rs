@@ -331,3 +331,11 @@ proptest::proptest! {
         }
     }
 }
+
+#[test]
+fn a_body_with_the_coding_none_is_edited() {
+    let mut fixture =
+        ExchangeFixture::get("/").with_body("application/json", r#"{"a":1}"#).with_header("content-encoding", "none");
+    assert_eq!(transform(json!({"remove": {"body": ["a"]}}), &mut fixture), "continue");
+    assert_eq!(fixture.request_edits.body.unwrap(), "{}");
+}

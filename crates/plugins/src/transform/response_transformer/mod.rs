@@ -19,7 +19,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use http::Method;
-use http::header::{CONTENT_ENCODING, CONTENT_LENGTH};
+use http::header::CONTENT_LENGTH;
 use serde::Deserialize;
 use tidegate_core::entity::declare::{Check, Field, RecordSchema};
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
@@ -28,6 +28,7 @@ use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::exchange::body_members::MemberUse;
 use tidegate_core::plugin::{BodyFilter, BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
 
+use crate::decode::content_coding::remove_coding;
 use crate::fields::{PAIR, RENAMED_HEADER, TEXT, list};
 use crate::transform::response_transformer::config::Config;
 use crate::transform::response_transformer::headers::HeaderOperations;
@@ -103,7 +104,7 @@ impl Plugin for ResponseTransformer {
         let Some(json) = self.json.as_ref().filter(|_| !is_bodiless(head.status)) else { return };
         let Some(treatment) = BodyTreatment::of(head, json.restrict()) else { return };
         match treatment {
-            BodyTreatment::Edit(_) => drop(head.headers.remove(CONTENT_ENCODING)),
+            BodyTreatment::Edit(_) => remove_coding(&mut head.headers),
             BodyTreatment::Refuse(reason) => refuse(head, reason),
         }
         // The response to HEAD has no body from which the new length could be computed.

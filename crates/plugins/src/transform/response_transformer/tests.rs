@@ -1,6 +1,6 @@
 //! The operations on headers and on JSON bodies.
 
-use http::header::HeaderName;
+use http::header::{CONTENT_ENCODING, HeaderName};
 use serde_json::{Value, json};
 
 use super::*;
@@ -199,5 +199,17 @@ proptest::proptest! {
         for body in [&body, text.as_bytes()] {
             respond(config.clone(), &mut head(&[JSON]), body);
         }
+    }
+}
+
+#[test]
+fn a_body_with_the_coding_none_is_edited_and_keeps_the_header() {
+    for (config, expected) in [
+        (json!({"remove": {"json": ["a"]}}), r#"{}"#),
+        (json!({"add": {"json": ["b:2"]}}), r#"{"a":1,"b":"2"}"#),
+    ] {
+        let mut response = head(&[JSON, ("content-encoding", "None")]);
+        assert_eq!(respond(config, &mut response, br#"{"a":1}"#), Some(Ok(expected.into())));
+        assert_eq!((response.status.as_u16(), response.headers[CONTENT_ENCODING].as_bytes()), (200, &b"None"[..]));
     }
 }
