@@ -450,9 +450,9 @@ async fn cluster_metrics_have_their_values() {
     for line in [
         "tidegate_cluster_members{state=\"alive\"} 2",
         "tidegate_cluster_members{state=\"dead\"} 1",
-        "tidegate_cluster_rtt_seconds{peer=\"node-2\",region=\"syd\"} 0.280049",
-        "tidegate_cluster_lag_revisions{peer=\"node-2\",region=\"syd\"} 2",
-        "tidegate_cluster_last_heard_seconds{peer=\"node-3\",region=\"fra\"} 9",
+        "tidegate_cluster_rtt_seconds{peer=\"node-2\",region=\"syd\",peer_region=\"syd\"} 0.280049",
+        "tidegate_cluster_lag_revisions{peer=\"node-2\",region=\"syd\",peer_region=\"syd\"} 2",
+        "tidegate_cluster_last_heard_seconds{peer=\"node-3\",region=\"fra\",peer_region=\"fra\"} 9",
         "tidegate_cluster_revision_number 42",
         "tidegate_cluster_connections 1",
         "tidegate_cluster_bytes_total{direction=\"sent\"} 1000",

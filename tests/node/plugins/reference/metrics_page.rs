@@ -18,7 +18,8 @@ const INTRODUCTION: &str = "\
 
 `GET /metrics` of the status listener and of the Admin API returns these metrics of the node, in Prometheus' text format
 or in OpenMetrics. [Observe your traffic](../observability.md) shows how to read them. Where a label has a fixed set of
-values, they follow its name in parentheses.
+values, they follow its name in parentheses. Fly.io overwrites the labels `region` and `host`, so use `peer_region` and
+`domain`, which have the same values.
 ";
 
 /// The sections of the page: the beginning of the names, the title and the first paragraph. A metric is in the last section
@@ -97,15 +98,19 @@ const MEANINGS: &[(&str, &str)] = &[
 /// Labels whose values are fixed. Their metrics always have a sample for each value.
 const FIXED_LABELS: &[&str] = &["direction", "label", "limit", "of", "protocol", "result", "standing", "state"];
 
-/// Metrics that have no samples in a healthy cluster, with their only label.
+/// Metrics that have no samples in a healthy cluster, with their labels.
 const WITHOUT_SAMPLES: &[(&str, &str)] = &[
-    ("tidegate_acme_certificate_expiry_timestamp_seconds", "host"),
-    ("tidegate_acme_failures", "host"),
-    ("tidegate_acme_next_attempt_timestamp_seconds", "host"),
+    ("tidegate_acme_certificate_expiry_timestamp_seconds", "domain host"),
+    ("tidegate_acme_failures", "domain host"),
+    ("tidegate_acme_next_attempt_timestamp_seconds", "domain host"),
     ("tidegate_cluster_misbehaved_total", "reason"),
     ("tidegate_cluster_problem", "code"),
     ("tidegate_cluster_refused_handshakes_total", "reason"),
 ];
+
+/// The labels that Fly.io overwrites when it collects metrics, each with the label that must repeat its value.
+const OVERWRITTEN_LABELS: [(&str, Option<&str>); 4] =
+    [("app", None), ("host", Some("domain")), ("instance", None), ("region", Some("peer_region"))];
 
 /// The folders whose code names metrics.
 const SOURCES: &[&str] = &["crates/admin/src/endpoints/metrics", "crates/core/src/plugin/tools/exchange_metrics"];
@@ -130,6 +135,7 @@ fn the_reference_of_metrics_is_current_and_has_every_metric_of_the_code() {
         "make `served_metrics` show all metrics"
     );
     assert!(MEANINGS.iter().all(|(name, _)| named.contains(*name)), "MEANINGS has a metric that does not exist");
+    metrics.iter().for_each(|(name, metric)| assert_independent_of_overwritten_labels(name, metric));
     let mut page = INTRODUCTION.to_owned();
     for (prefix, title, paragraph) in SECTIONS {
         page += &format!("\n## {title}\n\n{paragraph}\n\n{}", table_head(&["metric", "type", "labels", "meaning"]));
@@ -141,6 +147,25 @@ fn the_reference_of_metrics_is_current_and_has_every_metric_of_the_code() {
         }
     }
     assert_current(PAGE, &page);
+}
+
+fn assert_independent_of_overwritten_labels(name: &str, metric: &ServedMetric) {
+    let listed = lookup(WITHOUT_SAMPLES, name).unwrap_or_default();
+    let has = |label: &str| metric.labels.contains_key(label) || listed.split(' ').any(|other| other == label);
+    for (label, copy) in OVERWRITTEN_LABELS.into_iter().filter(|(label, _)| has(label)) {
+        let is_repeated = copy.is_some_and(|copy| has(copy) && metric.labels.get(copy) == metric.labels.get(label));
+        assert!(is_repeated, "Fly.io overwrites the label {label} of {name}: add another one with the same value");
+    }
+}
+
+#[test]
+fn no_dashboard_shows_a_label_that_fly_overwrites() {
+    let files = std::fs::read_dir(in_repository("dashboards")).unwrap().map(|entry| entry.unwrap().path());
+    let dashboards = files.map(|path| std::fs::read_to_string(path).unwrap()).collect::<String>();
+    // `instance` selects the node, on Fly.io too.
+    let used = regex::Regex::new(r"(\{\{|by \(([a-z_]+, ?)*)(app|host|region)\b").unwrap();
+    assert_eq!(used.find(&dashboards).map(|found| found.as_str()), None);
+    assert!(dashboards.contains("{{peer_region}}"));
 }
 
 /// Returns the metrics of a node that has a peer and has proxied and logged a request, a chat and a stream.
@@ -214,7 +239,7 @@ fn labels(name: &str, metric: &ServedMetric) -> String {
         false => format!("`{label}`"),
     };
     match lookup(WITHOUT_SAMPLES, name) {
-        Some(label) => code_list([label]),
+        Some(labels) => code_list(labels.split(' ')),
         None => metric.labels.iter().map(with_values).collect::<Vec<_>>().join(", "),
     }
 }

@@ -61,7 +61,7 @@ fn peers(page: &mut MetricsPage, view: &ClusterView) {
         .nodes
         .iter()
         .filter(|member| member.node_id != view.me)
-        .map(|member| (format!("peer=\"{}\",region=\"{}\"", escaped(&member.node_id), escaped(&member.region)), member))
+        .map(|member| (peer_labels(member), member))
         .collect();
     page.gauge("tidegate_cluster_rtt_seconds", "Round-trip time to a peer, measured by QUIC.");
     for (labels, member) in &peers {
@@ -77,6 +77,12 @@ fn peers(page: &mut MetricsPage, view: &ClusterView) {
     for (labels, member) in &peers {
         page.sample(labels, member.since_last_heard_ms as f64 / 1000.0);
     }
+}
+
+/// `peer_region` repeats `region`, which Fly.io overwrites with the region of the reporting node.
+fn peer_labels(member: &Member) -> String {
+    let (peer, region) = (escaped(&member.node_id), escaped(&member.region));
+    format!("peer=\"{peer}\",region=\"{region}\",peer_region=\"{region}\"")
 }
 
 fn traffic(page: &mut MetricsPage, stats: &ClusterStats) {
