@@ -19,6 +19,7 @@ use crate::ai::{
 };
 use crate::auth::openid_connect::review::OpenidReview;
 use crate::auth::{basic_auth, hmac_auth, jwt, key_auth, ldap_auth, mtls_auth, oauth2, openid_connect, session};
+use crate::fields::inert;
 use crate::logging::{file_log, http_log, loggly, syslog, tcp_log, udp_log};
 use crate::monitoring::{datadog, opentelemetry, prometheus, statsd, zipkin};
 use crate::security::issuance::config::AcmeReview;
@@ -136,6 +137,7 @@ pub fn declarations() -> Plugins {
     let unsupported = PLUGINS.iter().filter(|definition| definition.build.is_none());
     Plugins::new(PLUGINS.iter().map(|definition| definition.declaration))
         .with_unsupported(unsupported.map(|definition| definition.declaration.name))
+        .with_inert_fields(inert::FIELDS)
         .with_review(Arc::new(ProtoReview))
         .with_review(Arc::new(AcmeReview))
         .with_review(Arc::new(OpenidReview))

@@ -60,6 +60,21 @@ fn a_second_sync_of_all_kinds_of_entities_changes_nothing() {
     }
 }
 
+#[test]
+fn a_second_sync_of_inert_values_and_old_names_changes_nothing() {
+    let Some(deck) = Deck::built() else { return };
+    let node = Node::started(store_all("embedded"));
+    let export = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/node/commands/kong_files/enterprise_export.yml");
+    let old_names = deck.write("old-names.json", &plugins::old_names(&node));
+    let deck = deck.of(&node);
+    let created = deck.changes("sync", &[export, &old_names]);
+    assert!(created.created > 100, "{created:?}");
+    let again = deck.run(&[], "diff", &[export, &old_names]);
+    assert_eq!(again.changes(), UNCHANGED, "{}", again.text);
+    let dump = deck.write("dump.yaml", &deck.dump(&[]));
+    assert_eq!(deck.changes("diff", &[&dump]), UNCHANGED);
+}
+
 /// Removes the passwords of basic-auth credentials from a dump. The gateway hashes them again when they are restored.
 fn without_hashes(dump: &str) -> String {
     dump.lines().filter(|line| !line.trim_start().starts_with("password: ")).collect::<Vec<_>>().join("\n")

@@ -84,11 +84,7 @@ pub fn all(node: &Node) -> String {
         for (field, value) in lookup(EXCEPTIONS, name).into_iter().flat_map(object) {
             full[field] = value;
         }
-        let needed: Map<String, Value> = fields(config)
-            .filter(|(field, schema)| NEEDED.contains(&(name.as_str(), *field)) || has_no_default(schema))
-            .map(|(field, _)| (field.to_owned(), full[field].clone()))
-            .collect();
-        global.push(json!({ "name": name, "config": needed }));
+        global.push(json!({ "name": name, "config": needed(name, config, &full) }));
         if fields(&schema).all(|(field, schema)| field != "service" || schema.get("eq").is_none()) {
             of_service.push(json!({ "name": name, "config": full, "enabled": false, "tags": ["z", "a"] }));
         }
@@ -98,6 +94,50 @@ pub fn all(node: &Node) -> String {
     }
     let service = json!({ "name": "all-plugins", "host": "backend.test", "plugins": of_service });
     json!({ "_format_version": "3.0", "plugins": global, "services": [service] }).to_string()
+}
+
+/// Returns a state file with one disabled plugin for each old name of a field.
+pub fn old_names(node: &Node) -> String {
+    let mut services = Vec::new();
+    for name in tidegate_plugins::bundled::PLUGINS.iter().map(|plugin| plugin.declaration.name) {
+        let schema = node.admin_ok("GET", &format!("/schemas/plugins/{name}"), &Value::Null);
+        let config = fields(&schema).find(|(field, _)| *field == "config").unwrap().1;
+        // `acme` can only be global, and has aliases like those of `rate-limiting`.
+        for (field, old) in with_old_name(name, config).into_iter().filter(|_| name != "acme") {
+            let mut config = needed(name, config, &value(name, "config", config));
+            config.insert(field, old);
+            let plugins = json!([{ "name": name, "config": config, "enabled": false }]);
+            services.push(json!({ "name": format!("old-{}", services.len()), "host": "a.test", "plugins": plugins }));
+        }
+    }
+    json!({ "_format_version": "3.0", "services": services }).to_string()
+}
+
+/// Returns the members of a record that are an old name with a value that is not the default, or contain one.
+fn with_old_name(plugin: &str, record: &Value) -> Vec<(String, Value)> {
+    let shorthands = record["shorthand_fields"].as_array().into_iter().flatten().flat_map(|it| it.as_object().unwrap());
+    let own = shorthands.map(|(name, schema)| {
+        let old = match name.as_str() {
+            "endpoint" => json!("http://backend.test/path"),
+            _ if name.ends_with("_addresses") => json!(["10.0.0.1:7000"]),
+            _ if name.ends_with("_samesite") => json!("off"),
+            _ if schema["type"] == "string" => json!("old.test"),
+            _ => value(plugin, name, schema),
+        };
+        (name.clone(), old)
+    });
+    let nested = fields(record).flat_map(|(field, inner)| {
+        with_old_name(plugin, inner).into_iter().map(move |(name, old)| (field.to_owned(), json!({ name: old })))
+    });
+    own.chain(nested).collect()
+}
+
+/// Returns the members of `full` without which a config is invalid.
+fn needed(plugin: &str, config: &Value, full: &Value) -> Map<String, Value> {
+    fields(config)
+        .filter(|(field, schema)| NEEDED.contains(&(plugin, *field)) || has_no_default(schema))
+        .map(|(field, _)| (field.to_owned(), full[field].clone()))
+        .collect()
 }
 
 /// Whether a field must be set. Records have defaults for their fields.

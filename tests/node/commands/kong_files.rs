@@ -25,10 +25,16 @@ fn files_for_the_open_source_kong_are_accepted() {
 }
 
 #[test]
+fn an_export_of_the_enterprise_edition_is_accepted() {
+    let (is_accepted, output) = parse(&folder().join("enterprise_export.yml"));
+    assert!(is_accepted, "{output}");
+}
+
+#[test]
 fn enterprise_parts_are_refused_by_name() {
     let (is_accepted, output) = parse(&folder().join("enterprise.yml"));
     assert!(!is_accepted);
-    for part in ["plugin 'canary' not enabled", "plugin 'jq' not enabled", "unknown type: ws"] {
+    for part in ["plugin 'canary' not enabled", "plugin 'jq' not enabled", "use http and https"] {
         assert!(output.contains(part), "{part}: {output}");
     }
 }

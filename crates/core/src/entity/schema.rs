@@ -140,9 +140,16 @@ fn record(record: &RecordSchema) -> Doc {
 fn shorthand(shorthand: &Shorthand) -> Value {
     let mut out = kind(&shorthand.field_type);
     match shorthand.replacement {
-        Replacement::Expand(_) => {}
-        Replacement::Renamed { deprecation, .. } => {
-            out["deprecation"] = json!({"message": deprecation, "removal_in_version": REMOVAL});
+        Replacement::Expand(expand) => {
+            let paths = written_paths(shorthand.field_type, expand);
+            if !paths.is_empty() {
+                out["deprecation"] =
+                    json!({"message": "this field has a new name", "replaced_with": paths, "removal_in_version": REMOVAL});
+            }
+        }
+        Replacement::Renamed { name, deprecation } => {
+            out["deprecation"] =
+                json!({"message": deprecation, "replaced_with": [{"path": [name]}], "removal_in_version": REMOVAL});
         }
         Replacement::Alias { path, deprecation, removal, checks } => {
             out["deprecation"] =
@@ -151,6 +158,21 @@ fn shorthand(shorthand: &Shorthand) -> Value {
         }
     }
     named(shorthand.name, out)
+}
+
+/// Returns the fields that a shorthand sets in an empty record. decK does not expect their defaults if a config has the
+/// shorthand.
+fn written_paths(field_type: FieldType, expand: fn(&Value, &mut Doc)) -> Vec<Value> {
+    let sample = match field_type {
+        FieldType::String => json!(""),
+        FieldType::Integer | FieldType::Number => json!(1),
+        FieldType::Boolean => json!(true),
+        FieldType::Array(_) | FieldType::Set(_) => json!([]),
+        FieldType::Map { .. } | FieldType::Record(_) | FieldType::Foreign { .. } => json!({}),
+    };
+    let mut record = Doc::new();
+    expand(&sample, &mut record);
+    record.keys().map(|name| json!({"path": [name]})).collect()
 }
 
 /// Returns the members that describe a check. `None` for checks that are functions in Kong.

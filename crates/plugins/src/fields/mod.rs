@@ -1,10 +1,12 @@
 //! Declarations of config fields that several plugins have.
 
 pub(crate) mod enterprise_redis;
+pub(crate) mod inert;
 pub mod redis;
 
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
+use tidegate_core::entity::Doc;
 use tidegate_core::entity::declare::format;
 use tidegate_core::entity::declare::{Check, DescribedCheck, DocumentRule, Field, FieldMatch, Literal, RecordSchema};
 
@@ -28,6 +30,9 @@ static LUA_CODE: Field = Field::string("").checks(&[Check::Custom(|code| {
 pub const fn flag(name: &'static str, default: bool) -> Field {
     Field::boolean(name).default(Literal::Bool(default))
 }
+
+/// Declares the switch of later versions of Kong for a server whose certificate Kong 3.9 does not verify.
+pub(crate) const SSL_VERIFY: Field = Field::boolean("ssl_verify").tidegate_only();
 
 /// Declares a list that is empty by default.
 pub const fn list(name: &'static str, element: &'static Field) -> Field {
@@ -129,6 +134,15 @@ macro_rules! before_queue {
     };
 }
 pub(crate) use before_queue;
+
+/// Gives the field `name` of `fields` the value of its old name, unless the client has chosen another value than the
+/// default. Responses have both names, and a client that edits one of them usually edits the new one.
+pub(crate) fn set_from_old_name(fields: &[Field], config: &mut Doc, name: &str, value: &Value) {
+    let default = fields.iter().find(|field| field.name == name).and_then(|field| field.default);
+    if config.get(name).is_none_or(|sent| sent.is_null() || default.is_some_and(|default| default.value() == *sent)) {
+        config.insert(name.to_owned(), value.clone());
+    }
+}
 
 /// Deserializes an option for which null stands for the default of its type.
 pub(crate) fn null_as_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(

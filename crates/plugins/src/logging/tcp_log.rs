@@ -14,7 +14,7 @@ use tidegate_core::plugin::{BuildContext, BuildResult, PluginDefinition};
 
 use crate::delivery::log_plugin::{LogBatch, LogPlugin, keepalive_ms, timeout_ms, without_retries};
 use crate::delivery::queue::driver::Sink;
-use crate::fields::{CUSTOM_FIELDS_BY_LUA, flag, host, port};
+use crate::fields::{CUSTOM_FIELDS_BY_LUA, SSL_VERIFY, flag, host, port};
 
 /// The definition of `tcp-log`.
 pub static PLUGIN: PluginDefinition =
@@ -31,6 +31,7 @@ static DECLARATION: PluginDeclaration = PluginDeclaration {
         flag("tls", false).required(),
         Field::string("tls_sni"),
         CUSTOM_FIELDS_BY_LUA,
+        SSL_VERIFY,
     ]),
     protocols: PROTOCOLS,
     ..PluginDeclaration::EMPTY
@@ -46,6 +47,7 @@ struct Config {
     keepalive: Duration,
     tls: bool,
     tls_sni: Option<String>,
+    ssl_verify: Option<bool>,
 }
 
 fn build(build: BuildContext<'_>) -> BuildResult {
@@ -62,10 +64,9 @@ struct TcpSink {
 
 impl Sink<Arc<LogEntry>> for TcpSink {
     fn deliver(&self, batch: LogBatch) -> BoxFuture<'static, Result<(), String>> {
-        let Config { host, port, timeout, keepalive, tls, tls_sni } = &self.config;
-        // As in Kong, the server's certificate is not verified.
+        let Config { host, port, timeout, keepalive, tls, tls_sni, ssl_verify } = &self.config;
         let security = if *tls {
-            Security::Tls { verify: false, server_name: tls_sni.as_deref().map(Arc::from) }
+            Security::Tls { verify: *ssl_verify == Some(true), server_name: tls_sni.as_deref().map(Arc::from) }
         } else {
             Security::Plain
         };
@@ -90,9 +91,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn documents_are_sent_as_lines() {
-        let check = async |tls: bool, security: Security| {
+        let check = async |tls: bool, ssl_verify: Option<bool>, security: Security| {
             let fake = FakeTools::new(ToolScript::default());
-            let config = json!({"host": "h.test", "port": 9, "tls": tls, "tls_sni": "sni.test"});
+            let config = json!({"host": "h.test", "port": 9, "tls": tls, "tls_sni": "sni.test", "ssl_verify": ssl_verify});
             let plugin = build_with("tcp-log", config, &fake, None);
             let entry = log_entry(|http| http.response.status = 201);
             log(&*plugin, entry.clone());
@@ -105,7 +106,8 @@ mod tests {
             };
             assert_eq!(fake.calls(), [ToolCall::Tcp(expected)]);
         };
-        check(false, Security::Plain).await;
-        check(true, Security::Tls { verify: false, server_name: Some("sni.test".into()) }).await;
+        check(false, None, Security::Plain).await;
+        check(true, Some(true), Security::Tls { verify: true, server_name: Some("sni.test".into()) }).await;
+        check(true, None, Security::Tls { verify: false, server_name: Some("sni.test".into()) }).await;
     }
 }

@@ -1,6 +1,7 @@
 //! The plugin configs that the Admin API accepts, rejects and returns, by each plugin's declaration.
 
 mod configs;
+mod enterprise;
 mod properties;
 mod schemas;
 

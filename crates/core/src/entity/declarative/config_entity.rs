@@ -30,11 +30,18 @@ pub(super) struct ConfigEntity {
     /// For a nested entity: the foreign key that refers to the enclosing entity, and the index of the enclosing entity
     /// in the list of all entities.
     pub parent: Option<(&'static str, usize)>,
+    /// For an entity in the list of another one to which it has no foreign key: the `place` of that entity.
+    pub listed_in: Option<Box<(&'static str, usize)>>,
     /// The `id` in the document, or a derived id (`ids::assign`).
     pub id: Uuid,
 }
 
 impl ConfigEntity {
+    /// Creates an entity without key and id.
+    pub(super) fn new(kind: Kind, place: (&'static str, usize), fields: Box<str>, parent: Option<(&'static str, usize)>) -> Self {
+        Self { kind, place, fields, key: None, parent, listed_in: None, id: Uuid::nil() }
+    }
+
     /// Returns the fields in the document.
     pub(super) fn input(&self) -> Doc {
         serde_json::from_str(&self.fields).unwrap_or_default()
@@ -44,8 +51,9 @@ impl ConfigEntity {
     pub(super) fn path(&self, entities: &[ConfigEntity]) -> Vec<PathStep> {
         let enclosing = self.parent.and_then(|(_, at)| entities.get(at));
         let mut path = enclosing.map(|enclosing| enclosing.path(entities)).unwrap_or_default();
-        let (list, index) = self.place;
-        path.extend([PathStep::Member(list), PathStep::Index(index)]);
+        for (list, index) in self.listed_in.as_deref().into_iter().chain([&self.place]) {
+            path.extend([PathStep::Member(list), PathStep::Index(*index)]);
+        }
         path
     }
 }

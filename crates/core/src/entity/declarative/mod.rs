@@ -10,6 +10,7 @@
 mod config_entity;
 mod errors;
 mod export;
+mod group_members;
 mod ids;
 pub mod kong_import;
 mod outline;
@@ -18,6 +19,7 @@ mod report;
 mod split;
 mod stray_text;
 mod text;
+mod warnings;
 mod yaml;
 
 #[cfg(test)]
@@ -35,7 +37,6 @@ use crate::entity::catalog::Catalog;
 use crate::entity::catalog::draft::Draft;
 use crate::entity::declarative::config_entity::ConfigEntity;
 use crate::entity::declarative::errors::EntityError;
-use crate::entity::declarative::places::NAME_FIELDS;
 use crate::entity::declarative::split::SplitDocument;
 use crate::entity::declare::FieldType;
 use crate::entity::doc::Doc;
@@ -44,7 +45,7 @@ use crate::entity::kind::plugin_declaration::Plugins;
 use crate::entity::stored::Entity;
 use crate::entity::stored::checked::Checked;
 use crate::entity::validate::rejection::Rejection;
-use crate::entity::write::{self, Intent, prepare_standalone, supported};
+use crate::entity::write::{Intent, prepare_standalone, supported};
 use crate::pace;
 
 pub use errors::ConfigErrors;
@@ -52,11 +53,6 @@ pub use export::export;
 pub use outline::Outline;
 pub use text::JsonProblem;
 pub use text::parse;
-
-/// Maximum number of different warnings about the entities of a configuration.
-const WARNINGS_MAX: usize = 100;
-/// Maximum number of entities that a warning names.
-const NAMED_MAX: usize = 20;
 
 /// A configuration that passed all checks.
 #[derive(Debug, Default)]
@@ -82,33 +78,7 @@ impl LoadedConfig {
 
     /// Returns the warnings that the Admin API would give for these entities. Each appears once and names its entities.
     pub fn warnings(&self, plugins: &Plugins) -> Vec<String> {
-        let mut found: Vec<(Kind, String, Vec<String>, usize)> = Vec::new();
-        let by_id = LazyCell::new(|| {
-            let all = self.checked.iter().inspect(|_| pace::yield_point());
-            all.map(|checked| ((checked.kind().name, checked.id()), checked.entity())).collect::<HashMap<_, _>>()
-        });
-        for checked in self.checked.iter().filter(|checked| write::may_have_warnings(checked.kind())) {
-            pace::yield_point();
-            let (kind, doc) = (checked.kind(), checked.doc());
-            let of_link =
-                write::parent_warning(checked.entity(), |kind, id| by_id.get(&(kind.name, id)).copied().cloned());
-            for warning in write::warnings(kind, &doc, plugins).into_iter().chain(of_link) {
-                let name = || NAME_FIELDS.iter().chain(&["id"]).find_map(|field| doc.get(*field)?.as_str());
-                let name = || format!("'{}'", name().unwrap_or_default());
-                let has_room = found.len() < WARNINGS_MAX;
-                match found.iter_mut().find(|(of_kind, text, ..)| *of_kind == kind && *text == warning) {
-                    Some((_, _, names, _)) if names.len() < NAMED_MAX => names.push(name()),
-                    Some((.., unnamed)) => *unnamed += 1,
-                    None if has_room => found.push((kind, warning, vec![name()], 0)),
-                    None => {}
-                }
-            }
-        }
-        let line = |(kind, warning, names, unnamed): (Kind, String, Vec<String>, usize)| {
-            let more = if unnamed > 0 { format!(" and {unnamed} more") } else { String::new() };
-            format!("{kind} {}{more}: {warning}", names.join(", "))
-        };
-        found.into_iter().map(line).collect()
+        warnings::of_entities(&self.checked, plugins)
     }
 }
 

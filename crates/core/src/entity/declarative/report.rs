@@ -6,14 +6,15 @@ use std::fmt::Write;
 use serde_json::Value;
 
 use crate::entity::declarative::config_entity::nested_kinds;
+use crate::entity::declarative::group_members::list_of;
 use crate::entity::declarative::places::{DocumentPlace, Places, path_step};
 use crate::entity::declare::check::UNKNOWN;
 use crate::entity::doc::Doc;
 use crate::entity::kind::Kind;
 use crate::entity::syntax::misspelling;
 
-/// Members at the top level that only decK reads.
-const DECK_MEMBERS: [&str; 4] = ["_info", "_workspace", "_konnect", "_plugin_configs"];
+/// Members of the document or of a plugin that only decK reads.
+const DECK_MEMBERS: [&str; 5] = ["_config", "_info", "_workspace", "_konnect", "_plugin_configs"];
 
 /// Returns the report about a tree of errors with the structure of the document. `shown` returns the form in which
 /// a part of a line is printed.
@@ -73,6 +74,7 @@ fn hint(name: &str, error: &str, known: &[&str]) -> Option<String> {
             Some("only decK reads it: use 'deck gateway sync', or remove it after 'deck file render'".to_owned())
         }
         UNKNOWN => misspelling::nearest(name, known.iter().copied()).map(|known| format!("did you mean '{known}'?")),
+        "not supported by tidegate" => Some("remove this list of Kong's Enterprise edition".to_owned()),
         "expected a string" if name == "_format_version" => Some("write it in quotes, as in '3.0'".to_owned()),
         _ => None,
     }
@@ -88,7 +90,8 @@ fn names_of(kind: Kind) -> Vec<&'static str> {
     let declaration = kind.declaration();
     let fields = declaration.fields.iter().map(|field| field.name);
     let shorthands = declaration.shorthands.iter().map(|shorthand| shorthand.name);
-    fields.chain(shorthands).chain(nested_kinds(kind).iter().map(|(child, _)| child.declaration().name)).collect()
+    let lists = nested_kinds(kind).iter().map(|(child, _)| child.declaration().name);
+    fields.chain(shorthands).chain(lists).chain(list_of(kind).map(|(name, _)| name)).collect()
 }
 
 #[cfg(test)]
@@ -105,6 +108,9 @@ mod tests {
     #[test]
     fn a_known_name_is_suggested_for_a_misspelled_one() {
         check(json!({"service": UNKNOWN}), "in 'service': unknown field: did you mean 'services'?");
+        check(json!({"consumers": [{"group": UNKNOWN}]}), "in 'group': unknown field: did you mean 'groups'?");
+        let advice = "only decK reads it: use 'deck gateway sync', or remove it after 'deck file render'";
+        check(json!({"plugins": [{"_config": UNKNOWN}]}), &format!("in '_config': unknown field: {advice}"));
         check(json!({"widgets": UNKNOWN}), "in 'widgets': unknown field");
         check(json!({"routes": [{"path": UNKNOWN}]}), "in 'path': unknown field: did you mean 'paths'?");
         check(json!({"services": [{"route": UNKNOWN}]}), "in 'route': unknown field: did you mean 'routes'?");

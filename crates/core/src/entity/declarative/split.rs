@@ -1,20 +1,22 @@
 //! Splits a declarative document, in which entities can be nested, into a flat list of entities with their positions.
 
 use serde_json::{Value, json};
-use uuid::Uuid;
 
 use crate::entity::declarative::config_entity::{ConfigEntity, PathStep, nested_kinds};
 use crate::entity::declarative::errors::ConfigErrors;
+use crate::entity::declarative::group_members::GroupMembers;
 use crate::entity::declarative::outline::{ListEntry, Outline, OutlineList};
 use crate::entity::declare::check::UNKNOWN;
+use crate::entity::declare::inert::is_blank;
 use crate::entity::doc::Doc;
 use crate::entity::kind::Kind;
 use crate::entity::write::placeholders::{self, DECK_ADVICE, contains_deck_template};
 use crate::pace;
 
-/// Lists of entities of Kong's Enterprise edition.
-const ENTERPRISE_KINDS: [&str; 15] = [
+/// Lists of entities of Kong's Enterprise edition. They are accepted while they are empty.
+const ENTERPRISE_KINDS: [&str; 17] = [
     "admins",
+    "cloned_plugins",
     "consumer_group_overrides",
     "credentials",
     "custom_plugins",
@@ -26,6 +28,7 @@ const ENTERPRISE_KINDS: [&str; 15] = [
     "graphql_ratelimiting_advanced_cost_decoration",
     "licenses",
     "partials",
+    "plugins_partials",
     "rbac_roles",
     "rbac_users",
     "vault_auth_vaults",
@@ -46,12 +49,13 @@ pub(super) struct SplitDocument {
     pub warnings: Vec<String>,
     /// Whether the format is older than 3.0.
     is_old_format: bool,
+    group_members: GroupMembers,
 }
 
 /// Splits a document. Reports members that are neither lists of entities nor metadata as errors.
 pub(super) fn split(Outline { members: mut document, mut lists, warnings, .. }: Outline) -> SplitDocument {
     let (entities, errors) = (Vec::with_capacity(count(&lists)), ConfigErrors::default());
-    let mut result = SplitDocument { entities, hashes_secrets: true, errors, warnings, is_old_format: false };
+    let mut result = SplitDocument { entities, hashes_secrets: true, errors, warnings, is_old_format: false, group_members: GroupMembers::default() };
     result.take_metadata(&mut document);
     for kind in Kind::all() {
         for name in std::iter::once(kind.declaration().name).chain(kind.file_aliases.iter().copied()) {
@@ -60,10 +64,14 @@ pub(super) fn split(Outline { members: mut document, mut lists, warnings, .. }: 
             }
         }
     }
-    for (name, _) in document {
-        let is_kongs = ENTERPRISE_KINDS.contains(&name.as_str());
-        result.errors.put(&[], &name, if is_kongs { "not supported by tidegate" } else { UNKNOWN }.into());
+    for (name, value) in document {
+        match ENTERPRISE_KINDS.contains(&name.as_str()) {
+            true if is_blank(&value) => {}
+            true => result.errors.put(&[], &name, "not supported by tidegate".into()),
+            false => result.errors.put(&[], &name, UNKNOWN.into()),
+        }
     }
+    std::mem::take(&mut result.group_members).add_to(&mut result.entities, &mut result.errors);
     result.sort();
     result
 }
@@ -144,7 +152,7 @@ impl SplitDocument {
             path.extend([PathStep::Member(name), PathStep::Index(at)]);
             match entry {
                 Some(ListEntry { fields, lists }) => {
-                    let entity = ConfigEntity { kind, place: (name, at), fields, key: None, parent, id: Uuid::nil() };
+                    let entity = ConfigEntity::new(kind, (name, at), fields, parent);
                     self.add_entity(entity, lists.into(), path);
                 }
                 None => self.errors.put_at(path, "expected a record".into()),
@@ -159,6 +167,7 @@ impl SplitDocument {
         let members = input.len();
         self.take_comments(&mut input, path);
         self.refuse_templates(&input, path);
+        self.group_members.take(kind, at, &mut input, path, &mut self.errors);
         self.warn_of_short_ttl(kind, &input);
         self.warn_of_password(kind, &input);
         entity.key = kind.endpoint_key.and_then(|field| input.get(field)?.as_str()).map(Box::from);

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::entity::declare::RecordSchema;
-use crate::entity::kind::plugin_declaration::PluginDeclaration;
+use crate::entity::kind::plugin_declaration::{PluginDeclaration, UnsupportedPlugins};
 
 static KEY_AUTH: PluginDeclaration = PluginDeclaration {
     name: "key-auth",
@@ -376,6 +376,62 @@ fn values_that_look_like_mistakes_cause_a_warning() {
         let warnings = split::split(Outline::of_file(text.as_bytes()).unwrap()).warnings;
         assert!(matches!(&warnings[..], [warning] if warning.starts_with(expected)), "{warnings:?}");
     }
+}
+
+#[test]
+fn a_warning_names_each_plugin_once_with_the_places_of_its_instances() {
+    let stored = plugins().with_unsupported(["file-log"]).with_policy(UnsupportedPlugins::Store);
+    let text = "
+        _format_version: '3.0'
+        services: [{name: a, host: a.test, plugins: [{name: file-log}], routes: [{name: r, paths: [/]}]}]
+        consumers: [{username: ann, plugins: [{name: file-log, route: r}]}]
+        plugins: [{name: file-log}, {name: file-log, route: r, instance_name: own}]";
+    let warnings = load(text.as_bytes(), &stored, NOW_S).unwrap().warnings(&stored);
+    let names = "plugins 'file-log' (service 'a', route 'r' and consumer 'ann', global), 'own': ";
+    assert!(matches!(&warnings[..], [only] if only.starts_with(names)), "{warnings:?}");
+}
+
+#[test]
+fn members_of_groups_can_be_listed_as_in_deck() {
+    let config = loaded(&format!(
+        "
+        _format_version: '3.0'
+        partials: []
+        consumer_groups:
+        - {{name: gold, consumers: [{{username: ann}}, {{id: {MY_SERVICE}}}, {{custom_id: c}}, {{username: new}}]}}
+        - {{name: silver, id: {BOBO}, consumers: [{{username: new}}]}}
+        consumers:
+        - {{username: ann, groups: [{{name: gold}}, {{id: {BOBO}}}]}}
+        - {{username: bob, id: {MY_SERVICE}, groups: []}}
+        - {{custom_id: c}}"
+    ));
+    let name = |kind, reference: &Value| {
+        let doc = of_kind(&config, kind).into_iter().find(|doc| doc["id"] == reference["id"]).unwrap();
+        ["name", "username", "custom_id"].iter().find_map(|key| doc.get(*key)?.as_str()).unwrap().to_owned()
+    };
+    let pair = |it: &Doc| name(Kind::CONSUMER_GROUPS, &it["consumer_group"]) + " " + &name(Kind::CONSUMERS, &it["consumer"]);
+    let mut pairs: Vec<String> = of_kind(&config, Kind::CONSUMER_GROUP_CONSUMERS).iter().map(pair).collect();
+    pairs.sort();
+    assert_eq!(pairs, ["gold ann", "gold bob", "gold c", "gold new", "silver ann", "silver new"]);
+    assert_eq!(of_kind(&config, Kind::CONSUMERS).len(), 4);
+}
+
+#[test]
+fn errors_in_lists_of_members_have_their_position() {
+    let groups = json!([
+        "invalid reference 'name: gold' (no such entry in 'consumer_groups')",
+        "expected a record with 'name'",
+        {"nmae": "unknown field"},
+        {"name": "required field missing"},
+    ]);
+    check_fields(
+        "{_format_version: '3.0', consumers: [{username: a, groups: [{name: gold}, gold, {nmae: gold}, {}]}]}",
+        json!({"consumers": [{"groups": groups}]}),
+    );
+    check_fields(
+        "{_format_version: '3.0', consumer_groups: [{name: a, consumers: 1}, {name: b, consumers: [{username: c, tags: 1}]}]}",
+        json!({"consumer_groups": [{"consumers": "expected an array"}, {"consumers": [{"tags": "expected a set"}]}]}),
+    );
 }
 
 #[test]

@@ -9,6 +9,7 @@ pub mod check;
 mod constructors;
 pub mod fields;
 pub mod format;
+pub mod inert;
 pub mod rules;
 pub mod violations;
 
@@ -419,7 +420,8 @@ pub struct Shorthand {
 #[derive(Debug)]
 pub enum Replacement {
     /// The function writes other members. It receives the shorthand's value, which is not null and has the declared
-    /// type, and the document without the shorthand. Responses do not contain the shorthand.
+    /// type, and the document without the shorthand. Responses contain the shorthand only if it is in a plugin's
+    /// config and was sent.
     Expand(fn(&Value, &mut Doc)),
     /// The shorthand is the deprecated name of the field at `path`. Responses contain both names.
     Alias {
@@ -431,8 +433,8 @@ pub enum Replacement {
         /// Checks of the value under its old name.
         checks: &'static [Check],
     },
-    /// The shorthand is the deprecated name of the field `name`, whose value takes precedence. Responses do not contain
-    /// the old name.
+    /// The shorthand is the deprecated name of the field `name`, whose value takes precedence. Responses contain the
+    /// old name only if it was sent.
     Renamed {
         name: &'static str,
         /// Deprecation text in `/schemas/*`.

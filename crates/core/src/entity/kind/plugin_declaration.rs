@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use crate::entity::declare::check;
+use crate::entity::declare::inert::InertFields;
 use crate::entity::declare::rules;
 use crate::entity::declare::violations::Violations;
 use crate::entity::declare::{DocumentRule, FieldMatch, RecordSchema};
@@ -99,6 +100,8 @@ pub struct Plugins {
     programs: Vec<(&'static str, &'static dyn SchemaProgram)>,
     config_reviews: Vec<Arc<dyn ConfigReview>>,
     entity_reviews: Vec<Arc<dyn EntityReview>>,
+    /// The fields that the bundled plugins have only in other editions of Kong.
+    inert_fields: &'static [InertFields],
 }
 
 /// Finds valid entities that the settings of the node keep from working.
@@ -198,6 +201,16 @@ impl Plugins {
     pub fn with_entity_review(mut self, review: Arc<dyn EntityReview>) -> Self {
         self.entity_reviews.push(review);
         self
+    }
+
+    /// Sets the fields that the configs of bundled plugins accept although they do not declare them.
+    #[must_use]
+    pub fn with_inert_fields(self, inert_fields: &'static [InertFields]) -> Self {
+        Self { inert_fields, ..self }
+    }
+
+    pub(crate) fn inert_fields(&self) -> &'static [InertFields] {
+        self.inert_fields
     }
 
     /// Returns the warnings of `with_entity_review` that apply to an entity.

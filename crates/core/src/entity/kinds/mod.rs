@@ -9,6 +9,7 @@ pub mod consumer;
 pub mod consumer_group;
 pub mod consumer_group_consumer;
 pub mod credentials;
+pub(super) mod enterprise;
 pub mod filter_chain;
 pub mod key;
 pub mod key_set;

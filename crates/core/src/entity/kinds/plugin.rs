@@ -9,6 +9,7 @@ use crate::entity::declare::{
     RecordSchema, Variants,
 };
 use crate::entity::doc::{Doc, Reference};
+use crate::entity::kinds::enterprise::unknown_plugin;
 use crate::entity::kinds::streams::{STREAM_PROTOCOLS, has_stream_protocol, runs_for_streams, strings};
 
 pub static DECLARATION: Declaration = Declaration {
@@ -40,7 +41,7 @@ pub static DECLARATION: Declaration = Declaration {
         config: "config",
         protocols: "protocols",
         enabled: "enabled",
-        unknown_plugin: |name| format!("plugin '{name}' not enabled; add it to the 'plugins' configuration property"),
+        unknown_plugin,
         scopes: &["route", "service", "consumer", "consumer_group"],
     }),
     cross_entity_check: Some(check_protocols),

@@ -1,10 +1,11 @@
 //! Conversion of a client's input into a validated entity that can be stored.
 //!
-//! The steps run in Kong's order, so that an input with several errors gets the same response: `ttl`, shorthands,
-//! foreign keys given by name, fields and rules. `catalog::draft::Draft` checks unique keys and references afterwards.
+//! The steps run in Kong's order, so that an input with several errors gets the same response: `ttl`, inert fields,
+//! shorthands, foreign keys given by name, fields and rules. `catalog::draft::Draft` checks unique keys and references afterwards.
 //!
 //! A `ttl` is stored as the time at which the entity expires, because remaining seconds would need constant updates.
 
+mod as_sent;
 pub mod child_list;
 pub mod foreign;
 pub mod placeholders;
@@ -31,6 +32,7 @@ use crate::entity::validate::recheck::recheck;
 use crate::entity::validate::rejection::Rejection;
 use crate::entity::validate::shorthand;
 use crate::entity::validate::{self, EffectiveSchema};
+use crate::entity::write::as_sent::SentValues;
 
 const TTL: &str = "ttl";
 const UPDATED_AT: &str = "updated_at";
@@ -94,7 +96,7 @@ pub fn supported(checked: Checked, plugins: &Plugins) -> Result<Checked, Rejecti
 }
 
 /// Returns the document in the form of an Admin API response: with the remaining seconds as `ttl`, with the deprecated
-/// names of fields, and without internal members.
+/// names of fields, with the inert values that were sent, and without internal members.
 pub fn present(kind: Kind, mut doc: Doc, plugins: &Plugins, now_s: i64) -> Doc {
     if kind.ttl {
         // Complete seconds, as in Kong. `now_s` has no fraction, so one second of the difference has already begun.
@@ -103,7 +105,7 @@ pub fn present(kind: Kind, mut doc: Doc, plugins: &Plugins, now_s: i64) -> Doc {
         doc.insert(TTL.to_owned(), remaining_s.into());
     }
     shorthand::add_aliases(kind, plugin_of(kind, &doc, None, plugins), &mut doc);
-    doc
+    as_sent::restored(doc)
 }
 
 /// Returns the document in the form that declarative documents have: as `present`, but `ttl` is the time at which the
@@ -216,6 +218,9 @@ fn validate_input(
     if let Some(program) = program {
         program.expand(&mut input).map_err(Rejection::Schema)?;
     }
+    let bundled = plugin.filter(|_| program.is_none());
+    let mut as_sent = SentValues::take(kind, bundled, plugins, &mut input).map_err(Rejection::Schema)?;
+    stored.inspect(|stored| as_sent.inherit(stored, &input));
     shorthand::expand(kind, plugin, &mut input)
         .map_err(|fields| Rejection::Schema(Violations { entity: Vec::new(), fields }))?;
     if let Some(draft) = draft {
@@ -260,6 +265,9 @@ fn validate_input(
         && !matches!(intent, Intent::Document { hashes_secrets: false } | Intent::Copy)
     {
         hash_secrets(&mut doc, &|name| !updating || sent.as_ref().is_some_and(|sent| sent.contains_key(name)));
+    }
+    if plugin.is_some() {
+        as_sent.store_in(&mut doc);
     }
     if let Some(end) = expiry {
         doc.insert(EXPIRES_AT.to_owned(), end.into());

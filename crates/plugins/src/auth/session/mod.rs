@@ -39,7 +39,7 @@ use crate::auth::session::property::{SESSION_PROPERTY, SessionFacts, SessionProp
 use crate::auth::session::seal::Sealer;
 use crate::auth::session::ticket::{SessionTicket, SessionUse, Timeouts};
 use crate::decode::body::BodyFields;
-use crate::fields::flag;
+use crate::fields::{flag, set_from_old_name};
 use crate::identity::{accept_token, remove_forged_headers};
 
 /// The definition of `session`.
@@ -88,17 +88,14 @@ static DECLARATION: PluginDeclaration = PluginDeclaration {
     ..PluginDeclaration::EMPTY
 };
 
-/// Field names of earlier versions of Kong. They take precedence over the current names.
+/// Field names of earlier versions of Kong.
 static OLD_NAMES: &[Shorthand] = &[
     old_name("cookie_lifetime", FieldType::Number, |value, config| set(config, "rolling_timeout", value)),
     old_name("cookie_idletime", FieldType::Number, |value, config| set(config, "idling_timeout", value)),
     old_name("cookie_renew", FieldType::Number, |_, _| {}),
     old_name("cookie_discard", FieldType::Number, |value, config| set(config, "stale_ttl", value)),
     old_name("cookie_samesite", FieldType::String, |value, config| {
-        set(config, "cookie_same_site", value);
-        if value == "off" {
-            set(config, "cookie_same_site", &"Lax".into());
-        }
+        set(config, "cookie_same_site", &if value == "off" { "Lax".into() } else { value.clone() });
     }),
     old_name("cookie_httponly", FieldType::Boolean, |value, config| set(config, "cookie_http_only", value)),
     old_name("cookie_persistent", FieldType::Boolean, |value, config| set(config, "remember", value)),
@@ -109,7 +106,7 @@ const fn old_name(name: &'static str, field_type: FieldType, replace: fn(&Value,
 }
 
 fn set(config: &mut Doc, name: &str, value: &Value) {
-    config.insert(name.to_owned(), value.clone());
+    set_from_old_name(DECLARATION.config.fields, config, name, value);
 }
 
 /// Maximum length in bytes of a request body that is searched for the logout parameter.

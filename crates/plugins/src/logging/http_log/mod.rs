@@ -1,7 +1,7 @@
 //! The plugin `http-log`: sends the log document of each exchange to an HTTP server.
 //!
-//! As in Kong, the certificate of an HTTPS server is not verified, and a request is repeated if the response has a
-//! status of 300 or above.
+//! As in Kong, the certificate of an HTTPS server is not verified without `ssl_verify`, and a request is repeated if the
+//! response has a status of 300 or above.
 //!
 //! Departures from Kong: the query of `http_endpoint` is sent, and `Retry-After` is obeyed.
 
@@ -32,7 +32,7 @@ use crate::delivery::queue;
 use crate::delivery::queue::driver::{DeliveryOutcome, Sink};
 use crate::delivery::queue::options::QueueOptions;
 use crate::delivery::refusal::shown_text;
-use crate::fields::{CUSTOM_FIELDS_BY_LUA, before_queue};
+use crate::fields::{CUSTOM_FIELDS_BY_LUA, SSL_VERIFY, before_queue};
 
 /// The definition of `http-log`.
 pub static PLUGIN: PluginDefinition =
@@ -59,6 +59,7 @@ static DECLARATION: PluginDeclaration = PluginDeclaration {
         ),
         Field::record("queue", &queue::options::RECORD).required(),
         CUSTOM_FIELDS_BY_LUA,
+        SSL_VERIFY,
     ]),
     rules: &[DocumentRule::Custom {
         name: "",
@@ -112,6 +113,7 @@ struct Config {
     #[serde(deserialize_with = "keepalive_ms")]
     keepalive: Duration,
     headers: Option<BTreeMap<String, String>>,
+    ssl_verify: Option<bool>,
 }
 
 fn build(build: BuildContext<'_>) -> BuildResult {
@@ -127,7 +129,7 @@ fn build(build: BuildContext<'_>) -> BuildResult {
 impl Config {
     /// Returns the request without its body.
     fn call(&self) -> Result<HttpCall, String> {
-        let url = HttpUrl::parse(&self.http_endpoint, false).map_err(|reason| format!("http_endpoint: {reason}"))?;
+        let url = HttpUrl::parse(&self.http_endpoint, self.ssl_verify == Some(true)).map_err(|reason| format!("http_endpoint: {reason}"))?;
         let target = url.target();
         let method = self.method.as_deref().unwrap_or("POST");
         Ok(HttpCall {

@@ -100,3 +100,11 @@ fn the_log_server_can_request_a_pause() {
 fn call() -> HttpCall {
     HttpCall::post(RemoteServer::plain("h", 1), "/", "")
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_certificate_is_verified_only_with_ssl_verify() {
+    for (ssl_verify, verify) in [(json!(null), false), (json!(false), false), (json!(true), true)] {
+        let config = json!({"http_endpoint": "https://h.test", "ssl_verify": ssl_verify});
+        assert_eq!(calls(config, &[200], ToolScript::default()).await[0].remote, RemoteServer::tls("h.test", 443, verify));
+    }
+}

@@ -1,7 +1,7 @@
 //! The plugin `aws-lambda`: calls an AWS Lambda function and responds with its result. The service of the route is not
 //! used.
 //!
-//! The certificate of AWS is verified. As in Kong, that of a server that the config names as `host` is not.
+//! The certificate of AWS is verified. That of a server that the config names as `host` is only with `ssl_verify`.
 
 mod function_response;
 mod gateway_event;
@@ -37,7 +37,7 @@ use crate::decode::body::forwarded_body;
 use crate::decode::header_config::{final_status, header_value};
 use crate::delivery::log_plugin::{keepalive_ms, timeout_ms};
 use crate::delivery::refusal::without_secrets;
-use crate::fields::{flag, host, port};
+use crate::fields::{SSL_VERIFY, flag, host, port};
 use crate::serverless::aws_lambda::function_response::{ResponseOptions, respond};
 use crate::serverless::aws_lambda::payload::{PayloadOptions, payload};
 use crate::steps::refuse;
@@ -68,6 +68,7 @@ static DECLARATION: PluginDeclaration = PluginDeclaration {
         host("host"),
         port("port").default(Literal::Int(443)),
         flag("disable_https", false),
+        SSL_VERIFY,
         Field::integer("unhandled_status").checks(&[Check::Between(100, 999)]),
         flag("forward_request_method", false),
         flag("forward_request_uri", false),
@@ -131,6 +132,7 @@ struct Config {
     host: Option<String>,
     port: Option<u16>,
     disable_https: Option<bool>,
+    ssl_verify: Option<bool>,
     unhandled_status: Option<u16>,
     is_proxy_integration: Option<bool>,
     proxy_url: Option<String>,
@@ -207,7 +209,7 @@ impl Config {
         let host = self.host.clone().unwrap_or_else(|| aws_host("lambda", region));
         let remote = match (self.disable_https, self.port.unwrap_or(443)) {
             (Some(true), port) => RemoteServer::plain(&host, port),
-            (_, port) => RemoteServer::tls(&host, port, self.host.is_none()),
+            (_, port) => RemoteServer::tls(&host, port, self.host.is_none() || self.ssl_verify == Some(true)),
         };
         Ok(RemoteServer { proxy: self.proxy()?, ..remote })
     }

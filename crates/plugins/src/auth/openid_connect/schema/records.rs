@@ -4,7 +4,7 @@ use serde_json::Value;
 use tidegate_core::entity::Doc;
 use tidegate_core::entity::declare::{Check, Field, FieldType, Literal, RecordSchema, Replacement, Shorthand};
 
-use crate::fields::{TEXT, flag, port};
+use crate::fields::{set_from_old_name, TEXT, flag, port};
 
 pub(crate) static CLIENT_JWK: RecordSchema = RecordSchema::of(&[
     Field::string("issuer"),
@@ -150,6 +150,8 @@ const fn dropped(name: &'static str, field_type: FieldType) -> Shorthand {
     expanded(name, field_type, |_, _| {})
 }
 
-fn same_site(config: &mut Doc, name: &str, value: &Value, for_off: &str) {
-    config.insert(name.to_owned(), if value == "off" { for_off.into() } else { value.clone() });
+/// `for_off` is also the default of the field.
+fn same_site(config: &mut Doc, name: &'static str, value: &Value, for_off: &'static str) {
+    let field = Field::string(name).default(Literal::Str(for_off));
+    set_from_old_name(&[field], config, name, &if value == "off" { for_off.into() } else { value.clone() });
 }
