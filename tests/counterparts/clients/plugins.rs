@@ -15,6 +15,7 @@ const VALUES: &[(&str, &str)] = &[
     ("enable_client_credentials", "true"),
     ("http_endpoint", r#""http://backend.test/path""#),
     ("http_method", r#""POST""#),
+    ("if_status", r#"["200-299"]"#),
     ("location", r#""http://backend.test/path""#),
     ("logs_endpoint", r#""http://backend.test/path""#),
     ("proxy_url", r#""http://backend.test/""#),
@@ -161,7 +162,7 @@ fn value(plugin: &str, name: &str, schema: &Value) -> Value {
         "integer" | "number" => usual().unwrap_or_else(|| schema["between"][0].as_i64().unwrap_or(1).max(1).into()),
         "string" => usual().unwrap_or_else(|| match plugin {
             "pre-function" | "post-function" => "return".into(),
-            "request-transformer" | "response-transformer" => format!("{name}:value").into(),
+            _ if plugin.starts_with("re") && plugin.contains("-transformer") => format!("{name}:value").into(),
             "openid-connect" if URL_ENDINGS.iter().any(|end| name.ends_with(end)) => "http://backend.test/".into(),
             _ => name.into(),
         }),

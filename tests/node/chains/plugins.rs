@@ -44,7 +44,9 @@ pub const TABLE: &[Row] = &[
     ("service-protection", 1, |_, _| limit(json!({"limit": [3], "window_size": [YEAR]}))),
     ("response-ratelimiting", 1, response_ratelimiting),
     ("concurrency-limiting", 1, |_, _| Instance::new(json!({"limit": 100}))),
+    ("request-transformer-advanced", 5, request_transformer_advanced),
     ("request-transformer", 10, request_transformer),
+    ("response-transformer-advanced", 6, response_transformer_advanced),
     ("response-transformer", 12, response_transformer),
     ("redirect", 1, |_, _| Instance::new(json!({"location": "http://moved.test/"})).promise(Guards)),
     ("ai-request-transformer", 1, |_, ports| Instance::new(rewriting(ports)).promise(Supplies(Body))),
@@ -77,6 +79,8 @@ pub const COMPANIES: &[&[&str]] = &[
     &["grpc-gateway", "response-transformer"],
     &["grpc-gateway", "request-termination"],
     &["grpc-web", "request-transformer"],
+    &["grpc-gateway", "request-transformer-advanced", "response-transformer-advanced"],
+    &["response-transformer-advanced", "response-transformer", "proxy-cache"],
     &["cors", "ai-proxy", "proxy-cache"],
 ];
 
@@ -328,6 +332,37 @@ fn request_transformer(random: &mut Random, _: Ports) -> Instance {
                 request.add_argument("price_group", ARGUMENT);
             }
         })
+}
+
+/// An allow list may take the place of the other edits of the body.
+fn request_transformer_advanced(random: &mut Random, ports: Ports) -> Instance {
+    let mut instance = request_transformer(random, ports);
+    instance.config["dots_in_keys"] = random.chance(0.5).into();
+    let edited = ["remove", "replace"].into_iter().find(|it| instance.config[it]["body"][0].is_string());
+    if let Some(operation) = edited.filter(|_| random.chance(0.5)) {
+        instance.config[operation]["body"] = json!([]);
+        instance.config["allow"] = json!({"body": ["name", "messages", "model"]});
+    }
+    instance
+}
+
+fn response_transformer_advanced(random: &mut Random, ports: Ports) -> Instance {
+    let mut instance = response_transformer(random, ports);
+    let config = &mut instance.config;
+    config["dots_in_keys"] = random.chance(0.5).into();
+    let operation = if config["remove"].is_null() { "replace" } else { "remove" };
+    config[operation]["if_status"] = random.pick(&[&[][..], &["100-299", "300-599"]]).into();
+    if config[operation]["json"][0].is_string() && random.chance(0.5) {
+        config[operation]["json"] = json!([]);
+        config["allow"] = json!({"json": ["name", "message", "via"]});
+    }
+    if operation == "remove" && random.chance(0.3) {
+        config["remove"]["headers"] = json!(["x-secret:/./"]);
+    }
+    if operation == "remove" && random.chance(0.3) {
+        config["replace"] = json!({"body": "{}", "if_status": [random.pick(&["200", "400-599"])]});
+    }
+    instance
 }
 
 fn response_transformer(random: &mut Random, _: Ports) -> Instance {

@@ -268,7 +268,11 @@ fn a_failure_is_reported_and_its_pause_survives_a_restart() {
     node.wait_for("the order does not fail", START_LIMIT, |node| state(node, NAME)["state"] == "failing");
     let failed = state(&node, NAME);
     assert!(failed["last_error"].as_str().unwrap().contains("Non-200 status"), "{failed}");
-    assert!(get(&node, "/metrics").text().contains(&format!("tidegate_acme_failures{{host=\"{NAME}\",domain=\"{NAME}\"}} 1")));
+    assert!(
+        get(&node, "/metrics")
+            .text()
+            .contains(&format!("tidegate_acme_failures{{host=\"{NAME}\",domain=\"{NAME}\"}} 1"))
+    );
     assert!(get(&node, "/console/config/certificates").text().contains("the authority reports"));
 
     node.restart_with("log_level", "info");

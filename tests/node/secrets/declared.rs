@@ -85,6 +85,7 @@ pub fn plugin_secret(name: &str, server: SocketAddr) -> String {
     match name {
         "account_email" => format!("{text}@a.test"),
         "aws_assume_role_arn" => format!("arn:aws:iam::123456789012:role/{text}"),
+        "body" | "headers" | "querystring" => format!("x-token:{text}"),
         // The length makes it base64.
         "eab_hmac_key" => format!("{text}AA"),
         "http_endpoint" | "logs_endpoint" | "traces_endpoint" => {
@@ -128,7 +129,7 @@ pub fn plugin_config(plugin: &str, server: SocketAddr) -> Option<Value> {
         "rate-limiting" => json!({"hour": 1, "limit_by": "header", "header_name": "apikey"}),
         "rate-limiting-advanced" | "service-protection" => json!({"limit": [1], "window_size": [3600]}),
         "response-ratelimiting" => json!({"limits": {"a": {"hour": 1}}}),
-        "session" | "standard-webhooks" => json!({}),
+        "request-transformer-advanced" | "session" | "standard-webhooks" => json!({}),
         _ => return None,
     })
 }

@@ -143,8 +143,7 @@ fn shorthand(shorthand: &Shorthand) -> Value {
         Replacement::Expand(expand) => {
             let paths = written_paths(shorthand.field_type, expand);
             if !paths.is_empty() {
-                out["deprecation"] =
-                    json!({"message": "this field has a new name", "replaced_with": paths, "removal_in_version": REMOVAL});
+                out["deprecation"] = json!({"message": "this field has a new name", "replaced_with": paths, "removal_in_version": REMOVAL});
             }
         }
         Replacement::Renamed { name, deprecation } => {

@@ -119,6 +119,16 @@ impl JsonObject {
         self.members.extract_if(.., |member| self.rule.is_same(&member.name, name)).last().map(|member| member.value)
     }
 
+    /// Whether several members have this name.
+    pub(crate) fn is_repeated(&self, name: &str) -> bool {
+        self.members.iter().filter(|member| self.rule.is_same(&member.name, name)).count() > 1
+    }
+
+    /// Keeps the members for which `keeps` holds. It gets the name, and the text of the value, which it may change.
+    pub(crate) fn retain(&mut self, mut keeps: impl FnMut(&[u8], &mut Bytes) -> bool) {
+        self.members.retain_mut(|member| keeps(&member.name, &mut member.value));
+    }
+
     /// Whether the operation `add` sets the member. As in Kong, it also replaces `false`.
     pub(crate) fn is_vacant(&self, name: &str) -> bool {
         self.find(name).is_none_or(|value| **value == *b"false")
@@ -195,6 +205,21 @@ impl JsonMember {
 pub(crate) fn elements(list: &Bytes) -> Option<Vec<Bytes>> {
     let elements: Vec<&RawValue> = serde_json::from_slice(list).ok()?;
     Some(elements.into_iter().map(|element| list.slice_ref(element.get().as_bytes())).collect())
+}
+
+/// As [`elements`], with the deviations that [`JsonObject::parse_tolerantly`] accepts.
+pub(crate) fn tolerant_elements(list: &Bytes) -> Option<Vec<Bytes>> {
+    let list = list.slice_ref(list.strip_prefix(BYTE_ORDER_MARK).unwrap_or(list));
+    elements(&list).or_else(|| {
+        let strict = Bytes::from(strict_copy(&list));
+        let start = |element: &Bytes| element.as_ptr().addr() - strict.as_ptr().addr();
+        Some(
+            elements(&strict)?
+                .iter()
+                .map(|element| list.slice(start(element)..start(element) + element.len()))
+                .collect(),
+        )
+    })
 }
 
 /// Whether a more tolerant parser might find a member with one of these names in a text that

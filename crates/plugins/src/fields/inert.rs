@@ -71,7 +71,12 @@ pub(crate) static FIELDS: &[InertFields] = &[
     ),
     fields(
         MODELS,
-        &["auth.azure_use_managed_identity", "auth.azure_client_id", "auth.azure_client_secret", "auth.azure_tenant_id"],
+        &[
+            "auth.azure_use_managed_identity",
+            "auth.azure_client_id",
+            "auth.azure_client_secret",
+            "auth.azure_tenant_id",
+        ],
         Unset("the identities of Azure; send an API key with auth.header_name and auth.header_value"),
     ),
     fields(
@@ -119,7 +124,7 @@ pub(crate) static FIELDS: &[InertFields] = &[
         When(|value| value == "allow", "this option here; set config.response_streaming of the proxy"),
     ),
     fields(
-        &[MODELS[0], MODELS[2], MODELS[3]],
+        &[("ai-proxy", "config"), ("ai-request-transformer", "config.llm"), ("ai-response-transformer", "config.llm")],
         &["model.model_alias"],
         Unset("an alias in this plugin; use ai-proxy-advanced"),
     ),
@@ -127,7 +132,10 @@ pub(crate) static FIELDS: &[InertFields] = &[
     fields(
         &[("ai-proxy", "config")],
         &["genai_category"],
-        When(|it| it == "text/generation" || it == "text/embeddings", "models for other media than text; remove the field"),
+        When(
+            |it| it == "text/generation" || it == "text/embeddings",
+            "models for other media than text; remove the field",
+        ),
     ),
     fields(
         &[("ai-prompt-guard", "config")],
@@ -143,7 +151,7 @@ pub(crate) static FIELDS: &[InertFields] = &[
         When(|version| version == "1.0", "other versions of the payload than 1.0; set 1.0"),
     ),
     fields(LAMBDA, &["preserve_lambda_api_error_code"], Unset("the status of the Lambda API in responses; set false")),
-    fields(&[LAMBDA[0], ("http-log", "config"), ("tcp-log", "config")], &["ssl_verify"], Declared),
+    fields(&[("aws-lambda", "config"), ("http-log", "config"), ("tcp-log", "config")], &["ssl_verify"], Declared),
     fields(
         &[("http-log", "config")],
         &["client_certificate"],

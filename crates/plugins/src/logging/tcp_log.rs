@@ -93,7 +93,8 @@ mod tests {
     async fn documents_are_sent_as_lines() {
         let check = async |tls: bool, ssl_verify: Option<bool>, security: Security| {
             let fake = FakeTools::new(ToolScript::default());
-            let config = json!({"host": "h.test", "port": 9, "tls": tls, "tls_sni": "sni.test", "ssl_verify": ssl_verify});
+            let config =
+                json!({"host": "h.test", "port": 9, "tls": tls, "tls_sni": "sni.test", "ssl_verify": ssl_verify});
             let plugin = build_with("tcp-log", config, &fake, None);
             let entry = log_entry(|http| http.response.status = 201);
             log(&*plugin, entry.clone());

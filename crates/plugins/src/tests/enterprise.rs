@@ -113,7 +113,9 @@ fn other_entities_drop_inert_values_and_name_the_way_out_of_websocket_protocols(
 #[test]
 fn a_plugin_that_tidegate_lacks_gets_the_name_of_the_nearest_one() {
     let text = |name: &str| prepare(&json!({"name": name})).unwrap_err().body()["fields"]["name"].to_string();
-    assert!(text("key-auth-enc").ends_with("lacks this plugin of Kong's Enterprise edition: the nearest is 'key-auth'\""));
+    assert!(
+        text("key-auth-enc").ends_with("lacks this plugin of Kong's Enterprise edition: the nearest is 'key-auth'\"")
+    );
     assert!(text("degraphql").contains("remove it") && text("my-own").contains("add it to the 'plugins'"));
 }
 
@@ -121,7 +123,8 @@ fn a_plugin_that_tidegate_lacks_gets_the_name_of_the_nearest_one() {
 #[test]
 fn inert_fields_are_in_declared_records_and_are_not_declared_themselves() {
     for fields in FIELDS {
-        for ((plugin, object), name) in fields.places.iter().flat_map(|at| fields.names.iter().map(move |it| (at, it))) {
+        for ((plugin, object), name) in fields.places.iter().flat_map(|at| fields.names.iter().map(move |it| (at, it)))
+        {
             let path = format!("{object}.{name}").replace("[]", "");
             let (records, member) = path.rsplit_once('.').unwrap();
             let inner = |record: &'static RecordSchema, name: &str| {

@@ -3,6 +3,7 @@
 pub mod correlation_id;
 pub mod grpc_gateway;
 pub mod grpc_web;
+mod members;
 pub mod request_transformer;
 pub mod response_transformer;
 pub(crate) mod transcoding;

@@ -38,7 +38,12 @@ pub(super) struct ConfigEntity {
 
 impl ConfigEntity {
     /// Creates an entity without key and id.
-    pub(super) fn new(kind: Kind, place: (&'static str, usize), fields: Box<str>, parent: Option<(&'static str, usize)>) -> Self {
+    pub(super) fn new(
+        kind: Kind,
+        place: (&'static str, usize),
+        fields: Box<str>,
+        parent: Option<(&'static str, usize)>,
+    ) -> Self {
         Self { kind, place, fields, key: None, parent, listed_in: None, id: Uuid::nil() }
     }
 

@@ -39,13 +39,21 @@ struct NameIndex(HashMap<(Kind, &'static str, String), usize>);
 
 /// Returns the name of the list that an entity of `kind` can have, and the kind that it lists.
 pub(super) fn list_of(kind: Kind) -> Option<(&'static str, Kind)> {
-    let lists = [(Kind::CONSUMERS, "groups", Kind::CONSUMER_GROUPS), (Kind::CONSUMER_GROUPS, "consumers", Kind::CONSUMERS)];
+    let lists =
+        [(Kind::CONSUMERS, "groups", Kind::CONSUMER_GROUPS), (Kind::CONSUMER_GROUPS, "consumers", Kind::CONSUMERS)];
     lists.into_iter().find(|(owner, ..)| *owner == kind).map(|(_, name, listed)| (name, listed))
 }
 
 impl GroupMembers {
     /// Removes the list from the input of the entity with the index `owner`, which is at `path`.
-    pub(super) fn take(&mut self, kind: Kind, owner: usize, input: &mut Doc, path: &[PathStep], errors: &mut ConfigErrors) {
+    pub(super) fn take(
+        &mut self,
+        kind: Kind,
+        owner: usize,
+        input: &mut Doc,
+        path: &[PathStep],
+        errors: &mut ConfigErrors,
+    ) {
         let Some((list, listed)) = list_of(kind) else { return };
         let entries = match input.shift_remove(list) {
             Some(Value::Array(entries)) => entries,
@@ -56,7 +64,12 @@ impl GroupMembers {
         for (at, entry) in entries.into_iter().enumerate() {
             match problem(listed, &entry) {
                 Some(error) => errors.put_at(&[path, &[PathStep::Member(list), PathStep::Index(at)]].concat(), error),
-                None => self.0.push(MemberEntry { owner, place: (list, at), kind: listed, fields: entry.to_string().into() }),
+                None => self.0.push(MemberEntry {
+                    owner,
+                    place: (list, at),
+                    kind: listed,
+                    fields: entry.to_string().into(),
+                }),
             }
         }
     }
@@ -95,7 +108,12 @@ impl GroupMembers {
             if let Some(name) = entities[group].key.as_deref().filter(|_| pairs.insert((consumer, group))) {
                 let fields = json!({ "consumer_group": name }).to_string().into();
                 let place = ("groups", if is_group { place.1 } else { 0 });
-                entities.push(ConfigEntity::new(Kind::CONSUMER_GROUP_CONSUMERS, place, fields, Some(("consumer", consumer))));
+                entities.push(ConfigEntity::new(
+                    Kind::CONSUMER_GROUP_CONSUMERS,
+                    place,
+                    fields,
+                    Some(("consumer", consumer)),
+                ));
             }
         }
     }

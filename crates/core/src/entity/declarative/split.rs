@@ -55,7 +55,14 @@ pub(super) struct SplitDocument {
 /// Splits a document. Reports members that are neither lists of entities nor metadata as errors.
 pub(super) fn split(Outline { members: mut document, mut lists, warnings, .. }: Outline) -> SplitDocument {
     let (entities, errors) = (Vec::with_capacity(count(&lists)), ConfigErrors::default());
-    let mut result = SplitDocument { entities, hashes_secrets: true, errors, warnings, is_old_format: false, group_members: GroupMembers::default() };
+    let mut result = SplitDocument {
+        entities,
+        hashes_secrets: true,
+        errors,
+        warnings,
+        is_old_format: false,
+        group_members: GroupMembers::default(),
+    };
     result.take_metadata(&mut document);
     for kind in Kind::all() {
         for name in std::iter::once(kind.declaration().name).chain(kind.file_aliases.iter().copied()) {

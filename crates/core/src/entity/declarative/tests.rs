@@ -409,7 +409,8 @@ fn members_of_groups_can_be_listed_as_in_deck() {
         let doc = of_kind(&config, kind).into_iter().find(|doc| doc["id"] == reference["id"]).unwrap();
         ["name", "username", "custom_id"].iter().find_map(|key| doc.get(*key)?.as_str()).unwrap().to_owned()
     };
-    let pair = |it: &Doc| name(Kind::CONSUMER_GROUPS, &it["consumer_group"]) + " " + &name(Kind::CONSUMERS, &it["consumer"]);
+    let pair =
+        |it: &Doc| name(Kind::CONSUMER_GROUPS, &it["consumer_group"]) + " " + &name(Kind::CONSUMERS, &it["consumer"]);
     let mut pairs: Vec<String> = of_kind(&config, Kind::CONSUMER_GROUP_CONSUMERS).iter().map(pair).collect();
     pairs.sort();
     assert_eq!(pairs, ["gold ann", "gold bob", "gold c", "gold new", "silver ann", "silver new"]);

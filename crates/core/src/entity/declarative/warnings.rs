@@ -42,7 +42,9 @@ pub(super) fn of_entities(all: &[Checked], plugins: &Plugins) -> Vec<String> {
     for checked in all.iter().filter(|checked| write::may_have_warnings(checked.kind())) {
         pace::yield_point();
         let (kind, doc) = (checked.kind(), checked.doc());
-        for text in write::warnings(kind, &doc, plugins).into_iter().chain(write::parent_warning(checked.entity(), find)) {
+        for text in
+            write::warnings(kind, &doc, plugins).into_iter().chain(write::parent_warning(checked.entity(), find))
+        {
             let at = found.iter().position(|other| other.kind == kind && other.text == text).unwrap_or(found.len());
             if at == found.len() && at < WARNINGS_MAX {
                 found.push(SharedWarning { kind, text, names: Vec::new(), count: 0 });

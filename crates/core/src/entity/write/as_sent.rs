@@ -53,7 +53,9 @@ impl SentValues {
 
     /// Adds the values of a stored entity that are in members which the input of a PATCH does not have.
     pub(super) fn inherit(&mut self, stored: &Doc, input: &Doc) {
-        let is_untouched = |pointer: &str| pointer.split('/').nth(1).is_some_and(|name| stored.contains_key(name) && !input.contains_key(name));
+        let is_untouched = |pointer: &str| {
+            pointer.split('/').nth(1).is_some_and(|name| stored.contains_key(name) && !input.contains_key(name))
+        };
         self.0.extend(parse(stored.get(MEMBER)).into_iter().filter(|(pointer, _)| is_untouched(pointer)));
     }
 

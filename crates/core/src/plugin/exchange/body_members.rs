@@ -43,6 +43,7 @@ pub struct MemberEdits {
 }
 
 /// In `Exchange::extensions`: code has read the body or the query of the request, or has removed a member by its name.
+/// Also a plugin whose restrictions are not a list of names.
 pub struct MembersRead;
 
 /// In `Exchange::extensions`: a translating plugin applies `MemberEdits::editors` to each document of the response, so

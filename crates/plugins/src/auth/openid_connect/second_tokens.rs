@@ -11,7 +11,6 @@ use memchr::memmem;
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::values::parameter::{ParameterValue, decode, raw_arguments};
 
-use crate::decode::content_coding::ContentCoding;
 use crate::auth::login::strip_scheme;
 use crate::auth::openid_connect::admissions::Admission;
 use crate::auth::openid_connect::config::AuthMethod;
@@ -20,6 +19,7 @@ use crate::auth::openid_connect::credentials::{
 };
 use crate::auth::openid_connect::failure::{AuthFailure, AuthResult};
 use crate::auth::openid_connect::request::{RequestParameters, RequestPart};
+use crate::decode::content_coding::ContentCoding;
 use crate::decode::request_headers::cookies;
 
 /// Maximum length in bytes of a form, which is above the default limits of common servers.

@@ -129,7 +129,8 @@ fn build(build: BuildContext<'_>) -> BuildResult {
 impl Config {
     /// Returns the request without its body.
     fn call(&self) -> Result<HttpCall, String> {
-        let url = HttpUrl::parse(&self.http_endpoint, self.ssl_verify == Some(true)).map_err(|reason| format!("http_endpoint: {reason}"))?;
+        let url = HttpUrl::parse(&self.http_endpoint, self.ssl_verify == Some(true))
+            .map_err(|reason| format!("http_endpoint: {reason}"))?;
         let target = url.target();
         let method = self.method.as_deref().unwrap_or("POST");
         Ok(HttpCall {

@@ -105,6 +105,9 @@ fn call() -> HttpCall {
 async fn the_certificate_is_verified_only_with_ssl_verify() {
     for (ssl_verify, verify) in [(json!(null), false), (json!(false), false), (json!(true), true)] {
         let config = json!({"http_endpoint": "https://h.test", "ssl_verify": ssl_verify});
-        assert_eq!(calls(config, &[200], ToolScript::default()).await[0].remote, RemoteServer::tls("h.test", 443, verify));
+        assert_eq!(
+            calls(config, &[200], ToolScript::default()).await[0].remote,
+            RemoteServer::tls("h.test", 443, verify)
+        );
     }
 }

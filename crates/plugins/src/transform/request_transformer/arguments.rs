@@ -3,7 +3,7 @@
 use percent_encoding::percent_encode;
 use tidegate_core::plugin::values::parameter::{ENCODED_ARGUMENT, arguments};
 
-use crate::transform::request_transformer::changes::{EditableMembers, is_alias};
+use crate::transform::request_transformer::changes::{EditableFields, EditableMembers, is_alias};
 
 /// Decoded names and values, in order. `None`: the argument has no `=`.
 pub(super) struct ArgumentList(Vec<(Vec<u8>, Option<Vec<u8>>)>);
@@ -47,6 +47,12 @@ impl ArgumentList {
     }
 }
 
+impl EditableFields for ArgumentList {
+    fn remove_if(&mut self, is_removed: &dyn Fn(&[u8]) -> bool) -> bool {
+        self.0.extract_if(.., |(found, _)| is_removed(found)).count() > 0
+    }
+}
+
 impl EditableMembers for ArgumentList {
     fn has(&self, name: &str) -> bool {
         self.position(name).is_some()
@@ -57,7 +63,7 @@ impl EditableMembers for ArgumentList {
     }
 
     fn remove_aliases(&mut self, name: &str) -> bool {
-        self.0.extract_if(.., |(found, _)| is_alias(found, name)).count() > 0
+        self.remove_if(&|found| is_alias(found, name))
     }
 
     fn rename(&mut self, old: &str, new: &str) {

@@ -6,16 +6,16 @@
 use bytes::Bytes;
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use http::{Method, StatusCode};
-use serde_json::Value;
 use tidegate_core::plugin::values::parameter::arguments;
 use tidegate_core::plugin::{Exchange, PluginResponse};
 
 use crate::decode::body::{forwarded_body, has_foreign_charset};
 use crate::decode::content_coding::{ContentCoding, DecodingError};
-use crate::decode::json_object::{JsonObject, has_json_suffix, may_have_member};
+use crate::decode::json_object::{has_json_suffix, may_have_member};
 use crate::decode::request_headers::{is_hop_by_hop, other_spellings};
+use crate::transform::members::json_tree::JsonTree;
 use crate::transform::request_transformer::arguments::ArgumentList;
-use crate::transform::request_transformer::changes::{EditableMembers, MemberChanges, is_alias};
+use crate::transform::request_transformer::changes::{EditableFields, MemberChanges, is_alias};
 use crate::transform::request_transformer::multipart::MultipartForm;
 
 /// Maximum length in bytes of a body that is changed, also after it was decompressed.
@@ -42,6 +42,8 @@ pub(super) enum BodyRefusal {
     UnknownCharset,
     /// The upstream might take the body for another format than this plugin does.
     AmbiguousHeaders,
+    /// A form has nested fields where a restricted path begins. Paths are followed only in JSON.
+    NestedFields,
 }
 
 impl BodyRefusal {
@@ -57,6 +59,9 @@ impl BodyRefusal {
             ),
             Self::UnknownCharset => {
                 (StatusCode::UNSUPPORTED_MEDIA_TYPE, "The charset of the request body must be UTF-8")
+            }
+            Self::NestedFields => {
+                (StatusCode::UNSUPPORTED_MEDIA_TYPE, "A request body with nested fields must be sent as JSON")
             }
             Self::AmbiguousHeaders => (
                 StatusCode::BAD_REQUEST,
@@ -83,7 +88,7 @@ pub(super) fn change(
     values: &[Vec<u8>],
     exchange: &mut Exchange<'_>,
 ) -> Result<(), BodyRefusal> {
-    let restricts = changes.restricted_names().next().is_some();
+    let restricts = changes.restricts();
     if restricts && forwarded_body(exchange).is_none_or(|body| !body.is_empty()) {
         check_headers(exchange)?;
     }
@@ -137,31 +142,38 @@ fn check_headers(exchange: &Exchange<'_>) -> Result<(), BodyRefusal> {
 fn changed(changes: &MemberChanges, values: &[Vec<u8>], exchange: &Exchange<'_>) -> Result<Option<Bytes>, BodyRefusal> {
     let content_type = content_type(exchange);
     let stated = BodyFormat::of(&content_type);
-    let is_untyped = content_type.is_empty() && changes.restricted_names().next().is_some();
+    let is_untyped = content_type.is_empty() && changes.restricts();
     if stated.is_none() && !is_untyped {
         return Ok(None);
     }
     let body = decoded_body(exchange)?;
     let Some(format) = stated.or_else(|| BodyFormat::guess(&body, exchange.method())) else { return Ok(None) };
-    let apply = |members: &mut dyn EditableMembers| match format {
-        BodyFormat::JsonBased | BodyFormat::UntypedForm => changes.restrict(values, members),
-        BodyFormat::Form | BodyFormat::Json | BodyFormat::Multipart => changes.apply(values, members),
+    let values = match format {
+        BodyFormat::JsonBased | BodyFormat::UntypedForm => changes.without_additions(values),
+        BodyFormat::Form | BodyFormat::Json | BodyFormat::Multipart => values,
+    };
+    let apply = |fields: &mut dyn EditableFields| match changes.remove_nested_fields(fields) {
+        true => Err(BodyRefusal::NestedFields),
+        false => Ok(changes.apply(values, fields)),
     };
     match format {
         BodyFormat::Form | BodyFormat::UntypedForm => {
             let mut form = ArgumentList::parse(&body);
-            Ok((apply(&mut form) || has_name_after_semicolon(&body, changes)).then(|| form.encode().into()))
+            Ok((apply(&mut form)? || has_name_after_semicolon(&body, changes)).then(|| form.encode().into()))
         }
         BodyFormat::Multipart => match MultipartForm::parse(&content_type, &body) {
-            Some(mut form) => Ok(apply(&mut form).then(|| form.encode().into())),
+            Some(mut form) => Ok(apply(&mut form)?.then(|| form.encode().into())),
             None if body.is_empty() => Ok(None),
             None => Err(BodyRefusal::Malformed),
         },
         BodyFormat::Json | BodyFormat::JsonBased => {
-            let body = if body.is_empty() { Bytes::from_static(b"{}") } else { body };
-            match JsonObject::parse_tolerantly(&body) {
-                Some(mut object) => Ok(apply(&mut object).then(|| object.encode())),
-                None if may_have_member(&body, changes.restricted_names()) => Err(BodyRefusal::Malformed),
+            let (is_empty, empty) = (body.is_empty(), Bytes::from_static(b"{}"));
+            match JsonTree::parse(if is_empty { &empty } else { &body }, changes.reads_list()) {
+                Some(mut document) => {
+                    let edited = changes.apply_to_json(values, &mut document).then(|| document.encode());
+                    Ok(edited.filter(|edited| !is_empty || *edited != empty))
+                }
+                None if may_have_member(&body, changes.sought_names()) => Err(BodyRefusal::Malformed),
                 None => Ok(None),
             }
         }
@@ -173,10 +185,13 @@ fn content_type(exchange: &Exchange<'_>) -> String {
     first.map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned()).unwrap_or_default()
 }
 
-/// Whether a parser that also splits a form at `;` finds a restricted name. Encoding the form anew escapes the `;`.
+/// Whether a parser that also splits a form at `;` may find a restricted name. Encoding the form anew escapes the `;`.
 fn has_name_after_semicolon(form: &[u8], changes: &MemberChanges) -> bool {
     let mut found = form.split(|byte| *byte == b';').skip(1).filter_map(|rest| arguments(rest).next());
-    found.any(|(found, _)| changes.restricted_names().any(|name| *found == *name.as_bytes() || is_alias(&found, name)))
+    let may_be_any = changes.has_allow_list() || changes.restricted_paths().next().is_some();
+    let is_named =
+        |found: &[u8]| changes.restricted_names().any(|name| found == name.as_bytes() || is_alias(found, name));
+    found.any(|(found, _)| may_be_any || is_named(&found))
 }
 
 fn decoded_body(exchange: &Exchange<'_>) -> Result<Bytes, BodyRefusal> {
@@ -214,35 +229,5 @@ impl BodyFormat {
             Some(_) if method == Method::POST => Some(Self::UntypedForm),
             Some(_) | None => None,
         }
-    }
-}
-
-fn text(value: &[u8]) -> Value {
-    String::from_utf8_lossy(value).into()
-}
-
-impl EditableMembers for JsonObject {
-    fn has(&self, name: &str) -> bool {
-        self.find(name).is_some()
-    }
-
-    fn is_vacant(&self, name: &str) -> bool {
-        JsonObject::is_vacant(self, name)
-    }
-
-    fn remove(&mut self, name: &str) {
-        JsonObject::remove(self, name);
-    }
-
-    fn rename(&mut self, old: &str, new: &str) {
-        JsonObject::rename(self, old, new);
-    }
-
-    fn set(&mut self, name: &str, value: &[u8]) {
-        JsonObject::set(self, name, text(value));
-    }
-
-    fn append(&mut self, name: &str, value: &[u8]) {
-        JsonObject::append(self, name, &text(value));
     }
 }

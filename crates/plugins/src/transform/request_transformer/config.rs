@@ -1,6 +1,9 @@
-//! The config of `request-transformer`.
+//! The config of `request-transformer`, and of `request-transformer-advanced`, which has more fields.
 
 use serde::Deserialize;
+
+use crate::fields::null_as_default;
+use crate::transform::members::json_type::JsonType;
 
 /// The config as it is stored.
 #[derive(Deserialize)]
@@ -11,6 +14,15 @@ pub(super) struct RequestTransformerConfig {
     pub(super) replace: RequestParts,
     pub(super) add: RequestParts,
     pub(super) append: RequestParts,
+    #[serde(default)]
+    pub(super) allow: AllowedParts,
+    pub(super) dots_in_keys: Option<bool>,
+}
+
+#[derive(Default, Deserialize)]
+pub(super) struct AllowedParts {
+    #[serde(deserialize_with = "null_as_default")]
+    pub(super) body: Vec<String>,
 }
 
 /// Names to remove, or `NAME:VALUE` pairs.
@@ -19,6 +31,9 @@ pub(super) struct RequestParts {
     pub(super) body: Vec<String>,
     pub(super) headers: Vec<String>,
     pub(super) querystring: Vec<String>,
+    /// Types of the values of `body`, by position.
+    #[serde(default)]
+    pub(super) json_types: Vec<JsonType>,
     /// Template of the upstream path; only `replace` has it.
     pub(super) uri: Option<String>,
 }

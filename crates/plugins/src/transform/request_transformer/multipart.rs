@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::decode::body::split_multipart;
-use crate::transform::request_transformer::changes::{EditableMembers, is_alias};
+use crate::transform::request_transformer::changes::{EditableFields, EditableMembers, is_alias};
 
 /// The parts of a multipart body. Unchanged parts are kept byte for byte.
 pub(super) struct MultipartForm {
@@ -42,6 +42,12 @@ impl MultipartForm {
     }
 }
 
+impl EditableFields for MultipartForm {
+    fn remove_if(&mut self, is_removed: &dyn Fn(&[u8]) -> bool) -> bool {
+        self.parts.extract_if(.., |part| is_removed(&part.name)).count() > 0
+    }
+}
+
 impl EditableMembers for MultipartForm {
     fn has(&self, name: &str) -> bool {
         self.position(name).is_some()
@@ -52,7 +58,7 @@ impl EditableMembers for MultipartForm {
     }
 
     fn remove_aliases(&mut self, name: &str) -> bool {
-        self.parts.extract_if(.., |part| is_alias(&part.name, name)).count() > 0
+        self.remove_if(&|found| is_alias(found, name))
     }
 
     /// As in Kong, the renamed field keeps its value only, not the other headers of its part.

@@ -1,6 +1,6 @@
 //! The changes of each part of a request, and templates.
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::*;
 use crate::decode::content_coding::gzip;

@@ -1,29 +1,33 @@
-//! The config of `response-transformer`.
+//! The config of `response-transformer`, and of `response-transformer-advanced`, which has more fields.
 
 use serde::Deserialize;
+
+use crate::fields::null_as_default;
+use crate::transform::members::json_type::JsonType;
 
 /// The config as it is stored.
 #[derive(Deserialize)]
 pub(super) struct Config {
-    pub(super) remove: TransformedNames,
-    pub(super) rename: TransformedNames,
-    pub(super) replace: TransformedValues,
-    pub(super) add: TransformedValues,
-    pub(super) append: TransformedValues,
+    pub(super) remove: ResponseParts,
+    pub(super) rename: ResponseParts,
+    pub(super) replace: ResponseParts,
+    pub(super) add: ResponseParts,
+    pub(super) append: ResponseParts,
+    #[serde(default)]
+    pub(super) allow: ResponseParts,
+    pub(super) dots_in_keys: Option<bool>,
 }
 
-/// Names to remove, or `OLD:NEW` pairs to rename.
-#[derive(Deserialize)]
-pub(super) struct TransformedNames {
-    pub(super) json: Vec<String>,
-    pub(super) headers: Vec<String>,
-}
-
-/// `NAME:VALUE` pairs.
-#[derive(Deserialize)]
-pub(super) struct TransformedValues {
+/// Names, `OLD:NEW` pairs to rename, or `NAME:VALUE` pairs.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct ResponseParts {
+    #[serde(deserialize_with = "null_as_default")]
     pub(super) json: Vec<String>,
     /// Types of the values of `json`, by position; text if the list is shorter.
-    pub(super) json_types: Vec<String>,
+    pub(super) json_types: Vec<JsonType>,
     pub(super) headers: Vec<String>,
+    pub(super) if_status: Vec<String>,
+    /// The whole new body; only `replace` has it.
+    pub(super) body: Option<String>,
 }

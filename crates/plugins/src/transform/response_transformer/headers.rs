@@ -1,15 +1,20 @@
 //! Operations on the headers of a response.
 
-use http::header::{HeaderMap, HeaderName, HeaderValue};
+use http::header::{HeaderMap, HeaderName, HeaderValue, SET_COOKIE};
 use smallvec::SmallVec;
+use tidegate_core::entity::syntax::bounded_regex::SearchBudget;
+use tidegate_core::entity::syntax::bounded_regex::pcre::PcrePattern;
 
 use crate::decode::header_config::{changeable_response_header, header_value};
 use crate::fields::split_pair;
+use crate::transform::response_transformer::conditions::OperationSet;
+use crate::transform::response_transformer::conditions::ResponseOperation::{Add, Append, Remove, Rename, Replace};
 use crate::transform::response_transformer::config::Config;
 
 /// The header operations of one instance.
 pub(super) struct HeaderOperations {
     remove: Box<[HeaderName]>,
+    remove_values: Box<[(HeaderName, RemovedValue)]>,
     /// Old and new names.
     rename: Box<[(HeaderName, HeaderName)]>,
     replace: Box<[(HeaderName, HeaderValue)]>,
@@ -17,16 +22,32 @@ pub(super) struct HeaderOperations {
     append: Box<[(HeaderName, HeaderValue)]>,
 }
 
+/// The value in `NAME:VALUE` or `NAME:/PATTERN/` that is removed from a header.
+pub(super) enum RemovedValue {
+    Exactly(Box<str>),
+    Matching(PcrePattern),
+}
+
 impl HeaderOperations {
-    pub(super) fn new(config: &Config) -> Result<Self, String> {
-        // A name that no header can have is accepted and ignored.
-        let removed = config.remove.headers.iter().map(|name| split_pair(name).0);
-        let mut rename = Vec::new();
+    /// `removes_values`: whether a value after the name of a header to remove counts.
+    pub(super) fn new(config: &Config, removes_values: bool) -> Result<Self, String> {
+        let (mut remove, mut remove_values, mut rename) = (Vec::new(), Vec::new(), Vec::new());
+        for (name, value) in config.remove.headers.iter().map(|pair| split_pair(pair)) {
+            match changeable_response_header(name) {
+                Ok(Some(name)) if removes_values && !value.is_empty() => {
+                    remove_values.push((name, RemovedValue::parse(value)?))
+                }
+                Ok(Some(name)) => remove.push(name),
+                // A name that no header can have is accepted and ignored.
+                Ok(None) | Err(_) => {}
+            }
+        }
         for (old, new) in config.rename.headers.iter().map(|pair| split_pair(pair)) {
             rename.extend(changeable_response_header(old)?.zip(changeable_response_header(new)?));
         }
         Ok(Self {
-            remove: removed.filter_map(|name| changeable_response_header(name).ok()?).collect(),
+            remove: remove.into(),
+            remove_values: remove_values.into(),
             rename: rename.into(),
             replace: values(&config.replace.headers)?,
             add: values(&config.add.headers)?,
@@ -36,28 +57,34 @@ impl HeaderOperations {
 
     /// Whether headers are removed, renamed or replaced.
     pub(super) fn restricts(&self) -> bool {
-        !(self.remove.is_empty() && self.rename.is_empty() && self.replace.is_empty())
+        !(self.remove.is_empty() && self.remove_values.is_empty() && self.rename.is_empty() && self.replace.is_empty())
     }
 
-    /// Performs all operations. As in Kong, an operation that depends on whether a header exists looks at the headers
-    /// as they were before the first operation.
-    pub(super) fn apply(&self, headers: &mut HeaderMap) {
-        let added: SmallVec<[_; 4]> = self.add.iter().filter(|(name, _)| !headers.contains_key(name)).collect();
-        self.restrict(headers);
+    /// Performs the operations of `set`. As in Kong, an operation that depends on whether a header exists looks at the
+    /// headers as they were before the first operation.
+    pub(super) fn apply(&self, set: OperationSet, headers: &mut HeaderMap) {
+        let added: SmallVec<[_; 4]> =
+            set.select(Add, &self.add).iter().filter(|(name, _)| !headers.contains_key(name)).collect();
+        self.restrict(set, headers);
         for (name, value) in added {
             headers.insert(name, value.clone());
         }
-        for (name, value) in &self.append {
+        for (name, value) in set.select(Append, &self.append) {
             headers.append(name, value.clone());
         }
     }
 
-    /// Performs the operations `remove`, `rename` and `replace`.
-    pub(super) fn restrict(&self, headers: &mut HeaderMap) {
-        let renamed = self.rename.iter().map(|(old, new)| (old, new, headers.get_all(old).iter().cloned().collect()));
+    /// Performs the operations `remove`, `rename` and `replace`, as far as `set` has them.
+    pub(super) fn restrict(&self, set: OperationSet, headers: &mut HeaderMap) {
+        let replaced = set.select(Replace, &self.replace).iter().filter(|(name, _)| headers.contains_key(name));
+        let replaced: SmallVec<[_; 4]> = replaced.collect();
+        for (name, removed) in set.select(Remove, &self.remove_values) {
+            removed.remove_from(name, headers);
+        }
+        let renamed = set.select(Rename, &self.rename).iter();
+        let renamed = renamed.map(|(old, new)| (old, new, headers.get_all(old).iter().cloned().collect()));
         let renamed: SmallVec<[(_, _, SmallVec<[HeaderValue; 1]>); 2]> = renamed.collect();
-        let replaced: SmallVec<[_; 4]> = self.replace.iter().filter(|(name, _)| headers.contains_key(name)).collect();
-        for name in &self.remove {
+        for name in set.select(Remove, &self.remove) {
             headers.remove(name);
         }
         for (old, new, values) in renamed.into_iter().filter(|(_, _, values)| !values.is_empty()) {
@@ -68,6 +95,33 @@ impl HeaderOperations {
         for (name, value) in replaced {
             headers.insert(name, value.clone());
         }
+    }
+}
+
+impl RemovedValue {
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
+        let Some(pattern) = text.strip_prefix('/').and_then(|rest| rest.strip_suffix('/')) else {
+            return Ok(Self::Exactly(text.trim().into()));
+        };
+        let compiled = PcrePattern::anywhere(pattern).map(Self::Matching);
+        compiled.map_err(|error| error.message(pattern, format!("not a valid regex: {pattern}")))
+    }
+
+    /// Removes the value from the lists in the lines of a header. A line of `Set-Cookie` is one value.
+    fn remove_from(&self, name: &HeaderName, headers: &mut HeaderMap) {
+        let budget = SearchBudget::default();
+        let stays = |value: &&[u8]| match self {
+            Self::Exactly(removed) => value.trim_ascii() != removed.as_bytes(),
+            Self::Matching(pattern) => !pattern.is_match(value.trim_ascii(), &budget) && !budget.is_exceeded(),
+        };
+        let rest = |line: &HeaderValue| {
+            let is_whole = *name == SET_COOKIE || matches!(self, Self::Exactly(_)) && !stays(&line.as_bytes());
+            let values: Vec<&[u8]> = line.as_bytes().split(|byte| *byte == b',' && !is_whole).filter(stays).collect();
+            HeaderValue::from_bytes(values.join(&b',').trim_ascii()).ok().filter(|_| !values.is_empty())
+        };
+        let lines: Vec<HeaderValue> = headers.get_all(name).iter().filter_map(rest).collect();
+        headers.remove(name);
+        lines.into_iter().for_each(|line| _ = headers.append(name, line));
     }
 }
 

@@ -1,15 +1,20 @@
-//! Operations on the top-level members of a JSON body.
+//! Operations on the members of a JSON body.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use serde_json::{Number, Value};
+use serde_json::Value;
 use tidegate_core::plugin::BodyFilter;
 
 use crate::decode::content_coding::{ContentCoding, DecodingError};
-use crate::decode::json_object::{JsonObject, may_have_member};
+use crate::decode::json_object::may_have_member;
 use crate::fields::split_pair;
-use crate::transform::response_transformer::config::{Config, TransformedValues};
+use crate::transform::members::json_path::{JsonPath, PathSyntax};
+use crate::transform::members::json_tree::{JsonTree, MissingParent};
+use crate::transform::members::json_type::JsonType;
+use crate::transform::response_transformer::conditions::OperationSet;
+use crate::transform::response_transformer::conditions::ResponseOperation::{Add, Append, Remove, Rename, Replace};
+use crate::transform::response_transformer::config::{Config, ResponseParts};
 
 /// Maximum length in bytes of a body that is changed, also after it was decompressed. Parsing and writing it
 /// delays other requests of the worker by at most about 20 ms.
@@ -22,116 +27,126 @@ const CORRUPT: &str = "response-transformer: the JSON body does not match its Co
 
 /// The JSON operations of one instance.
 pub(super) struct JsonOperations {
-    remove: Box<[Box<str>]>,
+    remove: Box<[JsonPath]>,
     /// Old and new names.
-    rename: Box<[(Box<str>, Box<str>)]>,
-    replace: Box<[(Box<str>, Value)]>,
-    add: Box<[(Box<str>, Value)]>,
-    append: Box<[(Box<str>, Value)]>,
+    rename: Box<[(JsonPath, JsonPath)]>,
+    replace: Box<[(JsonPath, Value)]>,
+    add: Box<[(JsonPath, Value)]>,
+    append: Box<[(JsonPath, Value)]>,
+    /// The only members that remain after the other operations, unless there are none.
+    allow: Box<[JsonPath]>,
 }
 
 impl JsonOperations {
-    pub(super) fn new(config: &Config) -> Self {
+    pub(super) fn new(config: &Config) -> Result<Self, String> {
+        let syntax = PathSyntax::of(config.dots_in_keys);
         let renamed = config.rename.json.iter().map(|pair| split_pair(pair)).filter(|(_, new)| !new.is_empty());
-        Self {
-            remove: config.remove.json.iter().map(|name| split_pair(name).0.into()).collect(),
-            rename: renamed.map(|(old, new)| (old.into(), new.into())).collect(),
-            replace: values(&config.replace),
-            add: values(&config.add),
-            append: values(&config.append),
-        }
+        Ok(Self {
+            remove: config.remove.json.iter().map(|name| syntax.parse(split_pair(name).0)).collect::<Result<_, _>>()?,
+            rename: renamed.map(|(old, new)| (JsonPath::of_name(old), JsonPath::of_name(new))).collect(),
+            replace: values(&config.replace, syntax)?,
+            add: values(&config.add, syntax)?,
+            append: values(&config.append, syntax)?,
+            allow: syntax.parse_all(&config.allow.json)?,
+        })
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        let values = [&self.replace, &self.add, &self.append];
-        self.remove.is_empty() && self.rename.is_empty() && values.iter().all(|values| values.is_empty())
+    /// Whether a body may change by the operations of `set`.
+    pub(super) fn edit(&self, set: OperationSet) -> bool {
+        self.restrict(set) || self.added_paths(set).next().is_some()
     }
 
     /// Whether members are removed, renamed or replaced, so that a body must not pass without its changes.
-    pub(super) fn restrict(&self) -> bool {
-        self.restricted_names().next().is_some()
+    pub(super) fn restrict(&self, set: OperationSet) -> bool {
+        !self.allow.is_empty() || self.restricted_paths(set).next().is_some()
     }
 
-    /// Returns a valid JSON document with the changes; `None` if it is not an object.
-    pub(super) fn edited(&self, document: &[u8]) -> Option<Vec<u8>> {
-        let mut object = JsonObject::parse_tolerantly(&Bytes::copy_from_slice(document))?;
-        self.apply(&mut object, true);
-        Some(object.encode().into())
+    /// Returns a valid JSON document with the changes; `None` if it has no members.
+    pub(super) fn edited(&self, set: OperationSet, document: &[u8]) -> Option<Vec<u8>> {
+        let mut document = JsonTree::parse(&Bytes::copy_from_slice(document), self.read_list(set))?;
+        self.apply(set, &mut document);
+        Some(document.encode().into())
     }
 
-    fn restricted_names(&self) -> impl Iterator<Item = &str> {
-        let (renamed, replaced) = (self.rename.iter().map(|(old, _)| old), self.replace.iter().map(|(name, _)| name));
-        self.remove.iter().chain(renamed).chain(replaced).map(|name| &**name)
+    fn restricted_paths(&self, set: OperationSet) -> impl Iterator<Item = &JsonPath> {
+        let renamed = set.select(Rename, &self.rename).iter().map(|(old, _)| old);
+        let replaced = set.select(Replace, &self.replace).iter().map(|(path, _)| path);
+        set.select(Remove, &self.remove).iter().chain(renamed).chain(replaced)
     }
 
-    /// Appends the changed body to `out`; one that is not a JSON object stays unchanged. The error is the reason why
-    /// the body must not be sent.
-    fn transform(&self, body: Vec<u8>, plan: JsonPlan, out: &mut Vec<u8>) -> Result<(), &'static str> {
+    fn added_paths(&self, set: OperationSet) -> impl Iterator<Item = &JsonPath> {
+        set.select(Add, &self.add).iter().chain(set.select(Append, &self.append)).map(|(path, _)| path)
+    }
+
+    /// Whether a document that is a list can change.
+    fn read_list(&self, set: OperationSet) -> bool {
+        let mut paths = self.restricted_paths(set).chain(self.added_paths(set));
+        !self.allow.is_empty() || paths.any(|path| path.first_name().is_none())
+    }
+
+    /// Appends the changed body to `out`; one without members stays unchanged. The error is the reason why the body must
+    /// not be sent.
+    fn transform(
+        &self,
+        body: Vec<u8>,
+        plan: JsonPlan,
+        set: OperationSet,
+        out: &mut Vec<u8>,
+    ) -> Result<(), &'static str> {
         let decoded = plan.coding.decode(&body, JSON_BYTES_MAX).map_err(|error| match error {
             DecodingError::TooLong => TOO_LONG,
             DecodingError::Corrupt => CORRUPT,
         })?;
         let body = &Bytes::from(decoded.unwrap_or(body));
-        match JsonObject::parse_tolerantly(body) {
-            Some(mut object) => {
-                self.apply(&mut object, plan.adds);
-                out.extend_from_slice(&object.encode());
+        // An allow list applies to any member, and the empty name is in every text.
+        let names = self.restricted_paths(set).map(JsonPath::last_name).chain(self.allow.first().map(|_| ""));
+        match JsonTree::parse(body, self.read_list(set)) {
+            Some(mut document) => {
+                self.apply(if plan.adds { set } else { set.without(Add).without(Append) }, &mut document);
+                out.extend_from_slice(&document.encode());
             }
             None if plan.is_foreign && !matches!(body.trim_ascii_start(), [] | [b'[', ..]) => return Err(MALFORMED),
-            None if may_have_member(body, self.restricted_names()) => return Err(MALFORMED),
+            None if may_have_member(body, names) => return Err(MALFORMED),
             None => out.extend_from_slice(body),
         }
         Ok(())
     }
 
-    fn apply(&self, object: &mut JsonObject, adds: bool) {
-        self.remove.iter().for_each(|name| drop(object.remove(name)));
-        self.rename.iter().for_each(|(old, new)| object.rename(old, new));
-        for (name, value) in &self.replace {
-            if object.find(name).is_some() {
-                object.set(name, value);
-            }
+    fn apply(&self, set: OperationSet, document: &mut JsonTree) {
+        for path in set.select(Remove, &self.remove) {
+            document.edit(path, MissingParent::Skip, &mut |object, name| object.remove(name).is_some());
         }
-        if !adds {
-            return;
+        for (old, new) in set.select(Rename, &self.rename) {
+            document.rename(old, new);
         }
-        for (name, value) in &self.add {
-            if object.is_vacant(name) {
-                object.set(name, value);
-            }
+        for (path, value) in set.select(Replace, &self.replace) {
+            document.edit(path, MissingParent::Skip, &mut |object, name| {
+                object.find(name).is_some().then(|| object.set(name, value)).is_some()
+            });
         }
-        self.append.iter().for_each(|(name, value)| object.append(name, value));
+        for (path, value) in set.select(Add, &self.add) {
+            document.edit(path, MissingParent::Create, &mut |object, name| {
+                object.is_vacant(name).then(|| object.set(name, value)).is_some()
+            });
+        }
+        for (path, value) in set.select(Append, &self.append) {
+            document.edit(path, MissingParent::Create, &mut |object, name| {
+                object.append(name, value);
+                true
+            });
+        }
+        document.allow(&self.allow);
     }
 }
 
 /// Parses `NAME:VALUE` pairs with their types. Pairs whose value does not have the type have no effect.
-fn values(config: &TransformedValues) -> Box<[(Box<str>, Value)]> {
-    let types = config.json_types.iter().map(|name| Some(name.as_str())).chain(std::iter::repeat(None));
-    let pairs = config.json.iter().map(|pair| split_pair(pair)).zip(types);
-    pairs.filter_map(|((name, value), json_type)| Some((name.into(), typed(value, json_type)?))).collect()
-}
-
-/// Converts a value to its configured type; `None` if it is not a number but should be one.
-fn typed(text: &str, json_type: Option<&str>) -> Option<Value> {
-    match json_type {
-        Some("boolean") => Some(Value::Bool(text == "true")),
-        Some("number") => number(text.trim()).map(Value::Number),
-        // As in Kong, a missing value becomes the text `null`.
-        _ if text.is_empty() => Some("null".into()),
-        _ => Some(text.into()),
-    }
-}
-
-/// Parses a number; whole numbers are written without a fraction.
-fn number(text: &str) -> Option<Number> {
-    match text.parse::<i64>() {
-        Ok(whole) => Some(whole.into()),
-        Err(_) => {
-            let number: f64 = text.parse().ok()?;
-            let whole = number as i64;
-            if whole as f64 == number { Some(whole.into()) } else { Number::from_f64(number) }
-        }
-    }
+fn values(config: &ResponseParts, syntax: PathSyntax) -> Result<Box<[(JsonPath, Value)]>, String> {
+    let pairs = config.json.iter().map(|pair| split_pair(pair)).zip(JsonType::each(&config.json_types));
+    // As in Kong, a missing value becomes the text `null`.
+    let typed = pairs.filter_map(|((name, text), json_type)| {
+        Some((name, json_type.value(if text.is_empty() { "null" } else { text })?))
+    });
+    typed.map(|(name, value)| Ok((syntax.parse(name)?, value))).collect()
 }
 
 /// How the body of one response is edited.
@@ -149,6 +164,7 @@ pub(super) struct JsonPlan {
 pub(super) struct JsonFilter {
     operations: Arc<JsonOperations>,
     plan: JsonPlan,
+    set: OperationSet,
     state: JsonFilterState,
 }
 
@@ -161,8 +177,8 @@ enum JsonFilterState {
 }
 
 impl JsonFilter {
-    pub(super) fn new(operations: Arc<JsonOperations>, plan: JsonPlan) -> Self {
-        Self { operations, plan, state: JsonFilterState::Buffering(Vec::new()) }
+    pub(super) fn new(operations: Arc<JsonOperations>, plan: JsonPlan, set: OperationSet) -> Self {
+        Self { operations, plan, set, state: JsonFilterState::Buffering(Vec::new()) }
     }
 
     fn withhold(&mut self, reason: &'static str) {
@@ -179,9 +195,10 @@ impl BodyFilter for JsonFilter {
             JsonFilterState::Withholding(_) => return,
         };
         if buffered.len() + chunk.len() > JSON_BYTES_MAX {
-            // A list has no members, so it needs no change. Its first byte shows that unless it is compressed.
+            // A list has no members, so it needs no change unless a path leads into it. Its first byte shows that.
             let first = buffered.iter().chain(chunk).find(|byte| !byte.is_ascii_whitespace());
-            if self.operations.restrict() && (first != Some(&b'[') || self.plan.coding != ContentCoding::Identity) {
+            let may_change = first != Some(&b'[') || self.operations.read_list(self.set);
+            if self.plan.coding != ContentCoding::Identity || (may_change && self.operations.restrict(self.set)) {
                 return self.withhold(TOO_LONG);
             }
             tracing::warn!(bytes_max = JSON_BYTES_MAX, "response-transformer: the JSON body is too long to be changed");
@@ -191,7 +208,7 @@ impl BodyFilter for JsonFilter {
             return;
         }
         buffered.extend_from_slice(chunk);
-        if is_last && let Err(reason) = self.operations.transform(std::mem::take(buffered), self.plan, out) {
+        if is_last && let Err(reason) = self.operations.transform(std::mem::take(buffered), self.plan, self.set, out) {
             self.withhold(reason);
         }
     }

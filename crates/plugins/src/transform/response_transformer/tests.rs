@@ -8,7 +8,7 @@ use crate::decode::content_coding::gzip;
 use crate::testing::{ExchangeFixture, build_validated};
 use crate::transform::response_transformer::json::JSON_BYTES_MAX;
 
-fn head(headers: &[(&str, &str)]) -> ResponseHead {
+pub(super) fn head(headers: &[(&str, &str)]) -> ResponseHead {
     let mut head = ResponseHead::default();
     for (name, value) in headers {
         head.headers.append(HeaderName::try_from(*name).unwrap(), value.parse().unwrap());
@@ -64,7 +64,7 @@ fn respond(config: Value, response: &mut ResponseHead, body: &[u8]) -> Option<Re
     Some(filter.failure().map_or(Ok(out), Err))
 }
 
-const JSON: (&str, &str) = ("content-type", "application/json");
+pub(super) const JSON: (&str, &str) = ("content-type", "application/json");
 
 #[test]
 fn a_member_is_restricted_whatever_else_the_body_contains() {
@@ -204,10 +204,9 @@ proptest::proptest! {
 
 #[test]
 fn a_body_with_the_coding_none_is_edited_and_keeps_the_header() {
-    for (config, expected) in [
-        (json!({"remove": {"json": ["a"]}}), r#"{}"#),
-        (json!({"add": {"json": ["b:2"]}}), r#"{"a":1,"b":"2"}"#),
-    ] {
+    for (config, expected) in
+        [(json!({"remove": {"json": ["a"]}}), r#"{}"#), (json!({"add": {"json": ["b:2"]}}), r#"{"a":1,"b":"2"}"#)]
+    {
         let mut response = head(&[JSON, ("content-encoding", "None")]);
         assert_eq!(respond(config, &mut response, br#"{"a":1}"#), Some(Ok(expected.into())));
         assert_eq!((response.status.as_u16(), response.headers[CONTENT_ENCODING].as_bytes()), (200, &b"None"[..]));

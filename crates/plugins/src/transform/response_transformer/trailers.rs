@@ -5,11 +5,13 @@ use std::sync::Arc;
 use http::header::{CONTENT_TYPE, HeaderMap, TE};
 use tidegate_core::plugin::{BodyFilter, Exchange};
 
+use crate::transform::response_transformer::conditions::OperationSet;
 use crate::transform::response_transformer::headers::HeaderOperations;
 
 /// Edits the trailers, and passes the body to another filter or leaves it unchanged.
 pub(super) struct TrailerFilter {
     pub(super) headers: Arc<HeaderOperations>,
+    pub(super) set: OperationSet,
     pub(super) body: Option<Box<dyn BodyFilter>>,
 }
 
@@ -28,7 +30,7 @@ impl BodyFilter for TrailerFilter {
     }
 
     fn trailers(&mut self, trailers: &mut Option<HeaderMap>) {
-        trailers.iter_mut().for_each(|trailers| self.headers.restrict(trailers));
+        trailers.iter_mut().for_each(|trailers| self.headers.restrict(self.set, trailers));
         trailers.take_if(|trailers| trailers.is_empty());
     }
 

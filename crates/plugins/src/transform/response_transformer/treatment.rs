@@ -20,19 +20,22 @@ pub(super) enum BodyTreatment {
 
 impl BodyTreatment {
     /// Returns `None` if the body is sent unchanged. `restricts`: whether members are removed, renamed or replaced.
-    pub(super) fn of(head: &ResponseHead, restricts: bool) -> Option<Self> {
+    /// `is_advanced`: whether members are also added to compressed bodies, and to types such as `application/problem+json`.
+    pub(super) fn of(head: &ResponseHead, restricts: bool, is_advanced: bool) -> Option<Self> {
         let has_type = |is_wanted: fn(&[u8]) -> bool| {
             let listed =
                 head.headers.get_all(CONTENT_TYPE).iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b','));
             listed.map(without_parameters).any(is_wanted)
         };
-        let is_json = has_type(|name| name.eq_ignore_ascii_case(b"application/json"));
+        let is_json = has_type(|name| name.eq_ignore_ascii_case(b"application/json"))
+            || (is_advanced && has_type(has_json_suffix));
         let coding = ContentCoding::of(head.headers.get_all(CONTENT_ENCODING).iter());
         if !restricts {
-            let coding = coding.filter(|coding| is_json && *coding == ContentCoding::Identity)?;
+            let decodes = is_advanced && head.status != StatusCode::PARTIAL_CONTENT;
+            let coding = coding.filter(|coding| is_json && (decodes || *coding == ContentCoding::Identity))?;
             return Some(Self::Edit(JsonPlan { coding, adds: true, is_foreign: false }));
         }
-        // Kong does not change types such as `application/problem+json`, so no members are added to them.
+        // Kong's plain plugin does not change types such as `application/problem+json`, so no members are added to them.
         let has_members = is_json || has_type(has_json_suffix);
         // The answer to `If-Range` may leave out the type (RFC 9110 §15.3.7).
         // Another plugin may have changed the status.
@@ -57,7 +60,7 @@ impl BodyTreatment {
     /// Decides again after all plugins have edited the head, because a later one may have changed its status or type.
     /// `Content-Encoding` can no longer be removed then, so a compressed body is refused instead of edited.
     pub(super) fn of_final(head: &ResponseHead, restricts: bool) -> Option<Self> {
-        Some(match Self::of(head, restricts)? {
+        Some(match Self::of(head, restricts, false)? {
             Self::Edit(plan) if plan.coding != ContentCoding::Identity => Self::Refuse("it is compressed"),
             treatment => treatment,
         })

@@ -2,7 +2,8 @@
 //!
 //! A field can be set by two spellings of its name, and from the body, the query or the path. A field whose name a
 //! plugin removes, renames or replaces is set only by what that plugin has left under this very name. Lua code declares
-//! no names, so code that has read the body or the query must have seen each field under its name in the file.
+//! no names, so code that has read the body or the query must have seen each field under its name in the file. So
+//! must a plugin with an allow list or with paths into the body.
 
 use http::header::CONTENT_TYPE;
 use prost::Message;
@@ -51,7 +52,7 @@ impl<'a> InputRules<'a> {
         }
         let is_plain_json = self.media_type == "application/json";
         if self.has_code && !is_plain_json {
-            let text = "Lua code reads the requests of this route: send the body as application/json";
+            let text = "a plugin reads the requests of this route: send the body as application/json";
             return Err(CallRefusal::unsupported_type(text));
         }
         let mut json = parse_json(text)?;
@@ -142,5 +143,5 @@ fn check_spelling(message: &MessageDescriptor, json: &Value) -> Result<(), CallR
 }
 
 fn misspelt(sent: &str, declared: &str) -> CallRefusal {
-    CallRefusal::invalid(format!("Lua code reads the requests of this route: write '{sent}' as '{declared}'"))
+    CallRefusal::invalid(format!("a plugin reads the requests of this route: write '{sent}' as '{declared}'"))
 }

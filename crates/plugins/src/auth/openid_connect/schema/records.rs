@@ -4,7 +4,7 @@ use serde_json::Value;
 use tidegate_core::entity::Doc;
 use tidegate_core::entity::declare::{Check, Field, FieldType, Literal, RecordSchema, Replacement, Shorthand};
 
-use crate::fields::{set_from_old_name, TEXT, flag, port};
+use crate::fields::{TEXT, flag, port, set_from_old_name};
 
 pub(crate) static CLIENT_JWK: RecordSchema = RecordSchema::of(&[
     Field::string("issuer"),
