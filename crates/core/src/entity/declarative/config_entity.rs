@@ -8,6 +8,7 @@ use uuid::Uuid;
 use crate::entity::declare::{Field, FieldType};
 use crate::entity::doc::Doc;
 use crate::entity::kind::Kind;
+use crate::entity::kinds::consumer_group_consumer::MEMBER_LISTS;
 
 /// A step from a JSON value to a member or element.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,6 +70,12 @@ pub(super) fn nested_kinds(kind: Kind) -> &'static [(Kind, &'static str)] {
     static NESTED: LazyLock<HashMap<&'static str, Vec<(Kind, &'static str)>>> =
         LazyLock::new(|| Kind::all().iter().map(|kind| (kind.declaration().name, find_nested_kinds(*kind))).collect());
     NESTED.get(kind.name).map_or(&[], Vec::as_slice)
+}
+
+/// Returns the name of the list of `MEMBER_LISTS` that an entity of `kind` can have, and the kind that it lists.
+pub(super) fn member_list(kind: Kind) -> Option<(&'static str, Kind)> {
+    let (_, name, listed) = MEMBER_LISTS.into_iter().find(|(owner, ..)| *owner == kind.name)?;
+    Some((name, Kind::named(listed)?))
 }
 
 fn find_nested_kinds(kind: Kind) -> Vec<(Kind, &'static str)> {

@@ -8,11 +8,12 @@ use std::collections::{HashMap, HashSet};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use crate::entity::declarative::config_entity::{ConfigEntity, PathStep};
+use crate::entity::declarative::config_entity::{ConfigEntity, PathStep, member_list};
 use crate::entity::declarative::errors::{ConfigErrors, dangling_reference};
 use crate::entity::declare::check::{REQUIRED, UNKNOWN};
 use crate::entity::doc::Doc;
 use crate::entity::kind::Kind;
+use crate::entity::kinds::consumer_group_consumer::{self, GROUPS};
 use crate::pace;
 
 /// The fields by which an entry names a consumer or a group, in the order of preference.
@@ -37,13 +38,6 @@ struct MemberEntry {
 #[derive(Default)]
 struct NameIndex(HashMap<(Kind, &'static str, String), usize>);
 
-/// Returns the name of the list that an entity of `kind` can have, and the kind that it lists.
-pub(super) fn list_of(kind: Kind) -> Option<(&'static str, Kind)> {
-    let lists =
-        [(Kind::CONSUMERS, "groups", Kind::CONSUMER_GROUPS), (Kind::CONSUMER_GROUPS, "consumers", Kind::CONSUMERS)];
-    lists.into_iter().find(|(owner, ..)| *owner == kind).map(|(_, name, listed)| (name, listed))
-}
-
 impl GroupMembers {
     /// Removes the list from the input of the entity with the index `owner`, which is at `path`.
     pub(super) fn take(
@@ -54,7 +48,7 @@ impl GroupMembers {
         path: &[PathStep],
         errors: &mut ConfigErrors,
     ) {
-        let Some((list, listed)) = list_of(kind) else { return };
+        let Some((list, listed)) = member_list(kind) else { return };
         let entries = match input.shift_remove(list) {
             Some(Value::Array(entries)) => entries,
             None | Some(Value::Null) => return,
@@ -80,7 +74,7 @@ impl GroupMembers {
             return;
         }
         let (mut index, mut pairs) = (NameIndex::default(), HashSet::new());
-        for (at, entity) in entities.iter().enumerate().filter(|(_, entity)| list_of(entity.kind).is_some()) {
+        for (at, entity) in entities.iter().enumerate().filter(|(_, entity)| member_list(entity.kind).is_some()) {
             pace::yield_point();
             index.insert(entity.kind, &entity.input(), at);
         }
@@ -88,7 +82,7 @@ impl GroupMembers {
             pace::yield_point();
             let mut entry = ConfigEntity::new(kind, place, fields, None);
             entry.listed_in = Some(Box::new(entities[owner].place));
-            let (input, is_group) = (entry.input(), kind == Kind::CONSUMER_GROUPS);
+            let (input, is_group) = (entry.input(), place.0 == GROUPS);
             let named = match index.find(kind, &input) {
                 Some(named) => named,
                 None if is_group || keys(&input).all(|(key, _)| key == "id") => {
@@ -107,9 +101,9 @@ impl GroupMembers {
             // A group without a name has an error of its own.
             if let Some(name) = entities[group].key.as_deref().filter(|_| pairs.insert((consumer, group))) {
                 let fields = json!({ "consumer_group": name }).to_string().into();
-                let place = ("groups", if is_group { place.1 } else { 0 });
+                let place = (GROUPS, if is_group { place.1 } else { 0 });
                 entities.push(ConfigEntity::new(
-                    Kind::CONSUMER_GROUP_CONSUMERS,
+                    Kind::of(&consumer_group_consumer::DECLARATION),
                     place,
                     fields,
                     Some(("consumer", consumer)),

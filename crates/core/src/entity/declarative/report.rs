@@ -5,8 +5,7 @@ use std::fmt::Write;
 
 use serde_json::Value;
 
-use crate::entity::declarative::config_entity::nested_kinds;
-use crate::entity::declarative::group_members::list_of;
+use crate::entity::declarative::config_entity::{member_list, nested_kinds};
 use crate::entity::declarative::places::{DocumentPlace, Places, path_step};
 use crate::entity::declare::check::UNKNOWN;
 use crate::entity::doc::Doc;
@@ -91,7 +90,7 @@ fn names_of(kind: Kind) -> Vec<&'static str> {
     let fields = declaration.fields.iter().map(|field| field.name);
     let shorthands = declaration.shorthands.iter().map(|shorthand| shorthand.name);
     let lists = nested_kinds(kind).iter().map(|(child, _)| child.declaration().name);
-    fields.chain(shorthands).chain(lists).chain(list_of(kind).map(|(name, _)| name)).collect()
+    fields.chain(shorthands).chain(lists).chain(member_list(kind).map(|(name, _)| name)).collect()
 }
 
 #[cfg(test)]

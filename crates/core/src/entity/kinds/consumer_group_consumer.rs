@@ -18,6 +18,12 @@ pub static DECLARATION: Declaration = Declaration {
     ..Declaration::EMPTY
 };
 
+/// The lists with which the files of decK state memberships: the kind that has the list, its name, and the listed kind.
+pub(in crate::entity) const MEMBER_LISTS: [(&str, &str, &str); 2] =
+    [("consumers", GROUPS, "consumer_groups"), ("consumer_groups", "consumers", "consumers")];
+/// The list in a consumer.
+pub(in crate::entity) const GROUPS: &str = "groups";
+
 /// The fields of a membership that the data plane uses.
 #[derive(Clone, Debug, serde::Deserialize)]
 pub struct GroupMembership {
