@@ -172,6 +172,16 @@ pub(crate) static FIELDS: &[InertFields] = &[
         &["access_logs", "access_logs_endpoint"],
         Unset("access logs by OTLP; remove the field, and use http-log"),
     ),
+    // The default of Kong lists these metrics. There is no such cache here.
+    fields(
+        &[("statsd", "config")],
+        &["metrics"],
+        Elements {
+            elements: &["cache_datastore_hits_total", "cache_datastore_misses_total"],
+            beside: &["request_count", "status_count", "latency"],
+            lack: "the metrics cache_datastore_*; remove them",
+        },
+    ),
     fields(&[("prometheus", "config")], &["wasm_metrics"], Any),
     fields(&[("datadog", "config")], &["route_name_tag"], Unset("a tag with the name of the route; remove the field")),
 ];

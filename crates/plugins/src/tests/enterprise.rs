@@ -39,6 +39,8 @@ fn plugin_with(name: &str, pointer: &str, value: &Value) -> Value {
 
 #[test]
 fn a_value_without_effect_is_returned_and_one_with_an_effect_is_refused() {
+    let timer = |name| json!({"name": name, "stat_type": "timer"});
+    let cache_hits = timer("cache_datastore_hits_total");
     let realms = |scope| json!([{"scope": "cp", "id": null, "region": null}, {"scope": scope}]);
     for (name, pointer, inert, effective) in [
         ("key-auth", "/protocols", json!(["grpc", "ws", "https", "wss"]), json!(["ws", "wss"])),
@@ -50,6 +52,7 @@ fn a_value_without_effect_is_returned_and_one_with_an_effect_is_refused() {
         ("key-auth", "/config/principals", json!({"enabled": false, "directory": "\0"}), json!({"enabled": "true"})),
         ("basic-auth", "/config/brute_force_protection", json!({"strategy": "off"}), json!({"strategy": "memory"})),
         ("hmac-auth", "/config/algorithms", json!(["hmac-sha224", "hmac-sha256"]), json!(["hmac-sha224"])),
+        ("statsd", "/config/metrics", json!([timer("latency"), cache_hits]), json!([cache_hits])),
         ("session", "/config/bind", json!(null), json!(["ip"])),
         ("cors", "/config/allow_origin_absent", json!(true), json!(false)),
         ("pre-function", "/config/ws_handshake", json!([]), json!(["return"])),
@@ -101,13 +104,9 @@ fn a_new_name_wins_over_the_old_one_unless_it_has_the_default() {
 fn other_entities_drop_inert_values_and_name_the_way_out_of_websocket_protocols() {
     let consumer = stored(Kind::CONSUMERS, &json!({"username": "A", "username_lower": "a", "type": 0}), None).unwrap();
     assert!(consumer.keys().eq(Kind::CONSUMERS.fields.iter().map(|field| field.name)), "{consumer:?}");
-    for (kind, entity) in [
-        (Kind::ROUTES, json!({"paths": ["/"], "protocols": ["http", "wss"]})),
-        (Kind::SERVICES, json!({"host": "a.test", "protocol": "ws"})),
-    ] {
-        let message = stored(kind, &entity, None).unwrap_err().message();
-        assert!(message.contains("use http and https, which carry WebSockets too"), "{message}");
-    }
+    let route = json!({"paths": ["/"], "protocols": ["http", "wss"]});
+    let message = stored(Kind::ROUTES, &route, None).unwrap_err().message();
+    assert!(message.contains("use http and https, which carry WebSockets too"), "{message}");
 }
 
 #[test]

@@ -25,7 +25,7 @@ pub enum InertValues {
     Unset(&'static str),
     /// The values of `is_blank`, and those for which the function holds.
     When(fn(&Value) -> bool, &'static str),
-    /// The field is declared, and a list of it may have `elements` if it also has one of `beside`.
+    /// The field is a declared list, which may have `elements` if it also has one of `beside`. A record counts by its `name`.
     Elements { elements: &'static [&'static str], beside: &'static [&'static str], lack: &'static str },
     /// The field is declared as `tidegate_only`, so that a null would not be returned.
     Declared,

@@ -18,8 +18,8 @@ pub(in crate::entity) static INERT_FIELDS: &[InertFields] = &[
         },
     },
     InertFields {
-        places: &[("routes", ""), ("services", "")],
-        names: &["protocol", "protocols"],
+        places: &[("routes", "")],
+        names: &["protocols"],
         accepted: InertValues::Elements {
             elements: WEBSOCKET,
             beside: &[],

@@ -75,8 +75,10 @@ impl SentValues {
             InertValues::Any | InertValues::Unset(_) | InertValues::When(..) => members.shift_remove(name),
             InertValues::Declared => value.is_null().then_some(Value::Null),
             InertValues::Elements { elements, beside, lack } => {
-                let is_in = |names: &[&str], element: &Value| names.iter().any(|name| element == name);
-                let listed = value.as_array().map_or(std::slice::from_ref(&*value), Vec::as_slice);
+                let is_in = |names: &[&str], element: &Value| {
+                    names.iter().any(|name| element == name || element["name"] == *name)
+                };
+                let listed = value.as_array().map(Vec::as_slice).unwrap_or_default();
                 if !listed.iter().any(|element| is_in(elements, element)) {
                     return Ok(());
                 }
