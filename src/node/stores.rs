@@ -9,6 +9,7 @@ use tidegate_core::entity::Entity;
 use tidegate_core::entity::declarative::{self, LoadedConfig};
 use tidegate_core::entity::kind::plugin_declaration::Plugins;
 use tidegate_core::entity::stored::batch::EntityBatch;
+use tidegate_core::entity::syntax::excerpt::shorten;
 use tidegate_proto::Revision;
 use tidegate_store::declarative::DeclarativeStore;
 use tidegate_store::embedded::EmbeddedStore;
@@ -118,7 +119,7 @@ pub fn initial_entities(
     let (name, text) = match (&declarative.text, &declarative.file) {
         (Some(text), _) => ("declarative_config_string".to_owned(), text.clone().into_bytes()),
         (None, Some(path)) => {
-            let name = path.display().to_string();
+            let name = shorten(&path.display().to_string()).into_owned();
             let read = std::fs::read(path);
             (name.clone(), read.map_err(|error| format!("error parsing declarative config file {name}:\n{error}"))?)
         }
