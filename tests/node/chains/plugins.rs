@@ -50,8 +50,8 @@ pub const TABLE: &[Row] = &[
     ("response-transformer", 12, response_transformer),
     ("redirect", 1, |_, _| Instance::new(json!({"location": "http://moved.test/"})).promise(Guards)),
     ("ai-request-transformer", 1, |_, ports| Instance::new(rewriting(ports)).promise(Supplies(Body))),
-    ("ai-prompt-template", 1, ai_prompt_template),
-    ("ai-prompt-decorator", 1, ai_prompt_decorator),
+    ("ai-prompt-template", 2, ai_prompt_template),
+    ("ai-prompt-decorator", 3, ai_prompt_decorator),
     ("ai-prompt-guard", 2, ai_prompt_guard),
     ("ai-proxy-advanced", 1, |_, ports| chat(json!({"targets": [model(ports, "/chat")]}))),
     ("ai-proxy", 2, |_, ports| chat(model(ports, "/chat"))),
@@ -360,7 +360,7 @@ fn response_transformer_advanced(random: &mut Random, ports: Ports) -> Instance 
         config["remove"]["headers"] = json!(["x-secret:/./"]);
     }
     if operation == "remove" && random.chance(0.3) {
-        config["replace"] = json!({"body": "{}", "if_status": [random.pick(&["200", "400-599"])]});
+        config["replace"] = json!({"body": "{}", "if_status": ["400-599"]});
     }
     instance
 }

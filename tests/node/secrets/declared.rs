@@ -80,12 +80,14 @@ fn marked(field: &Field, name: &str, base: &Value, text: &dyn Fn(&str) -> Value)
 }
 
 /// Returns a secret that is valid in the field `name` of a plugin.
-pub fn plugin_secret(name: &str, server: SocketAddr) -> String {
+pub fn plugin_secret(plugin: &str, name: &str, server: SocketAddr) -> String {
     let text = secret(name);
     match name {
         "account_email" => format!("{text}@a.test"),
         "aws_assume_role_arn" => format!("arn:aws:iam::123456789012:role/{text}"),
-        "body" | "headers" | "querystring" => format!("x-token:{text}"),
+        // The documents of log plugins show the request as transformers left it, except for names such as these.
+        "headers" if plugin == "request-transformer-advanced" => format!("authorization:{text}"),
+        "body" | "querystring" => format!("access_token:{text}"),
         // The length makes it base64.
         "eab_hmac_key" => format!("{text}AA"),
         "http_endpoint" | "logs_endpoint" | "traces_endpoint" => {
@@ -129,7 +131,10 @@ pub fn plugin_config(plugin: &str, server: SocketAddr) -> Option<Value> {
         "rate-limiting" => json!({"hour": 1, "limit_by": "header", "header_name": "apikey"}),
         "rate-limiting-advanced" | "service-protection" => json!({"limit": [1], "window_size": [3600]}),
         "response-ratelimiting" => json!({"limits": {"a": {"hour": 1}}}),
-        "request-transformer-advanced" | "session" | "standard-webhooks" => json!({}),
+        "request-transformer-advanced" => {
+            json!({"remove": {"headers": ["authorization"], "querystring": ["access_token"]}})
+        }
+        "session" | "standard-webhooks" => json!({}),
         _ => return None,
     })
 }

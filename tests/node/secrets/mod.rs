@@ -38,7 +38,7 @@ fn the_secrets_of_plugins_are_shown_nowhere() {
         for (case, server, damage) in cases {
             let route = format!("{}-{case}", plugin.name);
             let base = plugin_config(plugin.name, server).unwrap_or_else(|| panic!("add a config for {}", plugin.name));
-            let text = |name: &str| json!(plugin_secret(name, server) + damage);
+            let text = |name: &str| json!(plugin_secret(plugin.name, name, server) + damage);
             let mut body = json!({"name": plugin.name, "config": with_secrets(plugin.config.fields, &base, &text)});
             gateway.add_route(&route, &service.url());
             if plugin.scopes.contains(&"route") {
