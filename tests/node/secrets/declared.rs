@@ -85,8 +85,8 @@ pub fn plugin_secret(plugin: &str, name: &str, server: SocketAddr) -> String {
     match name {
         "account_email" => format!("{text}@a.test"),
         "aws_assume_role_arn" => format!("arn:aws:iam::123456789012:role/{text}"),
-        // The documents of log plugins show the request as transformers left it, except for names such as these.
-        "headers" if plugin == "request-transformer-advanced" => format!("authorization:{text}"),
+        "headers" if plugin == "request-transformer-advanced" => format!("x-internal:{text}"),
+        // The documents of log plugins show the arguments as transformers left them, except for names such as this.
         "body" | "querystring" => format!("access_token:{text}"),
         // The length makes it base64.
         "eab_hmac_key" => format!("{text}AA"),

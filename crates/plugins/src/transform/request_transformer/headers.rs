@@ -22,10 +22,12 @@ pub(super) struct HeaderChanges {
     set: Box<[(ChangeType, HeaderName)]>,
     /// The value of each header in `set`, in the same order.
     values: TemplateValues<HeaderValue>,
+    /// Whether the values may come from a vault, so that logs must not show them.
+    may_be_secret: bool,
 }
 
 impl HeaderChanges {
-    pub(super) fn new(config: &RequestTransformerConfig) -> Result<Self, String> {
+    pub(super) fn new(config: &RequestTransformerConfig, may_be_secret: bool) -> Result<Self, String> {
         let (mut remove, mut rename, mut set, mut templates) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
         for name in &config.remove.headers {
             remove.extend(changeable_header(split_pair(name).0)?.filter(|name| *name != HOST));
@@ -53,7 +55,7 @@ impl HeaderChanges {
             HeaderValue::from_bytes(text)
                 .map_err(|_| format!("{:?} cannot be the value of a header", String::from_utf8_lossy(text)))
         })?;
-        Ok(Self { remove: remove.into(), rename: rename.into(), set: set.into(), values })
+        Ok(Self { remove: remove.into(), rename: rename.into(), set: set.into(), values, may_be_secret })
     }
 
     /// Whether a value is computed by Lua code.
@@ -77,18 +79,19 @@ impl HeaderChanges {
             rename(exchange, old, new);
         }
         for ((change_type, name), value) in self.set.iter().zip(values) {
-            let edits = &mut exchange.request_edits;
+            let (edits, mut value) = (&mut exchange.request_edits, value.clone());
+            value.set_sensitive(self.may_be_secret);
             match change_type {
-                ChangeType::Replace if *name == HOST => edits.host = Some(value.clone()),
-                ChangeType::Append => edits.headers.append(name, value.clone()),
+                ChangeType::Replace if *name == HOST => edits.host = Some(value),
+                ChangeType::Append => edits.headers.append(name, value),
                 ChangeType::Replace => {
                     if has_any_spelling(exchange, name) {
-                        exchange.request_edits.headers.set(name, value.clone());
+                        exchange.request_edits.headers.set(name, value);
                     }
                 }
                 ChangeType::Add => {
                     if !is_forwarded(exchange, name) {
-                        exchange.request_edits.headers.set(name, value.clone());
+                        exchange.request_edits.headers.set(name, value);
                     }
                 }
                 // `new` keeps these changes in their own lists.

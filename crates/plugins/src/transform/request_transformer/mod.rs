@@ -72,7 +72,7 @@ fn build(name: &'static str, build: BuildContext<'_>) -> BuildResult {
         name,
         path: config.replace.uri.as_deref().map(Template::new),
         method: method.transpose().map_err(|_| "http_method is not a method")?,
-        headers: HeaderChanges::new(&config)?,
+        headers: HeaderChanges::new(&config, name == declaration::ADVANCED.name)?,
         body: MemberChanges::of_body(&config)?,
         query: MemberChanges::of_query(&config)?,
         id: build.id,
