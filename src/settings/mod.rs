@@ -156,7 +156,11 @@ impl Settings {
 
     /// Logs the warnings, and the names of the settings without effect.
     pub(crate) fn log_warnings(&self) {
-        self.warnings().iter().for_each(|warning| ::tracing::warn!("{}", shorten(warning)));
+        /// Maximum length in bytes of a warning that stays whole. One about a plugin lists all paths that were tried.
+        const WHOLE_BYTES_MAX: usize = 2_000;
+        for warning in self.warnings().iter() {
+            ::tracing::warn!("{}", if warning.len() > WHOLE_BYTES_MAX { shorten(warning) } else { warning.into() });
+        }
         if !self.without_effect.is_empty() {
             let names: Vec<_> = self.without_effect.iter().map(|name| shorten(name)).collect();
             ::tracing::warn!("settings without effect in tidegate: {}", names.join(", "));

@@ -2,12 +2,13 @@
 
 use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use tidegate_core::clock::aging_now;
+use tidegate_core::clock::suspended_ms;
 use tidegate_core::listen::socket_budget::{SOCKETS, SocketUse};
 use tidegate_core::lock::Lock;
 use tidegate_core::plugin::tools::outbound::RemoteServer;
+use tokio::time::Instant;
 
 use crate::node::outbound::connect::ResolvedServer;
 
@@ -75,6 +76,11 @@ impl<C> IdlePool<C> {
     fn lock(&self) -> MutexGuard<'_, Vec<IdleConnection<C>>> {
         self.0.locked()
     }
+}
+
+/// Returns the runtime's time, plus the suspensions of the machine that it has not counted.
+fn aging_now() -> Instant {
+    Instant::now() + Duration::from_millis(suspended_ms())
 }
 
 #[cfg(test)]
