@@ -4,7 +4,7 @@ use tidegate_limits::counter::Consistency;
 
 use crate::laws::cluster::LimitCluster;
 use crate::laws::customers::{Customer, Plan};
-use crate::laws::moves::{Action, DatabaseFault, Ending, Move};
+use crate::laws::moves::{Action, Ending, Move};
 
 /// `seed` selects the store, the nodes and the time. Each action is followed by a pause in ms.
 #[track_caller]
@@ -134,7 +134,7 @@ fn clocks_that_go_back_carry_no_strict_requests_into_the_previous_window() {
     breaks_no_law(
         19_348,
         [
-            (Action::Database(DatabaseFault::Dump), 22_000),
+            (Action::Database(crate::laws::moves::DatabaseFault::Dump), 22_000),
             (loyal, 16_000),
             (requests(Customer::Brief, 0, 5, 0), 0),
             clock(2),
