@@ -45,7 +45,7 @@ enum Request {
         key: usize,
         node: usize,
     },
-    /// It has waited for reports at this process.
+    /// A request is decided again, after it has waited for the reports of the process's peers.
     Retry {
         key: usize,
         actor: Actor,

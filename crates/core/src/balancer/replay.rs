@@ -33,7 +33,7 @@ pub struct ReplayPlan {
     pub fitting: Vec<SocketAddr>,
     /// The addresses of `fallback`.
     pub fallback: Vec<SocketAddr>,
-    /// The instance and the region that asked.
+    /// Instance id and region of the address that asked for the replay, for `fly-replay-src`.
     pub source: (String, Arc<str>),
 }
 

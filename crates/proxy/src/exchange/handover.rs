@@ -1,7 +1,7 @@
-//! Responses with which a service does not handle a request, but passes it on to a proxy: `fly-replay` with its JSON
-//! form, and `X-Accel-Redirect`.
+//! Handovers: responses that tell a proxy to get the real response elsewhere. They have the header `fly-replay` or
+//! `X-Accel-Redirect`, or a JSON body of Fly's type for replays.
 //!
-//! Without the instruction, the status of such a response would report the request as handled. With it, a service could
+//! If the instruction were only removed, the client would see a success. If it were passed on, a service could
 //! make the proxy of Fly.io repeat a client's request at another app of the organization, and with `fly-replay-cache`
 //! later requests too, past all plugins. So each of these has to be allowed.
 

@@ -263,7 +263,7 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
         }
     }
 
-    /// Waits for a place on an HTTP/2 connection that is being opened, and starts to open one if all are full.
+    /// Waits until an HTTP/2 connection can take another stream. Opens a new connection if all are full.
     async fn wait_for_stream<B: BodySource>(
         &self,
         key: &ConnectionKey,

@@ -39,7 +39,7 @@ struct MemberEntry {
 struct NameIndex(HashMap<(Kind, &'static str, String), usize>);
 
 impl GroupMembers {
-    /// Removes the list from the input of the entity with the index `owner`, which is at `path`.
+    /// Takes a consumer's `groups` or a group's `consumers` out of its input. `owner` and `path` locate that entity.
     pub(super) fn take(
         &mut self,
         kind: Kind,

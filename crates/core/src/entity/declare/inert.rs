@@ -8,8 +8,8 @@ use serde_json::Value;
 /// Fields that are accepted under one condition.
 #[derive(Clone, Copy, Debug)]
 pub struct InertFields {
-    /// The name of a kind or plugin, and the dotted path of the object that has the fields. The path begins at the entity,
-    /// and `list[]` stands for each element.
+    /// Where the fields occur: pairs of an entity kind or plugin name, and the dotted path from the entity to the
+    /// object that contains them. In a path, `list[]` means every element of `list`.
     pub places: &'static [(&'static str, &'static str)],
     /// Dotted paths within the object.
     pub names: &'static [&'static str],
@@ -27,7 +27,7 @@ pub enum InertValues {
     When(fn(&Value) -> bool, &'static str),
     /// The field is a declared list, which may have `elements` if it also has one of `beside`. A record counts by its `name`.
     Elements { elements: &'static [&'static str], beside: &'static [&'static str], lack: &'static str },
-    /// The field is declared as `tidegate_only`, so that a null would not be returned.
+    /// The field exists here, but responses omit it while it is null. A null that was sent is kept, and returned.
     Declared,
 }
 

@@ -31,7 +31,7 @@ pub(super) struct RequestParts {
     pub(super) body: Vec<String>,
     pub(super) headers: Vec<String>,
     pub(super) querystring: Vec<String>,
-    /// Types of the values of `body`, by position.
+    /// The JSON type of each value in `body`, in the same order.
     #[serde(default)]
     pub(super) json_types: Vec<JsonType>,
     /// Template of the upstream path; only `replace` has it.

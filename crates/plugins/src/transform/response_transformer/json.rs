@@ -84,8 +84,8 @@ impl JsonOperations {
         !self.allow.is_empty() || paths.any(|path| path.first_name().is_none())
     }
 
-    /// Appends the changed body to `out`; one without members stays unchanged. The error is the reason why the body must
-    /// not be sent.
+    /// Appends the edited body to `out`, or the original one if it has no JSON members to edit. An error says why the
+    /// body must not reach the client.
     fn transform(
         &self,
         body: Vec<u8>,

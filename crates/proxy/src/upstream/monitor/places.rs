@@ -36,7 +36,7 @@ impl LocatedHost {
         !addresses.iter().all(is_known) && self.searched.is_none_or(|(ended, pause)| now >= ended + pause)
     }
 
-    /// Takes the result of a search. Returns whether it is the first to show that these addresses have no regions.
+    /// Stores the result of a DNS search. Returns true if it newly shows that DNS has no regions for this host.
     pub(super) fn searched(&mut self, result: Result<AppPlaces, ResolveError>, now: Instant) -> bool {
         let before = self.searched.map(|(_, pause)| pause);
         self.searched = Some((now, before.map_or(PAUSE_MIN, |pause| (pause * 2).min(PAUSE_MAX))));
