@@ -117,7 +117,7 @@ impl StrictCounters {
         StrictCounters { carryover: Carryover::new(estimated, credit), ..StrictCounters::new(capacity) }
     }
 
-    /// Returns the number of requests that `wait` has refused because their time was over.
+    /// Returns the number of requests that `wait` has refused because their time was over, while the node had its share.
     pub fn timed_out(&self) -> u64 {
         self.timed_out.load(Ordering::Relaxed)
     }

@@ -12,10 +12,11 @@ use crate::counter::keys::{key_of, subject_of};
 use crate::counter::limit::{Limit, Verdict};
 use crate::counter::period::Consistency;
 use crate::counter::strict::StrictCounters;
-use crate::counter::strict::account::{STRICT_LIMIT_MAX, WindowRights};
+use crate::counter::strict::account::{RightProspect, STRICT_LIMIT_MAX, WindowRights};
 use crate::counter::strict::decision::{StrictHitOutcome, WindowLimit};
 use crate::counter::strict::family::StrictSubject;
 use crate::counter::strict::wait::{RECORD_WAIT, RightWait};
+use crate::lock::Lock;
 
 impl StrictCounters {
     /// Decides a request and spends its rights if it is admitted; see [`crate::counter::Counters::hit_any`].
@@ -99,7 +100,8 @@ impl StrictCounters {
             };
             match attempt {
                 Ok(verdict) => {
-                    self.timed_out.fetch_add(u64::from(is_late && !verdict.admitted), Ordering::Relaxed);
+                    let has_share = || self.shards.iter().any(|it| it.locked().prospect != RightProspect::FromShare);
+                    self.timed_out.fetch_add(u64::from(is_late && !verdict.admitted && has_share()), Ordering::Relaxed);
                     return verdict;
                 }
                 Err(next) => wait = next,

@@ -246,4 +246,10 @@ async fn a_request_waits_until_it_has_a_right_or_cannot_get_one() {
     assert_eq!(waited(&|| _ = strict.receive(key(), window(NOW_S), 1)).await, Some((true, 0)));
     assert_eq!(waited(&|| strict.set_exhausted(key(), window(NOW_S).any(), true)).await, Some((false, 0)));
     assert_eq!((waited(&|| ()).await, strict.timed_out()), (None, 1));
+    strict.set_prospect(RightProspect::FromShare);
+    assert_eq!(
+        (waited(&|| ()).await, strict.timed_out()),
+        (Some((false, 1)), 1),
+        "neither a peer nor the disk is slow"
+    );
 }
