@@ -88,6 +88,7 @@ fn a_stop_and_a_removal_cost_nothing_and_a_crash_one_lease() {
     assert_eq!(admitted(&fleet.nodes[2], "ann", 100), 100);
     remove(&mut fleet, 2, 0);
     assert_eq!(admitted(&fleet.nodes[0], "ann", 910), 900);
+    assert_eq!(fleet.nodes[0].admin_ok("GET", "/cluster/limits/fullest", &Value::Null)["data"][0]["counted"], 1_000);
 
     assert_eq!(admitted(&fleet.nodes[1], "bob", 100), 100);
     crash(&mut fleet.nodes[1]);

@@ -4,12 +4,14 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::Arc;
 
 use serde::Serialize;
 use tidegate_cluster::core::view::{Cluster, CounterUsage};
 use tidegate_core::clock::unix_ms;
 use tidegate_core::order::Order;
-use tidegate_limits::counter::{AnyPeriod, Consistency, ScanCursor, Window};
+use tidegate_limits::counter::strict::StrictCounters;
+use tidegate_limits::counter::{AnyPeriod, Consistency, Counters, ScanCursor, Window};
 use tidegate_limits::report::keep_most_used;
 use tidegate_proto::call::messages::{CounterRow, RowName};
 use tidegate_proto::call::topics::FULLEST_COUNTERS;
@@ -93,6 +95,10 @@ pub(crate) fn rows(cluster: &dyn Cluster, usages: &[CounterUsage<AnyPeriod>]) ->
     let row = |usage: &CounterUsage<AnyPeriod>| {
         let window = Window::at(usage.period, usage.window_start_s);
         let credit = cluster.counters().map(|it| it.credits().in_window(usage.key, window).on_node(Some(&me)));
+        // `remote` of a strict counter are rights. Its twin has the requests of all nodes, also of those that have ended.
+        let twin = Counters::subject_of(StrictCounters::twin_of(usage.key), usage.period);
+        let of_twin = |it: &Arc<Counters>| it.window_counts(twin, Consistency::Cluster, usage.period, unix_ms());
+        let of_all = || cluster.counters().map(of_twin).filter(|it| it.window == window).map_or(0, |it| it.current);
         CounterRow {
             key: usage.key,
             period: usage.period.to_string(),
@@ -100,7 +106,7 @@ pub(crate) fn rows(cluster: &dyn Cluster, usages: &[CounterUsage<AnyPeriod>]) ->
             limit: usage.limit,
             is_strict: usage.strict,
             own: usage.own,
-            counted: if usage.strict { usage.own } else { usage.own + usage.remote },
+            counted: if usage.strict { usage.own.max(of_all()) } else { usage.own + usage.remote },
             credit: credit.unwrap_or_default(),
             name: usage.name.clone().map(|name| RowName {
                 limit_by: name.limit_by.to_owned(),
