@@ -15,6 +15,7 @@ use tidegate_limits::rights::Now;
 use tidegate_proto::call::CallError;
 use tidegate_proto::call::messages::{BookQuery, BookReceipt};
 use tidegate_proto::call::topics::{COUNT_BOOK, COUNT_PARTS};
+use tidegate_snapshot::live::LiveSnapshot;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
@@ -25,6 +26,7 @@ use crate::node::counts::database::CountDatabase;
 pub(super) struct KeeperDriver {
     keeper: Arc<tokio::sync::Mutex<Keeper>>,
     pub database: CountDatabase,
+    live: Arc<LiveSnapshot>,
     pub clock: KeeperClock,
     pub status: watch::Sender<KeeperStatus>,
     /// Why the last task for the database has failed.
@@ -47,10 +49,10 @@ impl KeeperClock {
 }
 
 impl KeeperDriver {
-    pub(super) fn new(keeper: Keeper, database: CountDatabase, clock: KeeperClock) -> Self {
+    pub(super) fn new(keeper: Keeper, database: CountDatabase, live: Arc<LiveSnapshot>, clock: KeeperClock) -> Self {
         let (keeper, status) = (Arc::new(tokio::sync::Mutex::new(keeper)), watch::Sender::default());
         let (error, is_merge_due, changed) = Default::default();
-        Self { keeper, database, clock, status, error, is_merge_due, changed }
+        Self { keeper, database, live, clock, status, error, is_merge_due, changed }
     }
 
     /// Runs `work` on a thread that may block, and has the keeper polled. `None` if it panics, or if the runtime stops.
@@ -68,7 +70,10 @@ impl KeeperDriver {
         let CountDatabase { ledger, cluster, .. } = &self.database;
         let (mut running, mut members) = (JoinSet::new(), cluster.member_changes());
         let mut peers = cluster.view().keeper_peers();
-        let mut inputs = vec![KeeperInput::Peers(peers.clone())];
+        let mut publications = self.live.publications();
+        let configured = || self.live.load().map(|snapshot| snapshot.limits.periods.clone()).unwrap_or_default();
+        let mut periods = configured();
+        let mut inputs = vec![KeeperInput::Peers(peers.clone()), KeeperInput::Policies(periods.clone())];
         loop {
             inputs.extend(self.is_merge_due.swap(false, SeqCst).then_some(KeeperInput::MergeDue));
             let is_unreachable = ledger.database().borrow().status == ReadStatus::Unreachable;
@@ -95,6 +100,10 @@ impl KeeperDriver {
                     () = members.next() => {
                         let before = std::mem::replace(&mut peers, cluster.view().keeper_peers());
                         inputs.extend((before != peers).then(|| KeeperInput::Peers(peers.clone())));
+                    }
+                    Ok(()) = publications.changed() => {
+                        let before = std::mem::replace(&mut periods, configured());
+                        inputs.extend((before != periods).then(|| KeeperInput::Policies(periods.clone())));
                     }
                     () = self.changed.notified() => break,
                     () = sleep_until(self.clock.started + Duration::from_millis(wake_ms)) => break,

@@ -10,6 +10,13 @@ use crate::rate_limits::lasting::{
 };
 use crate::scenario::client::Client;
 
+fn share_the_limit(node: &Node) {
+    let plugins = node.get(node.admin, "/plugins").unwrap().json().unwrap();
+    let plugin = plugins["data"].as_array().unwrap().iter().find(|it| it["name"] == "rate-limiting").unwrap();
+    let path = format!("/plugins/{}", plugin["id"].as_str().unwrap());
+    node.admin_ok("PATCH", &path, &json!({ "config": { "policy": "cluster" } }));
+}
+
 #[test]
 fn a_local_count_that_has_become_a_shared_one_is_not_continued_twice() {
     let database = Server::shared().create_database();
@@ -18,10 +25,7 @@ fn a_local_count_that_has_become_a_shared_one_is_not_continued_twice() {
     assert_eq!(admitted(&nodes, 60), 60);
     stop_all(&mut nodes);
     start_all(&mut nodes);
-    let plugins = nodes[0].get(nodes[0].admin, "/plugins").unwrap().json().unwrap();
-    let plugin = plugins["data"].as_array().unwrap().iter().find(|it| it["name"] == "rate-limiting").unwrap();
-    let path = format!("/plugins/{}", plugin["id"].as_str().unwrap());
-    nodes[0].admin_ok("PATCH", &path, &json!({ "config": { "policy": "cluster" } }));
+    share_the_limit(&nodes[0]);
     assert_eq!(used(&nodes[0]), 61);
     for (expected, is_new) in [(62, false), (63, false), (64, true)] {
         stop_all(&mut nodes);
@@ -31,6 +35,19 @@ fn a_local_count_that_has_become_a_shared_one_is_not_continued_twice() {
         start_all(&mut nodes);
         assert_eq!(used(&nodes[0]), expected);
     }
+}
+
+#[test]
+fn nodes_add_up_their_local_counts_when_the_policy_becomes_cluster() {
+    let mut fleet = fleet(3, &[]);
+    start_all(&mut fleet.nodes);
+    fleet.until("the nodes do not form one cluster", |fleet| fleet.is_converged(3));
+    configure(&fleet.nodes[0], "local", 30);
+    assert_eq!(admitted(&fleet.nodes, 12), 12);
+    share_the_limit(&fleet.nodes[0]);
+    fleet.until("the counts stay apart", |fleet| fleet.nodes.iter().all(|node| listed(node) == 12));
+    fleet.nodes[2].kill();
+    assert_eq!(admitted(&fleet.nodes[..1], 30), 18);
 }
 
 #[test]

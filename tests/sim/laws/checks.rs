@@ -24,9 +24,8 @@ impl LimitCluster {
         }
         if quiet_ms >= CALM_MS + REPORT_MS && self.is_faultless(CALM_MS) && self.is_formed() {
             let all: Vec<Holder> = self.running().into_iter().flat_map(|node| self.reached_from(node)).collect();
-            let is_shared = |it: &Admission| it.decision.plan.consistency == Consistency::Cluster;
             let is_known = |it: &Admission| all.iter().any(|holder| it.holders.contains(holder));
-            self.oracle.copy(|it| is_shared(it) && is_known(it) && is_old(it, CALM_MS), &all);
+            self.oracle.copy(|it| it.is_shared && is_known(it) && is_old(it, CALM_MS), &all);
         }
     }
 
@@ -83,6 +82,7 @@ impl LimitCluster {
         self.oracle.require(is_formed, Law::NodesStartAndStop, || "the cluster does not form".to_owned());
         let since_ms = self.true_ms();
         self.run_ms(CALM_MS);
+        self.owe_local_counts();
         for customer in Customer::ALL.into_iter().filter(|it| it.period().is_lasting()) {
             self.check_nothing_lost(customer, since_ms);
         }
@@ -110,6 +110,20 @@ impl LimitCluster {
             self.calm();
         }
         self.oracle.violation.take().map_or(Ok(()), Err)
+    }
+
+    /// Records that nodes owe each other their local counts, in the periods that have no local limit any more.
+    fn owe_local_counts(&mut self) {
+        for node in self.running() {
+            let (id, periods) = (self.process(node).id, self.process(node).periods());
+            for Admission { decision, holders, is_shared, .. } in &mut self.oracle.admissions {
+                let has_it = decision.process == id || decision.node == node && holders.contains(&Holder::Disk(node));
+                let was_local = !*is_shared && decision.plan.consistency == Consistency::Local;
+                if was_local && has_it && periods.is_only_shared(decision.window.period) {
+                    (*is_shared, *holders) = (true, [Holder::Process(id)].into());
+                }
+            }
+        }
     }
 
     /// Returns the nodes with this policy, but not those whose time has gone back into a window that had ended.
@@ -154,9 +168,9 @@ impl LimitCluster {
     fn check_nothing_lost(&mut self, customer: Customer, since_ms: u64) {
         for node in self.owing(customer, Consistency::Cluster) {
             let (key, window) = (self.process(node).counters.hash_key(), self.window(node, customer));
-            let owed = self.oracle.admitted(customer, window, |Admission { decision, holders, .. }| {
+            let owed = self.oracle.admitted(customer, window, |Admission { decision, holders, is_shared, .. }| {
                 let is_due = decision.at_ms + REPORT_MS <= since_ms + CALM_MS && decision.key == key;
-                decision.plan.consistency == Consistency::Cluster && is_due && !holders.is_empty()
+                *is_shared && is_due && !holders.is_empty()
             });
             let shown = self.usage(node, customer).total[0];
             self.oracle.require(shown >= owed, Law::NothingLost, || {

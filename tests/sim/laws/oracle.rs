@@ -65,6 +65,8 @@ pub struct Admission {
     pub decision: Decision,
     pub count: u64,
     pub holders: BTreeSet<Holder>,
+    /// Whether all nodes owe them: the policy was `cluster`, or has become that.
+    pub is_shared: bool,
 }
 
 /// A credit or reset that was stored.
@@ -169,6 +171,7 @@ impl Oracle {
             None => self.admissions.push(Admission {
                 decision,
                 count: 1,
+                is_shared: plan.consistency == Consistency::Cluster,
                 holders: [Holder::Process(decision.process)].into(),
             }),
         }

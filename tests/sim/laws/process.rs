@@ -10,7 +10,7 @@ use tidegate_cluster::core::members::MemberEvent;
 use tidegate_cluster::core::view::MemberState;
 use tidegate_limits::counter::strict::ConfiguredLimit;
 use tidegate_limits::counter::{CounterOptions, Counters};
-use tidegate_limits::keeper::{Keeper, KeeperInput, KeeperPeer, LoadedCounts, StartWait};
+use tidegate_limits::keeper::{Keeper, KeeperInput, KeeperPeer, LoadedCounts, PolicyPeriods, StartWait};
 use tidegate_limits::places::{PeerPlaces, Place};
 use tidegate_limits::rights::{
     Now, PROMISE, PersistedShares, Promise, Rights, RightsIdentity, RightsInput, RightsOutput, StoredLeases,
@@ -95,6 +95,10 @@ impl LimitProcess {
 
     pub fn plan(&self, customer: Customer) -> Plan {
         self.plans.as_ref().map_or(customer.first_plan(), |plans| plans[customer as usize])
+    }
+
+    pub fn periods(&self) -> PolicyPeriods {
+        Customer::ALL.into_iter().map(|it| (self.plan(it).consistency, it.period())).collect()
     }
 
     pub fn tell_tally(&self, input: TallyInput, now: Now) {
@@ -348,6 +352,8 @@ impl LimitCluster {
         let plan = |it: &Customer| disk.docs.get(&it.entity()).map_or(it.first_plan(), |text| Plan::from_text(text));
         (process.plans, process.configured) =
             (Some(Customer::ALL.iter().map(plan).collect()), Some(disk.vector.clone()));
+        let (process, now) = self.enter(node);
+        process.keeper.on(KeeperInput::Policies(process.periods()), now);
         self.configure_credits(node);
         self.configure_rights(node);
     }

@@ -144,3 +144,23 @@ fn clocks_that_go_back_carry_no_strict_requests_into_the_previous_window() {
         ],
     );
 }
+
+#[test]
+fn one_request_shares_the_local_counts_of_a_client_while_another_limit_of_the_period_stays_local() {
+    let local = |customer| Action::Plan { customer, plan: Plan { limit: 1_000, consistency: Consistency::Local } };
+    let everywhere = |count, over_ms| Action::Requests { customer: Customer::Local, region: None, count, over_ms };
+    let mut cluster = LimitCluster::new(1);
+    let mut totals_after = |actions: Vec<Action>| {
+        actions.into_iter().try_for_each(|action| cluster.make(&Move { action, pause_ms: 12_000 })).unwrap();
+        Vec::from_iter(cluster.running().into_iter().map(|node| cluster.usage(node, Customer::Local).total[0]))
+    };
+    let one = requests(Customer::Local, 0, 1, 0);
+    let totals =
+        totals_after(vec![local(Customer::Small), everywhere(30, 0), shared_limit(Customer::Local, 1_000), one]);
+    assert!(totals.len() > 1 && totals.iter().all(|total| *total == 31), "{totals:?}");
+
+    // The exchange ends when the limit is local again, also if the change comes under load.
+    let totals =
+        totals_after(vec![everywhere(100, 20_000), local(Customer::Local), everywhere(200, 20_000), Action::Calm]);
+    assert!(totals.iter().all(|total| *total < 250), "{totals:?}");
+}

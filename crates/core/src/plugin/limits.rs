@@ -2,6 +2,7 @@
 
 use tidegate_limits::counter::strict::CounterFamily;
 use tidegate_limits::counter::{AnyLimit, Consistency};
+use tidegate_limits::keeper::PolicyPeriods;
 
 /// The result of `Plugin::limits`. The default is that of a plugin without limits.
 #[derive(Clone, Debug, Default)]
@@ -13,6 +14,8 @@ pub struct DeclaredLimits {
     pub has_shared_places: bool,
     /// Whether its config asks for limits that apply to all nodes together.
     pub is_shared: bool,
+    /// The periods of its limits in windows.
+    pub periods: PolicyPeriods,
     /// Its strict limits, each with the family of its counters.
     pub strict: Vec<(CounterFamily, AnyLimit)>,
 }
@@ -31,8 +34,10 @@ impl DeclaredLimits {
 
     /// Returns the declaration of an instance with these limits in windows, each with the family of its counters.
     pub fn of(consistency: Consistency, limits: impl Iterator<Item = (CounterFamily, AnyLimit)>) -> Self {
-        let strict = if consistency == Consistency::Strict { limits.collect() } else { Vec::new() };
-        Self { strict, ..Self::windows(consistency) }
+        let limits = Vec::from_iter(limits);
+        let periods = limits.iter().map(|(_, limit)| (consistency, limit.period)).collect();
+        let strict = if consistency == Consistency::Strict { limits } else { Vec::new() };
+        Self { periods, strict, ..Self::windows(consistency) }
     }
 }
 
@@ -43,6 +48,7 @@ impl FromIterator<Self> for DeclaredLimits {
             has_windows: all.has_windows || one.has_windows,
             has_shared_places: all.has_shared_places || one.has_shared_places,
             is_shared: all.is_shared || one.is_shared,
+            periods: all.periods.union(&one.periods),
             ..all
         })
     }

@@ -362,6 +362,13 @@ impl Counter {
         update(&self.metadata, |word| CounterMetadata { is_shown_full: true, ..CounterMetadata::unpack(word) }.pack());
     }
 
+    /// Makes a local counter a shared and dirty one. Returns whether it was local.
+    pub(crate) fn share(&self) -> bool {
+        let shared = |old: CounterMetadata| CounterMetadata { consistency: Consistency::Cluster, dirty: true, ..old };
+        let change = |word| Some(CounterMetadata::unpack(word)).filter(|old| old.consistency == Consistency::Local);
+        self.metadata.fetch_update(AcqRel, Relaxed, |word| change(word).map(|old| shared(old).pack())).is_ok()
+    }
+
     pub(crate) fn set_named(&self) {
         update(&self.metadata, |word| CounterMetadata { named: true, ..CounterMetadata::unpack(word) }.pack());
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::counter::Counters;
+use crate::counter::any_period::AnyPeriod;
 use crate::counter::atomic::Counter;
 use crate::counter::calendar::AnyWindow;
 use crate::counter::limit::{Charge, Limit};
@@ -62,9 +63,23 @@ impl Counters {
         ranking(max, now_ms).into_iter().map(reading).collect()
     }
 
-    /// Returns the count of this process that a counter had before it was evicted.
+    /// Returns the count of this process that the book has of a counter, whatever its policy was.
     pub(crate) fn stored_own(&self, key: u64, window: AnyWindow) -> u64 {
-        self.estimated.table.stored(key, window).filter(|stored| !stored.is_local).map_or(0, |stored| stored.own[1])
+        self.estimated.table.stored(key, window).map_or(0, |stored| stored.own[1])
+    }
+
+    /// Makes a local counter a shared one, until a local limit hits it. An evicted one is read back first. Returns
+    /// whether it was local.
+    pub(crate) fn share_stored(&self, key: u64, period: AnyPeriod, now_ms: u64) -> bool {
+        let table = &self.estimated.table;
+        let Some((entry, _)) = table.find_recalled(key, AnyWindow::at(period, now_ms / 1_000), now_ms) else {
+            return false;
+        };
+        let was_local = table.with(CounterHandle { entry, key }, Counter::share) == Some(true);
+        if was_local {
+            self.estimated.dirty.push(entry);
+        }
+        was_local
     }
 
     /// Raises the counts of other processes in the previous and the current `window`. Returns whether one was lower.

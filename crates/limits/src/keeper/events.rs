@@ -6,6 +6,7 @@ use tidegate_proto::call::CallError;
 use tidegate_proto::call::messages::BookDigests;
 
 use crate::books::{CountBook, MergeRules};
+use crate::keeper::policies::PolicyPeriods;
 
 /// The disk and the tally of a node. Calls may block.
 pub trait KeeperHost: Send {
@@ -92,6 +93,8 @@ pub enum BookQuestion {
 pub enum KeeperInput {
     /// All peers, after each change.
     Peers(Vec<KeeperPeer>),
+    /// The limits of the configuration in use, after each change.
+    Policies(PolicyPeriods),
     Answer {
         node_id: String,
         incarnation: u64,

@@ -9,6 +9,7 @@ use crate::books::{
 use crate::counter::{AnyWindow, ChangeMarks, Consistency, CounterOptions, Counters};
 use crate::keeper::digests::Digests;
 use crate::keeper::events::{KeeperHost, KeeperPeer, PeerPresence};
+use crate::keeper::policies::PolicyPeriods;
 use crate::rights::Now;
 
 /// Time in ms after its start, or after a long pause, from which a process has the last totals of the processes that ended before.
@@ -207,6 +208,19 @@ impl Journal {
                 && if has_own { own.contains(&total.process) } else { !members.contains(&total.process) }
         };
         self.restore_local(stored, is_inherited, |_, _| true, now);
+    }
+
+    /// Turns the local counts of this process into shared ones, in the periods that only shared limits have.
+    pub(super) fn share_local(&mut self, periods: &PolicyPeriods, now: Now) {
+        self.complete(now);
+        let me = self.me.id();
+        for Total { counter, .. } in self.book.totals().iter().filter(|it| it.counter.is_local && it.process == me) {
+            if periods.is_only_shared(counter.window.period) {
+                self.counters.share_stored(counter.key, counter.window.period, now.cluster_ms);
+            }
+        }
+        self.collect(false, now);
+        self.write(false, now);
     }
 
     /// Queues a book for the database.

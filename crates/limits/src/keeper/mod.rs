@@ -12,11 +12,13 @@ mod digests;
 mod events;
 mod journal;
 mod peers;
+mod policies;
 
 pub use crate::keeper::events::{
     BookQuestion, DatabaseReach, KeeperHost, KeeperInput, KeeperPeer, KeeperTask, PeerPresence, StartWait, StoredCounts,
 };
 pub use crate::keeper::journal::LoadedCounts;
+pub use crate::keeper::policies::PolicyPeriods;
 
 use std::collections::VecDeque;
 
@@ -49,6 +51,8 @@ pub struct Keeper {
     expects_peers: bool,
     /// Local counts in the database, until a node with a new disk has chosen those that it continues.
     inheritance: Option<CountBook>,
+    /// The configured limits, and whether the local counts were checked against them.
+    policies: (PolicyPeriods, bool),
     /// The answers of peers since the last poll. They are merged together, because each merge reads the whole book.
     answers: Vec<CountBook>,
     /// The digests of those that answer a comparison.
@@ -98,6 +102,7 @@ impl Keeper {
             is_new_disk,
             expects_peers,
             inheritance: None,
+            policies: Default::default(),
             answers: Vec::new(),
             compared: Vec::new(),
             save_due_ms: now.mono_ms,
@@ -121,6 +126,7 @@ impl Keeper {
                     database.compare_soon();
                 }
             }
+            (KeeperInput::Policies(periods), _) if periods != self.policies.0 => self.policies = (periods, false),
             (KeeperInput::Answer { node_id, incarnation, book }, _) => {
                 let decode = |bytes: Vec<u8>| {
                     Ok((CountBook::decode(&mut &bytes[..]).map_err(|_| CallError::Lost)?, bytes.len()))
@@ -146,7 +152,7 @@ impl Keeper {
             (KeeperInput::Probed(last_id), Some(database)) => database.on_probed(last_id, now.mono_ms),
             (KeeperInput::Failed, Some(database)) => database.on_failure(now.mono_ms),
             (KeeperInput::MergeDue, Some(database)) => database.request_merge(now.mono_ms),
-            (_, None) => {}
+            (KeeperInput::Policies(_), _) | (_, None) => {}
         }
     }
 
@@ -167,6 +173,10 @@ impl Keeper {
         }
         if let Some(stored) = self.inheritance.take_if(|_| matches!(self.phase, Phase::Open)) {
             self.journal.inherit(&stored, &self.peers.list, now);
+            self.policies.1 = false;
+        }
+        if matches!(self.phase, Phase::Open) && !std::mem::replace(&mut self.policies.1, true) {
+            self.journal.share_local(&self.policies.0, now);
         }
         if self.save_due_ms <= now.mono_ms {
             self.save(now);

@@ -329,10 +329,6 @@ impl Tally {
             if let Some(reading) = self.counters.read_any(handle, now_ms) {
                 counter.own.skip_refused(reading.refused);
             }
-            if window.period.is_lasting() {
-                // What was counted before an eviction is no sudden demand.
-                counter.own.raise_admitted(self.counters.stored_own(key, window));
-            }
             self.shared.insert(key, counter);
             self.restore_slots(key, now_ms);
         }
@@ -396,6 +392,10 @@ impl Tally {
         self.active.insert(reading.key);
         self.pending[period].own.insert(reading.key);
         if let Some(counter) = self.shared.get_mut(&reading.key) {
+            if counter.window.period.is_lasting() && (counter.hit_ms == 0 || counter.handle != handle) {
+                // What was counted before an eviction, or by a local limit, is no sudden demand.
+                counter.own.raise_admitted(self.counters.stored_own(reading.key, counter.window));
+            }
             counter.handle = handle;
             (counter.touched_ms, counter.hit_ms) = (now_ms, now_ms);
         }

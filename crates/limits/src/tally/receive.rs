@@ -6,12 +6,16 @@ use tidegate_proto::frame::{Counts, SlotGroup};
 
 use crate::counter::{AnyPeriod, Window};
 use crate::tally::peer_slot::{SlotChange, SlotReport};
+use crate::tally::rate::Rate;
 use crate::tally::sources::SourceIndex;
 use crate::tally::{AGE_MAX_MS, SLOTS_UPDATED_AT_ONCE, Tally, URGENT_INTERVAL_MS};
 
 /// Difference in ms between the timestamp of a frame and this node's time, up to which the frame may contain counts of
 /// the previous and the next window.
 const CLOCKS_APART_MAX_MS: u64 = 5_000;
+/// Time in ms for which a local count is not shared again. It outlasts the answers of the peers; otherwise nodes whose
+/// limit has just become local would make each other share for ever.
+const SHARE_PAUSE_MS: u64 = 30_000;
 
 impl Tally {
     /// Merges a `Counts` frame from a connected peer, and publishes the result to the request path.
@@ -93,10 +97,14 @@ impl Tally {
                 continue;
             }
             counter.advance_to(if current.number < window.number { window } else { current });
+            let has_counted = group.source.is_none() && slot.count > counter.count_of(index, window.number);
             let change = counter.merge_slot(index, window.number, report, now_ms);
             if group.source.is_none() && matches!(change, SlotChange::New | SlotChange::Updated) {
                 counter.needs_relay = true;
                 self.pending[period.class()].relay.insert(slot.key);
+            }
+            if has_counted {
+                self.share_local(slot.key, now_ms);
             }
             if change == SlotChange::New
                 && let Some(source) = self.sources.source_mut(index)
@@ -104,6 +112,17 @@ impl Tally {
                 source.slots += 1;
             }
             changed.push(slot.key);
+        }
+    }
+
+    /// Shares a local count, because a peer has requests of the same client under a shared limit. The count is no demand.
+    fn share_local(&mut self, key: u64, now_ms: u64) {
+        let Some(counter) = self.shared.get_mut(&key).filter(|it| it.share_due_ms <= now_ms) else { return };
+        if self.counters.share_stored(key, counter.window.period, now_ms)
+            && let Some(reading) = self.counters.read_any(counter.handle, now_ms)
+        {
+            counter.add_reading(&reading, now_ms);
+            (counter.own.rate, counter.share_due_ms) = (Rate::default(), now_ms + SHARE_PAUSE_MS);
         }
     }
 }

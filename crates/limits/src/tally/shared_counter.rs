@@ -62,6 +62,8 @@ pub struct SharedCounter {
     pub checked_window: Option<u32>,
     /// Number of the window whose totals were last read from the book.
     pub restored_window: u32,
+    /// Earliest time at which a peer's report makes a local count a shared one.
+    pub share_due_ms: u64,
 }
 
 /// This process's slot (its count for this counter) as it was last sent to peers.
@@ -119,6 +121,7 @@ impl SharedCounter {
             needs_relay: false,
             checked_window: None,
             restored_window: window.number,
+            share_due_ms: 0,
         }
     }
 
@@ -192,6 +195,12 @@ impl SharedCounter {
         self.window = window;
         self.burst_cap.reset();
         self.quota.reset();
+    }
+
+    /// Returns the hits that a peer process has reported for the window with this number.
+    pub fn count_of(&self, source: SourceIndex, window: u32) -> u64 {
+        let at = self.slots.binary_search_by_key(&source, |slot| slot.source);
+        at.map_or(0, |at| self.slots[at].count_in(window))
     }
 
     /// Merges a slot that a peer process reported, directly or through another peer.

@@ -109,8 +109,7 @@ fn build(build: BuildContext<'_>) -> BuildResult {
 impl Plugin for ConnectionLimiting {
     fn limits(&self) -> DeclaredLimits {
         let StreamRules { rates, consistency, open, .. } = &*self.0;
-        let rates =
-            if rates.limits.is_empty() { DeclaredLimits::default() } else { DeclaredLimits::windows(*consistency) };
+        let rates = if rates.limits.is_empty() { DeclaredLimits::default() } else { rates.declared(*consistency) };
         rates.with_places(open.is_some_and(|open| open.is_shared))
     }
 

@@ -239,7 +239,7 @@ impl CounterTable {
         found
     }
 
-    /// Visits the counters with a lasting period whose own count differs from its mark, and updates the marks.
+    /// Visits the counters with a lasting period whose own count or policy differs from its mark, and updates the marks.
     pub(crate) fn lasting_changes(&self, marks: &mut ChangeMarks, mut visit: impl FnMut(&Counter, AnyPeriod)) {
         marks.0.resize_with(self.shards.len(), Vec::new);
         for (shard, marks) in self.shards.iter().zip(&mut marks.0) {
@@ -248,7 +248,8 @@ impl CounterTable {
                 let allocator = shard.lock();
                 for entry in first..used.min(first + CHUNK_LEN as u32) {
                     let Some(counter) = shard.counter(entry).filter(|counter| counter.key() != 0) else { continue };
-                    let (at, mark) = (entry as usize, counter.key() ^ counter.own());
+                    let policy = u64::from(counter.metadata().consistency == Consistency::Local) << 63;
+                    let (at, mark) = (entry as usize, counter.key() ^ counter.own() ^ policy);
                     let period = (marks.get(at) != Some(&mark)).then(|| allocator.period(entry, counter));
                     if let Some(period) = period.filter(|period| period.is_lasting()) {
                         marks.resize(marks.len().max(used as usize), 0);

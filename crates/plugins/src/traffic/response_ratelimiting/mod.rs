@@ -17,6 +17,7 @@ use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::exchange::response_control::ReplayedResponse;
 use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::{BodyFilter, BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
+use tidegate_limits::counter::strict::CounterFamily;
 use tidegate_limits::counter::usage::Meter;
 use tidegate_limits::counter::{Charge, Consistency, CounterName, Limit};
 use uuid::Uuid;
@@ -164,7 +165,8 @@ impl UnitLimits {
 
 impl Plugin for ResponseRateLimiting {
     fn limits(&self) -> DeclaredLimits {
-        DeclaredLimits::windows(self.consistency)
+        let limits = self.limits.iter().flat_map(|unit| &unit.limits);
+        DeclaredLimits::of(self.consistency, limits.map(|limit| (CounterFamily::UNKNOWN, limit.any())))
     }
 
     fn may_refuse(&self) -> bool {

@@ -1,0 +1,43 @@
+//! Decides which local counts become shared ones after a change of the policy.
+//!
+//! A counter is a hash, and does not know its limit. But if no limit of its period is local any more, neither is its own.
+//! Otherwise the tally shares the count when a peer reports requests of the same client.
+
+use crate::counter::{AnyPeriod, Consistency};
+
+/// The periods of the configured limits, by policy.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PolicyPeriods {
+    local: Vec<AnyPeriod>,
+    shared: Vec<AnyPeriod>,
+}
+
+impl PolicyPeriods {
+    /// Adds the periods of other limits.
+    #[must_use]
+    pub fn union(mut self, other: &Self) -> Self {
+        other.local.iter().for_each(|period| self.add(Consistency::Local, *period));
+        other.shared.iter().for_each(|period| self.add(Consistency::Cluster, *period));
+        self
+    }
+
+    /// Whether there are limits of this period, and all of them apply to the whole cluster.
+    pub fn is_only_shared(&self, period: AnyPeriod) -> bool {
+        self.shared.contains(&period) && !self.local.contains(&period)
+    }
+
+    fn add(&mut self, consistency: Consistency, period: AnyPeriod) {
+        let periods = if consistency == Consistency::Local { &mut self.local } else { &mut self.shared };
+        if let Err(at) = periods.binary_search(&period) {
+            periods.insert(at, period);
+        }
+    }
+}
+
+impl FromIterator<(Consistency, AnyPeriod)> for PolicyPeriods {
+    fn from_iter<I: IntoIterator<Item = (Consistency, AnyPeriod)>>(limits: I) -> Self {
+        let mut periods = Self::default();
+        limits.into_iter().for_each(|(consistency, period)| periods.add(consistency, period));
+        periods
+    }
+}
