@@ -9,8 +9,13 @@ use std::io::{self, Read};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use crate::node::process::ownership;
+
+/// Number of further attempts to lock a prefix, and the pause before each.
+const LOCK_RETRIES: usize = 10;
+const LOCK_PAUSE: Duration = Duration::from_millis(20);
 
 /// The lock on a prefix, held until the value is dropped or the process ends.
 #[derive(Debug)]
@@ -27,7 +32,15 @@ pub fn lock(prefix: &Path) -> Result<PrefixLock, String> {
         fs::create_dir_all(folder).map_err(|error| failed(&error))?;
     }
     let file = open(&path).or_else(|error| File::open(&path).map_err(|_| failed(&error)))?;
-    match file.try_lock() {
+    let mut locked = file.try_lock();
+    // `running` holds a shared lock for a moment, for example in a health check beside the start.
+    for _ in 0..LOCK_RETRIES {
+        if matches!(locked, Err(TryLockError::WouldBlock)) {
+            std::thread::sleep(LOCK_PAUSE);
+            locked = file.try_lock();
+        }
+    }
+    match locked {
         Ok(()) => {}
         Err(TryLockError::WouldBlock) => return Err(format!("tidegate is already running in {}", prefix.display())),
         Err(TryLockError::Error(error)) => return Err(failed(&error)),
