@@ -2,9 +2,6 @@
 //! URL for which it was given.
 
 use std::fmt::Display;
-use std::io;
-use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,17 +10,14 @@ use http::{HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
-use rustls::pki_types::ServerName;
-use rustls::{CertificateError, ClientConfig};
 use serde_json::Value;
-use tidegate_core::listen::certificate_verifier::{CertificateVerifier, TrustedCertificates, read_bundles};
 use tidegate_core::listen::resolver;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-use tokio_rustls::TlsConnector;
 
 use crate::cli::admin_url::AdminUrl;
+use crate::cli::client_tls::{self, ClientTls};
 use crate::cli::terminal::{shortened, without_controls};
 
 /// Default time limit for a whole request.
@@ -47,8 +41,7 @@ pub(crate) struct NodeClient {
     bytes_max: usize,
     token: Option<HeaderValue>,
     pub idempotency_key: Option<HeaderValue>,
-    /// PEM files with certificates that are trusted in addition to the system's.
-    trusted: Vec<PathBuf>,
+    tls: ClientTls,
 }
 
 /// A complete response.
@@ -68,7 +61,7 @@ impl NodeClient {
             bytes_max: RESPONSE_BYTES_MAX,
             token: None,
             idempotency_key: None,
-            trusted: Vec::new(),
+            tls: ClientTls::default(),
         }
     }
 
@@ -77,8 +70,8 @@ impl NodeClient {
         Ok(Self { token: token.map_err(|_| "the token has a line break or another control character")?, ..self })
     }
 
-    pub(crate) fn trusting(self, trusted: Vec<PathBuf>) -> Self {
-        Self { trusted, ..self }
+    pub(crate) fn with_tls(self, tls: ClientTls) -> Self {
+        Self { tls, ..self }
     }
 
     pub(crate) fn with_limits(self, timeout: Duration, bytes_max: usize) -> Self {
@@ -98,7 +91,7 @@ impl NodeClient {
         self.exchange(Method::DELETE, path, None).await
     }
 
-    /// Calls `receive` with each line of an endless response, until it returns `false` or the connection ends.
+    /// Calls `receive` with each line of an endless response, until it returns `false`. The end of the response is an error.
     pub(crate) async fn follow(
         &self,
         path: &str,
@@ -126,7 +119,7 @@ impl NodeClient {
                 }
             }
         }
-        Ok(())
+        Err(format!("the node at {} has stopped or closed the connection: ask it again, or another node", self.url))
     }
 
     async fn exchange(
@@ -167,11 +160,10 @@ impl NodeClient {
         let request = request.body(Full::from(body.map(|(_, body)| body).unwrap_or_default())).map_err(text)?;
         let stream = self.connect().await?;
         if !self.url.is_https {
-            return send_on(stream, request).await;
+            return send_on(stream, request).await.map_err(text);
         }
-        let name = ServerName::try_from(self.url.host.clone()).map_err(text)?;
-        let stream = self.tls()?.connect(name, stream).await.map_err(|error| handshake_failure(&error))?;
-        send_on(stream, request).await
+        let sent = send_on(self.tls.connect(&self.url.host, stream).await?, request).await;
+        sent.map_err(|error| client_tls::late_failure(&error))
     }
 
     /// Connects to the first address of the host that accepts. If none does, returns the last error.
@@ -185,15 +177,6 @@ impl NodeClient {
             }
         }
         Err(failure)
-    }
-
-    fn tls(&self) -> Result<TlsConnector, String> {
-        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        let trusted = TrustedCertificates::of_system_and(read_bundles(&self.trusted)?);
-        let verifier = Arc::new(CertificateVerifier::new(trusted, provider.signature_verification_algorithms));
-        let config =
-            ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions().map_err(text)?;
-        Ok(Arc::new(config.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth()).into())
     }
 }
 
@@ -225,27 +208,14 @@ impl NodeResponse {
     }
 }
 
-/// Returns the message for a failed TLS handshake, with the way out.
-fn handshake_failure(error: &io::Error) -> String {
-    use CertificateError::{NotValidForName, NotValidForNameContext};
-    let way_out = match error.get_ref().and_then(|cause| cause.downcast_ref()) {
-        Some(rustls::Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. })) => {
-            "use a host name that the certificate has"
-        }
-        Some(rustls::Error::InvalidCertificate(_)) => "to trust a certificate, name its file with --ca-cert",
-        _ => "if the listener has no TLS, use http://",
-    };
-    format!("the TLS handshake failed: {error}; {way_out}")
-}
-
 async fn send_on(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     request: Request<Full<Bytes>>,
-) -> Result<Response<Incoming>, String> {
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(text)?;
+) -> hyper::Result<Response<Incoming>> {
+    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
     // The task ends when the response is read or dropped.
     tokio::spawn(connection);
-    sender.send_request(request).await.map_err(text)
+    sender.send_request(request).await
 }
 
 async fn complete(request: String, response: Response<Incoming>, bytes_max: usize) -> Result<NodeResponse, String> {

@@ -12,11 +12,15 @@ use crate::cli::failure::CommandFailure;
 use crate::cli::running::await_end;
 use crate::cli::selected_node::SelectedNode;
 use crate::cli::terminal::{
-    cell, elements, is_terminal, json_or, print, printable, table, try_print, without_controls,
+    self, cell, elements, is_terminal, json_or, print, printable, shortened, table, try_print, without_controls,
+    wrapped,
 };
 use crate::node::process::pid_file;
 
 const MEMBER_COLUMNS: [&str; 8] = ["NODE", "REGION", "STATE", "ADDRESS", "REVISION", "RTT", "HEARD", "VERSION"];
+/// The columns that a narrow terminal loses, one after the other, and the length to which it first cuts the ids.
+const SPARE_COLUMNS: [&str; 4] = ["ADDRESS", "HEARD", "VERSION", "REVISION"];
+const ID_CHARS_MIN: usize = 14;
 const LIMIT_COLUMNS: [&str; 7] = ["IDENTIFIER", "BY", "PERIOD", "LIMIT", "OWN", "REMOTE", "REMAINING"];
 /// Pause between two lists of `--watch`.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
@@ -49,18 +53,19 @@ async fn show_members(node: &SelectedNode, options: &MemberListOptions) -> Resul
     let clear = if options.watch && !options.json && is_terminal() { CLEAR_SCREEN } else { "" };
     let (start, mut has_responded) = (Instant::now(), false);
     loop {
+        let width = terminal::width().filter(|_| options.watch);
         let (document, text) = match node.ask_any_listener("/cluster").await.and_then(|response| response.json()) {
             Ok(document) if options.check && is_converging(&document) && start.elapsed() < CONVERGENCE_WAIT => {
                 tokio::time::sleep(CONVERGENCE_PAUSE).await;
                 continue;
             }
             Ok(document) => {
-                let text = json_or(options.json, &document, format_members);
+                let text = json_or(options.json, &document, |document| format_members(document, width));
                 (document, text)
             }
             // The node may be restarting.
             Err(failure) if options.watch && has_responded => {
-                let format = |_: &Value| format!("{failure}\n");
+                let format = |_: &Value| wrapped(&format!("{failure}\n"), width);
                 (Value::Null, json_or(options.json, &json!({ "message": failure }), format))
             }
             Err(failure) => return Err(failure),
@@ -121,8 +126,7 @@ fn is_complete(document: &Value) -> bool {
 }
 
 /// Formats the response of `GET /cluster` as a table. `*` marks the node that sent it.
-fn format_members(document: &Value) -> String {
-    let rows = elements(&document["nodes"]).iter().map(|node| member_row(node, node["node_id"] == document["self"]));
+fn format_members(document: &Value, width: Option<usize>) -> String {
     let count = match alive_and_expected(document) {
         (1, 1) => "1 node".to_owned(),
         (alive, expected) if alive == expected => format!("{alive} nodes"),
@@ -132,9 +136,23 @@ fn format_members(document: &Value) -> String {
     let (revision, degraded) = (revision(&document["revision"]), degraded(&document["limits"]));
     let line = |problem: &Value| format!("problem: {}\n", printable(&problem["message"]));
     let problems: String = elements(&document["problems"]).iter().map(line).collect();
-    let members = table(MEMBER_COLUMNS, MEMBER_COLUMNS.len(), rows);
     let databases = other_databases(document);
-    format!("{members}\n{count}, {agreed}, revision {revision}\n{degraded}{databases}{problems}")
+    let summary = format!("{count}, {agreed}, revision {revision}\n{degraded}{databases}{problems}");
+    format!("{}\n{}", member_table(document, width.unwrap_or(usize::MAX)), wrapped(&summary, width))
+}
+
+/// Returns the most complete table of the members that fits `width`.
+fn member_table(document: &Value, width: usize) -> String {
+    let without = |id_chars_max: usize, spared: &[&str]| {
+        let row = |node: &Value| member_row(node, node["node_id"] == document["self"], id_chars_max);
+        let header = MEMBER_COLUMNS.map(|name| if spared.contains(&name) { "" } else { name });
+        table(header, header.len(), elements(&document["nodes"]).iter().map(row))
+    };
+    let narrower = (0..=SPARE_COLUMNS.len()).map(|spared| without(ID_CHARS_MIN, &SPARE_COLUMNS[..spared]));
+    let mut tables = std::iter::once(without(usize::MAX, &[])).chain(narrower);
+    let fitting = tables.find(|table| table.lines().all(|line| line.chars().count() <= width));
+    let cut = || without(ID_CHARS_MIN, &SPARE_COLUMNS).lines().map(|line| shortened(line, width) + "\n").collect();
+    fitting.unwrap_or_else(cut)
 }
 
 /// Returns a line with the alive nodes that use another database than the node that sent the response, or nothing.
@@ -145,7 +163,7 @@ fn other_databases(document: &Value) -> String {
     if names.is_empty() { String::new() } else { format!("on another database: {}\n", names.join(", ")) }
 }
 
-fn member_row(node: &Value, is_own: bool) -> [String; 8] {
+fn member_row(node: &Value, is_own: bool, id_chars_max: usize) -> [String; 8] {
     let text = |name: &str| printable(&node[name]);
     let duration = |name: &str, is_shown: bool| match node[name].as_f64().filter(|_| is_shown && !is_own) {
         Some(ms) if ms >= 1000.0 => format!("{:.1} s", ms / 1000.0),
@@ -153,7 +171,7 @@ fn member_row(node: &Value, is_own: bool) -> [String; 8] {
         None => "-".to_owned(),
     };
     [
-        if is_own { format!("{} *", text("node_id")) } else { text("node_id") },
+        shortened(&text("node_id"), id_chars_max) + if is_own { " *" } else { "" },
         text("region"),
         if node["draining"] == true && node["state"] == "alive" { "draining".to_owned() } else { text("state") },
         text("address"),
@@ -215,14 +233,34 @@ b[2J  fra     dead   [fdaa::3]:8005  1.42      -        10.2 s   0.1.0
 limits are degraded: b (fra) is dead
 problem: b[2J is dead: start it
 ";
-        assert_eq!(format_members(&document), expected);
+        assert_eq!(format_members(&document, None), expected);
+    }
+
+    #[test]
+    fn a_watched_table_fits_the_terminal() {
+        let mut document = cluster(&["alive", "alive"]);
+        document["nodes"][1]["node_id"] = "6f1c2a9e-0b7d-4c55-9a31-d2e8f4b6c0aa".into();
+        document["nodes"][1]["build"] = "0b5d4c58".into();
+        document["problems"] = json!([{"message": format!("{} {}", "start it ".repeat(9), "x".repeat(90))}]);
+        let expected = "\
+NODE            REGION  STATE  REVISION  RTT      HEARD    VERSION
+n0 *            fra     alive  1.42      -        -        0.1.0
+6f1c2a9e-0b7d…  fra     alive  1.42      12.3 ms  80.0 ms  0.1.0+0b5d4c58
+";
+        assert!(format_members(&document, Some(80)).starts_with(expected), "{}", format_members(&document, Some(80)));
+        for width in [1, 20, 60, 80] {
+            let text = format_members(&document, Some(width));
+            assert!(text.lines().all(|line| line.chars().count() <= width), "{text}");
+            assert_eq!(text.matches('x').count(), 90, "{text}");
+        }
     }
 
     #[test]
     fn nodes_that_have_left_are_not_missed() {
         assert!(is_complete(&cluster(&["alive", "left"])) && !is_complete(&cluster(&["alive", "suspect"])));
         assert!(
-            format_members(&cluster(&["alive", "alive", "left"])).ends_with("\n2 nodes, converged, revision 1.42\n")
+            format_members(&cluster(&["alive", "alive", "left"]), None)
+                .ends_with("\n2 nodes, converged, revision 1.42\n")
         );
     }
 
@@ -236,7 +274,7 @@ problem: b[2J is dead: start it
     #[test]
     fn unexpected_responses_are_shown() {
         for document in [json!(null), json!({"nodes": [1, null, {}]}), json!({"nodes": {}})] {
-            assert!(format_members(&document).contains("not converged") && !is_complete(&document));
+            assert!(format_members(&document, None).contains("not converged") && !is_complete(&document));
         }
     }
 }

@@ -8,16 +8,20 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 use tidegate_core::durable_file;
 
+use crate::cli::ports::NodeSocket;
 use crate::node::process::pid_file;
 use crate::settings::listen::{self, ListenEntry};
 use crate::settings::table::PROPERTIES;
 use crate::settings::{Settings, value};
 
-/// The first listener of each kind without TLS, as reachable from this machine.
+/// The first listener of each kind without TLS and with it, as reachable from this machine.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LocalListeners {
     pub admin: Option<SocketAddr>,
     pub status: Option<SocketAddr>,
+    /// Only of a node that runs in the prefix, so that no other process can have these ports.
+    pub admin_tls: Option<SocketAddr>,
+    pub status_tls: Option<SocketAddr>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -25,6 +29,8 @@ struct ListenerRecord {
     /// The process that wrote the record. The record of another process is outdated.
     pid: u32,
     listeners: LocalListeners,
+    /// Earlier releases do not record them.
+    sockets: Option<Vec<NodeSocket>>,
 }
 
 impl LocalListeners {
@@ -39,25 +45,33 @@ impl LocalListeners {
         if has_prefix_option && are_default && pid.is_none() && path(prefix).try_exists().is_ok() {
             return Err(format!("tidegate is not running in {}", prefix.display()));
         }
-        let recorded = pid.filter(|_| has_prefix_option || are_default).and_then(|pid| Self::recorded(prefix, pid));
-        Ok(recorded.unwrap_or_else(|| Self::of(settings)))
+        let (recorded, named) = (pid.and_then(|pid| recorded(prefix, pid)).map(|it| it.listeners), Self::of(settings));
+        let recorded = recorded.filter(|recorded| has_prefix_option || are_default || *recorded == named);
+        Ok(recorded.unwrap_or(Self { admin_tls: None, status_tls: None, ..named }))
+    }
+
+    /// Returns all sockets of the process `pid`, if it has recorded them.
+    pub(crate) fn sockets(prefix: &Path, pid: u32) -> Option<Vec<NodeSocket>> {
+        recorded(prefix, pid)?.sockets
     }
 
     /// Records the listeners of this process, which holds the lock of the prefix.
     pub(crate) fn record(settings: &Settings) -> std::io::Result<()> {
         let path = path(&settings.node.prefix);
-        let record = ListenerRecord { pid: std::process::id(), listeners: Self::of(settings) };
+        let sockets = Some(NodeSocket::all(settings).into_iter().map(|(_, socket)| socket).collect());
+        let record = ListenerRecord { pid: std::process::id(), listeners: Self::of(settings), sockets };
         durable_file::replace(&path, serde_json::json!(record).to_string().as_bytes())
     }
 
     fn of(settings: &Settings) -> Self {
-        Self { admin: local_address(&settings.admin.listen), status: local_address(&settings.admin.status_listen) }
+        let [admin, admin_tls] = [false, true].map(|has_tls| local_address(&settings.admin.listen, has_tls));
+        let [status, status_tls] = [false, true].map(|has_tls| local_address(&settings.admin.status_listen, has_tls));
+        Self { admin, status, admin_tls, status_tls }
     }
+}
 
-    fn recorded(prefix: &Path, pid: u32) -> Option<Self> {
-        let record: ListenerRecord = serde_json::from_slice(&fs::read(path(prefix)).ok()?).ok()?;
-        (record.pid == pid).then_some(record.listeners)
-    }
+fn recorded(prefix: &Path, pid: u32) -> Option<ListenerRecord> {
+    serde_json::from_slice(&fs::read(path(prefix)).ok()?).ok().filter(|record: &ListenerRecord| record.pid == pid)
 }
 
 fn path(prefix: &Path) -> PathBuf {
@@ -69,9 +83,9 @@ fn is_default(name: &str, entries: &[ListenEntry]) -> bool {
     property.is_some_and(|property| listen::parse(name, &value::items(property.default)).as_deref() == Ok(entries))
 }
 
-fn local_address(listen: &[ListenEntry]) -> Option<SocketAddr> {
-    let plain = listen.iter().find(|entry| !entry.ssl())?;
-    let mut address = plain.addresses().ok()?.first()?.socket;
+fn local_address(listen: &[ListenEntry], has_tls: bool) -> Option<SocketAddr> {
+    let first = listen.iter().find(|entry| entry.ssl() == has_tls)?;
+    let mut address = first.addresses().ok()?.first()?.socket;
     if address.ip().is_unspecified() {
         let loopback = if address.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() };
         address.set_ip(loopback);
@@ -107,6 +121,12 @@ mod tests {
         assert_eq!(ports(), [Some(8001), Some(8001), Some(2), Some(2)], "a node of a release without the record");
         LocalListeners::record(&settings(folder.path(), "0.0.0.0:3 ssl, 0.0.0.0:1")).unwrap();
         assert_eq!(ports(), [Some(1), Some(1), Some(1), Some(2)]);
-        assert_eq!(LocalListeners::recorded(folder.path(), std::process::id() + 1), None);
+        assert!(recorded(folder.path(), std::process::id() + 1).is_none());
+
+        let tls = |listen| LocalListeners::find(&settings(folder.path(), listen), false).unwrap().admin_tls;
+        assert_eq!([tls("0.0.0.0:3 ssl, 0.0.0.0:1"), tls("0.0.0.0:4 ssl")], ["127.0.0.1:3".parse().ok(), None]);
+        let released = r#"{"pid":PID,"listeners":{"admin":"127.0.0.1:5","status":null}}"#;
+        fs::write(path(folder.path()), released.replace("PID", &std::process::id().to_string())).unwrap();
+        assert_eq!((port("", true), LocalListeners::sockets(folder.path(), std::process::id())), (Some(5), None));
     }
 }

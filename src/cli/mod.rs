@@ -4,6 +4,7 @@ mod admin_url;
 mod arguments;
 mod check;
 mod client;
+mod client_tls;
 mod cluster;
 mod command_line;
 mod config;
@@ -19,6 +20,7 @@ mod load;
 mod manual;
 mod migrations;
 mod plugin;
+mod ports;
 mod progress;
 mod running;
 mod selected_node;
@@ -36,7 +38,7 @@ use crate::cli::database::block_on;
 use crate::cli::failure::CommandFailure;
 use crate::cli::load::{load, load_from};
 use crate::cli::terminal::{print, print_error};
-use crate::node::process::{build_id, pid_file, private_files};
+use crate::node::process::{build_id, private_files};
 use crate::node::telemetry;
 
 /// Appended to error messages of commands without `--v` or `--vv`.
@@ -86,14 +88,7 @@ fn dispatch(command: ProgramCommand, global: &GlobalOptions) -> Result<(), Comma
         ProgramCommand::Stop(options) | ProgramCommand::Quit(options) => {
             running::stop(&load(global)?.node.prefix, &options)?;
         }
-        ProgramCommand::Restart { start, stop } => {
-            let settings = load(global)?;
-            if pid_file::running(&settings.node.prefix).is_some() {
-                check::files(&settings)?;
-                running::stop(&settings.node.prefix, &stop)?;
-            }
-            running::start(settings, global, &start)?;
-        }
+        ProgramCommand::Restart { start, stop } => running::restart(load(global)?, global, &start, &stop)?,
         ProgramCommand::Reload(_options) => running::reload(&load(global)?.node.prefix)?,
         ProgramCommand::Prepare(_options) => running::prepare(&load(global)?.node.prefix)?,
         ProgramCommand::Health(remote) => block_on(health::run(global, &remote))?,

@@ -8,8 +8,9 @@ use tokio_util::sync::CancellationToken;
 use crate::cli::arguments::{GlobalOptions, StartOptions, StopOptions};
 use crate::cli::failure::CommandFailure;
 use crate::cli::listeners::LocalListeners;
-use crate::cli::migrations;
+use crate::cli::ports::{self, NodeSocket};
 use crate::cli::terminal::print;
+use crate::cli::{check, migrations};
 use crate::node;
 use crate::node::process::ownership;
 use crate::node::process::pid_file::{self, PrefixLock};
@@ -32,6 +33,25 @@ pub(crate) fn start(
     std::mem::forget(occupy_prefix(&settings)?);
     let prefix = settings.node.prefix.clone();
     Ok(node::start::run(settings, CancellationToken::new()).map_err(|error| ownership::explain(&prefix, error))?)
+}
+
+/// Stops the node in the prefix and runs a new one, unless that could not start.
+pub(crate) fn restart(
+    settings: Settings,
+    global: &GlobalOptions,
+    start_options: &StartOptions,
+    stop_options: &StopOptions,
+) -> Result<(), CommandFailure> {
+    let prefix = &settings.node.prefix;
+    if let Some(pid) = pid_file::running(prefix) {
+        check::files(&settings)?;
+        let problems = ports::problems(&NodeSocket::all(&settings), LocalListeners::sockets(prefix, pid).as_deref());
+        if !problems.is_empty() {
+            return Err(format!("{}; the node keeps running", problems.join("; ")).into());
+        }
+        stop(prefix, stop_options)?;
+    }
+    start(settings, global, start_options)
 }
 
 /// Locks the prefix for the node of this process, and records its listeners there.

@@ -3,16 +3,21 @@
 //! The token of the settings belongs to the node on this machine. It is sent to the URL of `--admin` only with
 //! `--local-token`, so that a mistyped or foreign URL does not receive it.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, Read};
+use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 
+use rustls::sign::CertifiedKey;
 use tidegate_core::listen::certificate_verifier::read_bundles;
+use tidegate_core::listen::tls::certified_key;
 
 use crate::cli::admin_url::AdminUrl;
 use crate::cli::arguments::GlobalOptions;
 use crate::cli::arguments::remote::RemoteOptions;
 use crate::cli::client::{NodeClient, NodeResponse};
+use crate::cli::client_tls::{ClientTls, ServerTrust};
 use crate::cli::listeners::LocalListeners;
 use crate::cli::load::load;
 use crate::cli::terminal::print_error;
@@ -43,14 +48,21 @@ impl SelectedNode {
         let listeners =
             LocalListeners::find(settings, global.prefix.as_ref().is_some_and(|prefix| !prefix.is_empty()))?;
         let token = remote.token_file.as_deref().map(read_token).transpose()?.or_else(|| token_of(settings));
-        let admin = listeners.admin.map(|address| NodeClient::new(address.into()).with_token(token.as_deref()));
-        let status = listeners.status.map(|address| NodeClient::new(address.into()));
+        let tls = ClientTls { trust: ServerTrust::OwnNode, certificate: client_certificate(remote)? };
+        let client = |plain: Option<SocketAddr>, with_tls: Option<SocketAddr>| {
+            let url = AdminUrl { is_https: plain.is_none(), ..plain.or(with_tls)?.into() };
+            Some(NodeClient::new(url).with_tls(tls.clone()))
+        };
+        let admin = client(listeners.admin, listeners.admin_tls).map(|client| client.with_token(token.as_deref()));
+        let status = client(listeners.status, listeners.status_tls);
         Ok(Self { admin: admin.transpose()?, status, prefix: Some(settings.node.prefix.clone()) })
     }
 
     pub(crate) fn admin(&self) -> Result<&NodeClient, String> {
-        let missing =
-            || "admin_listen has no listener without TLS: add one, or name another with --admin URL".to_owned();
+        let missing = || {
+            "the prefix has no running node with an admin_listen: start one, or name another with --admin URL"
+                .to_owned()
+        };
         self.admin.as_ref().ok_or_else(missing)
     }
 
@@ -79,7 +91,21 @@ fn remote_client(url: &AdminUrl, global: &GlobalOptions, remote: &RemoteOptions)
     }
     let trusted = Vec::from_iter(remote.ca_cert.as_ref().map(PathBuf::from));
     read_bundles(&trusted).map_err(|why| format!("--ca-cert: {why}"))?;
-    NodeClient::new(url.clone()).trusting(trusted).with_token(token.as_deref())
+    let tls = ClientTls { trust: ServerTrust::SystemAnd(trusted), certificate: client_certificate(remote)? };
+    if tls.certificate.is_some() && !url.is_https {
+        return Err(format!("--client-cert needs a URL with https, and not {url}"));
+    }
+    NodeClient::new(url.clone()).with_tls(tls).with_token(token.as_deref())
+}
+
+fn client_certificate(remote: &RemoteOptions) -> Result<Option<Arc<CertifiedKey>>, String> {
+    let Some(path) = &remote.client_cert else { return Ok(None) };
+    let read = |option, path| fs::read(path).map_err(|error| format!("{option}: cannot read {path}: {error}"));
+    let chain = read("--client-cert", path)?;
+    let key = remote.client_key.as_ref().map(|path| read("--client-key", path)).transpose()?;
+    let pair = certified_key(&chain, key.as_ref().unwrap_or(&chain));
+    let way_out = "name a certificate in PEM, and its unencrypted key with --client-key";
+    pair.map(|pair| Some(Arc::new(pair))).map_err(|why| format!("--client-cert {path}: {why}: {way_out}"))
 }
 
 fn token_of(settings: &Settings) -> Option<String> {

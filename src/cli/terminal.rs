@@ -36,6 +36,7 @@ pub(crate) fn json_or(is_json: bool, document: &Value, format: impl FnOnce(&Valu
 }
 
 /// Returns a table with aligned columns. The first `text_columns` are aligned to the left, the others to the right.
+/// A column without a header is left out.
 pub(crate) fn table<const N: usize>(
     header: [&str; N],
     text_columns: usize,
@@ -46,7 +47,8 @@ pub(crate) fn table<const N: usize>(
     let widths: [usize; N] = std::array::from_fn(width);
     let mut table = String::new();
     for row in &rows {
-        let cells = row.iter().zip(widths).enumerate().map(|(column, (cell, width))| {
+        let cells = row.iter().zip(widths).enumerate().filter(|(column, _)| !header[*column].is_empty());
+        let cells = cells.map(|(column, (cell, width))| {
             let padding = " ".repeat(width - cell.chars().count());
             if column < text_columns { format!("{cell}{padding}") } else { padding + cell.as_str() }
         });
@@ -82,6 +84,20 @@ pub(crate) fn shortened(text: &str, chars_max: usize) -> String {
         return text.to_owned();
     }
     text.chars().take(chars_max.saturating_sub(1)).chain(['…']).collect()
+}
+
+/// Breaks the lines of a text that are longer than `width`, between words if possible.
+pub(crate) fn wrapped(text: &str, width: Option<usize>) -> String {
+    let mut wrapped = String::new();
+    for mut rest in text.lines() {
+        while let Some((end, _)) = width.and_then(|width| rest.char_indices().nth(width.max(1))) {
+            let (line, after) = rest.split_at(rest[..end].rfind(' ').filter(|at| *at > 0).unwrap_or(end));
+            wrapped += &format!("{line}\n");
+            rest = after.trim_start();
+        }
+        wrapped += &format!("{rest}\n");
+    }
+    wrapped
 }
 
 /// Whether the output of the program goes to a terminal that can move its cursor.

@@ -4,7 +4,7 @@
 //! program `node`, whose harness they use.
 
 pub mod chromium;
-mod clients;
+pub mod clients;
 mod console;
 mod grpc;
 mod ldap;

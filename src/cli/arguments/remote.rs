@@ -22,4 +22,10 @@ pub(crate) struct RemoteOptions {
     /// Also trust the certificates in this PEM file
     #[arg(long, requires = "admin", value_name = "FILE", value_hint = ValueHint::FilePath, help_heading = REMOTE)]
     pub ca_cert: Option<String>,
+    /// Present the certificate in this PEM file
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, help_heading = REMOTE)]
+    pub client_cert: Option<String>,
+    /// Its key, if that is in another file
+    #[arg(long, requires = "client_cert", value_name = "FILE", value_hint = ValueHint::FilePath, help_heading = REMOTE)]
+    pub client_key: Option<String>,
 }

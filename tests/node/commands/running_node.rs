@@ -1,14 +1,17 @@
 //! The commands that send requests or signals to a running node: how they find it, and which token they send.
 
 use std::io::{BufRead, BufReader};
+use std::net::TcpListener;
 use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 
 use crate::commands::command::check;
+use crate::counterparts::clients::program::certificate;
 use crate::harness::backend::Backend;
 use crate::harness::fleet::Fleet;
 use crate::harness::process::{Node, START_LIMIT, free_address, program};
+use crate::harness::signal::Signal;
 
 const NO_SETTINGS: [(&str, &str); 0] = [];
 const TOKEN: &str = "token-of-this-node";
@@ -64,6 +67,37 @@ fn a_remote_node_is_reached_with_tls_and_a_token() {
 }
 
 #[test]
+fn the_prefix_and_a_client_certificate_reach_an_admin_api_that_has_only_tls() {
+    let (folder, tls) = (tempfile::tempdir().unwrap(), free_address());
+    let file = |name: &str, text: String| {
+        std::fs::write(folder.path().join(name), text).unwrap();
+        folder.path().join(name).display().to_string()
+    };
+    let [(trusted, key), (other, other_key)] = ["ann", "stranger"].map(certificate);
+    let (certificate, key_file) = (file("ann.pem", trusted.clone()), file("ann.key", key.clone()));
+    let (both, stranger) = (file("both.pem", trusted.clone() + &key), file("stranger.pem", other + &other_key));
+    let node = Node::started([
+        ("admin_listen", format!("{tls} ssl")),
+        ("nginx_admin_ssl_verify_client", "on".to_owned()),
+        ("nginx_admin_ssl_client_certificate", trusted),
+    ]);
+    let local = format!("top -p {}", node.prefix().display());
+    let server = node.prefix().join("ssl/admin-default.crt");
+    let remote = format!("top --admin https://localhost:{} --ca-cert {}", tls.port(), server.display());
+    for (words, status, expected) in [
+        (format!("{local} --client-cert {certificate} --client-key {key_file}"), 0, "ROUTE"),
+        (format!("{remote} --client-cert {both}"), 0, "ROUTE"),
+        (local.clone(), 1, "--client-cert"),
+        (format!("{remote} --client-cert {stranger}"), 1, "--client-cert"),
+        (format!("{local} --client-cert {certificate}"), 1, "--client-key"),
+        (format!("top --admin http://{tls} --client-cert {both}"), 1, "needs a URL with https"),
+    ] {
+        let (found, out, err) = run_without_settings(&words);
+        assert!(found == Some(status) && (out.clone() + &err).contains(expected), "{words}: {out}{err}");
+    }
+}
+
+#[test]
 fn the_token_of_the_settings_reaches_a_url_only_on_request() {
     let (node, server) = (Node::new([("admin_token", TOKEN)]), Backend::responding_ok());
     let words = format!("cluster status --admin {}/admin-api/", server.url());
@@ -94,7 +128,8 @@ fn tail_warns_of_an_unknown_route_and_ends_with_its_reader_or_its_node() {
     let mut node = Node::started(NO_SETTINGS);
     let tail = |words: &str| node.command(words).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let (mut misspelt, mut all) = (tail("tail --route ordres"), tail("tail --json"));
-    let warning = BufReader::new(misspelt.stderr.take().unwrap()).lines().next().unwrap().unwrap();
+    let mut errors = BufReader::new(misspelt.stderr.take().unwrap()).lines().map(Result::unwrap);
+    let warning = errors.next().unwrap();
     assert!(warning.contains("there is no route 'ordres'"), "{warning}");
     let stdout = all.stdout.take().unwrap();
     let reader = std::thread::spawn(move || BufReader::new(stdout).lines().next().unwrap().unwrap());
@@ -109,7 +144,9 @@ fn tail_warns_of_an_unknown_route_and_ends_with_its_reader_or_its_node() {
     check(&node, "top --route ordres", 1, "", "there is no route 'ordres'");
     node.kill();
     node.wait_for("tail does not end", START_LIMIT, |_| misspelt.try_wait().unwrap().is_some());
-    misspelt.wait().unwrap();
+    let last = errors.next().unwrap();
+    assert!(last.starts_with(&format!("Error: the node at http://{} ", node.admin)), "{last}");
+    assert_eq!(misspelt.wait().unwrap().code(), Some(1));
 }
 
 #[test]
@@ -135,10 +172,29 @@ fn restart_replaces_the_node_unless_the_new_one_could_not_start() {
     let mut node = Node::started(NO_SETTINGS);
     let refused = node.command("restart").env("KONG_SSL_CERT", "no.pem").env("KONG_SSL_CERT_KEY", "no.key").output();
     assert_eq!(refused.unwrap().status.code(), Some(1));
+    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = taken.local_addr().unwrap().to_string();
+    let refused = node.command("restart").env("KONG_STREAM_LISTEN", &address).output().unwrap();
+    let error = String::from_utf8(refused.stderr).unwrap();
+    assert!(error.contains(&format!("stream_listen: cannot listen on {address}: address already in use")), "{error}");
     check(&node, "health", 0, "is healthy", "");
     let mut second = node.command("restart").stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
     assert_eq!(node.wait_for_exit(START_LIMIT), Some(0));
     node.wait_ready(START_LIMIT);
     check(&node, "quit --wait=1", 0, "Tidegate stopped", "");
     assert_eq!(second.wait().unwrap().code(), Some(0));
+}
+
+/// Otherwise `restart` could find the store or a port still in use, with both nodes gone.
+#[test]
+fn the_prefix_is_free_only_when_the_process_has_ended() {
+    let mut node = Node::started([("database", "embedded")]);
+    let path = node.prefix().join("pids/tidegate.pid");
+    let command_line = format!("/proc/{}/cmdline", std::fs::read_to_string(&path).unwrap().trim());
+    let lock = std::fs::File::open(path).unwrap();
+    assert!(!std::fs::read(&command_line).unwrap().is_empty());
+    node.signal(Signal::TERM);
+    lock.lock().unwrap();
+    assert_eq!(std::fs::read(&command_line).unwrap(), b"", "the process still has its memory");
+    assert_eq!(node.wait_for_exit(START_LIMIT), Some(0));
 }
