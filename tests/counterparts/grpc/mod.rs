@@ -12,7 +12,7 @@ use crate::counterparts::clients::program::built;
 use crate::counterparts::python;
 use crate::harness::process::{Node, free_address};
 
-const SCRIPT: &str = "grpc_peers.py";
+const SCRIPT: &str = "grpc/peers.py";
 /// Maximum time until a condition holds.
 const WAIT_MAX: Duration = Duration::from_secs(120);
 
