@@ -89,7 +89,9 @@ async fn read_line<S: AsyncRead + Unpin>(stream: &mut S, start: &[u8]) -> io::Re
         [family @ ("TCP4" | "TCP6"), source, destination, source_port, destination_port] => {
             let ip = |text: &str| text.parse().ok().filter(|ip: &IpAddr| ip.is_ipv4() == (family == "TCP4"));
             let ips = ip(source).zip(ip(destination));
-            let ports = source_port.parse::<u16>().ok().zip(destination_port.parse::<u16>().ok());
+            // The specification allows no sign and no leading zero.
+            let port = |text: &str| text.parse::<u16>().ok().filter(|_| text == "0" || !text.starts_with(['+', '0']));
+            let ports = port(source_port).zip(port(destination_port));
             let (ips, ports) = ips.zip(ports).ok_or_else(invalid_header)?;
             Ok(Some(ProxiedAddresses::new(ips.into(), ports.into())))
         }
@@ -99,19 +101,20 @@ async fn read_line<S: AsyncRead + Unpin>(stream: &mut S, start: &[u8]) -> io::Re
 
 /// Reads the rest of a version 2 header, which is binary.
 async fn read_block<S: AsyncRead + Unpin>(stream: &mut S) -> io::Result<Option<ProxiedAddresses>> {
-    let (command, family) = (stream.read_u8().await?, stream.read_u8().await?);
+    let (command, protocol) = (stream.read_u8().await?, stream.read_u8().await?);
     let length = usize::from(stream.read_u16().await?);
     if length > BLOCK_BYTES_MAX {
         return Err(invalid_header());
     }
     let mut block = vec![0; length];
     stream.read_exact(&mut block).await?;
-    match (command, family >> 4) {
-        // Command LOCAL: a connection of the load balancer itself, such as a health check.
-        (0x20, _) => Ok(None),
-        (0x21, 1) => addresses_in::<4>(&block).map(Some),
-        (0x21, 2) => addresses_in::<16>(&block).map(Some),
-        (0x21, _) => Ok(None),
+    match (command, protocol >> 4, protocol & 0xf) {
+        // Command LOCAL: a connection of the load balancer itself, such as a health check. Its protocol is ignored.
+        (0x20, _, _) => Ok(None),
+        (0x21, 1, 1 | 2) => addresses_in::<4>(&block).map(Some),
+        (0x21, 2, 1 | 2) => addresses_in::<16>(&block).map(Some),
+        // A Unix socket, or an unspecified family or transport.
+        (0x21, 0..=3, 0..=2) => Ok(None),
         _ => Err(invalid_header()),
     }
 }
@@ -170,6 +173,8 @@ mod tests {
         let v6 = [[0x20, 1, 0xd, 0xb8, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1], [0; 16]].concat();
         check(&block(0x21, 0x21, &[&v6[..], &[1, 2, 0, 80]].concat()), Some(Some("2001:db8::1"))).await;
         check(&block(0x20, 0, &[]), Some(None)).await;
+        check(&block(0x21, 0, &[]), Some(None)).await;
+        check(&block(0x21, 0x10, &[1; 12]), Some(None)).await;
         check(&block(0x21, 0x31, &[0; 216]), Some(None)).await;
     }
 
@@ -191,7 +196,12 @@ mod tests {
         check(b"PROXY TCP4 ::1 10.0.0.1 1 2\r\n", None).await;
         check(format!("PROXY TCP4 {}\r\n", "1".repeat(200)).as_bytes(), None).await;
         check(b"PROXY ", None).await;
-        check(&block(0x31, 0x11, &[0; 12]), None).await;
+        check(b"PROXY TCP4 192.0.2.1 10.0.0.1 +1 2\r\n", None).await;
+        check(b"PROXY TCP4 192.0.2.1 10.0.0.1 1 02\r\n", None).await;
+        for (command, protocol) in [(0x31, 0x11), (0x22, 0x11), (0x21, 0x41), (0x21, 0x71), (0x21, 0x13), (0x21, 0x07)]
+        {
+            check(&block(command, protocol, &[0; 216]), None).await;
+        }
         check(&block(0x21, 0x11, &[0; 3]), None).await;
         check(&block(0x21, 0x11, &[0; 3000]), None).await;
     }
