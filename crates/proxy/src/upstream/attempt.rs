@@ -34,8 +34,10 @@ use crate::upstream::retry::{FailedTry, RetryDecision, TryProgress, decide_retry
 use crate::upstream::spooled_body::{SpoolReader, SpooledBody};
 use crate::upstream::upload::{Upload, UploadBody};
 
-/// Maximum number of HTTP/2 connections that one try uses, if each ends before it has processed the request.
-const HTTP2_CONNECTIONS_MAX: u32 = 3;
+/// Maximum number of HTTP/2 connections that one try uses.
+const HTTP2_CONNECTIONS_MAX: u32 = 20;
+/// Maximum number of those connections that break, or leave out even their first request.
+const HTTP2_LOSSES_MAX: u32 = 3;
 /// Interval at which a waiting try looks whether its address has gone silent.
 const SILENCE_POLL: Duration = Duration::from_millis(250);
 
@@ -224,19 +226,24 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
     }
 
     /// Sends the request over a stream of a shared connection, and again if that ends before it has processed it.
+    ///
+    /// Servers end a connection after a number of requests that they do not announce, and leave out the later ones.
+    /// That is no failure. Such a request next takes a connection with at most half as many requests before it, so it
+    /// is the first one after a few rounds, however many compete.
     pub async fn run_http2<B: BodySource>(
         &mut self,
         http2: &Http2Request<'_>,
         source: &mut B,
     ) -> Result<(Box<ResponseHead>, Download, Instant), TryError> {
-        let (key, mut connections) = (self.key(), 0);
+        let (key, mut connections, mut losses, mut position_max) = (self.key(), 0, 0, u64::MAX);
         loop {
             connections += 1;
-            let (lease, reused) = match self.connector.http2_pool.lease(&key) {
+            let (lease, reused) = match self.connector.http2_pool.lease(&key, position_max) {
                 Some(lease) if !lease.is_opening() => (lease, true),
                 opening => {
                     let began = Instant::now();
-                    let lease = Box::pin(self.wait_for_stream(&key, opening, http2.deadline(), source)).await;
+                    let lease =
+                        Box::pin(self.wait_for_stream((&key, position_max), opening, http2.deadline(), source)).await;
                     self.connecting = Some((began.into_std(), Instant::now().into_std()));
                     (lease?, false)
                 }
@@ -247,14 +254,20 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
                 (None, RequestBody::Buffered(slices)) => (OutgoingBody::whole(slices), false),
                 (None, RequestBody::Length | RequestBody::Chunked) => (http2.streamed.take().unwrap_or_default(), true),
             };
-            let request = (http2, self.selected.host(self.request.host), body);
+            let (request, position) = ((http2, self.selected.host(self.request.host), body), lease.take_position());
             let StreamError { error, is_connection_gone, body } =
                 match stream::exchange(lease, request, source, self.origin.timeouts, self.deadline).await {
                     Ok((head, download)) => return Ok((head, Download(Transfer::Http2(download)), Instant::now())),
                     Err(error) => error,
                 };
-            let is_blameless = reused || error.progress == TryProgress::NothingSent;
-            let may_reconnect = is_connection_gone && is_blameless && connections < HTTP2_CONNECTIONS_MAX;
+            let is_left_out = error.progress == TryProgress::NothingSent;
+            if is_left_out && position > 0 {
+                position_max = position / 2;
+            } else {
+                losses += 1;
+            }
+            let has_rounds_left = connections < HTTP2_CONNECTIONS_MAX && losses < HTTP2_LOSSES_MAX;
+            let may_reconnect = is_connection_gone && (reused || is_left_out) && has_rounds_left;
             let try_error = try_error(error, may_reconnect, !is_streamed || body.is_some());
             http2.streamed.set(body);
             if !self.reconnects_after(&try_error) {
@@ -266,7 +279,7 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
     /// Waits until an HTTP/2 connection can take another stream. Opens a new connection if all are full.
     async fn wait_for_stream<B: BodySource>(
         &self,
-        key: &ConnectionKey,
+        (key, position_max): (&ConnectionKey, u64),
         mut lease: Option<StreamLease>,
         call_deadline: Option<Instant>,
         source: &mut B,
@@ -281,7 +294,7 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
             let opened = self.unless_disconnected(source, timeout_at(until, waiting.opened())).await?;
             match opened.map_err(|_| ConnectError::timed_out())?? {
                 Some(lease) => return Ok(lease),
-                None => lease = pool.lease(key),
+                None => lease = pool.lease(key, position_max),
             }
         }
     }

@@ -21,6 +21,10 @@ pub(super) struct SharedConnection {
     opened: Notify,
     /// Number of leases.
     streams: Cell<usize>,
+    /// Number of leases so far, including those that have ended.
+    pub(super) leases: Cell<u64>,
+    /// Number of requests that were sent.
+    sent: Cell<u64>,
     /// Number of leases that the connection accepts now. An assumption until it is open.
     pub(super) streams_max: Cell<usize>,
     /// Number of further requests that the connection accepts. At 0 it closes after its last stream.
@@ -49,6 +53,8 @@ impl SharedConnection {
             state: RefCell::new(State::Opening),
             opened: Notify::new(),
             streams: Cell::new(0),
+            leases: Cell::new(0),
+            sent: Cell::new(0),
             streams_max: Cell::new(streams_max),
             requests_left: Cell::new(requests_max),
             has_request: Cell::new(false),
@@ -69,6 +75,7 @@ impl SharedConnection {
     pub(super) fn lease(self: &Rc<Self>) -> StreamLease {
         self.streams.set(self.streams() + 1);
         self.requests_left.set(self.requests_left.get().saturating_sub(1));
+        self.leases.set(self.leases.get() + 1);
         StreamLease(Rc::clone(self))
     }
 
@@ -115,6 +122,11 @@ impl SharedConnection {
 }
 
 impl StreamLease {
+    /// Counts the request as sent, and returns the number of those before it.
+    pub(in crate::upstream) fn take_position(&self) -> u64 {
+        self.0.sent.replace(self.0.sent.get() + 1)
+    }
+
     pub(in crate::upstream) fn is_opening(&self) -> bool {
         self.0.is_opening()
     }

@@ -52,10 +52,11 @@ impl Http2Pool {
     }
 
     /// Returns a place on a connection that is open or being opened; `None` if all are full. A connection with a
-    /// widened window is the last choice, so that it expires and returns its budget.
-    pub(in crate::upstream) fn lease(&self, key: &ConnectionKey) -> Option<StreamLease> {
+    /// widened window is the last choice, so that it expires and returns its budget. `position_max`: the maximum number
+    /// of requests that the connection has had.
+    pub(in crate::upstream) fn lease(&self, key: &ConnectionKey, position_max: u64) -> Option<StreamLease> {
         let connections = self.connections.borrow();
-        let with_room = connections.get(key)?.iter().filter(|connection| connection.has_room());
+        let with_room = connections.get(key)?.iter().filter(|it| it.has_room() && it.leases.get() <= position_max);
         let is_widened =
             |connection: &&Rc<SharedConnection>| connection.window.stream_bytes() > STREAM_WINDOW_BYTES as usize;
         with_room.min_by_key(is_widened).map(SharedConnection::lease)
