@@ -177,6 +177,7 @@ impl ListenerResources {
         }
         Ok(Some(StreamOptions {
             listen,
+            application_protocols: streams.application_protocols.clone(),
             proxy_protocol: streams.proxy_protocol,
             trusted_certificates: streams.trusted_certificates.clone(),
             upstream_tls: UpstreamTlsDefaults {

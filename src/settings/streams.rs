@@ -22,6 +22,8 @@ const KEEPALIVE_MAX: Duration = Duration::from_secs(32_767);
 #[derive(Clone, Debug)]
 pub(crate) struct StreamSettings {
     pub listen: Vec<StreamEntry>,
+    /// The application protocols (ALPN) of the listeners with TLS.
+    pub application_protocols: Vec<Vec<u8>>,
     /// The header for services without the tag `proxy-protocol`.
     pub proxy_protocol: ProxyProtocol,
     /// PEM files with CA certificates that are trusted in addition to the system's.
@@ -54,8 +56,10 @@ impl StreamSettings {
         let (access_log, format_name) = log_target::read(reader, "proxy_stream_access_log", prefix);
         let log_format = log_format(reader.text("nginx_stream_log_format"), format_name.as_deref().unwrap_or("basic"));
         let sends_header = reader.flag("nginx_sproxy_proxy_protocol");
+        let names = "names of protocols with at most 255 bytes each, such as 'h2 http/1.1'";
         Some(Self {
             listen,
+            application_protocols: reader.parsed("nginx_sproxy_ssl_alpn", names, protocol_names).unwrap_or_default(),
             proxy_protocol: if sends_header { ProxyProtocol::V1 } else { ProxyProtocol::Off },
             trusted_certificates: reader.trusted_bundles(Some("nginx_sproxy_proxy_ssl_trusted_certificate")),
             upstream_tls: UpstreamTlsDefaults {
@@ -134,6 +138,12 @@ fn keepalive(value: &str) -> Option<TcpKeepalive> {
         keepalive = keepalive.with_retries(count.parse().ok().filter(|count| (1..=127).contains(count))?);
     }
     Some(keepalive)
+}
+
+/// Parses a list of application protocols, which nginx separates by spaces.
+fn protocol_names(text: &str) -> Option<Vec<Vec<u8>>> {
+    let names = text.split([' ', '\t', ',', '"', '\'']).filter(|name| !name.is_empty());
+    names.map(|name| (name.len() <= usize::from(u8::MAX)).then(|| name.into())).collect()
 }
 
 /// Returns the format with this name: a predefined one, or the one that `nginx_stream_log_format` defines.

@@ -134,6 +134,7 @@ pub static PROPERTIES: &[Property] = &[
     supported("stream_listen", ValueType::List, "off"),
     supported("proxy_stream_access_log", ValueType::Text, "/dev/stdout"),
     supported("nginx_stream_log_format", ValueType::Text, ""),
+    supported("nginx_sproxy_ssl_alpn", ValueType::Text, ""),
     supported("nginx_sproxy_proxy_protocol", ValueType::Flag, "off"),
     supported("nginx_sproxy_proxy_ssl_verify", ValueType::Flag, "off"),
     supported("nginx_sproxy_proxy_ssl_verify_depth", ValueType::Number, "1"),

@@ -321,6 +321,13 @@ fn directives_that_restrict_access_prevent_the_start() {
 }
 
 #[test]
+fn application_protocols_of_streams_are_a_list_of_short_names() {
+    let line = |value: &str| format!("stream_listen = 127.0.0.1:1 ssl\nnginx_stream_ssl_alpn = {value}");
+    assert_eq!(load(&line("h2 \"http/1.1\"")).streams.unwrap().application_protocols, [&b"h2"[..], b"http/1.1"]);
+    assert!(problems(&line(&"a".repeat(256)), &[]).contains("at most 255 bytes"));
+}
+
+#[test]
 fn directives_that_shield_a_service_or_a_client_prevent_the_start() {
     for context in ["http", "proxy", "location"] {
         for directive in [

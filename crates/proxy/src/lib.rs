@@ -180,11 +180,12 @@ fn bind_all(
         by_worker.iter_mut().zip(sockets).for_each(|(worker, socket)| worker.http.push((socket, config.clone())));
         addresses.push(bound);
     }
+    let protocols = streams.map_or(&[][..], |streams| &streams.application_protocols);
     for stream in streams.iter().flat_map(|streams| &streams.listen) {
         let sockets = StreamSocket::open(stream, workers)?;
         let bound = sockets.first().map_or(Ok(stream.address.socket), StreamSocket::local_addr)?;
         let config = listener_config(options, live, &stream.address, bound.port())?;
-        let listener = StreamListener::new(config.port, config.tls, config.proxy_protocol);
+        let listener = StreamListener::new(config.port, config.tls, protocols, config.proxy_protocol);
         by_worker.iter_mut().zip(sockets).for_each(|(worker, socket)| worker.streams.push((socket, listener.clone())));
     }
     Ok((by_worker, addresses))

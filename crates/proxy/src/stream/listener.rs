@@ -28,14 +28,18 @@ pub(crate) struct StreamListener {
 }
 
 impl StreamListener {
-    /// `tls`: the configuration that an HTTP listener would have.
-    pub(crate) fn new(port: u16, tls: Option<Arc<ServerConfig>>, proxy_protocol: bool) -> Self {
-        // The protocol within TLS is unknown, and rustls refuses clients that offer none of the configured ones.
-        let without_alpn = |mut config: Arc<ServerConfig>| {
-            Arc::make_mut(&mut config).alpn_protocols.clear();
-            config
-        };
-        Self { port, tls: tls.map(without_alpn), proxy_protocol }
+    /// `tls`: the configuration that an HTTP listener would have. `protocols` replace its application protocols;
+    /// without any, those that a client offers are ignored.
+    pub(crate) fn new(
+        port: u16,
+        mut tls: Option<Arc<ServerConfig>>,
+        protocols: &[Vec<u8>],
+        proxy_protocol: bool,
+    ) -> Self {
+        if let Some(config) = &mut tls {
+            Arc::make_mut(config).alpn_protocols = protocols.to_vec();
+        }
+        Self { port, tls, proxy_protocol }
     }
 }
 

@@ -12,6 +12,8 @@ use crate::upstream::options::UpstreamTlsDefaults;
 /// Options of a node that has listeners for streams.
 pub struct StreamOptions {
     pub listen: Vec<StreamAddress>,
+    /// The application protocols (ALPN) that listeners with TLS select from, the preferred one first.
+    pub application_protocols: Vec<Vec<u8>>,
     /// The header for services without the tag `proxy-protocol`.
     pub proxy_protocol: ProxyProtocol,
     /// PEM files with CA certificates that are trusted in addition to the system's.

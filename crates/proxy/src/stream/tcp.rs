@@ -54,12 +54,13 @@ async fn proxy(session: &mut StreamRecord, listener: StreamListener, mut socket:
     match hello.zip(listener.tls) {
         Some((hello, config)) if !dispatch.is_passthrough => {
             let mut client = Box::pin(end_tls(session, hello, config, socket)).await?;
-            forward(session, &dispatch, &mut *client, Vec::new()).await
+            let protocol = client.get_ref().1.alpn_protocol().map(<[u8]>::to_vec);
+            forward(session, &dispatch, (&mut *client, protocol.as_deref()), Vec::new()).await
         }
         hello => {
             let received = hello.map(|(hello, _)| hello.bytes).unwrap_or_default();
             session.upload.add_read(received.len());
-            forward(session, &dispatch, &mut socket, received).await
+            forward(session, &dispatch, (&mut socket, None), received).await
         }
     }
 }
@@ -102,11 +103,12 @@ async fn end_tls(
     Ok(client)
 }
 
-/// Connects to the service and relays. `received`: the bytes that were already read from the client.
+/// Connects to the service and relays. `received`: the bytes that were already read from the client. `protocol`:
+/// the application protocol that the client's handshake has selected.
 async fn forward(
     session: &StreamRecord,
     dispatch: &Dispatch,
-    client: &mut dyn RelaySide,
+    (client, protocol): (&mut dyn RelaySide, Option<&[u8]>),
     received: Vec<u8>,
 ) -> Result<(), Refused> {
     let (context, facts) = (&session.context, &session.facts);
@@ -116,6 +118,7 @@ async fn forward(
         preface: &addresses.header(dispatch.proxy_protocol),
         tls: (!dispatch.is_passthrough).then_some(&context.upstream_tls),
         server_name: facts.server_name.as_deref().filter(|_| dispatch.preserves_name),
+        protocol,
     };
     let mut tries = session.begin_tries(dispatch);
     session.open.change_held(0, received.capacity());

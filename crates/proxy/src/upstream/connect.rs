@@ -32,17 +32,7 @@ pub(super) async fn connect(
     key: &ConnectionKey,
     timeout: Duration,
 ) -> Result<UpstreamStream, ConnectError> {
-    connect_with_preface(tls, key, timeout, &[]).await
-}
-
-/// As `connect`, and sends `preface` before the TLS handshake.
-pub(super) async fn connect_with_preface(
-    tls: &TlsClientConfigs,
-    key: &ConnectionKey,
-    timeout: Duration,
-    preface: &[u8],
-) -> Result<UpstreamStream, ConnectError> {
-    within(timeout, open(tls, key, preface, None)).await
+    within(timeout, open(tls, key, &[], None)).await
 }
 
 /// Opens a connection for HTTP/2, without a time limit. With TLS, HTTP/2 is the only protocol that is offered (ALPN).
@@ -61,7 +51,8 @@ pub(super) async fn within<T>(
     }
 }
 
-async fn open(
+/// Opens a connection, without a time limit. Sends `preface` before the TLS handshake, which offers `protocol` (ALPN).
+pub(super) async fn open(
     tls: &TlsClientConfigs,
     key: &ConnectionKey,
     preface: &[u8],

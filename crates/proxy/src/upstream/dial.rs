@@ -16,7 +16,7 @@ use tidegate_core::plugin::trace::report::TryRecord;
 use tidegate_snapshot::affinity::TargetKey;
 use tokio::net::UdpSocket;
 
-use crate::upstream::connect::connect_with_preface;
+use crate::upstream::connect::{open, within};
 use crate::upstream::connection_count::UpstreamPermit;
 use crate::upstream::connection_key::ConnectionKey;
 use crate::upstream::connector::UpstreamConnector;
@@ -37,6 +37,8 @@ pub(crate) struct StreamConnection<'a> {
     pub tls: Option<&'a StreamTls>,
     /// Replaces the TLS server name of the target.
     pub server_name: Option<&'a str>,
+    /// The application protocol (ALPN) that a TLS handshake offers.
+    pub protocol: Option<&'a [u8]>,
 }
 
 /// The tries of one stream. The stream counts as open for its target and for the worker until this is dropped.
@@ -76,7 +78,7 @@ impl<'a> StreamTries<'a> {
         loop {
             let SelectedTarget { target, address } = self.begin().await?;
             let key = ConnectionKey { address, tls: wanted.tls.and_then(|_| target.tls_parameters(name.as_ref())) };
-            match connect_with_preface(configs, &key, self.origin.connect_timeout, wanted.preface).await {
+            match within(self.origin.connect_timeout, open(configs, &key, wanted.preface, wanted.protocol)).await {
                 Ok(stream) => {
                     self.succeed();
                     return Ok(stream);
