@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use tidegate_core::http1::parse_decimal;
 
 use crate::header_names::{GRPC_MESSAGE, GRPC_STATUS};
@@ -13,6 +15,18 @@ const TIMEOUT_UNITS: [(u8, u64); 6] =
 const SECOND: u64 = 1_000_000_000;
 /// The greatest number in `grpc-timeout`, which has at most eight digits.
 const TIMEOUT_NUMBER_MAX: u64 = 99_999_999;
+/// Maximum length in bytes of a text in `grpc-message`. Encoded, it stays far below the 8 KiB of metadata that clients
+/// accept.
+const MESSAGE_BYTES_MAX: usize = 1024;
+/// The ASCII characters that are percent-encoded in `grpc-message`.
+const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
+/// Kong's name of each status.
+#[rustfmt::skip]
+const STATUS_NAMES: [&str; 17] = [
+    "OK", "Canceled", "Unknown", "InvalidArgument", "DeadlineExceeded", "NotFound", "AlreadyExists", "PermissionDenied",
+    "ResourceExhausted", "FailedPrecondition", "Aborted", "OutOfRange", "Unimplemented", "Internal", "Unavailable",
+    "DataLoss", "Unauthenticated",
+];
 
 /// The result of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,6 +46,35 @@ impl GrpcStatus {
     pub fn of(fields: &HeaderMap) -> Option<Self> {
         let number = parse_decimal(fields.get(&GRPC_STATUS.header)?.as_bytes());
         Some(number.and_then(|number| u8::try_from(number).ok()).map_or(Self::UNKNOWN, Self))
+    }
+
+    /// Returns the status for a response of the gateway or a plugin. It is Kong's, except for 413 and 502, where it is
+    /// the one that gRPC's libraries use for a long message and an unreachable server.
+    pub fn for_http(status: StatusCode) -> Self {
+        Self(match status.as_u16() {
+            200..300 => 0,
+            401 => 16,
+            403 => 7,
+            404 => 5,
+            409 => 6,
+            413 | 429 => 8,
+            499 => 1,
+            400..500 => 3,
+            501 => 12,
+            502 | 503 => 14,
+            504 => 4,
+            500..600 => 13,
+            _ => 2,
+        })
+    }
+
+    pub fn name(self) -> &'static str {
+        STATUS_NAMES.get(usize::from(self.0)).unwrap_or(&"Unknown")
+    }
+
+    /// Returns the value of `grpc-status`.
+    pub fn value(self) -> HeaderValue {
+        u16::from(self.0).into()
     }
 
     /// Returns the HTTP status with the same meaning, according to `google.rpc.Code`.
@@ -55,7 +98,7 @@ impl GrpcStatus {
     /// Returns the fields that end a call with this status. `message` must be ASCII without `%`.
     pub fn fields(self, message: &'static str) -> HeaderMap {
         HeaderMap::from_iter([
-            (GRPC_STATUS.header.clone(), HeaderValue::from(u16::from(self.0))),
+            (GRPC_STATUS.header.clone(), self.value()),
             (GRPC_MESSAGE.header.clone(), HeaderValue::from_static(message)),
         ])
     }
@@ -63,8 +106,29 @@ impl GrpcStatus {
 
 /// Whether a message has the content type of gRPC itself, and not that of gRPC-Web.
 pub fn is_native(headers: &HeaderMap) -> bool {
-    let suffix = headers.get(CONTENT_TYPE).and_then(|stated| stated.as_bytes().strip_prefix(b"application/grpc"));
-    matches!(suffix, Some([] | [b'+' | b';', ..]))
+    matches!(type_suffix(headers), Some([] | [b'+' | b';' | b' ' | b'\t', ..]))
+}
+
+/// Whether a message has a content type of gRPC-Web.
+pub fn is_web(headers: &HeaderMap) -> bool {
+    type_suffix(headers).and_then(<[u8]>::first_chunk::<4>).is_some_and(|start| start.eq_ignore_ascii_case(b"-web"))
+}
+
+/// Whether a message has a content type of gRPC or gRPC-Web.
+pub fn has_grpc_type(headers: &HeaderMap) -> bool {
+    type_suffix(headers).is_some()
+}
+
+/// Returns what follows `application/grpc` in the content type.
+fn type_suffix(headers: &HeaderMap) -> Option<&[u8]> {
+    let (start, suffix) = headers.get(CONTENT_TYPE)?.as_bytes().split_first_chunk::<16>()?;
+    start.eq_ignore_ascii_case(b"application/grpc").then_some(suffix)
+}
+
+/// Returns the value of `grpc-message` for a text; `None` if that is empty.
+pub fn message_value(text: &str) -> Option<HeaderValue> {
+    let text = Some(text[..text.floor_char_boundary(MESSAGE_BYTES_MAX)].trim()).filter(|text| !text.is_empty())?;
+    HeaderValue::try_from(utf8_percent_encode(text, ESCAPED).to_string()).ok()
 }
 
 /// Whether the head of a response ends a call. Clients accept its status only if no DATA frame follows.
@@ -116,6 +180,7 @@ mod tests {
             ("application/grpc", true),
             ("application/grpc+proto", true),
             ("application/grpc; charset=utf-8", true),
+            ("Application/gRPC ;a=b", true),
             ("application/grpc-web+proto", false),
             ("text/plain", false),
         ];
@@ -123,6 +188,13 @@ mod tests {
             let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static(content_type))]);
             assert_eq!(is_native(&headers), expected, "{content_type}");
         }
+    }
+
+    #[test]
+    fn a_message_is_encoded_and_cut_between_characters() {
+        assert_eq!(message_value(" 100% ä\r\nx: y\n").unwrap(), "100%25 %C3%A4%0D%0Ax: y");
+        assert_eq!(message_value(&"€".repeat(1_000)).unwrap(), &"%E2%82%AC".repeat(341));
+        assert_eq!(message_value("\n"), None);
     }
 
     #[test]

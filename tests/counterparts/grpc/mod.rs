@@ -1,20 +1,16 @@
 //! gRPC through the gateway, with grpcio and grpc-go as clients and servers.
 
-use std::io::{BufRead, BufReader};
-use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::time::Duration;
+mod gateway;
+mod refusals;
+
+use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
-use tempfile::TempDir;
 
-use crate::counterparts::clients::program::built;
+use crate::counterparts::grpc::gateway::{Gateway, Server, WAIT_MAX, go_program, script};
 use crate::counterparts::python;
-use crate::harness::process::{Node, free_address};
-
-const SCRIPT: &str = "grpc/peers.py";
-/// Maximum time until a condition holds.
-const WAIT_MAX: Duration = Duration::from_secs(120);
+use crate::harness::process::free_address;
+use crate::harness::streams::add_route;
 
 #[test]
 fn grpcio_observes_the_same_as_without_a_gateway() {
@@ -48,6 +44,17 @@ fn grpcio_observes_the_same_as_without_a_gateway() {
     gateway.add_plugin("post-function", json!({"body_filter": ["ngx.arg[1] = ngx.arg[1]"]}));
     let arguments = [gateway.node.proxytls.to_string(), gateway.file("certificate.pem")];
     assert_eq!(calls(&[&arguments[0], &arguments[1]]), expected, "{}", gateway.node.log());
+}
+
+#[test]
+fn a_stream_with_tls_selects_the_protocol_that_grpcio_demands_on_both_sides() {
+    let Some(gateway) = Gateway::start() else { return };
+    let server = gateway.server();
+    for url in [format!("tcp://{}", server.address("grpc")), format!("tls://{}", server.address("grpcs"))] {
+        add_route(&gateway.node, "calls", "tls", gateway.stream, json!({"url": url}));
+        let arguments = ["secure", &gateway.stream.to_string(), &gateway.file("certificate.pem")];
+        assert_eq!(python::json_output(script().args(arguments)), "secure", "{url}");
+    }
 }
 
 #[test]
@@ -134,106 +141,10 @@ fn active_checks_call_the_health_service() {
 #[test]
 #[ignore = "building grpc-go takes minutes"]
 fn grpc_go_passes_its_interoperability_cases_and_loses_no_call_when_it_stops() {
-    let Some((program, gateway)) = built("grpc").zip(Gateway::start()) else { return };
-    let build = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/counterparts/go/build.sh");
-    assert!(Command::new(build).arg(program.parent().unwrap()).arg("grpc").status().unwrap().success());
+    let Some((program, gateway)) = go_program().zip(Gateway::start()) else { return };
     let servers = [(); 2].map(|()| free_address().to_string());
     gateway.balance(&servers, "grpc", json!({}));
     let output = Command::new(program).arg(gateway.node.proxy.to_string()).args(servers).output().unwrap();
     let (passed, errors) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success() && passed.lines().count() == 16, "passed:\n{passed}{errors}");
-}
-
-fn script() -> Command {
-    python::script(SCRIPT).unwrap()
-}
-
-/// A node, and a folder with its certificate.
-struct Gateway {
-    node: Node,
-    folder: TempDir,
-}
-
-/// A process of grpcio's server.
-struct Server {
-    process: Child,
-    ports: Value,
-}
-
-impl Gateway {
-    fn start() -> Option<Self> {
-        python::script(SCRIPT)?;
-        let mut gateway = Self { node: Node::new([("database", "embedded")]), folder: tempfile::tempdir().unwrap() };
-        let generated = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
-        for (setting, name, text) in [
-            ("ssl_cert", "certificate.pem", generated.cert.pem()),
-            ("ssl_cert_key", "key.pem", generated.signing_key.serialize_pem()),
-        ] {
-            std::fs::write(gateway.file(name), text).unwrap();
-            gateway.node.change_setting(setting, &gateway.file(name));
-        }
-        gateway.node.start();
-        gateway.node.wait_ready(WAIT_MAX);
-        Some(gateway)
-    }
-
-    fn file(&self, name: &str) -> String {
-        self.folder.path().join(name).display().to_string()
-    }
-
-    fn server(&self) -> Server {
-        let mut command = script();
-        command.args(["serve", &self.file("certificate.pem"), &self.file("key.pem")]);
-        let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-        let line = BufReader::new(process.stdout.take().unwrap()).lines().next().unwrap().unwrap();
-        Server { process, ports: serde_json::from_str(&line).unwrap() }
-    }
-
-    /// Sends all calls to this service.
-    fn route_to(&self, service: Value) {
-        self.node.admin_ok("PUT", "/services/calls", &service);
-        let route = json!({"protocols": ["grpc", "grpcs"], "paths": ["/"]});
-        self.node.admin_ok("PUT", "/services/calls/routes/calls", &route);
-    }
-
-    /// Sends all calls to an upstream with these targets.
-    fn balance(&self, targets: &[String], protocol: &str, healthchecks: Value) {
-        let name = format!("{protocol}.test");
-        self.node.admin_ok("POST", "/upstreams", &json!({"name": name, "healthchecks": healthchecks}));
-        for target in targets {
-            self.node.admin_ok("POST", &format!("/upstreams/{name}/targets"), &json!({"target": target}));
-        }
-        self.route_to(json!({"protocol": protocol, "host": name}));
-    }
-
-    fn add_plugin(&self, name: &str, config: Value) {
-        self.node.admin_ok("POST", "/services/calls/plugins", &json!({"name": name, "config": config}));
-    }
-
-    /// Returns the response of a unary call, or its status and details.
-    fn call(&self, arguments: &[&str]) -> Value {
-        python::json_output(script().args(["call", &self.node.proxy.to_string()]).args(arguments))
-    }
-
-    fn wait_for_further_calls(&mut self, calls: u64) {
-        let count = |node: &Node| {
-            let traffic = node.admin_ok("GET", "/cluster/traffic?window=900", &Value::Null);
-            traffic["data"][0]["requests"].as_u64().unwrap_or(0)
-        };
-        let before = count(&self.node);
-        self.node.wait_for("too few calls", WAIT_MAX, |node| count(node) >= before + calls);
-    }
-}
-
-impl Server {
-    fn address(&self, protocol: &str) -> String {
-        format!("127.0.0.1:{}", self.ports[protocol])
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
 }

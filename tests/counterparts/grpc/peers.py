@@ -4,6 +4,8 @@ serve CERTIFICATE KEY      prints its ports; stops gracefully at the end of its 
 calls ADDRESS [AUTHORITY]  prints what a client observes in each case
 load ADDRESS               calls until the end of its input; prints the numbers of calls by server or error
 call ADDRESS METHOD TEXT [NAME VALUE]...  prints the result of one unary call
+outcomes ADDRESS CASE...   prints the status and the message of a call for each value of the header x-case
+secure ADDRESS AUTHORITY   prints the result of one unary call by TLS
 """
 
 import asyncio
@@ -228,5 +230,18 @@ async def call(address, method, text, *metadata):
         print(json.dumps(result.decode() if isinstance(result, bytes) else result))
 
 
+async def outcomes(address: str, *names: str) -> None:
+    async with open_channel(address) as channel:
+        started = {name: Cases(channel).unary("echo", b"hi", metadata=[("x-case", name)]) for name in names}
+        codes = {name: (await call.code()).value[0] for name, call in started.items()}
+        print(json.dumps({name: [code, await started[name].details()] for name, code in codes.items()}))
+
+
+async def secure(address: str, authority: str) -> None:
+    async with open_channel(address, authority) as channel:
+        print(json.dumps((await Cases(channel).unary("echo", b"secure")).decode()))
+
+
 if __name__ == "__main__":
-    asyncio.run({"serve": serve, "calls": calls, "load": load, "call": call}[sys.argv[1]](*sys.argv[2:]))
+    commands = {command.__name__: command for command in [serve, calls, load, call, outcomes, secure]}
+    asyncio.run(commands[sys.argv[1]](*sys.argv[2:]))

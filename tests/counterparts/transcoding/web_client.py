@@ -81,5 +81,6 @@ with serving(admin, {"paths": ["/web"]}, "grpc-web", config), sync_playwright() 
     check_json()
     write(admin, "/routes/grpc-web/plugins", {"name": "key-auth", "config": {"run_on_preflight": False}})
     for call in callers.values():
-        same([code for code, _ in call("Echo")["errors"]], [16])
+        same(call("Echo")["errors"], [[16, "No API key found in request"]])
+        same(call("Repeat")["errors"], [[16, "No API key found in request"]])
 print("true")

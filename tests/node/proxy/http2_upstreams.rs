@@ -16,6 +16,7 @@ use crate::harness::http2_frames::{
     frame, request,
 };
 use crate::harness::process::Node;
+use crate::scenario::client::Client;
 
 const WAIT_MAX: Duration = Duration::from_secs(120);
 const PING: u8 = 6;
@@ -195,6 +196,31 @@ fn only_requests_that_were_not_processed_are_repeated() {
 }
 
 #[test]
+fn connections_that_end_after_a_few_requests_cost_no_retry() {
+    const CLIENTS: usize = 40;
+    let node = one_worker();
+    add_upstream(&node, ("brief", "http", 60_000), 100, |peer| {
+        // All requests compete from the start.
+        for _ in 0..if peer.number == 0 { CLIENTS } else { 1 } {
+            peer.next(HEADERS)?;
+        }
+        peer.send(&[frame(GOAWAY, 0, 0, &[0, 0, 0, 1, 0, 0, 0, 0])])?;
+        peer.respond(1, b"served")
+    });
+    node.admin_ok("PATCH", "/services/brief", &json!({"retries": 0}));
+    for response in [(); CLIENTS].map(|()| begin(&node, "brief", b"hello")).map(finish) {
+        assert!(response.contains("served"), "{response}");
+    }
+
+    // A server that processes nothing gets a bounded number of connections.
+    let refuse = |peer: &mut Peer| peer.next(HEADERS).and_then(|_| peer.send(&[frame(GOAWAY, 0, 0, &[0; 8])]));
+    let connections = add_upstream(&node, ("closed", "http", 60_000), 100, refuse);
+    node.admin_ok("PATCH", "/services/closed", &json!({"retries": 0}));
+    check(&node, "closed", "HTTP/1.1 502");
+    assert_eq!(connections.load(SeqCst), 3);
+}
+
+#[test]
 fn a_response_that_asks_for_a_replay_is_an_error() {
     let node = one_worker();
     add_upstream(&node, ("replay", "http", 60_000), 1, |peer| {
@@ -211,14 +237,38 @@ fn a_call_that_breaks_off_ends_with_a_status() {
         let (stream, _) = peer.next(DATA)?;
         peer.send(&[reset(stream, CANCEL)])?;
         let (stream, _) = peer.next(DATA)?;
+        peer.send(&[reset(stream, INTERNAL_ERROR)])?;
+        let (stream, _) = peer.next(DATA)?;
         peer.send(&[head(stream), frame(DATA, 0, stream, b"first"), reset(stream, INTERNAL_ERROR)])?;
         let (stream, _) = peer.next(DATA)?;
         peer.send(&[head(stream), frame(DATA, 0, stream, b"first")])?;
         peer.frames.stream.shutdown(std::net::Shutdown::Write)
     });
     check(&node, "broken", "Grpc-Status: 1\r\n");
+    // Not `UNAVAILABLE`, because the server may have processed the call.
+    let web = [("Content-Type".to_owned(), "application/grpc-web".to_owned())];
+    let response = Client::new(node.proxy, false).request("POST", "/broken", &web, b"hello", WAIT_MAX).unwrap();
+    assert_eq!((response.status, response.header("grpc-status")), (200, Some("13")));
     check(&node, "broken", "first\r\n0\r\ngrpc-status: 13\r\n");
     check(&node, "broken", "first\r\n0\r\ngrpc-status: 14\r\n");
+}
+
+#[test]
+fn a_call_that_exceeds_the_size_limit_after_its_response_began_ends_with_a_status() {
+    let node = one_worker();
+    add_upstream(&node, ("chat", "grpc", 60_000), 9, |peer| {
+        peer.next(DATA).and_then(|(stream, body)| peer.send(&[head(stream), frame(DATA, 0, stream, &body)]))
+    });
+    let config = json!({"allowed_payload_size": 8, "size_unit": "bytes"});
+    node.admin_ok("POST", "/plugins", &json!({"name": "request-size-limiting", "config": config}));
+    let mut client = TcpStream::connect(node.proxy).unwrap();
+    client.set_read_timeout(Some(WAIT_MAX)).unwrap();
+    let head = "POST /chat HTTP/1.1\r\nHost: a\r\nConnection: TE\r\nTE: trailers\r\nTransfer-Encoding: chunked\r\n\r\n";
+    client.write_all(format!("{head}5\r\nhello\r\n").as_bytes()).unwrap();
+    client.read_exact(&mut [0]).unwrap();
+    client.write_all(b"5\r\nagain\r\n").unwrap();
+    let response = finish(client);
+    assert!(response.contains("hello\r\n0\r\ngrpc-status: 8\r\n"), "{response}");
 }
 
 #[test]

@@ -6,3 +6,4 @@ pub mod header_config;
 pub(crate) mod json_object;
 pub mod lenient_base64;
 pub(crate) mod request_headers;
+pub mod response_text;

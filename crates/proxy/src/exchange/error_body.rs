@@ -27,11 +27,6 @@ pub enum ErrorFormat {
     Grpc,
 }
 
-/// Whether the content type of a request is gRPC.
-pub fn is_grpc(headers: &HeaderMap) -> bool {
-    headers.get(CONTENT_TYPE).is_some_and(|stated| stated.as_bytes().starts_with(b"application/grpc"))
-}
-
 impl ErrorFormat {
     /// Returns the format for an error. `request`: the request's headers; `default_type`: media type for
     /// `ErrorSource::Server` if the request has neither `Accept` nor `Content-Type`.

@@ -14,8 +14,8 @@ use tidegate_core::plugin::trace::report::ExchangeClock;
 use uuid::Uuid;
 
 use crate::exchange::connection::ClientConnection;
-use crate::exchange::error_body;
 use crate::exchange::request::request_id::RequestId;
+use crate::grpc;
 use crate::header_names::DEBUG;
 
 /// The fixed properties of one exchange.
@@ -58,7 +58,7 @@ impl ExchangeFacts {
             is_peer_trusted: worker.real_ip.trusts(connection.peer_ip),
             fields,
             sends_debug_headers: worker.options.allow_debug_header && head.fields().has(&DEBUG.header),
-            is_grpc: head.version == Version::HTTP_2 && error_body::is_grpc(head.header_map()),
+            is_grpc: head.version == Version::HTTP_2 && grpc::has_grpc_type(head.header_map()),
             external_consumers: ExternalConsumers::default(),
             connection,
         }

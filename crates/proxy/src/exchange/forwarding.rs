@@ -25,6 +25,7 @@ use crate::exchange::request::admission::RequestHost;
 use crate::exchange::request::fly_proxy;
 use crate::exchange::request::forwarded::{ForwardedHeaders, passed_fields};
 use crate::exchange::spooling::spool_body;
+use crate::grpc::GrpcStatus;
 use crate::io::scratch::Scratch;
 use crate::upstream::failure::UpstreamFailure;
 use crate::upstream::http2::request::{GrpcCall, Http2Head, Http2Request};
@@ -211,7 +212,13 @@ pub(super) async fn forward<C: ClientExchange>(
     .await;
     scratch.output.clear();
     client.return_scratch(scratch);
-    let mut response = outcome.map_err(into_early_end)?;
+    let mut response = outcome.map_err(|failure| match into_early_end(failure) {
+        // Not `UNAVAILABLE`, which tells clients to repeat the call.
+        EarlyEnd::Respond(local) if http2.as_ref().is_some_and(|request| request.is_call_reset.get()) => {
+            LocalResponse { grpc_status: Some(GrpcStatus::INTERNAL), ..local }.into()
+        }
+        end => end,
+    })?;
     if let ServiceBackend::Group(group) = &destination.backend {
         response.target.cookie = cookie.or_else(|| sticky_cookie(group, response.target.new_token?));
     }

@@ -64,7 +64,7 @@ pub(super) async fn check<C: ClientExchange>(
     remove_instructions(record, HeadFieldsMut::Mapped(&mut headers));
     let headers = headers.iter().map(|(name, value)| (name.clone(), value.clone())).collect();
     let (content, origin) = (LocalContent::Bytes(body), LocalOrigin::Upstream(response.timing));
-    Err(LocalResponse { status: response.head.status, headers, content, origin }.into())
+    Err(LocalResponse { status: response.head.status, headers, content, origin, grpc_status: None }.into())
 }
 
 /// Does the same for the response of a cloud function.

@@ -14,6 +14,7 @@ use tidegate_core::plugin::{PluginResponse, ResponseStream};
 use crate::exchange::error_body::{ErrorFormat, ErrorSource, default_message};
 use crate::exchange::request::admission::InvalidRequest;
 use crate::exchange::request::request_id::RequestId;
+use crate::grpc::GrpcStatus;
 use crate::header_names::{GRPC_MESSAGE, GRPC_STATUS};
 use crate::upstream::body_source::ClientFault;
 use crate::upstream::failure::{UpstreamFailure, UpstreamTiming};
@@ -28,6 +29,8 @@ pub struct LocalResponse {
     pub headers: Vec<(HeaderName, HeaderValue)>,
     pub content: LocalContent,
     pub origin: LocalOrigin,
+    /// The status for a gRPC client, if it is not the one that `status` stands for.
+    pub grpc_status: Option<GrpcStatus>,
 }
 
 /// Where a local response comes from. This determines which headers the gateway adds.
@@ -65,6 +68,16 @@ pub enum LocalContent {
 pub enum LocalBody {
     Bytes(Bytes),
     Stream(ResponseStream),
+}
+
+impl LocalBody {
+    /// Returns the body; nothing for a stream.
+    pub fn bytes(&self) -> &[u8] {
+        match self {
+            Self::Bytes(bytes) => bytes,
+            Self::Stream(_) => &[],
+        }
+    }
 }
 
 impl LocalResponse {
@@ -111,7 +124,7 @@ impl LocalResponse {
     }
 
     fn new(status: StatusCode, content: LocalContent) -> Self {
-        Self { status, headers: Vec::new(), content, origin: LocalOrigin::Gateway }
+        Self { status, headers: Vec::new(), content, origin: LocalOrigin::Gateway, grpc_status: None }
     }
 
     fn with_timing(self, timing: UpstreamTiming) -> Self {
@@ -119,20 +132,9 @@ impl LocalResponse {
     }
 
     /// Adds the headers to `headers` and returns the body. `request`: the headers of the request, which select the
-    /// format; `grpc`: whether the request is gRPC, so that the error is sent in headers and the body is empty.
-    pub fn render(
-        self,
-        request: &HeaderMap,
-        default_type: &str,
-        grpc: bool,
-        id: &RequestId,
-        headers: &mut HeaderMap,
-    ) -> LocalBody {
+    /// format.
+    pub fn render(self, request: &HeaderMap, default_type: &str, id: &RequestId, headers: &mut HeaderMap) -> LocalBody {
         let body = match self.content {
-            _ if grpc => {
-                set_grpc_error(headers, self.status);
-                LocalBody::Bytes(Bytes::new())
-            }
             LocalContent::Bytes(body) => LocalBody::Bytes(body),
             LocalContent::Stream(body) => LocalBody::Stream(body),
             LocalContent::Message(source, text) => {
@@ -255,10 +257,11 @@ impl From<UpstreamFailure> for LocalResponse {
                 Self::error(StatusCode::SERVICE_UNAVAILABLE, "all targets of the upstream are busy")
                     .with(header::RETRY_AFTER, HeaderValue::from_static("1"))
             }
-            UpstreamFailure::Resolve { host, reason } => Self::error(
-                StatusCode::INTERNAL_SERVER_ERROR,
-                format!("failed the initial dns/balancer resolve for '{host}' with: {reason}"),
-            ),
+            UpstreamFailure::Resolve { host, reason } => {
+                let text = format!("failed the initial dns/balancer resolve for '{host}' with: {reason}");
+                let error = Self::error(StatusCode::INTERNAL_SERVER_ERROR, text);
+                Self { grpc_status: Some(GrpcStatus::UNAVAILABLE), ..error }
+            }
             UpstreamFailure::BadResponse { timing, .. } => {
                 Self::server_error(StatusCode::BAD_GATEWAY).with_timing(timing)
             }
@@ -274,41 +277,14 @@ fn render_message(headers: &mut HeaderMap, format: ErrorFormat, text: &str, id: 
     Bytes::from(format.render(text, id))
 }
 
-/// Sets the gRPC status headers. As in Kong, `grpc-message` is the name of the status, not the text of the error.
-fn set_grpc_error(headers: &mut HeaderMap, status: StatusCode) {
-    let (number, name) = grpc_status(status.as_u16());
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
-    headers.insert(&GRPC_STATUS.header, HeaderValue::from(number));
-    headers.insert(&GRPC_MESSAGE.header, HeaderValue::from_static(name));
-}
-
-/// Returns number and name of the gRPC status for an HTTP status.
-fn grpc_status(status: u16) -> (u16, &'static str) {
-    match status {
-        200..300 => (0, "OK"),
-        401 => (16, "Unauthenticated"),
-        403 => (7, "PermissionDenied"),
-        404 => (5, "NotFound"),
-        409 => (6, "AlreadyExists"),
-        429 => (8, "ResourceExhausted"),
-        499 => (1, "Canceled"),
-        400..500 => (3, "InvalidArgument"),
-        501 => (12, "Unimplemented"),
-        503 => (14, "Unavailable"),
-        504 => (4, "DeadlineExceeded"),
-        500..600 => (13, "Internal"),
-        _ => (2, "Unknown"),
-    }
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 
-    fn render(local: LocalResponse, request: &HeaderMap, grpc: bool) -> (HeaderMap, Bytes) {
+    fn render(local: LocalResponse, request: &HeaderMap) -> (HeaderMap, Bytes) {
         let mut headers = HeaderMap::new();
-        match local.render(request, "text/plain", grpc, &ID, &mut headers) {
+        match local.render(request, "text/plain", &ID, &mut headers) {
             LocalBody::Bytes(body) => (headers, body),
             LocalBody::Stream(_) => panic!("a stream"),
         }
@@ -321,7 +297,7 @@ mod tests {
         assert_eq!(response.origin.timing().is_some(), proxied);
         let mut request = HeaderMap::new();
         request.insert(header::ACCEPT, HeaderValue::from_static("text/plain"));
-        let (headers, body) = render(response, &request, false);
+        let (headers, body) = render(response, &request);
         assert_eq!(headers[header::CONTENT_LENGTH], body.len().to_string());
         assert_eq!(str::from_utf8(&body).unwrap().lines().next().unwrap_or_default(), first_line);
     }
@@ -357,20 +333,20 @@ mod tests {
     fn invalid_path_gets_plain_text() {
         let mut request = HeaderMap::new();
         request.insert(header::ACCEPT, HeaderValue::from_static("application/json"));
-        let (headers, body) = render(LocalResponse::from(InvalidRequest::BadPath), &request, false);
+        let (headers, body) = render(LocalResponse::from(InvalidRequest::BadPath), &request);
         assert_eq!(headers[CONTENT_TYPE], "text/plain; charset=utf-8");
         assert!(body.starts_with(b"Bad request\nrequest_id: "));
     }
 
     #[test]
     fn https_is_required_by_an_error_or_a_redirect() {
-        let (headers, _) = render(https_required(StatusCode::UPGRADE_REQUIRED, b""), &HeaderMap::new(), false);
+        let (headers, _) = render(https_required(StatusCode::UPGRADE_REQUIRED, b""), &HeaderMap::new());
         assert_eq!(
             (&headers["connection"], &headers["upgrade"]),
             (&"Upgrade".parse().unwrap(), &"TLS/1.2, HTTP/1.1".parse().unwrap())
         );
         let redirect = https_required(StatusCode::MOVED_PERMANENTLY, b"https://h/a?b");
-        let (headers, body) = render(redirect, &HeaderMap::new(), false);
+        let (headers, body) = render(redirect, &HeaderMap::new());
         assert_eq!(headers["location"], "https://h/a?b");
         assert!(body.is_empty() && !headers.contains_key(CONTENT_TYPE));
     }
@@ -383,17 +359,7 @@ mod tests {
         check(error("").into(), 401, "Unauthorized", false);
         let headers = vec![(CONTENT_TYPE, HeaderValue::from_static("a/b"))];
         let made = LocalResponse::from(PluginResponse::Exit { status, headers, body: Bytes::from_static(b"{}") });
-        let (headers, body) = render(made, &HeaderMap::new(), false);
+        let (headers, body) = render(made, &HeaderMap::new());
         assert_eq!((&headers[CONTENT_TYPE], &body[..]), (&"a/b".parse().unwrap(), &b"{}"[..]));
-    }
-
-    #[test]
-    fn grpc_errors_are_sent_in_headers() {
-        let (headers, body) = render(LocalResponse::server_error(StatusCode::NOT_FOUND), &HeaderMap::new(), true);
-        assert_eq!(
-            (&headers["grpc-status"], &headers["grpc-message"]),
-            (&"5".parse().unwrap(), &"NotFound".parse().unwrap())
-        );
-        assert_eq!((&headers["content-length"], body.len()), (&"0".parse().unwrap(), 0));
     }
 }

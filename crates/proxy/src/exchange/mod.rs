@@ -15,6 +15,7 @@ mod error_body;
 pub mod facts;
 pub mod finish;
 mod forwarding;
+mod grpc_response;
 mod handover;
 mod held_memory;
 mod local_response;

@@ -19,6 +19,7 @@ use crate::exchange::buffering::ReceivedPart;
 use crate::exchange::client::{ClientExchange, ResponseParams};
 use crate::exchange::compressor::Compressor;
 use crate::exchange::facts::ExchangeFacts;
+use crate::exchange::grpc_response::{CallEnding, LocalCall};
 use crate::exchange::handover;
 use crate::exchange::local_response::{LocalBody, LocalOrigin, LocalResponse};
 use crate::exchange::record::ExchangeRecord;
@@ -82,12 +83,19 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
     handover::remove_instructions(record, head.fields_mut());
     let (plugins, request) = record.plugins_and_request();
     let mut filters = plugins.filter_head(request, ResponseSource::Service, &mut head, &mut added);
+    // The status with which a plugin has replaced the response. A gRPC client gets another one.
+    let mut refusal = None;
     let replacement = match record.plugins.take() {
         // A plugin has changed the method or the status, so that the client expects a body which the upstream lacks.
         None if framing == Framing::None && expects_body(head.status, &record.facts) => Some(Bytes::new()),
         None if is_upgrade && head.status != StatusCode::SWITCHING_PROTOCOLS => Some(Bytes::new()),
         None => None,
         Some(ResponseOverride::Abort) => return abort(record),
+        Some(ResponseOverride::Body(body)) if !head.status.is_success() => {
+            refusal = Some(head.status);
+            let ending = finish_call(LocalCall::of(&record.head), &mut head, &body, &mut added, &mut filters);
+            Some(if matches!(ending, CallEnding::Head) { Bytes::new() } else { body })
+        }
         Some(ResponseOverride::Body(body)) => Some(body),
     };
     let unread_framing = (!is_upgrade && received.is_none()).then_some(framing);
@@ -106,7 +114,7 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
     if let Some(cookie) = target.cookie {
         head.header_map().append(SET_COOKIE, *cookie);
     }
-    record.set_status(head.status);
+    record.set_status(refusal.unwrap_or(head.status));
     let compressor = match &record.facts.connection.worker.gzip {
         Some(options) => start_compression(options, record, &mut head, &mut added, (framing, &filters)),
         None => None,
@@ -172,17 +180,15 @@ pub(super) fn start_local_response<C: ClientExchange>(
     let (origin, source, closes_connection) = (local.origin, replayed.unwrap_or(local.source()), local.closes());
     head.status = local.status;
     let (facts, options) = (&record.facts, &record.facts.connection.worker.options);
-    let mut body = local.render(
-        record.head.header_map(),
-        &options.error_default_type,
-        facts.is_grpc && replayed.is_none(),
-        &facts.id,
-        head.header_map(),
-    );
+    let mut call = LocalCall::of(&record.head).map(|call| call.answered_by(&local));
+    let mut body = local.render(record.head.header_map(), &options.error_default_type, &facts.id, head.header_map());
     if let LocalOrigin::Function(timing) = origin
         && let Err(refusal) = handover::check_function(record, &mut head, &mut body, timing)
     {
         return start_local_response(client, record, refusal);
+    }
+    if replayed.is_none() && call.as_mut().is_some_and(|call| call.begin(&mut head, body.bytes())) {
+        body = LocalBody::Bytes(Bytes::new());
     }
     let mut added = AddedHeaders::default();
     let (plugins, request) = record.plugins_and_request();
@@ -198,10 +204,16 @@ pub(super) fn start_local_response<C: ClientExchange>(
             (body, trailers, is_replaced) = (LocalBody::Bytes(replacement), None, true);
         }
     }
+    record.set_status(head.status);
+    let call = call.filter(|_| replayed.is_none() || is_replaced);
+    match finish_call(call, &mut head, body.bytes(), &mut added, &mut filters) {
+        CallEnding::Head => body = LocalBody::Bytes(Bytes::new()),
+        CallEnding::Trailers(fields) => trailers = Some(BufferedTrailers(fields)),
+        CallEnding::Unchanged => {}
+    }
     drop_filters_of_ended_call(&record.facts, &mut head, &mut filters);
     describe_filtered_body(&mut head, original.as_ref(), is_replaced, &filters);
     response_headers::add_charset(head.status, head.fields_mut());
-    record.set_status(head.status);
     record.timing = origin.timing();
     let (body, framing) = match body {
         LocalBody::Bytes(bytes) => {
@@ -265,6 +277,24 @@ fn is_event_stream(head: &ResponseHead) -> bool {
 fn abort(record: &mut ExchangeRecord) -> StartedResponse {
     record.set_status(StatusCode::INTERNAL_SERVER_ERROR);
     StartedResponse::Aborted
+}
+
+/// Makes a response that plugins have filtered the end of the call, if the request is one.
+#[inline(never)]
+fn finish_call(
+    call: Option<LocalCall>,
+    head: &mut ResponseHead,
+    body: &[u8],
+    added: &mut AddedHeaders<'_>,
+    filters: &mut BodyFilters,
+) -> CallEnding {
+    let Some(call) = call else { return CallEnding::Unchanged };
+    added.drain_into(head.header_map());
+    let ending = call.finish(head, body);
+    if matches!(ending, CallEnding::Head) {
+        filters.clear();
+    }
+    ending
 }
 
 /// Removes the body filters if the head has the status of a gRPC call. The head must then end the stream.

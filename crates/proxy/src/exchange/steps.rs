@@ -22,9 +22,9 @@ use crate::exchange::forwarding::{buffer_body, forward, plan};
 use crate::exchange::local_response::{LocalResponse, grpc_tls_required, http2_required, https_required};
 use crate::exchange::log_capture::LogCapture;
 use crate::exchange::record::ExchangeRecord;
+use crate::exchange::replay;
 use crate::exchange::request::admission::{RequestHost, admit};
 use crate::exchange::request::forwarded;
-use crate::exchange::{error_body, replay};
 use crate::grpc;
 use crate::upstream::tries::UpstreamResponse;
 
@@ -184,7 +184,7 @@ fn check_protocol(record: &ExchangeRecord) -> Result<(), EarlyEnd> {
     if !plan.protocols.any_grpc() {
         return Ok(());
     }
-    if !error_body::is_grpc(head.header_map()) {
+    if !grpc::has_grpc_type(head.header_map()) {
         let message = "Non-gRPC request matched gRPC route";
         return Err(LocalResponse::error(StatusCode::UNSUPPORTED_MEDIA_TYPE, message).into());
     }

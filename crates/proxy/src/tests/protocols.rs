@@ -148,10 +148,7 @@ fn a_grpc_client_gets_errors_as_grpc_status() {
         tokio::spawn(connection);
         let request = Request::post("http://a/b").header("content-type", "application/grpc");
         let response = sender.send_request(request.body(Empty::<Bytes>::new()).unwrap()).await.unwrap();
-        assert_eq!(
-            (response.status(), &response.headers()["grpc-status"]),
-            (StatusCode::NOT_FOUND, &"5".parse().unwrap())
-        );
+        assert_eq!((response.status(), &response.headers()["grpc-status"]), (StatusCode::OK, &"5".parse().unwrap()));
     });
 }
 

@@ -2,6 +2,8 @@
 //
 // Usage: grpc GATEWAY SERVER SERVER. The program serves on two addresses, and calls itself through GATEWAY. It prints the
 // name of each case that has passed, and ends with an error at the first that fails.
+//
+// With the arguments outcomes GATEWAY CASE..., it prints how calls end instead.
 package main
 
 import (
@@ -25,10 +27,13 @@ const smallMessages = 100_000
 type testCase func(context.Context, testpb.TestServiceClient, ...grpc.CallOption)
 
 func main() {
+	if os.Args[1] == "outcomes" {
+		printOutcomes(os.Args[2], os.Args[3:])
+		return
+	}
 	stopping := serve(os.Args[2])
 	serve(os.Args[3])
-	connection, err := grpc.NewClient(os.Args[1], grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy())
-	check(err)
+	connection := connect(os.Args[1])
 	cases := map[string]testCase{
 		"empty_unary":                 interop.DoEmptyUnaryCall,
 		"large_unary":                 interop.DoLargeUnaryCall,
@@ -58,6 +63,12 @@ func main() {
 	}
 	stopUnderLoad(stopping, testpb.NewTestServiceClient(connection))
 	fmt.Println("graceful_stop")
+}
+
+func connect(address string) *grpc.ClientConn {
+	connection, err := grpc.NewClient(address, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy())
+	check(err)
+	return connection
 }
 
 func serve(address string) *grpc.Server {

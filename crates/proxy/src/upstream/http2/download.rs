@@ -181,6 +181,9 @@ impl Http2Download {
         let is_expired = self.open.take().is_some_and(|(stream, _)| stream.is_expired());
         let timeout = (GrpcStatus::DEADLINE_EXCEEDED, "The upstream server is timing out");
         let (fault, (status, message)) = match fault {
+            StreamFault::Client(fault @ (ClientFault::TooLarge | ClientFault::OverPluginLimit)) => {
+                (ResponseFault::Client(fault), (GrpcStatus::RESOURCE_EXHAUSTED, "Payload too large"))
+            }
             StreamFault::Client(fault) => return Err(ResponseFault::Client(fault)),
             StreamFault::Upstream(error) if !is_expired => {
                 (ResponseFault::Broken(error.to_string().into()), status_of(&error))

@@ -31,6 +31,8 @@ pub(crate) struct Http2Request<'a> {
     pub(super) call: Option<GrpcCall>,
     /// A streamed body, between two tries. `None` once it cannot be sent again.
     pub(in crate::upstream) streamed: Cell<Option<OutgoingBody>>,
+    /// Whether the server has reset a call that it may have processed.
+    pub(crate) is_call_reset: Cell<bool>,
 }
 
 /// The properties of a gRPC call.
@@ -75,7 +77,8 @@ impl<'a> Http2Request<'a> {
             on_head(host);
             head.build(host)
         };
-        Box::new(Self { head: Box::new(build), call, streamed: Cell::new(Some(OutgoingBody::streamed())) })
+        let streamed = Cell::new(Some(OutgoingBody::streamed()));
+        Box::new(Self { head: Box::new(build), call, streamed, is_call_reset: Cell::new(false) })
     }
 
     /// Returns the time at which the client stops waiting.

@@ -77,6 +77,7 @@ pub(in crate::upstream) async fn exchange<B: BodySource>(
                 fields.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
                 return Ok((response_head(StatusCode::OK, fields), Http2Download::empty(Some(status))));
             }
+            request.is_call_reset.set(error.is_reset() && error.reason() != Some(Reason::REFUSED_STREAM));
         }
         StreamFault::Upstream(_) | StreamFault::Client(_) => {}
     }
