@@ -137,6 +137,9 @@ fn read(path: &Path) -> Result<String, String> {
 fn parse(name: &str, text: &str) -> Result<FileDescriptorProto, String> {
     File::from_source(name, &lenient_syntax::rewrite(text)).map(Into::into).map_err(|error| {
         match name.ends_with(".proto") {
+            true if error.to_string().ends_with("found 'edition'") => {
+                format!("{name}: editions are not supported; give the plugin a copy with syntax = \"proto3\"")
+            }
             true => format!("{error:?}"),
             // The parser quotes the file, which may be any file of the node, such as one with a secret.
             false => format!("{name}: not a valid .proto file"),
