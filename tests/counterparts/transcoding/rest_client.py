@@ -125,7 +125,8 @@ def members_that_plugins_edit_have_no_other_spelling():
     hidden = {"remove": {"json": ["page_size"]}}
     plugin("edited", "response-transformer", hidden, consumer={"id": ann["id"]})
     plugin("web", "response-transformer", hidden)
-    restricted = {"remove": {"body": ["is_admin"]}, "replace": {"querystring": ["book.copies_sold:1"]}}
+    removed = {"body": ["is_admin"], "querystring": ["shelf.labels[owner]", "shelf.user_ids[]"]}
+    restricted = {"remove": removed, "replace": {"querystring": ["book.copies_sold:1"]}}
     for route in ["edited", "web"]:
         plugin(route, "request-transformer", restricted)
     reads = "if kong.request.get_query_arg('is_admin') then return kong.response.exit(403) end"
@@ -151,6 +152,12 @@ def members_that_plugins_edit_have_no_other_spelling():
             same(call("edited", "POST /v1/echo", **body).json(), {"book": {}})
             same(call("web", "POST /library.Library/Echo", **body).json(), {**EMPTY_CALL, "book": EMPTY_BOOK})
     same(call("edited", "GET /v1/echo/a?book.copies_sold=9&book.copiesSold=9").json()["book"], {"copiesSold": "1"})
+    query = "shelf.labels[owner]=a&shelf.labels[row]=b&shelf.userIds[]=c&shelf.user_ids=d"
+    same(call("edited", f"GET /v1/echo/a?{query}").json()["shelf"], {"labels": {"row": "b"}})
+    shelf = {"labels": {"owner": "a", "row": "b"}, "user_ids": ["c"]}
+    same(call("edited", "POST /v1/echo", json={"shelf": shelf}).json()["shelf"], {"labels": {"row": "b"}})
+    for name, status in [("labels[row]", 200), ("user_ids", 200), ("user_ids[]", 400)]:
+        same(call("lua", f"GET /v1/echo/a?shelf.{name}=b").status_code, status)
     same(call("edited", "GET /v1/admin/true").status_code, 400)
     same([call("lua", f"GET /v1/echo/a?{name}=1").status_code for name in ["is_admin", "isAdmin"]], [403, 400])
     refuses = "if kong.request.get_query_arg('count') then return kong.response.exit(403) end"

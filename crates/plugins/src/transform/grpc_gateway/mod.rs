@@ -1,9 +1,9 @@
 //! The plugin `grpc-gateway`: turns JSON requests into gRPC calls by the `google.api.http` rules of a `.proto` file.
 //!
-//! Departures from Kong: variables of the path win over the body and the query. Dotted variables, `response_body`,
-//! `custom` methods, all `additional_bindings`, and the query beside a `body` field have their specified effect. An
-//! error in the trailers decides the status of a unary call, and ends a stream with an object `error`. Responses that
-//! are not the service's stay unchanged.
+//! Departures from Kong: the most specific rule applies, not the first. Variables of the path win over the body and the
+//! query. Dotted variables, `response_body`, `custom` methods, all `additional_bindings`, and the query beside a `body`
+//! field have their specified effect. The query can set entries of maps. An error in the trailers decides the status of
+//! a unary call, and ends a stream with an object `error`. Responses that are not the service's stay unchanged.
 
 use std::sync::Arc;
 

@@ -8,7 +8,8 @@ use crate::testing::build_validated;
 use crate::transform::transcoding::tests::{ServiceResponse, access, frame, load, request, write_files};
 
 const PROTO: &str = "syntax = 'proto3'; package p; import 'google/api/annotations.proto';
-    message M { string id = 1; M inner = 2; repeated int32 list = 3; bool is_on = 4; }
+    message M { string id = 1; M inner = 2; repeated int32 list = 3; bool is_on = 4;
+        map<string, string> own_labels = 5; map<int32, bool> flags = 6; repeated M items = 7; }
     service S {
         rpc Get(M) returns (M) { option (google.api.http) = {
             get: '/m/{id}'
@@ -51,6 +52,10 @@ fn a_call_is_built_from_path_query_and_body() {
         json!({"id": "a", "inner": {"id": "b c"}, "list": [1, 2], "isOn": true}),
     );
     check(&format!("GET /m/a?{}id=1", "inner.".repeat(1_000)), "", "Get", json!({"id": "a"}));
+    let expected =
+        json!({"id": "a", "list": [1, 2], "ownLabels": {"a.b": "c", "d": ""}, "inner": {"flags": {"7": true}}});
+    check("GET /m/a?list[]=1&list%5B%5D=2&own_labels[a.b]=c&ownLabels[d]&inner.flags[7]=1&x[y]=1", "", "Get", expected);
+    check("PUT /m/a?list[0]=1", "", "Put", json!({"id": "a"}));
     check("DELETE /any/a/b", "", "Get", json!({"inner": {"id": "a/b"}}));
     check("GET /m/a?is_on=False", "", "Get", json!({"id": "a"}));
     check("PUT /m/a?list=1", r#"{"id":"other","is_on":true}"#, "Put", json!({"id": "a", "isOn": true}));
@@ -68,6 +73,19 @@ fn refusals_have_kongs_texts() {
     };
     check("GET /m/a/b", "", 400, r#"failed to transcode .proto file Unknown path "/m/a/b""#);
     check("GET /m/a?list=x", "", 400, "failed to encode payload");
+    for (name, advice) in [
+        ("own_labels", "write own_labels[KEY]"),
+        ("own_labels.a", "write own_labels[KEY]"),
+        ("own_labels[a][b]", "write own_labels[KEY]"),
+        ("flags[a]", "write flags[KEY], with a key of the type int32"),
+        ("list[0]", "repeat list"),
+        ("inner[id]", "write inner.FIELD"),
+        ("items.id", "a list of messages"),
+        ("items[0].id", "a list of messages"),
+        ("inner.id[gt]", "write inner.id"),
+    ] {
+        check(&format!("GET /m/a?{name}=1"), "", 400, &format!("the parameter '{name}' sets no field: {advice}"));
+    }
     check("PUT /m/a", r#"{"id":1}"#, 400, "failed to encode payload");
     check("PUT /m/a", r#"{"id":"#, 400, "decode json err: ");
     check("PUT /m/a", "7", 400, "body must be a table");

@@ -8,6 +8,7 @@ use tidegate_core::plugin::Exchange;
 use crate::decode::lenient_base64;
 use crate::transform::transcoding::frames::{Frame, MESSAGE_BYTES_MAX, PLAIN};
 use crate::transform::transcoding::input_rules::InputRules;
+use crate::transform::transcoding::json_dialect::{JsonDialect, media_types};
 use crate::transform::transcoding::request;
 use crate::transform::transcoding::status::CallRefusal;
 
@@ -26,33 +27,38 @@ pub(super) struct WebFormat {
 }
 
 impl WebFormat {
-    /// Returns the body format that `Content-Type` selects. A type other than those of gRPC-Web means unframed JSON.
-    pub(super) fn of(content_type: Option<&HeaderValue>) -> Self {
-        let framed = |is_text, is_json| Self { is_text, is_json, is_framed: true };
-        match content_type.and_then(|value| value.as_bytes().strip_prefix(b"application/grpc-web")) {
-            Some(b"" | b"+proto") => framed(false, false),
-            Some(b"-text" | b"-text+proto") => framed(true, false),
-            Some(b"+json") => framed(false, true),
-            Some(b"-text+json") => framed(true, true),
-            _ => Self { is_text: false, is_json: true, is_framed: false },
+    /// Returns the body format that `Content-Type` selects. A type other than those of gRPC means unframed JSON.
+    pub(super) fn of(content_type: Option<&HeaderValue>) -> Result<Self, CallRefusal> {
+        let framed = |is_text, is_json| Ok(Self { is_text, is_json, is_framed: true });
+        let media_type = content_type.and_then(|value| media_types(value).next()).unwrap_or_default();
+        match media_type.strip_prefix("application/grpc") {
+            Some("-web" | "-web+proto") => framed(false, false),
+            Some("-web-text" | "-web-text+proto") => framed(true, false),
+            Some("-web+json") => framed(false, true),
+            Some("-web-text+json") => framed(true, true),
+            Some(_) => Err(CallRefusal::unsupported_type(format!(
+                "this route does not serve {media_type}: send application/grpc-web with +proto or +json"
+            ))),
+            None => Ok(Self { is_text: false, is_json: true, is_framed: false }),
         }
     }
 
-    /// Returns the body of the gRPC call; `None` if the request has it already. `input`: the type of a message in JSON.
+    /// Returns the body of the gRPC call; `None` if the request has it already. `json`: the type and the
+    /// form of a message in JSON.
     pub(super) fn grpc_body(
         self,
         exchange: &Exchange<'_>,
-        input: Option<MessageDescriptor>,
+        json: Option<(MessageDescriptor, JsonDialect)>,
     ) -> Result<Option<Vec<u8>>, CallRefusal> {
         let decoded = self.is_text.then(|| decode_text(&request::body(exchange, TEXT_BYTES_MAX)?)).transpose()?;
-        let Some(input) = input else { return Ok(decoded) };
+        let Some((input, dialect)) = json else { return Ok(decoded) };
         let body = match decoded {
             Some(decoded) => decoded.into(),
             None => request::body(exchange, MESSAGE_BYTES_MAX)?,
         };
         let text = if self.is_framed { only_message(&body)? } else { &body };
         let mut frames = Vec::new();
-        request::write_frame(&InputRules::new(exchange, input, None).read_body(text)?, &mut frames);
+        request::write_frame(&InputRules::new(exchange, input, None, dialect).read_body(text)?, &mut frames);
         Ok(Some(frames))
     }
 }

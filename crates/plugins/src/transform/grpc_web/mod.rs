@@ -2,7 +2,7 @@
 //!
 //! Departures from Kong: the frame of the trailers has all of them. A response that has its status in the head gets no
 //! such frame; Kong's says that the call succeeded. So does Kong's for a call without a status. Responses that are not
-//! the service's keep their body.
+//! the service's keep their body. JSON in frames has the standard form.
 
 mod format;
 mod response;
@@ -94,14 +94,15 @@ impl GrpcWeb {
             exchange.request_edits.path = exchange.details.upstream_path();
         }
         let content_type = exchange.header_values(&CONTENT_TYPE).next().cloned();
-        let (format, dialect) = (WebFormat::of(content_type.as_ref()), JsonDialect::of(exchange));
+        let format = WebFormat::of(content_type.as_ref())?;
+        let dialect = if format.is_framed { JsonDialect::of_frames(exchange) } else { JsonDialect::of(exchange) };
         let method = format.is_json.then(|| self.method(exchange)).transpose()?;
         let has_code = exchange.extensions.find::<MemberEdits>().is_some_and(|edits| edits.has_response_code);
         if has_code && format.is_json && format.is_framed {
             let text = "Lua code reads the responses of this route: send JSON without frames, as application/json";
             return Err(CallRefusal::unsupported_type(text).into());
         }
-        let frames = format.grpc_body(exchange, method.map(MethodDescriptor::input))?;
+        let frames = format.grpc_body(exchange, method.map(|method| (method.input(), dialect)))?;
         request::send_as_grpc(exchange, frames);
         let is_framed = format.is_framed;
         let json = method.map(|method| JsonOutput { method: method.clone(), field: None, dialect, is_framed });
@@ -122,17 +123,12 @@ impl GrpcWeb {
         proto.method(path).ok_or_else(unknown)
     }
 
-    /// Lets the client in a web page see the status of an error that the gateway or a plugin has sent.
-    fn show_error_to_page(&self, exchange: &mut Exchange<'_>, head: &mut ResponseHead) {
+    /// Lets the client in a web page see an error that the gateway or a plugin has sent.
+    fn show_error_to_page(&self, exchange: &mut Exchange<'_>, head: &ResponseHead) {
         let headers = exchange.request.header_map();
-        let is_of_page = headers.contains_key(ORIGIN) && WebFormat::of(headers.get(CONTENT_TYPE)).is_framed;
-        if !is_of_page || head.status.as_u16() < 400 {
-            return;
-        }
-        // With another type than gRPC's, the npm client reports UNKNOWN. Without a type, it reads the HTTP status.
-        head.headers.remove(CONTENT_TYPE);
+        let is_framed = || WebFormat::of(headers.get(CONTENT_TYPE)).is_ok_and(|format| format.is_framed);
         // `access` has not run if an earlier plugin has refused the call.
-        if !head.headers.contains_key(&ALLOW_ORIGIN.header) {
+        if headers.contains_key(ORIGIN) && is_framed() && !head.headers.contains_key(&ALLOW_ORIGIN.header) {
             self.allow_origin(exchange);
         }
     }

@@ -11,7 +11,7 @@ const MESSAGE: &[u8] = b"\x0a\x02hi";
 const JSON: &[u8] = br#"{"text":"hi"}"#;
 
 fn plugin() -> Box<dyn Plugin> {
-    let proto = "syntax = 'proto3'; message M { string text = 1; } 
+    let proto = "syntax = 'proto3'; message M { string text = 1; optional int64 big_id = 2; }
         service S { rpc R(M) returns (stream M); rpc U(M) returns (M); }";
     let (_folder, config) = write_files(&[("a.proto", proto)]);
     build_validated("grpc-web", config).unwrap()
@@ -29,6 +29,8 @@ fn each_format_is_converted_in_both_directions() {
     for (content_type, message, end) in [
         ("application/grpc-web", grpc.clone(), &end[..]),
         ("application/grpc-web-text+proto", grpc.clone(), &end),
+        ("application/grpc-web+proto; charset=utf-8", grpc.clone(), &end),
+        ("Application/gRPC-Web-text ;a=b", grpc.clone(), &end),
         ("application/grpc-web+json", frame(0, JSON), &end),
         ("application/grpc-web-text+json", frame(0, JSON), &end),
         ("application/json", JSON.to_vec(), br#"{"error":{"code":9,"message":""}}"#),
@@ -46,6 +48,21 @@ fn each_format_is_converted_in_both_directions() {
             assert_eq!(head.headers["content-type"], content_type);
             assert_eq!(body, [&message[..], &message, end].concat(), "{content_type} in pieces of {piece_bytes}");
         }
+    }
+}
+
+#[test]
+fn json_in_frames_has_the_standard_form_unless_kongs_is_asked_for() {
+    let (plugin, grpc) = (plugin(), frame(0, b"\x10\x07"));
+    let (standard, kong) = (r#"{"bigId":"7"}"#, r#"{"text":"","big_id":7}"#);
+    for (accept, expected) in
+        [("*/*", standard), ("application/json, */*", kong), ("application/json, Application/Protobuf+JSON", standard)]
+    {
+        let sent = frame(0, expected.as_bytes());
+        let mut fixture = request("POST /S/U", "application/grpc-web+json", &sent).with_header("accept", accept);
+        access(&*plugin, &mut fixture).unwrap();
+        let (_, body) = ServiceResponse { body: &grpc, ..ServiceResponse::OK }.filter(&*plugin, &mut fixture);
+        assert!(body.unwrap().starts_with(&sent), "{accept}");
     }
 }
 
@@ -112,6 +129,8 @@ fn bad_requests_are_refused() {
     check("POST /S/X", "application/json", b"{}", r#"400 Unknown path "/S/X""#);
     check("POST /S/R", "application/json; charset=utf-8", b"{", "400 decode json err");
     check("POST /S/R", "application/grpc-web+json", b"{}", "400 the body is not one uncompressed gRPC-Web frame");
+    check("POST /S/R", "application/grpc-web+thrift", b"", "415 this route does not serve application/grpc-web+thrift");
+    check("POST /S/R", "application/grpc", b"", "415 this route does not serve application/grpc:");
     check("POST /S/R", "application/grpc-web-text", b"!", "400 the body of application/grpc-web-text is not valid");
     check("POST /S/R", "application/grpc-web-text", &vec![b'A'; 7 << 20], "413 the body is longer than 6 MiB");
 }
@@ -146,7 +165,6 @@ fn a_page_may_send_and_read_metadata() {
 fn a_page_sees_the_refusal_of_an_earlier_plugin() {
     let mut call = request("POST /S/R", "application/grpc-web", b"").with_header("origin", "http://a.test");
     call.details.response_source = Some(ResponseSource::Exit);
-    let headers = &[("content-type", "application/json")];
-    let (head, _) = ServiceResponse { status: 429, headers, ..ServiceResponse::EMPTY }.filter(&*plugin(), &mut call);
-    assert!(call.response_headers[0].1 == "*" && !head.headers.contains_key("content-type"));
+    let (head, _) = ServiceResponse { status: 429, ..ServiceResponse::EMPTY }.filter(&*plugin(), &mut call);
+    assert!(call.response_headers[0].1 == "*" && head.headers.contains_key("access-control-expose-headers"));
 }

@@ -1,20 +1,23 @@
 //! The `google.api.http` rules of a file: which HTTP request calls which method, and with which message.
 
+use std::collections::HashMap;
+
 use http::Method;
 use prost_reflect::{DynamicMessage, FieldDescriptor, MethodDescriptor};
 use tidegate_core::order::Order;
 use tidegate_core::plugin::Exchange;
 
 use crate::transform::transcoding::builtin_imports::HTTP_RULE_OPTION;
+use crate::transform::transcoding::field_path::FieldPath;
 use crate::transform::transcoding::input_rules::InputRules;
-use crate::transform::transcoding::json_reader::FieldPath;
+use crate::transform::transcoding::json_dialect::JsonDialect;
 use crate::transform::transcoding::path_template::PathTemplate;
 use crate::transform::transcoding::status::CallRefusal;
 
 /// The bindings of all methods.
 #[derive(Default)]
 pub(crate) struct HttpRules {
-    /// In the order of the file, but those with a verb first, because `/{name}` matches `/a:move`, too.
+    /// The more specific ones first, and otherwise in the order of the file.
     bindings: Vec<Binding>,
     /// The parts of the rules that have no effect. They are no errors, because Kong accepts them.
     pub(super) warnings: Vec<String>,
@@ -55,7 +58,8 @@ impl HttpRules {
                 rules.add(method, rule);
             }
         }
-        rules.bindings.order_by_key(|binding| !binding.template.has_verb);
+        rules.bindings.order_by(|one, other| one.rank().cmp(&other.rank()));
+        rules.warn_of_hidden_bindings();
         if rules.bindings.is_empty() {
             rules
                 .warnings
@@ -77,6 +81,21 @@ impl HttpRules {
         candidates
             .find_map(|binding| Some(MatchedBinding { binding, variables: binding.template.capture(path)? }))
             .ok_or_else(|| unknown("path", &String::from_utf8_lossy(path)))
+    }
+
+    /// Names each binding that matches the same requests as an earlier one of another method.
+    fn warn_of_hidden_bindings(&mut self) {
+        let mut first = HashMap::new();
+        for binding in &self.bindings {
+            let earlier = *first.entry((&binding.http_method, binding.template.shape())).or_insert(&binding.method);
+            if *earlier != binding.method {
+                let (template, own, other) = (&binding.template.text, binding.method.full_name(), earlier.full_name());
+                self.warnings.push(format!(
+                    "config.proto: the rule '{template}' of {own} has no effect, because one of {other} matches the \
+                     same requests"
+                ));
+            }
+        }
     }
 
     /// Adds the bindings of an `HttpRule` and of its `additional_bindings`.
@@ -134,6 +153,11 @@ impl Binding {
         });
         Self { method: method.clone(), response_body, http_method: http_method.to_ascii_uppercase(), template, body }
     }
+
+    /// Returns a key that is smaller for a more specific binding.
+    fn rank(&self) -> impl Ord {
+        (self.template.rank(), self.http_method == "*")
+    }
 }
 
 impl MatchedBinding<'_> {
@@ -146,7 +170,7 @@ impl MatchedBinding<'_> {
             BodyRule::Message => (body, None),
             BodyRule::Field(path) => (body, Some(path)),
         };
-        let rules = InputRules::new(exchange, input.clone(), field);
+        let rules = InputRules::new(exchange, input.clone(), field, JsonDialect::of(exchange));
         let mut message = rules.read_body(body)?;
         let is_in_body = |path: &FieldPath| match rule {
             BodyRule::Nothing => false,
@@ -154,8 +178,8 @@ impl MatchedBinding<'_> {
             BodyRule::Field(body) => path.starts_with(body),
         };
         for (name, value) in form_urlencoded::parse(exchange.query()) {
-            if let Some(path) = FieldPath::find(&input, &name).filter(|path| !is_in_body(path)) {
-                rules.set_parameter(&mut message, &path, (&name, &value))?;
+            if let Some((field, suffix)) = FieldPath::split(&input, &name).filter(|(field, _)| !is_in_body(field)) {
+                rules.set_parameter(&mut message, &field.with_suffix(&name, suffix)?, (&name, &value))?;
             }
         }
         for (name, value) in &self.variables {

@@ -12,8 +12,9 @@ use serde_json::{Map, Value};
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::exchange::body_members::{MemberEdits, MembersRead, RestrictedNames};
 
+use crate::transform::transcoding::field_path::FieldPath;
 use crate::transform::transcoding::json_dialect::{JsonDialect, STANDARD_TYPE};
-use crate::transform::transcoding::json_reader::{FieldPath, field_named, parse_json, read_message};
+use crate::transform::transcoding::json_reader::{field_named, parse_json, read_message};
 use crate::transform::transcoding::status::CallRefusal;
 
 /// How the input of one call is read.
@@ -31,7 +32,12 @@ pub(crate) struct InputRules<'a> {
 }
 
 impl<'a> InputRules<'a> {
-    pub(crate) fn new(exchange: &Exchange<'_>, input: MessageDescriptor, body_field: Option<&'a FieldPath>) -> Self {
+    pub(crate) fn new(
+        exchange: &Exchange<'_>,
+        input: MessageDescriptor,
+        body_field: Option<&'a FieldPath>,
+        dialect: JsonDialect,
+    ) -> Self {
         let edits = exchange.extensions.find::<MemberEdits>();
         let names = edits.map(|edits| edits.restricted.clone()).unwrap_or_default();
         let all = || names.body.iter().chain(&names.query);
@@ -41,7 +47,7 @@ impl<'a> InputRules<'a> {
         let mut types = exchange.header_values(&CONTENT_TYPE);
         let only = types.next().filter(|_| types.next().is_none()).and_then(|value| value.to_str().ok());
         let media_type = only.and_then(|text| text.split(';').next()).unwrap_or_default().trim().to_ascii_lowercase();
-        let (dialect, has_code) = (JsonDialect::of(exchange), exchange.extensions.find::<MembersRead>().is_some());
+        let has_code = exchange.extensions.find::<MembersRead>().is_some();
         Self { input, body_field, dialect, names, restricted, has_code, media_type }
     }
 
@@ -81,8 +87,8 @@ impl<'a> InputRules<'a> {
         path: &FieldPath,
         (name, value): (&str, &str),
     ) -> Result<(), CallRefusal> {
-        if self.has_code && !path.names().eq(name.split('.')) {
-            return Err(misspelt(name, &path.dotted()));
+        if self.has_code && path.parameter_name() != name {
+            return Err(misspelt(name, &path.parameter_name()));
         }
         if self.is_restricted(path) && !self.names.query.iter().any(|edited| edited == name) {
             return Ok(());

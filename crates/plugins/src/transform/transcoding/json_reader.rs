@@ -7,7 +7,7 @@ use std::fmt;
 
 use jiff::Timestamp;
 use jiff::civil::DateTime;
-use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, Value};
+use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MapKey, MessageDescriptor, Value};
 use serde_json::Value as Json;
 
 use crate::decode::lenient_base64;
@@ -17,11 +17,6 @@ use crate::transform::transcoding::status::CallRefusal;
 /// Maximum number of values in a JSON document. Each takes over 100 bytes of memory during the conversion, however
 /// short its text is.
 const VALUES_MAX: usize = 250_000;
-/// Maximum number of names in a dotted path. A recursive message could otherwise be nested deeper than the stack allows.
-const PATH_DEPTH_MAX: usize = 32;
-
-/// A field of a message or of its nested messages, such as `book.author.name`.
-pub(crate) struct FieldPath(Vec<FieldDescriptor>);
 
 /// The error for a JSON value that cannot be converted to the type of its protobuf field.
 struct Mismatch {
@@ -51,69 +46,23 @@ pub(crate) fn read_message(
     })
 }
 
-impl FieldPath {
-    /// Resolves a dotted path. Returns `None` if a field is unknown or is a map, or if the path leads into a list.
-    pub(super) fn find(message: &MessageDescriptor, path: &str) -> Option<Self> {
-        Self::find_any(message, path).filter(|path| !path.0.iter().any(FieldDescriptor::is_map))
-    }
+/// Converts the text of a parameter to one value of the field with these names, outermost first.
+pub(super) fn read_text<'n>(
+    kind: &Kind,
+    text: &str,
+    dialect: JsonDialect,
+    names: impl DoubleEndedIterator<Item = &'n str>,
+) -> Result<Value, CallRefusal> {
+    let is_bool =
+        *kind == Kind::Bool || kind.as_message().is_some_and(|inner| inner.full_name() == "google.protobuf.BoolValue");
+    let json = if is_bool { Json::Bool(text != "0" && !text.eq_ignore_ascii_case("false")) } else { text.into() };
+    single(kind, &json, dialect).map_err(|mismatch| names.rev().fold(mismatch, Mismatch::within).into())
+}
 
-    /// As `find`, but the path may end at a map.
-    pub(super) fn find_any(message: &MessageDescriptor, path: &str) -> Option<Self> {
-        let (mut fields, mut parent) = (Vec::new(), Some(message.clone()));
-        for name in path.split('.') {
-            let field = field_named(&parent?, name).filter(|_| fields.len() < PATH_DEPTH_MAX)?;
-            parent = field.kind().as_message().filter(|_| !field.is_list() && !field.is_map()).cloned();
-            fields.push(field);
-        }
-        Some(Self(fields))
-    }
-
-    /// Returns the names of the fields, outermost first.
-    pub(super) fn names(&self) -> impl DoubleEndedIterator<Item = &str> {
-        self.0.iter().map(FieldDescriptor::name)
-    }
-
-    pub(super) fn dotted(&self) -> String {
-        self.names().collect::<Vec<_>>().join(".")
-    }
-
-    /// Removes the field from a message.
-    pub(super) fn clear(&self, message: &mut DynamicMessage) {
-        let Some((field, parents)) = self.0.split_last() else { return };
-        let parent = parents.iter().try_fold(message, |outer, parent| {
-            if outer.has_field(parent) { outer.get_field_mut(parent).as_message_mut() } else { None }
-        });
-        if let Some(parent) = parent {
-            parent.clear_field(field);
-        }
-    }
-
-    pub(super) fn starts_with(&self, other: &Self) -> bool {
-        self.0.starts_with(&other.0)
-    }
-
-    /// Sets the field to the text of a parameter, or appends the text if the field is a list.
-    pub(super) fn set_text(
-        &self,
-        message: &mut DynamicMessage,
-        text: &str,
-        dialect: JsonDialect,
-    ) -> Result<(), CallRefusal> {
-        let Some((field, parents)) = self.0.split_last() else { return Ok(()) };
-        let kind = field.kind();
-        let is_bool = kind == Kind::Bool
-            || kind.as_message().is_some_and(|inner| inner.full_name() == "google.protobuf.BoolValue");
-        let json = if is_bool { Json::Bool(text != "0" && !text.eq_ignore_ascii_case("false")) } else { text.into() };
-        let value =
-            single(&kind, &json, dialect).map_err(|mismatch| self.names().rev().fold(mismatch, Mismatch::within))?;
-        let parent = parents.iter().try_fold(message, |outer, parent| outer.get_field_mut(parent).as_message_mut());
-        match parent.map(|parent| parent.get_field_mut(field)) {
-            Some(Value::List(values)) => values.push(value),
-            Some(current) => *current = value,
-            None => {}
-        }
-        Ok(())
-    }
+/// Converts a text to a key of the map with these entries.
+pub(super) fn read_key(entry: &MessageDescriptor, text: &str) -> Option<MapKey> {
+    // The dialects differ only for `bytes`, which no key can be.
+    scalar(&entry.map_entry_key_field().kind(), &text.into(), JsonDialect::Kong)?.into_map_key()
 }
 
 /// Returns the number of values in the arrays and objects of a JSON text. An empty array or object counts as one.
@@ -189,9 +138,9 @@ fn field_value(field: &FieldDescriptor, json: &Json, dialect: JsonDialect) -> Re
     if let Some(entry) = kind.as_message().filter(|_| field.is_map()) {
         let (key_kind, value_kind) = (entry.map_entry_key_field().kind(), entry.map_entry_value_field().kind());
         let read = |(key, value): (&String, &Json)| {
-            let read_key = scalar(&key_kind, &key.as_str().into(), dialect).and_then(Value::into_map_key);
-            let read_key = read_key.ok_or_else(|| Mismatch::expected(format!("keys of the type {key_kind:?}")))?;
-            Ok((read_key, single(&value_kind, value, dialect)?))
+            let key =
+                read_key(entry, key).ok_or_else(|| Mismatch::expected(format!("keys of the type {key_kind:?}")))?;
+            Ok((key, single(&value_kind, value, dialect)?))
         };
         return match json {
             Json::Object(entries) => entries.iter().map(read).collect::<Result<_, Mismatch>>().map(Value::Map),

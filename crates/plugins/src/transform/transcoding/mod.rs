@@ -4,6 +4,7 @@ mod builtin_imports;
 pub(super) mod call_end;
 mod compile;
 pub(super) mod cors;
+mod field_path;
 pub(super) mod frames;
 pub(super) mod http_rules;
 pub(super) mod input_rules;

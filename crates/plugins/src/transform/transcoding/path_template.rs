@@ -2,17 +2,36 @@
 //!
 //! As in Kong, a template is translated to a regular expression, so a variable may also be a part of a segment.
 
+use std::cmp::Reverse;
+
 use percent_encoding::percent_decode;
 use regex::bytes::{Regex, RegexBuilder};
 use tidegate_core::entity::syntax::path;
 
 /// A compiled template.
 pub(super) struct PathTemplate {
+    pub(super) text: String,
     regex: Regex,
+    /// The template with each variable replaced by its segments.
+    shape: String,
+    /// The kinds of the segments, followed by `SegmentKind::End`.
+    kinds: Vec<SegmentKind>,
     /// One for each capture group.
     variables: Vec<Variable>,
     /// Whether the template ends with a verb such as `:move`.
-    pub(super) has_verb: bool,
+    has_verb: bool,
+}
+
+/// What a segment of a template matches, from the most to the least specific.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum SegmentKind {
+    Literal,
+    /// `*`, with the length of the text beside it.
+    One(Reverse<usize>),
+    /// The end of the template. `/a` is more specific than `/a/**`, and `/**` is less specific than `/**/a`.
+    End,
+    /// `**`, with the length of the text beside it.
+    Many(Reverse<usize>),
 }
 
 struct Variable {
@@ -27,10 +46,12 @@ impl PathTemplate {
             return Err("it does not begin with a slash");
         }
         let (mut pattern, mut variables, mut rest) = (String::from("^"), Vec::new(), template);
+        let mut shape = String::new();
         while let Some((before, opened)) = rest.split_once('{') {
             let (variable, after) = opened.split_once('}').ok_or("a brace is not closed")?;
             let (field, segments) = variable.split_once('=').unwrap_or((variable, "*"));
             pattern += &format!("{}({})", segments_pattern(before)?, segments_pattern(segments.trim())?);
+            shape.extend([before, segments.trim()]);
             let has_many_segments = segments.contains('/') || segments.contains("**");
             variables.push(Variable { field: field.trim().to_owned(), has_many_segments });
             rest = after;
@@ -38,7 +59,21 @@ impl PathTemplate {
         pattern += &format!("{}$", segments_pattern(rest)?);
         let regex = RegexBuilder::new(&pattern).unicode(false).dot_matches_new_line(true).build();
         let has_verb = rest.rsplit('/').next().is_some_and(|last| last.contains(':'));
-        Ok(Self { regex: regex.map_err(|_| "it is too long")?, variables, has_verb })
+        shape += rest;
+        let kinds = shape.split('/').map(SegmentKind::of).chain([SegmentKind::End]).collect();
+        let regex = regex.map_err(|_| "it is too long")?;
+        Ok(Self { text: template.to_owned(), regex, shape, kinds, variables, has_verb })
+    }
+
+    /// Returns a key that is smaller for a more specific template. Those with a verb come first, because `/{name}`
+    /// matches `/a:move`, too.
+    pub(super) fn rank(&self) -> impl Ord {
+        (!self.has_verb, &self.kinds)
+    }
+
+    /// Returns a text that is equal for templates that match the same paths.
+    pub(super) fn shape(&self) -> &str {
+        &self.shape
     }
 
     /// Returns the fields that the variables set.
@@ -58,6 +93,17 @@ impl PathTemplate {
                 .map(|(variable, value)| (&*variable.field, variable.decode(value)))
                 .collect(),
         )
+    }
+}
+
+impl SegmentKind {
+    fn of(segment: &str) -> Self {
+        let text_length = Reverse(segment.bytes().filter(|byte| *byte != b'*').count());
+        match segment {
+            _ if segment.contains("**") => Self::Many(text_length),
+            _ if segment.contains('*') => Self::One(text_length),
+            _ => Self::Literal,
+        }
     }
 }
 

@@ -158,6 +158,41 @@ fn a_rule_may_have_several_methods_and_no_import_or_semicolon() {
 }
 
 #[test]
+fn the_most_specific_rule_applies_in_any_order() {
+    // Each template with a path for which it is the most specific one.
+    let mut rules = [
+        ("/p/{a=**}", "/p/x/y/z"),
+        ("/p/{a=**}/end", "/p/x/y/end"),
+        ("/p/{a}", "/p/x"),
+        ("/p/{a}.json", "/p/x.json"),
+        ("/p/{a}.min.json", "/p/x.min.json"),
+        ("/p/search", "/p/search"),
+        ("/p", "/p"),
+        ("/p/{a=*/*}", "/p/x/y"),
+        ("/p/{a}/y2", "/p/x/y2"),
+        ("/p/{a=own/*}", "/p/own/y2"),
+        ("/p/{a=**}:move", "/p/x/y:move"),
+        ("/p/{a}:move", "/p/x:move"),
+        ("/p/all:move", "/p/all:move"),
+    ];
+    for _ in 0..2 {
+        let method = |(at, (template, _)): (usize, &(&str, &str))| {
+            format!("rpc R{at}(M) returns (M) {{ option (google.api.http).get = '{template}'; }}")
+        };
+        let methods: String = rules.iter().enumerate().map(method).collect();
+        let any = "rpc Any(M) returns (M) { option (google.api.http).custom = { kind: '*' path: '/p/search' }; }";
+        let text = format!("message M {{ optional string a = 1; }} service S {{ {any} {methods} }}");
+        let file = load(&[("a.proto", &text)]).unwrap();
+        for (at, (_, path)) in rules.iter().enumerate() {
+            let found = file.rules.find(&Method::GET, path.as_bytes()).unwrap();
+            assert_eq!(found.binding.method.name(), format!("R{at}"), "{path}");
+        }
+        assert_eq!(file.rules.warnings, [""; 0]);
+        rules.reverse();
+    }
+}
+
+#[test]
 fn errors_name_the_file_and_the_line() {
     let check = |files: &[(&str, &str)], expected: &str| {
         let error = load(files).err().unwrap();
@@ -171,6 +206,7 @@ fn errors_name_the_file_and_the_line() {
         &[("a.proto", "import 'b.proto';"), ("b.proto", "import 'a.proto';")],
         "DIR/a.proto: the file imports itself",
     );
+    check(&[("a.proto", "// a\nedition = '2023';")], "DIR/a.proto: editions are not supported");
     check(&[("a.proto", &" ".repeat(5 << 20))], "DIR/a.proto: the file is larger than 4 MiB");
     assert!(load(&[("token", "secret")]).err().unwrap().ends_with("DIR/token: not a valid .proto file"));
 }
@@ -195,6 +231,8 @@ fn a_write_is_warned_of_the_current_state_of_the_file() {
     check(&rule("get: '/{a}'"), "grpc-gateway", "");
     check(&rule("get: '/{b}'"), "grpc-gateway", "the rule '/{b}' of S.R names the unknown field 'b'");
     check(&rule("get: '/{a'"), "grpc-gateway", "has no effect, because a brace is not closed");
+    let twice = rule("get: '/{a}' }; } rpc T(M) returns (M) { option (google.api.http) = { get: '/{a=*}'");
+    check(&twice, "grpc-gateway", "the rule '/{a=*}' of S.T has no effect, because one of S.R matches the same");
     let missing = declarations().review("grpc-gateway", json!({"proto": folder.path()}).as_object().unwrap());
     assert!(missing[0].contains(": no such file; requests get status 500"), "{missing:?}");
 }
