@@ -138,7 +138,9 @@ impl AuthorizationServer {
                             let uri = code_redirect(&redirect_uri, &code, state.as_deref());
                             Step::Respond(redirect_response(StatusCode::OK, &uri))
                         }
-                        Err(error) => write_failed(&error),
+                        Err(error) => {
+                            write_failed(&error, |error| error_response(&error, Some(&redirect_uri), state.as_deref()))
+                        }
                     }
                 })
             }
@@ -199,8 +201,8 @@ fn redirect_response(status: StatusCode, uri: &str) -> PluginResponse {
 fn error_response(error: &OauthError, redirect_uri: Option<&str>, state: Option<&str>) -> PluginResponse {
     let mut members = error.members();
     members.extend(state.map(|state| ("state".to_owned(), state.into())));
-    let Some(uri) = redirect_uri else { return endpoint_response(StatusCode::BAD_REQUEST, None, members) };
+    let Some(uri) = redirect_uri else { return endpoint_response(error.status(), None, members) };
     let parameters: Vec<_> =
         members.iter().filter_map(|(name, value)| Some((name.as_str(), value.as_str()?))).collect();
-    redirect_response(StatusCode::BAD_REQUEST, &with_query(uri, &parameters))
+    redirect_response(error.status(), &with_query(uri, &parameters))
 }

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use http::StatusCode;
 use tidegate_core::entity::Doc;
 
 /// An error that a client receives.
@@ -19,10 +20,17 @@ pub(super) const INVALID_REDIRECT_URI: OauthError = OauthError::new(
     "invalid_request",
     "Invalid redirect_uri that does not match with any redirect_uri created with the application",
 );
+pub(super) const STORE_UNAVAILABLE: OauthError =
+    OauthError::new("temporarily_unavailable", "The token or code cannot be stored now; try again later");
 
 impl OauthError {
     pub(super) const fn new(code: &'static str, description: &'static str) -> Self {
         Self { code, description: Cow::Borrowed(description) }
+    }
+
+    /// Returns the status of a response without a challenge.
+    pub(super) fn status(&self) -> StatusCode {
+        if *self == STORE_UNAVAILABLE { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::BAD_REQUEST }
     }
 
     /// Returns the members `error` and `error_description`.

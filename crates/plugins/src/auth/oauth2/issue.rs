@@ -8,7 +8,7 @@ use tidegate_core::plugin::tools::entity_writer::{EntityWriteError, EntityWriter
 use tidegate_core::plugin::{PluginResponse, Step};
 use uuid::Uuid;
 
-use crate::auth::oauth2::error::OauthError;
+use crate::auth::oauth2::error::{OauthError, STORE_UNAVAILABLE};
 use crate::auth::oauth2::server::AuthorizationServer;
 
 /// What an access token gives access to.
@@ -34,8 +34,8 @@ pub(super) struct TokenIssue {
     pub(super) token: Doc,
 }
 
-/// An authorization code or token that the client exchanges for a new token. It is deleted first, so it can be used
-/// only once.
+/// An authorization code or token that the client exchanges for a new token. Only the request that deletes
+/// it gets a token, so it can be used only once.
 pub(super) struct Spent {
     pub(super) kind: Kind,
     pub(super) id: Uuid,
@@ -72,7 +72,7 @@ impl AuthorizationServer {
         Step::wait_for(async move {
             match write(&*writer, issue).await {
                 Ok(token) => Step::Respond(respond(token)),
-                Err(error) => write_failed(&error),
+                Err(error) => write_failed(&error, |error| respond(Err(error))),
             }
         })
     }
@@ -89,25 +89,33 @@ pub(super) fn token_members(token: &Doc, state: Option<&str>) -> Doc {
 }
 
 /// Performs the writes. Returns the new token entity, or the error for the client if the spent code or token no longer
-/// exists.
+/// exists. That is deleted last, so that the client can repeat a request whose token was not stored.
 async fn write(writer: &dyn EntityWriter, issue: TokenIssue) -> Result<Result<Doc, OauthError>, EntityWriteError> {
-    if let Some(spent) = issue.spent
-        && !writer.delete(spent.kind, spent.id).await?
-    {
-        return Ok(Err(spent.error));
-    }
     let token = match issue.renewed {
         Some(id) => writer.replace(Kind::OAUTH2_TOKENS, id, issue.token),
         None => writer.insert(Kind::OAUTH2_TOKENS, issue.token),
     };
-    token.await.map(Ok)
+    let token = token.await?;
+    let Some(spent) = issue.spent else { return Ok(Ok(token)) };
+    let deleted = writer.delete(spent.kind, spent.id).await;
+    if deleted == Ok(true) {
+        return Ok(Ok(token));
+    }
+    // No client knows the new token, so it does no harm if this write fails too.
+    if let Some(id) = token.get("id").and_then(|id| id.as_str()?.parse().ok()) {
+        drop(writer.delete(Kind::OAUTH2_TOKENS, id));
+    }
+    deleted.map(|_| Err(spent.error))
 }
 
 /// Returns the result of a request whose write failed. The reason of a rejection is not logged, because it may contain
 /// a token.
-pub(super) fn write_failed(error: &EntityWriteError) -> Step {
-    Step::Fail(match error {
-        EntityWriteError::Rejected(_) => "oauth2 cannot store a token or code: it was refused".into(),
-        EntityWriteError::Unavailable(reason) => format!("oauth2 cannot store a token or code: {reason}").into(),
-    })
+pub(super) fn write_failed(error: &EntityWriteError, respond: impl FnOnce(OauthError) -> PluginResponse) -> Step {
+    match error {
+        EntityWriteError::Rejected(_) => Step::Fail("oauth2 cannot store a token or code: it was refused".into()),
+        EntityWriteError::Unavailable(reason) => {
+            tracing::error!(reason, "oauth2 cannot store a token or code");
+            Step::Respond(respond(STORE_UNAVAILABLE))
+        }
+    }
 }

@@ -18,12 +18,22 @@ use super::*;
 use crate::bundled::declarations;
 use crate::testing::{ExchangeFixture, NOW_S, build_with, directory_of, principal};
 
-/// Stores the entities that the plugin writes in memory.
+/// Stores the entities that the plugin writes in memory. The second member is the number of writes before an outage.
 #[derive(Default)]
-struct MemoryWriter(Mutex<Vec<Arc<Entity>>>);
+struct MemoryWriter(Mutex<Vec<Arc<Entity>>>, Mutex<Option<usize>>);
 
 impl MemoryWriter {
+    fn outage<T: Send + 'static>(&self) -> Option<BoxFuture<'static, Result<T, EntityWriteError>>> {
+        let mut writes_left = self.1.lock().unwrap();
+        let is_down = *writes_left == Some(0);
+        *writes_left = writes_left.map(|left| left.saturating_sub(1));
+        is_down.then(|| future::ready(Err(EntityWriteError::Unavailable("down".to_owned()))).boxed())
+    }
+
     fn put(&self, kind: Kind, id: Option<Uuid>, doc: Doc) -> BoxFuture<'static, Result<Doc, EntityWriteError>> {
+        if let Some(failure) = self.outage() {
+            return failure;
+        }
         let intent = if id.is_some() { Intent::Replace { id } } else { Intent::Insert };
         let checked = prepare_standalone(kind, doc, intent, &declarations(), NOW_S as i64).unwrap();
         let mut entities = self.0.lock().unwrap();
@@ -52,6 +62,9 @@ impl EntityWriter for MemoryWriter {
     }
 
     fn delete(&self, _: Kind, id: Uuid) -> BoxFuture<'static, Result<bool, EntityWriteError>> {
+        if let Some(failure) = self.outage() {
+            return failure;
+        }
         let mut entities = self.0.lock().unwrap();
         let count = entities.len();
         entities.retain(|entity| entity.id() != id);
@@ -161,6 +174,34 @@ fn body_of(step: Step) -> (StatusCode, Value) {
 fn check_error((status, body): (StatusCode, Value), code: &str, description: &str) {
     assert_eq!((&body["error"], &body["error_description"]), (&code.into(), &description.into()), "{status} {body}");
     assert!(status.is_client_error());
+}
+
+#[test]
+fn an_outage_of_the_store_gives_503_and_spends_no_code_or_token() {
+    for reuses in [false, true] {
+        let route = Route::new(json!({"enable_implicit_grant": true, "reuse_refresh_token": reuses}));
+        let password = "grant_type=password&provision_key=prov&authenticated_userid=u1".to_owned();
+        let code = format!("grant_type=authorization_code&code={}", route.code(""));
+        let refresh_token = route.token(&password).1["refresh_token"].take();
+        let refresh = format!("grant_type=refresh_token&refresh_token={}", refresh_token.as_str().unwrap());
+        let client = "grant_type=client_credentials".to_owned();
+        for (form, writes) in [(client, 1), (password, 1), (code, 2), (refresh, if reuses { 1 } else { 2 })] {
+            for writes_left in 0..writes {
+                *route.writer.1.lock().unwrap() = Some(writes_left);
+                let (status, body) = route.token(&form);
+                assert_eq!((status.as_u16(), &body["error"]), (503, &json!("temporarily_unavailable")), "{form}");
+            }
+            *route.writer.1.lock().unwrap() = None;
+            assert_eq!(route.token(&form).0, StatusCode::OK, "{form}");
+        }
+        *route.writer.1.lock().unwrap() = Some(0);
+        for kind in ["code", "token"] {
+            let form = format!("response_type={kind}&client_id=app&provision_key=prov&authenticated_userid=u1");
+            let (status, body) = route.post("/oauth2/authorize", &form);
+            let has_error = body["redirect_uri"].as_str().unwrap().contains("error=temporarily_unavailable");
+            assert!(status == StatusCode::SERVICE_UNAVAILABLE && has_error, "{status} {body}");
+        }
+    }
 }
 
 #[test]

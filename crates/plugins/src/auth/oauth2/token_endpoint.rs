@@ -223,6 +223,6 @@ fn refusal(error: &OauthError, has_challenge: bool, state: Option<String>) -> Pl
     members.extend(state.map(|state| ("state".to_owned(), state.into())));
     match has_challenge {
         true => endpoint_response(StatusCode::UNAUTHORIZED, Some("Basic realm=\"OAuth2.0\""), members),
-        false => endpoint_response(StatusCode::BAD_REQUEST, None, members),
+        false => endpoint_response(error.status(), None, members),
     }
 }
